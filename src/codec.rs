@@ -4,6 +4,9 @@
 //! version, length, CRC-32C, body) protect whatever we put on disk ourselves: snapshots, chunks of the Raft log,
 //! identity files. Kafka's own formats live in `record` and `storage`.
 
+#[cfg(test)]
+pub(crate) mod testing;
+
 use bincode::Options;
 use serde::{Serialize, de::DeserializeOwned};
 

@@ -10,7 +10,6 @@
 //! Invariant: nothing here waits for a data disk (design D10): it reads atomics and watches, and talks to the
 //! controller. It never touches a partition.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -27,7 +26,7 @@ use crate::controller::{
     ControllerCall, ControllerReply, ControllerRequest, HeartbeatReply, HeartbeatRequest, Refusal,
     RegisterBrokerRequest,
 };
-use crate::metadata::RegisterBrokerRecord;
+use crate::metadata::{RegisterBrokerRecord, supported_features};
 use crate::net::Identity;
 use crate::protocol::ErrorCode;
 use crate::types::{BrokerEpoch, Endpoints, time};
@@ -232,7 +231,7 @@ impl Lifecycle {
             directory_ids,
             endpoints: self.endpoints.clone(),
             rack: self.rack.clone(),
-            features: BTreeMap::from([("metadata.version".to_owned(), (1, 1))]),
+            features: supported_features(),
         };
         self.call(ControllerRequest::RegisterBroker(RegisterBrokerRequest {
             cluster_id: identity.cluster_id().unwrap_or(crate::types::Uuid::ZERO),

@@ -119,6 +119,7 @@ pub(super) fn reply_index(reply: &ControllerReply) -> Option<MetadataIndex> {
         | ControllerReply::AlterConfigs { index, .. }
         | ControllerReply::CreatePartitions { index, .. }
         | ControllerReply::Drain { index }
+        | ControllerReply::FinalizeFormat { index }
         | ControllerReply::UnregisterBroker { index }
         | ControllerReply::ElectLeaders { index, .. }
         | ControllerReply::Reassign { index, .. } => Some(*index),

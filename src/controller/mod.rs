@@ -9,6 +9,9 @@
 mod brokers;
 mod configs;
 mod create_partitions;
+pub(crate) mod formats;
+#[cfg(test)]
+mod golden_test;
 mod heartbeat;
 #[cfg(test)]
 mod history_test;
@@ -202,6 +205,9 @@ fn decide_call(
         ControllerRequest::DeleteTopics { topics } => Ok(topics::delete(image, topics)),
         ControllerRequest::AlterConfigs { changes, validate_only } => {
             configs::alter(image, changes, *validate_only)
+        }
+        ControllerRequest::FinalizeFormat { level, validate_only } => {
+            formats::finalize(image, *level, *validate_only)
         }
         ControllerRequest::Drain { node_id } => brokers::drain(image, *node_id),
         ControllerRequest::UnregisterBroker { node_id } => brokers::unregister(image, *node_id),

@@ -109,6 +109,11 @@ pub enum ControllerRequest {
     },
     /// Changes nothing: what only the active controller knows of the quorum.
     DescribeQuorum,
+    /// Raises the cluster's format level. Nodes cannot go back to an older release afterwards.
+    FinalizeFormat {
+        level: i16,
+        validate_only: bool,
+    },
 }
 
 impl ControllerRequest {
@@ -123,6 +128,7 @@ impl ControllerRequest {
         match self {
             Self::CreateTopics { validate_only, .. }
             | Self::CreatePartitions { validate_only, .. }
+            | Self::FinalizeFormat { validate_only, .. }
             | Self::AlterConfigs { validate_only, .. } => *validate_only,
             _ => false,
         }
@@ -194,6 +200,9 @@ pub enum ControllerReply {
         index: MetadataIndex,
     },
     Quorum(QuorumStatus),
+    FinalizeFormat {
+        index: MetadataIndex,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

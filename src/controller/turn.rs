@@ -1,14 +1,16 @@
 //! One turn of the controller loop: many requests, one batch (design D3).
 
+use std::collections::BTreeSet;
+
 use super::brokers::provisional_index;
 use super::{
-    ControllerCall, ControllerReply, ControllerRequest, DecisionContext, DecisionRequest, Refusal,
-    decide, throttles,
+    ControllerCall, ControllerReply, ControllerRequest, Decision, DecisionContext, DecisionRequest,
+    Refusal, decide, formats, throttles,
 };
-use crate::metadata::{BATCH_VERSION, Cause, MetadataBatch, MetadataImage, MetadataRecord};
+use crate::metadata::{Cause, MetadataBatch, MetadataImage, MetadataRecord, batch_version};
 use crate::protocol::ErrorCode;
 use crate::types::random::Seeded;
-use crate::types::{BrokerEpoch, MetadataIndex};
+use crate::types::{BrokerEpoch, MetadataIndex, NodeId};
 
 /// Every so many batches one tells the digest of the image, for the others to compare.
 const DIGEST_EVERY: u64 = 256;
@@ -32,6 +34,7 @@ pub struct Turn<'a> {
     causes: Vec<Cause>,
     /// The broker epoch of a new life is the index of its batch, so a batch has room for one.
     has_registration: bool,
+    members: BTreeSet<NodeId>,
 }
 
 /// An answer that may be given once the turn's batch is applied; or, if the turn made no batch, once leadership was
@@ -63,6 +66,7 @@ impl PendingReply {
                 | ControllerReply::AlterConfigs { index, .. }
                 | ControllerReply::CreatePartitions { index, .. }
                 | ControllerReply::Drain { index }
+                | ControllerReply::FinalizeFormat { index }
                 | ControllerReply::UnregisterBroker { index }
                 | ControllerReply::ElectLeaders { index, .. }
                 | ControllerReply::Reassign { index, .. },
@@ -91,7 +95,13 @@ impl<'a> Turn<'a> {
             large_size: 0,
             causes: Vec::new(),
             has_registration: false,
+            members: BTreeSet::new(),
         }
+    }
+
+    /// Names the quorum members that must be registered, and support a format level, before it is finalised.
+    pub(crate) fn with_members(self, members: BTreeSet<NodeId>) -> Self {
+        Self { members, ..self }
     }
 
     /// Decides a request against the image and everything that this turn has decided before.
@@ -99,7 +109,9 @@ impl<'a> Turn<'a> {
     pub fn decide(&mut self, request: &DecisionRequest) -> PendingReply {
         let provisional = provisional_index(self.applied);
         let context = DecisionContext { seed: self.seeds.number(), ..self.context };
-        let mut decision = decide(&self.image, &context, request);
+        let ungated = || decide(&self.image, &context, request);
+        let mut decision = formats::gate(&self.image, &self.members, request, ungated)
+            .unwrap_or_else(Decision::refused);
         let asked = match request {
             DecisionRequest::Call(ControllerCall {
                 request: ControllerRequest::Reassign { partitions },
@@ -149,7 +161,7 @@ impl<'a> Turn<'a> {
             });
         }
         Some(MetadataBatch {
-            version: BATCH_VERSION,
+            version: batch_version(self.applied, &self.records),
             basis: self.applied.batch_index,
             controller_epoch,
             time_ms: self.context.now_ms.max(self.applied.time_ms),
@@ -230,6 +242,7 @@ fn describe(request: &ControllerRequest) -> String {
                 changes.iter().map(|change| format!("{:?}", change.resource)).collect();
             format!("alter configs of {}", resources.join(", "))
         }
+        ControllerRequest::FinalizeFormat { level, .. } => format!("finalize format level {level}"),
         ControllerRequest::Drain { node_id } => format!("drain broker {node_id}"),
         ControllerRequest::UnregisterBroker { node_id } => format!("unregister broker {node_id}"),
         ControllerRequest::AddVoter { node_id } => format!("add voter {node_id}"),

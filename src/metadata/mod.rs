@@ -9,6 +9,9 @@
 pub mod config;
 mod delta;
 mod explain;
+mod format_level;
+#[cfg(test)]
+mod golden_test;
 mod image;
 mod internal_topic;
 mod record;
@@ -21,6 +24,8 @@ mod well_formed;
 pub use config::{Durability, TimestampType, TopicConfig};
 pub use delta::{BrokerDelta, MetadataDelta, PartitionDelta};
 pub use explain::{Explanation, PartitionState, ReplicaVerdict};
+pub(crate) use format_level::batch_version;
+pub use format_level::{FORMAT_FEATURE, FORMAT_LEVEL_MAX, FORMAT_LEVEL_MIN, supported_features};
 pub use image::{Absence, BrokerImage, MetadataImage, TopicImage};
 pub use internal_topic::{InternalTopic, partition_of};
 pub use record::*;

@@ -14,7 +14,7 @@ use crate::types::{
     NodeId, PartitionEpoch, RaftNodeId, TimestampMs, TopicId, TopicIdPartition, Uuid,
 };
 
-/// Format of [`MetadataBatch`]. A node refuses batches with a higher number.
+/// Version of a [`MetadataBatch`] at format level 1. At later levels, the version is the level.
 pub const BATCH_VERSION: u16 = 1;
 
 /// What one turn of the controller decided.

@@ -12,7 +12,7 @@ use super::image::{ANSWERS_MAX, ANSWERS_SIZE_MAX};
 use super::{
     Absence, BATCH_VERSION, BrokerChangeRecord, BrokerImage, LeaderRecovery, MetadataBatch,
     MetadataImage, MetadataRecord, OfflineImage, PartitionChangeRecord, PartitionRecord,
-    RegisterBrokerRecord, TopicImage, TopicRecord,
+    RegisterBrokerRecord, TopicImage, TopicRecord, batch_version,
 };
 use crate::codec;
 use crate::types::{BrokerEpoch, ConfigResource, MetadataIndex, NodeId, TopicId, TopicIdPartition};
@@ -53,7 +53,7 @@ impl MetadataImage {
         index: MetadataIndex,
         batch: &MetadataBatch,
     ) -> Result<Replayed, ReplayError> {
-        if batch.version > BATCH_VERSION {
+        if batch.version > BATCH_VERSION && batch.version > batch_version(self, &batch.records) {
             return Err(ReplayError::NewerBatch(batch.version));
         }
         if index <= self.index && self.index != 0 {

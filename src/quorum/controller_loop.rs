@@ -22,6 +22,7 @@ use tracing::{debug, error, info};
 
 use super::Timing;
 use super::evidence::{Patience, log_elections};
+use super::formats::log_readers;
 use super::network::Members;
 use super::propose::{TurnEnd, confirm, propose};
 use super::raft::Raft;
@@ -394,7 +395,7 @@ impl ControllerLoop {
             liveness: &self.liveness,
             defaults,
         };
-        let mut turn = Turn::begin(&image, context);
+        let mut turn = Turn::begin(&image, context).with_members(log_readers(&self.tools.raft));
         let mut answers: Vec<_> = self
             .refused
             .drain(..)

@@ -23,6 +23,7 @@ pub mod database;
 pub mod directory;
 mod evidence;
 mod formation;
+mod formats;
 #[doc(hidden)]
 pub mod log_store;
 #[cfg_attr(feature = "simulation", path = "simulated/log_sync.rs")]

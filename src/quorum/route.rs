@@ -10,8 +10,10 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::sync::oneshot;
 
 use super::controller_loop::{Answer, Event, Unanswered};
+use super::formats::not_understood;
 use super::raft::Member;
 use super::{Error, Inner};
+use crate::controller::formats::require_level;
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
 use crate::net;
 use crate::protocol::ErrorCode;
@@ -81,6 +83,9 @@ impl Inner {
         call: ControllerCall,
         within: Duration,
     ) -> Result<Reply, Error> {
+        if let Err(refusal) = require_level(&self.images.borrow(), call.request.format_level()) {
+            return Ok(Err(refusal));
+        }
         let deadline = time::now() + within;
         loop {
             let left = deadline.saturating_duration_since(time::now());
@@ -131,6 +136,9 @@ impl Inner {
             Ok(reply) => Attempt::Answered(reply),
             Err(net::Error::Remote(WireError::NotReady(_) | WireError::Unexpected)) => {
                 Attempt::NotApplied
+            }
+            Err(net::Error::Remote(WireError::Malformed(_))) => {
+                Attempt::Answered(Err(not_understood(&self.images.borrow(), &call.request)))
             }
             Err(error) if error.certainly_not_delivered() => Attempt::NotApplied,
             Err(_) => Attempt::Unknown,

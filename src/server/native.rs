@@ -318,6 +318,7 @@ impl Service {
             | ControllerRequest::CreatePartitions { .. }
             | ControllerRequest::AlterConfigs { .. }
             | ControllerRequest::Drain { .. }
+            | ControllerRequest::FinalizeFormat { .. }
             | ControllerRequest::UnregisterBroker { .. }
             | ControllerRequest::ElectLeaders { .. }
             | ControllerRequest::ElectUnclean { .. }

@@ -10,6 +10,8 @@
 
 mod client;
 mod frame;
+#[cfg(test)]
+mod golden_test;
 mod hello;
 mod peer;
 mod replica;

@@ -1,0 +1,33 @@
+//! Golden bytes of metadata batches, snapshots and the replay digest.
+
+use super::{Explanation, MetadataBatch, MetadataImage, MetadataRecord};
+use crate::codec::testing::{Golden, samples};
+
+#[test]
+fn metadata_records_match_their_golden_bytes() {
+    Golden::new("metadata")
+        .with::<MetadataBatch>("MetadataBatch")
+        .with::<Option<Explanation>>("Explanation")
+        .check();
+}
+
+#[test]
+fn snapshots_match_their_golden_bytes() {
+    let mut golden = Golden::new("snapshot");
+    for sample in samples::<MetadataImage>("Snapshot") {
+        let bytes = sample.value.to_snapshot();
+        golden = golden.with_bytes(&sample.label, &sample.text, &bytes);
+        assert_eq!(MetadataImage::from_snapshot(&bytes), Ok(sample.value));
+    }
+    golden.check();
+}
+
+#[test]
+fn the_replay_digest_matches_its_golden_bytes() {
+    let batch = MetadataBatch { basis: 0, ..samples::<MetadataBatch>("batch").remove(0).value };
+    assert!(matches!(batch.records[..], [MetadataRecord::RegisterBroker(_)]));
+    let mut image = MetadataImage::default();
+    image.replay(7, &batch).expect("a valid batch");
+    let description = "after the first MetadataBatch sample, with basis 0, at index 7";
+    Golden::new("digest").with_bytes("Digest", description, &image.digest.to_be_bytes()).check();
+}
