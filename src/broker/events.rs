@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::alter_partition::IsrChanges;
 use super::isolation::Isolation;
+use super::log_reporter::LogReporter;
 use super::partition::PartitionEvents;
 use super::publication::Publication;
 use super::ticks::Ticks;
@@ -13,6 +14,7 @@ use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, TopicIdPartition};
 pub(super) struct Events {
     pub(super) publication: Arc<Publication>,
     pub(super) isr_changes: Arc<IsrChanges>,
+    pub(super) log_reporter: Arc<LogReporter>,
     pub(super) ticks: Arc<Ticks>,
     pub(super) isolation: Arc<Isolation>,
 }
@@ -39,6 +41,10 @@ impl PartitionEvents for Events {
 
     fn unclean_epoch(&self, partition: TopicIdPartition) -> Option<LeaderEpoch> {
         self.publication.with_image(|image| image.unclean.get(&partition).copied())
+    }
+
+    fn comparison_wanted(&self, partition: TopicIdPartition) {
+        self.log_reporter.want(partition);
     }
 
     fn tick_wanted(&self, partition: TopicIdPartition) {

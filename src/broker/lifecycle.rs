@@ -11,6 +11,7 @@
 //! controller. It never touches a partition.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
 use tokio::sync::{Notify, watch};
@@ -26,6 +27,7 @@ use crate::controller::{
     ControllerCall, ControllerReply, ControllerRequest, HeartbeatReply, HeartbeatRequest, Refusal,
     RegisterBrokerRequest,
 };
+use crate::metadata::MetadataImage;
 use crate::metadata::{RegisterBrokerRecord, supported_features};
 use crate::net::Identity;
 use crate::protocol::ErrorCode;
@@ -92,6 +94,8 @@ pub(super) struct Signals {
     stop: watch::Sender<bool>,
     heartbeat: Notify,
     producer_ids: Notify,
+    /// The latest registration that the log directories were told of.
+    recorded_epoch: AtomicI64,
 }
 
 impl Signals {
@@ -101,6 +105,7 @@ impl Signals {
             stop: watch::channel(false).0,
             heartbeat: Notify::new(),
             producer_ids: Notify::new(),
+            recorded_epoch: AtomicI64::new(BrokerEpoch::NONE.0),
         }
     }
 
@@ -198,8 +203,12 @@ impl Lifecycle {
                 Ok(Ok(ControllerReply::RegisterBroker { broker_epoch })) => {
                     self.identity.set_broker_epoch(broker_epoch);
                     info!(%broker_epoch, "registered");
-                    let lives = self.lives.clone();
-                    tokio::task::spawn_blocking(move || lives.begin(broker_epoch));
+                    let (lives, signals) = (self.lives.clone(), self.signals.clone());
+                    tokio::task::spawn_blocking(move || {
+                        lives.begin(broker_epoch);
+                        signals.recorded_epoch.fetch_max(broker_epoch.0, Ordering::Release);
+                        signals.heartbeat_soon();
+                    });
                     return Some(broker_epoch);
                 }
                 Ok(Ok(other)) => {
@@ -312,6 +321,9 @@ impl Lifecycle {
         broker_epoch: BrokerEpoch,
     ) -> Result<Result<HeartbeatReply, Refusal>, Unanswered> {
         let node_id = self.identity.node_id;
+        // The controller takes a disk that names an earlier registration than the last unfenced one for an old copy.
+        let is_unrecorded = self.signals.recorded_epoch.load(Ordering::Acquire) < broker_epoch.0
+            && self.publication.with_image(MetadataImage::compares_logs);
         let request = ControllerRequest::Heartbeat(HeartbeatRequest {
             node_id,
             broker_epoch,
@@ -319,6 +331,7 @@ impl Lifecycle {
             want_fence: self
                 .publication
                 .with_image(|image| self.offline.holds_back(image, node_id))
+                || is_unrecorded
                 || self.isolation.hears_nobody(),
             want_shutdown: self.signals.is_stopping(),
             disk_stall_ms: self.offline.disk_stall_ms(),

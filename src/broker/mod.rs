@@ -25,6 +25,7 @@ mod describe;
 mod events;
 mod isolation;
 mod lifecycle;
+mod log_reporter;
 mod metrics;
 mod offline;
 mod outbox;
@@ -59,6 +60,8 @@ use tokio::runtime::Handle;
 pub use config::BrokerConfig;
 pub use control_plane::{ControlPlane, Unanswered};
 pub use coordinator::{Coordinators, InternalTopicConfig, InternalTopicsConfig, Pending, Shards};
+#[cfg(feature = "simulation")]
+pub use log_reporter::LogReporter;
 pub use metrics::Metrics;
 pub use outbox::Outbox;
 pub use partition::*;

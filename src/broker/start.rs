@@ -16,6 +16,7 @@ use super::departures::Departures;
 use super::events::Events;
 use super::isolation::Isolation;
 use super::lifecycle::{Lifecycle, Phase, Signals};
+use super::log_reporter::LogReporter;
 use super::offline::{Offline, OfflineReporter};
 use super::previous_life::Lives;
 use super::producer_ids::ProducerIds;
@@ -33,6 +34,7 @@ use crate::metadata::MetadataImage;
 use crate::net::{Identity, Peers};
 use crate::replication::Timing;
 use crate::storage::{self, LogDirs, PartitionLog, RecoveredLogs, StorageConfig};
+use crate::types::BrokerEpoch;
 
 /// Why a broker cannot start.
 #[derive(Debug, thiserror::Error)]
@@ -86,6 +88,12 @@ impl Broker {
             offline: offline.clone(),
             metrics: metrics.clone(),
         };
+        let log_reporter = Arc::new(LogReporter::new(
+            identity.clone(),
+            config.metadata_at_start.clone(),
+            lifecycle.previous_broker_epoch,
+            logs.previous_broker_epoch() != BrokerEpoch::NONE,
+        ));
         let reporter = OfflineReporter {
             control: control.clone(),
             identity: identity.clone(),
@@ -114,6 +122,7 @@ impl Broker {
             events: Arc::new(Events {
                 publication: publication.clone(),
                 isr_changes: isr_changes.clone(),
+                log_reporter: log_reporter.clone(),
                 ticks: ticks.clone(),
                 isolation: isolation.clone(),
             }),
@@ -146,6 +155,8 @@ impl Broker {
         let work = Work {
             reconciler,
             sender,
+            log_reporter,
+            control: control.clone(),
             ticks,
             isolation: isolation.clone(),
             registry: registry.clone(),
@@ -271,6 +282,8 @@ async fn keep_producer_ids(broker: std::sync::Weak<Broker>) {
 struct Work {
     reconciler: Reconciler,
     sender: AlterPartitionSender,
+    log_reporter: Arc<LogReporter>,
+    control: Arc<dyn ControlPlane>,
     ticks: Arc<Ticks>,
     isolation: Arc<Isolation>,
     registry: Arc<Registry>,
@@ -296,6 +309,7 @@ impl PartitionsThread {
                         _ = stopped => {}
                         () = work.reconciler.run(images) => {}
                         () = work.sender.run() => {}
+                        () = work.log_reporter.run(&*work.control, |id| work.registry.get(id)) => {}
                         () = work.ticks.run(&work.registry, &work.logs) => {}
                         () = work.isolation.run(&work.registry) => {}
                     }

@@ -12,6 +12,9 @@ use crate::metadata::{
 use crate::protocol::ErrorCode;
 use crate::types::{BrokerEpoch, DirectoryId, MetadataIndex, NodeId};
 
+/// How the audit trail begins the cause of a registration.
+pub(super) const REGISTER_CAUSE: &str = "register broker";
+
 type Decided = Result<Decision, Refusal>;
 
 /// A batch of this turn gets a later index than the applied image; which one is known only when it is applied, see
@@ -25,7 +28,7 @@ pub(super) fn register(
     context: &DecisionContext<'_>,
     request: &RegisterBrokerRequest,
 ) -> Decided {
-    let registration = &request.registration;
+    let registration = &with_unread_directories(image, request);
     let node_id = registration.node_id;
     if request.cluster_id != context.defaults.cluster_id {
         return Err(Refusal::new(
@@ -59,14 +62,48 @@ pub(super) fn register(
     }
     // What lay in a directory that is missing is made anew, empty. One that cannot be read may be taken out next time,
     // when this registration does not tell of it any more.
-    let lost_disk = missing_directories(&known.registration, registration).next().map(|_| node_id);
+    let lacks_directory = missing_directories(&known.registration, registration).next().is_some();
+    let lost_disk = (lacks_directory || is_rolled_back(image, known, request)).then_some(node_id);
     let is_unclean = request.previous_broker_epoch != known.broker_epoch;
     let unclean_shutdown = lost_disk.or(is_unclean.then_some(node_id));
     let others = others(image, node_id);
-    let sweep = Sweep { unclean_shutdown, lost_disk, ..Sweep::new(image, &others) };
+    let restarted = image.compares_logs().then_some(node_id);
+    let sweep = Sweep { unclean_shutdown, lost_disk, restarted, ..Sweep::new(image, &others) };
     let mut records = sweep.without(node_id);
     records.push(register);
     Ok(registered(records, provisional_epoch(image)))
+}
+
+/// From format level 2 on, a log directory that cannot be read stays registered, so that its later removal or
+/// replacement is noticed.
+fn with_unread_directories(
+    image: &MetadataImage,
+    request: &RegisterBrokerRequest,
+) -> RegisterBrokerRecord {
+    let mut registration = request.registration.clone();
+    if let Some(known) = image.broker(registration.node_id).filter(|_| image.compares_logs()) {
+        let missing = || missing_directories(&known.registration, &request.registration);
+        if missing().count() <= request.unread_dirs {
+            registration.directory_ids.extend(missing());
+        }
+    }
+    registration
+}
+
+/// Whether the log directories name an earlier registration than the last one that served. A broker records its
+/// registration there before it asks to be unfenced.
+fn is_rolled_back(
+    image: &MetadataImage,
+    known: &BrokerImage,
+    request: &RegisterBrokerRequest,
+) -> bool {
+    let absence = image.absences.get(&known.registration.node_id);
+    let never_served = absence.is_some_and(|absence| absence.because.starts_with(REGISTER_CAUSE));
+    let named = request.previous_broker_epoch;
+    image.compares_logs()
+        && named != BrokerEpoch::NONE
+        && named < known.broker_epoch
+        && !never_served
 }
 
 fn registered(records: Vec<MetadataRecord>, broker_epoch: BrokerEpoch) -> Decision {

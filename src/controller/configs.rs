@@ -11,12 +11,13 @@ use crate::metadata::config::{
     ConfigDef, ConfigKind, cluster_def, group_def, list_items, topic_def, validate_cluster,
     validate_group, validate_topic,
 };
-use crate::metadata::{MetadataImage, MetadataRecord, TopicImage};
+use crate::metadata::{MetadataImage, MetadataRecord, RECOVERY_TIMEOUT, TopicImage};
 use crate::protocol::ErrorCode;
 use crate::types::ConfigResource;
 
 /// Decide about elections.
-const OF_ALL_BROKERS: [&str; 2] = ["min.insync.replicas", "unclean.leader.election.enable"];
+const OF_ALL_BROKERS: [&str; 3] =
+    ["min.insync.replicas", "unclean.leader.election.enable", RECOVERY_TIMEOUT];
 
 pub(super) fn alter(
     image: &MetadataImage,

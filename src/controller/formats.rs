@@ -39,6 +39,7 @@ impl ControllerRequest {
             | Self::DescribeQuorum => 1,
             // The way out of level 1. A level-1 controller rejects it as malformed.
             Self::FinalizeFormat { .. } => 1,
+            Self::ReportLogs(_) => 2,
         }
     }
 }

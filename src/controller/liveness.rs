@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::HeartbeatRequest;
+use super::comparison::LogReports;
 use super::heartbeat::DISK_STALL_MAX_MS;
 use crate::metadata::{BrokerImage, MetadataImage};
 use crate::types::{BrokerEpoch, IncarnationId, MetadataIndex, NodeId};
@@ -70,6 +71,7 @@ pub struct Liveness {
     last_tick: Option<Duration>,
     /// Set while many brokers are silent at once: more likely it is this controller that does not hear.
     mass_silence_until: Option<Duration>,
+    pub(crate) log_reports: LogReports,
 }
 
 /// One life of one broker.
@@ -128,6 +130,7 @@ impl Liveness {
             now: Duration::ZERO,
             last_tick: None,
             mass_silence_until: None,
+            log_reports: LogReports::default(),
         }
     }
 
@@ -139,6 +142,7 @@ impl Liveness {
         self.last_tick = Some(now);
         self.brokers.clear();
         self.probes.clear();
+        self.log_reports = LogReports::new(image.clone());
         self.follow(image, now);
         let deaths = std::mem::take(&mut self.deaths);
         let unfenced = |node_id: NodeId, incarnation: IncarnationId| {
@@ -162,6 +166,7 @@ impl Liveness {
         self.is_active_controller = false;
         self.brokers.clear();
         self.last_tick = None;
+        self.log_reports = LogReports::default();
         self.mass_silence_until = None;
     }
 
@@ -185,6 +190,7 @@ impl Liveness {
             contact.damping += 1;
             contact.damped_at = now;
         }
+        self.log_reports.on_heartbeat(request.node_id, request.broker_epoch);
         contact.last_heard = now;
         contact.disk_stall_ms = request.disk_stall_ms;
         contact.applied_index = contact.applied_index.max(Some(request.applied_index));
@@ -239,6 +245,7 @@ impl Liveness {
             self.on_stall(now);
         }
         self.follow(image, now);
+        self.log_reports.on_tick(image, now);
         let mut effects = self.fence_dead(image);
         effects.extend(self.judge_silence(image, now));
         effects

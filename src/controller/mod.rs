@@ -7,6 +7,7 @@
 //! anybody else sees.
 
 mod brokers;
+mod comparison;
 mod configs;
 mod create_partitions;
 pub(crate) mod formats;
@@ -31,6 +32,8 @@ mod throttles;
 mod topics;
 mod turn;
 
+pub use comparison::{LogPosition, ReportLogsRequest};
+pub(crate) use comparison::{Provenance, spans_epoch_gap};
 pub use heartbeat::heartbeat_reply;
 pub use liveness::{Liveness, LivenessConfig, LivenessEffect, ProbeVerdict};
 pub use preferred::misplaced;
@@ -225,6 +228,9 @@ fn decide_call(
             Ok(preferred::elect_unclean(image, partitions.as_deref(), *leader))
         }
         ControllerRequest::Reassign { partitions } => Ok(reassignment::reassign(image, partitions)),
+        ControllerRequest::ReportLogs(request) => {
+            comparison::on_report(image, &context.liveness.log_reports, request)
+        }
         ControllerRequest::ReportOffline(request) => offline::report(image, request),
     }
 }

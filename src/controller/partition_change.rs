@@ -7,7 +7,7 @@
 use crate::metadata::config::MinIsr;
 use crate::metadata::{LeaderRecovery, PartitionImage};
 use crate::types::NodeId;
-use crate::types::probes::mark;
+use crate::types::probes::{mark, mutated};
 
 /// What a change depends on beside the partition.
 pub(super) struct Rules<'a> {
@@ -48,6 +48,54 @@ pub(super) fn partition_change(
         let last = old.leader.known().filter(|last| lost != Some(*last));
         next.last_known_elr = last.into_iter().collect();
     }
+    with_epochs(old, next)
+}
+
+/// As [`partition_change`], from format level 2 on. `last_known_elr` then lists the complete replicas whose broker has
+/// restarted. They are not elected here, but by `comparison`; `restarted` names a broker that joins them now.
+pub(super) fn verified_change(
+    old: &PartitionImage,
+    wanted: PartitionImage,
+    rules: &Rules<'_>,
+    restarted: Option<NodeId>,
+) -> Option<PartitionImage> {
+    let mut next = wanted;
+    complete_reassignment(&mut next);
+    let min_isr = rules.min_isr.of(next.settled_count());
+    update_elr(old, &mut next, rules, min_isr);
+    let mut unverified = std::mem::take(&mut next.last_known_elr);
+    // A single replica has no other to be compared with.
+    let restarted = restarted.filter(|_| next.replicas.len() > 1 && !mutated!(TrustRestartedDisk));
+    let doubted = rules.unclean_shutdown.or(restarted).filter(|node| !unverified.contains(node));
+    unverified.extend(doubted.filter(|node| old.isr.contains(node) || old.elr.contains(node)));
+    unverified.retain(|node| next.replicas.contains(node) && rules.lost_disk != Some(*node));
+
+    let is_verified = |node| next.isr.contains(&node) || !unverified.contains(&node);
+    let verified: Vec<NodeId> = next.replicas.iter().copied().filter(|n| is_verified(*n)).collect();
+    let acceptable = |node| (rules.acceptable)(node) && verified.contains(&node);
+    elect(
+        old,
+        &mut next,
+        &Rules { acceptable: &acceptable, unclean: &|_| false, ..*rules },
+        min_isr,
+    );
+    if next.leader == NodeId::NONE {
+        let is_added = |node: &NodeId| next.adding.contains(node);
+        let present = next.replicas.iter().copied().filter(|node| (rules.acceptable)(*node));
+        let forced = present.filter(|node| (rules.unclean)(is_added(node))).min_by_key(|node| {
+            (!next.elr.contains(node), !unverified.contains(node), is_added(node))
+        });
+        if let Some(leader) = forced {
+            elect_uncleanly(&mut next, leader);
+            unverified.clear();
+        }
+    }
+    unverified.retain(|node| next.isr.len() < min_isr && !next.isr.contains(node));
+    next.last_known_elr = unverified;
+    with_epochs(old, next)
+}
+
+fn with_epochs(old: &PartitionImage, mut next: PartitionImage) -> Option<PartitionImage> {
     if next == *old {
         return None;
     }
@@ -130,17 +178,19 @@ fn elect(old: &PartitionImage, next: &mut PartitionImage, rules: &Rules<'_>, min
         there.find(|node| (rules.unclean)(is_added(node)))
     };
     match last.filter(|last| (rules.acceptable)(*last)).or_else(any) {
-        Some(leader) => {
-            next.leader = leader;
-            next.isr = vec![leader];
-            next.elr.clear();
-            next.recovery = LeaderRecovery::Recovering;
-        }
+        Some(leader) => elect_uncleanly(next, leader),
         None => {
             mark!("a partition has no leader");
             next.leader = NodeId::NONE;
         }
     }
+}
+
+fn elect_uncleanly(next: &mut PartitionImage, leader: NodeId) {
+    next.leader = leader;
+    next.isr = vec![leader];
+    next.elr.clear();
+    next.recovery = LeaderRecovery::Recovering;
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::brokers::registered_broker;
-use super::partition_change::{Rules, partition_change};
+use super::partition_change::{Rules, partition_change, verified_change};
 use super::{
     AlterPartition, AlterPartitionRefusal, AlterPartitionRequest, ControllerReply, Decision,
     Refusal, stored_reply,
@@ -101,7 +101,11 @@ fn alter_partition(
         min_isr: image.min_isr(&topic.name),
         unclean: &|_| false,
     };
-    let Some(state) = partition_change(current, wanted, &rules) else {
+    let state = match image.compares_logs() {
+        true => verified_change(current, wanted, &rules, None),
+        false => partition_change(current, wanted, &rules),
+    };
+    let Some(state) = state else {
         return Ok(PartitionImage::clone(current));
     };
     records.push(MetadataRecord::PartitionChange(PartitionChangeRecord {

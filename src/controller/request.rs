@@ -114,6 +114,8 @@ pub enum ControllerRequest {
         level: i16,
         validate_only: bool,
     },
+    /// Answered with [`ControllerReply::Done`].
+    ReportLogs(super::ReportLogsRequest),
 }
 
 impl ControllerRequest {

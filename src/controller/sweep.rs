@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::partition_change::{Rules, partition_change};
+use super::partition_change::{Rules, partition_change, verified_change};
 use crate::metadata::config::MinIsr;
 use crate::metadata::{
     MetadataImage, MetadataRecord, PartitionChangeRecord, PartitionImage, TopicImage,
@@ -16,6 +16,8 @@ pub(super) struct Sweep<'a> {
     pub unclean_shutdown: Option<NodeId>,
     /// See [`Rules::lost_disk`].
     pub lost_disk: Option<NodeId>,
+    /// A broker that registers as a new incarnation.
+    pub restarted: Option<NodeId>,
     /// See [`Rules::prefers_first`].
     pub prefers_first: bool,
     pub unclean: Unclean,
@@ -40,6 +42,7 @@ impl<'a> Sweep<'a> {
             acceptable,
             unclean_shutdown: None,
             lost_disk: None,
+            restarted: None,
             prefers_first: false,
             unclean: Unclean::WhereConfigured,
         }
@@ -89,6 +92,8 @@ impl Sweep<'_> {
             min_isr,
             unclean: &|is_added| match self.unclean {
                 Unclean::Never => false,
+                // The comparison of logs picks the replica that loses least.
+                Unclean::WhereConfigured if self.image.compares_logs() => false,
                 Unclean::WhereConfigured => {
                     let topic = self.image.topic_by_id(id.topic_id);
                     !is_added
@@ -97,7 +102,10 @@ impl Sweep<'_> {
                 Unclean::Always => true,
             },
         };
-        let state = partition_change(old, wanted, &rules)?;
+        let state = match self.image.compares_logs() {
+            true => verified_change(old, wanted, &rules, self.restarted),
+            false => partition_change(old, wanted, &rules),
+        }?;
         Some(MetadataRecord::PartitionChange(PartitionChangeRecord {
             topic_id: id.topic_id,
             partition: id.partition,
@@ -110,6 +118,7 @@ impl Sweep<'_> {
         self.without_where(node_id, |partition| {
             partition.isr.contains(&node_id)
                 || (self.unclean_shutdown == Some(node_id) && partition.elr.contains(&node_id))
+                || (self.restarted == Some(node_id) && partition.elr.contains(&node_id))
                 || (self.lost_disk == Some(node_id) && partition.last_known_elr.contains(&node_id))
         })
     }

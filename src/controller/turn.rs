@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::brokers::provisional_index;
+use super::brokers::{REGISTER_CAUSE, provisional_index};
 use super::{
     ControllerCall, ControllerReply, ControllerRequest, Decision, DecisionContext, DecisionRequest,
     Refusal, decide, formats, throttles,
@@ -217,8 +217,8 @@ fn describe(request: &ControllerRequest) -> String {
         ControllerRequest::RegisterBroker(request) => {
             let node_id = request.registration.node_id;
             match request.previous_broker_epoch {
-                BrokerEpoch::NONE => format!("register broker {node_id}, not after a clean stop"),
-                _ => format!("register broker {node_id}"),
+                BrokerEpoch::NONE => format!("{REGISTER_CAUSE} {node_id}, not after a clean stop"),
+                _ => format!("{REGISTER_CAUSE} {node_id}"),
             }
         }
         ControllerRequest::Heartbeat(request) => format!("heartbeat of broker {}", request.node_id),
@@ -259,6 +259,7 @@ fn describe(request: &ControllerRequest) -> String {
         ControllerRequest::Reassign { partitions } => {
             format!("reassign {} partitions", partitions.len())
         }
+        ControllerRequest::ReportLogs(_) => "elect by comparing logs".to_owned(),
         ControllerRequest::ReportOffline(request) => format!(
             "broker {} cannot serve {} replicas; directories {:?}",
             request.node_id,

@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{LeaderRecovery, MetadataImage, PartitionImage};
+use super::{LeaderRecovery, MetadataImage, PartitionImage, RECOVERY_TIMEOUT};
 use crate::types::{NodeId, TimestampMs, TopicIdPartition};
 
 /// One partition, in words.
@@ -127,10 +127,20 @@ impl Subject<'_> {
         let state = self.state;
         let in_sync = state.isr.contains(&node_id);
         let is_eligible = state.elr.contains(&node_id);
-        let is_complete = if state.isr.is_empty() { is_eligible } else { in_sync };
+        let is_unverified = self.image.is_unverified(state, node_id);
+        let is_complete =
+            if state.isr.is_empty() { is_eligible && !is_unverified } else { in_sync };
         let mut reasons = self.absences(node_id);
         if in_sync {
             reasons.push("in sync: has everything that was acknowledged".to_owned());
+        } else if is_unverified {
+            reasons.push(
+                match is_eligible {
+                    true => "was complete before its broker restarted; its log is not verified yet",
+                    false => "was complete, but may have lost records since",
+                }
+                .to_owned(),
+            );
         } else if is_eligible {
             reasons.push(
                 "out of sync, but has everything that was acknowledged (eligible leader replica)"
@@ -138,10 +148,15 @@ impl Subject<'_> {
             );
         } else if state.adding.contains(&node_id) {
             reasons.push("is being added, and catches up".to_owned());
+        } else if state.replicas.len() == 1 && self.image.can_serve(node_id, self.id) {
+            reasons.push(
+                "its broker came back with an empty or older disk, or without a log directory"
+                    .to_owned(),
+            );
         } else {
             reasons.push("out of sync: may lack acknowledged records".to_owned());
         }
-        if state.last_known_elr.contains(&node_id) {
+        if state.last_known_elr.contains(&node_id) && !is_unverified {
             reasons.push("led last, before nobody was left".to_owned());
         }
         if state.removing.contains(&node_id) {
@@ -193,12 +208,37 @@ impl Subject<'_> {
         if self.state.isr.is_empty() { &self.state.elr } else { &self.state.isr }
     }
 
+    /// What an election waits for that has an unverified replica to start from.
+    fn pending_comparison(&self) -> Option<String> {
+        let state = self.state;
+        let candidates = if state.elr.is_empty() { &state.last_known_elr } else { &state.elr };
+        let is_present = |node: &NodeId| self.image.can_serve(*node, self.id);
+        candidates
+            .iter()
+            .find(|node| is_present(node) && self.image.is_unverified(state, **node))?;
+        let absent: Vec<NodeId> =
+            state.replicas.iter().copied().filter(|n| !is_present(n)).collect();
+        Some(match absent[..] {
+            [] => "the controller to compare the logs of the replicas".to_owned(),
+            _ => format!(
+                "{} to come back for a comparison of logs, or {RECOVERY_TIMEOUT} to pass if no present log proves stale",
+                list(&absent)
+            ),
+        })
+    }
+
     fn waits_for(&self) -> Vec<String> {
         let state = self.state;
         if state.leader == NodeId::NONE {
+            if let Some(wait) = self.pending_comparison() {
+                return vec![wait];
+            }
             let complete = self.complete();
             if complete.is_empty() {
                 return vec![match state.last_known_elr[..] {
+                    [_, ..] if self.image.compares_logs() => {
+                        format!("{} to come back with a readable log", list(&state.last_known_elr))
+                    }
                     [last] => format!("node {last}, which led last, to come back"),
                     _ => "an operator: no replica is known to have everything".to_owned(),
                 }];
@@ -227,7 +267,17 @@ impl Subject<'_> {
         let mut advice = Vec::new();
         if state.leader == NodeId::NONE {
             let complete = self.complete();
-            let first = complete.iter().chain(&state.last_known_elr).next();
+            let first = complete
+                .iter()
+                .chain(&state.last_known_elr)
+                .find(|node| !self.image.can_serve(**node, self.id));
+            if complete.is_empty() && state.last_known_elr.is_empty() && self.image.compares_logs()
+            {
+                advice.push(
+                    "if a volume is not mounted or an old copy was restored, restart the node on its current disk"
+                        .to_owned(),
+                );
+            }
             advice.extend(first.map(|node| {
                 format!("start node {node}, or mend its disk: then it leads, and nothing is lost")
             }));

@@ -15,6 +15,7 @@ mod golden_test;
 mod image;
 mod internal_topic;
 mod record;
+mod recovery;
 mod replay;
 mod snapshot;
 #[cfg(test)]
@@ -29,4 +30,5 @@ pub use format_level::{FORMAT_FEATURE, FORMAT_LEVEL_MAX, FORMAT_LEVEL_MIN, suppo
 pub use image::{Absence, BrokerImage, MetadataImage, TopicImage};
 pub use internal_topic::{InternalTopic, partition_of};
 pub use record::*;
+pub(crate) use recovery::RECOVERY_TIMEOUT;
 pub use replay::{ReplayError, Replayed};

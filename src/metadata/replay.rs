@@ -309,7 +309,9 @@ impl MetadataImage {
             ));
         }
         let (old, new) = (std::mem::replace(slot, record.state.clone()), &record.state);
-        let was_complete = |node| old.isr.contains(&node) || old.elr.contains(&node);
+        let was_complete = |node| {
+            old.isr.contains(&node) || (old.elr.contains(&node) && !self.is_unverified(&old, node))
+        };
         // The end of a reassignment has others lead than before, who joined the ISR in the same change.
         let is_unclean = new.recovery == LeaderRecovery::Recovering
             && new.leader.known().is_some_and(|it| it != old.leader && !was_complete(it));

@@ -48,7 +48,10 @@ impl PartitionImage {
         if self.partition_epoch != old.partition_epoch.next() {
             return Err("its partition epoch is not the next one");
         }
-        if self.leader_epoch != old.leader_epoch && self.leader_epoch != old.leader_epoch.next() {
+        // An election that compares logs may skip epochs.
+        let is_elected = old.leader == NodeId::NONE && self.leader != NodeId::NONE;
+        let skips = is_elected && self.leader_epoch > old.leader_epoch;
+        if ![old.leader_epoch, old.leader_epoch.next()].contains(&self.leader_epoch) && !skips {
             return Err("its leader epoch is neither the same nor the next one");
         }
         if self.leader != old.leader && self.leader_epoch == old.leader_epoch {

@@ -358,6 +358,11 @@ impl ControllerLoop {
                     }
                 });
             }
+            ControllerRequest::ReportLogs(request) => {
+                let now = self.now();
+                self.liveness.log_reports.on_report(&image, request, now);
+                self.enqueue(DecisionRequest::Call(call), Some(answering));
+            }
             ControllerRequest::AddVoter { .. }
             | ControllerRequest::RemoveVoter { .. }
             | ControllerRequest::TransferController { .. } => {

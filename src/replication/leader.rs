@@ -361,6 +361,12 @@ impl Leader {
 
     /// Takes over replicas, ISR and partition epoch; keeps what is known of replicas that stay.
     fn install(&mut self, image: &PartitionImage, context: Context<'_>) {
+        assert!(image.leader_epoch == self.epoch, "INV-3: {image:?} is of another leadership");
+        assert!(image.partition_epoch >= self.partition_epoch, "INV-2: {image:?} goes back");
+        assert!(
+            image.isr.contains(&self.me) && image.isr.iter().all(|it| image.replicas.contains(it)),
+            "INV-4: the ISR of {image:?} lacks its leader or has an unassigned member"
+        );
         self.partition_epoch = image.partition_epoch;
         self.replica_count = image.replicas.len();
         self.settled_count = image.settled_count();
@@ -498,6 +504,7 @@ impl Leader {
         if target <= self.high_watermark {
             return Effects::NONE;
         }
+        assert!(target <= self.ends.end, "INV-11: high watermark {target} is past {:?}", self.ends);
         self.high_watermark = target;
         Effects { high_watermark: Some(target), ..Effects::NONE }
     }

@@ -331,6 +331,7 @@ impl Service {
             | ControllerRequest::Heartbeat(_)
             | ControllerRequest::AlterPartition(_)
             | ControllerRequest::ReportOffline(_)
+            | ControllerRequest::ReportLogs(_)
             | ControllerRequest::AllocateProducerIds { .. } => {
                 let message = "only nodes may ask this, on the peers port";
                 return Err(Refusal::new(ErrorCode::InvalidRequest, message));

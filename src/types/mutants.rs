@@ -24,6 +24,8 @@ pub enum Mutant {
     RetryFailedSync,
     /// A new controller answers before its own first entry is applied (KAFKA-12619).
     ServeBeforeOwnTerm,
+    /// A restarted replica leads without a comparison of logs, even from an old copy of its disk.
+    TrustRestartedDisk,
 }
 
 impl Mutant {

@@ -21,5 +21,6 @@ mod growth;
 mod limits;
 mod recovery;
 mod restart;
+mod stale_disk;
 mod tools;
 mod topics;

@@ -14,6 +14,8 @@ pub trait PartitionEvents: Send + Sync {
     fn unclean_epoch(&self, partition: TopicIdPartition) -> Option<LeaderEpoch>;
     /// The partition has a proposal for the controller: send its `pending_alter` until there is an answer.
     fn isr_change_wanted(&self, partition: TopicIdPartition);
+    /// The partition has no leader, or a contested one: report its log position to the controller.
+    fn comparison_wanted(&self, _partition: TopicIdPartition) {}
     /// Put the partition into the set that is ticked, every 100 ms or so.
     fn tick_wanted(&self, partition: TopicIdPartition);
 }

@@ -80,6 +80,9 @@ impl Partition {
                 let effects = Effects { high_watermark: Some(known), ..Effects::NONE };
                 self.take_effects(state, effects, after);
             }
+            if std::mem::take(&mut state.was_compared) {
+                self.warn_if_stale(state, fetch_offset);
+            }
             if log_start_offset > ends.start && log_start_offset <= ends.end {
                 self.log.raise_start_offset(log_start_offset)?;
             }
@@ -150,9 +153,10 @@ impl Partition {
         state: &mut State,
         reset: Result<Reset, FollowerRefusal>,
     ) -> Result<(), FollowerError> {
+        let is_saved = self.save_uncompared(state, &reset)?;
         let reset = match reset {
             Err(FollowerRefusal::BelowHighWatermark { offset, high_watermark })
-                if self.is_of_before_unclean_election() =>
+                if is_saved || self.is_of_before_unclean_election() =>
             {
                 warn!(
                     partition = %self.name(), high_watermark, %offset,

@@ -39,6 +39,9 @@ impl Partition {
                 log_start_offset: ends.start,
                 end_offset: ends.end,
             };
+            if self.is_contested_by(state, follower, subscription, context) {
+                return Err(refused(ErrorCode::NotLeaderOrFollower));
+            }
             let slot = subscription.slot;
             let fetch = FollowerFetch {
                 node: follower,

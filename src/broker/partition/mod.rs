@@ -7,6 +7,7 @@
 //! Invariant: under the lock there is no waiting except for the append itself, and no call back into this partition.
 //! An idle partition has no task and no timer: one whose state time may change asks to be ticked.
 
+mod comparison;
 mod coordinate;
 mod error;
 mod events;
@@ -117,6 +118,7 @@ impl Partition {
             match applied.change {
                 RoleChange::Leader { epoch, new_epoch: true } => {
                     state.forget_streams();
+                    state.was_compared = false;
                     self.log.assign_epoch(epoch, ends.end);
                     if ends.durable < ends.end {
                         self.log.flush_soon();
@@ -131,6 +133,9 @@ impl Partition {
                     }
                 }
                 RoleChange::Follower { .. } | RoleChange::Ignored => {}
+            }
+            if applied.change == RoleChange::NoLeader {
+                self.events.comparison_wanted(self.id);
             }
             if applied.lost_leadership && !mutated!(AcknowledgeUnderStaleEpoch) {
                 state.fail_waiters(self.me, after);

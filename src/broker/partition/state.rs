@@ -32,6 +32,10 @@ pub(super) struct State {
     pub(super) fetches: FetchQueue,
     /// Wait for the log start of other replicas.
     pub(super) trims: Vec<Trim>,
+    /// Followers that came back with a longer log than this leader's, and in which leader epoch.
+    pub(super) contests: Vec<(NodeId, LeaderEpoch)>,
+    /// The log position was reported for an election, and no leader has sent records since.
+    pub(super) was_compared: bool,
 }
 
 /// A replica that is read from.
@@ -104,6 +108,8 @@ impl State {
             durable: ProduceQueue::default(),
             fetches: FetchQueue::default(),
             trims: Vec::new(),
+            contests: Vec::new(),
+            was_compared: false,
         }
     }
 

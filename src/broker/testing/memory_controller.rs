@@ -124,6 +124,10 @@ impl MemoryController {
     }
 
     fn on_call(&self, call: ControllerCall) -> Result<ControllerReply, Refusal> {
+        if let ControllerRequest::ReportLogs(request) = &call.request {
+            let now = time::now().duration_since(self.started);
+            self.liveness.lock().log_reports.on_report(&self.image(), request, now);
+        }
         let ControllerRequest::Heartbeat(request) = &call.request else {
             return self.decide(&DecisionRequest::Call(call));
         };

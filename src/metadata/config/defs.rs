@@ -4,6 +4,7 @@ use std::fmt;
 
 use self::ConfigKind::{Boolean, Choice, Int, List, Long, Ratio, Replicas};
 use super::throttle::MOVE_RATE;
+use crate::metadata::recovery::{RECOVERY_TIMEOUT, RECOVERY_TIMEOUT_DEFAULT};
 
 /// One config.
 #[derive(Debug, PartialEq, Eq)]
@@ -103,6 +104,12 @@ const BROKER_DEFS: &[ConfigDef] = &[
         "Most bytes in a second that the broker copies to move replicas between its log \
              directories.",
     ),
+    config(RECOVERY_TIMEOUT, Long { min: -1 }, RECOVERY_TIMEOUT_DEFAULT)
+        .on_brokers(RECOVERY_TIMEOUT)
+        .doc(
+            "How long an election that rests on the disk of one restarted replica waits for the \
+             other replicas; -1 is no limit.",
+        ),
 ];
 
 /// What can be set for a group, by name. Its name on brokers is that of the value for all groups.

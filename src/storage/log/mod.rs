@@ -18,6 +18,7 @@ mod relocate;
 mod replace;
 mod replay;
 mod retention;
+mod tail;
 mod transactions;
 mod truncate;
 

@@ -1,0 +1,140 @@
+//! A replica's part in elections that compare logs (`docs/recovery.md`).
+
+use tracing::{error, warn};
+
+use super::Partition;
+use super::error::FollowerError;
+use super::state::State;
+use crate::controller::{LogPosition, Provenance, spans_epoch_gap};
+use crate::protocol::native::Subscription;
+use crate::replication::{Context, FollowerRefusal, Reset};
+use crate::types::probes::mark;
+use crate::types::{LeaderEpoch, NodeId, Offset};
+
+/// Leader epochs in a report. Logs that differ by more are told apart by their high watermarks.
+const EPOCHS_MAX: usize = 16;
+
+impl Partition {
+    /// Whether the controller needs this replica's log position.
+    pub(crate) fn awaits_comparison(&self) -> bool {
+        self.state.lock().awaits_comparison()
+    }
+
+    /// `None` unless the controller needs it and the whole log is durable and readable.
+    pub(crate) fn log_position(&self) -> Option<LogPosition> {
+        let mut state = self.state.lock();
+        let ends = self.log_ends();
+        if !state.awaits_comparison() || self.log.is_damaged() {
+            return None;
+        }
+        if ends.durable < ends.end && state.replica.current_leader().is_none() {
+            self.log.flush_soon();
+            return None;
+        }
+        state.was_compared = true;
+        Some(LogPosition {
+            partition: self.id,
+            leader_epoch: state.replica.leader_epoch(),
+            start_offset: ends.start,
+            high_watermark: state.replica.high_watermark().min(ends.end),
+            end_offset: ends.end,
+            epochs: self.log.recent_epochs(EPOCHS_MAX),
+            provenance: Provenance::default(),
+        })
+    }
+
+    /// After the first push since a comparison, which found this log to end at `end`.
+    pub(super) fn warn_if_stale(&self, state: &State, end: Offset) {
+        let epoch = self.log.epoch_of(end).filter(|_| end < self.log.end_offset());
+        if epoch.is_some_and(|epoch| epoch < state.replica.leader_epoch()) {
+            warn!(partition = %self.name(), end, "replica is stale; catching up from the elected leader");
+        }
+    }
+
+    /// Whether some replica missed an election since this log's last record.
+    fn predates_partial_election(&self, state: &State) -> bool {
+        spans_epoch_gap(self.last_record_epoch(), state.replica.leader_epoch())
+    }
+
+    fn last_record_epoch(&self) -> LeaderEpoch {
+        self.log.epoch_of(self.log.end_offset() - 1).unwrap_or(LeaderEpoch::NONE)
+    }
+
+    /// Whether a follower must keep its log for now: it is longer than this leader's, the election missed it, and
+    /// nothing has been written since. The leader then asks for a new comparison, once per follower.
+    pub(super) fn is_contested_by(
+        &self,
+        state: &mut State,
+        follower: NodeId,
+        subscription: &Subscription,
+        context: Context<'_>,
+    ) -> bool {
+        let epoch = state.replica.leader_epoch();
+        let is_ahead = subscription.leader_epoch == epoch
+            && subscription.fetch_offset > self.log.end_offset()
+            && state.replica.leader_mut().is_some()
+            && spans_epoch_gap(subscription.last_fetched_epoch, epoch)
+            && self.predates_partial_election(state);
+        if !is_ahead {
+            return false;
+        }
+        if let Some((_, since)) = state.contests.iter().find(|(node, _)| *node == follower) {
+            return *since == epoch;
+        }
+        // Only an active broker takes part in a comparison.
+        if (context.active)(follower).is_some() {
+            mark!("a returning replica contests an election");
+            warn!(
+                partition = %self.name(), %follower, follower_end = subscription.fetch_offset,
+                end = self.log.end_offset(),
+                "a returning replica has a longer log; requesting a new election"
+            );
+            state.contests.push((follower, epoch));
+            self.events.comparison_wanted(self.id);
+        }
+        true
+    }
+
+    /// Before a follower truncates records that an election did not see, saves them: they may have been acknowledged.
+    /// Returns whether the log is of that kind, and may be cut below its high watermark.
+    pub(super) fn save_uncompared(
+        &self,
+        state: &State,
+        reset: &Result<Reset, FollowerRefusal>,
+    ) -> Result<bool, FollowerError> {
+        let from: Offset = match *reset {
+            Ok(Reset::TruncateTo(offset))
+            | Err(FollowerRefusal::BelowHighWatermark { offset, .. }) => offset,
+            _ => return Ok(false),
+        };
+        let (partition, to) = (self.name(), self.log.end_offset());
+        if from >= to || !self.predates_partial_election(state) {
+            return Ok(false);
+        }
+        if self.log.is_damaged() || self.log.start_offset() >= to {
+            return Ok(true);
+        }
+        let saved = self.log.save_tail(from)?;
+        let saved = saved.display();
+        if reset.is_ok() {
+            warn!(
+                %partition, from, to, %saved,
+                "saved records that the leader lacks before truncating; `kontiki log dump` reads them"
+            );
+        } else {
+            error!(
+                %partition, from, to, %saved,
+                "the leader was elected without committed records; `kontiki log import` restores the saved copy"
+            );
+        }
+        Ok(true)
+    }
+}
+
+impl State {
+    fn awaits_comparison(&self) -> bool {
+        let epoch = self.replica.leader_epoch();
+        self.replica.current_leader().is_none()
+            || self.contests.iter().any(|(_, since)| *since == epoch)
+    }
+}

@@ -1,0 +1,168 @@
+//! Which replica of a leaderless partition leads, given the logs reported so far, and whether to wait for more.
+
+use std::time::Duration;
+
+use super::reports::LogReports;
+use super::{LogPosition, spans_epoch_gap};
+use crate::metadata::{MetadataImage, PartitionImage};
+use crate::types::probes::mark;
+use crate::types::{NodeId, TopicIdPartition};
+
+/// How long an election that has enough evidence still waits for the remaining replicas.
+const GRACE: Duration = Duration::from_secs(2);
+
+type Report<'a> = (NodeId, &'a LogPosition);
+
+#[derive(Debug)]
+pub(super) struct Choice<'a> {
+    pub(super) leader: NodeId,
+    pub(super) log: &'a LogPosition,
+    /// The log is that of an eligible leader replica, or a continuation of it.
+    pub(super) is_clean: bool,
+    /// Some replica was not compared.
+    pub(super) is_partial: bool,
+}
+
+/// `None`: the partition stays leaderless for now.
+pub(super) fn choose<'a>(
+    image: &'a MetadataImage,
+    reports: &'a LogReports,
+    id: TopicIdPartition,
+) -> Option<Choice<'a>> {
+    let (topic, state) = image.topic_and_partition(id)?;
+    let round = reports.round(id, state.leader_epoch)?;
+    let reported = state.replicas.iter().filter_map(|node| {
+        let (broker_epoch, log) = round.logs.get(node)?;
+        let is_current = image.broker(*node)?.broker_epoch == *broker_epoch;
+        (is_current && image.can_serve(*node, id)).then_some((*node, log))
+    });
+    let field = Field {
+        image,
+        id,
+        state,
+        reported: reported.collect(),
+        isr_at_outage: reports.isr_at_outage(image, id),
+    };
+    let is_due = |wait: Duration| round.age >= wait || field.has_all_answers();
+    let unclean = || image.allows_unclean_election(&topic.name).then(|| field.among_all())?;
+    match field.among_eligible().or_else(|| field.among_last_known()) {
+        Some((choice, wait)) if is_due(wait) => Some(choice),
+        Some((choice, _)) => unclean().filter(|_| is_due(GRACE)).and(Some(choice)),
+        None => unclean().filter(|_| is_due(GRACE) || field.has_live_answers()),
+    }
+}
+
+/// The replicas of one partition.
+struct Field<'a> {
+    image: &'a MetadataImage,
+    id: TopicIdPartition,
+    state: &'a PartitionImage,
+    /// Those that can lead and have reported, in order of preference.
+    reported: Vec<Report<'a>>,
+    isr_at_outage: &'a [NodeId],
+}
+
+impl<'a> Field<'a> {
+    /// The choice if an eligible leader replica has reported, and how long to wait for absent replicas.
+    fn among_eligible(&self) -> Option<(Choice<'a>, Duration)> {
+        let eligible = self.select(|node, _| self.state.elr.contains(&node));
+        let candidate = self.best(&eligible)?;
+        if eligible.len() >= 2 {
+            // At most one of the two disks is stale.
+            return Some((self.choice(self.longest_from(candidate), true), GRACE));
+        }
+        let proven = self.most_committed(candidate, &self.reported);
+        let best = self.longest_from(proven);
+        let is_stale = proven.0 != candidate.0;
+        let witnesses = self.select(|node, log| node != candidate.0 && self.is_witness(node, log));
+        let wait = if !witnesses.is_empty() {
+            GRACE
+        } else if is_stale && self.state.elr.len() > 1 {
+            // The only copy known to be complete is elsewhere.
+            return None;
+        } else if candidate.1.provenance.stopped_cleanly && !is_stale {
+            GRACE
+        } else {
+            self.image.recovery_timeout()
+        };
+        Some((self.choice(best, !is_stale || best.1.extends(candidate.1)), wait))
+    }
+
+    /// The choice if no eligible leader replica is left: each may have lost its unsynced tail, or its disk.
+    fn among_last_known(&self) -> Option<(Choice<'a>, Duration)> {
+        let candidates = self.select(|node, log| {
+            self.state.last_known_elr.contains(&node)
+                || log.provenance.is_latest
+                || self.is_witness(node, log)
+        });
+        let candidate = self.best(&candidates).filter(|_| self.state.elr.is_empty())?;
+        let best = self.longest_from(self.most_committed(candidate, &self.reported));
+        Some((self.choice(best, false), self.image.recovery_timeout()))
+    }
+
+    /// The choice under `unclean.leader.election.enable`.
+    fn among_all(&self) -> Option<Choice<'a>> {
+        let settled = self.select(|node, _| !self.state.adding.contains(&node));
+        // The operator has accepted the loss of whatever the absent replicas hold.
+        Some(Choice { is_partial: false, ..self.choice(self.best(&settled)?, false) })
+    }
+
+    fn choice(&self, (leader, log): Report<'a>, is_clean: bool) -> Choice<'a> {
+        Choice { leader, log, is_clean, is_partial: !self.has_all_answers() }
+    }
+
+    fn select(&self, is_wanted: impl Fn(NodeId, &LogPosition) -> bool) -> Vec<Report<'a>> {
+        self.reported.iter().copied().filter(|(node, log)| is_wanted(*node, log)).collect()
+    }
+
+    fn is_witness(&self, node: NodeId, log: &LogPosition) -> bool {
+        self.isr_at_outage.contains(&node) && log.provenance.was_complete
+    }
+
+    /// Replicas that have reported neither a log nor a failure.
+    fn silent(&self) -> impl Iterator<Item = NodeId> {
+        self.state.replicas.iter().copied().filter(|node| {
+            self.image.is_online(*node, self.id)
+                && self.reported.iter().all(|(reporter, _)| reporter != node)
+        })
+    }
+
+    fn has_all_answers(&self) -> bool {
+        self.silent().next().is_none()
+    }
+
+    fn has_live_answers(&self) -> bool {
+        !self.silent().any(|node| self.image.is_active(node))
+    }
+
+    fn best(&self, among: &[Report<'a>]) -> Option<Report<'a>> {
+        let highest = among.iter().rev().max_by_key(|(_, log)| log.rank())?;
+        Some(self.most_committed(*highest, among))
+    }
+
+    /// `first`, unless another log has committed records that it lacks.
+    fn most_committed(&self, first: Report<'a>, among: &[Report<'a>]) -> Report<'a> {
+        among.iter().fold(first, |best, other| {
+            if self.is_overruled(other.1, best.1) || !other.1.disproves(best.1) {
+                return best;
+            }
+            mark!("a restarted replica lacks committed records");
+            *other
+        })
+    }
+
+    /// Whether `log` predates an election that went ahead without its records, and `best` has records from after it.
+    fn is_overruled(&self, log: &LogPosition, best: &LogPosition) -> bool {
+        let (old, new) = (log.last_epoch(), best.last_epoch());
+        let unclean = self.image.unclean.get(&self.id);
+        !log.epochs.is_empty()
+            && (spans_epoch_gap(old, new) || unclean.is_some_and(|at| old < *at && *at <= new))
+    }
+
+    /// The longest continuation of a log. A replica outside the ELR may have a higher last epoch and still lack
+    /// committed records (figure 8 of the Raft paper), so rank alone never elects it.
+    fn longest_from(&self, first: Report<'a>) -> Report<'a> {
+        let longer = self.select(|_, log| log.extends(first.1) && !self.is_overruled(log, first.1));
+        self.best(&longer).unwrap_or(first)
+    }
+}

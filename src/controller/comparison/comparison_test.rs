@@ -1,0 +1,213 @@
+//! Elections after restarts, from registration to leader.
+
+use std::time::Duration;
+
+use super::*;
+use crate::controller::test_support::{CLUSTER, World};
+use crate::controller::{ControllerRequest, RegisterBrokerRequest};
+use crate::metadata::RECOVERY_TIMEOUT;
+use crate::metadata::test_support::{nodes, registration, uuid};
+use crate::types::{BrokerEpoch, ConfigResource, TopicIdPartition};
+
+fn id() -> TopicIdPartition {
+    TopicIdPartition { topic_id: uuid(7), partition: 0 }
+}
+
+fn log(epochs: &[(i32, i64)], high_watermark: i64, end_offset: i64) -> LogPosition {
+    LogPosition {
+        partition: id(),
+        leader_epoch: LeaderEpoch::NONE,
+        start_offset: 0,
+        high_watermark,
+        end_offset,
+        epochs: epochs.iter().map(|(epoch, first)| (LeaderEpoch(*epoch), *first)).collect(),
+        provenance: Provenance { was_complete: true, ..Provenance::default() },
+    }
+}
+
+/// One epoch, and no high watermark checkpoint yet.
+fn plain(end: i64) -> LogPosition {
+    log(&[(0, 0)], 0, end)
+}
+
+/// All brokers are down. Those in `earlier` were fenced before the others died.
+fn outage(replicas: &[i32], earlier: &[i32]) -> World {
+    let mut world = World::new(3);
+    world.image.features.insert("metadata.version".to_owned(), 2);
+    world.create("t", 7, &[replicas]);
+    earlier.iter().for_each(|node| world.fence(*node));
+    world.liveness.on_elected(&world.image, Duration::ZERO);
+    (1..=3).for_each(|node| world.fence(node));
+    world
+}
+
+fn restart_with(world: &mut World, node: i32, change: impl FnOnce(&mut RegisterBrokerRequest)) {
+    let mut registration = registration(node, 0);
+    registration.incarnation = uuid(u8::try_from(100 + world.image.index).unwrap());
+    registration.features.insert("metadata.version".to_owned(), (1, 2));
+    let mut request = RegisterBrokerRequest {
+        cluster_id: uuid(CLUSTER),
+        registration,
+        previous_broker_epoch: world.epoch(node),
+        unread_dirs: 0,
+        accepts_lost_dirs: true,
+        supersede: true,
+    };
+    change(&mut request);
+    world.call(ControllerRequest::RegisterBroker(request)).unwrap();
+    world.unfence(node).unwrap();
+}
+
+/// Returns the leader.
+fn report(world: &mut World, node: i32, mut log: LogPosition, seconds: u64) -> i32 {
+    log.leader_epoch = world.partition(7, 0).leader_epoch;
+    let request = ReportLogsRequest {
+        node_id: NodeId(node),
+        broker_epoch: world.epoch(node),
+        logs: vec![log],
+    };
+    world.liveness.log_reports.on_report(&world.image, &request, Duration::from_secs(seconds));
+    world.call(ControllerRequest::ReportLogs(request)).unwrap();
+    world.partition(7, 0).leader.0
+}
+
+fn come_back(world: &mut World, node: i32, log: LogPosition) -> i32 {
+    restart_with(world, node, |_| {});
+    report(world, node, log, 0)
+}
+
+fn configure(world: &mut World, key: &str, value: &str) {
+    let configs = world.image.configs.entry(ConfigResource::Cluster).or_default();
+    configs.insert(key.to_owned(), value.to_owned());
+}
+
+#[test]
+fn a_stale_replica_never_wins_in_any_start_order() {
+    for order in [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]] {
+        for (stale, third_returns) in (1..=3).flat_map(|node| [(node, true), (node, false)]) {
+            let of = |node| plain(if node == stale { 10 } else { 100 });
+            let mut world = outage(&[1, 2, 3], &[]);
+            let epoch = world.partition(7, 0).leader_epoch;
+            assert_eq!(come_back(&mut world, order[0], of(order[0])), -1);
+            assert_eq!(come_back(&mut world, order[1], of(order[1])), -1);
+            let leader = match third_returns {
+                true => come_back(&mut world, order[2], of(order[2])),
+                false => report(&mut world, order[0], of(order[0]), 2),
+            };
+            assert!(leader > 0 && leader != stale, "{order:?}, stale {stale}: {leader}");
+            assert_eq!(spans_epoch_gap(epoch, world.partition(7, 0).leader_epoch), !third_returns);
+            assert!(world.image.unclean.is_empty());
+        }
+    }
+}
+
+#[test]
+fn a_replica_that_stayed_up_leads_without_a_comparison() {
+    let mut world = outage(&[1, 2, 3], &[]);
+    world.unfence(3).unwrap();
+    assert_eq!(world.partition(7, 0).leader, NodeId(3));
+}
+
+#[test]
+fn one_uncorroborated_disk_waits_for_the_timeout() {
+    for (timeout, leader) in [("20000", 2), ("-1", -1)] {
+        let mut world = outage(&[1, 2, 3], &[1]);
+        configure(&mut world, RECOVERY_TIMEOUT, timeout);
+        come_back(&mut world, 1, plain(5));
+        come_back(&mut world, 2, plain(10));
+        assert_eq!(report(&mut world, 2, plain(10), 19), -1);
+        let explained = world.image.explain("t", 0, &[]).unwrap();
+        assert!(explained.waits_for[0].starts_with("node 3 to come back"), "{explained:?}");
+        assert!(!explained.replicas[1].may_lead);
+        assert_eq!(report(&mut world, 2, plain(10), 20), leader);
+    }
+}
+
+#[test]
+fn a_disk_proven_stale_waits_for_the_complete_replica() {
+    let mut world = outage(&[1, 2, 3], &[1]);
+    come_back(&mut world, 1, log(&[(0, 0)], 50, 50));
+    come_back(&mut world, 2, plain(10));
+    assert_eq!(report(&mut world, 2, plain(10), 3600), -1);
+    assert_eq!(come_back(&mut world, 3, plain(100)), 3);
+}
+
+#[test]
+fn a_later_epoch_outside_the_elr_does_not_win() {
+    let mut world = outage(&[1, 2], &[1]);
+    come_back(&mut world, 1, log(&[(0, 0), (1, 5)], 5, 20));
+    assert_eq!(come_back(&mut world, 2, log(&[(0, 0)], 5, 10)), 2);
+}
+
+#[test]
+fn committed_records_outside_the_elr_do() {
+    let mut world = outage(&[1, 2], &[1]);
+    come_back(&mut world, 1, log(&[(0, 0), (1, 5)], 8, 8));
+    assert_eq!(come_back(&mut world, 2, log(&[(0, 0)], 5, 10)), 1);
+}
+
+#[test]
+fn after_losing_all_page_caches_the_longest_log_leads() {
+    let mut world = outage(&[1, 2, 3], &[]);
+    for (node, end, leader) in [(3, 70, -1), (2, 90, -1), (1, 80, 2)] {
+        restart_with(&mut world, node, |it| it.previous_broker_epoch = BrokerEpoch::NONE);
+        assert_eq!(report(&mut world, node, plain(end), 0), leader);
+    }
+    assert!(world.image.unclean.contains_key(&id()));
+}
+
+#[test]
+fn a_configured_unclean_election_takes_the_longest_log() {
+    let mut world = outage(&[1, 2, 3], &[]);
+    world.unfence(3).unwrap();
+    configure(&mut world, "min.insync.replicas", "1");
+    world.rejoin(id(), 1);
+    world.unfence(1).unwrap();
+    world.fence(1);
+    world.fence(3);
+    assert_eq!(world.partition(7, 0).elr, nodes(&[3]));
+    come_back(&mut world, 1, plain(5));
+    assert_eq!(come_back(&mut world, 2, plain(9)), -1);
+    configure(&mut world, "unclean.leader.election.enable", "true");
+    assert_eq!(report(&mut world, 1, plain(5), 0), 2);
+}
+
+#[test]
+fn a_contested_leader_hands_over_to_the_longer_log() {
+    let mut world = outage(&[1, 2, 3], &[]);
+    come_back(&mut world, 1, plain(10));
+    come_back(&mut world, 2, plain(10));
+    assert_eq!(report(&mut world, 2, plain(10), 2), 2);
+    restart_with(&mut world, 3, |_| {});
+    assert_eq!(report(&mut world, 2, plain(10), 9), -1);
+    for (node, end, leader) in [(1, 10, -1), (2, 10, -1), (3, 100, 3)] {
+        assert_eq!(report(&mut world, node, plain(end), 9), leader);
+    }
+}
+
+#[test]
+fn a_single_replica_leads_only_from_its_current_disk() {
+    let wiped = |it: &mut RegisterBrokerRequest| it.registration.directory_ids = vec![uuid(99)];
+    let older = |it: &mut RegisterBrokerRequest| it.previous_broker_epoch.0 -= 1;
+    for damage in [wiped, older] {
+        let mut world = outage(&[2], &[2]);
+        restart_with(&mut world, 2, |_| {});
+        assert_eq!(world.partition(7, 0).leader, NodeId(2));
+        restart_with(&mut world, 2, damage);
+        report(&mut world, 2, plain(3), 0);
+        assert_eq!(report(&mut world, 2, plain(3), 3600), -1);
+        let mut current = plain(10);
+        current.provenance.is_latest = true;
+        assert_eq!(come_back(&mut world, 2, current), 2);
+    }
+}
+
+#[test]
+fn removing_an_unreadable_directory_counts_as_its_loss() {
+    let mut world = outage(&[2], &[2]);
+    restart_with(&mut world, 2, |it| it.registration.directory_ids.push(uuid(99)));
+    restart_with(&mut world, 2, |it| it.unread_dirs = 1);
+    assert_eq!(world.partition(7, 0).leader, NodeId(2));
+    restart_with(&mut world, 2, |_| {});
+    assert_eq!(report(&mut world, 2, log(&[], 0, 0), 0), -1);
+}

@@ -1,0 +1,30 @@
+//! What the metadata says about elections that compare logs (`docs/recovery.md`).
+
+use std::time::Duration;
+
+use super::{MetadataImage, PartitionImage};
+use crate::types::{ConfigResource, NodeId};
+
+/// How long an election that rests on one replica's disk waits for the other replicas.
+pub(crate) const RECOVERY_TIMEOUT: &str = "unclean.recovery.timeout.ms";
+pub(super) const RECOVERY_TIMEOUT_DEFAULT: &str = "20000";
+
+impl MetadataImage {
+    /// Whether replicas of restarted brokers lead only after a comparison of logs.
+    pub(crate) fn compares_logs(&self) -> bool {
+        self.format_level() >= 2
+    }
+
+    /// Whether the replica was complete until its broker restarted, and has not been compared since.
+    pub(crate) fn is_unverified(&self, state: &PartitionImage, node: NodeId) -> bool {
+        state.last_known_elr.contains(&node) && self.compares_logs()
+    }
+
+    /// [`Duration::MAX`] where the config is -1.
+    pub(crate) fn recovery_timeout(&self) -> Duration {
+        let configs = self.configs.get(&ConfigResource::Cluster);
+        let value = configs.and_then(|configs| configs.get(RECOVERY_TIMEOUT));
+        let value = value.map_or(RECOVERY_TIMEOUT_DEFAULT, String::as_str);
+        value.parse().map_or(Duration::MAX, Duration::from_millis)
+    }
+}

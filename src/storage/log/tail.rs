@@ -1,0 +1,50 @@
+//! The end of a log, as elections need it: its recent leader epochs, and a copy of records about to be truncated.
+
+use std::path::{Path, PathBuf};
+
+use super::super::dirs::put_away_name;
+use super::super::segment::file_name;
+use super::super::{ReadError, Result, fs};
+use super::PartitionLog;
+use crate::types::{LeaderEpoch, Offset};
+
+/// Size of the files of a copy, each of which passes through memory.
+const COPY_FILE_SIZE: usize = 16 << 20;
+
+impl PartitionLog {
+    /// The last `count_max` leader epochs that have records, each with its first offset, ascending.
+    pub(crate) fn recent_epochs(&self, count_max: usize) -> Vec<(LeaderEpoch, Offset)> {
+        let (epochs, end) = (self.epochs.lock(), self.end_offset());
+        let count = epochs.entries().partition_point(|(_, first)| *first < end);
+        epochs.entries()[count.saturating_sub(count_max)..count].to_vec()
+    }
+
+    /// Copies the records from `offset` on into a new `-stray` directory, durably.
+    pub(crate) fn save_tail(&self, offset: Offset) -> Result<PathBuf> {
+        let parent = self.dir().path.clone();
+        let target = parent.join(put_away_name(&self.name, "stray"));
+        fs::create_dir(&target)?;
+        let copied = self.copy_records(offset, &target).and_then(|()| fs::sync_dir(&parent));
+        if copied.is_err() {
+            fs::remove_tree_if_exists(&target)?;
+        }
+        copied.map(|()| target)
+    }
+
+    fn copy_records(&self, offset: Offset, target: &Path) -> Result<()> {
+        let (mut next, end) = (offset.max(self.start_offset()), self.end_offset());
+        let mut bytes = Vec::new();
+        while next < end {
+            let slice =
+                self.read(next, end, COPY_FILE_SIZE, true).map_err(ReadError::into_storage)?;
+            if slice.is_empty() {
+                break;
+            }
+            bytes.clear();
+            slice.read_into(&mut bytes).map_err(ReadError::into_storage)?;
+            fs::replace(&target.join(file_name(next, "log")), &bytes, fs::Durable::Now)?;
+            next = slice.next_offset;
+        }
+        Ok(())
+    }
+}
