@@ -88,9 +88,26 @@ impl Envelope {
         out
     }
 
-    /// Checks the envelope and decodes what it holds.
+    /// Checks the envelope and decodes what it holds. `T` is the layout of this version, so older versions are refused.
     pub fn open<T: DeserializeOwned>(&self, bytes: &[u8]) -> Result<T, Error> {
-        decode(self.what, self.open_bytes(bytes)?, self.size_max)
+        match self.open_versioned(bytes)? {
+            (version, body) if version == self.version => decode(self.what, body, self.size_max),
+            (version, _) => Err(self.unreadable(version)),
+        }
+    }
+
+    /// Checks the envelope and returns its version and body, for a caller that knows the layout of each version.
+    pub(crate) fn open_versioned<'a>(&self, bytes: &'a [u8]) -> Result<(u16, &'a [u8]), Error> {
+        let body = self.open_bytes(bytes)?;
+        match u16::from_be_bytes([bytes[4], bytes[5]]) {
+            0 if self.version > 0 => Err(self.unreadable(0)),
+            version => Ok((version, body)),
+        }
+    }
+
+    fn unreadable(&self, version: u16) -> Error {
+        let reason = format!("version {version} cannot be read as version {}", self.version);
+        Error::Malformed { what: self.what, reason }
     }
 
     /// Checks the envelope and returns the body.
@@ -146,6 +163,15 @@ mod tests {
             }
             assert!(ENVELOPE.open::<(u32, String)>(&sealed[..position]).is_err());
         }
+    }
+
+    #[test]
+    fn an_older_version_is_not_read_with_the_current_layout() {
+        let sealed = |version| Envelope { version, ..ENVELOPE }.seal(&7_u8);
+        let error = ENVELOPE.open::<u8>(&sealed(1)).unwrap_err();
+        assert!(error.to_string().contains("version 1 cannot be read as version 2"), "{error}");
+        assert_eq!(ENVELOPE.open_versioned(&sealed(1)), Ok((1, &[7][..])));
+        assert!(ENVELOPE.open_versioned(&sealed(0)).is_err());
     }
 
     #[test]

@@ -8,6 +8,7 @@ use super::connect::{Connect, OUTDATED, is_current};
 use super::error::Failure;
 use super::output::{count, table};
 use super::quorum;
+use super::upgrade::{self, UpgradeCommand};
 use crate::client::ClusterView;
 use crate::protocol::native::{PartitionView, QuorumStatus};
 
@@ -28,10 +29,15 @@ enum ClusterCommand {
         after_help = "Example:\n  kontiki cluster status || echo 'look at it'"
     )]
     Status,
+    /// Follow a rolling upgrade, and finalize it
+    #[command(subcommand)]
+    Upgrade(UpgradeCommand),
 }
 
 pub(super) async fn run(args: ClusterArgs) -> Result<(), Failure> {
-    let ClusterCommand::Status = args.command;
+    if let ClusterCommand::Upgrade(command) = args.command {
+        return upgrade::run(&args.connect, command).await;
+    }
     let admin = args.connect.client().await?.admin();
     let is_outdated = !is_current(&admin).await;
     let (view, status) = (admin.describe_cluster().await?, admin.quorum_status().await?);

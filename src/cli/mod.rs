@@ -29,6 +29,7 @@ mod server;
 mod topic;
 mod trim;
 mod txn;
+mod upgrade;
 
 use std::future::Future;
 use std::process::ExitCode;

@@ -111,7 +111,7 @@ impl Exchange {
         }
     }
 
-    async fn attempt<Q: Request>(
+    pub(super) async fn attempt<Q: Request>(
         &mut self,
         whom: &Whom,
         version: i16,

@@ -48,6 +48,7 @@ mod retry;
 mod scripted_test;
 mod tools;
 mod transactions;
+mod upgrade;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -162,3 +162,7 @@ fn blockers(image: &MetadataImage, members: &BTreeSet<NodeId>, level: i16) -> Ve
 fn level_record(level: i16) -> MetadataRecord {
     MetadataRecord::FeatureLevel { name: FORMAT_FEATURE.to_owned(), level }
 }
+
+#[cfg(test)]
+#[path = "formats_test.rs"]
+mod tests;

@@ -10,6 +10,8 @@ use super::{MetadataImage, MetadataRecord, RegisterBrokerRecord};
 
 /// The feature that holds the format level, in images and registrations.
 pub const FORMAT_FEATURE: &str = "metadata.version";
+/// The same feature in Kafka's protocol, where the levels of `metadata.version` stand for Kafka's own releases.
+pub(crate) const KAFKA_FORMAT_FEATURE: &str = "kontiki.format.version";
 /// The oldest format level that this build reads and writes.
 pub const FORMAT_LEVEL_MIN: i16 = 1;
 /// The newest format level that this build reads and writes.

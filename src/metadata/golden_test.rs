@@ -1,6 +1,7 @@
 //! Golden bytes of metadata batches, snapshots and the replay digest.
 
-use super::{Explanation, MetadataBatch, MetadataImage, MetadataRecord};
+use super::frozen::ImageV1;
+use super::{Explanation, FORMAT_FEATURE, MetadataBatch, MetadataImage, MetadataRecord};
 use crate::codec::testing::{Golden, samples};
 
 #[test]
@@ -19,7 +20,14 @@ fn snapshots_match_their_golden_bytes() {
         golden = golden.with_bytes(&sample.label, &sample.text, &bytes);
         assert_eq!(MetadataImage::from_snapshot(&bytes), Ok(sample.value));
     }
-    golden.check();
+    let mut image = MetadataImage::default();
+    image.features.insert(FORMAT_FEATURE.to_owned(), 2);
+    let bytes = image.to_snapshot();
+    assert_eq!(MetadataImage::from_snapshot(&bytes), Ok(image));
+    golden
+        .with_bytes("Finalized", "an empty image at level 2", &bytes)
+        .with::<ImageV1>("ImageV1")
+        .check();
 }
 
 #[test]

@@ -10,6 +10,7 @@ pub mod config;
 mod delta;
 mod explain;
 mod format_level;
+mod frozen;
 #[cfg(test)]
 mod golden_test;
 mod image;
@@ -25,8 +26,8 @@ mod well_formed;
 pub use config::{Durability, TimestampType, TopicConfig};
 pub use delta::{BrokerDelta, MetadataDelta, PartitionDelta};
 pub use explain::{Explanation, PartitionState, ReplicaVerdict};
-pub(crate) use format_level::batch_version;
 pub use format_level::{FORMAT_FEATURE, FORMAT_LEVEL_MAX, FORMAT_LEVEL_MIN, supported_features};
+pub(crate) use format_level::{KAFKA_FORMAT_FEATURE, batch_version};
 pub use image::{Absence, BrokerImage, MetadataImage, TopicImage};
 pub use internal_topic::{InternalTopic, partition_of};
 pub use record::*;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use xxhash_rust::xxh3::Xxh3;
 
+use super::frozen::BrokerV1;
 use super::image::{ANSWERS_MAX, ANSWERS_SIZE_MAX};
 use super::{
     Absence, BATCH_VERSION, BrokerChangeRecord, BrokerImage, LeaderRecovery, MetadataBatch,
@@ -363,7 +364,8 @@ impl MetadataImage {
                 MetadataRecord::BrokerChange(record) => record.node_id,
                 _ => continue,
             };
-            hasher.update(&codec::encode(&self.brokers.get(&node_id)));
+            let broker = self.broker(node_id).map(|broker| BrokerV1::freeze(broker));
+            hasher.update(&codec::encode(&broker));
         }
         hasher.digest128()
     }

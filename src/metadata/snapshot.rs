@@ -1,31 +1,38 @@
 //! A snapshot is an image in an envelope. `quorum` stores it and ships it; nobody else sees the bytes.
 
+use std::borrow::Cow;
+
 use super::MetadataImage;
+use super::frozen::ImageV1;
 use crate::codec::{self, Envelope};
 
 /// 1 GiB is far above the image of a million partitions. Version 1 ends before `offline`, version 2 before `unclean` and
-/// `absences`, version 3 before `answers`.
+/// `absences`, version 3 before `answers`. Format level 1 writes version 4. Level 2 writes the same layout as
+/// version 5, which level-1 binaries refuse.
 const SNAPSHOT: Envelope =
-    Envelope { what: "metadata snapshot", magic: *b"KTsn", version: 4, size_max: 1 << 30 };
+    Envelope { what: "metadata snapshot", magic: *b"KTsn", version: 5, size_max: 1 << 30 };
 
 impl MetadataImage {
     /// The bytes of a snapshot.
     pub fn to_snapshot(&self) -> Vec<u8> {
-        SNAPSHOT.seal(self)
+        let version = if self.format_level() == 1 { 4 } else { SNAPSHOT.version };
+        Envelope { version, ..SNAPSHOT }.seal(&ImageV1::freeze(self))
     }
 
     /// Reads what [`MetadataImage::to_snapshot`] wrote.
     pub fn from_snapshot(bytes: &[u8]) -> Result<Self, codec::Error> {
-        let body = SNAPSHOT.open_bytes(bytes)?;
-        let decode = |body| codec::decode(SNAPSHOT.what, body, SNAPSHOT.size_max);
-        let Self { offline, unclean, absences, answers, .. } = Self::default();
-        let added = (unclean, absences);
-        match bytes[4..6] {
-            [0, 1] => decode(&[body, &codec::encode(&(offline, added, answers))].concat()),
-            [0, 2] => decode(&[body, &codec::encode(&(added, answers))].concat()),
-            [0, 3] => decode(&[body, &codec::encode(&answers)].concat()),
-            _ => decode(body),
+        let (version, body) = SNAPSHOT.open_versioned(bytes)?;
+        let missing_lists = match version {
+            1 => 4,
+            2 => 3,
+            3 => 1,
+            _ => 0,
+        };
+        let mut body = Cow::Borrowed(body);
+        for _ in 0..missing_lists {
+            body.to_mut().extend(codec::encode::<[u8]>(&[]));
         }
+        codec::decode(SNAPSHOT.what, &body, SNAPSHOT.size_max).map(ImageV1::thaw)
     }
 }
 

@@ -1,14 +1,15 @@
 //! Kafka's error codes, under Kafka's names.
 
-use serde::{Deserialize, Serialize};
-
 macro_rules! error_codes {
     ($($code:literal $name:ident $kafka:literal,)*) => {
         /// Why a request was refused. `None` is success.
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum ErrorCode { $($name,)* }
 
         impl ErrorCode {
+            pub(super) const VARIANTS: &[Self] = &[$(Self::$name,)*];
+            pub(super) const VARIANT_NAMES: &[&str] = &[$(stringify!($name),)*];
+
             /// The number on Kafka's wire.
             pub fn code(self) -> i16 {
                 match self { $(Self::$name => $code,)* }

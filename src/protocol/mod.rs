@@ -4,6 +4,7 @@
 //! it is read.
 
 mod error_code;
+mod error_encoding;
 pub mod kafka;
 pub mod native;
 

@@ -19,13 +19,14 @@ use openraft::OptionalSend;
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize};
 use sled::IVec;
 
 use super::database::{Batch, Db, Tree, open_database};
 use super::directory;
 use super::log_sync::{LogSync, Waiter};
 use super::raft::{Entry, LogId, TypeConfig, Vote};
+use super::wire::{Freeze, Frozen};
 use crate::codec::{self, Envelope};
 use crate::types::probes::mutated;
 
@@ -52,7 +53,7 @@ const PURGED: &[u8] = b"purged";
 
 /// One piece of an entry, and where it belongs.
 #[derive(Serialize, Deserialize)]
-struct Chunk {
+pub(super) struct Chunk {
     index: u64,
     number: u32,
     count: u32,
@@ -200,8 +201,9 @@ impl Shared {
             if expected < chunk.count {
                 continue;
             }
-            let entry: Entry = codec::decode("entry of the metadata log", &bytes, ENTRY_SIZE_MAX)
-                .map_err(corrupt)?;
+            let Frozen::<Entry>(entry) =
+                codec::decode("entry of the metadata log", &bytes, ENTRY_SIZE_MAX)
+                    .map_err(corrupt)?;
             if entry.log_id.index != index {
                 return Err(io::Error::other(format!("entry {index} is misplaced")));
             }
@@ -232,8 +234,8 @@ impl Shared {
         Ok(())
     }
 
-    fn write_state<T: Serialize>(&self, key: &[u8], value: &T) -> io::Result<()> {
-        self.state.insert(key, STATE.seal(value)).map_err(failed)?;
+    fn write_state<T: Freeze>(&self, key: &[u8], value: &T) -> io::Result<()> {
+        self.state.insert(key, STATE.seal(&value.freeze())).map_err(failed)?;
         Ok(())
     }
 }
@@ -362,7 +364,7 @@ fn key_range(range: &impl RangeBounds<u64>) -> Option<(Key, Key)> {
 }
 
 fn chunks(entry: &Entry) -> Vec<(Key, Vec<u8>)> {
-    let bytes = codec::encode(entry);
+    let bytes = codec::encode(&entry.freeze());
     let index = entry.log_id.index;
     let pieces = bytes.chunks(CHUNK_SIZE);
     let count = u32::try_from(pieces.len()).expect("an entry is far below 2^32 chunks");
@@ -375,9 +377,9 @@ fn chunks(entry: &Entry) -> Vec<(Key, Vec<u8>)> {
         .collect()
 }
 
-fn read_state<T: DeserializeOwned>(state: &Tree, key: &[u8]) -> io::Result<Option<T>> {
+fn read_state<T: Freeze>(state: &Tree, key: &[u8]) -> io::Result<Option<T>> {
     match state.get(key).map_err(failed)? {
-        Some(bytes) => STATE.open(&bytes).map(Some).map_err(corrupt),
+        Some(bytes) => STATE.open(&bytes).map(|Frozen(value)| Some(value)).map_err(corrupt),
         None => Ok(None),
     }
 }

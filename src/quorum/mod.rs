@@ -24,6 +24,8 @@ pub mod directory;
 mod evidence;
 mod formation;
 mod formats;
+#[cfg(test)]
+mod golden_test;
 #[doc(hidden)]
 pub mod log_store;
 #[cfg_attr(feature = "simulation", path = "simulated/log_sync.rs")]
@@ -44,6 +46,7 @@ pub mod snapshot_store;
 pub mod state_machine;
 #[doc(hidden)]
 pub mod transport;
+mod wire;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};

@@ -25,6 +25,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::raft::{Member, Raft, SnapshotMeta, TypeConfig, Vote};
 use super::transport::Transport;
+use super::wire::{self, Freeze, Frozen};
 use crate::metadata::MetadataImage;
 use crate::net::{self, ProbeOutcome, Reply};
 use crate::protocol::native::{Frame, Kind, WireError};
@@ -51,24 +52,27 @@ const SNAPSHOT_CHUNK_SIZE: usize = 1 << 20;
 const SNAPSHOT_SIZE_MAX: u64 = 1 << 30;
 
 #[derive(Serialize, Deserialize)]
-struct Addressed<T> {
+pub(super) struct Addressed<T> {
     to: RaftNodeId,
     message: T,
 }
 
 #[derive(Serialize, Deserialize)]
-struct Ballot {
+pub(super) struct Ballot {
     pre_vote: bool,
+    #[serde(with = "wire")]
     request: VoteRequest<TypeConfig>,
 }
 
 /// The bytes are the payload. Answered by `Option<SnapshotResponse>`, which is there for the last chunk.
 #[derive(Serialize, Deserialize)]
-struct SnapshotChunk {
-    vote: Vote,
-    meta: SnapshotMeta,
-    offset: u64,
-    size: u64,
+pub(super) struct SnapshotChunk {
+    #[serde(with = "wire")]
+    pub(super) vote: Vote,
+    #[serde(with = "wire")]
+    pub(super) meta: SnapshotMeta,
+    pub(super) offset: u64,
+    pub(super) size: u64,
 }
 
 /// Who is a member, and where.
@@ -112,7 +116,7 @@ impl Network {
         member.map_or(&self.first_address, |member| &member.peer).clone()
     }
 
-    async fn call<Q: Serialize, R: DeserializeOwned>(
+    async fn call<Q: Serialize, R: Freeze>(
         &self,
         kind: Kind,
         message: Q,
@@ -122,7 +126,7 @@ impl Network {
         let body = Addressed { to: self.to, message };
         let address = self.address();
         let called = self.factory.transport.call(&address, kind, &body, payload, within);
-        called.await.map_err(|error| match error {
+        called.await.map(|Frozen(reply)| reply).map_err(|error| match error {
             // openraft backs off from nodes that are not there, and tries others again at once.
             net::Error::Lost(_) | net::Error::Timeout(_) => {
                 RPCError::Network(NetworkError::new(&error))
@@ -150,7 +154,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
             true => REPLY_PATIENCE * option.hard_ttl(),
             false => APPEND_TIMEOUT,
         };
-        let answer = self.call(Kind::RaftAppend, request, Bytes::new(), within).await;
+        let answer = self.call(Kind::RaftAppend, Frozen(request), Bytes::new(), within).await;
         if mutated!(CommitOnMinority) && answer.is_err() {
             return Ok(AppendEntriesResponse::Success);
         }
@@ -221,7 +225,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         request: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.call(Kind::RaftTransferLeader, request, Bytes::new(), option.hard_ttl()).await
+        self.call(Kind::RaftTransferLeader, Frozen(request), Bytes::new(), option.hard_ttl()).await
     }
 }
 
@@ -251,9 +255,10 @@ impl RaftService {
         let failed = |error: &dyn std::error::Error| WireError::Failed(error.to_string());
         match frame.kind {
             Kind::RaftAppend => {
-                let request = self.message::<AppendEntriesRequest<TypeConfig>>(&frame)?;
+                let Frozen(request) =
+                    self.message::<Frozen<AppendEntriesRequest<TypeConfig>>>(&frame)?;
                 let response = self.raft.append_entries(request).await;
-                Ok(Reply::new(&response.map_err(|error| failed(&error))?))
+                Ok(Reply::new(&response.map_err(|error| failed(&error))?.freeze()))
             }
             Kind::RaftVote => {
                 let ballot = self.message::<Ballot>(&frame)?;
@@ -261,23 +266,24 @@ impl RaftService {
                     true => self.raft.pre_vote(ballot.request).await,
                     false => self.raft.vote(ballot.request).await,
                 };
-                Ok(Reply::new(&response.map_err(|error| failed(&error))?))
+                Ok(Reply::new(&response.map_err(|error| failed(&error))?.freeze()))
             }
             Kind::RaftTransferLeader => {
-                let request = self.message::<TransferLeaderRequest<TypeConfig>>(&frame)?;
+                let Frozen(request) =
+                    self.message::<Frozen<TransferLeaderRequest<TypeConfig>>>(&frame)?;
                 let response = self.raft.handle_transfer_leader(request).await;
-                Ok(Reply::new(&response.map_err(|error| failed(&error))?))
+                Ok(Reply::new(&response.map_err(|error| failed(&error))?.freeze()))
             }
             Kind::RaftSnapshot => {
                 let chunk = self.message::<SnapshotChunk>(&frame)?;
                 let Some((vote, meta, bytes)) = self.take_chunk(chunk, &frame.payload)? else {
-                    return Ok(Reply::new(&None::<SnapshotResponse<TypeConfig>>));
+                    return Ok(Reply::new(&None::<SnapshotResponse<TypeConfig>>.freeze()));
                 };
                 // Checked as a whole before openraft hears of it: it would have to stop the node.
                 let image = MetadataImage::from_snapshot(&bytes).map_err(|error| failed(&error))?;
                 let snapshot = Snapshot { meta, snapshot: Arc::new(image) };
                 let response = self.raft.install_full_snapshot(vote, snapshot).await;
-                Ok(Reply::new(&Some(response.map_err(|error| failed(&error))?)))
+                Ok(Reply::new(&Some(response.map_err(|error| failed(&error))?.freeze())))
             }
             _ => Err(WireError::Unexpected),
         }

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::directory::{self, write_durably};
 use super::raft::{LogId, SnapshotMeta};
+use super::wire;
 use crate::codec::{self, Envelope};
 use crate::metadata::MetadataImage;
 
@@ -20,9 +21,10 @@ const SNAPSHOT: Envelope =
 const FILE: &str = "metadata.snapshot";
 
 #[derive(Serialize, Deserialize)]
-struct Stored {
-    meta: SnapshotMeta,
-    image: Vec<u8>,
+pub(super) struct Stored {
+    #[serde(with = "wire")]
+    pub(super) meta: SnapshotMeta,
+    pub(super) image: Vec<u8>,
 }
 
 type Latest = Option<(SnapshotMeta, Arc<MetadataImage>)>;

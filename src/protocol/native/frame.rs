@@ -5,7 +5,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::hello::PROTOCOL_VERSION;
+use super::version::{check_version, version_of};
 use crate::codec::{self, Error};
 
 /// Bytes of the header, the length included.
@@ -108,11 +108,7 @@ impl FrameHeader {
             let (size, limit) = (size as u64, frame_size_max as u64);
             return Err(Error::TooLarge { what, size, limit });
         }
-        let version = u16::from_be_bytes([v0, v1]);
-        if version != PROTOCOL_VERSION {
-            let supported = PROTOCOL_VERSION;
-            return Err(Error::NewerVersion { what, found: version, supported });
-        }
+        check_version(u16::from_be_bytes([v0, v1]))?;
         let number = u16::from_be_bytes([k0, k1]);
         let kind =
             Kind::from_number(number).ok_or_else(|| malformed(format!("unknown kind {number}")))?;
@@ -132,7 +128,7 @@ impl FrameHeader {
     pub fn encode(&self, out: &mut BytesMut) {
         let size = FRAME_HEADER_SIZE - 4 + self.body_size + self.payload_size;
         out.put_u32(u32::try_from(size).expect("frames are shorter than 4 GiB"));
-        out.put_u16(PROTOCOL_VERSION);
+        out.put_u16(version_of(self.kind));
         out.put_u16(self.kind as u16);
         out.put_u64(self.request_id);
         out.put_u32(u32::try_from(self.body_size).expect("bodies are shorter than 4 GiB"));

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::types::{BrokerEpoch, ClusterId, DirectoryId, IncarnationId, NodeId};
 
-/// Version of frames and messages. Peers must agree on it.
+/// Version of the frames of format level 1, hellos included. Every release reads it.
 pub const PROTOCOL_VERSION: u16 = 2;
 
 /// The first four bytes of a native connection to the clients port. As a Kafka frame length they would be negative.

@@ -17,6 +17,7 @@ mod peer;
 mod replica;
 mod tools;
 mod transaction;
+mod version;
 
 pub use client::*;
 pub use frame::{FRAME_HEADER_SIZE, Frame, FrameHeader, Kind};

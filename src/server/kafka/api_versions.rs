@@ -1,6 +1,7 @@
 //! ApiVersions: what the table of served APIs says, and which features there are.
 
 use super::dispatch::{Call, Reply};
+use crate::metadata::{FORMAT_LEVEL_MAX, FORMAT_LEVEL_MIN, KAFKA_FORMAT_FEATURE};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     Api, ApiVersionRange, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeature,
@@ -25,11 +26,12 @@ pub(super) async fn handle(call: Call, request: ApiVersionsRequest) -> Reply<Api
         return ApiVersionsResponse { error_code: code.code(), ..Default::default() }.into();
     }
     let image = call.front.broker.image();
+    let format = (KAFKA_FORMAT_FEATURE, FORMAT_LEVEL_MIN, image.format_level());
     ApiVersionsResponse {
         api_keys: Api::ALL.iter().copied().map(range).collect(),
         supported_features: supported(call.version),
         finalized_features_epoch: i64::try_from(image.batch_index).unwrap_or(i64::MAX),
-        finalized_features: FEATURES.iter().map(finalized).collect(),
+        finalized_features: FEATURES.iter().chain([&format]).map(finalized).collect(),
         ..Default::default()
     }
     .into()
@@ -55,7 +57,8 @@ fn supported(version: i16) -> Vec<SupportedFeature> {
         let (min_version, max_version) = (*min_version, *max_version);
         SupportedFeature { name: (*name).into(), min_version, max_version }
     };
-    told.map(feature).collect()
+    let format = (KAFKA_FORMAT_FEATURE, FORMAT_LEVEL_MIN, FORMAT_LEVEL_MAX);
+    told.chain([&format]).map(feature).collect()
 }
 
 fn finalized((name, _, level): &(&'static str, i16, i16)) -> FinalizedFeature {

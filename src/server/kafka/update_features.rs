@@ -1,18 +1,58 @@
-//! UpdateFeatures: a build has one level of each feature, so all that can be asked for is what holds already.
+//! UpdateFeatures: finalises the format level. Each of Kafka's own features has one fixed level in a build.
 
 use super::api_versions::FEATURES;
 use super::dispatch::{Call, Reply};
-use super::refusal::{DONE, Outcome, refused};
+use super::refusal::{DONE, Outcome, outcome, refused};
+use crate::controller::{ControllerRequest, Refusal};
+use crate::metadata::KAFKA_FORMAT_FEATURE;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     FeatureUpdate, FeatureUpdateResult, UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
 
+/// Values of `upgrade_type`.
+const UPGRADE: i8 = 1;
+const SAFE_DOWNGRADE: i8 = 2;
+const UNSAFE_DOWNGRADE: i8 = 3;
+
 pub(super) async fn handle(
-    _: Call,
+    call: Call,
     request: UpdateFeaturesRequest,
 ) -> Reply<UpdateFeaturesResponse> {
-    respond(&request.feature_updates).into()
+    let mut response = respond(&request.feature_updates);
+    // As in Kafka, a request is applied whole or not at all.
+    if response.error_code == 0 {
+        (response.error_code, response.error_message) = outcome(finalize(&call, &request).await);
+    }
+    for result in response.results.iter_mut().filter(|it| *it.feature == *KAFKA_FORMAT_FEATURE) {
+        result.error_code = response.error_code;
+        result.error_message.clone_from(&response.error_message);
+    }
+    response.into()
+}
+
+/// Passes the update of the format level, if the request has one, to the active controller.
+async fn finalize(call: &Call, request: &UpdateFeaturesRequest) -> Result<(), Refusal> {
+    let updates = request.feature_updates.iter();
+    let updates: Vec<_> = updates.filter(|it| *it.feature == *KAFKA_FORMAT_FEATURE).collect();
+    let invalid =
+        |code, reason| Err(Refusal::new(code, format!("{KAFKA_FORMAT_FEATURE}: {reason}")));
+    let asked = match updates[..] {
+        [] => return Ok(()),
+        [asked] => asked,
+        _ => return invalid(ErrorCode::InvalidRequest, "listed more than once"),
+    };
+    let level = asked.max_version_level;
+    let is_downgrade = match asked.upgrade_type {
+        UPGRADE => asked.allow_downgrade,
+        SAFE_DOWNGRADE | UNSAFE_DOWNGRADE => true,
+        _ => return invalid(ErrorCode::InvalidUpdateVersion, "unknown upgrade type"),
+    };
+    if is_downgrade && level > call.front.broker.image().format_level() {
+        return invalid(ErrorCode::InvalidUpdateVersion, "cannot downgrade to a newer level");
+    }
+    let change = ControllerRequest::FinalizeFormat { level, validate_only: request.validate_only };
+    call.front.admin(change, request.timeout_ms).await.map(drop)
 }
 
 fn respond(updates: &[FeatureUpdate]) -> UpdateFeaturesResponse {
@@ -33,8 +73,13 @@ fn update(asked: &FeatureUpdate) -> Outcome {
         Some((.., current)) if *current == level => DONE,
         Some((.., current)) => refused(
             ErrorCode::InvalidUpdateVersion,
-            format!("{name} has level {current} in this release, and no other"),
+            format!(
+                "{name} has level {current} in this release, and no other; \
+                 an upgrade is finalized with the feature {KAFKA_FORMAT_FEATURE}"
+            ),
         ),
+        // The controller decides.
+        None if name == KAFKA_FORMAT_FEATURE => DONE,
         None => refused(ErrorCode::InvalidUpdateVersion, format!("there is no feature {name}")),
     }
 }

@@ -51,7 +51,7 @@ impl Cluster {
         cluster
     }
 
-    async fn prepare(
+    pub(crate) async fn prepare(
         settings: &[(&str, &str)],
         each: impl Fn(i32) -> Vec<(String, String)>,
     ) -> Self {

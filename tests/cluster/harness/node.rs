@@ -12,7 +12,11 @@ use super::wait::DEADLINE;
 
 /// The program under test.
 pub(crate) fn kontiki() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_kontiki"));
+    command_of(Path::new(env!("CARGO_BIN_EXE_kontiki")))
+}
+
+fn command_of(program: &Path) -> Command {
+    let mut command = Command::new(program);
     command.stdin(Stdio::null()).env_remove("RUST_LOG").env_remove("KONTIKI_BOOTSTRAP");
     command
 }
@@ -27,6 +31,8 @@ pub(crate) fn closed() -> Stdio {
 #[derive(Debug)]
 pub(crate) struct Node {
     settings: Vec<(String, String)>,
+    /// `None`: the program under test.
+    program: Option<PathBuf>,
     log: PathBuf,
     child: Option<Child>,
     paused: bool,
@@ -42,12 +48,18 @@ pub(crate) struct Exit {
 impl Node {
     /// Does not start it.
     pub(crate) fn new(settings: Vec<(String, String)>, log: &Path) -> Self {
-        Self { settings, log: log.to_owned(), child: None, paused: false }
+        Self { settings, program: None, log: log.to_owned(), child: None, paused: false }
     }
 
     /// From the next start on.
     pub(crate) fn set(&mut self, key: &str, value: &str) {
         self.settings.push((key.to_owned(), value.to_owned()));
+    }
+
+    /// Runs another release from the next start on.
+    #[allow(dead_code, reason = "for tests/upgrade, which shares this harness")]
+    pub(crate) fn set_program(&mut self, program: &Path) {
+        self.program = Some(program.to_owned());
     }
 
     /// Starts it again and again in the life of a cluster; the log goes on.
@@ -57,7 +69,7 @@ impl Node {
             let file = OpenOptions::new().create(true).append(true).open(&self.log);
             file.unwrap_or_else(|error| panic!("{}: {error}", self.log.display()))
         };
-        let mut command = kontiki();
+        let mut command = self.program.as_deref().map_or_else(kontiki, command_of);
         // However this process ends, the pipe ends with it, and the node with the pipe.
         command.args(["server", "--exit-with-parent"]).stdin(Stdio::piped());
         for (key, value) in &self.settings {

@@ -1,0 +1,216 @@
+//! The layout of an image in snapshots and in the replay digest, at format levels 1 and 2.
+//!
+//! These types never change. A field added to the live image fails to compile here, until a new level has a layout
+//! that stores it and this one supplies its default. Maps are lists of pairs in key order.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Absence, BrokerImage, LeaderRecovery, MetadataImage, OfflineImage, PartitionImage,
+    RegisterBrokerRecord, TopicImage,
+};
+use crate::types::{
+    BrokerEpoch, ConfigResource, Endpoints, LeaderEpoch, NodeId, PartitionEpoch, TopicIdPartition,
+    Uuid,
+};
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct ImageV1 {
+    index: u64,
+    batch_index: u64,
+    batch_count: u64,
+    time_ms: i64,
+    brokers: Vec<(NodeId, BrokerV1)>,
+    topics: Vec<(Uuid, TopicV1)>,
+    topic_ids: Vec<(Arc<str>, Uuid)>,
+    configs: Vec<(ConfigResource, Vec<(String, String)>)>,
+    features: Vec<(String, i16)>,
+    next_producer_id: i64,
+    sequences: Vec<(NodeId, (u64, Vec<u8>))>,
+    digest: u128,
+    offline: Vec<(NodeId, OfflineV1)>,
+    unclean: Vec<(TopicIdPartition, LeaderEpoch)>,
+    absences: Vec<(NodeId, (i64, String))>,
+    answers: Vec<(Uuid, Arc<[u8]>)>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct BrokerV1 {
+    node_id: NodeId,
+    incarnation: Uuid,
+    raft_node_id: u64,
+    directory_ids: Vec<Uuid>,
+    endpoints: Endpoints,
+    rack: Option<String>,
+    features: BTreeMap<String, (i16, i16)>,
+    broker_epoch: BrokerEpoch,
+    fenced: bool,
+    in_controlled_shutdown: bool,
+    shutdown_index: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+struct TopicV1 {
+    topic_id: Uuid,
+    name: Arc<str>,
+    partitions: Vec<PartitionV1>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct PartitionV1 {
+    replicas: Vec<NodeId>,
+    isr: Vec<NodeId>,
+    elr: Vec<NodeId>,
+    last_known_elr: Vec<NodeId>,
+    leader: NodeId,
+    leader_epoch: LeaderEpoch,
+    partition_epoch: PartitionEpoch,
+    adding: Vec<NodeId>,
+    removing: Vec<NodeId>,
+    recovery: LeaderRecovery,
+}
+
+#[derive(Serialize, Deserialize)]
+struct OfflineV1 {
+    directories: BTreeMap<String, String>,
+    replicas: BTreeSet<TopicIdPartition>,
+}
+
+fn to_pairs<K: Ord + Clone, V, W>(map: &OrdMap<K, V>, convert: impl Fn(&V) -> W) -> Vec<(K, W)> {
+    map.iter().map(|(key, value)| (key.clone(), convert(value))).collect()
+}
+
+fn to_map<K: Ord + Clone, V: Clone, W>(
+    pairs: Vec<(K, W)>,
+    convert: impl Fn(W) -> V,
+) -> OrdMap<K, V> {
+    pairs.into_iter().map(|(key, value)| (key, convert(value))).collect()
+}
+
+impl ImageV1 {
+    pub(super) fn freeze(image: &MetadataImage) -> Self {
+        Self {
+            index: image.index,
+            batch_index: image.batch_index,
+            batch_count: image.batch_count,
+            time_ms: image.time_ms,
+            brokers: to_pairs(&image.brokers, |broker| BrokerV1::freeze(broker)),
+            topics: to_pairs(&image.topics, |topic| TopicV1 {
+                topic_id: topic.topic_id,
+                name: topic.name.clone(),
+                partitions: topic.partitions.iter().map(|it| PartitionV1::freeze(it)).collect(),
+            }),
+            topic_ids: to_pairs(&image.topic_ids, Clone::clone),
+            configs: to_pairs(&image.configs, |configs| to_pairs(configs, Clone::clone)),
+            features: to_pairs(&image.features, Clone::clone),
+            next_producer_id: image.next_producer_id,
+            sequences: to_pairs(&image.sequences, Clone::clone),
+            digest: image.digest,
+            offline: to_pairs(&image.offline, |offline| OfflineV1 {
+                directories: offline.directories.clone(),
+                replicas: offline.replicas.clone(),
+            }),
+            unclean: to_pairs(&image.unclean, Clone::clone),
+            absences: to_pairs(&image.absences, |it| (it.since_ms, it.because.clone())),
+            answers: image.answers.iter().cloned().collect(),
+        }
+    }
+
+    pub(super) fn thaw(self) -> MetadataImage {
+        MetadataImage {
+            index: self.index,
+            batch_index: self.batch_index,
+            batch_count: self.batch_count,
+            time_ms: self.time_ms,
+            brokers: to_map(self.brokers, |broker| Arc::new(broker.thaw())),
+            topics: to_map(self.topics, |TopicV1 { topic_id, name, partitions }| {
+                let partitions = partitions.into_iter().map(|it| Arc::new(it.thaw())).collect();
+                Arc::new(TopicImage { topic_id, name, partitions })
+            }),
+            topic_ids: self.topic_ids.into_iter().collect(),
+            configs: to_map(self.configs, |configs| configs.into_iter().collect()),
+            features: self.features.into_iter().collect(),
+            next_producer_id: self.next_producer_id,
+            sequences: self.sequences.into_iter().collect(),
+            digest: self.digest,
+            offline: to_map(self.offline, |OfflineV1 { directories, replicas }| {
+                Arc::new(OfflineImage { directories, replicas })
+            }),
+            unclean: self.unclean.into_iter().collect(),
+            absences: to_map(self.absences, |(since_ms, because)| Absence { since_ms, because }),
+            answers: Arc::new(self.answers.into()),
+        }
+    }
+}
+
+impl BrokerV1 {
+    pub(super) fn freeze(broker: &BrokerImage) -> Self {
+        Self {
+            node_id: broker.registration.node_id,
+            incarnation: broker.registration.incarnation,
+            raft_node_id: broker.registration.raft_node_id,
+            directory_ids: broker.registration.directory_ids.clone(),
+            endpoints: broker.registration.endpoints.clone(),
+            rack: broker.registration.rack.clone(),
+            features: broker.registration.features.clone(),
+            broker_epoch: broker.broker_epoch,
+            fenced: broker.fenced,
+            in_controlled_shutdown: broker.in_controlled_shutdown,
+            shutdown_index: broker.shutdown_index,
+        }
+    }
+
+    fn thaw(self) -> BrokerImage {
+        BrokerImage {
+            registration: RegisterBrokerRecord {
+                node_id: self.node_id,
+                incarnation: self.incarnation,
+                raft_node_id: self.raft_node_id,
+                directory_ids: self.directory_ids,
+                endpoints: self.endpoints,
+                rack: self.rack,
+                features: self.features,
+            },
+            broker_epoch: self.broker_epoch,
+            fenced: self.fenced,
+            in_controlled_shutdown: self.in_controlled_shutdown,
+            shutdown_index: self.shutdown_index,
+        }
+    }
+}
+
+impl PartitionV1 {
+    fn freeze(partition: &PartitionImage) -> Self {
+        Self {
+            replicas: partition.replicas.clone(),
+            isr: partition.isr.clone(),
+            elr: partition.elr.clone(),
+            last_known_elr: partition.last_known_elr.clone(),
+            leader: partition.leader,
+            leader_epoch: partition.leader_epoch,
+            partition_epoch: partition.partition_epoch,
+            adding: partition.adding.clone(),
+            removing: partition.removing.clone(),
+            recovery: partition.recovery,
+        }
+    }
+
+    fn thaw(self) -> PartitionImage {
+        PartitionImage {
+            replicas: self.replicas,
+            isr: self.isr,
+            elr: self.elr,
+            last_known_elr: self.last_known_elr,
+            leader: self.leader,
+            leader_epoch: self.leader_epoch,
+            partition_epoch: self.partition_epoch,
+            adding: self.adding,
+            removing: self.removing,
+            recovery: self.recovery,
+        }
+    }
+}
