@@ -4,7 +4,9 @@
 //! feeds loading, validation, help and `DescribeConfigs`. Sources, strongest first: `--set key=value` and flags, the
 //! properties file, the table. Loading reports all problems at once, and names the nearest known key for an unknown one.
 
+mod environment;
 mod keys;
+mod sizing;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -133,11 +135,14 @@ impl Config {
         {
             set.insert(PEER_LISTENER.to_owned(), address);
         }
+        sizing::fill_defaults(&mut set, environment::Environment::detect());
         let own = set.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
         let unknown = set.keys().filter(|key| !KEYS.iter().any(|known| known.name == **key));
         let mut reader =
             Reader { problems: unknown.map(|key| unknown_key(key)).collect(), set: own };
         let config = reader.config();
+        // Only validated here; see `Config::sizing`.
+        reader.sizing();
         if reader.problems.is_empty() { Ok(config) } else { Err(Problems(reader.problems)) }
     }
 }

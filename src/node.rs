@@ -11,8 +11,10 @@
 //! Invariant: the only place that knows every part. Parts get what they need as arguments.
 
 mod control_thread;
+mod descriptors;
 #[cfg(test)]
 mod restart_test;
+mod signals;
 #[cfg(test)]
 pub(crate) mod testing;
 
@@ -21,15 +23,17 @@ use std::net::{TcpListener, ToSocketAddrs};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use rustix::process::{Resource, getrlimit};
 use socket2::{Domain, SockRef, Socket, Type};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
-use tracing::{info, warn};
+use tracing::info;
 
 use control_thread::ControlThread;
+use descriptors::Connections;
+pub(crate) use signals::{Runner, StopSignals};
 
 use crate::admin::{self, AdminApi};
+use crate::broker::disk_watch::DiskWatch;
 use crate::broker::{Broker, BrokerConfig};
 use crate::config::{Config, Listener};
 use crate::controller::{ControllerReply, ControllerRequest, Refusal};
@@ -77,33 +81,9 @@ struct Parts {
     broker: OnceLock<Arc<Broker>>,
 }
 
-/// Runs a node until SIGTERM or SIGINT, or until it cannot go on.
+/// Runs a node until SIGTERM, SIGINT or SIGHUP, which may come during its start, or until it cannot go on.
 pub fn run(config: Config) -> Result<(), Error> {
-    let signals = Builder::new_current_thread().enable_all().build()?;
-    signals.block_on(async { hear_of_large_files() })?;
-    let node = Node::start(config)?;
-    signals.block_on(termination())?;
-    info!("stopping");
-    node.shut_down();
-    Ok(())
-}
-
-/// A file that would grow beyond the limit of this process is then a write that fails, as on a full disk, and not the end.
-fn hear_of_large_files() -> io::Result<()> {
-    use tokio::signal::unix::{SignalKind, signal};
-    // Whoever listened once has changed what the signal does, for good.
-    signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw())).map(drop)
-}
-
-async fn termination() -> io::Result<()> {
-    use tokio::signal::unix::{SignalKind, signal};
-    let (mut terminate, mut interrupt) =
-        (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
-    tokio::select! {
-        _ = terminate.recv() => {}
-        _ = interrupt.recv() => {}
-    }
-    Ok(())
+    Runner::new()?.run(config)
 }
 
 impl Node {
@@ -112,6 +92,14 @@ impl Node {
     ///
     /// Blocks; call it outside of any async runtime.
     pub fn start(config: Config) -> Result<Self, Error> {
+        let started = Self::start_unless(config, std::future::pending::<()>())?;
+        Ok(started.expect("only a cancelled start gives no node"))
+    }
+
+    /// As [`Node::start`]. `None` if `cancelled` completes before this node has found its cluster.
+    fn start_unless(config: Config, cancelled: impl Future) -> Result<Option<Self>, Error> {
+        let sizing = config.sizing().map_err(io::Error::other)?;
+        let connections = Connections::of_process(config.connections_max);
         let listeners = Listeners::bind(&config)?;
         let endpoints = listeners.endpoints(&config);
         let directory = MetaDirectory::open_or_format(config.data_dir.join("meta"), config.node_id)
@@ -127,14 +115,18 @@ impl Node {
             clients = %endpoints.client,
             peers = %endpoints.peer,
             admin = %endpoints.admin,
+            memory_bytes = sizing.memory_bytes,
+            data_threads = sizing.data_threads,
+            max_partitions = sizing.quotas.partitions_max,
             "starting"
         );
         let control = ControlThread::start()?;
-        let data = data_runtime()?;
+        let disk_watch = (config.log_dirs.len() > 1).then(|| DiskWatch::new(sizing.data_threads));
+        let data = data_runtime(sizing.data_threads, disk_watch.clone())?;
         let (stop, stopped) = watch::channel(false);
         let server_metrics = server::Metrics::default();
         let quorum_config = quorum_config(&config, directory, &endpoints);
-        let (parts, broker) = control.handle().block_on(async {
+        let started = control.handle().block_on(async {
             let peers = Peers::from_address(identity.clone(), Limits::DEFAULT, config.peer_source);
             let quorum = Quorum::open(quorum_config, identity.clone(), peers.clone()).await?;
             let metadata_at_start = quorum.image();
@@ -148,18 +140,27 @@ impl Node {
                 tokio::net::TcpListener::from_std(listeners.peer)?,
                 identity.clone(),
                 parts.clone(),
-                Limits::DEFAULT,
+                Limits { connections_max: connections.peers, ..Limits::DEFAULT },
                 stopped.clone(),
             ));
-            let (metrics, mut registry) = (broker::Metrics::default(), telemetry::registry());
+            let metrics = broker::Metrics::with_quotas(sizing.quotas);
+            let mut registry = telemetry::registry();
             metrics.register(&mut registry);
             server_metrics.register(&mut registry);
-            tokio::spawn(admin::serve(
+            tokio::spawn(admin::serve_at_most(
+                connections.admin,
                 tokio::net::TcpListener::from_std(listeners.admin)?,
                 AdminApi { node: parts.clone(), registry: Arc::new(registry) },
                 stopped.clone(),
             ));
-            quorum.form_or_join(&config.voters).await?;
+            tokio::select! {
+                biased; // A node that is told to stop opens no logs.
+                _ = cancelled => {
+                    quorum.shut_down().await;
+                    return Ok(None);
+                }
+                joined = quorum.form_or_join(&config.voters) => joined?,
+            }
             let broker_config = BrokerConfig {
                 endpoints: endpoints.clone(),
                 rack: config.rack.clone(),
@@ -185,8 +186,15 @@ impl Node {
                 metrics,
             };
             let broker = Broker::start(broker_config, identity, Arc::new(quorum), peers).await?;
-            Ok::<_, Error>((parts, broker))
+            Ok::<_, Error>(Some((parts, broker)))
         })?;
+        let Some((parts, broker)) = started else {
+            control.stop(RUNTIME_STOP_MAX);
+            return Ok(None);
+        };
+        if let Some(watch) = disk_watch {
+            control.handle().spawn(watch.run(Arc::downgrade(&broker)));
+        }
         let listening = listeners.client.listen().and_then(|listener| {
             let listener = data.block_on(async { tokio::net::TcpListener::from_std(listener) });
             listener.map_err(Error::from)
@@ -203,9 +211,9 @@ impl Node {
         };
         // Only now: `/readyz` sends clients here from then on.
         parts.broker.set(broker.clone()).expect("set once, here");
-        let server_config = server_config(&config, &endpoints, server_metrics);
+        let server_config = server_config(&config, &endpoints, connections, server_metrics);
         data.spawn(server::serve_clients(listener, broker, server_config, stopped));
-        Ok(Self { control: Some(control), data: Some(data), parts, stop, endpoints })
+        Ok(Some(Self { control: Some(control), data: Some(data), parts, stop, endpoints }))
     }
 
     /// Where this node can be reached.
@@ -264,9 +272,13 @@ impl Drop for Node {
     }
 }
 
-fn data_runtime() -> io::Result<Runtime> {
-    let threads = std::thread::available_parallelism().map_or(2, Into::into);
-    Builder::new_multi_thread().worker_threads(threads).thread_name("data").enable_all().build()
+fn data_runtime(threads: usize, disk_watch: Option<Arc<DiskWatch>>) -> io::Result<Runtime> {
+    let mut builder = Builder::new_multi_thread();
+    builder.worker_threads(threads).thread_name("data").enable_all();
+    if let Some(watch) = disk_watch {
+        builder.worker_threads(threads + 1).on_thread_start(move || watch.enrol_thread());
+    }
+    builder.build()
 }
 
 /// Bound before anything else, so that a port where somebody listens is reported before anything is touched. Whoever else
@@ -365,13 +377,18 @@ fn quorum_config(config: &Config, directory: MetaDirectory, endpoints: &Endpoint
     }
 }
 
-fn server_config(config: &Config, endpoints: &Endpoints, metrics: server::Metrics) -> ServerConfig {
+fn server_config(
+    config: &Config,
+    endpoints: &Endpoints,
+    connections: Connections,
+    metrics: server::Metrics,
+) -> ServerConfig {
     ServerConfig {
         admin: endpoints.admin.clone(),
         request_size_max: config.request_size_max,
         memory: server::SharedMemory::new(config.requests_size_max),
         reply_memory: server::SharedMemory::new(config.requests_size_max),
-        connections_max: connections_max(config),
+        connections_max: connections.clients,
         idle_max: config.connection_idle_max,
         fetch_size_max: config.fetch_bytes_max,
         fetch_sessions_max: config.fetch_sessions_max,
@@ -379,16 +396,6 @@ fn server_config(config: &Config, endpoints: &Endpoints, metrics: server::Metric
         auto_create_topics: config.auto_create_topics,
         metrics,
     }
-}
-
-/// Half of the file descriptors are for files and for other nodes, however many clients come.
-fn connections_max(config: &Config) -> usize {
-    let descriptors = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
-    let room = usize::try_from(descriptors / 2).unwrap_or(usize::MAX);
-    if room < config.connections_max {
-        warn!(descriptors, "max.connections is {room}, half of the files that may be open");
-    }
-    config.connections_max.min(room)
 }
 
 impl admin::Node for Parts {

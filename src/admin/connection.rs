@@ -1,28 +1,35 @@
 //! The listener: connections with limits on how many, how long and how large.
 
 use std::convert::Infallible;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::Full;
+use hyper::body::{Body, Frame, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper::{Response, StatusCode};
+use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::AdminApi;
 use super::handle::handle;
 use super::problem::Problem;
 use super::route::Routes;
+use crate::net::{Place, Places};
 
-/// Connections at a time. One more is told so and closed.
-const CONNECTIONS_MAX: u32 = 256;
+/// Connections at a time. One more replaces the longest idle one; if all are busy, it is told so and closed.
+pub(crate) const CONNECTIONS_MAX: usize = 256;
 /// For the head of a request, also the next one on an idle connection.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(20);
+/// For the first byte of a connection that has replaced another.
+const CROWDED_TIMEOUT: Duration = Duration::from_secs(2);
 /// For the body of a request and its answer. Longer than any change may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Head of a request, in bytes and in lines.
@@ -34,8 +41,18 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Serves until `shutdown` turns true, then lets requests that run end.
-pub async fn serve(listener: TcpListener, api: AdminApi, mut shutdown: watch::Receiver<bool>) {
-    let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX as usize));
+pub async fn serve(listener: TcpListener, api: AdminApi, shutdown: watch::Receiver<bool>) {
+    serve_at_most(CONNECTIONS_MAX, listener, api, shutdown).await;
+}
+
+/// As [`serve`], with another limit of connections.
+pub(crate) async fn serve_at_most(
+    connections_max: usize,
+    listener: TcpListener,
+    api: AdminApi,
+    mut shutdown: watch::Receiver<bool>,
+) {
+    let connections = Places::new(connections_max);
     let routes = Arc::new(Routes::new());
     loop {
         let accepted = tokio::select! {
@@ -50,17 +67,23 @@ pub async fn serve(listener: TcpListener, api: AdminApi, mut shutdown: watch::Re
                 continue;
             }
         };
-        match connections.clone().try_acquire_owned() {
-            Ok(permit) => {
-                let connection = Connection { api: api.clone(), routes: routes.clone(), permit };
-                tokio::spawn(connection.run(stream, shutdown.clone()));
+        let was_full = connections.is_full();
+        match connections.admit().await {
+            Some(place) => {
+                let connection = Connection { api: api.clone(), routes: routes.clone(), place };
+                let shutdown = shutdown.clone();
+                tokio::spawn(async move {
+                    if was_full && connection.stays_silent(&stream).await {
+                        return refuse(&stream, connections_max);
+                    }
+                    connection.run(stream, shutdown).await;
+                });
             }
-            // Best effort: the kernel's buffer of a new connection has room for it.
-            Err(_) => drop(stream.try_write(too_many().as_bytes())),
+            None => refuse(&stream, connections_max),
         }
     }
     drop(listener);
-    let _ = timeout(SHUTDOWN_TIMEOUT, connections.acquire_many(CONNECTIONS_MAX)).await;
+    let _ = timeout(SHUTDOWN_TIMEOUT, connections.emptied()).await;
 }
 
 /// Completes when `shutdown` is true, or its sender is gone.
@@ -71,20 +94,32 @@ async fn stopped(shutdown: &mut watch::Receiver<bool>) {
 struct Connection {
     api: AdminApi,
     routes: Arc<Routes>,
-    permit: OwnedSemaphorePermit,
+    place: Place,
 }
 
 impl Connection {
+    async fn stays_silent(&self, stream: &TcpStream) -> bool {
+        let mut first = [0];
+        tokio::select! {
+            begun = timeout(CROWDED_TIMEOUT, stream.peek(&mut first)) => begun.is_err(),
+            () = self.place.evicted() => true,
+        }
+    }
+
     async fn run(self, stream: TcpStream, mut shutdown: watch::Receiver<bool>) {
-        let Self { api, routes, permit: _permit } = self;
-        let service = service_fn(|request| {
-            let (api, routes) = (api.clone(), routes.clone());
+        let Self { api, routes, place } = self;
+        let place = Arc::new(place);
+        let service = service_fn(|request: Request<Incoming>| {
+            let request = request.map(|body| TrackedBody::new(body, place.clone()));
+            let (api, routes, place) = (api.clone(), routes.clone(), place.clone());
             async move {
                 let response = timeout(REQUEST_TIMEOUT, handle(&api, &routes, request)).await;
+                place.set_idle();
                 Ok::<_, Infallible>(response.unwrap_or_else(|_| too_slow()))
             }
         });
         let connection = http1::Builder::new()
+            .half_close(true)
             .timer(TokioTimer::new())
             .header_read_timeout(HEAD_TIMEOUT)
             .max_buf_size(HEAD_SIZE_MAX)
@@ -93,6 +128,7 @@ impl Connection {
         let mut connection = std::pin::pin!(connection);
         let ended = tokio::select! {
             ended = &mut connection => ended,
+            () = place.evicted() => return,
             () = stopped(&mut shutdown) => {
                 connection.as_mut().graceful_shutdown();
                 connection.await
@@ -104,9 +140,47 @@ impl Connection {
     }
 }
 
+/// Marks its connection as busy once the whole request has arrived: a client that stalls in the body is idle.
+struct TrackedBody {
+    body: Incoming,
+    place: Arc<Place>,
+}
+
+impl TrackedBody {
+    fn new(body: Incoming, place: Arc<Place>) -> Self {
+        if body.is_end_stream() {
+            place.set_busy();
+        } else {
+            place.set_idle();
+        }
+        Self { body, place }
+    }
+}
+
+impl Body for TrackedBody {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+        if frame.is_none() {
+            self.place.set_busy();
+        }
+        Poll::Ready(frame)
+    }
+}
+
+/// Best effort: the kernel's buffer of a new connection has room for it.
+fn refuse(stream: &TcpStream, connections_max: usize) {
+    let _ = SockRef::from(stream).send(too_many(connections_max).as_bytes());
+}
+
 /// As hyper would write it, for a connection that never gets to hyper.
-fn too_many() -> String {
-    let detail = format!("{CONNECTIONS_MAX} connections are open already");
+fn too_many(connections_max: usize) -> String {
+    let detail = format!("{connections_max} connections are open already");
     let body = format!(
         r#"{{"type":"about:blank","title":"Service Unavailable","status":503,"detail":"{detail}"}}"#
     );

@@ -30,6 +30,7 @@ use std::time::Duration;
 use prometheus_client::registry::Registry;
 
 pub use connection::serve;
+pub(crate) use connection::{CONNECTIONS_MAX, serve_at_most};
 
 use crate::controller::{ControllerReply, ControllerRequest, Refusal};
 use crate::metadata::MetadataImage;

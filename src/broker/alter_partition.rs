@@ -14,7 +14,7 @@ use tracing::{debug, info};
 
 use super::control_plane::{ControlPlane, Unanswered};
 use super::metrics::Metrics;
-use super::partition::AlterReply;
+use super::partition::{AlterReply, Partition};
 use super::registry::Registry;
 use crate::controller::{
     AlterPartition, AlterPartitionRefusal, AlterPartitionRequest, ControllerCall, ControllerReply,
@@ -68,10 +68,8 @@ impl AlterPartitionSender {
         let mut sequence = 0;
         loop {
             let wanted = self.changes.take().await;
-            let partitions: Vec<_> = wanted
-                .into_iter()
-                .filter_map(|id| self.registry.get(id)?.pending_alter())
-                .collect();
+            let partitions: Vec<_> =
+                wanted.into_iter().filter_map(|id| self.proposal(id)).collect();
             if partitions.is_empty() {
                 continue;
             }
@@ -79,6 +77,21 @@ impl AlterPartitionSender {
             let (node_id, broker_epoch) = (self.identity.node_id, self.identity.broker_epoch());
             self.send(AlterPartitionRequest { node_id, broker_epoch, sequence, partitions }).await;
         }
+    }
+
+    /// A partition whose disk hangs proposes later.
+    fn proposal(&self, id: TopicIdPartition) -> Option<AlterPartition> {
+        let partition = self.registry.get(id)?;
+        if partition.is_responsive() {
+            return partition.pending_alter();
+        }
+        self.retry_when_unblocked(&partition);
+        None
+    }
+
+    fn retry_when_unblocked(&self, partition: &Arc<Partition>) {
+        let changes = self.changes.clone();
+        partition.when_unblocked(move |partition| changes.want(partition.id()));
     }
 
     /// Returns when the outcome is known and the partitions have been told.
@@ -134,7 +147,12 @@ impl AlterPartitionSender {
 
     fn tell(&self, sent: &AlterPartition, reply: AlterReply) {
         if let Some(partition) = self.registry.get(sent.partition) {
-            partition.on_alter_reply(sent, reply);
+            if partition.is_responsive() {
+                partition.on_alter_reply(sent, reply);
+            } else {
+                // As if the reply were lost: delivered later, it could overtake that of a newer request.
+                self.retry_when_unblocked(&partition);
+            }
         }
     }
 }

@@ -20,6 +20,7 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
+use super::partition::Partition;
 use super::registry::Registry;
 use super::visibility::Visibility;
 use crate::metadata::{MetadataImage, PartitionImage};
@@ -179,7 +180,11 @@ impl Isolation {
         loop {
             self.changed.notified().await;
             for partition in registry.all().values() {
-                partition.on_isolation();
+                if partition.is_responsive() {
+                    partition.on_isolation();
+                } else {
+                    partition.when_unblocked(Partition::on_isolation);
+                }
             }
         }
     }

@@ -28,7 +28,7 @@ use crate::controller::{
     RegisterBrokerRequest,
 };
 use crate::metadata::MetadataImage;
-use crate::metadata::{RegisterBrokerRecord, supported_features};
+use crate::metadata::{RegisterBrokerRecord, partition_limit, supported_features};
 use crate::net::Identity;
 use crate::protocol::ErrorCode;
 use crate::types::{BrokerEpoch, Endpoints, time};
@@ -233,7 +233,7 @@ impl Lifecycle {
     fn registration(&self) -> ControllerCall {
         let identity = &self.identity;
         let (directory_ids, unread_dirs) = self.offline.directory_ids();
-        let registration = RegisterBrokerRecord {
+        let mut registration = RegisterBrokerRecord {
             node_id: identity.node_id,
             incarnation: identity.incarnation,
             raft_node_id: identity.directory_id.raft_node_id(),
@@ -242,6 +242,9 @@ impl Lifecycle {
             rack: self.rack.clone(),
             features: supported_features(),
         };
+        if let Some(quotas) = &self.metrics.quotas {
+            partition_limit::advertise(&mut registration.features, quotas.partitions_max);
+        }
         self.call(ControllerRequest::RegisterBroker(RegisterBrokerRequest {
             cluster_id: identity.cluster_id().unwrap_or(crate::types::Uuid::ZERO),
             registration,

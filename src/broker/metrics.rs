@@ -13,6 +13,7 @@ use prometheus_client::registry::{Registry, Unit};
 
 use super::compaction_metrics::CompactionMetrics;
 use super::publication::Publication;
+use super::quotas::Quotas;
 use crate::storage::LogDirs;
 use crate::types::NodeId;
 
@@ -28,11 +29,17 @@ pub struct Metrics {
     pub(super) isr_change_requests: Counter,
     pub(super) reconcile_failures: Counter,
     pub(super) heartbeats_unanswered: Counter,
+    /// The counters that have a bound. `None`: the broker has no limits.
+    pub(super) quotas: Option<Quotas>,
     observed: Arc<OnceLock<Observed>>,
     compaction: CompactionMetrics,
 }
 
 impl Metrics {
+    pub(crate) fn with_quotas(quotas: Quotas) -> Self {
+        Self { quotas: Some(quotas), ..Self::default() }
+    }
+
     /// Adds all of them to the registry of the process.
     pub fn register(&self, registry: &mut Registry) {
         let registry = registry.sub_registry_with_prefix("kontiki_broker");
@@ -64,7 +71,8 @@ impl Metrics {
         ] {
             registry.register_with_unit(name, help, Unit::Bytes, counter.clone());
         }
-        registry.register_collector(Box::new(FromImage(self.observed.clone())));
+        registry
+            .register_collector(Box::new(FromImage(self.observed.clone(), self.quotas.clone())));
         registry.register_collector(Box::new(self.compaction.clone()));
     }
 
@@ -93,7 +101,7 @@ impl fmt::Debug for Observed {
 }
 
 #[derive(Debug)]
-struct FromImage(Arc<OnceLock<Observed>>);
+struct FromImage(Arc<OnceLock<Observed>>, Option<Quotas>);
 
 /// What the image says about this broker's replicas.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -138,6 +146,9 @@ impl Observed {
 impl Collector for FromImage {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
         let Some(observed) = self.0.get() else { return Ok(()) };
+        if let Some(quotas) = &self.1 {
+            quotas.encode(&observed.publication.image(), &mut encoder)?;
+        }
         let replicas = observed.replicas();
         for (name, help, value) in [
             ("replicas", "Replicas of this broker", replicas.held),

@@ -20,8 +20,10 @@ mod compaction_metrics;
 mod config;
 mod control_plane;
 mod coordinator;
+mod deferred;
 mod departures;
 mod describe;
+pub(crate) mod disk_watch;
 mod events;
 mod isolation;
 mod lifecycle;
@@ -32,8 +34,10 @@ mod outbox;
 mod partition;
 mod previous_life;
 mod producer_ids;
+mod producer_limit;
 mod publication;
 mod purgatory;
+mod quotas;
 mod reconciler;
 mod registry;
 mod serving;
@@ -66,6 +70,7 @@ pub use metrics::Metrics;
 pub use outbox::Outbox;
 pub use partition::*;
 pub use purgatory::{FetchWaiter, ProduceResult, ProduceWaiter};
+pub(crate) use quotas::Quotas;
 pub use start::Error;
 pub use transactions::{Enlisting, TransactionProtocol};
 
@@ -83,7 +88,7 @@ use crate::metadata::{BrokerImage, MetadataImage};
 use crate::net::{FrameReader, FrameWriter, Identity, Peers};
 use crate::protocol::native::{NodeHello, QuorumStatus};
 use crate::storage::LogDirs;
-use crate::types::{LeaderEpoch, NodeId, Offset, TopicIdPartition};
+use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 
 /// How long a broker that has just started may take to catch up before it tells clients what it knew when it stopped. Where
 /// there is no quorum, that is all there is to tell.
@@ -110,6 +115,8 @@ pub struct Broker {
     metrics: Metrics,
     leader_streams: Arc<LeaderStreams>,
     data: Handle,
+    /// The epoch of the clean shutdown before this start; NONE if there was none.
+    clean_broker_epoch: BrokerEpoch,
     /// Until the broker is shut down.
     partitions_thread: Mutex<Option<PartitionsThread>>,
 }

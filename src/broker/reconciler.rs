@@ -18,7 +18,9 @@ use tokio::sync::watch;
 use tracing::{debug, error, info, warn};
 
 use super::coordinator::Coordinators;
+use super::deferred::Deferred;
 use super::departures::Departures;
+use super::disk_watch;
 use super::lifecycle::Signals;
 use super::metrics::Metrics;
 use super::offline::Offline;
@@ -62,6 +64,7 @@ pub(super) struct Reconciler {
     pub(super) followed: Arc<MetadataImage>,
     /// The repair of some damaged replica found no room or no free descriptor.
     pub(super) puts_off_repair: bool,
+    pub(super) deferred: Deferred,
 }
 
 /// Until the next attempt to repair it, or to write a record of [`Lives`].
@@ -83,6 +86,7 @@ impl Reconciler {
                 changed = images.changed() => if changed.is_err() { return },
                 _ = troubles.changed() => {}
                 () = tokio::time::sleep(RETRY), if retries => {}
+                () = tokio::time::sleep(disk_watch::TICK), if !self.deferred.is_empty() => {}
             }
         }
     }
@@ -97,7 +101,8 @@ impl Reconciler {
             return;
         }
         let started = time::now();
-        let delta = MetadataDelta::between(&self.followed, &image);
+        let mut delta = MetadataDelta::between(&self.followed, &image);
+        self.deferred.exchange(&mut delta, &image, &self.registry);
         self.follow_brokers(&delta.brokers);
         self.remove(&delta.partitions);
         let held: Vec<Held<'_>> =
@@ -340,7 +345,7 @@ impl Reconciler {
         }
     }
 
-    fn follow_configs(&self, delta: &MetadataDelta, image: &MetadataImage) {
+    fn follow_configs(&mut self, delta: &MetadataDelta, image: &MetadataImage) {
         self.logs.set_move_rate(image.throttled_rate(MOVE_RATE, self.me()).unwrap_or(u64::MAX));
         for topic_id in &delta.topics_reconfigured {
             let Some(topic) = image.topic_by_id(*topic_id) else { continue };
@@ -348,7 +353,11 @@ impl Reconciler {
             for (partition, _) in (0..).zip(&topic.partitions) {
                 let id = TopicIdPartition { topic_id: *topic_id, partition };
                 if let Some(partition) = self.registry.get(id) {
-                    partition.update_config(config.clone());
+                    if partition.is_responsive() {
+                        partition.update_config(config.clone());
+                    } else {
+                        self.deferred.configs.insert(*topic_id);
+                    }
                 }
             }
         }
@@ -367,7 +376,7 @@ impl Reconciler {
                     && it.isr.len() < it.replicas.len()
                     && it.replicas.iter().any(changed)
             });
-            if concerns && partition.on_tick(now) {
+            if concerns && (!partition.is_responsive() || partition.on_tick(now)) {
                 self.ticks.want(id);
             }
         }

@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::partition::{FetchLimits, FetchedSlice, Partition, ProduceOutcome, TrimResult};
 use super::purgatory::FetchWaiter;
-use super::{Broker, Enlisting, FetchQuery};
+use super::{Broker, Enlisting, FetchQuery, disk_watch, producer_limit};
 use crate::coordinator::InternalTopic;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{ListedOffset, OffsetQuery, PartitionError, Produced, ReplicaState};
@@ -109,7 +109,8 @@ impl Broker {
         upper: Offset,
         bytes_max: usize,
     ) -> Result<FetchedSlice, PartitionError> {
-        self.find_partition(id)?.read_replica(from, upper, bytes_max)
+        let partition = self.find_partition(id)?;
+        disk_watch::on_log(partition.log(), || partition.read_replica(from, upper, bytes_max))
     }
 
     fn append(
@@ -124,7 +125,14 @@ impl Broker {
             let message = format!("acks must be -1, 0 or 1, not {acks}");
             return ProduceOutcome::Done(Err(refusal(ErrorCode::InvalidRequiredAcks, message)));
         }
-        match self.find_writable(id) {
+        let admitted = self.find_writable(id).and_then(|partition| {
+            if let Some(quotas) = &self.metrics.quotas {
+                producer_limit::admit(&quotas.producer_ids, &partition, &batch)
+                    .map_err(|limit| refusal(ErrorCode::PolicyViolation, limit.to_string()))?;
+            }
+            Ok(partition)
+        });
+        match admitted {
             Ok(partition) => partition.produce(batch, acks, deadline, admission),
             Err(error) => ProduceOutcome::Done(Err(error)),
         }
@@ -169,6 +177,7 @@ impl Broker {
         let mut has_more = false;
         for (entry, partition) in query.entries.iter().zip(partitions) {
             let result = partition.as_ref().map_err(Clone::clone).and_then(|partition| {
+                check_disk(partition)?;
                 let (offset, epoch) = (entry.fetch_offset, entry.leader_epoch);
                 let rack = query.rack.as_deref();
                 let nearest = rack.and_then(|rack| self.nearest_replica(partition, offset, rack));
@@ -181,7 +190,9 @@ impl Broker {
                 if nearest.is_some() {
                     (limits.bytes_max, limits.at_least_one) = (0, false);
                 }
-                let read = partition.fetch_read(offset, epoch, entry.last_fetched_epoch, limits);
+                let read = disk_watch::on_log(partition.log(), || {
+                    partition.fetch_read(offset, epoch, entry.last_fetched_epoch, limits)
+                });
                 let nearest = |read: &FetchedSlice| nearest.filter(|_| read.diverging.is_none());
                 read.map(|read| FetchedSlice { nearest_replica: nearest(&read), ..read })
             });
@@ -225,7 +236,10 @@ impl Broker {
         leader_epoch: LeaderEpoch,
         committed_only: bool,
     ) -> Result<ListedOffset, PartitionError> {
-        self.find_partition(id)?.list_offset(query, leader_epoch, committed_only)
+        let partition = self.find_partition(id)?;
+        disk_watch::on_log(partition.log(), || {
+            partition.list_offset(query, leader_epoch, committed_only)
+        })
     }
 
     /// Deletes the records before the offset of each partition (-1: all that is committed). Answers with low watermarks,
@@ -269,7 +283,7 @@ impl Broker {
         id: TopicIdPartition,
     ) -> Result<Arc<Partition>, PartitionError> {
         if let Some(partition) = self.partition(id) {
-            return Ok(partition);
+            return check_disk(&partition).map(|()| partition);
         }
         let image = self.image();
         if image.topic_by_id(id.topic_id).is_none() {
@@ -301,6 +315,15 @@ async fn counted(outcomes: Vec<ProduceOutcome>) -> Vec<Result<Produced, Partitio
         });
     }
     results
+}
+
+/// A request that waited for a hung disk would hold up all others of its connection.
+fn check_disk(partition: &Partition) -> Result<(), PartitionError> {
+    if disk_watch::refuses_clients(partition.log()) {
+        let message = format!("the log directory of {} does not respond", partition.name());
+        return Err(refusal(ErrorCode::KafkaStorageError, message));
+    }
+    Ok(())
 }
 
 fn refusal(code: ErrorCode, message: String) -> PartitionError {

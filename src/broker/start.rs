@@ -20,6 +20,7 @@ use super::log_reporter::LogReporter;
 use super::offline::{Offline, OfflineReporter};
 use super::previous_life::Lives;
 use super::producer_ids::ProducerIds;
+use super::producer_limit::keep_counted;
 use super::publication::Publication;
 use super::reconciler::Reconciler;
 use super::registry::Registry;
@@ -94,6 +95,7 @@ impl Broker {
             lifecycle.previous_broker_epoch,
             logs.previous_broker_epoch() != BrokerEpoch::NONE,
         ));
+        let clean_broker_epoch = logs.previous_broker_epoch().min(lifecycle.previous_broker_epoch);
         let reporter = OfflineReporter {
             control: control.clone(),
             identity: identity.clone(),
@@ -109,6 +111,7 @@ impl Broker {
             publication.clone(),
             config.groups,
             (config.transactions, markers.clone()),
+            metrics.quotas.clone(),
         ));
         let reconciler = Reconciler {
             coordinators: coordinators.clone(),
@@ -136,6 +139,7 @@ impl Broker {
             durability: config.durability,
             followed: Arc::default(),
             puts_off_repair: false,
+            deferred: Default::default(),
         };
         let sender = AlterPartitionSender {
             control: control.clone(),
@@ -182,6 +186,7 @@ impl Broker {
             isolation,
             metrics,
             data,
+            clean_broker_epoch,
             partitions_thread: Mutex::new(Some(thread)),
         });
         config.control.spawn(lifecycle.run());
@@ -189,6 +194,11 @@ impl Broker {
         config.control.spawn(keep_producer_ids(Arc::downgrade(&broker)));
         broker.data.spawn(markers.run(Arc::downgrade(&broker)));
         config.control.spawn(keep_replicated(Arc::downgrade(&broker)));
+        if let Some(quotas) = broker.metrics.quotas.clone() {
+            let (registry, metrics) = (Arc::downgrade(&broker.registry), broker.metrics.clone());
+            broker.data.spawn(keep_counted(quotas.producer_ids.clone(), registry, metrics));
+            config.control.spawn(quotas.report_refusals());
+        }
         Ok(broker)
     }
 
@@ -200,7 +210,11 @@ impl Broker {
         let thread = self.partitions_thread.lock().take();
         let Some(thread) = thread else { return };
         let (registry, logs) = (self.registry.clone(), self.logs.clone());
-        let broker_epoch = self.identity.broker_epoch();
+        // A broker that stops before it has registered has changed nothing since its last shutdown.
+        let broker_epoch = match self.identity.broker_epoch() {
+            BrokerEpoch::NONE => self.clean_broker_epoch,
+            registered => registered,
+        };
         let closing = tokio::task::spawn_blocking(move || {
             // No image is followed any more, so what is closed stays closed.
             thread.stop();

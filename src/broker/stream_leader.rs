@@ -8,6 +8,7 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::io;
+use std::net::Shutdown;
 use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
@@ -16,6 +17,7 @@ use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
 use super::departures::Departures;
+use super::disk_watch;
 use super::metrics::Metrics;
 use super::outbox::Outbox;
 use super::partition::Partition;
@@ -61,6 +63,23 @@ impl LeaderStreams {
 
     /// Serves a follower until its connection ends. Runs on the data runtime.
     pub(super) async fn serve(
+        self: Arc<Self>,
+        node: NodeHello,
+        reader: FrameReader,
+        writer: FrameWriter,
+    ) {
+        let socket = disk_watch::current().and_then(|_| reader.duplicate_socket().ok());
+        let serving = Box::pin(self.serve_stream(node, reader, writer));
+        if disk_watch::run_until_blocked(serving).await.is_some()
+            && let Some(socket) = socket
+        {
+            warn!(follower = %node.node_id, "replica stream blocked by a log directory; closing it");
+            // The follower reconnects. The blocked task finds its connection closed when the disk responds.
+            let _ = socket.shutdown(Shutdown::Both);
+        }
+    }
+
+    async fn serve_stream(
         self: Arc<Self>,
         node: NodeHello,
         reader: FrameReader,
@@ -164,6 +183,7 @@ impl Stream {
     pub(super) fn on_ack(&self, acked: &AckedPartition) {
         let partition = self.slots.lock().get(&acked.slot).cloned();
         match partition {
+            Some(partition) if partition.is_blocked() => self.suspend(acked.slot),
             Some(partition) => partition.on_ack(self.follower(), acked),
             // Otherwise it was dropped while the ack was under way.
             None => self.update_early(acked),
@@ -174,7 +194,7 @@ impl Stream {
         for &slot in &request.drop {
             let dropped = self.slots.lock().remove(&slot);
             if let Some(partition) = dropped {
-                partition.unsubscribe(self.follower(), slot);
+                self.unsubscribe(&partition, slot);
             }
         }
         self.early.lock().retain(|early| !request.drop.contains(&early.slot));
@@ -205,6 +225,9 @@ impl Stream {
     }
 
     fn admit(&self, subscription: &Subscription) {
+        if self.registry.get(subscription.partition).is_some_and(|it| it.is_blocked()) {
+            return self.suspend(subscription.slot);
+        }
         let Err(event) = self.subscribe(subscription) else { return };
         if self.is_early(subscription) {
             self.early.lock().push(subscription.clone());
@@ -241,10 +264,27 @@ impl Stream {
             .inspect_err(|_| _ = self.slots.lock().remove(&subscription.slot))
     }
 
+    /// Ends a slot whose log directory hangs. The follower subscribes again after a pause.
+    fn suspend(&self, slot: u32) {
+        let subscribed = self.slots.lock().remove(&slot);
+        if let Some(partition) = subscribed {
+            self.unsubscribe(&partition, slot);
+        }
+        let code = ErrorCode::KafkaStorageError;
+        let event = PushEvent::Refused { code, log_start_offset: -1, end_offset: -1 };
+        self.refusals.lock().push(PushEntry { slot, event });
+        self.outbox.mark(slot);
+    }
+
+    fn unsubscribe(&self, partition: &Arc<Partition>, slot: u32) {
+        let follower = self.follower();
+        partition.when_unblocked(move |partition| partition.unsubscribe(follower, slot));
+    }
+
     fn unsubscribe_all(&self) {
         let slots = std::mem::take(&mut *self.slots.lock());
         for (slot, partition) in slots {
-            partition.unsubscribe(self.follower(), slot);
+            self.unsubscribe(&partition, slot);
         }
     }
 
@@ -279,7 +319,8 @@ impl Stream {
         }
         for slot in marked {
             let partition = self.slots.lock().get(&slot).cloned();
-            let is_in_sync = partition.is_some_and(|it| it.is_in_sync(self.follower()));
+            let is_in_sync =
+                partition.is_some_and(|it| !it.is_blocked() && it.is_in_sync(self.follower()));
             let queue = if is_in_sync { &mut push.urgent } else { &mut push.dirty };
             queue.push_back(slot);
         }
@@ -298,7 +339,9 @@ impl Stream {
             let share = (left / (others + 1)).max(SHARE_MIN).min(left);
             let partition = self.slots.lock().get(&slot).cloned();
             if let Some(partition) = partition
-                && let Some(event) = self.contribute(slot, &partition, share, &mut push.payload)
+                && let Some(event) = disk_watch::on_log(partition.log(), || {
+                    self.contribute(slot, &partition, share, &mut push.payload)
+                })
             {
                 push.entries.push(PushEntry { slot, event });
             }
@@ -314,6 +357,10 @@ impl Stream {
         size_max: usize,
         payload: &mut Vec<u8>,
     ) -> Option<PushEvent> {
+        if partition.is_blocked() {
+            self.suspend(slot);
+            return None;
+        }
         let turn = self.throttle.turn(self.follower(), partition);
         let size_max = match turn {
             Turn::Unlimited => size_max,

@@ -50,6 +50,9 @@ impl Ticks {
             .into_iter()
             .filter(|id| {
                 registry.get(*id).is_some_and(|partition| {
+                    if !partition.is_responsive() {
+                        return true;
+                    }
                     if is_stalled {
                         partition.on_stall(now);
                     }

@@ -60,13 +60,15 @@ fn long_help() -> String {
 }
 
 pub(super) fn run(args: ServerArgs) -> Result<(), Failure> {
+    let refused = |error: node::Error| Failure::refused(error.to_string());
+    let runner = node::Runner::new().map_err(refused)?;
     if args.exit_with_parent {
         lifeline::hold();
     }
     let config = Config::load(args.config.as_deref(), &overrides(&args))
         .map_err(|problems| Failure::usage(problems.to_string()))?;
     telemetry::init_logging();
-    node::run(config).map_err(|error| Failure::refused(error.to_string()))
+    runner.run(config).map_err(refused)
 }
 
 /// Flags as configs, the weakest first.

@@ -118,6 +118,20 @@ keys! {
     REQUEST_SIZE "socket.request.max.bytes" = "104857600", "Largest request of a client.";
     REQUESTS_SIZE "queued.max.request.bytes" = "268435456",
         "Most memory for requests of clients, all together; requests up to 16 KiB do not count. Larger than socket.request.max.bytes.";
+    MEMORY "node.memory.bytes" = "",
+        "Memory from which default limits are derived. Below 2 GiB it also lowers the defaults of request, fetch, connection and cleaner budgets. Default: the lowest of RAM, cgroup limit and rlimits.";
+    DATA_THREADS "num.io.threads" = "",
+        "Threads that serve clients and replication, file I/O included. Default: the CPU limit rounded up, at least 2.";
+    MAX_PARTITIONS "max.partitions" = "",
+        "Most partitions in the cluster, without internal topics; the lowest value of any broker applies. Default: node.memory.bytes / 16384, at most 1000000.";
+    MAX_GROUPS "max.broker.groups" = "",
+        "Most groups that this broker coordinates. Default: node.memory.bytes / 32768.";
+    MAX_OFFSETS "max.broker.group.offsets" = "",
+        "Most committed offsets of the groups that this broker coordinates. Default: node.memory.bytes / 4096.";
+    MAX_PRODUCER_IDS "max.broker.producer.ids" = "",
+        "Most producer ids on this broker, counted once per replica that they wrote to. Default: node.memory.bytes / 2048.";
+    MAX_TRANSACTIONAL_IDS "max.broker.transactional.ids" = "",
+        "Most transactional ids that this broker coordinates. Default: node.memory.bytes / 8192.";
     CONNECTIONS "max.connections" = "10000", "Connections of clients at a time.";
     CONNECTIONS_IDLE "connections.max.idle.ms" = "600000", "An idle connection is closed after this, unless it is one of Kontiki's own client.";
     FETCH_BYTES "fetch.max.bytes" = "57671680", "Most bytes of records in one fetch response.";

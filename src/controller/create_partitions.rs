@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::partition_budget::PartitionBudget;
 use super::placement::place;
 use super::request::refuse;
 use super::topics::{check_replicas, new_partition};
@@ -20,6 +21,7 @@ pub(super) fn create(
 ) -> Decision {
     let mut random = Seeded(context.seed);
     let (mut names, mut records) = (BTreeSet::new(), Vec::new());
+    let mut budget = PartitionBudget::of(image);
     let results = topics.iter().map(|asked| {
         if !names.insert(asked.name.as_str()) {
             return refuse(
@@ -28,6 +30,7 @@ pub(super) fn create(
             );
         }
         let made = grow(image, asked, RECORDS_MAX - records.len(), random.number())?;
+        budget.take(&asked.name, made.len())?;
         records.extend(made);
         Ok(())
     });

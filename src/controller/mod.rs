@@ -18,6 +18,7 @@ mod heartbeat;
 mod history_test;
 mod liveness;
 mod offline;
+mod partition_budget;
 mod partition_change;
 mod partitions;
 mod placement;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::partition_budget::PartitionBudget;
 use super::placement::{place, usable_brokers};
 use super::request::refuse;
 use super::{
@@ -44,6 +45,7 @@ struct Creation<'a> {
     /// Names that exist or are being created, with '.' as '_', because metrics cannot tell the two apart.
     taken: BTreeMap<String, Arc<str>>,
     ids: BTreeSet<TopicId>,
+    budget: PartitionBudget,
     records: Vec<MetadataRecord>,
 }
 
@@ -70,7 +72,8 @@ impl<'a> Creation<'a> {
             }
             false => BTreeMap::new(),
         };
-        Self { image, context, repeated, taken, ids: BTreeSet::new(), records: Vec::new() }
+        let budget = PartitionBudget::of(image);
+        Self { image, context, repeated, taken, budget, ids: BTreeSet::new(), records: Vec::new() }
     }
 
     fn topic(&mut self, topic: &CreatableTopic, seed: u64) -> Result<CreatedTopic, Refusal> {
@@ -90,6 +93,7 @@ impl<'a> Creation<'a> {
         if self.records.len() + 1 + configs.len() + assignments.len() > RECORDS_MAX {
             return too_many(&topic.name);
         }
+        self.budget.take(&topic.name, assignments.len())?;
         let created = CreatedTopic {
             name: topic.name.clone(),
             topic_id: topic.topic_id,

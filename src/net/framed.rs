@@ -47,6 +47,12 @@ impl FrameReader {
         self.socket.as_ref()
     }
 
+    /// A second handle of the connection, with which another task can shut it down.
+    pub(crate) fn duplicate_socket(&self) -> io::Result<socket2::Socket> {
+        let stream: &TcpStream = self.socket.as_ref();
+        socket2::SockRef::from(stream).try_clone()
+    }
+
     /// Applies to the frames that come.
     pub(super) fn limit_frames(&mut self, frame_size_max: usize) {
         self.frame_size_max = frame_size_max;

@@ -10,11 +10,13 @@ mod framed;
 mod identity;
 mod listener;
 mod peers;
+mod places;
 
 pub use framed::{FrameReader, FrameWriter, rehome, split};
 pub use identity::Identity;
 pub use listener::{BoxFuture, PeerService, Reply, accept_hello, serve_peers};
 pub use peers::{Dialect, Line, Peers, PendingReply, ProbeOutcome, end_when_silent};
+pub(crate) use places::{Place, Places};
 
 use std::io;
 use std::time::Duration;

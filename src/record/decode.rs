@@ -4,24 +4,18 @@
 //! blocks can only be decompressed whole; what a block claims to become is compared with its size first.
 
 use std::borrow::Cow;
-use std::cell::RefCell;
 use std::io::{self, BufRead, BufReader, Read};
 
 use flate2::bufread::GzDecoder;
-use zstd::zstd_safe::{DCtx, ResetDirective};
+use zstd::zstd_safe::ResetDirective;
 
 use super::encode::{XERIAL_HEADER, XERIAL_MAGIC_SIZE};
-use super::{Compression, Refusal};
+use super::{Compression, Refusal, zstd_memory};
 
 /// Decompressed bytes that are looked at at once.
 const WINDOW_SIZE: usize = 64 << 10;
 
 const UNREADABLE: Refusal = Refusal::Invalid("cannot be decompressed");
-
-thread_local! {
-    /// Setting one up costs as much as decompressing a small batch.
-    static ZSTD: RefCell<DCtx<'static>> = RefCell::new(DCtx::create());
-}
 
 /// Lets `read` see the decompressed body. What is not read is not decompressed.
 pub(super) fn with_body<T>(
@@ -40,7 +34,7 @@ pub(super) fn with_body<T>(
             }
             read(&mut window(lz4::Decoder::new(bytes).map_err(|_| UNREADABLE)?))
         }
-        Compression::Zstd => ZSTD.with_borrow_mut(|context| {
+        Compression::Zstd => zstd_memory::with_context(bytes, |context| {
             context.reset(ResetDirective::SessionOnly).map_err(|_| UNREADABLE)?;
             Ok(read(&mut window(zstd::Decoder::with_context(bytes, context))))
         })?,

@@ -18,6 +18,7 @@ mod rewrite;
 mod selection;
 mod validate;
 mod varint;
+mod zstd_memory;
 
 pub use batch::{
     Batch, BatchHeader, HEADER_SIZE, LENGTH_OVERHEAD, assign_offset, batches, set_log_append_time,

@@ -23,6 +23,9 @@ pub use self::metrics::Metrics;
 use crate::broker::Broker;
 use crate::types::HostPort;
 
+/// How long requests in progress may take to be answered after the client has closed its sending side.
+const HALF_CLOSE_WAIT: Duration = Duration::from_secs(30);
+
 /// What the clients port is started with. Names in quotes are the config keys.
 #[derive(Debug, Clone)]
 pub struct ServerConfig {

@@ -20,9 +20,9 @@ use tokio::task::{JoinSet, yield_now};
 use tokio::time::timeout;
 use tracing::debug;
 
-use super::ServerConfig;
 use super::memory::{Share, SharedMemory};
-use crate::broker::{Broker, FetchPartition, FetchQuery, FetchedSlice};
+use super::{HALF_CLOSE_WAIT, ServerConfig};
+use crate::broker::{Broker, FetchPartition, FetchQuery, FetchedSlice, disk_watch};
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
 use crate::metadata::{BrokerImage, MetadataImage, TopicImage};
 use crate::net::{FrameReader, Limits, Reply, accept_hello, split};
@@ -100,26 +100,25 @@ async fn serve_calls(
     let mut frames = pin!(frames);
     // Dropped with the connection: nobody is left to be answered.
     let mut calls = JoinSet::new();
-    loop {
+    let patience = loop {
         let frame = tokio::select! {
             biased; // A client that never pauses does not hold up a shutdown.
-            _ = shutdown.wait_for(|stop| *stop) => break,
+            _ = shutdown.wait_for(|stop| *stop) => break LAST_ANSWERS,
             _ = writing.join_next() => return Ok(()),
             // Makes room, so it comes before the next frame.
             Some(_) = calls.join_next() => continue,
-            frame = frames.try_next(), if calls.len() < limits.calls_max => frame?,
+            frame = frames.try_next(), if calls.len() < limits.calls_max => frame,
         };
         match frame {
-            Some((frame, share)) => service.start(frame, share, &mut calls),
-            None => return Ok(()),
+            Ok(Some((frame, share))) => service.start(frame, share, &mut calls),
+            Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => return Err(error),
+            // The client may have closed only its sending side.
+            Ok(None) | Err(_) => break HALF_CLOSE_WAIT,
         }
-    }
+    };
     drop(service);
-    let _ = timeout(LAST_ANSWERS, async {
-        while calls.join_next().await.is_some() {}
-        writing.join_next().await
-    })
-    .await;
+    // The writer ends after the reply to the last call, or when the client turns out to be gone.
+    let _ = timeout(patience, writing.join_next()).await;
     Ok(())
 }
 
@@ -372,7 +371,7 @@ impl Service {
             _ = shutdown.wait_for(|stop| *stop) => return,
         };
         let room = self.room(found.iter().flatten().map(|fetched| fetched.slice.size).sum()).await;
-        let answer = read_slices(found);
+        let answer = disk_watch::on_file(|| read_slices(found));
         self.answer(frame.kind, frame.request_id, Ok(answer), Some(room)).await;
     }
 }

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -298,9 +299,26 @@ impl LogDirs {
     pub fn stall(&self) -> Duration {
         let online = self.inner.dirs.iter().filter(|opened| opened.dir.offline().is_none());
         let stalls = online.flat_map(|OpenedDir { dir, .. }| {
-            [&dir.writes, &dir.syncs, &dir.starvation].map(Progress::stall)
+            let blocked = Duration::from_millis(dir.blocked_ms.load(Ordering::Relaxed));
+            let stalls = [&dir.writes, &dir.syncs, &dir.starvation].map(Progress::stall);
+            stalls.into_iter().chain([blocked])
         });
         stalls.max().unwrap_or_default()
+    }
+
+    /// Records how long each directory, named by [`PartitionLog::dir_key`], has been blocking a caller.
+    pub(crate) fn set_blocked(&self, blocked_ms: impl Fn(usize) -> u64) {
+        for OpenedDir { dir, .. } in &self.inner.dirs {
+            let now_ms = blocked_ms(Arc::as_ptr(dir).addr());
+            let path = dir.path.display();
+            match (dir.blocked_ms.swap(now_ms, Ordering::Relaxed), now_ms) {
+                (0, 1..) => tracing::warn!(%path, "log directory does not respond"),
+                (after_ms @ 1.., 0) => {
+                    tracing::info!(%path, after_ms, "log directory responds again")
+                }
+                _ => {}
+            }
+        }
     }
 
     /// What lies where.

@@ -60,6 +60,8 @@ pub(super) struct LogDir {
     /// Appends, and rounds of the flusher.
     pub(super) writes: Progress,
     pub(super) syncs: Progress,
+    /// How long a data thread has been stuck in this directory; 0 if none is.
+    pub(super) blocked_ms: AtomicU64,
     /// Waits for a free file descriptor.
     pub(super) starvation: Progress,
     pub(super) room: Room,
@@ -187,6 +189,7 @@ impl LogDir {
             on_trouble: Arc::clone(&config.on_trouble),
             writes: Progress::new(),
             syncs: Progress::new(),
+            blocked_ms: AtomicU64::new(0),
             starvation: Progress::new(),
             room: Room::new(config.min_free),
             load: Mutex::default(),

@@ -198,6 +198,14 @@ impl Producers {
         self.open.first_key_value().map(|(first, _)| *first)
     }
 
+    pub(super) fn contains(&self, producer_id: ProducerId) -> bool {
+        self.by_id.contains_key(&producer_id)
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.by_id.len()
+    }
+
     pub(super) fn open_count(&self) -> usize {
         self.open.len()
     }

@@ -9,6 +9,7 @@ mod ids;
 pub mod mutants;
 mod nearest;
 pub(crate) mod probes;
+pub(crate) mod quota;
 pub mod random;
 mod resource;
 #[cfg(feature = "simulation")]

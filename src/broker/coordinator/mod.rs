@@ -31,6 +31,7 @@ pub use self::internal_topics::{InternalTopicConfig, InternalTopicsConfig};
 use self::operation::Operation;
 use self::shard::Shard;
 use super::publication::Publication;
+use super::quotas::Quotas;
 use super::registry::Registry;
 use crate::broker::transactions::{Demand, Markers};
 use crate::coordinator::group::{GroupConfig, GroupShard};
@@ -59,15 +60,29 @@ impl Coordinators {
         publication: Arc<Publication>,
         groups: Arc<GroupConfig>,
         (transactions, markers): (Arc<TransactionConfig>, Arc<Markers>),
+        quotas: Option<Quotas>,
     ) -> Self {
         let surroundings =
             Arc::new(Surroundings { node_id, data, registry, publication, started: time::now() });
-        let make = move || GroupShard::new(groups.clone());
+        let ids = quotas.as_ref().map(|quotas| quotas.transactional_ids.clone());
+        let make = move || {
+            let mut shard = GroupShard::new(groups.clone());
+            if let Some(quotas) = &quotas {
+                shard.limit(&quotas.groups, &quotas.offsets);
+            }
+            shard
+        };
         let groups =
             Shards::new(InternalTopic::ConsumerOffsets, surroundings.clone(), make, |effect| {
                 match effect.what {}
             });
-        let make = move || TransactionShard::new(transactions.clone());
+        let make = move || {
+            let mut shard = TransactionShard::new(transactions.clone());
+            if let Some(ids) = &ids {
+                shard.limit(ids);
+            }
+            shard
+        };
         let on_effect = move |due| markers.add(due);
         let transactions =
             Shards::new(InternalTopic::TransactionState, surroundings, make, on_effect);

@@ -7,6 +7,7 @@
 //! Invariant: under the lock there is no waiting except for the append itself, and no call back into this partition.
 //! An idle partition has no task and no timer: one whose state time may change asks to be ticked.
 
+mod blocked;
 mod comparison;
 mod coordinate;
 mod error;
@@ -28,8 +29,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-use parking_lot::Mutex;
-
 pub use error::{FollowerError, NextStep};
 pub use events::PartitionEvents;
 pub use fetch::{FetchLimits, FetchedSlice};
@@ -38,7 +37,9 @@ pub use lead::FollowerRead;
 pub use produce::ProduceOutcome;
 pub use trim::TrimResult;
 
+use self::blocked::StateLock;
 use self::state::{AfterUnlock, State};
+use super::disk_watch;
 use crate::metadata::PartitionImage;
 use crate::metadata::config::TopicConfig;
 use crate::replication::{Context, LogEnds, Replica, Role, RoleChange, Settings, Timing};
@@ -53,7 +54,7 @@ pub struct Partition {
     events: Arc<dyn PartitionEvents>,
     /// Set while the broker ticks this partition.
     ticking: AtomicBool,
-    state: Mutex<State>,
+    state: StateLock,
 }
 
 /// A partition as this broker sees it, for display and metrics.
@@ -87,7 +88,7 @@ impl Partition {
         let high_watermark =
             log.high_watermark_checkpoint().min(log.end_offset()).max(log.start_offset());
         let replica = Replica::new(me, id, high_watermark, Settings { topic, timing });
-        let state = Mutex::new(State::new(replica));
+        let state = StateLock::new(State::new(replica));
         Arc::new(Self { id, me, log, events, ticking: AtomicBool::new(false), state })
     }
 
@@ -276,7 +277,7 @@ impl Partition {
         let mut after = AfterUnlock::default();
         let result = {
             let mut state = self.state.lock();
-            let result = event(&mut state, context, &mut after);
+            let result = disk_watch::on_log(&self.log, || event(&mut state, context, &mut after));
             if !self.ticking.load(Ordering::Relaxed) && state.needs_tick() {
                 self.ticking.store(true, Ordering::Relaxed);
                 after.tick = true;

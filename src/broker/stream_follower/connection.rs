@@ -12,6 +12,7 @@ use tracing::{debug, error, info, warn};
 
 use super::Target;
 use super::subscriptions::{Followed, Subscriptions};
+use crate::broker::disk_watch;
 use crate::broker::metrics::Metrics;
 use crate::broker::outbox::Outbox;
 use crate::broker::partition::{NextStep, Partition};
@@ -27,6 +28,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pauses before a connection is tried again; jitter comes on top.
 const RETRY_MIN: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_secs(1);
+/// Before a partition whose log directory hangs is subscribed again.
+const BLOCKED_RETRY: NextStep = NextStep::SubscribeAfter(Duration::from_millis(200));
 
 /// The stream from one leader broker, over all its connections.
 #[derive(Debug)]
@@ -78,6 +81,25 @@ impl Stream {
 
     /// Keeps the connection for as long as the process lives.
     pub(super) async fn run(self: Arc<Self>, peers: Peers) {
+        let connections = || Box::pin(self.clone().keep_connected(peers.clone()));
+        while let Some(blocked) = disk_watch::run_until_blocked(connections()).await {
+            warn!(leader = %self.leader, "replica stream blocked by a log directory; reconnecting");
+            blocked.abort();
+            // The blocked task still waits for these, and would swallow a wake-up of its successor.
+            self.news.notify_one();
+            self.reconnect.notify_one();
+            self.acks.mark(self.next_slot.fetch_add(1, Ordering::Relaxed));
+            let stream = self.clone();
+            tokio::spawn(async move {
+                // It runs on to its next await once the disk responds, and may disturb the subscriptions.
+                let _ = blocked.await;
+                stream.state.lock().generation += 1;
+                stream.reconnect.notify_one();
+            });
+        }
+    }
+
+    async fn keep_connected(self: Arc<Self>, peers: Peers) {
         let mut pause = RETRY_MIN;
         loop {
             let wanted = self.state.lock().wanted_connection();
@@ -140,7 +162,7 @@ impl Stream {
     fn start_over(&self) {
         let slots = self.state.lock().start_over();
         for (slot, partition) in slots {
-            partition.end_subscription(slot);
+            partition.when_unblocked(move |partition| partition.end_subscription(slot));
         }
     }
 
@@ -182,8 +204,7 @@ impl Stream {
                     .ok_or_else(|| malformed("batches beyond the payload".to_owned()))?;
             }
             // An unknown slot was given up while the push was under way.
-            let partition = self.state.lock().by_slot.get(&slot).cloned();
-            if let Some(partition) = partition {
+            if let Some(partition) = self.usable_partition(slot) {
                 acks.extend(self.on_event(slot, &partition, &event, batches));
             }
         }
@@ -282,8 +303,18 @@ impl Stream {
     }
 
     fn take_ack(&self, slot: u32) -> Option<AckedPartition> {
+        self.usable_partition(slot)?.take_ack(slot)
+    }
+
+    /// The partition of a slot. If its log directory hangs, the slot ends instead.
+    fn usable_partition(&self, slot: u32) -> Option<Arc<Partition>> {
         let partition = self.state.lock().by_slot.get(&slot).cloned()?;
-        partition.take_ack(slot)
+        if !partition.is_blocked() {
+            return Some(partition);
+        }
+        self.go_on(slot, partition.id(), BLOCKED_RETRY);
+        partition.when_unblocked(move |partition| partition.end_subscription(slot));
+        None
     }
 
     /// Subscribes everything that waits for it. Partitions are called outside of this stream's lock.
@@ -307,6 +338,10 @@ impl Stream {
             state.by_slot.insert(slot, partition.clone());
             partition
         };
+        if partition.is_blocked() {
+            self.go_on(slot, id, BLOCKED_RETRY);
+            return None;
+        }
         let subscription = partition.follower_subscription(self.leader, slot, &self.acks);
         if subscription.is_none() {
             // The image has moved on; the reconciler is about to say where to, or has said so.

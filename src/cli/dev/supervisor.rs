@@ -19,6 +19,7 @@ use super::layout::{Layout, local};
 use super::readiness::wait_until_ready;
 use crate::cli::error::Failure;
 use crate::cli::output::{Output, count, say, table};
+use crate::node::StopSignals;
 use crate::types::time;
 
 /// Nodes that were told to stop are killed after this.
@@ -29,11 +30,12 @@ const LOG_TAIL: usize = 15;
 /// Starts the cluster, and stops it on Ctrl-C, SIGTERM, or when the terminal is closed.
 pub(super) async fn run(mut layout: Layout, output: Output) -> Result<(), Failure> {
     let started = time::now();
-    layout.prepare()?;
     let cannot = |error: io::Error| Failure::refused(format!("cannot start: {error}"));
+    // First: as PID 1, this process receives only the signals that it handles.
+    let mut signals = Signals::new().map_err(cannot)?;
+    layout.prepare()?;
     let program = std::env::current_exe().map_err(cannot)?;
     let (listener, socket) = control::listen(layout.base_port).await?;
-    let mut signals = Signals::new().map_err(cannot)?;
     let (news, events) = mpsc::channel(64);
     let children = layout.ids().map(Child::new).collect();
     let mut supervisor =
@@ -78,31 +80,9 @@ struct Signals {
     child: Signal,
 }
 
-struct StopSignals {
-    interrupt: Signal,
-    terminate: Signal,
-    hangup: Signal,
-}
-
 impl Signals {
     fn new() -> io::Result<Self> {
-        let stop = StopSignals {
-            interrupt: signal(SignalKind::interrupt())?,
-            terminate: signal(SignalKind::terminate())?,
-            hangup: signal(SignalKind::hangup())?,
-        };
-        Ok(Self { stop, child: signal(SignalKind::child())? })
-    }
-}
-
-impl StopSignals {
-    /// Completes when one has come.
-    async fn recv(&mut self) {
-        tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
-            _ = self.hangup.recv() => {}
-        }
+        Ok(Self { stop: StopSignals::new()?, child: signal(SignalKind::child())? })
     }
 }
 
@@ -121,7 +101,7 @@ impl Supervisor {
         let mut all_were_ready = false;
         loop {
             tokio::select! {
-                () = signals.stop.recv() => return Ok(()),
+                _ = signals.stop.recv() => return Ok(()),
                 _ = signals.child.recv() => self.on_child_ended(all_were_ready)?,
                 Ok((stream, _)) = listener.accept() => {
                     tokio::spawn(serve(Connection::new(stream), self.news.clone()));
@@ -330,7 +310,7 @@ impl Supervisor {
             tokio::select! {
                 _ = signals.child.recv() => continue,
                 () = &mut patience, if !is_late => {}
-                () = signals.stop.recv() => {}
+                _ = signals.stop.recv() => {}
             }
             is_late = true;
             for child in self.children.iter_mut().filter(|child| child.is_alive()) {

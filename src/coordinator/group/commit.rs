@@ -1,10 +1,10 @@
 //! Operations on offsets: commit, fetch, delete.
 
-use super::GroupShard;
 use super::classic::Phase;
 use super::consumer::Committer;
 use super::offsets::{AS_CONFIGURED, key};
 use super::record::offset_record;
+use super::{GroupConfig, GroupShard};
 use crate::coordinator::{Changes, Context, Producer};
 use crate::metadata::TopicImage;
 use crate::protocol::ErrorCode;
@@ -35,12 +35,15 @@ impl GroupShard {
         context: &Context<'_>,
     ) -> (Changes<Self>, OffsetCommitResponse) {
         let id = &*request.group_id;
+        // Only a commit without a generation creates its group.
+        let has_room = request.generation_id_or_member_epoch >= 0 || self.admit_group(id).is_ok();
         let admitted = match self.consumer.find(id) {
             Some(group) => {
                 let (member, epoch) = (&request.member_id, request.generation_id_or_member_epoch);
                 let checked = group.check_commit(member, epoch, transaction.is_some());
                 checked.map_err(|refusal| refusal.code)
             }
+            None if !has_room => Err(ErrorCode::PolicyViolation),
             None => self
                 .check_commit(request, transaction.is_some(), context)
                 .map(|()| Committer::Anybody),
@@ -59,9 +62,15 @@ impl GroupShard {
                     let topic_id = topic.topic_id;
                     let id = TopicIdPartition { topic_id, partition: partition.partition_index };
                     match committer.may_commit(id) {
-                        true => self.check_partition(topic, partition),
+                        true => Self::check_partition(&self.config, topic, partition),
                         false => Err(ErrorCode::StaleMemberEpoch),
                     }
+                });
+                let checked = checked.and_then(|topic| {
+                    let Some(usage) = &mut self.usage else { return Ok(topic) };
+                    let old = self.offsets.find(id, &topic.name, partition.partition_index);
+                    let admitted = usage.admit_offset(old.map(|old| &*old.metadata), partition);
+                    admitted.map(|()| topic).map_err(|_| ErrorCode::PolicyViolation)
                 });
                 if let Ok(topic) = checked {
                     let value = OffsetCommitValue {
@@ -89,14 +98,14 @@ impl GroupShard {
     }
 
     fn check_partition<'a>(
-        &self,
+        config: &GroupConfig,
         topic: &'a TopicImage,
         asked: &OffsetCommitPartition,
     ) -> Result<&'a TopicImage, ErrorCode> {
         let metadata_size = asked.committed_metadata.as_ref().map_or(0, |text| text.len());
         if topic.partition(asked.partition_index).is_none() {
             Err(ErrorCode::UnknownTopicOrPartition)
-        } else if metadata_size > self.config.metadata_size_max {
+        } else if metadata_size > config.metadata_size_max {
             Err(ErrorCode::OffsetMetadataTooLarge)
         } else {
             Ok(topic)

@@ -18,6 +18,7 @@ mod simulation_test;
 mod test_support;
 #[cfg(test)]
 mod transaction_test;
+mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -52,6 +53,7 @@ pub struct GroupShard {
     wakes: BTreeSet<(TimestampMs, Arc<str>)>,
     /// When offsets are to be looked at; `None` before the shard is loaded.
     expiry_due_ms: Option<TimestampMs>,
+    usage: Option<usage::Usage>,
 }
 
 #[derive(Debug, Default)]
@@ -82,6 +84,7 @@ impl GroupShard {
             consumer: ConsumerGroups::default(),
             wakes: BTreeSet::new(),
             expiry_due_ms: None,
+            usage: None,
         }
     }
 
@@ -105,7 +108,7 @@ impl GroupShard {
         } else if !is_known && !request.member_id.is_empty() {
             Some(ErrorCode::UnknownMemberId)
         } else {
-            None
+            self.admit_group(&request.group_id).err().map(|_| ErrorCode::PolicyViolation)
         };
         if let Some(code) = refused {
             turn.refuse_join(ticket, request.member_id.clone(), code);
@@ -213,6 +216,7 @@ impl GroupShard {
         }
         if is_over {
             self.groups.remove(&id);
+            self.recount_soon();
         } else if let Some(group) = self.groups.get_mut(&id) {
             group.armed_ms = (wake_ms != TimestampMs::MAX).then_some(wake_ms);
             self.wakes.extend(group.armed_ms.map(|armed_ms| (armed_ms, id)));
@@ -249,6 +253,9 @@ impl StateMachine for GroupShard {
             self.offsets.replay((group, topic, partition), Some(value), record.transaction);
             return Ok(());
         }
+        if record.value.is_none() {
+            self.recount_soon();
+        }
         match GroupRecord::read(record)? {
             GroupRecord::Offset { key, value } => {
                 let id = (&*key.group, &*key.topic, key.partition);
@@ -275,6 +282,9 @@ impl StateMachine for GroupShard {
 
     fn replay_end(&mut self, producer: Producer, commit: bool) {
         self.offsets.replay_end(producer, commit);
+        if !commit {
+            self.recount_soon();
+        }
     }
 
     fn on_loaded(&mut self, context: &Context<'_>) -> Changes<Self> {
@@ -290,6 +300,7 @@ impl StateMachine for GroupShard {
             self.arm(&id);
         }
         self.start_sessions(context);
+        self.recount_if_due(context.now_ms);
         self.expiry_due_ms = Some(context.now_ms.saturating_add(self.config.retention_check_ms));
         all
     }
@@ -304,10 +315,13 @@ impl StateMachine for GroupShard {
             && self.consumer.iter().next().is_none()
             && self.offsets.groups().next().is_none();
         let expiry_ms = self.expiry_due_ms.filter(|_| !is_empty);
-        [wake_ms, self.consumer.next_deadline_ms(), expiry_ms].into_iter().flatten().min()
+        let deadlines =
+            [wake_ms, self.consumer.next_deadline_ms(), expiry_ms, self.recount_due_ms()];
+        deadlines.into_iter().flatten().min()
     }
 
     fn on_time(&mut self, context: &Context<'_>) -> Changes<Self> {
+        self.recount_if_due(context.now_ms);
         let changes = self.on_wakes(context).and(self.on_sessions_due(context));
         if self.expiry_due_ms.is_some_and(|due_ms| due_ms <= context.now_ms) {
             changes.and(self.expire(context))

@@ -48,6 +48,10 @@ impl GroupShard {
         check_heartbeat(request, caller.version, &settings)?;
         let name = self.consumer.name(&request.group_id);
         let joins = request.member_epoch == 0;
+        if joins {
+            self.admit_group(&name)
+                .map_err(|limit| Refusal::new(ErrorCode::PolicyViolation, limit.to_string()))?;
+        }
         let (group, made_of) = match self.consumer.find(&name) {
             Some(group) => (group.clone(), None),
             None if joins => self.made_of_classic(&name, turn)?,

@@ -116,6 +116,19 @@ impl Offsets {
         committed.map(|(group, _)| &**group).chain(pending.map(|(group, _)| &**group)).collect()
     }
 
+    /// The metadata of every committed offset, and of every pending one that will add to them.
+    pub(super) fn metadata(&self) -> impl Iterator<Item = &str> {
+        let topics = self.groups.values().flat_map(BTreeMap::values);
+        let committed = topics.flat_map(|topic| topic.partitions.values());
+        let pending = self.pending.values().flatten().flat_map(move |(group, offsets)| {
+            let new = offsets.iter().filter(move |((topic, partition), _)| {
+                self.find(group, topic, *partition).is_none()
+            });
+            new.map(|(_, written)| &written.committed)
+        });
+        committed.chain(pending).map(|offset| &*offset.metadata)
+    }
+
     /// Whether a transaction that is still open will commit to the partition.
     pub(super) fn has_pending(&self, group: &str, topic: &str, partition: i32) -> bool {
         self.pending_of(group).any(|offsets| {

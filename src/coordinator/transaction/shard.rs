@@ -8,6 +8,7 @@ use crate::coordinator::{
     Changes, Context, CoordinatorRecord, Malformed, RecordView, StateMachine,
 };
 use crate::protocol::ErrorCode;
+use crate::types::quota::{Claim, Quota, weight};
 use crate::types::{ProducerId, TimestampMs, TopicPartition};
 
 /// How often open transactions are looked at.
@@ -42,12 +43,31 @@ pub struct TransactionShard {
     loading: u64,
     timeouts_due_ms: TimestampMs,
     expiration_due_ms: TimestampMs,
+    /// Its part of the broker's quota of transactional ids.
+    ids: Option<Claim>,
 }
 
 impl TransactionShard {
     pub fn new(config: Arc<TransactionConfig>) -> Self {
         let transactions = Transactions::default();
-        Self { config, transactions, loading: 0, timeouts_due_ms: 0, expiration_due_ms: 0 }
+        Self {
+            config,
+            transactions,
+            loading: 0,
+            timeouts_due_ms: 0,
+            expiration_due_ms: 0,
+            ids: None,
+        }
+    }
+
+    /// Without this, a shard has no limit. Call it before the log is replayed.
+    pub(crate) fn limit(&mut self, ids: &Arc<Quota>) {
+        self.ids = Some(Claim::new(ids));
+    }
+
+    /// A short expiration is checked more often, so that lowering it makes room under the quota.
+    fn expiration_check_ms(&self) -> TimestampMs {
+        self.config.id_expiration_ms.clamp(TIMEOUT_CHECK_MS, EXPIRATION_CHECK_MS)
     }
 
     pub fn transactions(&self) -> &Transactions {
@@ -63,6 +83,11 @@ impl TransactionShard {
         fresh_id: &dyn Fn() -> Option<ProducerId>,
         context: &Context<'_>,
     ) -> (Changes<Self>, Result<Producer, ErrorCode>) {
+        if self.transactions.find(id).is_none()
+            && self.ids.as_ref().is_some_and(|ids| ids.check(weight(id)).is_err())
+        {
+            return (Changes::none(), Err(ErrorCode::PolicyViolation));
+        }
         let given = self.given(fresh_id, context);
         self.changes(id, self.transactions.init_producer(id, timeout_ms, expected, &given))
     }
@@ -123,7 +148,7 @@ impl TransactionShard {
         let expiration_ms = self.config.id_expiration_ms;
         let expired: Vec<_> =
             self.transactions.expired(context.wall_ms, expiration_ms).take(EXPIRED_MAX).collect();
-        let interval_ms = if expired.len() < EXPIRED_MAX { EXPIRATION_CHECK_MS } else { 0 };
+        let interval_ms = if expired.len() < EXPIRED_MAX { self.expiration_check_ms() } else { 0 };
         let tombstone = |id: &Arc<str>| CoordinatorRecord { key: encode_key(id), value: None };
         let changes = Changes::of(expired.into_iter().map(tombstone).collect());
         self.expiration_due_ms = context.now_ms + interval_ms;
@@ -159,6 +184,13 @@ impl StateMachine for TransactionShard {
     fn replay(&mut self, record: &RecordView<'_>) -> Result<(), Malformed> {
         let id = decode_key(record.key)?;
         let transaction = record.value.map(decode_value).transpose()?;
+        if let Some(ids) = &mut self.ids {
+            match (self.transactions.find(&id), &transaction) {
+                (None, Some(_)) => ids.set(ids.held() + weight(&id)),
+                (Some(_), None) => ids.set(ids.held() - weight(&id)),
+                _ => {}
+            }
+        }
         self.transactions.replay(&id, transaction);
         Ok(())
     }
@@ -168,7 +200,7 @@ impl StateMachine for TransactionShard {
 
     fn on_loaded(&mut self, context: &Context<'_>) -> Changes<Self> {
         self.timeouts_due_ms = context.now_ms + TIMEOUT_CHECK_MS;
-        self.expiration_due_ms = context.now_ms + EXPIRATION_CHECK_MS;
+        self.expiration_due_ms = context.now_ms + self.expiration_check_ms();
         self.loading = context.seed;
         let effects = self.transactions.endings().map(|ending| self.wanted(ending)).collect();
         Changes { effects, ..Changes::none() }

@@ -7,7 +7,7 @@
 //! front of the pending -> Output -> socket
 //! ```
 //! Everything happens in this task. A request that waits (for replicas, or for records to come) is a future that is
-//! polled here; when the client leaves, it is dropped.
+//! polled here; when the connection breaks, it is dropped. A client that has only closed its sending side gets its answers.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -19,11 +19,12 @@ use bytes::BytesMut;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::error::Elapsed;
-use tokio::time::timeout_at;
+use tokio::time::{timeout, timeout_at};
 
 use super::frames::{FrameError, Frames};
 use super::output::{Output, OutputError, Response};
 use crate::net::BoxFuture;
+use crate::server::HALF_CLOSE_WAIT;
 use crate::server::memory::Share;
 use crate::types::time;
 
@@ -38,6 +39,10 @@ const FRAME_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A connection without a request for so long gives its buffers back.
 const QUIET_AFTER: Duration = Duration::from_secs(10);
+
+/// After the client's end of file, a request that is served alone may wait this long. It cannot be told whether that
+/// client still reads, and long polls of clients that are gone must not use up `max.connections`.
+const LAST_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// What a connection does with its requests.
 pub(super) trait Service: Send + 'static {
@@ -220,7 +225,10 @@ impl<S: Service> Connection<S> {
             Event::Read(read) => read,
         };
         match read {
-            Ok(Ok(0)) => Err(Ended::ByClient),
+            Ok(Ok(0)) => {
+                timeout(HALF_CLOSE_WAIT, self.answer_pending()).await.unwrap_or(Ok(()))?;
+                Err(Ended::ByClient)
+            }
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(error.into()),
             Err(_) if self.frames.is_partial() => Err(Ended::Slow),
@@ -247,7 +255,7 @@ impl<S: Service> Connection<S> {
                 read = self.frames.fill_ahead(&mut self.stream), if may_read => read?,
             };
             if read == 0 {
-                return Err(Ended::ByClient);
+                break timeout(LAST_WAIT_MAX, work).await.map_err(|_| Ended::ByClient)?;
             }
         };
         self.answer(answer).await

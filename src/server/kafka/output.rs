@@ -7,6 +7,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use crate::broker::disk_watch;
 use crate::protocol::kafka::Encoded;
 use crate::storage::{ReadError, Slice};
 
@@ -85,7 +86,7 @@ impl Output {
         {
             return self.send_file(stream, file, slice).await;
         }
-        slice.read_into(&mut self.bytes)?;
+        disk_watch::on_file(|| slice.read_into(&mut self.bytes))?;
         if self.bytes.len() >= FLUSH_SIZE.max(SENDFILE_SIZE_MIN) {
             self.flush(stream).await?;
         }
@@ -144,7 +145,7 @@ impl Output {
         let (mut position, mut size) = (slice.position, slice.size);
         while size > 0 {
             let mut send_some = || rustix::fs::sendfile(&*stream, file, Some(&mut position), size);
-            let send = || Ok(retry_on_intr(&mut send_some)?);
+            let send = || Ok(disk_watch::on_file(|| retry_on_intr(&mut send_some))?);
             let sent = timeout(stall_max, stream.async_io(Interest::WRITABLE, send)).await;
             let error = match sent.map_err(io::Error::from)? {
                 // The file became shorter than it was.

@@ -21,6 +21,7 @@ mod retention;
 mod tail;
 mod transactions;
 mod truncate;
+mod usage;
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};

@@ -1,0 +1,56 @@
+//! Metadata changes that the reconciler postpones because the replica's log directory hangs.
+//!
+//! For such a replica it is as if the images in between had been skipped, which they may be at any time.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::sync::Arc;
+
+use super::registry::Registry;
+use crate::metadata::{MetadataDelta, MetadataImage, PartitionDelta, PartitionImage};
+use crate::types::{TopicId, TopicIdPartition, TopicPartition};
+
+#[derive(Debug, Default)]
+pub(super) struct Deferred {
+    /// With the state that each replica followed last.
+    partitions: BTreeMap<TopicIdPartition, Option<Arc<PartitionImage>>>,
+    /// Topics with a replica that still lacks the current config.
+    pub(super) configs: BTreeSet<TopicId>,
+}
+
+impl Deferred {
+    pub(super) fn is_empty(&self) -> bool {
+        self.partitions.is_empty() && self.configs.is_empty()
+    }
+
+    /// Adds the postponed changes to `delta`, which leads to `image`, and takes out those that must wait.
+    pub(super) fn exchange(
+        &mut self,
+        delta: &mut MetadataDelta,
+        image: &MetadataImage,
+        registry: &Registry,
+    ) {
+        delta.topics_reconfigured.extend(std::mem::take(&mut self.configs));
+        delta.partitions.retain(|change| !self.partitions.contains_key(&change.partition));
+        for (partition, old) in std::mem::take(&mut self.partitions) {
+            let new = image.partition(partition).cloned();
+            delta.partitions.push(PartitionDelta { partition, old, new });
+        }
+        let held = delta.partitions.iter().filter_map(|change| registry.get(change.partition));
+        let blocked: HashSet<TopicPartition> =
+            held.filter(|it| !it.is_responsive()).map(|it| it.name().clone()).collect();
+        if blocked.is_empty() {
+            return;
+        }
+        // By name: the replica of a re-created topic waits until its predecessor is deleted.
+        let name = |id: TopicIdPartition| match registry.get(id) {
+            Some(held) => Some(held.name().clone()),
+            None => image
+                .topic_by_id(id.topic_id)
+                .map(|topic| TopicPartition { topic: topic.name.clone(), partition: id.partition }),
+        };
+        let waiting = delta.partitions.extract_if(.., |change| {
+            name(change.partition).is_some_and(|name| blocked.contains(&name))
+        });
+        self.partitions.extend(waiting.map(|change| (change.partition, change.old)));
+    }
+}

@@ -1,0 +1,124 @@
+//! Settings whose defaults follow the memory and CPUs of the node. `docs/limits.md` lists the formulas.
+
+use std::collections::BTreeMap;
+
+use super::environment::Environment;
+use super::keys::*;
+use super::{Config, Problems, Reader};
+use crate::broker::Quotas;
+use crate::metadata::partition_limit;
+use crate::types::quota::Quota;
+
+const KIB: u64 = 1 << 10;
+const MIB: u64 = 1 << 20;
+const MEMORY_MIN: u64 = 32 * MIB;
+
+/// Setting, bytes of node memory per unit of it, lowest default, highest default.
+const BY_MEMORY: [(&str, u64, u64, u64); 10] = [
+    (MAX_PARTITIONS, 16 * KIB, 1, 1_000_000),
+    (MAX_GROUPS, 32 * KIB, 1, u64::MAX),
+    (MAX_OFFSETS, 4 * KIB, 1, u64::MAX),
+    (MAX_PRODUCER_IDS, 2 * KIB, 1, u64::MAX),
+    (MAX_TRANSACTIONAL_IDS, 8 * KIB, 1, u64::MAX),
+    (CONNECTIONS, 64 * KIB, 1, 10_000),
+    (REQUESTS_SIZE, 8, MIB, 256 * MIB),
+    (REQUEST_SIZE, 5, MIB, 100 * MIB),
+    (FETCH_BYTES, 8, MIB, 55 * MIB),
+    (CLEANER_MEMORY, 16, 16 * MIB, 128 * MIB),
+];
+
+/// The size of a node: its threads and limits.
+#[derive(Debug)]
+pub(crate) struct Sizing {
+    pub(crate) memory_bytes: u64,
+    pub(crate) data_threads: usize,
+    pub(crate) quotas: Quotas,
+}
+
+/// Gives a value to each derived setting that the operator has not set.
+pub(super) fn fill_defaults(set: &mut BTreeMap<String, String>, environment: Environment) {
+    let stated = set.get(MEMORY).and_then(|text| text.parse().ok());
+    let memory = stated.unwrap_or(environment.memory_bytes).max(MEMORY_MIN);
+    // Data threads do file I/O inline, so a second one helps even on a single CPU.
+    let threads = environment.cpus.min(memory / (32 * MIB)).clamp(2, 1024);
+    let derived = BY_MEMORY.map(|(key, bytes, min, max)| (key, (memory / bytes).clamp(min, max)));
+    for (key, value) in derived.into_iter().chain([(MEMORY, memory), (DATA_THREADS, threads)]) {
+        set.entry(key.to_owned()).or_insert_with(|| value.to_string());
+    }
+}
+
+impl Reader<'_> {
+    pub(super) fn sizing(&mut self) -> Sizing {
+        let partitions_max = self.number(MAX_PARTITIONS, 1..=partition_limit::HIGHEST.into());
+        let mut quota = |key| Quota::new(key, self.number(key, 1..=i64::MAX));
+        let quotas = Quotas {
+            partitions_max,
+            groups: quota(MAX_GROUPS),
+            offsets: quota(MAX_OFFSETS),
+            producer_ids: quota(MAX_PRODUCER_IDS),
+            transactional_ids: quota(MAX_TRANSACTIONAL_IDS),
+        };
+        Sizing {
+            memory_bytes: self.number(MEMORY, MEMORY_MIN.cast_signed()..=i64::MAX),
+            data_threads: self.number(DATA_THREADS, 1..=1024),
+            quotas,
+        }
+    }
+}
+
+impl Config {
+    /// Read from `texts`. Fails only if a program has put invalid values there after loading.
+    pub(crate) fn sizing(&self) -> Result<Sizing, Problems> {
+        let mut texts = self.texts.clone();
+        fill_defaults(&mut texts, Environment::detect());
+        let set = texts.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
+        let mut reader = Reader { set, problems: Vec::new() };
+        let sizing = reader.sizing();
+        if reader.problems.is_empty() { Ok(sizing) } else { Err(Problems(reader.problems)) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn load(set: &[(&str, &str)]) -> Result<Config, Problems> {
+        let set = set.iter().chain(&[(NODE_ID, "1")]);
+        Config::from_set(set.map(|(key, value)| ((*key).into(), (*value).into())).collect())
+    }
+
+    #[test]
+    fn budgets_follow_memory_unless_they_are_set() {
+        let config = load(&[(MEMORY, "536870912"), (MAX_GROUPS, "7")]).unwrap();
+        assert_eq!((config.requests_size_max, config.compaction.memory_max), (64 << 20, 32 << 20));
+        let quotas = config.sizing().unwrap().quotas;
+        assert_eq!((quotas.partitions_max, quotas.groups.max), (32_768, 7));
+    }
+
+    #[test]
+    fn from_two_gibibytes_budgets_have_their_listed_defaults() {
+        let config = load(&[(MEMORY, "2147483648")]).unwrap();
+        for key in KEYS.iter().filter(|key| !key.default.is_empty()) {
+            assert_eq!(config.texts[key.name], key.default, "{}", key.name);
+        }
+    }
+
+    #[test]
+    fn data_threads_follow_cpus_and_memory() {
+        for (cpus, mebibytes, threads) in [(1, 4096, "2"), (6, 4096, "6"), (64, 256, "8")] {
+            let mut set = BTreeMap::new();
+            fill_defaults(&mut set, Environment { memory_bytes: mebibytes * MIB, cpus });
+            assert_eq!(set[DATA_THREADS], threads);
+        }
+    }
+
+    #[test]
+    fn invalid_sizes_are_refused_by_name() {
+        for key in [MEMORY, DATA_THREADS, MAX_PARTITIONS, MAX_GROUPS, MAX_PRODUCER_IDS] {
+            for value in ["", "0", "-1", "512M", "1,000", "1e6", "8 # eight"] {
+                let Problems(problems) = load(&[(key, value)]).unwrap_err();
+                assert!(matches!(&problems[..], [one] if one.starts_with(key)), "{problems:?}");
+            }
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! Counters with an upper bound, for broker state that clients create: groups, offsets, producer ids.
+//!
+//! A quota refuses growth only. State that is loaded from a log is always counted, even above the bound.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// One limit of a broker and its current use.
+#[derive(Debug)]
+pub(crate) struct Quota {
+    pub(crate) setting: &'static str,
+    pub(crate) max: u64,
+    used: AtomicU64,
+    refusals: AtomicU64,
+}
+
+/// A request would exceed a quota.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "this broker has reached {setting}={max}; raise it with `kontiki server --set {setting}=N`"
+)]
+pub(crate) struct Exceeded {
+    setting: &'static str,
+    max: u64,
+}
+
+impl Quota {
+    pub(crate) fn new(setting: &'static str, max: u64) -> Arc<Self> {
+        Arc::new(Self { setting, max, used: AtomicU64::new(0), refusals: AtomicU64::new(0) })
+    }
+
+    pub(crate) fn used(&self) -> u64 {
+        self.used.load(Relaxed)
+    }
+
+    pub(crate) fn refusals(&self) -> u64 {
+        self.refusals.load(Relaxed)
+    }
+
+    /// Counts `amount` more, if it fits.
+    pub(crate) fn try_add(&self, amount: u64) -> Result<(), Exceeded> {
+        let grown = |used: u64| used.checked_add(amount).filter(|sum| *sum <= self.max);
+        if amount == 0 || self.used.try_update(Relaxed, Relaxed, grown).is_ok() {
+            return Ok(());
+        }
+        self.refusals.fetch_add(1, Relaxed);
+        Err(self.exceeded())
+    }
+
+    pub(crate) fn exceeded(&self) -> Exceeded {
+        Exceeded { setting: self.setting, max: self.max }
+    }
+
+    /// Replaces a part of the count, regardless of the bound.
+    pub(crate) fn correct(&self, counted: u64, actual: u64) {
+        self.used.fetch_add(actual.wrapping_sub(counted), Relaxed);
+    }
+}
+
+/// The part of a quota that one coordinator shard uses; released on drop.
+#[derive(Debug)]
+pub(crate) struct Claim {
+    quota: Arc<Quota>,
+    held: u64,
+}
+
+impl Claim {
+    pub(crate) fn new(quota: &Arc<Quota>) -> Self {
+        Self { quota: quota.clone(), held: 0 }
+    }
+
+    pub(crate) fn held(&self) -> u64 {
+        self.held
+    }
+
+    pub(crate) fn try_add(&mut self, amount: u64) -> Result<(), Exceeded> {
+        self.quota.try_add(amount)?;
+        self.held += amount;
+        Ok(())
+    }
+
+    /// Whether `amount` more would fit.
+    pub(crate) fn check(&self, amount: u64) -> Result<(), Exceeded> {
+        self.quota.try_add(amount).map(|()| self.quota.correct(amount, 0))
+    }
+
+    pub(crate) fn set(&mut self, held: u64) {
+        self.quota.correct(std::mem::replace(&mut self.held, held), held);
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
+
+/// How many entries one entry counts as, given the client-chosen text that it stores. Long ids and offset metadata would
+/// otherwise exhaust memory far below the limit.
+pub(crate) fn weight(text: &str) -> u64 {
+    const BYTES_PER_ENTRY: u64 = 512;
+    1 + text.len() as u64 / BYTES_PER_ENTRY
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn claims_share_the_bound_and_loaded_state_may_exceed_it() {
+        let quota = Quota::new("max.things", 3);
+        let (mut first, mut second) = (Claim::new(&quota), Claim::new(&quota));
+        assert_eq!(first.try_add(2), Ok(()));
+        assert!(second.try_add(2).unwrap_err().to_string().contains("max.things=3"));
+        second.set(5);
+        assert_eq!((quota.used(), quota.refusals(), first.try_add(0)), (7, 1, Ok(())));
+        drop(second);
+        assert_eq!((first.check(1), quota.used()), (Ok(()), 2));
+    }
+}
