@@ -88,6 +88,9 @@ impl LogReporter {
             pause = PAUSE_MAX.min(2 * pause);
             let mut logs = Vec::new();
             waiting.retain(|id| {
+                if find(*id).is_some_and(|partition| !partition.is_responsive()) {
+                    return true;
+                }
                 let partition = find(*id).filter(|partition| partition.awaits_comparison());
                 logs.extend(partition.as_ref().and_then(|partition| partition.log_position()));
                 partition.is_some()

@@ -12,7 +12,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tracing::{debug, warn};
 
 use super::peers::end_when_silent;
-use super::{FrameReader, FrameWriter, Identity, Limits, split};
+use super::{FrameReader, FrameWriter, Identity, Limits, Place, Places, split};
 use crate::codec;
 use crate::protocol::native::{
     Frame, Hello, Kind, NodeHello, Purpose, Refused, WhoAmIReply, WireError,
@@ -65,7 +65,7 @@ pub async fn serve_peers(
     limits: Limits,
     mut shutdown: watch::Receiver<bool>,
 ) {
-    let connections = Arc::new(Semaphore::new(limits.connections_max));
+    let connections = Places::new(limits.connections_max);
     loop {
         let accepted = tokio::select! {
             biased; // Shutdown wins over a flood of connections.
@@ -81,17 +81,17 @@ pub async fn serve_peers(
                 continue;
             }
         };
-        let Ok(permit) = connections.clone().try_acquire_owned() else {
+        let Some(place) = connections.admit().await else {
             warn!(%address, limit = limits.connections_max, "too many connections of peers");
             continue;
         };
         let (identity, service) = (identity.clone(), service.clone());
         let mut shutdown = shutdown.clone();
         tokio::spawn(async move {
-            let _permit = permit;
             tokio::select! {
                 _ = shutdown.wait_for(|stop| *stop) => {}
-                ended = serve_connection(stream, &identity, service, limits) => {
+                () = place.evicted() => debug!(%address, "closed a silent connection to make room"),
+                ended = serve_connection(stream, &place, &identity, service, limits) => {
                     if let Err(error) = ended {
                         debug!(%address, %error, "a peer's connection ended");
                     }
@@ -147,6 +147,7 @@ fn report_refusal(hello: &Hello, refused: &Refused) {
 
 async fn serve_connection(
     stream: TcpStream,
+    place: &Place,
     identity: &Arc<Identity>,
     service: Arc<dyn PeerService>,
     limits: Limits,
@@ -160,6 +161,9 @@ async fn serve_connection(
     else {
         return Ok(());
     };
+    if hello.node.is_some() {
+        place.set_busy();
+    }
     match (hello.purpose, hello.node) {
         (Purpose::Replica, Some(node)) => {
             service.on_replica_stream(node, reader, writer);

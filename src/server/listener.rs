@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -15,6 +15,7 @@ use super::sniff::Opening;
 use super::{ServerConfig, kafka, native};
 use crate::broker::Broker;
 use crate::net::end_when_silent;
+use crate::types::time;
 
 /// How long a new connection may stay silent before its first four bytes, once half of the places are taken.
 const OPENING_TIMEOUT: Duration = Duration::from_secs(30);
@@ -22,6 +23,9 @@ const OPENING_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait after `accept` failed: out of descriptors, most likely, and trying at once would spin. Twice as long
 /// each time, up to a second.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
+
+/// Refused clients reconnect at once; the metric counts them all.
+const WARN_EVERY: Duration = Duration::from_secs(1);
 
 pub(super) async fn serve(
     listener: TcpListener,
@@ -31,6 +35,7 @@ pub(super) async fn serve(
 ) {
     let connections = Arc::new(Semaphore::new(config.connections_max));
     let front = kafka::Front::new(broker.clone(), config.clone());
+    let mut warned_at: Option<Instant> = None;
     let mut backoff = ACCEPT_BACKOFF;
     loop {
         let accepted = tokio::select! {
@@ -53,7 +58,10 @@ pub(super) async fn serve(
         let Ok(admitted) = connections.clone().try_acquire_owned() else {
             let limit = config.connections_max;
             config.metrics.connections_refused.inc();
-            warn!(%peer, "refused a client's connection: max.connections={limit} are open");
+            if warned_at.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
+                warned_at = Some(time::now());
+                warn!(%peer, "refused a client's connection: max.connections={limit} are open");
+            }
             continue;
         };
         let (broker, front) = (broker.clone(), front.clone());

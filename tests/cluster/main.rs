@@ -14,6 +14,8 @@ mod commands;
 #[cfg(all(target_os = "linux", feature = "long-tests"))]
 mod descriptors;
 mod dev;
+#[cfg(target_os = "linux")]
+mod environment;
 mod failover;
 #[cfg(feature = "long-tests")]
 mod growth;

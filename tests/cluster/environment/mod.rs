@@ -1,0 +1,8 @@
+//! Nodes in ordinary but unfriendly environments: resource limits, signals, crowded ports and a hung disk.
+
+mod connections;
+mod hung_disk;
+mod quotas;
+mod server;
+mod signals;
+mod wire;
