@@ -15,11 +15,15 @@ use serde::{Deserialize, Serialize};
 
 use super::reserve;
 use crate::codec::{self, Envelope};
+use crate::metadata::FORMAT_LEVEL_MAX;
 use crate::protocol::native::FormedCluster;
 use crate::types::{ClusterId, DirectoryId, NodeId, random};
 
 const IDENTITY: Envelope =
     Envelope { what: "identity file", magic: *b"KTid", version: 1, size_max: 1 << 20 };
+
+/// The same layout. Its version is the format level that a binary must support to use the directory.
+const NEWEST_IDENTITY: Envelope = Envelope { version: FORMAT_LEVEL_MAX.unsigned_abs(), ..IDENTITY };
 
 const IDENTITY_FILE: &str = "identity";
 pub(super) const LOCK_FILE: &str = "lock";
@@ -181,13 +185,29 @@ impl MetaDirectory {
 pub(super) fn read_identity(path: &Path) -> Result<Option<Stored>, Error> {
     let path = path.join(IDENTITY_FILE);
     match fs::read(&path) {
-        Ok(bytes) => match IDENTITY.open(&bytes) {
+        Ok(bytes) => match decode_identity(&bytes) {
             Ok(stored) => Ok(Some(stored)),
             Err(source) => Err(Error::Identity { path, source }),
         },
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(source) => Err(Error::Io { path, source }),
     }
+}
+
+fn decode_identity(bytes: &[u8]) -> Result<Stored, codec::Error> {
+    let (_, body) = NEWEST_IDENTITY.open_versioned(bytes)?;
+    codec::decode(IDENTITY.what, body, IDENTITY.size_max)
+}
+
+/// Raises the version of the identity file to `level`, so that an older binary stops before it opens anything else.
+pub(super) fn require_format_level(path: &Path, level: i16) -> io::Result<()> {
+    let bytes = fs::read(path.join(IDENTITY_FILE))?;
+    let (present, body) = NEWEST_IDENTITY.open_versioned(&bytes).map_err(io::Error::other)?;
+    let version = level.unsigned_abs();
+    if present >= version {
+        return Ok(());
+    }
+    write_durably(path, IDENTITY_FILE, &Envelope { version, ..IDENTITY }.seal_bytes(body))
 }
 
 fn format(path: &Path, node_id: NodeId) -> Result<Stored, Error> {

@@ -1,17 +1,21 @@
-//! The quorum's part in format levels: which members must support a level, and calls to an older controller.
+//! The quorum's part in format levels: which members must support a level, calls to an older controller, and keeping
+//! older binaries out of the directory once a level is finalised.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
+use tracing::{info, warn};
 
+use super::Inner;
+use super::directory::require_format_level;
 use super::raft::Raft;
 use crate::controller::formats::check_finalize;
 use crate::controller::{ControllerRequest, Refusal};
 use crate::metadata::MetadataImage;
 use crate::protocol::ErrorCode;
-use crate::types::{NodeId, RaftNodeId};
+use crate::types::{NodeId, RaftNodeId, tasks};
 
 /// A decommissioned node stays a learner, so a learner counts only while it answers the leader.
 const LEARNER_SILENCE_MAX: Duration = Duration::from_secs(10);
@@ -39,4 +43,29 @@ pub(super) fn not_understood(image: &MetadataImage, request: &ControllerRequest)
     let message = "the active controller runs an older release that does not know this request; \
                    `kontiki cluster upgrade status` lists the nodes to upgrade";
     Refusal::new(ErrorCode::UnsupportedVersion, message)
+}
+
+impl Inner {
+    /// Starts the task that records each finalised level in the metadata directory.
+    pub(super) fn record_format_levels(&self) {
+        let (mut images, mut stopping) = (self.images.clone(), self.stopping.subscribe());
+        let path = self.directory.path().to_owned();
+        self.tasks.lock().push(tasks::spawn(async move {
+            let mut level = 1;
+            loop {
+                level = tokio::select! {
+                    biased; // A level that was finalised just before a shutdown is still recorded.
+                    Ok(image) = images.wait_for(|it| it.format_level() > level) => image.format_level(),
+                    _ = stopping.wait_for(|stop| *stop) => return,
+                };
+                info!(level, "format level is finalized");
+                let path = path.clone();
+                let recorded = tasks::spawn_blocking(move || require_format_level(&path, level));
+                // An older binary still stops when it replays the log, and the next start tries again.
+                if let Ok(Err(error)) = recorded.await {
+                    warn!(level, %error, "cannot record the format level in the identity file");
+                }
+            }
+        }));
+    }
 }

@@ -137,7 +137,9 @@ impl Quorum {
         peers: Peers,
     ) -> Result<Self, Error> {
         tasks::spawn(reserve::keep(config.directory.path().to_owned()));
-        Self::open_on(config, identity, Transport::Sockets(peers)).await
+        let quorum = Self::open_on(config, identity, Transport::Sockets(peers)).await?;
+        quorum.inner.record_format_levels();
+        Ok(quorum)
     }
 
     /// As [`Quorum::open`], on any transport.
