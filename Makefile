@@ -1,6 +1,6 @@
 # Needs Rust (see rust-version in Cargo.toml) and a C compiler, nothing else. ARGS goes to the command that a target runs.
 
-.PHONY: run test test-disk power-loss kill-rounds quiet-run check fix raft-test cluster chaos failover kafka-power-loss bench bench-groups bench-storage bench-compaction fuzz fuzz-target doc clean crash start-time sim drill compat exactly-once
+.PHONY: run test lint upgrade-test test-disk power-loss kill-rounds quiet-run check fix raft-test cluster chaos failover kafka-power-loss bench bench-groups bench-storage bench-compaction fuzz fuzz-target doc clean crash start-time sim drill compat exactly-once
 
 # Three nodes on localhost, in the foreground. Ctrl-C stops them. `make run ARGS="--ephemeral"`.
 run:
@@ -10,6 +10,15 @@ run:
 test:
 	cargo test --locked --no-fail-fast $(ARGS)
 	cargo test --locked --features simulation --test sim
+
+# rustfmt and clippy on the files added since 57761fd, tests included. Any warning fails.
+lint:
+	.ci/lint
+
+# A rolling upgrade under load from 57761fd, which is built from git history unless KONTIKI_OLD_BIN has its binaries.
+upgrade-test:
+	old=$$(tests/upgrade/build-old) && KONTIKI_OLD_BIN=$$old \
+	cargo test --locked --test upgrade -- rolling:: --test-threads 1 --nocapture $(ARGS)
 
 # Whole clusters in one thread, in virtual time: N seeds from SEED on; SEED alone runs one and tells what happened.
 SIM = nice cargo test --locked --config profile.dev.opt-level=2 --features simulation --test sim

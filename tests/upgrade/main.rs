@@ -1,0 +1,16 @@
+//! Rolling upgrades from the level-1 release, with real processes of both builds. Run it with `make upgrade-test`.
+
+#![allow(dead_code, unused_imports, reason = "the harness has more than these scenarios need")]
+
+#[path = "../cluster/harness/mod.rs"]
+mod harness;
+#[path = "../cluster/workload/mod.rs"]
+mod workload;
+
+mod golden_data;
+mod kafka;
+mod old_clients;
+mod release;
+mod rolling;
+mod seed;
+mod transactions;

@@ -1,0 +1,52 @@
+//! The two builds under test, and their command lines.
+
+use std::path::PathBuf;
+use std::process::{Command, Output};
+
+use serde_json::Value;
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Release {
+    Old,
+    New,
+}
+
+/// `kontiki` or one of the examples, as the old release built it.
+pub(crate) fn old_program(name: &str) -> PathBuf {
+    let directory = std::env::var_os("KONTIKI_OLD_BIN");
+    PathBuf::from(directory.expect("KONTIKI_OLD_BIN is set by `make upgrade-test`")).join(name)
+}
+
+impl Release {
+    pub(crate) fn program(self) -> PathBuf {
+        match self {
+            Self::Old => old_program("kontiki"),
+            Self::New => env!("CARGO_BIN_EXE_kontiki").into(),
+        }
+    }
+
+    /// Runs a command, given as words separated by spaces.
+    pub(crate) fn output(self, bootstrap: &str, line: &str) -> Output {
+        let mut command = Command::new(self.program());
+        command.args(line.split(' ')).args(["--bootstrap", bootstrap, "--timeout", "120"]);
+        command.output().expect("the binary starts")
+    }
+
+    /// The standard output of a command that must succeed.
+    pub(crate) fn run(self, bootstrap: &str, line: &str) -> String {
+        let output = self.output(bootstrap, line);
+        assert!(output.status.success(), "{self:?} `kontiki {line}`: {output:?}");
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
+    pub(crate) fn json(self, bootstrap: &str, line: &str) -> Value {
+        serde_json::from_str(&self.run(bootstrap, &format!("{line} --output json"))).expect("JSON")
+    }
+
+    /// The error message of a command that must be refused.
+    pub(crate) fn refusal(self, bootstrap: &str, line: &str) -> String {
+        let output = self.output(bootstrap, line);
+        assert_eq!(output.status.code(), Some(1), "{self:?} `kontiki {line}`: {output:?}");
+        String::from_utf8_lossy(&output.stderr).into_owned()
+    }
+}

@@ -1,0 +1,194 @@
+//! Clusters of old and new nodes.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use kontiki::client::{Client, ClientConfig, Error};
+use kontiki::controller::ConfigOperation;
+use kontiki::types::ConfigResource;
+
+use crate::harness::{Cluster, DEADLINE, eventually};
+use crate::release::Release::{self, New, Old};
+use crate::transactions::TransactionLoad;
+use crate::workload::Load;
+use crate::{old_clients, seed};
+
+const TOPIC: &str = "load";
+const SETTINGS: &[(&str, &str)] = &[
+    ("offsets.topic.num.partitions", "3"),
+    ("transaction.state.log.num.partitions", "3"),
+    ("group.initial.rebalance.delay.ms", "0"),
+];
+/// Nodes compare their replay digests once in this many metadata batches.
+const DIGEST_INTERVAL: u32 = 256;
+
+/// Three nodes under load.
+struct Upgrade {
+    cluster: Cluster,
+    client: Client,
+    bootstrap: String,
+    load: Load,
+}
+
+impl Upgrade {
+    async fn start(releases: [Release; 3]) -> Result<Self, Error> {
+        let mut cluster = Cluster::prepare(SETTINGS, |_| Vec::new()).await;
+        for (id, release) in (1..).zip(releases) {
+            cluster.node(id).set_program(&release.program());
+            cluster.launch(id);
+        }
+        cluster.ready().await;
+        cluster.create_topic(TOPIC, 3).await;
+        let mut config = ClientConfig::new(&cluster.bootstrap())?;
+        config.deadline = DEADLINE;
+        let client = Client::connect_with(config).await?;
+        let load = Load::start(&cluster, TOPIC).await;
+        Ok(Self { bootstrap: cluster.bootstrap().join(","), cluster, client, load })
+    }
+
+    async fn replace(&mut self, id: i32, release: Release) {
+        self.cluster.stop(id).await;
+        self.load.progress().await;
+        self.restart(id, release).await;
+    }
+
+    async fn restart(&mut self, id: i32, release: Release) {
+        println!("starting node {id} with the {release:?} release");
+        self.cluster.node(id).set_program(&release.program());
+        self.cluster.restart(id).await;
+        self.cluster.in_sync().await;
+        self.load.progress().await;
+    }
+
+    /// Makes the node the active controller for long enough that the others check its digest.
+    async fn control_from(&self, id: i32) -> Result<(), Error> {
+        eventually("the controller moves", || async {
+            let output = New.output(&self.bootstrap, &format!("quorum transfer {id}"));
+            if self.cluster.controller().await == id { Ok(()) } else { Err(format!("{output:?}")) }
+        })
+        .await;
+        change_metadata(&self.client, TOPIC, DIGEST_INTERVAL).await
+    }
+
+    fn assert_level(&self, level: i16, can_finalize: bool) {
+        let status = New.json(&self.bootstrap, "cluster upgrade status");
+        assert_eq!(status["level"], level, "{status}");
+        assert_eq!(status["can_finalize"], can_finalize, "{status}");
+    }
+
+    /// Finalising is refused through every node, and the refusal names exactly the old nodes.
+    fn assert_blocked_by(&self, old: &[i32]) {
+        for address in self.cluster.bootstrap() {
+            let refusal = New.refusal(&address, "cluster upgrade finalize");
+            let is_named = |id: &i32| refusal.contains(&format!("node {id} supports only"));
+            assert_eq!((1..=3).filter(is_named).collect::<Vec<_>>(), old, "{refusal}");
+        }
+        self.assert_level(1, false);
+    }
+
+    fn finalize(&self) {
+        New.run(&self.bootstrap, "cluster upgrade finalize --dry-run");
+        self.assert_level(1, true);
+        New.run(&self.bootstrap, "cluster upgrade finalize");
+        self.assert_level(2, false);
+    }
+
+    async fn assert_old_release_is_refused(&mut self, id: i32) {
+        self.cluster.stop(id).await;
+        self.cluster.expect_errors("upgrade this node");
+        let node = self.cluster.node(id);
+        let directory = PathBuf::from(node.setting("data.dir"));
+        let before = checksums(&directory);
+        node.set_program(&Old.program());
+        node.start();
+        let exit = node.exit().await;
+        assert!(!exit.status.success() && exit.log.contains("upgrade this node"), "{exit:?}");
+        assert_eq!(checksums(&directory), before);
+        self.restart(id, New).await;
+    }
+
+    async fn finish(self) {
+        let ledger = self.load.check(&self.cluster).await;
+        New.run(&self.bootstrap, &format!("partition compare {TOPIC}"));
+        self.cluster.finish();
+        println!("{ledger}");
+    }
+}
+
+/// Appends `count` batches to the metadata log.
+pub(crate) async fn change_metadata(client: &Client, topic: &str, count: u32) -> Result<(), Error> {
+    for number in 1..=count {
+        let value = ConfigOperation::Set((2_000_000 + number).to_string());
+        let change = vec![("max.message.bytes".to_owned(), value)];
+        client.admin().alter_configs(ConfigResource::Topic(topic.into()), change, false).await?;
+    }
+    Ok(())
+}
+
+fn checksums(path: &Path) -> BTreeMap<PathBuf, u32> {
+    if path.is_file() {
+        return [(path.to_owned(), crc32c::crc32c(&fs::read(path).expect("readable")))].into();
+    }
+    let entries = fs::read_dir(path).expect("a directory");
+    entries.flat_map(|entry| checksums(&entry.expect("an entry").path())).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_under_load_is_upgraded_node_by_node_and_finalized() -> Result<(), Error> {
+    let mut upgrade = Upgrade::start([Old; 3]).await?;
+    let client = &upgrade.client.clone();
+    seed::create_topics(client).await?;
+    let mut open_transaction = seed::write(client).await?;
+    let transactions = TransactionLoad::start(client).await?;
+    upgrade.assert_blocked_by(&[1, 2, 3]);
+
+    upgrade.replace(1, New).await;
+    for controller in [2, 1] {
+        upgrade.control_from(controller).await?;
+        upgrade.assert_blocked_by(&[2, 3]);
+    }
+    upgrade.replace(2, New).await;
+    upgrade.replace(3, New).await;
+    upgrade.assert_level(1, true);
+    seed::check(client).await?;
+    old_clients::check(&upgrade.cluster).await;
+
+    upgrade.replace(1, Old).await;
+    upgrade.control_from(1).await?;
+    upgrade.assert_blocked_by(&[1]);
+    upgrade.replace(1, New).await;
+
+    upgrade.finalize();
+    let refusal = New.refusal(&upgrade.bootstrap, "cluster upgrade finalize --level 1");
+    assert!(refusal.contains("downgrade is not supported"), "{refusal}");
+    old_clients::check(&upgrade.cluster).await;
+    upgrade.assert_old_release_is_refused(2).await;
+
+    seed::check(client).await?;
+    open_transaction.commit().await?;
+    seed::wait_for_committed(client, seed::TRANSACTIONAL, &["committed", "open"]).await;
+    seed::overwrite_and_compact(client, 2).await?;
+    println!("{} transactions committed exactly once", transactions.check(client).await?);
+    upgrade.finish().await;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_founded_by_both_releases_survives_crashes_at_level_1() -> Result<(), Error> {
+    let mut upgrade = Upgrade::start([New, New, Old]).await?;
+    upgrade.assert_blocked_by(&[3]);
+    // Each release recovers what the other left behind in a crash.
+    for (id, release) in [(1, Old), (3, New)] {
+        upgrade.cluster.kill(id);
+        upgrade.restart(id, release).await;
+    }
+    (1..=3).for_each(|id| upgrade.cluster.kill(id));
+    (1..=3).for_each(|id| upgrade.cluster.launch(id));
+    upgrade.cluster.ready().await;
+    upgrade.cluster.in_sync().await;
+    upgrade.replace(1, New).await;
+    upgrade.finalize();
+    upgrade.finish().await;
+    Ok(())
+}
