@@ -11,6 +11,8 @@ mod identity;
 mod listener;
 mod peers;
 mod places;
+mod resolver;
+mod timeouts;
 
 pub use framed::{FrameReader, FrameWriter, rehome, split};
 pub use identity::Identity;

@@ -18,23 +18,18 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::identity::SOFTWARE;
+use super::resolver::Resolver;
+use super::timeouts::Timeouts;
 use super::{BoxFuture, Error, FrameReader, FrameWriter, Identity, Limits, split};
 use crate::protocol::native::{
     CLIENT_PREFACE, Frame, Hello, HelloReply, Kind, Purpose, WhoAmI, WhoAmIReply, WireError,
 };
 use crate::types::HostPort;
 
-/// Unacknowledged bytes end a connection after this, where the system can do it.
-#[cfg(target_os = "linux")]
-const TCP_USER_TIMEOUT: Duration = Duration::from_secs(2);
-
 /// A side that only listens has no bytes on their way, and would listen for ever to a host that is gone, or that gave the
 /// connection up while the network was cut. So the kernel asks after this time.
 const KEEPALIVE: TcpKeepalive =
     TcpKeepalive::new().with_time(Duration::from_secs(5)).with_interval(Duration::from_secs(2));
-
-/// A host that is gone does not refuse, and the kernel would go on asking for two minutes. It asks again after a second.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Connections to other nodes, by address. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -58,10 +53,18 @@ struct Shared {
     /// `None`: our own.
     dialect: Option<Arc<dyn Dialect>>,
     limits: Limits,
-    source: Option<IpAddr>,
+    dialer: Arc<Dialer>,
     /// Where the tasks of connections run, whoever calls.
     runtime: Handle,
     by_address: Mutex<HashMap<HostPort, Arc<Peer>>>,
+}
+
+/// How sockets are opened, on all runtimes of a node.
+#[derive(Debug)]
+struct Dialer {
+    source: Option<IpAddr>,
+    resolver: Resolver,
+    timeouts: Mutex<Timeouts>,
 }
 
 /// One address.
@@ -124,10 +127,10 @@ impl Peers {
 
     /// Connections of the same node, but others, that `runtime` serves.
     pub fn on(&self, runtime: Handle) -> Self {
-        let Shared { identity, dialect, limits, source, .. } = &*self.shared;
+        let Shared { identity, dialect, limits, dialer, .. } = &*self.shared;
         let (identity, dialect) = (identity.clone(), dialect.clone());
-        let (limits, source, by_address) = (*limits, *source, Mutex::default());
-        Self { shared: Arc::new(Shared { identity, dialect, limits, source, runtime, by_address }) }
+        let (limits, dialer, by_address) = (*limits, dialer.clone(), Mutex::default());
+        Self { shared: Arc::new(Shared { identity, dialect, limits, dialer, runtime, by_address }) }
     }
 
     /// As [`Peers::of_client`], to nodes that speak another protocol.
@@ -144,8 +147,23 @@ impl Peers {
         limits: Limits,
         source: Option<IpAddr>,
     ) -> Self {
+        let timeouts = Mutex::new(match identity {
+            Some(_) => Timeouts::of_node(Duration::ZERO),
+            None => Timeouts::CLIENT,
+        });
+        let dialer = Arc::new(Dialer { source, resolver: Resolver::default(), timeouts });
         let (runtime, by_address) = (Handle::current(), Mutex::default());
-        Self { shared: Arc::new(Shared { identity, dialect, limits, source, runtime, by_address }) }
+        Self { shared: Arc::new(Shared { identity, dialect, limits, dialer, runtime, by_address }) }
+    }
+
+    /// Sizes the time-outs of this node's new connections for a network that needs this election time-out.
+    pub(crate) fn scale_timeouts(&self, election_timeout: Duration) {
+        *self.shared.dialer.timeouts.lock() = Timeouts::of_node(election_timeout);
+    }
+
+    /// Looks the host up in the background, so that its address is known during a resolver outage.
+    pub(crate) fn resolve_ahead(&self, address: &HostPort) {
+        self.shared.dialer.resolver.resolve_ahead(&address.host);
     }
 
     /// Sends one request and waits for its reply.
@@ -208,9 +226,8 @@ impl Peers {
         purpose: Purpose,
     ) -> Result<(FrameReader, FrameWriter, HelloReply), Error> {
         let connect_error = |source| Error::Connect { address: address.clone(), source };
-        let stream = connect(self.shared.source, address).await.map_err(connect_error)?;
+        let stream = connect(&self.shared.dialer, address).await.map_err(connect_error)?;
         stream.set_nodelay(true).map_err(connect_error)?;
-        end_when_lost(&stream).map_err(connect_error)?;
         let (mut reader, mut writer) = split(stream, self.shared.limits.frame_size_max);
         let hello = match &self.shared.identity {
             Some(identity) => identity.hello(purpose),
@@ -370,22 +387,15 @@ impl Drop for PendingReply {
     }
 }
 
-/// Has the kernel end the connection when the other side does not answer, whether or not something is sent.
-fn end_when_lost(stream: &TcpStream) -> io::Result<()> {
-    end_when_silent(stream)?;
-    #[cfg(target_os = "linux")]
-    SockRef::from(stream).set_tcp_user_timeout(Some(TCP_USER_TIMEOUT))?;
-    Ok(())
-}
-
-/// As `end_when_lost`, for clients: they may be far away, and get the kernel's patience for what is on its way.
+/// Has the kernel end an idle connection whose other side is gone. Bytes in flight get the kernel's own time-out.
 pub fn end_when_silent(stream: &TcpStream) -> io::Result<()> {
     SockRef::from(stream).set_tcp_keepalive(&KEEPALIVE)
 }
 
 /// To the first address that answers; from `source`, to one of the same family.
-async fn connect(source: Option<IpAddr>, to: &HostPort) -> io::Result<TcpStream> {
-    let resolved = tokio::net::lookup_host((to.host.as_str(), to.port)).await?;
+async fn connect(dialer: &Dialer, to: &HostPort) -> io::Result<TcpStream> {
+    let (source, timeouts) = (dialer.source, *dialer.timeouts.lock());
+    let resolved = dialer.resolver.resolve(to).await?;
     let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
     for address in resolved {
         if source.is_some_and(|source| source.is_ipv4() != address.is_ipv4()) {
@@ -395,8 +405,8 @@ async fn connect(source: Option<IpAddr>, to: &HostPort) -> io::Result<TcpStream>
         if let Some(source) = source {
             socket.bind(SocketAddr::new(source, 0))?;
         }
-        match timeout(CONNECT_TIMEOUT, socket.connect(address)).await {
-            Ok(Ok(stream)) => return Ok(stream),
+        match timeout(timeouts.connect, socket.connect(address)).await {
+            Ok(Ok(stream)) => return timeouts.apply(&stream).map(|()| stream),
             Ok(Err(error)) => last = error,
             Err(_) => last = io::ErrorKind::TimedOut.into(),
         }

@@ -61,6 +61,11 @@ impl Timing {
         election_min: Duration::from_millis(150),
         election_max: Duration::from_millis(300),
     };
+
+    /// Deadline of a liveness probe, which takes three round trips. A registration waits for one, hence the upper bound.
+    pub(super) fn probe_timeout(self) -> Duration {
+        self.election_min.clamp(Self::DEFAULT.election_min, Duration::from_secs(1))
+    }
 }
 
 impl QuorumConfig {

@@ -1,10 +1,16 @@
 //! Opens sled, which holds the metadata log.
 
+#[cfg(test)]
+mod database_test;
+mod files;
+mod staged;
+
+use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-pub(super) use sled::{Batch, Db, Tree};
+pub(super) use self::staged::{Batch, Db, Tree};
 
 use crate::types::time;
 
@@ -12,8 +18,8 @@ use crate::types::time;
 const CACHE_SIZE: u64 = 2 << 20;
 
 /// sled reports some damage by an error and some by a panic. Both are a refusal to start.
-pub(super) fn open_database(path: PathBuf) -> Result<sled::Db, String> {
-    let config = sled::Config::new().path(&path).cache_capacity(CACHE_SIZE).flush_every_ms(None);
+pub(super) fn open_database(path: PathBuf) -> io::Result<Db> {
+    files::prepare(&path)?;
     #[cfg(panic = "abort")]
     {
         let refusal = super::directory::Error::damaged(&path, "the log cannot be recovered");
@@ -22,13 +28,18 @@ pub(super) fn open_database(path: PathBuf) -> Result<sled::Db, String> {
             std::process::exit(1);
         }));
     }
-    let opened = catch_unwind(AssertUnwindSafe(|| open_when_free(&config)));
+    let opened = catch_unwind(AssertUnwindSafe(|| files::finish(open_sled(&path)?, &path)));
     #[cfg(panic = "abort")]
     drop(std::panic::take_hook());
     match opened {
-        Ok(opened) => opened.map_err(|error| error.to_string()),
-        Err(_) => Err("the log cannot be recovered".to_owned()),
+        Ok(opened) => opened.map(Db::new),
+        Err(_) => Err(io::Error::other("the log cannot be recovered")),
     }
+}
+
+fn open_sled(path: &Path) -> io::Result<sled::Db> {
+    let config = sled::Config::new().path(path).cache_capacity(CACHE_SIZE).flush_every_ms(None);
+    Ok(open_when_free(&config)?)
 }
 
 /// The directory's own lock is held, so whoever holds the store's is an earlier life in this process, which is about to
@@ -40,10 +51,10 @@ fn open_when_free(config: &sled::Config) -> sled::Result<sled::Db> {
     loop {
         match config.open() {
             // sled hides the kind of the error that it got in a text of its own.
-            Err(sled::Error::Io(error))
-                if error.to_string().contains("could not acquire lock")
-                    && time::now() < deadline =>
-            {
+            Err(sled::Error::Io(error)) if error.to_string().contains("could not acquire lock") => {
+                if time::now() >= deadline {
+                    return Err(io::Error::new(io::ErrorKind::WouldBlock, error).into());
+                }
                 std::thread::sleep(PAUSE);
             }
             opened => return opened,

@@ -23,7 +23,6 @@ use crate::types::{IncarnationId, NodeId, TopicIdPartition, tasks, time};
 /// Leaders that move at once.
 const MOVES_MAX: usize = 1000;
 const MOVES_PAUSE: Duration = Duration::from_secs(10);
-const PROBE_TIMEOUT: Duration = Duration::from_millis(150);
 
 /// How long a leader waits for a majority before it makes way: twice as long after each time, up to a point, so that a
 /// quorum that is always served late comes to rest instead of electing for ever.
@@ -220,11 +219,12 @@ impl ControllerLoop {
         let address =
             image.broker(node_id).map(|broker| broker.registration.endpoints.peer.clone());
         let transport = self.tools.transport.clone();
+        let within = self.tools.timing.probe_timeout();
         async move {
             let Some(address) = address else { return ProbeVerdict::Unknown };
             let attempts = async {
                 loop {
-                    match transport.probe(&address, PROBE_TIMEOUT).await {
+                    match transport.probe(&address, within).await {
                         ProbeOutcome::Refused => return ProbeVerdict::Dead,
                         ProbeOutcome::Alive(who) if who.incarnation == incarnation => {
                             return ProbeVerdict::Alive;
@@ -234,7 +234,7 @@ impl ControllerLoop {
                     }
                 }
             };
-            let verdict = tasks::timeout(PROBE_TIMEOUT, attempts).await;
+            let verdict = tasks::timeout(within, attempts).await;
             verdict.unwrap_or(ProbeVerdict::Unknown)
         }
     }

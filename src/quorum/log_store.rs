@@ -26,6 +26,7 @@ use super::database::{Batch, Db, Tree, open_database};
 use super::directory;
 use super::log_sync::{LogSync, Waiter};
 use super::raft::{Entry, LogId, TypeConfig, Vote};
+use super::slow_disk::ElectionBackoff;
 use super::wire::{Freeze, Frozen};
 use crate::codec::{self, Envelope};
 use crate::types::probes::mutated;
@@ -70,11 +71,12 @@ pub struct LogStore {
 struct Shared {
     log: Tree,
     state: Tree,
-    /// Bytes of entries since somebody asked.
+    /// Bytes of entries found at the start and appended since.
     appended: AtomicU64,
     /// What `state` holds, so that reading it costs nothing.
     cached: Mutex<Cached>,
     sync: LogSync,
+    backoff: ElectionBackoff,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -88,7 +90,7 @@ impl LogStore {
     /// Opens the store, or makes an empty one.
     pub fn open(path: &Path) -> Result<Self, directory::Error> {
         let damaged = |reason: String| directory::Error::damaged(path, reason);
-        let database = open_database(path.to_owned()).map_err(damaged)?;
+        let database = open_database(path.to_owned()).map_err(|error| open_error(path, &error))?;
         let open = || -> io::Result<Self> {
             let database: &Db = &database;
             let log = database.open_tree("log").map_err(failed)?;
@@ -99,11 +101,14 @@ impl LogStore {
                 purged: read_state(&state, PURGED)?,
             };
             let sync = LogSync::start(database.clone(), path)?;
-            let (appended, cached) = (AtomicU64::new(0), Mutex::new(cached));
-            let shared = Shared { log, state, appended, cached, sync };
+            let chunks = log.range(key(0, 0)..key(u64::MAX, 0));
+            let size: sled::Result<u64> = chunks.map(|item| Ok(item?.1.len() as u64)).sum();
+            let backoff = ElectionBackoff::default();
+            let (appended, cached) = (AtomicU64::new(size.map_err(failed)?), Mutex::new(cached));
+            let shared = Shared { log, state, appended, cached, sync, backoff };
             Ok(Self { shared: Arc::new(shared) })
         };
-        let store = open().map_err(|error| damaged(error.to_string()))?;
+        let store = open().map_err(|error| open_error(path, &error))?;
         store.shared.verify().map_err(damaged)?;
         Ok(store)
     }
@@ -138,14 +143,30 @@ impl LogStore {
         self.shared.sync.synced().await
     }
 
-    /// Bytes of entries that were appended since the last call that returned `true`, which is when they exceed this.
-    pub(super) fn has_appended(&self, size: u64) -> bool {
-        let has = self.shared.appended.load(Ordering::Relaxed) > size;
-        if has {
-            self.shared.appended.store(0, Ordering::Relaxed);
-        }
-        has
+    /// Bytes of entries found at the start and appended since. Purging does not lower it.
+    pub(super) fn appended_size(&self) -> u64 {
+        self.shared.appended.load(Ordering::Relaxed)
     }
+
+    /// Whether a vote for the same term and node is durable.
+    pub(super) fn has_voted_for(&self, vote: &Vote) -> bool {
+        self.shared.cached.lock().vote.is_some_and(|saved| saved.leader_id == vote.leader_id)
+    }
+
+    pub(super) fn election_backoff(&self) -> &ElectionBackoff {
+        &self.shared.backoff
+    }
+}
+
+/// Tells content that makes no sense from a system call that failed, after which the log is still intact.
+fn open_error(path: &Path, error: &io::Error) -> directory::Error {
+    use io::ErrorKind::{InvalidData, InvalidInput, NotFound, Other, UnexpectedEof};
+    if matches!(error.kind(), InvalidData | InvalidInput | NotFound | Other | UnexpectedEof) {
+        return directory::Error::damaged(path, error.to_string());
+    }
+    let advice = "check the owner and permissions of its files, the disk and the process limits";
+    let text = format!("cannot open the metadata log: {error}; {advice}, then start again");
+    directory::Error::Io { path: path.to_owned(), source: io::Error::new(error.kind(), text) }
 }
 
 impl Shared {
@@ -272,8 +293,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         self.shared.write_state(VOTE, vote)?;
-        if !mutated!(SkipVoteSync) {
-            self.shared.sync.synced().await?;
+        if self.has_voted_for(vote) {
+            // Only the mark that the candidate won is new. Raft's safety does not rest on it.
+            self.shared.sync.wake(Waiter::Nobody);
+        } else if !mutated!(SkipVoteSync) {
+            self.shared.backoff.measure(self.shared.sync.synced()).await?;
         }
         self.shared.cached.lock().vote = Some(*vote);
         Ok(())
@@ -282,9 +306,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         match &committed {
             Some(committed) => self.shared.write_state(COMMITTED, committed)?,
-            None => drop(self.shared.state.remove(COMMITTED).map_err(failed)?),
+            None => self.shared.state.remove(COMMITTED).map_err(failed)?,
         }
         self.shared.cached.lock().committed = committed;
+        self.shared.backoff.on_commit();
         // Not waited for: entries are durable on a quorum before they are committed, and that is what counts.
         self.shared.sync.wake(Waiter::Nobody);
         Ok(())

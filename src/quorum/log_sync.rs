@@ -9,15 +9,18 @@
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use openraft::storage::IOFlushed;
 use tokio::sync::oneshot;
+use tracing::warn;
 
+use super::database::Db;
 use super::raft::TypeConfig;
+use crate::types::time;
 
 /// Who waits for writes that are done already to become durable.
 pub(super) enum Waiter {
@@ -41,15 +44,17 @@ pub(super) struct LogSync {
 }
 
 impl LogSync {
-    pub(super) fn start(database: sled::Db, directory: &Path) -> io::Result<Self> {
+    pub(super) fn start(database: Db, directory: &Path) -> io::Result<Self> {
         // Its own descriptor of sled's file: fdatasync works on the file, whoever wrote it.
         let file = File::options().write(true).open(directory.join("db"))?;
-        // What an earlier life of this process flushed and did not sync, before anything is written after it.
-        file.sync_data()?;
+        let mut latency =
+            Latency { path: directory.to_owned(), last: Duration::ZERO, warned: None };
+        // What sled wrote while it was opened, before anything is written after it.
+        sync(&database, &file, &mut latency)?;
         let (sender, receiver) = sync_channel(WAITERS_MAX);
         let thread = thread::Builder::new()
             .name("kontiki-quorum-sync".to_owned())
-            .spawn(move || run(&database, &file, &receiver))?;
+            .spawn(move || run(&database, &file, &receiver, latency))?;
         Ok(Self { waiters: Some(sender), thread: Some(thread) })
     }
 
@@ -77,14 +82,41 @@ impl Drop for LogSync {
     }
 }
 
-fn run(database: &sled::Db, file: &File, waiters: &Receiver<Waiter>) {
+/// How long syncs take.
+struct Latency {
+    path: PathBuf,
+    last: Duration,
+    warned: Option<Instant>,
+}
+
+impl Latency {
+    /// Worth a warning when two syncs in a row take this long.
+    const SLOW: Duration = Duration::from_millis(100);
+    /// Worth a warning by itself.
+    const STALL: Duration = Duration::from_secs(1);
+    const WARN_INTERVAL: Duration = Duration::from_secs(60);
+
+    fn record(&mut self, start: Instant, end: Instant) {
+        let took = end - start;
+        let is_slow = took >= Self::STALL || took.min(self.last) >= Self::SLOW;
+        self.last = took;
+        if is_slow && self.warned.is_none_or(|at| end >= at + Self::WARN_INTERVAL) {
+            self.warned = Some(end);
+            let (path, sync_ms) = (self.path.display(), took.as_millis());
+            warn!(%path, sync_ms, "slow metadata disk; elections and failover take longer");
+        }
+    }
+}
+
+fn run(database: &Db, file: &File, waiters: &Receiver<Waiter>, mut latency: Latency) {
     let mut failed: Option<io::Error> = None;
     let mut batch = Vec::new();
     while let Ok(first) = waiters.recv() {
         let mut urgent = !matches!(first, Waiter::Nobody);
         batch.push(first);
         while !urgent {
-            match waiters.recv_timeout(SYNC_DELAY_MAX) {
+            // On a slow disk, a sync that is not urgent would delay the next append.
+            match waiters.recv_timeout(latency.last.clamp(SYNC_DELAY_MAX, Latency::STALL)) {
                 Ok(waiter) => {
                     urgent = !matches!(waiter, Waiter::Nobody);
                     batch.push(waiter);
@@ -94,7 +126,7 @@ fn run(database: &sled::Db, file: &File, waiters: &Receiver<Waiter>) {
         }
         batch.extend(waiters.try_iter());
         if failed.is_none() {
-            failed = sync(database, file).err();
+            failed = sync(database, file, &mut latency).err();
         }
         for waiter in batch.drain(..) {
             let result = failed.as_ref().map_or(Ok(()), |error| Err(copy(error)));
@@ -107,9 +139,14 @@ fn run(database: &sled::Db, file: &File, waiters: &Receiver<Waiter>) {
     }
 }
 
-fn sync(database: &sled::Db, file: &File) -> io::Result<()> {
-    database.flush().map_err(|error| io::Error::other(error.to_string()))?;
-    file.sync_data()?;
+fn sync(database: &Db, file: &File, latency: &mut Latency) -> io::Result<()> {
+    let mut start = time::now();
+    database.write_out(|| {
+        file.sync_data()?;
+        let end = time::now();
+        latency.record(std::mem::replace(&mut start, end), end);
+        Ok(())
+    })?;
     // Writing to a file that was removed succeeds, and is worth nothing.
     if file.metadata()?.nlink() == 0 {
         return Err(io::Error::other("the metadata log was deleted while it was open"));

@@ -26,10 +26,12 @@ mod formation;
 mod formats;
 #[cfg(test)]
 mod golden_test;
+mod log_size;
 #[doc(hidden)]
 pub mod log_store;
 #[cfg_attr(feature = "simulation", path = "simulated/log_sync.rs")]
 mod log_sync;
+mod member_names;
 mod members;
 mod network;
 mod propose;
@@ -40,6 +42,7 @@ mod reserve;
 mod route;
 #[cfg_attr(feature = "simulation", path = "simulated/runtime.rs")]
 mod runtime;
+mod slow_disk;
 #[doc(hidden)]
 pub mod snapshot_store;
 #[doc(hidden)]
@@ -58,6 +61,7 @@ use tokio::sync::{mpsc, watch};
 use tracing::{debug, error, info};
 
 use self::controller_loop::{ControllerLoop, Event, QUEUE_MAX, Tools};
+use self::log_size::snapshot_by_size;
 use self::log_store::LogStore;
 use self::members::Silent;
 use self::network::{Moved, NetworkFactory, RaftService};
@@ -123,9 +127,6 @@ struct Inner {
     directory: MetaDirectory,
 }
 
-/// A snapshot is made after this many bytes of entries at the latest.
-const SNAPSHOT_LOG_SIZE: u64 = 64 << 20;
-
 /// How long a shutdown waits for another node to take over.
 const TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -137,7 +138,9 @@ impl Quorum {
         peers: Peers,
     ) -> Result<Self, Error> {
         tasks::spawn(reserve::keep(config.directory.path().to_owned()));
-        let quorum = Self::open_on(config, identity, Transport::Sockets(peers)).await?;
+        peers.scale_timeouts(config.timing.election_min);
+        let quorum = Self::open_on(config, identity, Transport::Sockets(peers.clone())).await?;
+        tasks::spawn(member_names::keep_resolved(quorum.inner.raft.server_metrics(), peers));
         quorum.inner.record_format_levels();
         Ok(quorum)
     }
@@ -172,6 +175,7 @@ impl Quorum {
         let members = Arc::new(OnceLock::new());
         let moved = Moved::default();
         let factory = NetworkFactory {
+            store: store.clone(),
             transport: transport.clone(),
             moved: moved.clone(),
             members: members.clone(),
@@ -214,7 +218,7 @@ impl Quorum {
             peer: peer.clone(),
             identity,
             transport,
-            service: RaftService::new(me, raft.clone()),
+            service: RaftService::new(me, raft.clone(), store.clone()),
             raft,
             images,
             events,
@@ -349,19 +353,6 @@ impl Quorum {
         };
         if timeout(TRANSFER_TIMEOUT, handed_over).await.is_err() {
             debug!("nobody took over in time");
-        }
-    }
-}
-
-/// Large entries make the log long before they are many.
-async fn snapshot_by_size(
-    raft: Raft,
-    store: LogStore,
-    mut images: watch::Receiver<Arc<MetadataImage>>,
-) {
-    while images.changed().await.is_ok() {
-        if store.has_appended(SNAPSHOT_LOG_SIZE) && raft.trigger().snapshot().await.is_err() {
-            return;
         }
     }
 }

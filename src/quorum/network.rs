@@ -23,7 +23,9 @@ use openraft::type_config::alias::{SnapshotOf, WatchReceiverOf};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
+use super::log_store::LogStore;
 use super::raft::{Member, Raft, SnapshotMeta, TypeConfig, Vote};
+use super::slow_disk::{Appends, VOTE_TIMEOUT};
 use super::transport::Transport;
 use super::wire::{self, Freeze, Frozen};
 use crate::metadata::MetadataImage;
@@ -85,6 +87,7 @@ pub(super) type Moved = Arc<Mutex<BTreeMap<RaftNodeId, HostPort>>>;
 /// Makes the connections of openraft.
 #[derive(Clone)]
 pub(super) struct NetworkFactory {
+    pub(super) store: LogStore,
     pub(super) transport: Transport,
     pub(super) moved: Moved,
     /// There once Raft is.
@@ -167,7 +170,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let ballot = Ballot { pre_vote: false, request };
-        self.call(Kind::RaftVote, ballot, Bytes::new(), option.hard_ttl()).await
+        self.call(Kind::RaftVote, ballot, Bytes::new(), option.hard_ttl().max(VOTE_TIMEOUT)).await
     }
 
     async fn pre_vote(
@@ -176,7 +179,8 @@ impl RaftNetworkV2<TypeConfig> for Network {
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let ballot = Ballot { pre_vote: true, request };
-        self.call(Kind::RaftVote, ballot, Bytes::new(), option.hard_ttl()).await
+        let reply = self.call(Kind::RaftVote, ballot, Bytes::new(), option.hard_ttl()).await?;
+        Ok(self.factory.store.election_backoff().filter(reply))
     }
 
     async fn full_snapshot(
@@ -236,6 +240,8 @@ pub(super) struct RaftService {
     raft: Raft,
     /// One snapshot at a time; another one, or a gap, starts over.
     incoming: Mutex<Option<Incoming>>,
+    appends: Appends,
+    store: LogStore,
 }
 
 #[derive(Debug)]
@@ -246,8 +252,9 @@ struct Incoming {
 }
 
 impl RaftService {
-    pub(super) fn new(me: RaftNodeId, raft: Raft) -> Self {
-        Self { me, raft, incoming: Mutex::new(None) }
+    pub(super) fn new(me: RaftNodeId, raft: Raft, store: LogStore) -> Self {
+        let appends = Appends::new(raft.clone(), store.clone());
+        Self { me, raft, incoming: Mutex::new(None), appends, store }
     }
 
     /// Serves the `Raft*` kinds.
@@ -257,13 +264,14 @@ impl RaftService {
             Kind::RaftAppend => {
                 let Frozen(request) =
                     self.message::<Frozen<AppendEntriesRequest<TypeConfig>>>(&frame)?;
-                let response = self.raft.append_entries(request).await;
+                let response = self.appends.serve(request).await;
                 Ok(Reply::new(&response.map_err(|error| failed(&error))?.freeze()))
             }
             Kind::RaftVote => {
                 let ballot = self.message::<Ballot>(&frame)?;
                 let response = match ballot.pre_vote {
-                    true => self.raft.pre_vote(ballot.request).await,
+                    true => (self.raft.pre_vote(ballot.request).await)
+                        .map(|reply| self.store.election_backoff().filter(reply)),
                     false => self.raft.vote(ballot.request).await,
                 };
                 Ok(Reply::new(&response.map_err(|error| failed(&error))?.freeze()))

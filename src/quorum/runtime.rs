@@ -12,6 +12,7 @@ use openraft::async_runtime::{AsyncRuntime, Instant};
 use openraft_rt_tokio::TokioRuntime as Tokio;
 
 use super::network::REPLY_PATIENCE;
+use super::slow_disk::VOTE_TIMEOUT;
 use crate::types::time;
 
 #[derive(Debug)]
@@ -53,7 +54,7 @@ impl AsyncRuntime for CoarseRuntime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        Tokio::timeout(REPLY_PATIENCE * duration, future)
+        Tokio::timeout(VOTE_TIMEOUT.max(REPLY_PATIENCE * duration), future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(

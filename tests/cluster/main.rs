@@ -5,6 +5,8 @@
 //! generous deadlines, never for time to pass. Logs of a failed scenario are kept, and their place is printed.
 
 mod harness;
+#[cfg(target_os = "linux")]
+mod shim;
 mod workload;
 
 mod bad_input;
@@ -21,6 +23,10 @@ mod failover;
 mod growth;
 #[cfg(target_os = "linux")]
 mod limits;
+#[cfg(target_os = "linux")]
+mod metadata_disk;
+#[cfg(target_os = "linux")]
+mod network;
 mod recovery;
 mod restart;
 mod stale_disk;

@@ -36,8 +36,8 @@ struct Disk {
 }
 
 /// Finds or makes the disk of this directory.
-pub(super) fn open_database(path: PathBuf) -> Result<Db, String> {
-    fs::create_dir_all(path.join("db")).map_err(|error| error.to_string())?;
+pub(super) fn open_database(path: PathBuf) -> io::Result<Db> {
+    fs::create_dir_all(path.join("db"))?;
     Ok(disk(&path))
 }
 

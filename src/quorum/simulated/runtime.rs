@@ -11,6 +11,7 @@ use openraft_rt_tokio::TokioRuntime as Tokio;
 use rand::TryRng;
 
 use super::network::REPLY_PATIENCE;
+use super::slow_disk::VOTE_TIMEOUT;
 use crate::types::simulation::{self, Elapsed, JoinError, JoinHandle, Sleep, Timeout};
 use crate::types::{random, time};
 
@@ -119,7 +120,7 @@ impl AsyncRuntime for CoarseRuntime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        simulation::timeout(REPLY_PATIENCE * duration, future)
+        simulation::timeout(VOTE_TIMEOUT.max(REPLY_PATIENCE * duration), future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(

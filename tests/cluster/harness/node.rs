@@ -36,6 +36,8 @@ pub(crate) struct Node {
     log: PathBuf,
     child: Option<Child>,
     paused: bool,
+    /// A library for `LD_PRELOAD`, from the next start on.
+    pub(crate) preload: Option<PathBuf>,
 }
 
 /// How a process ended, and everything that it had logged.
@@ -48,7 +50,14 @@ pub(crate) struct Exit {
 impl Node {
     /// Does not start it.
     pub(crate) fn new(settings: Vec<(String, String)>, log: &Path) -> Self {
-        Self { settings, program: None, log: log.to_owned(), child: None, paused: false }
+        Self {
+            settings,
+            program: None,
+            log: log.to_owned(),
+            child: None,
+            paused: false,
+            preload: None,
+        }
     }
 
     /// From the next start on.
@@ -75,6 +84,7 @@ impl Node {
         for (key, value) in &self.settings {
             command.arg("--set").arg(format!("{key}={value}"));
         }
+        command.envs(self.preload.iter().map(|library| ("LD_PRELOAD", library)));
         let child = command.stdout(log()).stderr(log()).spawn();
         self.child = Some(child.expect("the built binary starts"));
     }

@@ -1,0 +1,34 @@
+//! When an outgoing connection is given up.
+
+use std::io;
+use std::time::Duration;
+
+use tokio::net::TcpStream;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Timeouts {
+    /// A host that is gone does not refuse, and the kernel would retry for two minutes.
+    pub(super) connect: Duration,
+    /// How long sent bytes may stay unacknowledged; `None` leaves it to the kernel.
+    unacknowledged: Option<Duration>,
+}
+
+impl Timeouts {
+    const CONNECT_MIN: Duration = Duration::from_secs(1);
+
+    /// A client may be on a lossy link, and its requests have deadlines of their own.
+    pub(super) const CLIENT: Self = Self { connect: Self::CONNECT_MIN, unacknowledged: None };
+
+    /// Between nodes. The election time-out is the operator's statement of how slow the network may be.
+    pub(super) fn of_node(election_timeout: Duration) -> Self {
+        let connect = (5 * election_timeout).max(Self::CONNECT_MIN);
+        Self { connect, unacknowledged: Some(2 * connect) }
+    }
+
+    /// Has the kernel end the connection when the other side stops answering.
+    pub(super) fn apply(self, stream: &TcpStream) -> io::Result<()> {
+        #[cfg(target_os = "linux")]
+        socket2::SockRef::from(stream).set_tcp_user_timeout(self.unacknowledged)?;
+        super::end_when_silent(stream)
+    }
+}

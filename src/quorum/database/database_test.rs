@@ -1,0 +1,144 @@
+//! The database across interrupted starts, I/O errors, power loss and compaction.
+
+use std::collections::BTreeMap;
+use std::fs;
+
+use super::*;
+use crate::quorum::directory::Error;
+use crate::quorum::log_store::LogStore;
+use crate::types::random::Seeded;
+
+type Content = BTreeMap<Vec<u8>, Vec<u8>>;
+
+fn open(path: &Path) -> (Db, Tree) {
+    let database = open_database(path.to_owned()).unwrap();
+    let tree = database.open_tree("test").unwrap();
+    (database, tree)
+}
+
+fn content(tree: &Tree) -> Content {
+    let items = tree.range([0; 8]..[0xff; 8]).map(Result::unwrap);
+    items.map(|(key, value)| (key.to_vec(), value.to_vec())).collect()
+}
+
+/// A closed database with one key.
+fn written(path: &Path) -> Content {
+    let (database, tree) = open(path);
+    tree.insert(&[1; 8], vec![2]).unwrap();
+    database.write_out(|| Ok(())).unwrap();
+    content(&tree)
+}
+
+#[test]
+fn an_interrupted_start_does_not_prevent_the_next() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path();
+    fs::write(path.join("conf"), "segment_size: 524288\nuse_comp").unwrap();
+    let expected = written(path);
+    for unfinished in [&b""[..], &[7; 100]] {
+        fs::write(path.join("snap.00000000000FFFFF.generating"), unfinished).unwrap();
+        written(&path.join("compacting"));
+        assert_eq!(content(&open(path).1), expected);
+        assert!(!path.join("compacting").exists());
+    }
+}
+
+#[test]
+fn an_io_error_is_not_reported_as_damage() {
+    for name in ["db", "conf"] {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path();
+        let expected = written(path);
+        // Unlike missing permissions, a symlink loop stops root too.
+        fs::rename(path.join(name), path.join("kept")).unwrap();
+        std::os::unix::fs::symlink(name, path.join(name)).unwrap();
+        let error = LogStore::open(path).unwrap_err();
+        assert!(matches!(error, Error::Io { .. }), "{error}");
+        assert!(error.to_string().contains("owner and permissions"), "{error}");
+        fs::rename(path.join("kept"), path.join(name)).unwrap();
+        assert_eq!(content(&open(path).1), expected);
+    }
+}
+
+#[test]
+fn reads_see_staged_and_stored_writes() {
+    let directory = tempfile::tempdir().unwrap();
+    let (database, tree) = open(directory.path());
+    let (mut model, mut random) = (Content::new(), Seeded(1));
+    for step in 0..500_u32 {
+        let key = (random.number() % 8).to_be_bytes();
+        match random.below(9) {
+            0 => database.write_out(|| Ok(())).unwrap(),
+            1..=4 => {
+                tree.remove(&key).unwrap();
+                model.remove(&key[..]);
+            }
+            _ => {
+                tree.insert(&key, step.to_be_bytes().to_vec()).unwrap();
+                model.insert(key.to_vec(), step.to_be_bytes().to_vec());
+            }
+        }
+        assert_eq!(content(&tree), model);
+        assert_eq!(tree.get(&key).unwrap().as_deref(), model.get(&key[..]).map(Vec::as_slice));
+        assert_eq!(tree.first().unwrap().map(|it| it.0.to_vec()).as_ref(), model.keys().next());
+        assert_eq!(tree.last().unwrap().map(|it| it.0.to_vec()).as_ref(), model.keys().last());
+    }
+}
+
+/// Appends and purges make sled reuse its segments; each page written since the last sync is then kept or lost.
+#[test]
+fn many_batches_between_two_syncs_survive_power_loss() {
+    const PAGE: usize = 4096;
+    let directory = tempfile::tempdir().unwrap();
+    let file = || fs::read(directory.path().join("db")).unwrap();
+    let (database, tree) = open(directory.path());
+    database.write_out(|| Ok(())).unwrap();
+    let (mut before, mut random) = (Content::new(), Seeded(1));
+    for round in 0..12_u64 {
+        let synced = file();
+        for index in round * 200..(round + 1) * 200 {
+            tree.insert(&(index + 300).to_be_bytes(), vec![1; 4000]).unwrap();
+            tree.remove(&index.to_be_bytes()).unwrap();
+        }
+        assert!(synced.starts_with(&file()), "sled wrote without a sync");
+        database.write_out(|| Ok(())).unwrap();
+        // A read can make sled split or merge nodes.
+        let after = content(&tree);
+        database.write_out(|| Ok(())).unwrap();
+        let mut torn = file();
+        let odds = [2, 20, 200][random.below(3)];
+        for (number, page) in torn.chunks_mut(PAGE).enumerate() {
+            if random.below(odds) == 0 {
+                let old = synced.chunks(PAGE).nth(number).unwrap_or_default();
+                let kept = old.len().min(page.len());
+                page.fill(0);
+                page[..kept].copy_from_slice(&old[..kept]);
+            }
+        }
+        let crashed = tempfile::tempdir().unwrap();
+        fs::write(crashed.path().join("db"), torn).unwrap();
+        let found = content(&open(crashed.path()).1);
+        assert!(found == before || found == after, "round {round}: {} keys", found.len());
+        before = after;
+    }
+}
+
+#[test]
+fn a_file_of_mostly_dead_space_is_compacted_at_start() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path();
+    let size = || fs::metadata(path.join("db")).unwrap().len();
+    written(path);
+    let (database, tree) = open(path);
+    (0..3000_u64).for_each(|index| tree.insert(&index.to_be_bytes(), vec![1; 4000]).unwrap());
+    database.write_out(|| Ok(())).unwrap();
+    (0..2990_u64).for_each(|index| tree.remove(&index.to_be_bytes()).unwrap());
+    database.write_out(|| Ok(())).unwrap();
+    let expected = content(&tree);
+    drop((database, tree));
+    assert!(size() > 10 << 20, "{}", size());
+    for _ in 0..2 {
+        assert_eq!(content(&open(path).1), expected);
+        assert!(size() <= 2 << 20, "{}", size());
+    }
+}

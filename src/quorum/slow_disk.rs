@@ -1,0 +1,125 @@
+//! Keeps the quorum working when a sync of the metadata log takes longer than an election time-out.
+//!
+//! Raft's timers are sized for the network. Two of its steps also wait for a disk:
+//! - An election syncs the vote on the candidate and then on the voters. [`ElectionBackoff`] keeps the next round from
+//!   starting before this one can finish.
+//! - A follower replies to a heartbeat only after its pending appends are synced. [`Appends`] replies earlier, so that the
+//!   leader does not take a slow disk for a lost quorum.
+//!
+//! Invariant: no vote and no entry is acknowledged before it is durable.
+
+use std::pin::pin;
+use std::time::{Duration, Instant};
+
+use openraft::errors::RaftError;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteResponse};
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use super::log_store::LogStore;
+use super::raft::{LogId, Raft, TypeConfig, Vote};
+use crate::types::{random, tasks, time};
+
+/// Deadline of a vote request, which includes a sync on the voter. A reply for an earlier term is ignored.
+pub(super) const VOTE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long a heartbeat waits behind a sync before it is answered separately.
+const HEARTBEAT_DELAY_MAX: Duration = Duration::from_millis(20);
+
+/// Suspends pre-votes while this node syncs a vote and for a multiple of that time afterwards. The multiple doubles with each
+/// round that commits nothing. On a fast disk the pause is over long before the election time-out.
+#[derive(Debug, Default)]
+pub(super) struct ElectionBackoff(Mutex<Backoff>);
+
+#[derive(Debug, Default)]
+struct Backoff {
+    is_syncing: bool,
+    until: Option<Instant>,
+    doublings: u32,
+}
+
+impl ElectionBackoff {
+    /// Bounds the effect of one long stall.
+    const BASE_MAX: Duration = Duration::from_secs(1);
+    const DOUBLINGS_MAX: u32 = 2;
+
+    /// Times the sync of a vote.
+    pub(super) async fn measure<T>(&self, sync: impl Future<Output = T>) -> T {
+        let start = time::now();
+        self.0.lock().is_syncing = true;
+        let result = sync.await;
+        let now = time::now();
+        let mut backoff = self.0.lock();
+        let pause = (now - start).min(Self::BASE_MAX) * (1 << backoff.doublings);
+        // The jitter separates candidates that split the vote.
+        let jitter = pause * u32::from(random::seed().to_be_bytes()[0]) / 256;
+        let doublings = (backoff.doublings + 1).min(Self::DOUBLINGS_MAX);
+        *backoff = Backoff { is_syncing: false, until: Some(now + pause + jitter), doublings };
+        result
+    }
+
+    /// A leader committed an entry, so the election is over.
+    pub(super) fn on_commit(&self) {
+        *self.0.lock() = Backoff::default();
+    }
+
+    /// Turns a pre-vote that this node gives or receives into a rejection during the pause.
+    pub(super) fn filter(&self, mut reply: VoteResponse<TypeConfig>) -> VoteResponse<TypeConfig> {
+        let backoff = self.0.lock();
+        if backoff.is_syncing || backoff.until.is_some_and(|until| time::now() < until) {
+            reply.vote_granted = false;
+        }
+        reply
+    }
+}
+
+/// Passes a leader's appends and heartbeats to Raft.
+#[derive(Debug)]
+pub(super) struct Appends {
+    raft: Raft,
+    store: LogStore,
+    /// The last entry that Raft acknowledged as durable, and to which leader.
+    acknowledged: Mutex<Option<(Vote, LogId)>>,
+}
+
+impl Appends {
+    pub(super) fn new(raft: Raft, store: LogStore) -> Self {
+        Self { raft, store, acknowledged: Mutex::default() }
+    }
+
+    pub(super) async fn serve(
+        &self,
+        request: AppendEntriesRequest<TypeConfig>,
+    ) -> Result<AppendEntriesResponse<TypeConfig>, RaftError<TypeConfig>> {
+        let vote = request.vote;
+        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+        let is_heartbeat = request.entries.is_empty() && last <= self.acknowledged_to(vote);
+        let mut reply = pin!(self.raft.append_entries(request));
+        if is_heartbeat {
+            if let Ok(reply) = tasks::timeout(HEARTBEAT_DELAY_MAX, &mut reply).await {
+                return reply;
+            }
+            if self.follows(vote).await {
+                return Ok(AppendEntriesResponse::Success);
+            }
+        }
+        let reply = reply.await?;
+        if matches!(reply, AppendEntriesResponse::Success) && last > self.acknowledged_to(vote) {
+            *self.acknowledged.lock() = last.map(|last| (vote, last));
+        }
+        Ok(reply)
+    }
+
+    fn acknowledged_to(&self, leader: Vote) -> Option<LogId> {
+        self.acknowledged.lock().filter(|(vote, _)| *vote == leader).map(|(_, last)| last)
+    }
+
+    /// The question queues behind the heartbeat, so Raft has renewed the leader's lease when it answers.
+    async fn follows(&self, leader: Vote) -> bool {
+        let (sender, current) = oneshot::channel();
+        let asked = self.raft.external_request(move |state| {
+            let _ = sender.send(*state.vote_ref());
+        });
+        asked.await.is_ok() && current.await == Ok(leader) && self.store.has_voted_for(&leader)
+    }
+}

@@ -1,0 +1,66 @@
+/* Preloaded into nodes. Files in the directory SHIM_DIR control it while they run:
+ *   sync-ms       delay of every sync of a metadata directory
+ *   resolver      0: names under .test resolve to 127.0.0.1; 1: they fail; 2: they hang
+ * It appends a line to `lookups` for each name, and to `user-timeouts` for each TCP_USER_TIMEOUT.
+ * No name reaches the system's resolver. */
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <fcntl.h>
+#include <netdb.h>
+#include <netinet/tcp.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#define REAL(name) ((__typeof__(&name))dlsym(RTLD_NEXT, #name))
+
+static int setting(const char *path) {
+    int value = 0;
+    FILE *file = fopen(path, "re");
+    if (file) {
+        if (fscanf(file, "%d", &value) != 1) value = 0;
+        fclose(file);
+    }
+    return value;
+}
+
+static void record(const char *path, int value) {
+    FILE *file = fopen(path, "ae");
+    if (file) {
+        fprintf(file, "%d\n", value);
+        fclose(file);
+    }
+}
+
+static void delay(int fd) {
+    char link[64], path[4096] = {0};
+    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+    if (readlink(link, path, sizeof path - 1) > 0 && strstr(path, "/meta/"))
+        usleep(1000 * setting(SHIM_DIR "/sync-ms"));
+}
+
+int fsync(int fd) {
+    delay(fd);
+    return REAL(fsync)(fd);
+}
+
+int fdatasync(int fd) {
+    delay(fd);
+    return REAL(fdatasync)(fd);
+}
+
+int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints,
+                struct addrinfo **found) {
+    int mode;
+    record(SHIM_DIR "/lookups", getpid());
+    while ((mode = setting(SHIM_DIR "/resolver")) == 2) usleep(50000);
+    if (mode == 1) return EAI_AGAIN;
+    if (!name || !strstr(name, ".test")) return EAI_NONAME;
+    return REAL(getaddrinfo)("127.0.0.1", service, hints, found);
+}
+
+int setsockopt(int fd, int level, int option, const void *value, socklen_t size) {
+    if (level == IPPROTO_TCP && option == TCP_USER_TIMEOUT && *(const int *)value != 0)
+        record(SHIM_DIR "/user-timeouts", *(const int *)value);
+    return REAL(setsockopt)(fd, level, option, value, size);
+}
