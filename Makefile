@@ -1,6 +1,6 @@
 # Needs Rust (see rust-version in Cargo.toml) and a C compiler, nothing else. ARGS goes to the command that a target runs.
 
-.PHONY: run test lint upgrade-test test-disk power-loss kill-rounds quiet-run check fix raft-test cluster chaos failover kafka-power-loss bench bench-groups bench-storage bench-compaction fuzz fuzz-target doc clean crash start-time sim drill compat exactly-once
+.PHONY: run test lint upgrade-test test-disk power-loss kill-rounds damage quiet-run check fix raft-test cluster chaos failover kafka-power-loss bench bench-groups bench-storage bench-compaction fuzz fuzz-target doc clean crash start-time sim drill compat exactly-once
 
 # Three nodes on localhost, in the foreground. Ctrl-C stops them. `make run ARGS="--ephemeral"`.
 run:
@@ -47,6 +47,10 @@ quiet-run:
 # kill -9 of one node or all of them, under a load that changes, ROUNDS times, on the release build.
 kill-rounds:
 	KONTIKI_KILL_ROUNDS=$(ROUNDS) cargo test --release --locked --test cluster kill_9 -- --nocapture $(ARGS)
+
+# Damages one file or directory of one node and checks every replica: N seeds from SEED on; SEED alone runs one.
+damage:
+	KONTIKI_DAMAGE_SEED=$(SEED) KONTIKI_DAMAGE_SEEDS=$(or $(N),$(if $(SEED),1,200)) cargo test --locked --test cluster one_bad_file -- --nocapture $(ARGS)
 
 # All that must hold before a change lands. Writes nothing but the build.
 check:

@@ -34,6 +34,9 @@ use key::KeyHistory;
 use map::MapHistory;
 use report::Findings;
 
+/// The key of an [`Event::Replicas`] whose problems concern a whole node.
+pub(crate) const CLUSTER_KEY: u32 = u32::MAX;
+
 /// Judges a whole history. Needs memory for each record, about a hundred bytes.
 pub fn check(lines: impl BufRead) -> Result<Report, HistoryError> {
     let mut checker = Checker::default();
@@ -97,7 +100,8 @@ impl Checker {
             Event::Controller { node, at_us } => self.availability.add_controller(node, at_us),
             Event::Replicas { key, problems } => {
                 for problem in problems {
-                    let sentence = format!("key {key}: {problem}");
+                    let sentence =
+                        if key == CLUSTER_KEY { problem } else { format!("key {key}: {problem}") };
                     self.findings.add(AnomalyKind::Diverged, sentence);
                 }
             }

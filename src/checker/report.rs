@@ -50,7 +50,7 @@ pub enum AnomalyKind {
     /// A reader was shown an older end, or an older state of a topic, than was known before it asked. No promise: a leader
     /// that was deposed, or a node that is cut off, and does not know it yet may still answer, as Kafka's do.
     StaleRead,
-    /// Replicas of one key hold different records.
+    /// Replicas of one key hold different records; or a damaged node did not heal, served a hole, or was displaced by its clone.
     Diverged,
     /// Removed, and there again.
     Resurrected,

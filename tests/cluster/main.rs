@@ -12,6 +12,7 @@ mod workload;
 mod bad_input;
 mod bad_start;
 mod chaos;
+mod chaos_mishaps;
 mod commands;
 #[cfg(all(target_os = "linux", feature = "long-tests"))]
 mod descriptors;
@@ -27,6 +28,7 @@ mod limits;
 mod metadata_disk;
 #[cfg(target_os = "linux")]
 mod network;
+mod one_bad_file;
 mod recovery;
 mod restart;
 mod stale_disk;

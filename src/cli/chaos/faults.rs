@@ -5,9 +5,10 @@ use std::time::Duration;
 use clap::ValueEnum;
 
 use super::act::{Act, Means, name_of};
+use super::mishaps::Mishap;
 use super::recorder::Recorder;
 use super::replicas::wait_for_all_copies;
-use super::victim::Victim;
+use super::victim::{Ground, Victim};
 use crate::checker::{Event, Fault};
 use crate::cli::error::Failure;
 use crate::cli::output::say;
@@ -61,9 +62,46 @@ pub(super) enum FaultKind {
     Deaf,
     /// All that passes between a node and the others takes long
     SlowLink,
+    /// A node starts on an earlier copy of its data
+    RestoreOldCopy,
+    /// A node starts without one of its files
+    LoseFile,
+    /// A node starts with wrong values in a well-formed checkpoint
+    WrongCheckpoint,
+    /// A copy of a node runs beside it on other addresses
+    CloneNode,
+    /// restore-old-copy while all nodes are killed
+    RestoreOldCopyKillAll,
+    /// lose-file while all nodes are killed
+    LoseFileKillAll,
+    /// wrong-checkpoint while all nodes are killed
+    WrongCheckpointKillAll,
+    /// clone-node while all nodes start after they were killed
+    CloneNodeKillAll,
 }
 
+/// Each mishap, its fault, and that fault combined with kill-all.
+const MISHAPS: [(Mishap, FaultKind, FaultKind); 4] = [
+    (Mishap::OldCopy, FaultKind::RestoreOldCopy, FaultKind::RestoreOldCopyKillAll),
+    (Mishap::LostFile, FaultKind::LoseFile, FaultKind::LoseFileKillAll),
+    (Mishap::WrongCheckpoint, FaultKind::WrongCheckpoint, FaultKind::WrongCheckpointKillAll),
+    (Mishap::Clone, FaultKind::CloneNode, FaultKind::CloneNodeKillAll),
+];
+
 impl FaultKind {
+    pub(super) fn mishap(self) -> Option<Mishap> {
+        let found = MISHAPS.iter().find(|(_, alone, combined)| [alone, combined].contains(&&self));
+        found.map(|(mishap, ..)| *mishap)
+    }
+
+    pub(super) fn with_kill_all(self) -> Option<Self> {
+        MISHAPS.iter().find(|(_, alone, _)| *alone == self).map(|(.., combined)| *combined)
+    }
+
+    pub(super) fn is_with_kill_all(self) -> bool {
+        MISHAPS.iter().any(|(.., combined)| *combined == self)
+    }
+
     /// How it is made, and healed.
     fn acts(self) -> (Act, Act) {
         match self {
@@ -85,17 +123,26 @@ impl FaultKind {
             Self::Mute => (Act::Mute, Act::Join),
             Self::Deaf => (Act::Deaf, Act::Join),
             Self::SlowLink => (Act::SlowLink, Act::Join),
+            // `mishaps` makes these. They need what a wipe needs: the node's directory and two other replicas.
+            Self::RestoreOldCopy
+            | Self::LoseFile
+            | Self::WrongCheckpoint
+            | Self::CloneNode
+            | Self::RestoreOldCopyKillAll
+            | Self::LoseFileKillAll
+            | Self::WrongCheckpointKillAll
+            | Self::CloneNodeKillAll => (Act::Wipe, Act::Start),
         }
     }
 
     /// It takes a copy away for good: every record must have its other copies before, and afterwards again.
     pub(super) fn needs_all_copies(self) -> bool {
-        self == Self::Wipe
+        self == Self::Wipe || self.mishap().is_some()
     }
 
     /// Nodes have to get ready while it lasts, so the network must be well.
     fn is_alone(self) -> bool {
-        matches!(self, Self::Wipe | Self::Membership | Self::RollingRestart)
+        self.needs_all_copies() || matches!(self, Self::Membership | Self::RollingRestart)
     }
 
     pub(super) fn needs_volumes(self) -> bool {
@@ -108,6 +155,9 @@ impl FaultKind {
 
     /// Why the victim cannot suffer it.
     pub(super) fn cannot(self, victim: &Victim) -> Option<String> {
+        if self.mishap().is_some() && matches!(victim.ground, Ground::Foreign { .. }) {
+            return Some("it needs the nodes' files; leave --bootstrap out".to_owned());
+        }
         let (begin, heal) = self.acts();
         victim.cannot(begin).or_else(|| victim.cannot(heal))
     }
@@ -265,7 +315,6 @@ impl Dice {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::chaos::victim::Ground;
     use crate::client::Protocol;
 
     #[tokio::test]

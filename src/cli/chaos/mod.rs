@@ -8,12 +8,16 @@
 //! that `kontiki check` judges again.
 
 mod act;
+mod audit;
+mod clone;
 mod disks;
 mod faults;
 mod load;
+mod mishaps;
 mod network;
 mod recorder;
 mod replicas;
+mod tamper;
 mod victim;
 mod volume;
 mod watch;
@@ -33,6 +37,7 @@ use self::act::{Act, name_of, names_of};
 use self::disks::Disks;
 use self::faults::{Dice, FaultKind, by_turns};
 use self::load::{FINISH_MAX, Load, Plan, Workload};
+use self::mishaps::Mishaps;
 use self::network::Network;
 use self::recorder::Recorder;
 use self::replicas::{Target, compare_replicas, wait_for_all_copies};
@@ -50,7 +55,7 @@ use crate::types::{random, time};
 /// Break a cluster under load, and check that no promise was broken
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  kontiki chaos --duration 2m\n  kontiki chaos --faults kill,pause --seed 7 --out chaos-7\n  kontiki chaos --times 30 --faults kill,pause --target leader\n  kontiki chaos --bootstrap db1:9092 --node 1 --node 2 --node 3 --command 'kill=ssh db{} pkill -9 kontiki' --command 'start=ssh db{} systemctl start kontiki'\n\nCtrl-C ends the faults, and once more the final read.\nEnds with 0 when the verdict is clean, 10 when it is not."
+    after_help = "Examples:\n  kontiki chaos --duration 2m\n  kontiki chaos --faults kill,pause --seed 7 --out chaos-7\n  kontiki chaos --times 30 --faults kill,pause --target leader\n  kontiki chaos --faults restore-old-copy,lose-file,wrong-checkpoint,clone-node,kill-all\n  kontiki chaos --bootstrap db1:9092 --node 1 --node 2 --node 3 --command 'kill=ssh db{} pkill -9 kontiki' --command 'start=ssh db{} systemctl start kontiki'\n\nCtrl-C ends the faults, and once more the final read.\nEnds with 0 when the verdict is clean, 10 when it is not."
 )]
 pub(super) struct ChaosArgs {
     /// How long faults go on: 90s, 30m, 2h
@@ -63,8 +68,11 @@ pub(super) struct ChaosArgs {
     #[arg(long, value_enum, default_value_t = Target::Any)]
     target: Target,
     /// Which; `all` are all that this machine can do, or that the cluster has commands for
-    #[arg(long, value_name = "FAULT,...", value_delimiter = ',', default_value = "all", value_parser = parse_fault)]
+    #[arg(long, value_name = "FAULT,...", value_delimiter = ',', default_value = "all", value_parser = parse_fault, long_help = faults_help())]
     faults: Vec<Option<FaultKind>>,
+    /// How long a damaged or cloned node may take for each step of healing before that is a violation; at most 5m
+    #[arg(long, value_name = "TIME", default_value = "2m", value_parser = parse_heal_timeout)]
+    heal_timeout: Duration,
     /// Draws the same faults again
     #[arg(long)]
     seed: Option<u64>,
@@ -119,6 +127,8 @@ pub(super) struct ChaosArgs {
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a node that was cut off may take to learn what it missed.
 const SETTLE: Duration = Duration::from_secs(3);
+/// How long the final read may take when the verdict is already known.
+const FINISH_VIOLATED_MAX: Duration = Duration::from_secs(20);
 
 pub(super) async fn run(args: ChaosArgs) -> Result<(), Failure> {
     let workloads = workloads(&args)?;
@@ -341,7 +351,8 @@ async fn torment(
         if broken.is_ok() {
             done = wait_for_all_copies(&admin, victim, Some(&topics)).await;
         }
-        if let Err(why) = load.finish(FINISH_MAX).await {
+        let within = if recorder.has_violation() { FINISH_VIOLATED_MAX } else { FINISH_MAX };
+        if let Err(why) = load.finish(within).await {
             say(format_args!("not everything was read: {why}"));
         } else if victim.is_native && broken.is_ok() && done.is_ok() {
             done = compare_replicas(&admin, &topics, victim, recorder).await;
@@ -371,6 +382,10 @@ async fn break_until_end(
 ) -> Result<(), Failure> {
     let end = tokio::time::Instant::now() + args.duration;
     let mut dice = Dice::new(seed);
+    let mut mishaps = None;
+    if kinds.iter().any(|kind| kind.mishap().is_some()) {
+        mishaps = Mishaps::prepare(args, seed, victim, &load.plan, &load.recorder).await?;
+    }
     let admin = client.admin();
     let progress = async {
         let progress = Progress::start(None, "records acknowledged");
@@ -408,7 +423,10 @@ async fn break_until_end(
                 let found = args.target.find(&admin, &load.first_topic(), victim).await?;
                 *target = found.unwrap_or(*target);
             }
-            drawn.inflict(victim, client, &load.recorder).await?;
+            match mishaps.as_mut().zip(drawn.kind.mishap()) {
+                Some((mishaps, mishap)) => Box::pin(mishaps.inflict(mishap, &drawn)).await?,
+                None => drawn.inflict(victim, client, &load.recorder).await?,
+            }
             if is_careful {
                 wait_for_all_copies(&admin, victim, None).await?;
             }
@@ -426,8 +444,11 @@ async fn break_until_end(
 fn possible(asked: &[Option<FaultKind>], victim: &Victim) -> Result<Vec<FaultKind>, Failure> {
     let is_all = asked.contains(&None);
     let all = FaultKind::value_variants().iter().copied();
-    let asked: Vec<FaultKind> =
+    let mut asked: Vec<FaultKind> =
         if is_all { all.collect() } else { asked.iter().copied().flatten().collect() };
+    if !is_all && asked.contains(&FaultKind::KillAll) {
+        asked.extend(asked.clone().into_iter().filter_map(FaultKind::with_kill_all));
+    }
     let mut kinds = Vec::new();
     for kind in asked {
         match kind.cannot(victim) {
@@ -445,6 +466,22 @@ fn possible(asked: &[Option<FaultKind>], victim: &Victim) -> Result<Vec<FaultKin
         ));
     }
     Ok(kinds)
+}
+
+fn faults_help() -> String {
+    let values = FaultKind::value_variants().iter().filter_map(ValueEnum::to_possible_value);
+    let lines = values.filter_map(|it| Some(format!("{:<26} {}", it.get_name(), it.get_help()?)));
+    format!(
+        "`all` selects every fault that this machine can do, or that the cluster has commands for.\n\
+         Naming kill-all beside a fault also selects that fault's -kill-all form.\n\n{}",
+        lines.collect::<Vec<_>>().join("\n")
+    )
+}
+
+/// Starts and catch-ups of all faults are given up after five minutes.
+fn parse_heal_timeout(text: &str) -> Result<Duration, String> {
+    let timeout = parse_duration(text)?;
+    (timeout.as_secs() <= 300).then_some(timeout).ok_or_else(|| format!("{text} is more than 5m"))
 }
 
 /// `None` is all.

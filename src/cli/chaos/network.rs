@@ -48,7 +48,8 @@ impl Network {
     pub(super) fn start(peers: &[(i32, SocketAddr)]) -> Result<Self, Failure> {
         let mut links = Links::new();
         for (from, _) in peers {
-            for (to, _) in peers.iter().filter(|(to, _)| to != from) {
+            // A clone reaches its original over the link from a node to itself.
+            for (to, _) in peers {
                 links.insert((*from, *to), watch::Sender::new(Link::default()));
             }
         }
@@ -88,7 +89,7 @@ impl Network {
 
     fn change(&self, from: &[i32], to: &[i32], change: impl Fn(&mut Link)) {
         for ((source, target), link) in &*self.links {
-            if from.contains(source) && to.contains(target) {
+            if source != target && from.contains(source) && to.contains(target) {
                 link.send_modify(&change);
             }
         }

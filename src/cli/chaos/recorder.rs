@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use parking_lot::Mutex;
 
-use crate::checker::Event;
+use crate::checker::{CLUSTER_KEY, Event};
 use crate::types::time;
 
 /// Share it by cloning. Times are microseconds since it was made.
@@ -23,12 +23,13 @@ struct State {
     file: BufWriter<File>,
     /// The first failure: a history with holes must not be judged.
     failed: Option<io::Error>,
+    has_violation: bool,
 }
 
 impl Recorder {
     pub(super) fn create(path: &Path) -> io::Result<Self> {
         let file = BufWriter::new(File::create(path)?);
-        let state = State { file, failed: None };
+        let state = State { file, failed: None, has_violation: false };
         Ok(Self { started: time::now(), file: Arc::new(Mutex::new(state)) })
     }
 
@@ -43,6 +44,16 @@ impl Recorder {
         if let Err(error) = written {
             state.failed.get_or_insert(error);
         }
+    }
+
+    /// A violation that the run found itself, and that no client's events show.
+    pub(super) fn record_violation(&self, problem: &str) {
+        self.record(&Event::Replicas { key: CLUSTER_KEY, problems: vec![problem.to_owned()] });
+        self.file.lock().has_violation = true;
+    }
+
+    pub(super) fn has_violation(&self) -> bool {
+        self.file.lock().has_violation
     }
 
     /// Everything is in the file, or why it is not.

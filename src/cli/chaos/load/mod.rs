@@ -115,7 +115,7 @@ impl Plan {
 /// A load that runs.
 #[derive(Debug)]
 pub(super) struct Load {
-    plan: Plan,
+    pub(super) plan: Plan,
     pub(super) recorder: Recorder,
     stop: watch::Sender<bool>,
     writers: JoinSet<Result<(), Error>>,

@@ -1,0 +1,133 @@
+//! A second process on a copy of a node's data, with the same ports on another loopback address.
+
+use std::fs::File;
+use std::net::Ipv4Addr;
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::net::TcpStream;
+use tokio::time::sleep;
+
+use super::ChaosArgs;
+use crate::cli::dev::apart;
+use crate::cli::error::Failure;
+use crate::client::Client;
+use crate::controller::{
+    ConfigChange, ConfigOperation, ControllerCall, ControllerReply, ControllerRequest, Refusal,
+};
+use crate::net::{Limits, Peers};
+use crate::protocol::native::Kind;
+use crate::types::{ConfigResource, HostPort};
+
+const HOST: Ipv4Addr = Ipv4Addr::new(127, 0, 3, 1);
+/// Distances of the ports from the clients port, as `kontiki dev` has them.
+const PEER: u16 = 100;
+const ADMIN: u16 = 200;
+const POLL: Duration = Duration::from_millis(100);
+const CALL_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(super) struct NodeClone<'a> {
+    args: &'a ChaosArgs,
+    id: u16,
+    data: PathBuf,
+}
+
+/// Killed when dropped.
+#[derive(Debug)]
+pub(super) struct CloneProcess(Child);
+
+impl<'a> NodeClone<'a> {
+    pub(super) fn new(args: &'a ChaosArgs, id: i32, data: PathBuf) -> Self {
+        Self { args, id: u16::try_from(id).expect("our own nodes are 1 to 9"), data }
+    }
+
+    fn address(&self, distance: u16) -> HostPort {
+        HostPort { host: HOST.to_string(), port: self.args.base_port + distance + self.id }
+    }
+
+    /// Returns when other nodes can connect to the original.
+    pub(super) async fn original_listens(&self) {
+        for host in [Ipv4Addr::LOCALHOST, apart::seen_at(self.id)] {
+            while TcpStream::connect((host, self.address(PEER).port)).await.is_err() {
+                sleep(POLL).await;
+            }
+        }
+    }
+
+    /// It logs to `clone.log`, beside the logs of the nodes.
+    pub(super) fn start(&self) -> Result<CloneProcess, Failure> {
+        let cannot = |error| Failure::refused(format!("cannot start a clone: {error}"));
+        let voter = |id: u16| {
+            let host = if id == self.id { HOST } else { apart::seen_at(id) };
+            format!("{id}@{host}:{}", self.args.base_port + PEER + id)
+        };
+        let voters: Vec<String> = (1..=self.args.nodes).map(voter).collect();
+        let own = [
+            format!("node.id={}", self.id),
+            format!("controller.quorum.voters={}", voters.join(",")),
+            format!("data.dir={}", self.data.display()),
+            format!("listeners={}", self.address(0)),
+            format!("peer.listener={}", self.address(PEER)),
+            // The proxies between the nodes let only known sources pass.
+            format!("peer.source.address={}", apart::comes_from(self.id)),
+            format!("admin.listener={}", self.address(ADMIN)),
+        ];
+        let mut command = Command::new(std::env::current_exe().map_err(cannot)?);
+        command.args(["server", "--exit-with-parent"]);
+        for set in self.args.set.iter().map(|(key, value)| format!("{key}={value}")).chain(own) {
+            command.arg("--set").arg(set);
+        }
+        let log = self.data.with_file_name("clone.log");
+        let log = File::options().create(true).append(true).open(log).map_err(cannot)?;
+        command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(log).process_group(0);
+        command.spawn().map(CloneProcess).map_err(cannot)
+    }
+
+    /// Completes only if the clone changes the live cluster, and says how.
+    pub(super) async fn takeover(&self, live: &Client) -> String {
+        let (admin, peers) = (live.admin(), Peers::of_client(Limits::DEFAULT));
+        let peer = self.address(PEER);
+        loop {
+            if let Ok(quorum) = admin.quorum_status().await
+                && quorum.voters.iter().chain(&quorum.learners).any(|member| member.peer == peer)
+            {
+                return format!("the clone at {peer} became a member of the live quorum");
+            }
+            if let Ok(cluster) = admin.describe_cluster().await
+                && cluster.brokers.values().any(|broker| broker.endpoints.peer == peer)
+            {
+                return format!("the clone at {peer} registered with the live cluster");
+            }
+            if self.commits_a_change(&peers).await {
+                return "the live cluster accepted a change that was sent to the clone".to_owned();
+            }
+            sleep(POLL).await;
+        }
+    }
+
+    /// The clone is no majority, so only the live quorum can commit. The change concerns a group that is never used.
+    async fn commits_a_change(&self, peers: &Peers) -> bool {
+        let set = ConfigOperation::Set("50000".to_owned());
+        let changes = vec![ConfigChange {
+            resource: ConfigResource::Group("chaos-clone".into()),
+            operations: vec![("consumer.session.timeout.ms".to_owned(), set)],
+        }];
+        let request = ControllerRequest::AlterConfigs { changes, validate_only: false };
+        let (to, call) = (self.address(0), ControllerCall::new("", request));
+        let answer: Result<(Result<ControllerReply, Refusal>, _), _> =
+            peers.call(&to, Kind::Controller, &call, Bytes::new(), CALL_TIMEOUT).await;
+        matches!(answer, Ok((Ok(_), _)))
+    }
+}
+
+impl Drop for CloneProcess {
+    fn drop(&mut self) {
+        // It may have refused to run and ended by itself.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
