@@ -172,6 +172,8 @@ fn unknown_key(key: &str) -> String {
 /// `key=value` lines; `#` and `!` start comments, as in Java properties files.
 fn parse_properties(text: &str) -> Result<Vec<(String, String)>, Problems> {
     let (mut set, mut problems) = (Vec::new(), Vec::new());
+    // As in Java, a lone carriage return ends a line too.
+    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
     for (number, line) in text.lines().enumerate() {
         let line = line.trim();
         if line.is_empty() || line.starts_with(['#', '!']) {

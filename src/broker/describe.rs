@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::Broker;
+use super::{Broker, disk_watch};
 use crate::controller::Refusal;
 use crate::metadata::config::{ConfigSource, DescribedConfig, cluster_def};
 use crate::protocol::ErrorCode;
@@ -13,7 +13,7 @@ use crate::types::{ConfigResource, TopicIdPartition, TopicPartition};
 impl Broker {
     /// What lies in which log directory.
     pub fn describe_log_dirs(&self) -> Vec<DescribedDir> {
-        self.logs.describe()
+        disk_watch::on_file(|| self.logs.describe())
     }
 
     /// Moves a replica of this broker to the log directory at `path`, in its own time. One that is not here yet is made

@@ -4,14 +4,16 @@
 //! - The data runtime has one worker more than may be in disk calls. A call that finds no turn hands its worker's tasks
 //!   to another thread first, so the runtime keeps running however many calls hang.
 //! - Each thread publishes the directory of its current call. A watchdog marks the directory as *blocked* while a call
-//!   does not return. Tasks that serve many partitions skip those of a blocked directory.
+//!   makes no progress. Tasks that serve many partitions skip those of a blocked directory.
 //! - A task that was caught before the mark is reported by [`run_until_blocked`], so that its owner can replace it.
 //!
 //! With one log directory no thread is enrolled, and every function here just runs its argument.
 
 use std::cell::OnceCell;
 use std::collections::HashMap;
+use std::fs;
 use std::future::Future;
+use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Weak};
@@ -62,6 +64,19 @@ struct DataThread {
     dir_key: AtomicUsize,
     /// Ticks since that call began.
     ticks: AtomicU64,
+    /// Where Linux counts the reads and writes that this thread has completed, and what it said on the last tick.
+    io_counters: Option<PathBuf>,
+    io_seen: Mutex<Option<Vec<u8>>>,
+}
+
+impl DataThread {
+    /// Whether the call that was in progress on the last tick has completed any I/O since.
+    fn has_progressed(&self) -> bool {
+        let counters = self.io_counters.as_ref().filter(|_| self.ticks.load(Relaxed) > 0);
+        let now = counters.and_then(|path| fs::read(path).ok());
+        let before = std::mem::replace(&mut *self.io_seen.lock(), now.clone());
+        before.zip(now).is_some_and(|(before, now)| before != now)
+    }
 }
 
 const IDLE: usize = 0;
@@ -81,7 +96,13 @@ impl DiskWatch {
 
     /// Called by each thread of the runtime when it starts.
     pub(crate) fn enrol_thread(self: &Arc<Self>) {
-        let new = DataThread { watch: self.clone(), dir_key: IDLE.into(), ticks: 0.into() };
+        let new = DataThread {
+            watch: self.clone(),
+            dir_key: IDLE.into(),
+            ticks: 0.into(),
+            io_counters: fs::canonicalize("/proc/thread-self/io").ok(),
+            io_seen: Mutex::default(),
+        };
         let enrolled = THREAD.with(|thread| Arc::downgrade(thread.get_or_init(|| Arc::new(new))));
         self.threads.lock().push(enrolled);
     }
@@ -106,17 +127,26 @@ impl DiskWatch {
 
     /// Adds a tick to every call in progress. Returns the age of the oldest call by directory.
     fn age_calls(&self) -> HashMap<usize, u64> {
-        let mut oldest = HashMap::new();
-        self.threads.lock().retain(|thread| {
-            let Some(thread) = thread.upgrade() else { return false };
-            let key = thread.dir_key.load(Relaxed);
-            if key != IDLE {
-                let ticks: &mut u64 = oldest.entry(key).or_default();
-                *ticks = (*ticks).max(thread.ticks.fetch_add(1, Relaxed) + 1);
-            }
-            true
-        });
-        oldest
+        let mut enrolled = self.threads.lock();
+        enrolled.retain(|thread| thread.strong_count() > 0);
+        let mut callers = HashMap::<usize, Vec<Arc<DataThread>>>::new();
+        for thread in enrolled.iter().filter_map(Weak::upgrade) {
+            callers.entry(thread.dir_key.load(Relaxed)).or_default().push(thread);
+        }
+        drop(enrolled);
+        callers.remove(&IDLE);
+        let age = |threads: Vec<Arc<DataThread>>| {
+            // A long call that keeps reading, such as an index rebuild, is no hang; nor is waiting behind it.
+            let working = threads.iter().filter(|thread| thread.has_progressed()).count();
+            let ages = threads.iter().map(|thread| {
+                if working > 0 {
+                    thread.ticks.fetch_min(1, Relaxed);
+                }
+                thread.ticks.fetch_add(1, Relaxed) + 1
+            });
+            ages.max().unwrap_or(0)
+        };
+        callers.into_iter().map(|(key, threads)| (key, age(threads))).collect()
     }
 
     fn take_turn(&self) -> bool {
@@ -169,7 +199,7 @@ pub(super) fn on_log<R>(log: &PartitionLog, run: impl FnOnce() -> R) -> R {
     watched(|| log.dir_key(), run)
 }
 
-/// Runs a read of a file whose log is not known any more.
+/// As [`on_log`], where the log is not known. Marks no directory as blocked.
 pub(crate) fn on_file<R>(run: impl FnOnce() -> R) -> R {
     watched(|| UNKNOWN_DIR, run)
 }
@@ -222,4 +252,40 @@ pub(super) async fn run_until_blocked(
         }
     }
     Some(task)
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::sync::Barrier;
+
+    use super::*;
+
+    #[test]
+    fn a_call_ages_only_while_it_completes_no_io() {
+        let (watch, step) = (DiskWatch::new(1), Barrier::new(2));
+        let age = || watch.age_calls().get(&UNKNOWN_DIR).copied();
+        let ages = std::thread::scope(|scope| {
+            scope.spawn(|| {
+                watch.enrol_thread();
+                on_file(|| {
+                    step.wait();
+                    step.wait();
+                    fs::read("/proc/self/stat").unwrap();
+                    step.wait();
+                    step.wait();
+                });
+            });
+            step.wait();
+            let mut ages = vec![age(), age(), age()];
+            step.wait();
+            step.wait();
+            ages.push(age());
+            step.wait();
+            ages
+        });
+        // Some kernels are built without I/O accounting.
+        let after_io = if fs::read("/proc/thread-self/io").is_ok() { 2 } else { 4 };
+        assert_eq!(ages, [1, 2, 3, after_io].map(Some));
+        assert_eq!(age(), None);
+    }
 }

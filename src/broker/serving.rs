@@ -319,11 +319,12 @@ async fn counted(outcomes: Vec<ProduceOutcome>) -> Vec<Result<Produced, Partitio
 
 /// A request that waited for a hung disk would hold up all others of its connection.
 fn check_disk(partition: &Partition) -> Result<(), PartitionError> {
-    if disk_watch::refuses_clients(partition.log()) {
-        let message = format!("the log directory of {} does not respond", partition.name());
-        return Err(refusal(ErrorCode::KafkaStorageError, message));
-    }
-    Ok(())
+    if disk_watch::refuses_clients(partition.log()) { Err(unresponsive(partition)) } else { Ok(()) }
+}
+
+pub(super) fn unresponsive(partition: &Partition) -> PartitionError {
+    let message = format!("the log directory of {} does not respond", partition.name());
+    refusal(ErrorCode::KafkaStorageError, message)
 }
 
 fn refusal(code: ErrorCode, message: String) -> PartitionError {

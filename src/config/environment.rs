@@ -8,6 +8,9 @@ use rustix::process::{Resource, getrlimit};
 /// Used where the system reports no memory size.
 const MEMORY_ASSUMED: u64 = 8 << 30;
 
+/// Thread stacks and buffers that are mapped but mostly untouched. An rlimit counts them; a control group does not.
+const MAPPED_UNUSED: u64 = 96 << 20;
+
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Environment {
     pub(super) memory_bytes: u64,
@@ -21,7 +24,7 @@ impl Environment {
         let memory = [
             physical_memory(&read("/proc/meminfo")),
             memory_limit(&groups),
-            getrlimit(Resource::Data).current,
+            getrlimit(Resource::Data).current.map(|bytes| bytes.saturating_sub(MAPPED_UNUSED)),
             // Allocator arenas, thread stacks and the binary take address space that holds no data.
             getrlimit(Resource::As).current.map(|bytes| bytes / 2),
         ];

@@ -113,6 +113,17 @@ mod tests {
     }
 
     #[test]
+    fn a_comment_ends_at_any_line_ending() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for ending in ["\n", "\r\n", "\r"] {
+            let lines = ["\u{feff}# limits", "node.id=1", "# small", "max.partitions=12"];
+            std::fs::write(file.path(), lines.join(ending)).unwrap();
+            let config = Config::load(Some(file.path()), &[]).unwrap();
+            assert_eq!(config.sizing().unwrap().quotas.partitions_max, 12, "{ending:?}");
+        }
+    }
+
+    #[test]
     fn invalid_sizes_are_refused_by_name() {
         for key in [MEMORY, DATA_THREADS, MAX_PARTITIONS, MAX_GROUPS, MAX_PRODUCER_IDS] {
             for value in ["", "0", "-1", "512M", "1,000", "1e6", "8 # eight"] {

@@ -181,7 +181,9 @@ impl Service {
                 Kind::ClientReadReplica => {
                     let room = service.room(service.fetch_size_max).await;
                     let read = |request| {
-                        tools::read_replica(&service.broker, request, service.fetch_size_max)
+                        disk_watch::on_file(|| {
+                            tools::read_replica(&service.broker, request, service.fetch_size_max)
+                        })
                     };
                     let answer = body(&frame).map(read);
                     service.answer(kind, request_id, answer, Some(room)).await;

@@ -17,6 +17,7 @@ mod volume;
 
 mod failing;
 mod frozen;
+mod frozen_directory;
 mod full;
 mod power;
 // Saturates the machine for as long as it is told: `make quiet-run`.

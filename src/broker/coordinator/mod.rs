@@ -24,7 +24,7 @@ use std::time::Instant;
 
 use parking_lot::RwLock;
 use tokio::runtime::Handle;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 pub(super) use self::internal_topics::keep_replicated;
 pub use self::internal_topics::{InternalTopicConfig, InternalTopicsConfig};
@@ -45,6 +45,9 @@ use crate::types::{LeaderEpoch, NodeId, TopicId, TopicIdPartition, time};
 /// Requests of one shard that wait for it. More are told to come again.
 const QUEUE_SIZE: usize = 16_384;
 
+/// Shards that read their logs at a time. Each takes a thread, whose stack counts against a memory rlimit.
+const LOADS_MAX: usize = 8;
+
 /// All shards of this broker.
 #[derive(Debug)]
 pub struct Coordinators {
@@ -62,8 +65,14 @@ impl Coordinators {
         (transactions, markers): (Arc<TransactionConfig>, Arc<Markers>),
         quotas: Option<Quotas>,
     ) -> Self {
-        let surroundings =
-            Arc::new(Surroundings { node_id, data, registry, publication, started: time::now() });
+        let surroundings = Arc::new(Surroundings {
+            node_id,
+            data,
+            registry,
+            publication,
+            started: time::now(),
+            loads: Semaphore::new(LOADS_MAX),
+        });
         let ids = quotas.as_ref().map(|quotas| quotas.transactional_ids.clone());
         let make = move || {
             let mut shard = GroupShard::new(groups.clone());
@@ -108,6 +117,7 @@ struct Surroundings {
     publication: Arc<Publication>,
     /// From here on [`Context::now_ms`] counts.
     started: Instant,
+    loads: Semaphore,
 }
 
 /// Something that a shard wants done, now that what it decided with it is committed.

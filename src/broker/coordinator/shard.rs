@@ -108,8 +108,11 @@ impl<M: StateMachine> Shard<M> {
         done: &str,
     ) -> Option<M> {
         let (partition, mut machine, begun) = (self.partition.clone(), (self.make)(), time::now());
-        let mut loading = tokio::task::spawn_blocking(move || {
-            load(&partition, end, &mut machine).map(|()| machine)
+        let loads = &self.surroundings.loads;
+        let mut loading = Box::pin(async move {
+            let _turn = loads.acquire().await;
+            let replay = move || load(&partition, end, &mut machine).map(|()| machine);
+            tokio::task::spawn_blocking(replay).await
         });
         let loaded = loop {
             tokio::select! {

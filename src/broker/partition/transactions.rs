@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use super::error::refuse;
 use super::{Partition, ProduceOutcome};
+use crate::broker::disk_watch;
 use crate::broker::transactions::Demand;
 use crate::protocol::native::PartitionError;
 use crate::storage::inspect::ProducerEntry;
@@ -38,7 +39,9 @@ impl Partition {
         bumps_epochs: bool,
     ) -> Result<Option<VerificationGuard>, PartitionError> {
         self.state.lock().leader(self.me)?;
-        Ok(self.log.begin_verification(producer, sequence, bumps_epochs, time::wall_ms()))
+        Ok(disk_watch::on_log(&self.log, || {
+            self.log.begin_verification(producer, sequence, bumps_epochs, time::wall_ms())
+        }))
     }
 
     /// What readers of committed records may read: below it, every transaction has ended for good.

@@ -22,8 +22,10 @@ pub(super) use markers::Markers;
 
 use super::Broker;
 use super::coordinator::Pending;
+use super::disk_watch;
 use super::partition::ProduceOutcome;
 use super::purgatory::ProduceResult;
+use super::serving::unresponsive;
 use crate::coordinator::transaction::Transactions;
 use crate::coordinator::{InternalTopic, Producer};
 use crate::net::Reply;
@@ -165,6 +167,10 @@ impl Broker {
                 Begun::Offsets(groups.write_marker(id.partition, marker, demand.clone()))
             } else {
                 Begun::Partition(match self.find_partition(id) {
+                    // The coordinator retries; waiting would hold up the markers of other partitions.
+                    Ok(partition) if partition.is_blocked() => {
+                        ProduceOutcome::Done(Err(unresponsive(&partition)))
+                    }
                     Ok(partition) => partition.write_marker(&marker, demand, deadline),
                     Err(error) => ProduceOutcome::Done(Err(error)),
                 })
@@ -194,7 +200,8 @@ impl Broker {
         &self,
         id: TopicIdPartition,
     ) -> Result<Vec<ProducerEntry>, PartitionError> {
-        Ok(self.find_partition(id)?.log().producers())
+        let partition = self.find_partition(id)?;
+        Ok(disk_watch::on_log(partition.log(), || partition.log().producers()))
     }
 
     async fn have_producer_ids(&self) -> Result<(), ErrorCode> {

@@ -68,7 +68,7 @@ async fn the_partition_limit_follows_the_memory_limit() {
     let admin = server.client().await.admin();
     assert_refused(
         admin.create_topic(NewTopic::new("b").partitions(9000)).await,
-        "max.partitions=16384",
+        "max.partitions=10240",
     );
     server.restart(limit).await;
     server.uses("max.partitions", 9000).await;
