@@ -69,18 +69,18 @@ fn respond(updates: &[FeatureUpdate]) -> UpdateFeaturesResponse {
 
 fn update(asked: &FeatureUpdate) -> Outcome {
     let (name, level) = (&*asked.feature, asked.max_version_level);
+    let hint = format!("to finalize an upgrade, use --feature {KAFKA_FORMAT_FEATURE}=LEVEL");
     match FEATURES.iter().find(|(known, ..)| *known == name) {
         Some((.., current)) if *current == level => DONE,
         Some((.., current)) => refused(
             ErrorCode::InvalidUpdateVersion,
-            format!(
-                "{name} has level {current} in this release, and no other; \
-                 an upgrade is finalized with the feature {KAFKA_FORMAT_FEATURE}"
-            ),
+            format!("{name} has level {current} in this release, and no other; {hint}"),
         ),
         // The controller decides.
         None if name == KAFKA_FORMAT_FEATURE => DONE,
-        None => refused(ErrorCode::InvalidUpdateVersion, format!("there is no feature {name}")),
+        None => {
+            refused(ErrorCode::InvalidUpdateVersion, format!("there is no feature {name}; {hint}"))
+        }
     }
 }
 

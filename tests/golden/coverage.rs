@@ -1,0 +1,35 @@
+//! Every type that derives `Serialize` appears in a golden file, unless it is listed here with a reason.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use regex::Regex;
+
+use crate::{files_under, repository};
+
+/// These modules write JSON, which names its fields.
+const JSON_MODULES: [&str; 3] = ["src/admin", "src/checker", "src/cli"];
+/// `Outcome` never leaves its process, and the wrappers add no bytes.
+const WITHOUT_LAYOUT: [&str; 3] = ["Outcome", "Proposal", "Frozen"];
+
+#[test]
+fn every_stored_or_sent_type_has_golden_bytes() {
+    let golden = files_under(&repository().join("tests/golden"));
+    let golden = golden.iter().filter(|path| path.extension().is_some_and(|it| it == "txt"));
+    let golden: String = golden.map(|path| fs::read_to_string(path).unwrap()).collect();
+    let covered: BTreeSet<_> =
+        golden.split(|c: char| !c.is_alphanumeric()).chain(WITHOUT_LAYOUT).collect();
+
+    let derived =
+        Regex::new(r"(?s)derive\([^)]*\bSerialize\b.*?\b(?:struct|enum) \$?(\w+)").unwrap();
+    let mut types = Vec::new();
+    for path in files_under(&repository().join("src")) {
+        if !JSON_MODULES.iter().any(|module| path.starts_with(repository().join(module))) {
+            let text = fs::read_to_string(&path).unwrap();
+            types.extend(derived.captures_iter(&text).map(|it| (it[1].to_owned(), path.clone())));
+        }
+    }
+    assert!(types.len() > 100, "only {} types were found", types.len());
+    types.retain(|(name, _)| !covered.contains(name.as_str()));
+    assert!(types.is_empty(), "no golden bytes (see tests/golden/README.md): {types:?}");
+}

@@ -1,0 +1,31 @@
+//! The data directory that the level-1 release wrote, finalising it, and the completeness of the golden bytes.
+
+#![allow(dead_code, unused_imports, reason = "the shared modules have more than these tests need")]
+
+#[path = "../cluster/harness/mod.rs"]
+mod harness;
+#[path = "../upgrade/kafka.rs"]
+mod kafka;
+#[path = "../upgrade/release.rs"]
+mod release;
+#[path = "../upgrade/seed.rs"]
+mod seed;
+
+mod coverage;
+mod data_directory;
+mod features;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+fn repository() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+}
+
+fn files_under(path: &Path) -> Vec<PathBuf> {
+    if path.is_file() {
+        return vec![path.to_owned()];
+    }
+    let entries = fs::read_dir(path).expect("a directory");
+    entries.flat_map(|entry| files_under(&entry.expect("an entry").path())).collect()
+}
