@@ -17,6 +17,7 @@ use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
+use super::page_cache::page_cache_id;
 use crate::codec::Envelope;
 use crate::metadata::config::Durability;
 use crate::types::BrokerEpoch;
@@ -28,7 +29,7 @@ const LIFE: Envelope =
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Life {
     broker_epoch: BrokerEpoch,
-    /// `None` where the system does not tell.
+    /// See [`page_cache_id`]; `None` where the system does not tell.
     boot_id: Option<String>,
     /// Whether records of some partition counted before they were on disk.
     used_page_cache: bool,
@@ -52,7 +53,8 @@ struct Present {
 impl Lives {
     /// `durability` is that of topics that do not say themselves.
     pub(super) fn new(dirs: Vec<PathBuf>, durability: Durability) -> Self {
-        Self::under_boot(dirs, durability, boot_id())
+        let boot_id = page_cache_id(&dirs);
+        Self::under_boot(dirs, durability, boot_id)
     }
 
     fn under_boot(dirs: Vec<PathBuf>, durability: Durability, boot_id: Option<String>) -> Self {
@@ -123,6 +125,12 @@ impl Lives {
     }
 }
 
+/// Whether every write of the last run to `dirs` is still there, synced or not.
+pub(crate) fn kept_page_cache(dirs: &[PathBuf]) -> bool {
+    let id = page_cache_id(dirs);
+    id.is_some() && dirs.iter().all(|dir| read(dir).is_some_and(|life| life.boot_id == id))
+}
+
 fn read(dir: &Path) -> Option<Life> {
     LIFE.open(&fs::read(dir.join(FILE)).ok()?).ok()
 }
@@ -147,12 +155,6 @@ fn remove(dir: &Path) -> io::Result<()> {
 /// Not if that disk is lost.
 fn passes(error: &io::Error) -> bool {
     !matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::ROFS))
-}
-
-/// Names one uptime of the machine.
-fn boot_id() -> Option<String> {
-    let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
-    Some(id.trim().to_owned())
 }
 
 #[cfg(test)]

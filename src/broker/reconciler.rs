@@ -28,6 +28,7 @@ use super::partition::{Partition, PartitionEvents};
 use super::previous_life::Lives;
 use super::publication::Publication;
 use super::registry::Registry;
+use super::salvage::{self, Salvages};
 use super::stream_follower::{FollowerStreams, Target};
 use super::ticks::Ticks;
 use crate::metadata::config::{Durability, MOVE_RATE, TopicConfig};
@@ -64,6 +65,7 @@ pub(super) struct Reconciler {
     pub(super) followed: Arc<MetadataImage>,
     /// The repair of some damaged replica found no room or no free descriptor.
     pub(super) puts_off_repair: bool,
+    pub(super) salvages: Salvages,
     pub(super) deferred: Deferred,
 }
 
@@ -109,6 +111,7 @@ impl Reconciler {
             delta.partitions.iter().filter_map(|change| self.held(change)).collect();
         self.part_with_strays(&image);
         self.create(&held, &image);
+        self.follow_salvages(&delta.partitions, &image);
         let (led, following): (Vec<_>, Vec<_>) =
             held.iter().partition(|(_, partition)| partition.leader == self.me());
         self.apply(&led, &image);
@@ -203,7 +206,7 @@ impl Reconciler {
         // Partitions of a topic come one after the other, and share its config.
         let mut last = None;
         for (id, _) in held {
-            if self.registry.get(*id).is_some() {
+            if self.registry.get(*id).is_some() || self.salvages.is_running(*id) {
                 continue;
             }
             let topic = image.topic_by_id(id.topic_id).expect("its partitions are in this image");
@@ -241,6 +244,36 @@ impl Reconciler {
         }
         if !created.is_empty() {
             self.registry.update(|partitions| partitions.extend(created));
+        }
+    }
+
+    /// Hands over damaged replicas that an operator has elected, and takes back those whose loss is accepted.
+    fn follow_salvages(&mut self, changes: &[PartitionDelta], image: &MetadataImage) {
+        let me = self.me();
+        for change in changes.iter().filter(|change| salvage::is_ordered(change, image, me)) {
+            let id = change.partition;
+            let Some(partition) = self.registry.get(id).filter(|it| it.log().is_damaged()) else {
+                continue;
+            };
+            self.registry.update(|partitions| {
+                partitions.remove(&id);
+            });
+            self.streams.unfollow(id);
+            partition.close();
+            self.salvages.begin(partition.log().clone(), self.offline.news.clone());
+        }
+        for log in self.salvages.take_ended() {
+            let Some(state) = image.partition(log.id()).filter(|it| it.replicas.contains(&me))
+            else {
+                self.logs.delete(&log);
+                continue;
+            };
+            let held: Held<'_> = (log.id(), state);
+            self.recovered.insert(log.id(), log);
+            self.create(&[held], image);
+            self.apply(&[&held], image);
+            self.coordinators
+                .follow(image, &MetadataDelta::between(&MetadataImage::default(), image));
         }
     }
 

@@ -18,12 +18,13 @@ use super::isolation::Isolation;
 use super::lifecycle::{Lifecycle, Phase, Signals};
 use super::log_reporter::LogReporter;
 use super::offline::{Offline, OfflineReporter};
-use super::previous_life::Lives;
+use super::previous_life::{Lives, kept_page_cache};
 use super::producer_ids::ProducerIds;
 use super::producer_limit::keep_counted;
 use super::publication::Publication;
 use super::reconciler::Reconciler;
 use super::registry::Registry;
+use super::salvage::Salvages;
 use super::stream_follower::FollowerStreams;
 use super::stream_leader::LeaderStreams;
 use super::throttle::Throttle;
@@ -139,6 +140,7 @@ impl Broker {
             durability: config.durability,
             followed: Arc::default(),
             puts_off_repair: false,
+            salvages: Salvages::default(),
             deferred: Default::default(),
         };
         let sender = AlterPartitionSender {
@@ -259,13 +261,16 @@ async fn open_logs(
         ..StorageConfig::new(owner, config.log_dirs.clone(), config.durability)
     };
     let registry = registry.clone();
-    let on_durable = Arc::new(move |log: &PartitionLog| {
+    let on_durable: storage::OnDurable = Arc::new(move |log: &PartitionLog| {
         if let Some(partition) = registry.get(log.id()) {
             partition.on_durable();
         }
     });
     // Recovery reads what was not flushed cleanly: seconds, after a crash with much data.
-    let opened = tokio::task::spawn_blocking(move || LogDirs::open(storage, on_durable)).await;
+    let opened = tokio::task::spawn_blocking(move || {
+        LogDirs::open_for_broker(&storage, &on_durable, kept_page_cache(&storage.dirs))
+    })
+    .await;
     Ok(opened.map_err(io::Error::other)??)
 }
 

@@ -3,10 +3,12 @@
 use clap::{Args, Subcommand};
 
 use super::connect::{Connect, warn_if_outdated};
+use super::damage;
 use super::error::Failure;
 use super::output::table;
+use crate::client::Client;
 use crate::metadata::{Explanation, PartitionState};
-use crate::types::{TimestampMs, time};
+use crate::types::{TimestampMs, TopicIdPartition, time};
 
 /// Why something is as it is, and what is safe to do next
 #[derive(Debug, Args)]
@@ -26,19 +28,34 @@ enum ExplainCommand {
 
 pub(super) async fn run(args: ExplainArgs) -> Result<(), Failure> {
     let ExplainCommand::Partition { topic, partition } = &args.command;
-    let admin = args.connect.client().await?.admin();
+    let client = args.connect.client().await?;
+    let admin = client.admin();
     let is_outdated = warn_if_outdated(&admin).await;
     let explanation = admin.explain(topic, *partition).await?;
     let mut explanation = explanation
         .ok_or_else(|| Failure::refused(format!("{topic} has no partition {partition}")))?;
     if is_outdated {
         explanation.distrust();
+    } else if explanation.state != PartitionState::Healthy {
+        add_damage(&client, &mut explanation).await;
     }
     let json = serde_json::to_value(&explanation).expect("it has only string keys");
     args.connect.output.print(&json, || to_text(&explanation))?;
     match explanation.state {
         PartitionState::Healthy => Ok(()),
         _ => Err(Failure::unhealthy()),
+    }
+}
+
+/// Adds what the brokers of damaged replicas say is wrong with them.
+async fn add_damage(client: &Client, explanation: &mut Explanation) {
+    let admin = client.admin();
+    let Ok(topic) = admin.describe_topic(&explanation.topic).await else { return };
+    let id = TopicIdPartition { topic_id: topic.topic_id, partition: explanation.partition };
+    for replica in &mut explanation.replicas {
+        if !replica.in_sync && replica.away_since_ms.is_none() {
+            replica.reasons.extend(damage::find_reason(&admin, replica.node_id, id).await);
+        }
     }
 }
 

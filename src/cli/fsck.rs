@@ -3,7 +3,7 @@
 //! Locks the directory, checks everything in it, says what is wrong and what can be done, and does it when told to. What
 //! cannot be mended without another replica is left as it is.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
@@ -13,9 +13,11 @@ use serde_json::{Value, json};
 use super::error::Failure;
 use super::log::refuse_many_nodes;
 use super::output::{Output, Progress, count, table};
+use crate::broker::previous_life::kept_page_cache;
 use crate::quorum::check;
-use crate::storage::inspect::{Fault, FileKind, Finding, is_partition, read, verify};
+use crate::storage::inspect::{Fault, Finding, Verified, is_partition, read};
 use crate::storage::repair::{self, Repair, leftovers, repair_of};
+use crate::storage::survey::{self, Restore, Survey};
 use crate::telemetry;
 use crate::types::random;
 
@@ -68,17 +70,18 @@ pub(super) fn run(args: &FsckArgs) -> Result<(), Failure> {
     let meta = args.dir.join("meta");
     let refused = |error: String| Failure::refused(format!("{error}; nothing was changed"));
     // Held until the end.
-    let mut locks: Vec<Option<File>> = Vec::new();
-    locks.push(check::lock(&meta).map_err(|error| refused(error.to_string()))?);
+    let _lock = check::lock(&meta).map_err(|error| refused(error.to_string()))?;
+    let mut report = Report { kept_page_cache: kept_page_cache(&log_dirs), ..Report::default() };
     for dir in &log_dirs {
-        locks.push(repair::lock(dir).map_err(|error| refused(error.to_string()))?);
+        let lock = repair::lock(dir).map_err(|error| refused(error.to_string()))?;
+        report.locks.extend(lock.map(|lock| (dir.clone(), lock)));
     }
 
-    let mut report = Report::default();
     report.metadata(&meta);
     for dir in &log_dirs {
         report.log_dir(dir)?;
     }
+    report.missing_partitions();
     if args.repair && !args.dry_run {
         report.issues.iter_mut().for_each(Issue::repair);
     }
@@ -98,6 +101,11 @@ struct Report {
     records: u64,
     size: u64,
     issues: Vec<Issue>,
+    /// The lock file of each log directory.
+    locks: BTreeMap<PathBuf, File>,
+    kept_page_cache: bool,
+    /// Partition directories that had records and are gone.
+    missing: Vec<PathBuf>,
 }
 
 /// One thing that is wrong.
@@ -113,6 +121,7 @@ struct Issue {
 enum Plan {
     /// In the directory of a partition, or in a log directory.
     Repair(PathBuf, Repair),
+    Restore(Restore),
     /// Only people can.
     Advice(&'static str),
 }
@@ -126,9 +135,10 @@ enum Outcome {
 const LEFTOVER: &str = "leftover";
 /// Whether there is another replica, only the cluster knows.
 const FROM_REPLICA: &str = "start the node: when it comes upon the damage, it repairs the partition from another replica \
-    in sync; if there is none, restore the file";
+    in sync; if there is none, restore the file, or accept the loss with `kontiki partition recover`";
 const IDENTITY: &str = "write it anew, `version: 0` and `topic_id: ID` on two lines, with the ID that `kontiki topic \
-    describe` shows; without it, the node begins with an empty replica";
+    describe` shows; or start the node, which restores it or repairs the partition";
+const AT_START: &str = "start the node: it corrects this";
 const LOG_DIRS: &str = "name the directories of log.dirs by --log-dir, or mount the disk";
 const RESTORE: &str = "restore the metadata directory as it was, or empty it wholly and start the node again under a \
     node id that the cluster has not used";
@@ -154,17 +164,21 @@ impl Issue {
     }
 
     fn repair(&mut self) {
-        if let Plan::Repair(dir, repair) = &self.plan {
-            self.outcome = match repair::repair(dir, repair) {
-                Ok(()) => Outcome::Repaired,
-                Err(error) => Outcome::Failed(error.to_string()),
-            };
-        }
+        let done = match &self.plan {
+            Plan::Repair(dir, repair) => repair::repair(dir, repair),
+            Plan::Restore(restore) => restore.execute(),
+            Plan::Advice(_) => return,
+        };
+        self.outcome = match done {
+            Ok(()) => Outcome::Repaired,
+            Err(error) => Outcome::Failed(error.to_string()),
+        };
     }
 
     fn plan(&self) -> String {
         match &self.plan {
             Plan::Advice(advice) => (*advice).to_owned(),
+            Plan::Restore(restore) => restore.describe().to_owned(),
             Plan::Repair(_, Repair::Reindex(_)) => "make the indexes anew".to_owned(),
             Plan::Repair(_, Repair::CutTail(_)) => "cut it off".to_owned(),
             Plan::Repair(_, Repair::RewriteEpochs) => "make it anew from the batches".to_owned(),
@@ -213,25 +227,42 @@ impl Report {
             entries.filter_map(|entry| entry.ok().map(|entry| entry.path())).collect();
         paths.sort_unstable();
         let progress = Progress::start(Some(paths.len() as u64), "entries");
+        let mut survey = Survey::read(dir, self.locks.get(dir), self.kept_page_cache)?;
         for path in paths {
             if path.is_dir() && is_partition(&path) {
-                self.partition(&path)?;
-            } else if path.is_file() {
+                if let Some(seen) = survey.verify(&path)? {
+                    self.partition(&path, &seen);
+                }
+            } else if path.is_file() && !survey.mismatches.iter().any(|it| it.path == path) {
                 self.file(dir, &path);
             }
             progress.advance(1);
         }
+        self.missing.extend(survey.missing()?);
+        self.issues.extend(survey.mismatches.into_iter().map(|found| {
+            let plan = found.restore.map_or(Plan::Advice(AT_START), Plan::Restore);
+            Issue::new(found.kind, &found.path, found.reason, plan)
+        }));
         Ok(())
     }
 
-    fn partition(&mut self, path: &Path) -> Result<(), Failure> {
-        let seen = verify(path)?;
+    /// After all log directories, because a partition may have been moved between them.
+    fn missing_partitions(&mut self) {
+        for path in &self.missing {
+            if !self.partitions.contains(&*path.file_name().unwrap_or_default().to_string_lossy()) {
+                let (what, reason) = (Fault::Records.name(), "the partition directory is missing");
+                self.issues.push(Issue::new(what, path, reason, Plan::Advice(FROM_REPLICA)));
+            }
+        }
+    }
+
+    fn partition(&mut self, path: &Path, seen: &Verified) {
         self.records += seen.records;
         self.size += seen.size;
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         if !self.partitions.insert(name) {
             let reason = "the partition is in another log directory, too";
-            let advice = "find out which one is current, and move the other one away";
+            let advice = "start the node: it keeps the newer copy and sets the other one aside";
             self.issues.push(Issue::new("identity", path, reason, Plan::Advice(advice)));
         }
         self.issues.extend(seen.findings.iter().map(|finding| Issue::of(path, finding)));
@@ -240,7 +271,9 @@ impl Report {
             seen.findings.iter().filter(|finding| finding.fault == Fault::Records).collect();
         for issue in self.issues.iter_mut().filter(|issue| issue.path.starts_with(path)) {
             let needs_lost = match issue.plan {
-                Plan::Repair(_, Repair::RewriteEpochs) => !lost.is_empty(),
+                Plan::Repair(_, Repair::RewriteEpochs | Repair::CutTail(_) | Repair::Remove(_)) => {
+                    !lost.is_empty()
+                }
                 Plan::Repair(_, Repair::Reindex(_)) => {
                     lost.iter().any(|lost| lost.path.file_stem() == issue.path.file_stem())
                 }
@@ -251,20 +284,20 @@ impl Report {
             }
         }
         let left = leftovers(&seen.files).len();
-        if left > 0 {
+        // They may be all that is left of a missing segment.
+        if left > 0 && lost.is_empty() {
             let plan = Plan::Repair(path.to_path_buf(), Repair::RemoveLeftovers);
             let reason = format!("{} not needed any more", count(left, "file"));
             self.issues.push(Issue::new(LEFTOVER, path, reason, plan));
         }
-        Ok(())
     }
 
     /// A checkpoint of a log directory. A node goes without one that is damaged: it reads more at start.
     fn file(&mut self, dir: &Path, path: &Path) {
         let remove = || Plan::Repair(dir.to_path_buf(), Repair::Remove(path.to_path_buf()));
-        if path.extension().is_some_and(|extension| extension == "tmp") {
+        if survey::is_temporary(path) {
             self.issues.push(Issue::new(LEFTOVER, path, "left by interrupted work", remove()));
-        } else if FileKind::of(path) == Some(FileKind::Offsets)
+        } else if survey::is_checkpoint(path)
             && let Err(error) = read(path)
         {
             self.issues.push(Issue::new("checkpoint", path, error.to_string(), remove()));
@@ -284,7 +317,7 @@ impl Report {
                 "position": issue.position,
                 "reason": issue.reason,
                 "plan": issue.plan(),
-                "repairable": matches!(issue.plan, Plan::Repair(..)),
+                "repairable": !matches!(issue.plan, Plan::Advice(_)),
                 "repaired": repaired,
                 "error": error,
             })

@@ -12,6 +12,7 @@ mod cluster;
 mod configs;
 mod connect;
 mod consume;
+mod damage;
 mod dev;
 mod error;
 mod explain;

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use super::request::refuse;
 use super::sweep::{Sweep, Unclean};
 use super::{ControllerReply, Decision, Refusal};
-use crate::metadata::{MetadataImage, MetadataRecord, PartitionImage, TopicImage};
+use crate::metadata::{FORMAT_FEATURE, MetadataImage, MetadataRecord, PartitionImage, TopicImage};
 use crate::protocol::ErrorCode;
 use crate::types::{NodeId, TopicIdPartition};
 
@@ -58,7 +58,12 @@ pub(super) fn elect_unclean(
     leader: Option<NodeId>,
 ) -> Decision {
     let acceptable = |node| image.is_active(node) && leader.is_none_or(|leader| leader == node);
-    let sweep = Sweep { unclean: Unclean::Always, ..Sweep::new(image, &acceptable) };
+    // A replica that the operator names may be damaged: its broker then gives up the unreadable records.
+    let mut eligible = image.clone();
+    if let Some(leader) = leader.filter(|leader| asked.is_some() && can_salvage(image, *leader)) {
+        eligible.offline.remove(&leader);
+    }
+    let sweep = Sweep { unclean: Unclean::Always, ..Sweep::new(&eligible, &acceptable) };
     elect_each(image, asked, |id, topic, old| {
         if let Some(leader) = old.leader.known() {
             return refuse(ErrorCode::ElectionNotNeeded, format!("node {leader} leads it"));
@@ -69,6 +74,12 @@ pub(super) fn elect_unclean(
             Ok,
         )
     })
+}
+
+/// Not a broker of the first release, and not one whose replica may be offline because its directory is.
+fn can_salvage(image: &MetadataImage, node: NodeId) -> bool {
+    image.broker(node).is_some_and(|it| it.registration.features.contains_key(FORMAT_FEATURE))
+        && image.offline.get(&node).is_some_and(|offline| offline.directories.is_empty())
 }
 
 fn elect_each(

@@ -193,6 +193,9 @@ impl Subject<'_> {
             let failed = directories.into_iter().flatten();
             let failed: Vec<String> = failed.map(|(path, why)| format!("{path}: {why}")).collect();
             absences.push(match failed.is_empty() {
+                true if self.state.leader == NodeId::NONE => {
+                    "its log is damaged, and no leader can repair it".to_owned()
+                }
                 true => "its log is damaged, and waits for repair from the leader".to_owned(),
                 false => format!(
                     "its log directory failed, or its log is damaged ({})",

@@ -11,13 +11,16 @@ use parking_lot::Mutex;
 
 use super::compaction::{self, Compaction, CompactionFigures};
 use super::describe::DescribedDir;
+use super::expectation::Checkpoint;
 use super::flusher::Unsynced;
 use super::fs::{self, Durable};
-use super::log_dir::{CLEAN_SHUTDOWN, Damages, LogDir, OfflineLog};
+use super::log_dir::{CLEAN_SHUTDOWN, Damages, LogDir, OfflineLog, partition_dir};
 use super::mover::{MoveRefusal, Mover};
 use super::progress::Progress;
-use super::start::{self, OpenedDir};
-use super::{Error, PartitionLog, Result, StorageConfig, flusher, housekeeper, placement};
+use super::start::{self, OpenedDir, Opener};
+use super::{
+    Error, PartitionLog, Result, StorageConfig, flusher, housekeeper, ownership, placement,
+};
 use crate::metadata::config::TopicConfig;
 use crate::types::time::now;
 use crate::types::{BrokerEpoch, DirectoryId, TopicId, TopicPartition, random};
@@ -58,13 +61,37 @@ impl fmt::Debug for LogDirs {
 impl LogDirs {
     /// Opens the directories, makes missing ones, and recovers every partition in them.
     pub fn open(config: StorageConfig, on_durable: OnDurable) -> Result<(Self, RecoveredLogs)> {
+        Self::open_as(Opener::Embedded, &config, &on_durable)
+    }
+
+    /// As [`LogDirs::open`], for a broker. `kept_page_cache`: no unsynced write of its last run can be lost.
+    pub(crate) fn open_for_broker(
+        config: &StorageConfig,
+        on_durable: &OnDurable,
+        kept_page_cache: bool,
+    ) -> Result<(Self, RecoveredLogs)> {
+        Self::open_as(Opener::Broker { kept_page_cache }, config, on_durable)
+    }
+
+    fn open_as(
+        opener: Opener,
+        config: &StorageConfig,
+        on_durable: &OnDurable,
+    ) -> Result<(Self, RecoveredLogs)> {
         start::raise_descriptor_limit();
         let compaction = Arc::new(Compaction::new(config.compaction.clone()));
         let mut dirs = Vec::with_capacity(config.dirs.len());
-        let mut listings = Vec::with_capacity(config.dirs.len());
-        for path in &config.dirs {
-            let dir = Arc::new(LogDir::new(path.clone(), &config, &compaction));
-            let (dir, listing) = start::open_or_fail(dir, &config)?;
+        let mut expectations = Vec::with_capacity(config.dirs.len());
+        for (index, path) in config.dirs.iter().enumerate() {
+            if let Some(same) = config.dirs[..index].iter().find(|it| fs::is_same(it, path)) {
+                let reason = format!(
+                    "is the same directory as {}; take one out of log.dirs",
+                    same.display()
+                );
+                return Err(Error::malformed(path, reason));
+            }
+            let dir = Arc::new(LogDir::new(path.clone(), config, &compaction));
+            let (dir, expected) = start::open_or_fail(dir, config, opener)?;
             if let Some(twin) =
                 dirs.iter().find(|it: &&OpenedDir| it.id.is_some() && it.id == dir.id)
             {
@@ -74,11 +101,15 @@ impl LogDirs {
                 );
                 return Err(Error::malformed(&dir.dir.path, reason));
             }
-            listings.push(listing);
+            expectations.push(expected);
             dirs.push(dir);
         }
+        let listings = start::list(&mut dirs, &expectations, config, opener)?;
         let found = start::take_over(&dirs, listings)?;
-        let logs = start::recover(found, config.recovery_threads, &config.progress)?;
+        let logs = start::recover(found, config, opener)?;
+        for (opened, expected) in dirs.iter().zip(expectations) {
+            expected.map_or(Ok(()), |expected| start::write_manifest(&opened.dir, &expected))?;
+        }
         let mut epochs = dirs
             .iter()
             .filter(|opened| opened.dir.offline().is_none())
@@ -97,7 +128,7 @@ impl LogDirs {
         // The simulator has no threads: it calls `flush` and `keep_house`.
         let threads = match cfg!(feature = "simulation") {
             true => Vec::new(),
-            false => start_threads(&dirs, &compaction, &mover, &on_durable)?,
+            false => start_threads(&dirs, &compaction, &mover, on_durable)?,
         };
         let has_unread = dirs.iter().any(|opened| opened.dir.offline().is_some());
         let threads = Mutex::new(threads);
@@ -146,7 +177,11 @@ impl LogDirs {
                 let reason = format!("belongs to topic id {}", log.topic_id());
                 return Err(Error::malformed(&log.path(), reason));
             }
-            match dir.check_online() {
+            let path = partition_dir(&dir.path, name);
+            let usable = dir.check_online().and_then(|()| ownership::check_usable(&path, topic_id));
+            match usable {
+                // Its files are behind a link to a disk that is not mounted. An empty log must not take their place.
+                Err(error) if path.is_symlink() && !path.exists() => return Err(error),
                 Ok(()) => online.push(dir),
                 Err(error) => offline = error,
             }
@@ -183,10 +218,14 @@ impl LogDirs {
         if !is_known {
             return None;
         }
-        let target = (log.is_on_disk() || log.path().exists())
-            .then(|| dir.path.join(put_away_name(log.name(), suffix)));
+        let has_files = log.is_on_disk()
+            || log.is_damaged()
+            || ownership::find_topic_id(&log.path()) == Some(log.topic_id());
+        let target = has_files.then(|| dir.path.join(put_away_name(log.name(), suffix)));
         if let Some(target) = &target {
-            if let Err(error) = fs::rename(&log.path(), target) {
+            if let Err(error) = ownership::move_log(&log.path(), target)
+                && !error.is_not_found()
+            {
                 dir.fail(error);
             }
             dir.chores.add(|chores| {
@@ -359,6 +398,10 @@ pub(super) fn put_away_name(name: &TopicPartition, suffix: &str) -> String {
 
 fn shut_down_dir(dir: &LogDir, broker_epoch: BrokerEpoch) -> Result<()> {
     let logs: Vec<Arc<PartitionLog>> = dir.logs.lock().values().cloned().collect();
+    if logs.iter().any(|log| log.durable_start_offset() < log.start_offset()) {
+        // Otherwise, after a crash, the closing snapshot of an empty log would pass for a trace of a lost segment.
+        dir.write_log_starts()?;
+    }
     let mut closing = Vec::new();
     for log in &logs {
         closing.extend(log.close()?);
@@ -374,10 +417,10 @@ fn shut_down_dir(dir: &LogDir, broker_epoch: BrokerEpoch) -> Result<()> {
         unsynced.sync(dir)?;
     }
     logs.iter().for_each(|log| log.on_closed());
-    dir.write_recovery_points()?;
-    dir.write_high_watermarks()?;
-    dir.write_log_starts()?;
-    dir.write_clean_ends()?;
+    if let Some(manifest) = &mut *dir.manifest.lock() {
+        manifest.clean_shutdown = Some(broker_epoch);
+    }
+    dir.write_checkpoints(&Checkpoint::ALL)?;
     let mark = format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}");
     fs::replace(&dir.path.join(CLEAN_SHUTDOWN), mark.as_bytes(), Durable::Now)
 }

@@ -6,6 +6,7 @@
 use std::fs::File;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -88,12 +89,11 @@ fn flush(dir: &LogDir, logs: &[Arc<PartitionLog>], on_durable: &OnDurable) {
         match log.begin_flush(dir) {
             Ok(dirty) => begun.extend(dirty),
             Err(_) if log.is_gone() => {}
+            Err(error) if error.is_not_found() && log.is_damaged() => {}
             // A segment that is being cut off has no file any more; the next attempt sees the one before it.
-            Err(error) if error.is_resource_limit() || error.is_not_found() => {
+            Err(error) if error.is_not_found() => {
                 tracing::warn!(%error, "flush is put off");
-                if error.is_resource_limit() {
-                    dir.on_starved(error);
-                }
+                log.check_files_if_idle();
                 log.flush_soon();
                 let mut queue = dir.flush.work.lock();
                 dir.flush.wake.wait_for(&mut queue, RETRY_WAIT);
@@ -157,6 +157,7 @@ impl Unsynced {
     pub(super) fn sync(&self, dir: &LogDir) -> Result<()> {
         let count = self.files.len() + self.paths.len() + self.dirs.len();
         if count > SINGLE_SYNCS_MAX
+            && !dir.spans_devices.load(Ordering::Acquire)
             && let Some(opened) = dir.opened.get()
             && fs::sync_file_system(opened, &dir.path)?
         {

@@ -8,7 +8,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
 use super::{Error, Result};
@@ -75,6 +75,30 @@ pub(super) fn create_dir(path: &Path) -> Result<()> {
 
 pub(super) fn create_dir_all(path: &Path) -> Result<()> {
     std::fs::create_dir_all(path).map_err(Error::io("create", path))
+}
+
+/// Makes the name of a new log directory durable, and those of its parents, which may be new too.
+pub(super) fn sync_parents(path: &Path) -> Result<()> {
+    let path = path.canonicalize().map_err(Error::io("look at", path))?;
+    for parent in path.ancestors().skip(1).take_while(|it| device(it) == device(&path)) {
+        match sync_dir(parent) {
+            // This process created no directory that it may not read.
+            Err(error) if error.is_denied() => break,
+            synced => synced?,
+        }
+    }
+    Ok(())
+}
+
+/// The file system that holds `path`, following links.
+pub(super) fn device(path: &Path) -> Option<u64> {
+    path.metadata().ok().map(|metadata| metadata.dev())
+}
+
+/// Whether two paths lead to one existing file or directory.
+pub(super) fn is_same(one: &Path, other: &Path) -> bool {
+    let id = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
+    id(one).is_some_and(|one| Some(one) == id(other))
 }
 
 /// A new, empty file, for reading and writing. An old one loses its content.
@@ -148,9 +172,22 @@ pub(super) fn sync_dir(path: &Path) -> Result<()> {
 /// there since `dir` was opened, or was synced last. False where the operating system cannot tell whether it worked.
 #[cfg(target_os = "linux")]
 pub(super) fn sync_file_system(dir: &File, path: &Path) -> Result<bool> {
+    static IS_RELIABLE: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| {
+        syncfs_reports_errors(&rustix::system::uname().release().to_string_lossy())
+    });
+    if !*IS_RELIABLE && !cfg!(feature = "simulation") {
+        return Ok(false);
+    }
     let act = || rustix::fs::syncfs(dir).map_err(io::Error::from);
     door(path, Op::SyncFileSystem, act).map_err(Error::io("sync the file system of", path))?;
     Ok(true)
+}
+
+/// Before Linux 5.8, `syncfs` succeeds although writes have failed.
+#[cfg(target_os = "linux")]
+pub(super) fn syncfs_reports_errors(kernel_release: &str) -> bool {
+    let mut numbers = kernel_release.split(['.', '-']).map(|it| it.parse().unwrap_or(0_u32));
+    (numbers.next(), numbers.next()) >= (Some(5), Some(8))
 }
 
 #[cfg(not(target_os = "linux"))]
@@ -172,9 +209,9 @@ pub(super) fn remove_if_exists(path: &Path) -> Result<()> {
     }
 }
 
-/// Removes a directory and all in it. Succeeds when it is not there already.
-pub(super) fn remove_tree_if_exists(path: &Path) -> Result<()> {
-    match door(path, Op::RemoveTree, || std::fs::remove_dir_all(path)) {
+/// Removes an empty directory. Succeeds when it is not there already.
+pub(super) fn remove_empty_dir(path: &Path) -> Result<()> {
+    match door(path, Op::RemoveTree, || std::fs::remove_dir(path)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             Err(Error::io("remove", path)(error))
         }

@@ -4,12 +4,12 @@
 //! deleted a while ago, closes files that nobody used, carries out retention. It sleeps without a timeout when none of that is due.
 
 use std::fs::File;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use super::expectation::Checkpoint;
 use super::log_dir::{Chores, LogDir};
-use super::{AppendError, Error, OnDurable, PartitionLog, Result, fs};
+use super::{AppendError, Error, OnDurable, PartitionLog, Result, ownership};
 use crate::types::time::{now, wall_ms};
 
 /// Between two writes of the same checkpoint.
@@ -151,13 +151,12 @@ fn write_checkpoints(dir: &LogDir, due: &mut Timetable) -> Result<()> {
     }
     due.checkpoints = now() + CHECKPOINT_INTERVAL;
     let recovery_points = recovery_points || dir.has_recovery_points_to_write();
-    let mut written = if recovery_points { dir.write_recovery_points() } else { Ok(()) };
-    if high_watermarks {
-        written = written.and_then(|()| dir.write_high_watermarks());
-    }
-    if clean_ends {
-        written = written.and_then(|()| dir.write_clean_ends());
-    }
+    let wanted = [
+        recovery_points.then_some(Checkpoint::RecoveryPoints),
+        high_watermarks.then_some(Checkpoint::HighWatermarks),
+        clean_ends.then_some(Checkpoint::CleanEnds),
+    ];
+    let written = dir.write_checkpoints(&wanted.into_iter().flatten().collect::<Vec<_>>());
     if written.is_err() {
         // Where the disk is only full, they are written when there is room.
         let mut chores = dir.chores.work.lock();
@@ -244,7 +243,10 @@ fn cool(dir: &LogDir, due: &mut Timetable) {
         return;
     }
     due.cooling = now() + COOLING_INTERVAL;
-    close_files(dir, PartitionLog::cool);
+    close_files(dir, |log| {
+        log.check_open_files();
+        log.cool()
+    });
 }
 
 /// `close` says whether a log has no open file any more.
@@ -284,13 +286,9 @@ fn remove_doomed(dir: &LogDir, due: &mut Timetable) {
         std::iter::from_fn(|| chores.take_doomed(now())).take(REMOVALS_AT_ONCE).collect()
     };
     for path in doomed {
-        if let Err(error) = remove(&path) {
+        if let Err(error) = ownership::remove(&path) {
             // It is tried again at the next start; nothing depends on it.
             tracing::warn!(%error, "cannot remove what was deleted");
         }
     }
-}
-
-fn remove(path: &Path) -> Result<()> {
-    if path.is_dir() { fs::remove_tree_if_exists(path) } else { fs::remove_if_exists(path) }
 }

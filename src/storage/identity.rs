@@ -26,11 +26,23 @@ pub struct Owner {
 pub(super) fn claim(path: &Path, owner: Owner) -> Result<DirectoryId> {
     let file = path.join(IDENTITY);
     let Some(content) = read_if_exists(&file)? else {
+        fs::sync_parents(path)?;
         let directory_id = random::uuid();
         fs::replace(&file, format(owner, directory_id).as_bytes(), Durable::Now)?;
         return Ok(directory_id);
     };
     parse(&content, owner).map_err(|reason| Error::malformed(&file, reason))
+}
+
+/// Whether the file in `path` names this owner and this directory.
+pub(super) fn matches(path: &Path, owner: Owner, directory_id: DirectoryId) -> Result<bool> {
+    let content = fs::read_lossy(&path.join(IDENTITY))?.unwrap_or_default();
+    Ok(parse(&content, owner) == Ok(directory_id))
+}
+
+/// Writes the file again, from what the manifest says.
+pub(super) fn restore(path: &Path, owner: Owner, directory_id: DirectoryId) -> Result<()> {
+    fs::replace(&path.join(IDENTITY), format(owner, directory_id).as_bytes(), Durable::Now)
 }
 
 fn format(owner: Owner, directory_id: DirectoryId) -> String {

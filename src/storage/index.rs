@@ -168,6 +168,14 @@ impl<E: Entry> Index<E> {
         Ok(())
     }
 
+    /// As [`Index::spill`], but fails if the file was removed: zeros must not stand in for its entries.
+    pub(super) fn spill_strictly(&mut self, path: &Path) -> Result<()> {
+        if self.on_disk > 0 {
+            path.metadata().map_err(Error::io("look at", path))?;
+        }
+        self.spill(path)
+    }
+
     /// Drops the entries from the first for which `keep` does not hold on.
     pub(super) fn truncate(&mut self, path: &Path, keep: impl Fn(&E) -> bool) -> Result<()> {
         let kept = self.tail.partition_point(&keep);

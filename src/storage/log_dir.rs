@@ -20,14 +20,16 @@ use super::agenda::Agenda;
 use super::checkpoint::{OffsetMap, format_offsets};
 use super::compaction::Compaction;
 use super::config::OnTrouble;
+use super::expectation::Checkpoint;
 use super::fs::{self, Durable};
+use super::manifest::ManifestWriter;
 use super::placement::Load;
 use super::progress::Progress;
 use super::room::Room;
 use super::{Error, PartitionLog, Result, StorageConfig};
 use crate::metadata::config::{Durability, TopicConfig};
 use crate::types::time::now;
-use crate::types::{Offset, TopicIdPartition, TopicPartition};
+use crate::types::{TopicIdPartition, TopicPartition};
 
 pub(super) const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
 pub(super) const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
@@ -74,7 +76,9 @@ pub(super) struct LogDir {
     /// they are written anew.
     pub(super) outdated: Mutex<BTreeSet<TopicPartition>>,
     /// One writer of a checkpoint at a time.
-    checkpointing: Mutex<()>,
+    pub(super) manifest: Mutex<Option<ManifestWriter>>,
+    /// Links lead from here to another file system, which `syncfs` does not cover.
+    pub(super) spans_devices: AtomicBool,
     /// High watermarks that moved since they were written.
     high_watermarks_moved: AtomicBool,
     opened_at: Instant,
@@ -198,7 +202,8 @@ impl LogDir {
             chores: Queue::default(),
             compaction: Arc::clone(compaction),
             outdated: Mutex::default(),
-            checkpointing: Mutex::new(()),
+            manifest: Mutex::default(),
+            spans_devices: AtomicBool::new(false),
             high_watermarks_moved: AtomicBool::new(false),
             opened_at: now(),
             retention_check_interval: config.retention_check_interval,
@@ -298,10 +303,7 @@ impl LogDir {
     pub(super) fn forget_outdated(&self, name: &TopicPartition) -> Result<()> {
         let mut outdated = self.outdated.lock();
         if outdated.contains(name) {
-            self.write_recovery_points()?;
-            self.write_high_watermarks()?;
-            self.write_log_starts()?;
-            self.write_clean_ends()?;
+            self.write_checkpoints(&Checkpoint::ALL)?;
             outdated.clear();
         }
         Ok(())
@@ -312,57 +314,57 @@ impl LogDir {
         self.logs.lock().values().any(|log| log.recovery_point() > log.recovery_point_written())
     }
 
-    pub(super) fn write_recovery_points(&self) -> Result<()> {
-        self.write_offsets(
-            RECOVERY_POINTS,
-            |log| {
-                let offset = log.on_recovery_point_writing();
-                Some(offset).filter(|&offset| offset > 0 && log.is_in_checkpoints())
-            },
-            PartitionLog::on_recovery_point_written,
-        )
+    /// Takes note if `path`, a file of a log, is on another file system.
+    pub(super) fn note_device(&self, path: &Path) {
+        if fs::device(path).is_some_and(|device| Some(device) != fs::device(&self.path))
+            && !self.spans_devices.swap(true, Ordering::AcqRel)
+        {
+            tracing::warn!(
+                path = %path.display(),
+                "partition is on another file system than its log directory; files are synced one by one"
+            );
+        }
     }
 
-    pub(super) fn write_high_watermarks(&self) -> Result<()> {
-        self.high_watermarks_moved.store(false, Ordering::Release);
-        self.write_offsets(
-            HIGH_WATERMARKS,
-            |log| Some(log.high_watermark_checkpoint()).filter(|&offset| offset > 0),
-            |_, _| {},
-        )
+    pub(super) fn write_recovery_points(&self) -> Result<()> {
+        self.write_checkpoints(&[Checkpoint::RecoveryPoints])
     }
 
     pub(super) fn write_log_starts(&self) -> Result<()> {
-        self.write_offsets(
-            LOG_STARTS,
-            PartitionLog::start_offset_to_write,
-            PartitionLog::on_start_offset_written,
-        )
+        self.write_checkpoints(&[Checkpoint::LogStarts])
     }
 
-    pub(super) fn write_clean_ends(&self) -> Result<()> {
-        self.write_offsets(CLEAN_ENDS, PartitionLog::clean_end_to_write, |_, _| {})
-    }
-
-    /// Writes the `offset` of each log that has one; then `on_written` is told what the file says of each.
-    fn write_offsets(
-        &self,
-        file: &str,
-        offset: impl Fn(&PartitionLog) -> Option<Offset>,
-        on_written: impl Fn(&PartitionLog, Offset),
-    ) -> Result<()> {
-        let _one_at_a_time = self.checkpointing.lock();
+    /// Writes the manifest, then these checkpoints with the same offsets, and tells each log what they say of it.
+    pub(super) fn write_checkpoints(&self, checkpoints: &[Checkpoint]) -> Result<()> {
+        let mut manifest = self.manifest.lock();
         self.check_online()?;
+        if checkpoints.contains(&Checkpoint::HighWatermarks) {
+            self.high_watermarks_moved.store(false, Ordering::Release);
+        }
         let logs: Vec<Arc<PartitionLog>> = self.logs.lock().values().cloned().collect();
-        let written: Vec<_> = logs.into_iter().map(|log| (offset(&log), log)).collect();
-        let offsets: OffsetMap = written
-            .iter()
-            .filter_map(|(offset, log)| Some((log.name().clone(), (*offset)?)))
-            .collect();
-        fs::replace(&self.path.join(file), format_offsets(&offsets).as_bytes(), Durable::Now)
-            .map_err(|error| self.fail_unless_full(error))?;
-        for (offset, log) in written {
-            on_written(&log, offset.unwrap_or(0));
+        let logs: Vec<_> = logs.into_iter().map(|log| (log.offsets_to_write(), log)).collect();
+        if let Some(manifest) = &mut *manifest {
+            let entries = logs
+                .iter()
+                .filter(|(_, log)| log.is_in_checkpoints())
+                .map(|(offsets, log)| (log.name().clone(), log.manifest_entry(*offsets)));
+            manifest.write(&self.path, entries.collect()).map_err(|error| self.fail(error))?;
+        }
+        for &checkpoint in checkpoints {
+            let offsets = logs.iter().map(|(it, log)| (log.name().clone(), checkpoint.of(it)));
+            let offsets: OffsetMap = offsets.filter(|(_, offset)| *offset > 0).collect();
+            let path = self.path.join(checkpoint.file_name());
+            fs::replace(&path, format_offsets(&offsets).as_bytes(), Durable::Now)
+                .map_err(|error| self.fail_unless_full(error))?;
+            for (offsets, log) in &logs {
+                match checkpoint {
+                    Checkpoint::RecoveryPoints => {
+                        log.on_recovery_point_written(offsets.recovery_point)
+                    }
+                    Checkpoint::LogStarts => log.on_start_offset_written(offsets.log_start),
+                    Checkpoint::HighWatermarks | Checkpoint::CleanEnds => {}
+                }
+            }
         }
         Ok(())
     }

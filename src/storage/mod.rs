@@ -13,17 +13,23 @@ mod compaction;
 mod config;
 mod describe;
 mod dirs;
+mod duplicates;
 mod epochs;
 mod error;
+mod expectation;
 mod flusher;
 mod fs;
 mod housekeeper;
 mod identity;
 mod index;
 pub mod inspect;
+mod listing;
+mod lock;
 mod log;
 mod log_dir;
+mod manifest;
 mod mover;
+mod ownership;
 mod placement;
 mod producers;
 mod progress;
@@ -34,6 +40,7 @@ mod scan;
 mod segment;
 mod slice;
 mod start;
+pub(crate) mod survey;
 mod transactions;
 
 #[cfg(test)]
@@ -51,6 +58,8 @@ mod model_test;
 #[cfg(test)]
 mod move_test;
 #[cfg(test)]
+mod ownership_test;
+#[cfg(test)]
 mod recovery_test;
 #[cfg(test)]
 mod retention_test;
@@ -58,6 +67,8 @@ mod retention_test;
 mod roll_test;
 #[cfg(test)]
 mod segments_test;
+#[cfg(test)]
+mod single_fault_test;
 #[cfg(test)]
 mod start_test;
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //! Invariant: no repair takes away a record that can be read. What only another replica has is left as it is. Nothing is
 //! touched while a node has the directory, which whoever repairs has [locked](lock).
 
-use std::fs::{File, TryLockError};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use super::checkpoint::format_epochs;
@@ -129,9 +129,6 @@ pub fn lock(dir: &Path) -> Result<Option<File>> {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(Error::io("open", &path)(error)),
     };
-    match file.try_lock() {
-        Ok(()) => Ok(Some(file)),
-        Err(TryLockError::WouldBlock) => Err(Error::Locked { dir: dir.to_path_buf() }),
-        Err(TryLockError::Error(error)) => Err(Error::io("lock", &path)(error)),
-    }
+    super::lock::acquire(dir, &file)?;
+    Ok(Some(file))
 }

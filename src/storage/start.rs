@@ -1,29 +1,36 @@
 //! What happens before the first request: locks, leftovers, and recovery of all partitions side by side.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs::File;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
 
 use parking_lot::Mutex;
-use rustix::fs::{FlockOperation, flock};
 use rustix::process::{Resource, getrlimit, setrlimit};
-use serde::Deserialize;
 
-use super::checkpoint::{OffsetMap, format_topic_id, parse_topic_id, read_offsets};
-use super::dirs::{SET_ASIDE, put_away_name};
-use super::fs::{self, Durable, read_if_exists, remove_if_exists, sync_dir};
-use super::identity;
-use super::log::{FoundLog, MOVE_MARK, PARTITION_METADATA, open_log};
-use super::log_dir::{
-    CLEAN_ENDS, CLEAN_SHUTDOWN, HIGH_WATERMARKS, LOCK, LOG_STARTS, LogDir, RECOVERY_POINTS,
-    partition_dir,
-};
-use super::{Error, PartitionLog, RecoveryProgress, Result, StorageConfig};
+use super::checkpoint::format_topic_id;
+use super::dirs::put_away_name;
+use super::expectation::{Checkpoint, Expectation, FoundLog};
+use super::fs::{self, Durable, remove_if_exists, sync_dir};
+use super::listing::{Lister, Listing, set_aside};
+use super::log::{MOVE_MARK, PARTITION_METADATA, open_log};
+use super::log_dir::{CLEAN_SHUTDOWN, LOCK, LogDir, partition_dir};
+use super::manifest::{Loaded, LogEntry, Manifest, ManifestWriter};
+use super::{Error, PartitionLog, Result, StorageConfig, duplicates, identity, lock, ownership};
 use crate::metadata::config::TopicConfig;
 use crate::types::time::now;
-use crate::types::{BrokerEpoch, DirectoryId, TopicId, TopicPartition};
+use crate::types::{BrokerEpoch, DirectoryId};
+
+/// Who opens the log directories.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Opener {
+    /// A program that uses storage by itself. It is given every log in the directories, and has no cluster that could
+    /// settle a doubtful one.
+    Embedded,
+    /// A broker. `kept_page_cache`: no unsynced write of its last run can be lost.
+    Broker { kept_page_cache: bool },
+}
 
 /// A log directory that is ours while this lives.
 pub(super) struct OpenedDir {
@@ -34,29 +41,26 @@ pub(super) struct OpenedDir {
     /// Copies of logs that were on their way here.
     pub(super) futures: Vec<PathBuf>,
     /// None of an offline directory.
-    _lock: Option<File>,
+    _lock: Option<Arc<File>>,
 }
 
-/// The partitions of a log directory.
-#[derive(Default)]
-pub(super) struct Listing {
-    logs: Vec<FoundLog>,
-    /// Logs that had records, and whose directory is gone or does not say whose it is.
-    lost: Vec<FoundLog>,
+impl OpenedDir {
+    fn offline(dir: Arc<LogDir>) -> Self {
+        let previous_broker_epoch = BrokerEpoch::NONE;
+        Self { dir, id: None, previous_broker_epoch, futures: Vec::new(), _lock: None }
+    }
 }
 
 /// As [`open_dir`]; a directory that cannot be read or written is offline from the start.
 pub(super) fn open_or_fail(
     dir: Arc<LogDir>,
     config: &StorageConfig,
-) -> Result<(OpenedDir, Listing)> {
-    if let Some(opened) = or_offline(&dir, open_dir(&dir, config))? {
-        return Ok(opened);
-    }
-    let previous_broker_epoch = BrokerEpoch::NONE;
-    let opened =
-        OpenedDir { dir, id: None, previous_broker_epoch, futures: Vec::new(), _lock: None };
-    Ok((opened, Listing::default()))
+    opener: Opener,
+) -> Result<(OpenedDir, Option<Expectation>)> {
+    Ok(match or_offline(&dir, open_dir(&dir, config, opener))? {
+        Some((opened, expected)) => (opened, Some(expected)),
+        None => (OpenedDir::offline(dir), None),
+    })
 }
 
 /// `None`: the disk has failed, and the directory is offline.
@@ -70,13 +74,6 @@ fn or_offline<T>(dir: &LogDir, done: Result<T>) -> Result<Option<T>> {
     }
 }
 
-#[derive(Deserialize)]
-struct CleanShutdown {
-    version: i32,
-    #[serde(rename = "brokerEpoch")]
-    broker_epoch: i64,
-}
-
 /// Every partition that is written has a file open, and 1024, a common limit, is soon reached.
 pub(super) fn raise_descriptor_limit() {
     let mut limit = getrlimit(Resource::Nofile);
@@ -88,131 +85,91 @@ pub(super) fn raise_descriptor_limit() {
     }
 }
 
-/// Takes a directory into possession and lists its partitions.
-fn open_dir(dir: &Arc<LogDir>, config: &StorageConfig) -> Result<(OpenedDir, Listing)> {
+/// Takes a directory into possession and reads what it should hold.
+fn open_dir(
+    dir: &Arc<LogDir>,
+    config: &StorageConfig,
+    opener: Opener,
+) -> Result<(OpenedDir, Expectation)> {
     let path = &dir.path;
     fs::create_dir_all(path)?;
     let _ = dir.opened.set(File::open(path).map_err(Error::io("open", path))?);
     let lock_path = path.join(LOCK);
-    let lock = File::create(&lock_path).map_err(Error::io("create", &lock_path))?;
-    flock(&lock, FlockOperation::NonBlockingLockExclusive)
-        .map_err(|_| Error::Locked { dir: path.clone() })?;
+    let lock = Arc::new(fs::open(&lock_path).or_else(|_| fs::open_or_create(&lock_path))?);
+    lock::acquire(path, &lock)?;
+    let manifest = match Manifest::load(path, &lock)? {
+        Loaded::Valid(manifest) => Some(manifest).filter(|it| it.owner() == config.owner),
+        Loaded::NotKept => None,
+        Loaded::Invalid(reason) => {
+            tracing::warn!(dir = %path.display(), reason, "invalid manifest; rebuilding it from the logs");
+            None
+        }
+    };
+    if let Some(Manifest { directory_id, .. }) = manifest
+        && !identity::matches(path, config.owner, directory_id)?
+    {
+        tracing::warn!(dir = %path.display(), "meta.properties restored from the manifest");
+        identity::restore(path, config.owner, directory_id)?;
+    }
     let id = identity::claim(path, config.owner)?;
+    *dir.manifest.lock() = Some(ManifestWriter::new(config.owner, id, manifest.as_ref(), &lock));
 
-    let mark = read_if_exists(&path.join(CLEAN_SHUTDOWN))?
-        .and_then(|content| serde_json::from_slice::<CleanShutdown>(&content).ok())
-        .filter(|mark| mark.version == 0);
-    let checkpoints = Checkpoints::read(path, mark.is_some())?;
-    let (listing, futures) = list_partitions(dir, config, &checkpoints)?;
-    let previous_broker_epoch =
-        mark.map_or(BrokerEpoch::NONE, |mark| BrokerEpoch(mark.broker_epoch));
-    let dir = Arc::clone(dir);
+    let kept_page_cache = opener == Opener::Broker { kept_page_cache: true };
+    let expected = Expectation::read(path, manifest, kept_page_cache)?;
+    if expected.has_stale_mark() {
+        tracing::warn!(dir = %path.display(), "stale clean-shutdown mark ignored");
+    }
+    let previous_broker_epoch = expected.clean_shutdown().unwrap_or(BrokerEpoch::NONE);
+    let (dir, futures) = (Arc::clone(dir), Vec::new());
     let opened = OpenedDir { dir, id: Some(id), previous_broker_epoch, futures, _lock: Some(lock) };
-    Ok((opened, listing))
+    Ok((opened, expected))
 }
 
-/// What a log directory says of its logs.
-struct Checkpoints {
-    recovery_points: OffsetMap,
-    high_watermarks: OffsetMap,
-    log_starts: OffsetMap,
-    clean_ends: OffsetMap,
-    /// After a clean shutdown.
-    is_trusted: bool,
-}
-
-impl Checkpoints {
-    fn read(dir: &Path, is_trusted: bool) -> Result<Self> {
-        Ok(Self {
-            recovery_points: read_offsets(&dir.join(RECOVERY_POINTS))?,
-            high_watermarks: read_offsets(&dir.join(HIGH_WATERMARKS))?,
-            log_starts: read_offsets(&dir.join(LOG_STARTS))?,
-            clean_ends: read_offsets(&dir.join(CLEAN_ENDS))?,
-            is_trusted,
-        })
-    }
-
-    fn had_records(&self, name: &TopicPartition) -> bool {
-        self.recovery_points.get(name).is_some_and(|&synced| synced > 0)
-    }
-
-    /// Every partition that is named.
-    fn names(&self) -> impl Iterator<Item = &TopicPartition> {
-        [&self.recovery_points, &self.high_watermarks, &self.log_starts, &self.clean_ends]
-            .into_iter()
-            .flat_map(|offsets| offsets.keys())
-    }
-
-    fn found_log(&self, dir: &LogDir, name: TopicPartition, topic_id: TopicId) -> FoundLog {
-        let offset = |map: &OffsetMap| map.get(&name).copied().unwrap_or(0);
-        FoundLog {
-            topic_id,
-            recovery_point: offset(&self.recovery_points),
-            high_watermark: offset(&self.high_watermarks),
-            log_start: offset(&self.log_starts),
-            clean_end: offset(&self.clean_ends),
-            is_trusted: self.is_trusted,
-            is_moving: partition_dir(&dir.path, &name).join(MOVE_MARK).exists(),
-            name,
-        }
-    }
-}
-
-/// Also gives the copies of logs that were on their way here.
-fn list_partitions(
-    dir: &LogDir,
+/// Lists the partitions of each directory.
+pub(super) fn list(
+    dirs: &mut [OpenedDir],
+    expectations: &[Option<Expectation>],
     config: &StorageConfig,
-    checkpoints: &Checkpoints,
-) -> Result<(Listing, Vec<PathBuf>)> {
-    let (mut listing, mut nameless) = (Listing::default(), Vec::new());
-    let (mut futures, mut strays) = (Vec::new(), Vec::new());
-    for entry in std::fs::read_dir(&dir.path).map_err(Error::io("list", &dir.path))? {
-        let path = entry.map_err(Error::io("list", &dir.path))?.path();
-        let file_name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        if !path.is_dir() {
-            continue;
+    opener: Opener,
+) -> Result<Vec<Listing>> {
+    let all: Vec<&Expectation> = expectations.iter().flatten().collect();
+    let mut listings = Vec::with_capacity(dirs.len());
+    for (opened, expected) in dirs.iter_mut().zip(expectations) {
+        let mut listing = Listing::default();
+        if let Some(expected) = expected {
+            let lister = Lister { dir: &opened.dir, expected, all: &all, config, opener };
+            match or_offline(&opened.dir, lister.list())? {
+                Some(listed) => listing = listed,
+                None => *opened = OpenedDir::offline(Arc::clone(&opened.dir)),
+            }
         }
-        if file_name.ends_with("-future") {
-            futures.push(path);
-            continue;
-        }
-        if file_name.ends_with("-delete") {
-            dir.chores.work.lock().doom(now(), [path]);
-            continue;
-        }
-        if file_name.ends_with("-stray") {
-            strays.push(path);
-            continue;
-        }
-        let Some(name) = TopicPartition::parse(file_name) else {
-            tracing::warn!(path = %path.display(), "not a partition; it is left alone");
-            continue;
-        };
-        // Of a log that had none, nothing would tell that it is not a new one.
-        let read = if checkpoints.had_records(&name) { fs::read_lossy } else { read_if_exists };
-        let metadata = read(&path.join(PARTITION_METADATA))?;
-        match metadata.as_deref().and_then(parse_topic_id) {
-            Some(topic_id) => listing.logs.push(checkpoints.found_log(dir, name, topic_id)),
-            None => nameless.push(name),
-        }
+        opened.futures = std::mem::take(&mut listing.futures);
+        listings.push(listing);
     }
-    if let Some(first) = strays.first() {
-        tracing::warn!(count = strays.len(), first = %first.display(), "{SET_ASIDE}");
-    }
-    let held: BTreeSet<&TopicPartition> = listing.logs.iter().map(|log| &log.name).collect();
-    let outdated = checkpoints.names().filter(|name| !held.contains(name)).cloned();
-    dir.outdated.lock().extend(outdated);
+    Ok(listings)
+}
 
-    // After a crash, the checkpoint may tell of what was deleted just before.
-    let told = checkpoints.recovery_points.keys().filter(|_| checkpoints.is_trusted);
-    let missing = told.filter(|name| !partition_dir(&dir.path, name).exists()).cloned();
-    for name in missing.chain(nameless) {
-        match config.topic_id_of(&name).filter(|_| checkpoints.had_records(&name)) {
-            Some(topic_id) => listing.lost.push(checkpoints.found_log(dir, name, topic_id)),
-            None => set_aside(dir, &name)?,
+/// Before the first append: writes a manifest of the opened logs, and the checkpoints that differed from the last one.
+pub(super) fn write_manifest(dir: &LogDir, expected: &Expectation) -> Result<()> {
+    if dir.offline().is_some() {
+        return Ok(());
+    }
+    let mut stale = Checkpoint::ALL.to_vec();
+    if expected.manifest.is_some() || dir.logs.lock().is_empty() {
+        stale.retain(|&checkpoint| expected.differs(checkpoint));
+    }
+    for &checkpoint in &stale {
+        let path = dir.path.join(checkpoint.file_name());
+        if let Some(reason) = expected.find_contradiction(checkpoint) {
+            tracing::warn!(path = %path.display(), reason, "wrong checkpoint restored from the manifest");
+        } else {
+            tracing::info!(path = %path.display(), "checkpoint brought up to date");
         }
     }
-    Ok((listing, futures))
+    match dir.write_checkpoints(&stale) {
+        Err(error) if error.is_full() => Ok(()),
+        written => or_offline(dir, written).map(|_| ()),
+    }
 }
 
 /// The logs of all directories. From here on, a crash is one.
@@ -221,10 +178,10 @@ pub(super) fn take_over(
     listings: Vec<Listing>,
 ) -> Result<Vec<(Arc<LogDir>, FoundLog)>> {
     let has_unread = dirs.iter().any(|opened| opened.dir.offline().is_some());
-    let id = |log: &FoundLog| (log.name.clone(), log.topic_id);
+    let id = |log: &FoundLog| (log.name.clone(), log.entry.topic_id);
     let mut held: BTreeSet<_> = listings.iter().flat_map(|it| &it.logs).map(id).collect();
     let mut found = Vec::new();
-    for (OpenedDir { dir, .. }, Listing { mut logs, lost }) in dirs.iter().zip(listings) {
+    for (OpenedDir { dir, .. }, Listing { mut logs, lost, .. }) in dirs.iter().zip(listings) {
         if dir.offline().is_some() {
             continue;
         }
@@ -232,9 +189,16 @@ pub(super) fn take_over(
             for log in lost {
                 set_aside(dir, &log.name)?;
                 // A replica that is lost here may lie elsewhere.
-                if !has_unread && held.insert(id(&log)) {
+                if !held.insert(id(&log)) {
+                    continue;
+                }
+                let path = partition_dir(&dir.path, &log.name);
+                if !has_unread && ownership::check_usable(&path, log.entry.topic_id).is_ok() {
                     make_bare(dir, &log)?;
                     logs.push(log);
+                } else if let Some(manifest) = &mut *dir.manifest.lock() {
+                    tracing::warn!(path = %path.display(), "partition directory is missing");
+                    manifest.absent.insert(log.name, LogEntry { is_frozen: true, ..log.entry });
                 }
             }
             remove_if_exists(&dir.path.join(CLEAN_SHUTDOWN))?;
@@ -247,58 +211,30 @@ pub(super) fn take_over(
     Ok(found)
 }
 
-/// Frees the name of a partition without a topic id. It was made just before a crash, or its metadata is damaged, which
-/// says nothing about its records.
-fn set_aside(dir: &LogDir, name: &TopicPartition) -> Result<()> {
-    let path = partition_dir(&dir.path, name);
-    if !path.exists() {
-        return Ok(());
-    }
-    let has_records = has_records(&path)?;
-    let aside = dir.path.join(put_away_name(name, if has_records { "stray" } else { "delete" }));
-    tracing::warn!(path = %path.display(), has_records, "a partition without a topic id");
-    fs::rename(&path, &aside)?;
-    if has_records {
-        tracing::warn!(path = %aside.display(), "{SET_ASIDE}");
-    }
-    Ok(())
-}
-
 /// In the place of a log that is lost: recovery finds that there were records. The topic id may be out of date, so nothing
 /// else is put there.
 fn make_bare(dir: &LogDir, lost: &FoundLog) -> Result<()> {
     let path = partition_dir(&dir.path, &lost.name);
-    fs::create_dir(&path)?;
-    let topic_id = format_topic_id(lost.topic_id);
+    if !path.is_dir() {
+        fs::create_dir(&path)?;
+    }
+    let topic_id = format_topic_id(lost.entry.topic_id);
     fs::replace(&path.join(PARTITION_METADATA), topic_id.as_bytes(), Durable::Now)?;
     sync_dir(&dir.path)?;
     dir.outdated.lock().remove(&lost.name);
     Ok(())
 }
 
-/// Of a partition's directory.
-fn has_records(dir: &Path) -> Result<bool> {
-    for file in std::fs::read_dir(dir).map_err(Error::io("list", dir))? {
-        let file = file.map_err(Error::io("list", dir))?;
-        // Those that a repair or a pass of the cleaner has renamed, too.
-        let is_segment = file.file_name().to_string_lossy().contains(".log");
-        if is_segment && file.metadata().map_or(true, |metadata| metadata.len() > 0) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
-}
-
 /// Of a log that was moved when the process ended there may be two copies: the marked one does not count then.
 fn finish_moves(found: &mut Vec<(Arc<LogDir>, FoundLog)>) -> Result<()> {
-    let is_home = |log: &FoundLog| (!log.is_moving).then(|| (log.name.clone(), log.topic_id));
+    let is_home = |log: &FoundLog| (!log.is_moving).then(|| (log.name.clone(), log.entry.topic_id));
     let homes: BTreeSet<_> = found.iter().filter_map(|(_, log)| is_home(log)).collect();
     for (dir, log) in found.extract_if(.., |(_, log)| {
-        log.is_moving && homes.contains(&(log.name.clone(), log.topic_id))
+        log.is_moving && homes.contains(&(log.name.clone(), log.entry.topic_id))
     }) {
         let path = partition_dir(&dir.path, &log.name);
         let doomed = dir.path.join(put_away_name(&log.name, "delete"));
-        fs::rename(&path, &doomed)?;
+        ownership::move_log(&path, &doomed)?;
         sync_dir(&dir.path)?;
         dir.outdated.lock().insert(log.name);
         dir.chores.work.lock().doom(now(), [doomed]);
@@ -312,21 +248,13 @@ fn finish_moves(found: &mut Vec<(Arc<LogDir>, FoundLog)>) -> Result<()> {
 /// Opens all logs, on several threads.
 pub(super) fn recover(
     mut found: Vec<(Arc<LogDir>, FoundLog)>,
-    threads: usize,
-    progress: &RecoveryProgress,
+    config: &StorageConfig,
+    opener: Opener,
 ) -> Result<Vec<Arc<PartitionLog>>> {
     finish_moves(&mut found)?;
     // Of topics of one name, the metadata knows at most one: the broker sets aside the logs of the others.
-    let mut homes = BTreeMap::new();
-    for (dir, log) in &found {
-        if let Some(other) = homes.insert((&log.name, log.topic_id), &dir.path) {
-            let reason = format!(
-                "{} has this replica too; move the one out of log.dirs that was out of service when the other was made",
-                other.display()
-            );
-            return Err(Error::malformed(&partition_dir(&dir.path, &log.name), reason));
-        }
-    }
+    let found = duplicates::resolve(found, opener)?;
+    let (threads, progress) = (config.recovery_threads, &config.progress);
     let config = Arc::new(TopicConfig::default());
     let count = found.len();
     let started = now();

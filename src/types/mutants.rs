@@ -24,6 +24,10 @@ pub enum Mutant {
     RetryFailedSync,
     /// A new controller answers before its own first entry is applied (KAFKA-12619).
     ServeBeforeOwnTerm,
+    /// A log whose first segment file is gone starts at the next one.
+    AcceptMissingFirstSegment,
+    /// A log whose middle segment file is gone is served with a hole.
+    AcceptSegmentGap,
     /// A restarted replica leads without a comparison of logs, even from an old copy of its disk.
     TrustRestartedDisk,
 }

@@ -24,6 +24,7 @@ mod failover;
 mod growth;
 #[cfg(target_os = "linux")]
 mod limits;
+mod lost_files;
 #[cfg(target_os = "linux")]
 mod metadata_disk;
 #[cfg(target_os = "linux")]

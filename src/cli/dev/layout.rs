@@ -276,6 +276,14 @@ pub(super) fn local(port: u16) -> String {
     format!("{}:{port}", Ipv4Addr::LOCALHOST)
 }
 
+/// Whether a supervisor named and locked this directory, and none holds it now, be it in another PID namespace.
+fn is_abandoned(dir: &Path) -> bool {
+    let name = dir.file_name().and_then(|name| name.to_str()?.strip_prefix(EPHEMERAL_PREFIX));
+    let unique = name.and_then(|name| name.split_once('-')).map(|(_pid, unique)| unique);
+    unique.is_some_and(|unique| unique.parse::<crate::types::Uuid>().is_ok())
+        && File::open(dir.join(LOCK_FILE)).is_ok_and(|lock| lock.try_lock().is_ok())
+}
+
 /// Removes directories of ephemeral clusters whose supervisor was killed.
 fn remove_orphans(root: &Path) {
     let Ok(entries) = fs::read_dir(root) else { return };
@@ -286,7 +294,9 @@ fn remove_orphans(root: &Path) {
             .and_then(|name| name.strip_prefix(EPHEMERAL_PREFIX)?.split('-').next()?.parse().ok())
             .and_then(Pid::from_raw);
         if pid.is_some_and(|pid| test_kill_process(pid) == Err(rustix::io::Errno::SRCH)) {
-            let _ = fs::remove_dir_all(entry.path());
+            let path = entry.path();
+            let _ =
+                if is_abandoned(&path) { fs::remove_dir_all(path) } else { fs::remove_dir(path) };
         }
     }
 }
@@ -380,7 +390,13 @@ mod tests {
         let orphan = dir(format!("{EPHEMERAL_PREFIX}{}-x", i32::MAX));
         let living = dir(format!("{EPHEMERAL_PREFIX}{}-x", std::process::id()));
         let other = dir("something-else".to_owned());
+        let name = format!("{EPHEMERAL_PREFIX}{}-{}", i32::MAX, random::uuid());
+        let (copy, used) = (dir(format!("{name}.bak")), dir(name));
+        for dir in [&copy, &used] {
+            fs::write(dir.join(LOCK_FILE), "").expect("written");
+        }
         remove_orphans(root.path());
+        assert!(copy.exists() && !used.exists());
         assert!(!orphan.exists() && living.exists() && other.exists());
     }
 }

@@ -92,15 +92,30 @@ impl Comparison {
             problems: Vec::new(),
         };
         let replicas = Replicas { admin, topic: &topic.name, partition };
-        let mut left = Vec::new();
+        let (mut left, mut committed) = (Vec::new(), 0);
         for node in own.replicas.clone() {
             match replicas.range(node, 0, 0, CHUNK_SIZE).await {
                 Ok(status) => {
                     own.start = own.start.max(status.log_start_offset);
                     own.end = own.end.min(status.high_watermark);
+                    committed = committed.max(status.high_watermark);
                     left.push(node);
                 }
                 Err(problem) => own.problems.push((node, Problem::Unreadable(problem))),
+            }
+        }
+        if left.is_empty() {
+            own.end = own.start;
+        }
+        // Only the common range is compared below, which would hide a replica that is too short.
+        for &node in left.iter().filter(|node| view.isr.contains(node)) {
+            if let Ok(state) = admin.replica_state(node, partition).await
+                && state.end_offset < committed
+            {
+                let reason =
+                    format!("it is in the ISR and ends below the high watermark, {committed}");
+                let difference = Difference { offset: state.end_offset, reason };
+                own.problems.push((node, Problem::Differs(difference)));
             }
         }
         if let Some((first, others)) = left.split_first()

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::find;
 use crate::cli::connect::Connect;
+use crate::cli::damage;
 use crate::cli::error::Failure;
 use crate::cli::output::{nodes, table};
 use crate::client::Client;
@@ -51,7 +52,17 @@ pub(super) async fn run(
         }
     }
     let leader = choose(&survivors, to.map(NodeId)).map_err(Failure::refused)?;
-    let losses = losses(&view, &survivors, &absent, leader);
+    let mut losses = losses(&view, &survivors, &absent, leader);
+    for (node, _) in &survivors {
+        let Some(reason) = damage::find_reason(&admin, *node, id).await else { continue };
+        let outcome = match *node == leader.0 {
+            true => {
+                "its unreadable records are lost; readable ones behind them are kept".to_owned()
+            }
+            false => format!("it may hold records beyond its end; `--to {node}` keeps those"),
+        };
+        losses.insert(0, format!("node {node}: {reason}; {outcome}"));
+    }
     let replicas: Vec<Value> = survivors
         .iter()
         .map(|(node, state)| {

@@ -30,7 +30,7 @@ mod pass_test;
 #[cfg(test)]
 mod swap_test;
 #[cfg(test)]
-mod testing;
+pub(super) mod testing;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -78,9 +78,10 @@ pub(super) fn clean(
     let count = complete.partition_point(|segment| {
         segment.base_offset < rules.clean_end && segment.next_offset() <= view.flushed_end
     });
-    for group in groups(&complete[..count], &pass.config) {
-        pass.rewrite(group, &mut rules)?;
-    }
+    let rewritten = groups(&complete[..count], &pass.config)
+        .try_for_each(|group| pass.rewrite(group, &mut rules));
+    log.end_swaps();
+    rewritten?;
     Ok(Done { clean_end: rules.clean_end, seen: rules.seen })
 }
 

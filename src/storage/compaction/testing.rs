@@ -20,7 +20,7 @@ pub(super) const COMPACT: CleanupPolicy = CleanupPolicy { compact: true, delete:
 /// Room for every key of a test.
 pub(super) const LARGE_MAP: usize = 1 << 20;
 
-pub(super) fn compacted(segment_bytes: u32) -> TopicConfig {
+pub(in super::super) fn compacted(segment_bytes: u32) -> TopicConfig {
     TopicConfig {
         cleanup_policy: COMPACT,
         segment_bytes,
@@ -30,7 +30,7 @@ pub(super) fn compacted(segment_bytes: u32) -> TopicConfig {
     }
 }
 
-pub(super) fn without_thread() -> CompactionConfig {
+pub(in super::super) fn without_thread() -> CompactionConfig {
     CompactionConfig { enabled: false, ..CompactionConfig::default() }
 }
 
@@ -55,13 +55,13 @@ pub(super) fn closed_disk(config: CompactionConfig) -> Disk {
 pub(super) type KeyValue<'a> = (Option<&'a [u8]>, Option<&'a [u8]>);
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Producer {
-    pub(super) id: ProducerId,
-    pub(super) sequence: i32,
-    pub(super) is_transactional: bool,
+pub(in super::super) struct Producer {
+    pub(in super::super) id: ProducerId,
+    pub(in super::super) sequence: i32,
+    pub(in super::super) is_transactional: bool,
 }
 
-pub(super) fn batch_of(
+pub(in super::super) fn batch_of(
     compression: Compression,
     timestamp_ms: TimestampMs,
     producer: Option<Producer>,
@@ -80,12 +80,16 @@ pub(super) fn batch_of(
     builder.build()
 }
 
-pub(super) fn marker(producer_id: ProducerId, timestamp_ms: TimestampMs, commits: bool) -> Vec<u8> {
+pub(in super::super) fn marker(
+    producer_id: ProducerId,
+    timestamp_ms: TimestampMs,
+    commits: bool,
+) -> Vec<u8> {
     EndMarker { commits, coordinator_epoch: 0 }.batch(producer_id, 0, timestamp_ms)
 }
 
 /// Appends a batch as it would come from a leader. Returns its base offset.
-pub(super) fn append_raw(log: &PartitionLog, mut bytes: Vec<u8>) -> Offset {
+pub(in super::super) fn append_raw(log: &PartitionLog, mut bytes: Vec<u8>) -> Offset {
     let base = log.end_offset();
     assign_offset(&mut bytes, base, LeaderEpoch(log.latest_epoch().0.max(0)));
     log.append_as_follower(&bytes).unwrap();
@@ -98,7 +102,7 @@ pub(super) fn put(log: &PartitionLog, timestamp_ms: TimestampMs, key: &str, valu
 }
 
 /// Brings everything that is complete to the disk, and lets the high watermark follow.
-pub(super) fn settle(log: &Arc<PartitionLog>) {
+pub(in super::super) fn settle(log: &Arc<PartitionLog>) {
     log.set_high_watermark_checkpoint(log.end_offset());
     flush_sealed(log);
 }
@@ -138,6 +142,11 @@ pub(super) fn pass(
     let done = clean(log, &dirt, now_ms, map_bytes_max, &mut Pace::new(&shared))?;
     log.set_clean_end(&dirt.view, done.clean_end);
     Ok(done)
+}
+
+/// A [`pass`] that must succeed.
+pub(in super::super) fn compact(log: &Arc<PartitionLog>, now_ms: TimestampMs) {
+    pass(log, now_ms, LARGE_MAP).unwrap();
 }
 
 /// A record as it is read.

@@ -1,10 +1,10 @@
 //! What a file is, by its name; what a partition directory holds.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
+use super::super::Result;
+use super::super::ownership::Contents;
 use super::super::segment::base_offset;
-use super::super::{Error, Result};
 use crate::types::{Offset, TopicPartition};
 
 /// What a file of a log directory or of a partition is.
@@ -63,8 +63,7 @@ impl PartitionFiles {
     pub fn list(dir: &Path) -> Result<Self> {
         let mut files = Self::default();
         let mut indexes = Vec::new();
-        for entry in fs::read_dir(dir).map_err(Error::io("list", dir))? {
-            let path = entry.map_err(Error::io("list", dir))?.path();
+        for path in Contents::list(dir)?.own {
             let extension = path.extension().and_then(|extension| extension.to_str());
             match (extension, base_offset(&path)) {
                 (Some("log"), Some(base)) => files.segments.push(base),

@@ -16,5 +16,6 @@ pub use super::transactions::Aborted;
 pub use content::{Content, IndexEntry, ProducerEntry, TimeIndexEntry, read};
 pub use files::{FileKind, PartitionFiles, is_partition, partition_of};
 pub use stats::{SegmentStats, Stats, Tally, stats};
+pub(super) use verify::verify_found;
 pub use verify::{Fault, Finding, Verified, verify};
 pub use walk::LogFile;

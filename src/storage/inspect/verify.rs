@@ -6,6 +6,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use super::super::checkpoint::{OffsetMap, parse_offsets};
+use super::super::expectation::FoundLog;
 use super::super::fs::read_lossy;
 use super::super::log::{EPOCHS, PARTITION_METADATA};
 use super::super::log_dir::{CLEAN_ENDS, CLEAN_SHUTDOWN, LOG_STARTS, RECOVERY_POINTS};
@@ -82,8 +83,26 @@ const FINDINGS_MAX: usize = 1000;
 /// Checks one partition directory. The checkpoints of its log directory, if they are there, say what was flushed. What a
 /// running node deletes meanwhile is not missed; when that is the directory, the error says so.
 pub fn verify(dir: &Path) -> Result<Verified> {
-    let files = PartitionFiles::list(dir)?;
+    run(Pass::new(dir, PartitionFiles::list(dir)?)?)
+}
+
+/// As [`verify`], for these files, with the offsets that a start would use in place of the checkpoints.
+pub(in super::super) fn verify_found(
+    dir: &Path,
+    files: PartitionFiles,
+    found: &FoundLog,
+) -> Result<Verified> {
+    let start = found.entry.offsets.log_start.max(files.segments.first().copied().unwrap_or(0));
     let mut pass = Pass::new(dir, files)?;
+    (pass.seen.start_offset, pass.seen.end_offset) = (start, start);
+    (pass.recovery_point, pass.is_clean) = (found.end_min(), found.is_trusted);
+    pass.is_sparse = found.entry.offsets.clean_end > 0;
+    pass.allows_gaps = false;
+    run(pass)
+}
+
+fn run(mut pass: Pass<'_>) -> Result<Verified> {
+    let dir = pass.dir;
     let mut index = 0;
     while index < pass.seen.files.segments.len() {
         match pass.segment(index) {
@@ -111,6 +130,8 @@ struct Pass<'d> {
     is_clean: bool,
     /// Offsets are missing inside of batches or between them: the log was compacted.
     is_sparse: bool,
+    /// Kafka may have written it, whose cleaner leaves gaps between segments.
+    allows_gaps: bool,
     /// Segments before which offsets are missing, from this one on. Not lost if the log was compacted.
     gaps: Vec<(PathBuf, Offset)>,
     epochs: Vec<(LeaderEpoch, Offset)>,
@@ -137,6 +158,7 @@ impl<'d> Pass<'d> {
             recovery_point: offset(RECOVERY_POINTS)?.unwrap_or(0),
             is_clean: parent.join(CLEAN_SHUTDOWN).exists(),
             is_sparse: offset(CLEAN_ENDS)?.is_some(),
+            allows_gaps: true,
             gaps: Vec::new(),
             epochs: Vec::new(),
             last_epoch: LeaderEpoch::NONE,
@@ -218,7 +240,8 @@ impl<'d> Pass<'d> {
             let reason = format!("begins below {expected}, where the segment before it ends");
             self.find(Fault::Records, &path, Some(0), reason);
         }
-        let witness = self.seen.files.snapshots.binary_search(&expected).is_ok();
+        let witness = self.seen.files.snapshots.binary_search(&expected).is_ok()
+            && (self.allows_gaps || base - expected > i64::from(i32::MAX));
         if index > 0 && base > expected && !witness {
             self.gaps.push((path.clone(), expected));
         }
@@ -422,7 +445,7 @@ impl<'d> Pass<'d> {
     }
 
     fn finish(&mut self) {
-        if !self.is_sparse {
+        if !self.is_sparse || !self.allows_gaps {
             for (path, from) in std::mem::take(&mut self.gaps) {
                 let reason = format!("offsets from {from} on are missing before it");
                 self.find(Fault::Records, &path, Some(0), reason);

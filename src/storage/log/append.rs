@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::super::checkpoint::{format_topic_id, parse_topic_id};
+use super::super::checkpoint::format_topic_id;
 use super::super::fs::{self, sync_if_exists};
 use super::super::room;
 use super::super::segment::Segment;
 use super::super::transactions::Admission;
-use super::super::{AppendError, Error, Result};
+use super::super::{AppendError, Result, ownership};
 use super::{EPOCHS, PARTITION_METADATA, PartitionLog, Writer};
 use crate::metadata::config::{TimestampType, TopicConfig};
 use crate::record::{
@@ -229,12 +229,12 @@ impl PartitionLog {
             let run_size = longest_run(&segment, rest, config, now_ms);
             let (run, after) = rest.split_at(run_size);
             let is_first = segment.size() == 0;
-            segment.append(run, config).map_err(|error| self.dir().fail_unless_full(error))?;
+            segment.append(run, config).map_err(|error| self.on_write_failed(error))?;
             if self.on_written(writer, &segment, run)
                 && let Err(error) = segment.write_aborted()
             {
                 // The batch is there. Without room, the entry waits in memory.
-                self.dir().fail_unless_full(error);
+                self.on_write_failed(error);
             }
             self.on_grown(writer, run_size, is_first);
             rest = after;
@@ -289,7 +289,7 @@ impl PartitionLog {
                 let is_near = header.last_offset() - end <= i64::from(i32::MAX);
                 let base_offset = if is_near { end } else { header.base_offset };
                 self.roll(writer, active, base_offset, now_ms)
-                    .map_err(|error| self.dir().fail_unless_full(error))
+                    .map_err(|error| self.on_write_failed(error))
             }
             Some(active) => Ok(Arc::clone(active)),
         }
@@ -307,10 +307,8 @@ impl PartitionLog {
             Ok(()) => {}
             Err(error) if error.is_already_exists() => {
                 // An attempt that found no free descriptor may have left it. Nobody else's is written into.
-                let content = fs::read_if_exists(&metadata)?.unwrap_or_default();
-                if parse_topic_id(&content).is_some_and(|found| found != self.topic_id) {
-                    return Err(Error::malformed(&self.path(), "belongs to another topic"));
-                }
+                ownership::check_usable(&self.path(), self.topic_id)?;
+                self.dir().note_device(&self.path());
             }
             Err(error) => return Err(self.dir().fail_unless_full(error)),
         }

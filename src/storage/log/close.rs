@@ -14,6 +14,11 @@ impl PartitionLog {
         if std::mem::replace(&mut writer.closed, true) {
             return Ok(None);
         }
+        if self.segments.load().last().is_some_and(|active| active.lacks_file())
+            && self.check_files()
+        {
+            return Ok(None);
+        }
         self.write_epochs_if_changed()?;
         let segments = self.segments.load_full();
         let Some(active) = segments.last().filter(|_| writer.changed) else {

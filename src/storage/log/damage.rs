@@ -11,26 +11,28 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use super::super::checkpoint::format_topic_id;
 use super::super::fs::{self, Durable};
-use super::super::segment::{Segment, base_offset};
+use super::super::ownership::Contents;
+use super::super::segment::{Segment, base_offset, file_name};
 use super::super::{AppendError, Error, ReadError, Result};
-use super::{PartitionLog, Writer};
+use super::{PARTITION_METADATA, PartitionLog, Writer};
 use crate::types::Offset;
 use crate::types::time::{now, wall_ms};
 
 /// In the directory of a partition that is being repaired.
-pub(super) const REPAIR_MARK: &str = "kontiki-repair";
+pub(in super::super) const REPAIR_MARK: &str = "kontiki-repair";
 /// In the directory of one that is damaged and waits for that: no start looks by itself where only a read came upon it.
-const DAMAGE_MARK: &str = "kontiki-damage";
+pub(in super::super) const DAMAGE_MARK: &str = "kontiki-damage";
 
 /// Where a log is not what was written.
 #[derive(Debug, Clone)]
-pub(super) struct Damage {
+pub(in super::super) struct Damage {
     /// Everything below is good.
     pub(super) from: Offset,
     /// Base offset of the segment.
-    pub(super) segment: Offset,
-    pub(super) reason: String,
+    pub(in super::super) segment: Offset,
+    pub(in super::super) reason: String,
 }
 
 #[derive(Debug, Default)]
@@ -100,17 +102,78 @@ impl PartitionLog {
         }
     }
 
+    /// Why it must not serve, if it is damaged.
+    pub fn damage_reason(&self) -> Option<String> {
+        if !self.is_damaged() {
+            return None;
+        }
+        match &*self.health.lock() {
+            Health::Good => None,
+            Health::Damaged(damage) => Some(damage.reason.clone()),
+            Health::Repairing => Some("being repaired".to_owned()),
+        }
+    }
+
     /// For whoever reads.
     pub(super) fn check_whole(&self) -> Result<()> {
-        if !self.is_damaged() {
+        let Some(reason) = self.damage_reason() else { return Ok(()) };
+        Err(Error::Damaged { path: self.path().clone(), reason })
+    }
+
+    /// Marks the log damaged, and returns true, if one of its files was removed. The caller holds the writer lock.
+    pub(super) fn check_files(&self) -> bool {
+        let segments = self.segments.load_full();
+        let Some(lacking) = segments.iter().find(|segment| segment.lacks_file()) else {
+            return false;
+        };
+        // The loss of a whole log directory is not the damage of one log.
+        if self.is_gone() || !self.dir().path.exists() {
+            return false;
+        }
+        let segment = lacking.base_offset;
+        if self.damage().is_none_or(|known| known.segment > segment) {
+            let name = file_name(segment, if lacking.path().exists() { "txnindex" } else { "log" });
+            let reason = format!("{name} was removed while the node was running");
+            self.on_damaged(Damage { from: segment, segment, reason });
+        }
+        true
+    }
+
+    /// As [`PartitionLog::check_files`], unless the log is being changed.
+    pub(in super::super) fn check_files_if_idle(&self) {
+        if let Some(_writer) = self.writer.try_lock() {
+            self.check_files();
+        }
+    }
+
+    /// Reads and writes do not notice that an open file was removed.
+    pub(in super::super) fn check_open_files(&self) {
+        let segments = self.segments.load_full();
+        if segments.iter().any(|it| it.find_open_file().is_some() && it.lacks_file()) {
+            let _writer = self.writer.lock();
+            self.check_files();
+        }
+    }
+
+    /// A removed file takes this log out of service; any other failure takes its directory. Gives the error back.
+    pub(super) fn on_write_failed(&self, error: Error) -> Error {
+        if error.is_not_found() && self.check_files() {
+            return self.check_whole().err().unwrap_or(error);
+        }
+        self.dir().fail_unless_full(error)
+    }
+
+    /// Recreates the directory and its `partition.metadata` if they were removed.
+    pub(super) fn restore_directory(&self) -> Result<()> {
+        if !self.path().exists() {
+            fs::create_dir(&self.path())?;
+            fs::sync_dir(&self.dir().path)?;
+        }
+        let metadata = self.path().join(PARTITION_METADATA);
+        if metadata.exists() {
             return Ok(());
         }
-        let reason = match &*self.health.lock() {
-            Health::Good => return Ok(()),
-            Health::Damaged(damage) => damage.reason.clone(),
-            Health::Repairing => "being repaired".to_owned(),
-        };
-        Err(Error::Damaged { path: self.path().clone(), reason })
+        fs::replace(&metadata, format_topic_id(self.topic_id).as_bytes(), Durable::Now)
     }
 
     /// For whoever writes, which a repair does.
@@ -121,6 +184,7 @@ impl PartitionLog {
 
     /// `is_marked`: it was being repaired when the process ended.
     pub(super) fn on_opened(&self, damage: Option<Damage>, is_marked: bool) {
+        self.entry_state.lock().is_repairing = is_marked;
         match damage {
             Some(damage) => self.on_damaged(damage),
             None if is_marked => {
@@ -159,7 +223,10 @@ impl PartitionLog {
     /// A cut that has begun met damage, or its operations on the disk failed. Without a free descriptor, or without room, the
     /// disk is fine, but the log is neither what it was nor what it was to become.
     pub(super) fn on_cut_failed(&self, error: Error) -> Error {
-        let is_damage = error.is_damage();
+        if error.is_not_found() && self.check_files() {
+            return error;
+        }
+        let is_damage = error.is_damage() || (error.is_not_found() && self.path().exists());
         let error = if is_damage || error.is_full() { error } else { self.dir().fail(error) };
         if is_damage || error.passes() {
             self.on_damaged(Damage::met(&error).unwrap_or_else(|| {
@@ -194,6 +261,12 @@ impl PartitionLog {
             Err(error) if error.is_damage() => error,
             Err(ReadError::Storage(error)) if error.is_resource_limit() => {
                 return Err(self.dir().on_starved(error).into());
+            }
+            Err(ReadError::Storage(error)) if error.is_not_found() => {
+                let _writer = self.writer.lock();
+                self.check_files();
+                self.check_whole()?;
+                return Err(error.into());
             }
             done => return done,
         };
@@ -246,14 +319,19 @@ impl PartitionLog {
         let segments = self.segments.load_full();
         let kept = segments.partition_point(|segment| segment.base_offset < damage.segment);
         let end = damage.segment.max(self.start_offset());
+        self.freeze_entry();
+        self.restore_directory()?;
+        self.clean_end.fetch_min(end, Ordering::AcqRel);
         self.end_offset.store(end, Ordering::Release);
         self.set_high_watermark_checkpoint(self.high_watermark_checkpoint().min(end));
         self.cut_durable_end(end)?;
         damage.write(&self.path().join(REPAIR_MARK), Durable::Now)?;
-        for path in self.files_from(damage.segment)?.iter().rev() {
+        // With no segment to keep, earlier files would pass for the beginning of the log.
+        let from = if kept == 0 { 0 } else { damage.segment };
+        for path in self.files_from(from)?.iter().rev() {
             fs::rename(path, &path.with_added_extension("damaged"))?;
         }
-        writer.snapshots.retain(|&snapshot| snapshot <= damage.segment);
+        writer.snapshots.retain(|&snapshot| snapshot < from);
         let mut left = segments[..kept].to_vec();
         let config = self.config.load();
         left.push(Arc::new(Segment::create(&self.path(), end, &config, wall_ms())?));
@@ -267,6 +345,9 @@ impl PartitionLog {
         }
         self.reload_producers(writer, end)?;
         self.write_epochs_if_changed()?;
+        self.thaw_entry(true);
+        self.dir().write_checkpoints(&[])?;
+        self.dir().chores.add(|chores| chores.clean_ends = true);
         // Last: until then a crash leads back to a damaged log.
         Damage::forget(&self.path())
     }
@@ -283,32 +364,31 @@ impl PartitionLog {
             let is_damaged = |path: &PathBuf| path.extension().is_some_and(|it| it == "damaged");
             fs::remove_if_exists(&self.path().join(REPAIR_MARK))?;
             fs::sync_dir(&self.path())?;
+            self.thaw_entry(false);
+            self.dir().write_checkpoints(&[])?;
             Ok(files.into_iter().filter(is_damaged).collect())
         };
         let damaged = finish().map_err(|error| self.dir().fail(error))?;
         self.dir().chores.add(|chores| chores.doom(now(), damaged));
         self.dir().damages.repaired.fetch_add(1, Ordering::Relaxed);
+        self.on_whole();
+        tracing::info!(log = %self.name, end = self.end_offset(), "repaired from peer");
+        Ok(())
+    }
+
+    pub(super) fn on_whole(&self) {
         {
             let mut health = self.health.lock();
             *health = Health::Good;
             self.publish_health(false);
         }
         self.compact_soon();
-        tracing::info!(log = %self.name, end = self.end_offset(), "repaired from peer");
-        Ok(())
     }
 
     /// Files that are named by an offset from `base` on, in order.
     fn files_from(&self, base: Offset) -> Result<Vec<PathBuf>> {
-        let mut found = Vec::new();
-        let listing = std::fs::read_dir(self.path()).map_err(Error::io("list", &self.path()))?;
-        for entry in listing {
-            let path = entry.map_err(Error::io("list", &self.path()))?.path();
-            if base_offset(&path).is_some_and(|offset| offset >= base) {
-                found.push(path);
-            }
-        }
-        found.sort();
+        let mut found = Contents::list(&self.path())?.own;
+        found.retain(|path| base_offset(path).is_some_and(|offset| offset >= base));
         Ok(found)
     }
 }

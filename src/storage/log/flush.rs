@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::super::Result;
 use super::super::fs::{self, sync_if_exists};
 use super::super::log_dir::LogDir;
 use super::super::segment::Segment;
+use super::super::{Error, Result};
 use super::{EPOCHS, PARTITION_METADATA, PartitionLog};
 use crate::metadata::config::TopicConfig;
 use crate::types::Offset;
@@ -184,10 +184,16 @@ impl PartitionLog {
         let end_offset = self.end_offset();
         let segments = self.segments.load();
         let mut files = Vec::with_capacity(1 + flush.unsynced.len());
-        for segment in flush.unsynced.iter().chain(segments.last()) {
-            files.push(segment.file()?);
-        }
         let (mut paths, mut dirs) = (Vec::new(), Vec::new());
+        for segment in flush.unsynced.iter().chain(segments.last()) {
+            // After a crash a round may have more files than the process may open.
+            if let Some(file) = segment.find_open_file() {
+                files.push(file);
+            } else {
+                segment.path().metadata().map_err(Error::io("look at", segment.path()))?;
+                paths.push(segment.path().to_path_buf());
+            }
+        }
         if flush.is_new {
             paths.push(self.path().join(PARTITION_METADATA));
             dirs.push(self.dir().path.clone());
@@ -236,7 +242,8 @@ impl PartitionLog {
             if self.is_gone() {
                 return Ok(false);
             }
-            match segment.file() {
+            let open = || fs::open(segment.path()).map(Arc::new);
+            match segment.find_open_file().map_or_else(open, Ok) {
                 Ok(file) => fs::sync(&file, segment.path())?,
                 // It was taken out of the log.
                 Err(error) if error.is_not_found() && !self.holds(segment) => continue,
@@ -319,6 +326,7 @@ impl PartitionLog {
         // That of a damaged log is beyond its end.
         flush.recovery_point = flush.recovery_point.max(end_offset);
         self.durable_end_offset.store(end_offset, Ordering::Release);
+        self.entry_state.lock().is_closed = !self.is_damaged();
     }
 }
 

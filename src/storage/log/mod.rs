@@ -8,16 +8,20 @@
 //! segment.
 
 mod append;
+mod audit;
 mod close;
 mod damage;
 mod discard;
+mod entry;
 mod flush;
 mod open;
+mod prepare;
 mod read;
 mod relocate;
 mod replace;
 mod replay;
 mod retention;
+mod salvage;
 mod tail;
 mod transactions;
 mod truncate;
@@ -31,8 +35,10 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 
 pub use append::{Appended, ValidBatch};
+pub(super) use audit::audit;
+pub(super) use damage::{DAMAGE_MARK, REPAIR_MARK};
 pub(super) use flush::Dirty;
-pub(super) use open::{FoundLog, open_log};
+pub(super) use open::open_log;
 pub use read::TimestampedOffset;
 pub(super) use relocate::{MOVE_MARK, Move};
 pub(super) use replace::View;
@@ -49,6 +55,7 @@ use crate::metadata::config::{Durability, TopicConfig};
 use crate::types::time::now;
 use crate::types::{LeaderEpoch, Offset, TopicId, TopicIdPartition, TopicPartition};
 use damage::Health;
+use entry::{EntryState, snapshot_crc};
 use flush::FlushState;
 
 pub(super) const EPOCHS: &str = "leader-epoch-checkpoint";
@@ -90,6 +97,7 @@ pub struct PartitionLog {
     gone: AtomicBool,
     is_damaged: AtomicBool,
     health: Mutex<Health>,
+    entry_state: Mutex<EntryState>,
 }
 
 /// What only the writer looks at.
@@ -165,6 +173,7 @@ impl PartitionLog {
             gone: AtomicBool::new(false),
             is_damaged: AtomicBool::new(false),
             health: Mutex::default(),
+            entry_state: Mutex::default(),
         })
     }
 
@@ -306,15 +315,19 @@ impl PartitionLog {
         let text = format_epochs(epochs.entries());
         fs::replace(&self.path().join(EPOCHS), text.as_bytes(), Durable::Later).map_err(|error| {
             epochs.set_changed();
-            self.dir().fail_unless_full(error)
+            self.on_write_failed(error)
         })
     }
 
     /// Writes the producer state as of `offset`, the end of the log, and removes the oldest snapshots.
     fn write_snapshot(&self, writer: &mut Writer, offset: Offset) -> Result<()> {
         if writer.snapshots.last() != Some(&offset) {
-            fs::replace(&self.snapshot_path(offset), &writer.producers.encode(), Durable::Later)?;
+            let content = writer.producers.encode();
+            fs::replace(&self.snapshot_path(offset), &content, Durable::Later)?;
             writer.snapshots.push(offset);
+            let checksums = &mut self.entry_state.lock().snapshots;
+            checksums.retain(|known, _| writer.snapshots.binary_search(known).is_ok());
+            checksums.insert(offset, snapshot_crc(&content));
         }
         let surplus = writer.snapshots.len().saturating_sub(SNAPSHOTS_KEPT);
         // The next recovery reads the segment of the recovery point from its beginning, with the newest snapshot before that

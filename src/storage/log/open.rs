@@ -1,57 +1,62 @@
 //! Opening the log of one partition: trusted after a clean shutdown, else recovered (replication.md 3.5).
 
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::super::checkpoint::parse_epochs;
 use super::super::epochs::EpochCache;
+use super::super::expectation::FoundLog;
 use super::super::fs::{self, Durable, remove_if_exists};
 use super::super::inspect::PartitionFiles;
 use super::super::log_dir::LogDir;
+use super::super::manifest::LogEntry;
 use super::super::scan::Scanner;
-use super::super::segment::{RecoveryRules, Segment, base_offset, file_name};
+use super::super::segment::{RecoveryRules, Segment, file_name};
 use super::super::transactions::Aborted;
 use super::super::{ReadError, Result};
-use super::damage::{Damage, REPAIR_MARK};
-use super::replace::Leftovers;
+use super::audit::{Audit, is_gap};
+use super::damage::Damage;
+use super::entry::read_snapshot_crc;
+use super::prepare::{is_repairing, prepare};
 use super::replay::Replay;
 use super::truncate::remove_segment;
-use super::{EPOCHS, PartitionLog};
+use super::{PartitionLog, Writer};
 use crate::metadata::config::{Durability, TopicConfig};
 use crate::record::{BatchHeader, EndMarker};
 use crate::types::time::{steady_ms, wall_ms};
-use crate::types::{LeaderEpoch, Offset, TimestampMs, TopicId, TopicPartition};
-
-/// A partition's directory, and what the checkpoints say about it.
-pub(in super::super) struct FoundLog {
-    pub(in super::super) name: TopicPartition,
-    pub(in super::super) topic_id: TopicId,
-    pub(in super::super) recovery_point: Offset,
-    pub(in super::super) log_start: Offset,
-    pub(in super::super) high_watermark: Offset,
-    pub(in super::super) clean_end: Offset,
-    /// With the mark of a move.
-    pub(in super::super) is_moving: bool,
-    /// After a clean shutdown.
-    pub(in super::super) is_trusted: bool,
-}
+use crate::types::{LeaderEpoch, Offset, TimestampMs};
 
 pub(in super::super) fn open_log(
     dir: &Arc<LogDir>,
-    found: FoundLog,
+    mut found: FoundLog,
     config: Arc<TopicConfig>,
 ) -> Result<Arc<PartitionLog>> {
-    let log = PartitionLog::new(dir, found.name.clone(), found.topic_id, config);
+    let log = PartitionLog::new(dir, found.name.clone(), found.entry.topic_id, config);
     let distrusted = Damage::read(&log.path())?.map(|damage| damage.segment);
-    if let Some(base) = distrusted {
-        // So that it is read: its disk may have been mended.
-        remove_if_exists(&log.path().join(file_name(base, "index")))?;
+    let is_marked = is_repairing(&log.path(), &found)?;
+    let prepared = prepare(&log.path(), &mut found)?;
+    let damage = load(&log, &mut log.writer.lock(), &found, prepared, distrusted)?;
+    if damage.is_some() {
+        let frozen = LogEntry { is_frozen: true, ..found.entry };
+        log.entry_state.lock().frozen = Some(Box::new(frozen));
+    } else if distrusted.is_some() {
+        tracing::info!(log = %log.name, "a log that was marked damaged is whole");
+        Damage::forget(&log.path())?;
     }
-    let mut files = list_files(&log.path())?;
-    drop_below(&log, found.log_start, &mut files)?;
-    let is_marked = log.path().join(REPAIR_MARK).exists();
-    let mut opening = Opening::begin(&log, &found, files, distrusted)?;
+    log.is_configured.store(false, Ordering::Relaxed);
+    log.on_opened(damage, is_marked);
+    Ok(log)
+}
+
+/// Sets the state of `log` from its files. `distrusted` is a segment that was found damaged before.
+pub(super) fn load(
+    log: &PartitionLog,
+    writer: &mut Writer,
+    found: &FoundLog,
+    (files, audit): (PartitionFiles, Audit),
+    distrusted: Option<Offset>,
+) -> Result<Option<Damage>> {
+    let (dir, offsets) = (log.dir(), found.entry.offsets);
+    let mut opening = Opening::begin(log, found, files, audit, distrusted)?;
     opening.open_segments()?;
     let Opening {
         mut segments,
@@ -61,27 +66,25 @@ pub(in super::super) fn open_log(
         mut suspect_from,
         mut damage,
         is_changed,
+        has_wrong_epochs,
         ..
     } = opening;
-    if distrusted.is_some() && damage.is_none() {
-        Damage::forget(&log.path())?;
-    }
 
-    let mut end = segments.last().map_or(found.log_start, |last| last.next_offset());
-    end = damage.as_ref().map_or(end, |damage| damage.from.max(found.log_start).min(end));
+    let mut end = segments.last().map_or(offsets.log_start, |last| last.next_offset());
+    end = damage.as_ref().map_or(end, |damage| damage.from.max(offsets.log_start).min(end));
     let first_base = segments.first().map_or(end, |first| first.base_offset);
     let end_of_files = segments.last().map_or(0, |last| last.next_offset());
-    if end_of_files < found.log_start && damage.is_none() {
+    if end_of_files < offsets.log_start && damage.is_none() {
         // What lies below the log start was deleted on purpose.
         for segment in segments.drain(..).rev() {
             remove_segment(&segment)?;
         }
-        end = found.log_start;
+        end = offsets.log_start;
         segments.push(Arc::new(Segment::create(&log.path(), end, &log.config.load(), wall_ms())?));
         // Its name has to be synced.
         suspect_from = suspect_from.min(end);
     }
-    let start = found.log_start.max(first_base).min(end);
+    let start = offsets.log_start.max(first_base).min(end);
     epochs.truncate_from_end(end);
     if start < end && epochs.entries().first().is_none_or(|first| first.1 > start) {
         // Of a log start that did not reach the disk.
@@ -91,6 +94,7 @@ pub(in super::super) fn open_log(
                 epochs.assign(header.leader_epoch, header.base_offset);
             })?;
             damage = damage.or(damaged);
+            segment.close();
         }
     }
     if start == end && !found.is_trusted {
@@ -104,42 +108,50 @@ pub(in super::super) fn open_log(
     }
 
     let suspects = segments.partition_point(|segment| segment.base_offset < suspect_from);
-    let durable_end = found.recovery_point.max(suspect_from).min(end);
+    let durable_end = offsets.recovery_point.max(suspect_from).min(end);
     let recovery_point = match &damage {
         None => durable_end,
         Some(damage) => {
             // The next start has to find the same: it reads a segment that has no index, and takes for the torn end of a
             // log only what was not synced.
             remove_if_exists(&log.path().join(file_name(damage.segment, "index")))?;
-            found.recovery_point.max(damage.from + 1)
+            offsets.recovery_point.max(damage.from + 1)
         }
     };
-    log.flush.lock().on_opened(recovery_point, found.recovery_point, &segments[suspects..]);
+    log.flush.lock().on_opened(recovery_point, offsets.recovery_point, &segments[suspects..]);
     if suspects + 1 < segments.len() {
-        dir.chores.work.lock().sealed.push(Arc::clone(&log));
+        dir.chores.add(|chores| chores.sealed.extend(log.me.upgrade()));
     }
+    dir.note_device(&log.path());
+    segments.last().into_iter().for_each(|active| dir.note_device(active.path()));
     log.segments.store(Arc::new(segments));
     log.end_offset.store(end, Ordering::Release);
     log.start_offset.store(start, Ordering::Release);
     log.on_start_offset_written(start);
-    log.is_configured.store(false, Ordering::Relaxed);
-    log.clean_end.store(found.clean_end.min(end), Ordering::Release);
-    log.high_watermark.store(found.high_watermark.clamp(start, end), Ordering::Release);
+    log.clean_end.store(offsets.clean_end.min(end), Ordering::Release);
+    log.high_watermark.store(offsets.high_watermark.clamp(start, end), Ordering::Release);
     log.durable_end_offset.store(durable_end, Ordering::Release);
     *log.epochs.lock() = epochs;
-    let mut writer = log.writer.lock();
+    if has_wrong_epochs && damage.is_none() {
+        tracing::warn!(log = %log.name, "wrong or missing leader-epoch-checkpoint rebuilt");
+        match log.write_epochs_if_changed() {
+            Err(error) if error.is_full() => {}
+            written => written?,
+        }
+    }
+    let checksum = |&offset: &Offset| Ok((offset, read_snapshot_crc(&log.snapshot_path(offset))?));
+    let checksums = snapshots.iter().map(checksum).collect::<Result<_>>()?;
+    log.entry_state.lock().snapshots = checksums;
     // Nothing of a damaged log is completed.
     writer.changed = is_changed && damage.is_none();
     writer.snapshots = snapshots;
     writer.producers = replay.producers;
     *log.unstable.lock() = replay.unstable;
-    drop(writer);
-    log.on_opened(damage, is_marked);
     // Thousands of partitions may be opened; the files stay closed until somebody needs them.
     for segment in log.segments.load().iter() {
         segment.close();
     }
-    Ok(log)
+    Ok(damage)
 }
 
 /// A log that is being opened: its segments one after the other, and what they tell.
@@ -154,6 +166,10 @@ struct Opening<'a> {
     segments: Vec<Arc<Segment>>,
     epochs: EpochCache,
     epochs_lost: bool,
+    /// `leader-epoch-checkpoint` lacks, or contradicts, epochs that were synced.
+    has_wrong_epochs: bool,
+    /// What the audit found. Segments from there on are not opened.
+    audited: Option<Damage>,
     replay: Replay,
     snapshots: Vec<Offset>,
     /// Snapshots that may be of batches that are gone. They are written anew.
@@ -169,19 +185,20 @@ impl<'a> Opening<'a> {
         log: &'a PartitionLog,
         found: &'a FoundLog,
         files: PartitionFiles,
+        audit: Audit,
         distrusted: Option<Offset>,
     ) -> Result<Self> {
         let bases = files.segments;
         let suspect_from = if found.is_trusted && distrusted.is_none() {
             Offset::MAX
         } else {
-            let first = bases.partition_point(|&base| base <= found.recovery_point);
+            let synced = found.entry.offsets.recovery_point.min(found.claimed.recovery_point);
+            let first = bases.partition_point(|&base| base <= synced);
             bases.get(first.saturating_sub(1)).copied().unwrap_or(Offset::MAX)
         };
-        let checkpoint = fs::read_lossy(&log.path().join(EPOCHS))?;
-        let parsed = checkpoint.as_deref().and_then(|content| parse_epochs(content).ok());
-        let epochs_lost = parsed.is_none();
-        let mut epochs = EpochCache::new(parsed.unwrap_or_default());
+        let (epochs, has_wrong_epochs) = known_epochs(found, audit.epochs, suspect_from);
+        let epochs_lost = epochs.is_none();
+        let mut epochs = epochs.unwrap_or_default();
         epochs.truncate_from_end(suspect_from);
         let mut opening = Self {
             log,
@@ -191,6 +208,8 @@ impl<'a> Opening<'a> {
             segments: Vec::with_capacity(bases.len()),
             epochs,
             epochs_lost,
+            has_wrong_epochs,
+            audited: audit.damage,
             replay: Replay::default(),
             snapshots: files.snapshots,
             doubtful: Vec::new(),
@@ -214,7 +233,7 @@ impl<'a> Opening<'a> {
     /// Beginning with a snapshot of `end` or before.
     fn replay_to(&mut self, end: Offset) -> Result<Replay> {
         let first_base = self.bases.first().copied().unwrap_or(0);
-        let high_watermark = self.found.high_watermark;
+        let high_watermark = self.found.entry.offsets.high_watermark;
         Replay::begin(self.log, &mut self.snapshots, (first_base, end), high_watermark, steady_ms())
     }
 
@@ -227,21 +246,28 @@ impl<'a> Opening<'a> {
 
     fn open_segments(&mut self) -> Result<()> {
         let bases = self.bases.clone();
-        let (from, synced) = (self.found.log_start, self.found.recovery_point);
+        let (from, synced) = (self.found.entry.offsets.log_start, self.found.end_min());
         // Without syncs, a power loss may take a segment that was new, and leave what the checkpoints say of it.
         let durability = self.log.dir().durability_of(&self.log.config.load());
-        let is_believed = self.found.is_trusted || self.distrusted.is_some();
+        let is_believed =
+            self.found.is_trusted || self.found.kept_page_cache || self.distrusted.is_some();
         if bases.is_empty() && from < synced && (is_believed || durability == Durability::Fsync) {
             let reason = format!("no segment is left, and offsets up to {synced} were synced");
             self.damage = Some(Damage { from, segment: from, reason });
         }
         for (index, &base) in bases.iter().enumerate() {
+            self.damage = self.audited.take_if(|damage| damage.segment <= base);
+            if self.damage.is_some() {
+                break;
+            }
             let later = &bases[index + 1..];
             let segment = match self.open_trusted(base, later.first().copied())? {
                 Some(segment) => segment,
                 None => self.recover(base, later)?,
             };
             let end = segment.next_offset();
+            // One log may have more segments than the process may open.
+            segment.close();
             self.segments.push(Arc::new(segment));
             if self.damage.is_some() {
                 break;
@@ -250,7 +276,7 @@ impl<'a> Opening<'a> {
                 self.write_snapshot(base, end, later)?;
                 continue;
             };
-            if end < self.found.recovery_point {
+            if end < synced || is_believed || self.audited.is_some() {
                 self.damage = Some(Damage { from: end, segment: base, reason });
                 break;
             }
@@ -262,7 +288,9 @@ impl<'a> Opening<'a> {
             break;
         }
         for doubtful in std::mem::take(&mut self.doubtful) {
-            if !self.snapshots.contains(&doubtful) {
+            // The next audit needs those of a damaged part; a repair sets them aside.
+            let is_needed = self.damage.as_ref().is_some_and(|damage| doubtful >= damage.segment);
+            if !is_needed && !self.snapshots.contains(&doubtful) {
                 remove_if_exists(&self.log.snapshot_path(doubtful))?;
             }
         }
@@ -293,13 +321,12 @@ impl<'a> Opening<'a> {
     /// the end of the log.
     fn what_is_missing(&self, end: Offset, later: &[Offset]) -> Option<String> {
         match later.first() {
-            None if end < self.found.recovery_point => Some(format!(
-                "ends at {end}, before what was synced ({})",
-                self.found.recovery_point
-            )),
+            None if end < self.found.end_min() => {
+                Some(format!("ends at {end}, before what was synced ({})", self.found.end_min()))
+            }
             None => None,
             // A segment begins where the one before ends, but for a gap that is too large for one.
-            Some(&next) if end < next && next - end <= i64::from(i32::MAX) => {
+            Some(&next) if is_gap(end, next) => {
                 Some(format!("offsets {end} to {next} are missing"))
             }
             Some(_) => None,
@@ -308,15 +335,20 @@ impl<'a> Opening<'a> {
 
     /// The segment, if nothing in it has to be read, or next to nothing.
     fn open_trusted(&mut self, base: Offset, next_base: Option<Offset>) -> Result<Option<Segment>> {
-        if base >= self.suspect_from {
+        // A distrusted one is read again: its disk may have been mended.
+        if base >= self.suspect_from || self.distrusted == Some(base) {
             return Ok(None);
         }
         let end = next_base.unwrap_or(Offset::MAX);
-        let Some(segment) = Segment::open_trusted(&self.log.path(), base, end, self.now_ms)? else {
+        let listed = self.found.entry.find_segment(base);
+        let segment = Segment::open_trusted(&self.log.path(), base, end, self.now_ms)?
+            .filter(|segment| listed.is_none_or(|listed| segment.verify_indexes(listed)));
+        let Some(segment) = segment else {
+            tracing::warn!(log = %self.log.name, segment = base, "wrong or missing index; rebuilding");
             return Ok(None);
         };
         if next_base.is_none() {
-            let recovery_point = self.found.recovery_point;
+            let recovery_point = self.found.entry.offsets.recovery_point;
             if segment.load_end().is_err()
                 || (recovery_point > 0 && segment.next_offset() != recovery_point)
             {
@@ -337,16 +369,23 @@ impl<'a> Opening<'a> {
         self.is_changed = true;
         let segment = Segment::open_unindexed(&self.log.path(), base, self.now_ms)?;
         let is_suspect = base >= self.suspect_from;
-        let recovery_point = self.found.recovery_point;
+        let recovery_point = self.found.entry.offsets.recovery_point;
         let clean_end = Some(recovery_point).filter(|&end| !is_suspect && end > 0);
-        let end_max = later.first().copied().or(clean_end).unwrap_or(Offset::MAX);
+        let listed = self.found.entry.find_segment(base);
+        let listed_end =
+            listed.filter(|it| it.size == Some(segment.size())).map(|it| it.end_offset);
+        let epochs = match &self.found.entry.derived {
+            Some(derived) => Some((EpochCache::new(derived.leader_epochs.clone()), recovery_point)),
+            None => (!is_suspect && !self.epochs_lost).then(|| (self.epochs.clone(), Offset::MAX)),
+        };
+        let end_max = later.first().copied().or(clean_end).or(listed_end).unwrap_or(Offset::MAX);
         let rules = RecoveryRules {
             index_interval: self.log.config.load().index_interval_bytes,
             // When something is not as it should be, everything is looked at.
             flushed: if is_suspect && self.distrusted != Some(base) { recovery_point } else { 0 },
             end_max,
             epoch_min: self.epochs.epoch_of(base - 1).unwrap_or(LeaderEpoch::NONE),
-            epochs: (!is_suspect && !self.epochs_lost).then(|| self.epochs.clone()),
+            epochs,
             is_active: later.is_empty(),
         };
         let size = segment.size();
@@ -373,7 +412,11 @@ impl<'a> Opening<'a> {
         };
         // What a crash has torn can be read.
         let is_readable = matches!(error, ReadError::Corrupt(_));
-        let is_synced = from < recovery_point || !is_suspect || self.distrusted == Some(base);
+        // Bad bytes are cut off only if neither the manifest nor the checkpoint vouches for them.
+        let vouched = self.found.end_min().max(self.found.claimed.recovery_point);
+        let is_followed = self.found.kept_page_cache && !later.is_empty();
+        let is_synced =
+            from < vouched || is_followed || !is_suspect || self.distrusted == Some(base);
         if is_synced || !is_readable {
             let reason = format!("byte {position} of segment {base}: {error}");
             self.damage = Some(Damage { from, segment: base, reason });
@@ -440,30 +483,26 @@ fn for_each_batch(
     }
 }
 
-/// Segments that are wholly below the log start were about to be deleted. Which of them a crash has left is chance.
-fn drop_below(log: &PartitionLog, start: Offset, files: &mut PartitionFiles) -> Result<()> {
-    let below = files.segments.windows(2).take_while(|pair| pair[1] <= start).count();
-    for base in files.segments.drain(..below) {
-        remove_segment(&Segment::open_unindexed(&log.path(), base, 0)?)?;
-    }
-    Ok(())
-}
-
-/// What is in a partition's directory. Leftovers of interrupted work go.
-fn list_files(dir: &Path) -> Result<PartitionFiles> {
-    let mut files = PartitionFiles::list(dir)?;
-    let of_segments = |extension: &str| {
-        let has_it = |path: &&PathBuf| path.extension().is_some_and(|it| it == extension);
-        let found = files.leftovers.iter().filter(has_it);
-        found.filter_map(|path| Some((base_offset(path)?, path.clone()))).collect::<Vec<_>>()
+/// The leader epochs from the manifest, or else from their file; and whether the file is wrong below `suspect_from`.
+fn known_epochs(
+    found: &FoundLog,
+    file: Option<EpochCache>,
+    suspect_from: Offset,
+) -> (Option<EpochCache>, bool) {
+    let offsets = found.entry.offsets;
+    let synced = offsets.log_start..suspect_from.min(offsets.recovery_point);
+    let Some(derived) = &found.entry.derived else {
+        let is_wrong = file.is_none() && !synced.is_empty();
+        return (file, is_wrong);
     };
-    let swaps = of_segments("swap");
-    if !swaps.is_empty() {
-        let first_cleaned = of_segments("cleaned").first().map(|(base, _)| *base);
-        Leftovers { first_cleaned, swaps }.finish(dir, &files.segments)?;
-        return list_files(dir);
+    let mut epochs = EpochCache::new(derived.leader_epochs.clone());
+    let file = file.unwrap_or_default();
+    let starts = epochs.entries().iter().chain(file.entries()).map(|entry| entry.1);
+    let mut starts = starts.chain([synced.start]).filter(|start| synced.contains(start));
+    let is_wrong = starts.any(|start| epochs.epoch_of(start) != file.epoch_of(start));
+    if epochs != file {
+        epochs.set_changed();
     }
-    // What tells whether a swap had begun goes after the swaps.
-    files.leftovers.drain(..).try_for_each(|path| remove_if_exists(&path))?;
-    Ok(files)
+    epochs.truncate_from_end(offsets.recovery_point);
+    (Some(epochs), is_wrong)
 }

@@ -19,8 +19,10 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use super::super::dirs::put_away_name;
+use super::super::expectation::Checkpoint;
 use super::super::fs::{self, remove_if_exists};
 use super::super::log_dir::{LogDir, partition_dir};
+use super::super::ownership::{self, Contents};
 use super::super::segment::Segment;
 use super::super::{Error, Result};
 use super::flush::FlushState;
@@ -149,14 +151,12 @@ impl Copies {
                 held.push(Copied { segment: Arc::clone(segment), size, is_complete: true });
             }
         }
-        if held.is_empty() {
-            fs::remove_tree_if_exists(dir)?;
+        if !dir.exists() {
             fs::create_dir(dir)?;
         } else {
             let paths = held.iter().flat_map(|copied| copied.segment.paths());
             let kept: BTreeSet<PathBuf> = paths.map(|path| beside(dir, &path)).collect();
-            for entry in std::fs::read_dir(dir).map_err(Error::io("list", dir))? {
-                let path = entry.map_err(Error::io("list", dir))?.path();
+            for path in Contents::list(dir)?.own {
                 if !kept.contains(&path) {
                     remove_if_exists(&path)?;
                 }
@@ -323,7 +323,7 @@ impl PartitionLog {
                 return Ok(());
             }
             // From here on the copy counts.
-            fs::rename(&old, &doomed).map_err(|error| source.fail(error))
+            ownership::move_log(&old, &doomed).map_err(|error| source.fail(error))
         };
         if let Err(error) = left() {
             of.to.logs.lock().remove(self.name());
@@ -373,11 +373,7 @@ impl PartitionLog {
     /// The checkpoints of its new directory know it.
     fn checkpoint_in(self: &Arc<Self>, dir: &Arc<LogDir>) -> Result<()> {
         dir.logs.lock().insert(self.name().clone(), Arc::clone(self));
-        let written = dir
-            .write_recovery_points()
-            .and_then(|()| dir.write_high_watermarks())
-            .and_then(|()| dir.write_log_starts())
-            .and_then(|()| dir.write_clean_ends());
+        let written = dir.write_checkpoints(&Checkpoint::ALL);
         if written.is_ok() {
             dir.outdated.lock().remove(self.name());
         }

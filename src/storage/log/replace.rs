@@ -90,11 +90,6 @@ impl PartitionLog {
         }
     }
 
-    /// For `cleaner-offset-checkpoint`.
-    pub(in super::super) fn clean_end_to_write(&self) -> Option<Offset> {
-        Some(self.clean_end.load(Ordering::Acquire)).filter(|&offset| offset > 0)
-    }
-
     pub(in super::super) fn last_batches_of_producers(&self) -> LastBatches {
         self.writer.lock().producers.last_batches()
     }
@@ -106,7 +101,7 @@ impl PartitionLog {
         let active = segments.last().filter(|active| active.size() > 0 && !writer.closed);
         if let Some(active) = active {
             self.roll(&mut writer, active, self.end_offset(), crate::types::time::wall_ms())
-                .map_err(|error| self.dir().fail_unless_full(error))?;
+                .map_err(|error| self.on_write_failed(error))?;
         }
         Ok(())
     }
@@ -124,6 +119,7 @@ impl PartitionLog {
         let names = cleaned_paths.iter().zip(cleaned.paths());
         let names: Vec<(&PathBuf, PathBuf, PathBuf)> =
             names.map(|(from, to)| (from, to.with_added_extension("swap"), to)).collect();
+        self.begin_swaps()?;
         let writer = self.writer.lock();
         let segments = self.segments.load_full();
         let first = segments.partition_point(|held| held.base_offset < originals[0].base_offset);

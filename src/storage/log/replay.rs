@@ -80,7 +80,11 @@ impl Replay {
     pub(super) fn read(&mut self, segments: &[Arc<Segment>]) -> Result<()> {
         let first = segments.partition_point(|segment| segment.next_offset() <= self.until);
         for segment in &segments[first..] {
+            let was_closed = segment.find_open_file().is_none();
             self.read_segment(segment).map_err(|error| into_error(error, segment))?;
+            if was_closed {
+                segment.close();
+            }
         }
         Ok(())
     }

@@ -95,7 +95,7 @@ impl PartitionLog {
                     // All of it has expired, and a log has an active segment.
                     let (active, end) = (&segments[look.expired - 1], self.end_offset());
                     self.roll(&mut writer, active, end, now_ms)
-                        .map_err(|error| self.dir().fail_unless_full(error))?;
+                        .map_err(|error| self.on_write_failed(error))?;
                     end
                 }
             };

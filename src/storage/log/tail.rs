@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use super::super::dirs::put_away_name;
 use super::super::segment::file_name;
-use super::super::{ReadError, Result, fs};
+use super::super::{ReadError, Result, fs, ownership};
 use super::PartitionLog;
 use crate::types::{LeaderEpoch, Offset};
 
@@ -26,7 +26,7 @@ impl PartitionLog {
         fs::create_dir(&target)?;
         let copied = self.copy_records(offset, &target).and_then(|()| fs::sync_dir(&parent));
         if copied.is_err() {
-            fs::remove_tree_if_exists(&target)?;
+            ownership::remove(&target)?;
         }
         copied.map(|()| target)
     }
@@ -42,9 +42,12 @@ impl PartitionLog {
             }
             bytes.clear();
             slice.read_into(&mut bytes).map_err(ReadError::into_storage)?;
-            fs::replace(&target.join(file_name(next, "log")), &bytes, fs::Durable::Now)?;
+            let path = target.join(file_name(next, "log"));
+            let file = fs::create(&path)?;
+            fs::write(&file, &path, &bytes, 0)?;
+            fs::sync(&file, &path)?;
             next = slice.next_offset;
         }
-        Ok(())
+        fs::sync_dir(target)
     }
 }

@@ -16,7 +16,7 @@ impl Segment {
 
     /// Puts all of them into the file, for tools that read the log while it lives.
     pub(in super::super) fn write_aborted(&self) -> Result<()> {
-        self.state.lock().aborted.spill(&self.transaction_index_path())
+        self.state.lock().aborted.spill_strictly(&self.transaction_index_path())
     }
 
     /// Takes the file as it is. False when it is not one of whole entries.

@@ -163,7 +163,7 @@ impl Segment {
         let found = self.state.lock().offsets.find(&holds);
         match found {
             Found::Here(entry) => Ok(Some(entry)),
-            Found::OnDisk(count) => find_on_disk(&self.index_path(), count, holds),
+            Found::OnDisk(count) => unless_removed(find_on_disk(&self.index_path(), count, holds)),
         }
     }
 
@@ -210,7 +210,9 @@ impl Segment {
         let floor = match found {
             _ if self.is_retired.load(Ordering::Acquire) => None,
             Found::Here(entry) => Some(entry),
-            Found::OnDisk(count) => find_on_disk(&self.time_index_path(), count, is_before)?,
+            Found::OnDisk(count) => {
+                unless_removed(find_on_disk(&self.time_index_path(), count, is_before))?
+            }
         };
         let at_least = floor.map_or(from, |entry| self.absolute(entry.relative_offset).max(from));
         let file = self.file()?;
@@ -329,7 +331,11 @@ impl Segment {
         if let Some(max) = self.state.lock().max {
             return Ok(max);
         }
-        let last = self.state.lock().times.last(&self.time_index_path())?;
+        let last = self.state.lock().times.last(&self.time_index_path());
+        let last = match last {
+            Err(error) if error.is_not_found() => self.scan_last_time_entry()?,
+            last => last?,
+        };
         let max = match last {
             Some(last) => MaxTimestamp {
                 timestamp_ms: last.timestamp_ms,
@@ -339,6 +345,29 @@ impl Segment {
         };
         self.state.lock().max = Some(max);
         Ok(max)
+    }
+
+    /// What a time index that was removed ended with.
+    fn scan_last_time_entry(&self) -> Result<Option<TimeEntry>, ReadError> {
+        let file = self.file()?;
+        let mut scanner = Scanner::sequential(&file, 0, self.size());
+        let mut last: Option<TimeEntry> = None;
+        while let Some(Scanned { header, .. }) = self.next_batch(&mut scanner)? {
+            let timestamp_ms = header.max_timestamp_ms;
+            if header.record_count > 0 && timestamp_ms > last.map_or(-1, |it| it.timestamp_ms) {
+                let relative_offset = self.relative(header.last_offset());
+                last = Some(TimeEntry { timestamp_ms, relative_offset });
+            }
+        }
+        Ok(last)
+    }
+}
+
+/// Without its index file a segment is searched from its beginning, until the next start rebuilds the file.
+fn unless_removed<E>(found: Result<Option<E>>) -> Result<Option<E>> {
+    match found {
+        Err(error) if error.is_not_found() => Ok(None),
+        found => found,
     }
 }
 

@@ -5,6 +5,7 @@
 //! while (`cool`).
 
 mod aborted;
+mod fingerprint;
 mod lookup;
 mod recover;
 mod verify;
@@ -19,6 +20,8 @@ use std::time::UNIX_EPOCH;
 
 use parking_lot::Mutex;
 
+use fingerprint::Fingerprint;
+pub(super) use fingerprint::{first_batch, last_batch};
 pub(super) use lookup::Wanted;
 pub(super) use recover::RecoveryRules;
 use verify::Checked;
@@ -66,6 +69,7 @@ struct State {
     created_ms: TimestampMs,
     recent: VecDeque<Recent>,
     checked: Checked,
+    fingerprint: Fingerprint,
 }
 
 /// The largest timestamp, and the last offset of the first batch that has it.
@@ -184,6 +188,7 @@ impl Segment {
             created_ms,
             recent: VecDeque::new(),
             checked: if size == 0 { Checked::ALL } else { Checked::NOTHING },
+            fingerprint: Fingerprint::default(),
         };
         Self {
             base_offset,
@@ -254,6 +259,11 @@ impl Segment {
             return Ok(Arc::clone(file));
         }
         Ok(Arc::clone(file.insert(Arc::new(fs::open(&self.path)?))))
+    }
+
+    /// The `.log` file, if it is open.
+    pub(super) fn find_open_file(&self) -> Option<Arc<File>> {
+        self.file.lock().clone()
     }
 
     /// Whether `header` must go to a new segment, `pending` bytes being about to be written before it.
@@ -333,7 +343,9 @@ impl Segment {
             max.timestamp_ms = header.max_timestamp_ms;
             max.last_offset = header.last_offset();
         }
+        state.fingerprint.indexes = None;
         if position == 0 {
+            state.fingerprint.first_crc = Some(header.crc);
             state.first_timestamp_ms = Some(header.max_timestamp_ms);
         }
         if state.since_entry > u64::from(interval) {
@@ -378,8 +390,9 @@ impl Segment {
 
     fn spill(&self, state: &mut State, when: impl Fn(&State) -> bool) -> Result<()> {
         if when(state) {
+            state.fingerprint.indexes = None;
             if !state.aborted.tail().is_empty() {
-                state.aborted.spill(&self.transaction_index_path())?;
+                state.aborted.spill_strictly(&self.transaction_index_path())?;
             }
             state.offsets.spill(&self.index_path())?;
             state.times.spill(&self.time_index_path())?;

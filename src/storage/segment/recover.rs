@@ -8,7 +8,7 @@ use super::super::index::Index;
 use super::super::scan::{ScanError, Scanner};
 use super::super::transactions::Aborted;
 use super::super::{Error, ReadError, Result};
-use super::{Checked, MaxTimestamp, Segment, file_name};
+use super::{Checked, Fingerprint, MaxTimestamp, Segment, file_name};
 use crate::record::{BatchHeader, EndMarker, Refusal};
 use crate::types::{LeaderEpoch, Offset, TimestampMs};
 
@@ -22,8 +22,8 @@ pub(in super::super) struct RecoveryRules {
     pub(in super::super) end_max: Offset,
     /// Of the last batch before.
     pub(in super::super) epoch_min: LeaderEpoch,
-    /// Those of its batches, where they are known: no checksum covers them.
-    pub(in super::super) epochs: Option<EpochCache>,
+    /// Those of its batches, where they are known, and below which offset: no checksum covers them.
+    pub(in super::super) epochs: Option<(EpochCache, Offset)>,
     /// It will be appended to: its index entries may stay in memory.
     pub(in super::super) is_active: bool,
 }
@@ -161,7 +161,8 @@ impl Segment {
             if header.leader_epoch < epoch_min {
                 break Some(Refusal::Corrupt("leader epochs do not ascend").into());
             }
-            let known = rules.epochs.as_ref().and_then(|it| it.epoch_of(header.base_offset));
+            let known = rules.epochs.as_ref().filter(|(_, end)| header.base_offset < *end);
+            let known = known.and_then(|(epochs, _)| epochs.epoch_of(header.base_offset));
             if known.is_some_and(|known| known != header.leader_epoch) {
                 break Some(Refusal::Corrupt("another leader epoch than was noted").into());
             }
@@ -215,6 +216,7 @@ impl Segment {
             // Readers that come now find nothing beyond; those that came before may see the file shrink.
             state.size = first.position;
             state.recent.clear();
+            state.fingerprint = Fingerprint::default();
             state.checked.truncate(first.position);
             let (position, base_offset) = (first.position, self.base_offset);
             fs::truncate(&file, self.path(), position)?;

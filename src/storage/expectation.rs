@@ -1,0 +1,227 @@
+//! What a log directory says about its logs before they are opened: the manifest where it is valid, Kafka's offset
+//! checkpoints otherwise. Read-only; used by a start and by `fsck`.
+
+use std::path::{Path, PathBuf};
+
+use serde::Deserialize;
+
+use super::checkpoint::{OffsetMap, read_offsets};
+use super::log::MOVE_MARK;
+use super::log_dir::{
+    CLEAN_ENDS, CLEAN_SHUTDOWN, HIGH_WATERMARKS, LOG_STARTS, RECOVERY_POINTS, partition_dir,
+};
+use super::manifest::{LogEntry, Manifest, Offsets};
+use super::{Result, fs};
+use crate::types::{BrokerEpoch, Offset, TopicId, TopicPartition};
+
+/// One of Kafka's offset checkpoints.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Checkpoint {
+    RecoveryPoints,
+    HighWatermarks,
+    LogStarts,
+    CleanEnds,
+}
+
+impl Checkpoint {
+    pub(super) const ALL: [Self; 4] =
+        [Self::RecoveryPoints, Self::HighWatermarks, Self::LogStarts, Self::CleanEnds];
+
+    pub(super) fn file_name(self) -> &'static str {
+        match self {
+            Self::RecoveryPoints => RECOVERY_POINTS,
+            Self::HighWatermarks => HIGH_WATERMARKS,
+            Self::LogStarts => LOG_STARTS,
+            Self::CleanEnds => CLEAN_ENDS,
+        }
+    }
+
+    pub(super) fn of(self, offsets: &Offsets) -> Offset {
+        match self {
+            Self::RecoveryPoints => offsets.recovery_point,
+            Self::HighWatermarks => offsets.high_watermark,
+            Self::LogStarts => offsets.log_start,
+            Self::CleanEnds => offsets.clean_end,
+        }
+    }
+}
+
+/// A partition directory, and what it should hold.
+pub(super) struct FoundLog {
+    pub(super) name: TopicPartition,
+    /// Lists no file unless `is_manifested`.
+    pub(super) entry: LogEntry,
+    /// `entry` comes from a valid manifest.
+    pub(super) is_manifested: bool,
+    /// The values in Kafka's checkpoints.
+    pub(super) claimed: Offsets,
+    /// With the mark of a move.
+    pub(super) is_moving: bool,
+    /// After a clean shutdown.
+    pub(super) is_trusted: bool,
+    /// No unsynced write was lost since the last run, so a crash explains no gap.
+    pub(super) kept_page_cache: bool,
+    /// The partition has other replicas.
+    pub(super) is_replicated: bool,
+    /// Kafka may have compacted it; unlike ours, its cleaner leaves gaps between segments.
+    pub(super) may_be_kafkas: bool,
+}
+
+impl FoundLog {
+    /// A log about which nothing but `entry` is known.
+    pub(super) fn new(name: TopicPartition, entry: LogEntry) -> Self {
+        Self {
+            name,
+            claimed: entry.offsets,
+            entry,
+            is_manifested: false,
+            is_moving: false,
+            is_trusted: false,
+            kept_page_cache: false,
+            is_replicated: false,
+            may_be_kafkas: false,
+        }
+    }
+
+    /// A log that ends below this offset has lost records.
+    pub(super) fn end_min(&self) -> Offset {
+        let Offsets { recovery_point, high_watermark, .. } = self.entry.offsets;
+        let is_binding = self.is_manifested && (self.kept_page_cache || self.entry.is_frozen);
+        if is_binding { recovery_point.max(high_watermark) } else { recovery_point }
+    }
+}
+
+#[derive(Deserialize)]
+struct CleanShutdown {
+    version: i32,
+    #[serde(rename = "brokerEpoch")]
+    broker_epoch: i64,
+}
+
+pub(super) struct Expectation {
+    pub(super) path: PathBuf,
+    pub(super) manifest: Option<Manifest>,
+    /// In the order of [`Checkpoint::ALL`].
+    checkpoints: [OffsetMap; 4],
+    mark: Option<BrokerEpoch>,
+    has_recovery_points: bool,
+    pub(super) kept_page_cache: bool,
+}
+
+impl Expectation {
+    pub(super) fn read(
+        dir: &Path,
+        manifest: Option<Manifest>,
+        kept_page_cache: bool,
+    ) -> Result<Self> {
+        let mark = fs::read_lossy(&dir.join(CLEAN_SHUTDOWN))?
+            .and_then(|content| serde_json::from_slice::<CleanShutdown>(&content).ok())
+            .filter(|mark| mark.version == 0)
+            .map(|mark| BrokerEpoch(mark.broker_epoch));
+        let mut checkpoints = <[OffsetMap; 4]>::default();
+        for (offsets, kind) in checkpoints.iter_mut().zip(Checkpoint::ALL) {
+            match read_offsets(&dir.join(kind.file_name())) {
+                Err(error) if error.is_unreadable() && manifest.is_some() => {}
+                read => *offsets = read?,
+            }
+        }
+        let (path, has_recovery_points) = (dir.to_path_buf(), dir.join(RECOVERY_POINTS).exists());
+        Ok(Self { path, manifest, checkpoints, mark, has_recovery_points, kept_page_cache })
+    }
+
+    /// The broker epoch of the last run, if that ended cleanly.
+    pub(super) fn clean_shutdown(&self) -> Option<BrokerEpoch> {
+        let mark = self.mark?;
+        self.manifest.as_ref().map_or(Some(mark), |manifest| manifest.clean_shutdown)
+    }
+
+    /// The clean-shutdown mark was not written by the last run.
+    pub(super) fn has_stale_mark(&self) -> bool {
+        self.mark != self.clean_shutdown()
+    }
+
+    /// The manifest lists every log that the node wrote here.
+    pub(super) fn is_complete(&self) -> bool {
+        self.manifest.as_ref().is_some_and(|manifest| manifest.clean_shutdown.is_some())
+    }
+
+    pub(super) fn find_entry(&self, name: &TopicPartition) -> Option<&LogEntry> {
+        self.manifest.as_ref()?.logs.get(name)
+    }
+
+    /// Whether the last run found a foreign copy of a log under this name.
+    pub(super) fn has_copy(&self, name: &TopicPartition, topic_id: TopicId) -> bool {
+        self.manifest.as_ref().is_some_and(|it| it.copies.contains(&(name.clone(), topic_id)))
+    }
+
+    /// The partitions in Kafka's checkpoints, with repetitions.
+    pub(super) fn checkpointed(&self) -> impl Iterator<Item = &TopicPartition> {
+        self.checkpoints.iter().flat_map(OffsetMap::keys)
+    }
+
+    /// Whether the node has noted a log of this name here.
+    pub(super) fn knows(&self, name: &TopicPartition) -> bool {
+        self.find_entry(name).is_some() || self.claimed(name) != Offsets::default()
+    }
+
+    /// The partitions that should have a directory. After a crash, checkpoints alone do not tell: they name no topic id.
+    pub(super) fn names(&self) -> Vec<&TopicPartition> {
+        match &self.manifest {
+            Some(manifest) => manifest.logs.keys().collect(),
+            None => self.checkpoints[0].keys().filter(|_| self.mark.is_some()).collect(),
+        }
+    }
+
+    pub(super) fn claimed(&self, name: &TopicPartition) -> Offsets {
+        let [recovery_point, high_watermark, log_start, clean_end] =
+            self.checkpoints.each_ref().map(|it| it.get(name).map_or(0, |&offset| offset.max(0)));
+        Offsets { recovery_point, high_watermark, log_start, clean_end }
+    }
+
+    pub(super) fn found_log(&self, name: &TopicPartition, topic_id: TopicId) -> FoundLog {
+        let claimed = self.claimed(name);
+        let listed = self.find_entry(name).filter(|entry| entry.topic_id == topic_id);
+        // After a crash an unlisted log is newer than every checkpoint. After a clean stop an operator has put it here.
+        let is_manifested = listed.is_some() || (self.manifest.is_some() && !self.is_complete());
+        let unlisted = if is_manifested { Offsets::default() } else { claimed };
+        let mut entry = listed.cloned().unwrap_or_else(|| LogEntry::new(topic_id, unlisted));
+        let is_vouched_for = self.mark.is_some() || self.has_recovery_points;
+        if !is_vouched_for && !self.kept_page_cache && !entry.is_frozen {
+            // As in Kafka, nothing counts as synced without these two files, and the whole log is recovered.
+            (entry.offsets.recovery_point, entry.is_closed) = (0, false);
+            entry.segments.clear();
+        }
+        FoundLog {
+            is_manifested,
+            claimed,
+            is_moving: partition_dir(&self.path, name).join(MOVE_MARK).exists(),
+            is_trusted: self.clean_shutdown().is_some() && (entry.is_closed || !is_manifested),
+            kept_page_cache: self.kept_page_cache,
+            ..FoundLog::new(name.clone(), entry)
+        }
+    }
+
+    /// Why a checkpoint cannot be the one that the last run wrote. After a crash it may lag behind the manifest.
+    pub(super) fn find_contradiction(&self, checkpoint: Checkpoint) -> Option<String> {
+        let logs = &self.manifest.as_ref()?.logs;
+        logs.iter().filter(|(_, entry)| !entry.is_frozen && !entry.is_repairing).find_map(
+            |(name, entry)| {
+                let claimed = checkpoint.of(&self.claimed(name));
+                let recorded = checkpoint.of(&entry.offsets);
+                (claimed > recorded || (claimed < recorded && self.clean_shutdown().is_some()))
+                    .then(|| {
+                        format!("has offset {claimed} for {name}; the manifest has {recorded}")
+                    })
+            },
+        )
+    }
+
+    /// Whether a checkpoint differs from the manifest in any way.
+    pub(super) fn differs(&self, checkpoint: Checkpoint) -> bool {
+        let Some(manifest) = &self.manifest else { return false };
+        manifest.logs.keys().chain(self.checkpoints[checkpoint as usize].keys()).any(|name| {
+            let recorded = manifest.logs.get(name).map_or(0, |it| checkpoint.of(&it.offsets));
+            recorded != checkpoint.of(&self.claimed(name))
+        })
+    }
+}

@@ -1,0 +1,96 @@
+//! Keeps a log's entry in the manifest true while the log changes.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::atomic::Ordering;
+
+use super::super::manifest::{Derived, LogEntry, Offsets};
+use super::super::{Result, fs};
+use super::PartitionLog;
+use crate::types::Offset;
+
+/// The parts of the entry that the log keeps nowhere else. No other lock is taken while this one is held.
+#[derive(Debug, Default, Clone)]
+pub(super) struct EntryState {
+    /// While the log is damaged: the entry that restored files must match.
+    pub(super) frozen: Option<Box<LogEntry>>,
+    pub(super) is_closed: bool,
+    pub(super) is_repairing: bool,
+    is_compacting: bool,
+    pub(super) snapshots: BTreeMap<Offset, u32>,
+}
+
+/// The CRC field of a producer snapshot.
+pub(super) fn snapshot_crc(content: &[u8]) -> u32 {
+    content.get(2..).and_then(|rest| rest.first_chunk().copied()).map_or(0, u32::from_be_bytes)
+}
+
+pub(super) fn read_snapshot_crc(path: &Path) -> Result<u32> {
+    Ok(snapshot_crc(&fs::read_lossy(path)?.unwrap_or_default()))
+}
+
+impl PartitionLog {
+    /// The offsets for checkpoints that are about to be written.
+    pub(in super::super) fn offsets_to_write(&self) -> Offsets {
+        let recovery_point = self.on_recovery_point_writing();
+        Offsets {
+            recovery_point: if self.is_in_checkpoints() { recovery_point } else { 0 },
+            high_watermark: self.high_watermark_checkpoint(),
+            log_start: self.start_offset_to_write().unwrap_or(0),
+            clean_end: self.clean_end.load(Ordering::Acquire).min(self.end_offset()),
+        }
+    }
+
+    /// `offsets` come from [`PartitionLog::offsets_to_write`], so a truncation below them waits for another manifest.
+    pub(in super::super) fn manifest_entry(&self, offsets: Offsets) -> LogEntry {
+        let state = self.entry_state.lock().clone();
+        if let Some(frozen) = state.frozen {
+            return *frozen;
+        }
+        let segments = self.segments.load_full();
+        let synced = segments.partition_point(|it| it.base_offset < offsets.recovery_point);
+        let listed = if state.is_compacting { 0 } else { synced };
+        let entries = segments[..listed].iter().enumerate().map(|(index, segment)| {
+            segment.entry(offsets.recovery_point, state.is_closed || index + 1 < segments.len())
+        });
+        let leader_epochs = self.epochs.lock().entries().to_vec();
+        LogEntry {
+            topic_id: self.topic_id,
+            offsets,
+            is_closed: state.is_closed,
+            is_frozen: false,
+            is_repairing: state.is_repairing,
+            is_compacting: state.is_compacting,
+            first_base: segments[..synced].first().map(|first| first.base_offset),
+            segments: entries.collect(),
+            derived: Some(Derived { leader_epochs, snapshots: state.snapshots }),
+        }
+    }
+
+    /// Keeps the present entry in every manifest until [`PartitionLog::thaw_entry`].
+    pub(super) fn freeze_entry(&self) -> LogEntry {
+        let entry = LogEntry { is_frozen: true, ..self.manifest_entry(self.offsets_to_write()) };
+        self.entry_state.lock().frozen = Some(Box::new(entry.clone()));
+        entry
+    }
+
+    pub(super) fn thaw_entry(&self, is_repairing: bool) {
+        let mut state = self.entry_state.lock();
+        (state.frozen, state.is_repairing) = (None, is_repairing);
+    }
+
+    /// Takes the segments out of the manifest before the cleaner replaces one.
+    pub(super) fn begin_swaps(&self) -> Result<()> {
+        if std::mem::replace(&mut self.entry_state.lock().is_compacting, true) {
+            return Ok(());
+        }
+        self.dir().write_checkpoints(&[])
+    }
+
+    /// The pass of the cleaner has ended, in whatever way.
+    pub(in super::super) fn end_swaps(&self) {
+        if std::mem::take(&mut self.entry_state.lock().is_compacting) {
+            self.dir().chores.add(|chores| chores.clean_ends = true);
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! `kontiki-manifest`: a checksummed record of the logs in a log directory, against which a start checks their files.
+//!
+//! It is written before each of Kafka's offset checkpoints, so it is never older than they are. Its generation is then
+//! noted in `.lock`. A manifest older than that note is a stale copy. Releases without manifests empty `.lock` when they
+//! start, which invalidates the manifest that they do not maintain.
+//!
+//! Invariant: a valid manifest lists only synced data, and is rewritten before that data is truncated, compacted or deleted.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::sync::{Arc, Weak};
+
+use serde::{Deserialize, Serialize};
+
+use super::fs::{self, Durable};
+use super::log_dir::LOCK;
+use super::{Owner, Result};
+use crate::codec::Envelope;
+use crate::types::{
+    BrokerEpoch, ClusterId, DirectoryId, LeaderEpoch, NodeId, Offset, TopicId, TopicPartition,
+    Uuid, random,
+};
+
+pub(super) const MANIFEST: &str = "kontiki-manifest";
+const ENVELOPE: Envelope =
+    Envelope { what: "log directory manifest", magic: *b"KTlm", version: 1, size_max: 1 << 32 };
+
+pub(super) type LogEntries = BTreeMap<TopicPartition, LogEntry>;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Manifest {
+    cluster_id: ClusterId,
+    node_id: NodeId,
+    pub(super) directory_id: DirectoryId,
+    /// Generations are comparable only within one series.
+    series: Uuid,
+    generation: u64,
+    /// The broker epoch of the clean shutdown that wrote it.
+    pub(super) clean_shutdown: Option<BrokerEpoch>,
+    pub(super) logs: LogEntries,
+    /// Directories that hold a log which this node did not write there. After a crash they would pass for new logs.
+    pub(super) copies: BTreeSet<(TopicPartition, TopicId)>,
+}
+
+/// The values of one log in Kafka's four offset checkpoints; 0 where it has none.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Offsets {
+    pub(super) recovery_point: Offset,
+    pub(super) high_watermark: Offset,
+    pub(super) log_start: Offset,
+    pub(super) clean_end: Offset,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct LogEntry {
+    pub(super) topic_id: TopicId,
+    pub(super) offsets: Offsets,
+    /// The log ends at its recovery point, and all its files are complete.
+    pub(super) is_closed: bool,
+    /// The log is damaged; this entry describes it as it was before.
+    pub(super) is_frozen: bool,
+    pub(super) is_repairing: bool,
+    /// The cleaner may have replaced segments since, so `segments` is empty.
+    pub(super) is_compacting: bool,
+    /// Base offset of the first segment, if it is below the recovery point.
+    pub(super) first_base: Option<Offset>,
+    /// The segments that begin below the recovery point.
+    pub(super) segments: Vec<SegmentEntry>,
+    /// `None` if the log was already damaged when it was first listed.
+    pub(super) derived: Option<Derived>,
+}
+
+/// State derived from the batches; binding below the recovery point.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Derived {
+    pub(super) leader_epochs: Vec<(LeaderEpoch, Offset)>,
+    /// The CRC field of each producer snapshot.
+    pub(super) snapshots: BTreeMap<Offset, u32>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SegmentEntry {
+    pub(super) base_offset: Offset,
+    /// At most the recovery point.
+    pub(super) end_offset: Offset,
+    /// Bytes up to `end_offset`, if the segment ended there.
+    pub(super) size: Option<u64>,
+    /// The CRC field of the first batch.
+    pub(super) first_crc: Option<u32>,
+    /// Digest of the index files, once they are complete.
+    pub(super) indexes: Option<u32>,
+}
+
+impl LogEntry {
+    /// An entry that lists no file.
+    pub(super) fn new(topic_id: TopicId, offsets: Offsets) -> Self {
+        Self {
+            topic_id,
+            offsets,
+            is_closed: false,
+            is_frozen: false,
+            is_repairing: false,
+            is_compacting: false,
+            first_base: None,
+            segments: Vec::new(),
+            derived: None,
+        }
+    }
+
+    pub(super) fn find_segment(&self, base_offset: Offset) -> Option<&SegmentEntry> {
+        let index = self.segments.binary_search_by_key(&base_offset, |it| it.base_offset);
+        index.ok().map(|index| &self.segments[index])
+    }
+}
+
+/// The outcome of reading a manifest.
+pub(super) enum Loaded {
+    Valid(Manifest),
+    /// The directory is new, or was last used by a release without manifests.
+    NotKept,
+    Invalid(String),
+}
+
+impl Manifest {
+    /// Reads the manifest of `dir`, whose lock file is `lock`.
+    pub(super) fn load(dir: &Path, lock: &File) -> Result<Loaded> {
+        let Some((series, generation)) = read_note(lock) else { return Ok(Loaded::NotKept) };
+        let Some(content) = fs::read_lossy(&dir.join(MANIFEST))? else {
+            return Ok(Loaded::Invalid("the file is missing".to_owned()));
+        };
+        Ok(match ENVELOPE.open::<Self>(&content) {
+            Ok(found) if found.series == series && found.generation >= generation => {
+                Loaded::Valid(found)
+            }
+            Ok(_) => Loaded::Invalid("it is an old copy, or from another directory".to_owned()),
+            Err(error) => Loaded::Invalid(error.to_string()),
+        })
+    }
+
+    pub(super) fn owner(&self) -> Owner {
+        Owner { cluster_id: self.cluster_id, node_id: self.node_id }
+    }
+}
+
+/// Has a fixed length, because it is overwritten in place.
+fn format_note(series: Uuid, generation: u64) -> String {
+    format!("{series} {generation:020}\n")
+}
+
+fn read_note(lock: &File) -> Option<(Uuid, u64)> {
+    let mut note = [0; 64];
+    let size = lock.read_at(&mut note, 0).ok()?;
+    let line = note[..size].split(|&byte| byte == b'\n').next()?;
+    let (series, generation) = std::str::from_utf8(line).ok()?.split_once(' ')?;
+    Some((series.parse().ok()?, generation.parse().ok()?))
+}
+
+/// Writes the manifests of one log directory.
+pub(super) struct ManifestWriter {
+    owner: Owner,
+    directory_id: DirectoryId,
+    series: Uuid,
+    generation: u64,
+    /// The lock file names this series on disk. Later notes need no sync: an old one invalidates nothing.
+    is_series_synced: bool,
+    lock: Weak<File>,
+    /// Logs that are missing and may be on a disk that is offline. They stay listed for the next start.
+    pub(super) absent: LogEntries,
+    pub(super) copies: BTreeSet<(TopicPartition, TopicId)>,
+    pub(super) clean_shutdown: Option<BrokerEpoch>,
+}
+
+impl ManifestWriter {
+    pub(super) fn new(
+        owner: Owner,
+        directory_id: DirectoryId,
+        previous: Option<&Manifest>,
+        lock: &Arc<File>,
+    ) -> Self {
+        Self {
+            owner,
+            directory_id,
+            series: previous.map_or_else(random::uuid, |previous| previous.series),
+            generation: previous.map_or(0, |previous| previous.generation),
+            is_series_synced: false,
+            lock: Arc::downgrade(lock),
+            absent: LogEntries::new(),
+            copies: BTreeSet::new(),
+            clean_shutdown: None,
+        }
+    }
+
+    /// On success the previous manifest is durably replaced or, on a full disk, removed: retention must go on there.
+    pub(super) fn write(&mut self, dir: &Path, mut logs: LogEntries) -> Result<()> {
+        // Without the lock, the directory may belong to the next process.
+        let Some(lock) = self.lock.upgrade() else { return Ok(()) };
+        self.absent.retain(|name, _| !logs.contains_key(name));
+        logs.extend(self.absent.clone());
+        self.generation += 1;
+        let manifest = Manifest {
+            cluster_id: self.owner.cluster_id,
+            node_id: self.owner.node_id,
+            directory_id: self.directory_id,
+            series: self.series,
+            generation: self.generation,
+            clean_shutdown: self.clean_shutdown,
+            logs,
+            copies: self.copies.clone(),
+        };
+        let path = dir.join(MANIFEST);
+        let written = fs::replace(&path, &ENVELOPE.seal(&manifest), Durable::Now);
+        match written.and_then(|()| self.write_note(&lock, &dir.join(LOCK))) {
+            Err(error) if error.is_full() => {
+                tracing::warn!(%error, "manifest removed until the disk has room for it");
+                fs::remove_if_exists(&path.with_added_extension("tmp"))?;
+                fs::remove_if_exists(&path)?;
+                fs::sync_dir(dir)
+            }
+            written => written,
+        }
+    }
+
+    fn write_note(&mut self, lock: &File, path: &Path) -> Result<()> {
+        fs::write(lock, path, format_note(self.series, self.generation).as_bytes(), 0)?;
+        if !self.is_series_synced {
+            fs::sync(lock, path)?;
+            self.is_series_synced = true;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec::testing::Golden;
+
+    #[test]
+    fn the_manifest_matches_its_golden_bytes() {
+        let note = format_note(Uuid([1; 16]), 7);
+        Golden::new("log-manifest")
+            .with::<Manifest>("Manifest")
+            .with_bytes("lock-note", "series and generation in .lock", note.as_bytes())
+            .check();
+    }
+}
