@@ -68,6 +68,8 @@ pub(super) fn run(args: ServerArgs) -> Result<(), Failure> {
     let config = Config::load(args.config.as_deref(), &overrides(&args))
         .map_err(|problems| Failure::usage(problems.to_string()))?;
     telemetry::init_logging();
+    #[cfg(not(feature = "simulation"))]
+    crate::quorum::allow_restart();
     runner.run(config).map_err(refused)
 }
 

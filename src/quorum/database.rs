@@ -3,10 +3,10 @@
 #[cfg(test)]
 mod database_test;
 mod files;
+pub(super) mod panics;
 mod staged;
 
 use std::io;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -14,27 +14,13 @@ pub(super) use self::staged::{Batch, Db, Tree};
 
 use crate::types::time;
 
-/// sled's page cache. Entries are read once or twice, soon after they were written.
+/// sled's page cache. It serves only the nodes that are being changed.
 const CACHE_SIZE: u64 = 2 << 20;
 
-/// sled reports some damage by an error and some by a panic. Both are a refusal to start.
+/// sled reports some damage by an error and some by a panic. Both come back as an error.
 pub(super) fn open_database(path: PathBuf) -> io::Result<Db> {
     files::prepare(&path)?;
-    #[cfg(panic = "abort")]
-    {
-        let refusal = super::directory::Error::damaged(&path, "the log cannot be recovered");
-        std::panic::set_hook(Box::new(move |_| {
-            tracing::error!("{refusal}");
-            std::process::exit(1);
-        }));
-    }
-    let opened = catch_unwind(AssertUnwindSafe(|| files::finish(open_sled(&path)?, &path)));
-    #[cfg(panic = "abort")]
-    drop(std::panic::take_hook());
-    match opened {
-        Ok(opened) => opened.map(Db::new),
-        Err(_) => Err(io::Error::other("the log cannot be recovered")),
-    }
+    panics::guard(&path, || files::finish(open_sled(&path)?, &path)).map(Db::new)
 }
 
 fn open_sled(path: &Path) -> io::Result<sled::Db> {

@@ -79,6 +79,8 @@ use crate::types::tasks::{self, JoinHandle, timeout};
 use crate::types::{HostPort, NodeId, RaftNodeId};
 
 pub use config::{QuorumConfig, Timing};
+#[cfg(not(feature = "simulation"))]
+pub(crate) use database::panics::allow_restart;
 pub use directory::MetaDirectory;
 
 /// Why the quorum did not do what it was asked.

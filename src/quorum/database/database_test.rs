@@ -83,44 +83,59 @@ fn reads_see_staged_and_stored_writes() {
         assert_eq!(tree.first().unwrap().map(|it| it.0.to_vec()).as_ref(), model.keys().next());
         assert_eq!(tree.last().unwrap().map(|it| it.0.to_vec()).as_ref(), model.keys().last());
     }
+    database.write_out(|| Ok(())).unwrap();
+    drop((database, tree));
+    assert_eq!(content(&open(directory.path()).1), model);
 }
 
-/// Appends and purges make sled reuse its segments; each page written since the last sync is then kept or lost.
+/// What a power loss leaves: each page written since the last sync is kept or lost.
+fn torn(synced: &[u8], written: &[u8], random: &mut Seeded) -> Vec<u8> {
+    const PAGE: usize = 4096;
+    let (mut torn, odds) = (written.to_vec(), [2, 20, 200][random.below(3)]);
+    for (number, page) in torn.chunks_mut(PAGE).enumerate() {
+        if random.below(odds) == 0 {
+            let old = synced.chunks(PAGE).nth(number).unwrap_or_default();
+            let kept = old.len().min(page.len());
+            page.fill(0);
+            page[..kept].copy_from_slice(&old[..kept]);
+        }
+    }
+    torn
+}
+
+fn recovered(file: &[u8]) -> Option<Content> {
+    let crashed = tempfile::tempdir().unwrap();
+    fs::write(crashed.path().join("db"), file).unwrap();
+    Some(content(&open_database(crashed.path().to_owned()).ok()?.open_tree("test").ok()?))
+}
+
+/// Appends and purges make sled reuse its segments. Power fails during each sync.
 #[test]
 fn many_batches_between_two_syncs_survive_power_loss() {
-    const PAGE: usize = 4096;
     let directory = tempfile::tempdir().unwrap();
     let file = || fs::read(directory.path().join("db")).unwrap();
     let (database, tree) = open(directory.path());
     database.write_out(|| Ok(())).unwrap();
-    let (mut before, mut random) = (Content::new(), Seeded(1));
+    let (mut synced, mut random) = (file(), Seeded(1));
     for round in 0..12_u64 {
-        let synced = file();
+        let before = content(&tree);
         for index in round * 200..(round + 1) * 200 {
             tree.insert(&(index + 300).to_be_bytes(), vec![1; 4000]).unwrap();
             tree.remove(&index.to_be_bytes()).unwrap();
         }
+        let states = [Some(before), Some(content(&tree))];
         assert!(synced.starts_with(&file()), "sled wrote without a sync");
-        database.write_out(|| Ok(())).unwrap();
-        // A read can make sled split or merge nodes.
-        let after = content(&tree);
-        database.write_out(|| Ok(())).unwrap();
-        let mut torn = file();
-        let odds = [2, 20, 200][random.below(3)];
-        for (number, page) in torn.chunks_mut(PAGE).enumerate() {
-            if random.below(odds) == 0 {
-                let old = synced.chunks(PAGE).nth(number).unwrap_or_default();
-                let kept = old.len().min(page.len());
-                page.fill(0);
-                page[..kept].copy_from_slice(&old[..kept]);
-            }
-        }
-        let crashed = tempfile::tempdir().unwrap();
-        fs::write(crashed.path().join("db"), torn).unwrap();
-        let found = content(&open(crashed.path()).1);
-        assert!(found == before || found == after, "round {round}: {} keys", found.len());
-        before = after;
+        let sync = || {
+            let written = file();
+            assert!(states.contains(&recovered(&written)), "kill in round {round}");
+            let found = recovered(&torn(&synced, &written, &mut random));
+            assert!(states.contains(&found), "power loss in round {round}");
+            synced = written;
+            Ok(())
+        };
+        database.write_out(sync).unwrap();
     }
+    assert!(recovered(&synced) == Some(content(&tree)));
 }
 
 #[test]

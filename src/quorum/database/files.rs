@@ -10,7 +10,7 @@ use tracing::{info, warn};
 
 use super::open_sled;
 
-const DATA_FILE: &str = "db";
+pub(super) const DATA_FILE: &str = "db";
 const CONFIG_FILE: &str = "conf";
 /// Where the compacted copy is built.
 const COPY_DIRECTORY: &str = "compacting";
@@ -45,11 +45,15 @@ pub(super) fn prepare(path: &Path) -> io::Result<()> {
 
 /// Makes a new database durable, and compacts an old one that is mostly dead space.
 pub(super) fn finish(database: sled::Db, path: &Path) -> io::Result<sled::Db> {
-    let mut live_size = 0;
+    let (data, mut live_size) = (File::open(path.join(DATA_FILE))?, 0);
     for name in database.tree_names() {
         for item in &database.open_tree(name)? {
             let (key, value) = item?;
             live_size += (key.len() + value.len()) as u64;
+            // Reading may have split or merged a node.
+            if database.flush()? > 0 {
+                data.sync_data()?;
+            }
         }
     }
     if live_size == 0 {
@@ -57,7 +61,7 @@ pub(super) fn finish(database: sled::Db, path: &Path) -> io::Result<sled::Db> {
             File::open(new)?.sync_all()?;
         }
     }
-    let size = fs::metadata(path.join(DATA_FILE))?.len();
+    let size = data.metadata()?.len();
     if size <= GROWTH_MAX * live_size + SLACK_SIZE {
         return Ok(database);
     }

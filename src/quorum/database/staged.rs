@@ -1,13 +1,13 @@
-//! Holds writes in memory until the sync thread gives them to sled.
+//! Serves reads from memory, and holds writes until the sync thread gives them to sled.
 //!
-//! sled writes its buffer out at every batch, counts that as durable, and may then reuse the space of what the batch
-//! replaced. So it gets one atomic batch per `fdatasync`. Reads see staged writes at once.
+//! sled counts what it has written as durable, and may then reuse the space of what it replaced. It writes at every batch,
+//! and when a read splits or merges a node. `log_size` bounds the memory.
 //!
-//! Invariant: writes reach sled in order, and leave the stage only after sled has them.
+//! Invariant: writes reach sled in order, and an `fdatasync` follows each operation in which sled wrote.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::ops::{Range, RangeBounds};
+use std::ops::{Bound, Range};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -32,13 +32,13 @@ pub(crate) struct Db {
 struct Stage {
     trees: Vec<sled::Tree>,
     /// Oldest first, each with its position in `trees`.
-    writes: VecDeque<(usize, Arc<Changes>)>,
+    writes: VecDeque<(usize, Changes)>,
 }
 
 /// One key space of the database.
 #[derive(Debug)]
 pub(crate) struct Tree {
-    sled: sled::Tree,
+    items: Arc<Mutex<BTreeMap<IVec, IVec>>>,
     position: usize,
     stage: Arc<Mutex<Stage>>,
 }
@@ -65,16 +65,17 @@ impl Db {
     /// Call it once per name.
     pub(crate) fn open_tree(&self, name: &str) -> sled::Result<Tree> {
         let sled = self.sled.open_tree(name)?;
+        let items = Arc::new(Mutex::new(sled.iter().collect::<sled::Result<_>>()?));
         let mut stage = self.stage.lock();
-        stage.trees.push(sled.clone());
-        Ok(Tree { sled, position: stage.trees.len() - 1, stage: self.stage.clone() })
+        stage.trees.push(sled);
+        Ok(Tree { items, position: stage.trees.len() - 1, stage: self.stage.clone() })
     }
 
     /// Writes everything staged so far to sled's file, and calls `sync` after each round. For one thread only.
     pub(crate) fn write_out(&self, mut sync: impl FnMut() -> io::Result<()>) -> io::Result<()> {
         let (trees, mut writes) = {
-            let stage = self.stage.lock();
-            (stage.trees.clone(), stage.writes.clone())
+            let mut stage = self.stage.lock();
+            (stage.trees.clone(), std::mem::take(&mut stage.writes))
         };
         loop {
             let (mut round, mut keys) = (Vec::new(), 0);
@@ -84,11 +85,19 @@ impl Db {
                 keys += write.1.len();
                 round.push(write);
             }
+            // A transaction reads its keys before its atomic part begins, so those reads must find nothing to do.
+            for (position, changes) in &round {
+                for key in changes.keys() {
+                    trees[*position].get(key)?;
+                    if self.sled.flush()? > 0 {
+                        sync()?;
+                    }
+                }
+            }
             if keys > 0 {
                 apply(&trees, &round)?;
             }
             self.sled.flush()?;
-            self.stage.lock().writes.drain(..round.len());
             sync()?;
             if writes.is_empty() {
                 return Ok(());
@@ -97,10 +106,10 @@ impl Db {
     }
 }
 
-fn apply(trees: &[sled::Tree], round: &[(usize, Arc<Changes>)]) -> sled::Result<()> {
+fn apply(trees: &[sled::Tree], round: &[(usize, Changes)]) -> sled::Result<()> {
     let applied = trees.transaction(|trees| -> ConflictableTransactionResult<(), sled::Error> {
         for (position, changes) in round {
-            for (key, value) in changes.iter() {
+            for (key, value) in changes {
                 match value {
                     Some(value) => trees[*position].insert(key, value)?,
                     None => trees[*position].remove(key)?,
@@ -114,7 +123,14 @@ fn apply(trees: &[sled::Tree], round: &[(usize, Arc<Changes>)]) -> sled::Result<
 
 impl Tree {
     pub(crate) fn apply_batch(&self, batch: Batch) -> sled::Result<()> {
-        self.stage.lock().writes.push_back((self.position, Arc::new(batch.0)));
+        let mut items = self.items.lock();
+        for (key, value) in &batch.0 {
+            match value {
+                Some(value) => items.insert(key.clone(), value.clone()),
+                None => items.remove(key),
+            };
+        }
+        self.stage.lock().writes.push_back((self.position, batch.0));
         Ok(())
     }
 
@@ -127,60 +143,33 @@ impl Tree {
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> sled::Result<Option<IVec>> {
-        match self.staged(IVec::from(key)..=IVec::from(key)).pop_first() {
-            Some((_, value)) => Ok(value),
-            None => self.sled.get(key),
-        }
+        Ok(self.items.lock().get(&IVec::from(key)).cloned())
     }
 
     pub(crate) fn range<K: AsRef<[u8]>>(
         &self,
         range: Range<K>,
     ) -> impl Iterator<Item = sled::Result<Item>> + use<K> {
-        let staged = self.staged(IVec::from(range.start.as_ref())..IVec::from(range.end.as_ref()));
-        merge(staged.into_iter(), self.sled.range(range), IVec::lt)
+        let items = self.items.clone();
+        let mut from = Bound::Included(IVec::from(range.start.as_ref()));
+        let to = Bound::Excluded(IVec::from(range.end.as_ref()));
+        std::iter::from_fn(move || {
+            let item =
+                items.lock().range::<IVec, _>((from.as_ref(), to.as_ref())).next().map(owned)?;
+            from = Bound::Excluded(item.0.clone());
+            Some(Ok(item))
+        })
     }
 
     pub(crate) fn first(&self) -> sled::Result<Option<Item>> {
-        merge(self.staged(..).into_iter(), self.sled.iter(), IVec::lt).next().transpose()
+        Ok(self.items.lock().first_key_value().map(owned))
     }
 
     pub(crate) fn last(&self) -> sled::Result<Option<Item>> {
-        let staged = self.staged(..).into_iter().rev();
-        merge(staged, self.sled.iter().rev(), IVec::gt).next().transpose()
-    }
-
-    /// Call it before reading sled, or a write that moves there in between is missed.
-    fn staged(&self, range: impl RangeBounds<IVec> + Clone) -> Changes {
-        let stage = self.stage.lock();
-        let own = stage.writes.iter().filter(|(position, _)| *position == self.position);
-        let mut merged = Changes::new();
-        for (key, value) in own.flat_map(|(_, changes)| changes.range(range.clone())) {
-            merged.insert(key.clone(), value.clone());
-        }
-        merged
+        Ok(self.items.lock().last_key_value().map(owned))
     }
 }
 
-/// Lays staged changes over stored items. Both are sorted by `precedes`.
-fn merge(
-    staged: impl Iterator<Item = (IVec, Option<IVec>)>,
-    stored: impl Iterator<Item = sled::Result<Item>>,
-    precedes: fn(&IVec, &IVec) -> bool,
-) -> impl Iterator<Item = sled::Result<Item>> {
-    let (mut staged, mut stored) = (staged.peekable(), stored.peekable());
-    std::iter::from_fn(move || {
-        loop {
-            let Some((changed, _)) = staged.peek() else { return stored.next() };
-            match stored.peek() {
-                Some(Ok((key, _))) if key == changed => drop(stored.next()),
-                Some(Ok((key, _))) if precedes(key, changed) => return stored.next(),
-                Some(Err(_)) => return stored.next(),
-                Some(Ok(_)) | None => {}
-            }
-            if let (key, Some(value)) = staged.next()? {
-                return Some(Ok((key, value)));
-            }
-        }
-    })
+fn owned((key, value): (&IVec, &IVec)) -> Item {
+    (key.clone(), value.clone())
 }
