@@ -65,23 +65,35 @@ impl Broker {
         protocol: TransactionProtocol,
     ) -> Option<impl Future<Output = Enlisting> + Send + 'static + use<>> {
         let image = self.image();
+        let mut refused = Vec::new();
         let unverified = batches.iter().enumerate().filter_map(|(index, (at, batch))| {
             let header = BatchHeader::parse(batch).ok().filter(BatchHeader::is_transactional)?;
             let topic = image.topic_by_id(at.topic_id)?.name.clone();
             let producer = Producer { id: header.producer_id, epoch: header.producer_epoch };
             let sequence = header.base_sequence;
-            // What is not led here is refused when it is to be appended.
-            let guard = self.guard(*at, producer, sequence, protocol).ok()??;
+            let begun = self.find_partition(*at).and_then(|replica| {
+                let bumps_epochs = protocol == TransactionProtocol::Implicit;
+                replica.begin_verification((producer.id, producer.epoch), sequence, bumps_epochs)
+            });
+            // The refusal stands. If this broker leads by the time of the append, an unverified batch would fail there
+            // with INVALID_TXN_STATE, which is fatal to the producer.
+            let guard = begun.map_err(|error| refused.push((index, error))).ok()??;
             let partition = TopicPartition { topic, partition: at.partition };
             let guard = Some(guard);
             Some(Unverified { index, producer, sequence, at: *at, partition, guard })
         });
         let unverified: Vec<_> = unverified.collect();
-        if unverified.is_empty() {
+        if unverified.is_empty() && refused.is_empty() {
             return None;
         }
         let (broker, count) = (self.clone(), batches.len());
-        Some(async move { broker.enlist_all(id, unverified, count, protocol).await })
+        Some(async move {
+            let mut results = broker.enlist_all(id, unverified, count, protocol).await;
+            for (index, error) in refused {
+                results[index] = Err(error);
+            }
+            results
+        })
     }
 
     fn guard(
@@ -106,7 +118,7 @@ impl Broker {
         protocol: TransactionProtocol,
     ) -> Enlisting {
         let mut results: Enlisting = (0..count).map(|_| Ok(None)).collect();
-        let producer = unverified[0].producer;
+        let Some(producer) = unverified.first().map(|it| it.producer) else { return results };
         let is_one = unverified.iter().all(|it| it.producer == producer);
         let codes = if is_one {
             self.ask_coordinator(id, producer, &mut unverified, protocol).await

@@ -232,6 +232,20 @@ async fn in_sync(nodes: &Nodes) {
     .await;
 }
 
+#[tokio::test]
+async fn a_batch_that_arrives_just_before_leadership_gets_a_retriable_error() {
+    let (nodes, topic_id) = cluster().await;
+    let client = Client::begin(&nodes, topic_id, "early", EPOCH_BUMP_FROM).await;
+    let leader = nodes.leader(client.at(0));
+    let follower = nodes.brokers().find(|it| it.node_id() != leader).expect("there are three");
+    let entries = vec![(client.at(0), client.batch(0, "a"))];
+    let enlisting = follower.enlist(client.id.clone(), &entries, client.protocol());
+    let enlisting = enlisting.expect("it must not be appended unverified").await;
+    let leader = living(&nodes, leader).expect("it runs");
+    let results = leader.produce_enlisted(entries, enlisting, -1, LONG).await;
+    assert_eq!(results[0].as_ref().expect_err("refused").code, ErrorCode::NotLeaderOrFollower);
+}
+
 /// G10, G11, G12: one death at each step of a transaction, of its coordinator and of a leader.
 #[tokio::test]
 async fn a_death_at_any_step_leaves_all_or_nothing() {
