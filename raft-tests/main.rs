@@ -10,5 +10,6 @@ mod failures;
 mod formation;
 mod invariants;
 mod membership;
+mod rollback;
 mod snapshot;
 mod storage;

@@ -12,6 +12,7 @@
 
 mod control_thread;
 mod descriptors;
+mod repair;
 #[cfg(test)]
 mod restart_test;
 mod signals;
@@ -96,8 +97,8 @@ impl Node {
         Ok(started.expect("only a cancelled start gives no node"))
     }
 
-    /// As [`Node::start`]. `None` if `cancelled` completes before this node has found its cluster.
-    fn start_unless(config: Config, cancelled: impl Future) -> Result<Option<Self>, Error> {
+    /// One attempt of [`Node::start_unless`].
+    fn start_once(config: Config, cancelled: impl Future) -> Result<Option<Self>, Error> {
         let sizing = config.sizing().map_err(io::Error::other)?;
         let connections = Connections::of_process(config.connections_max);
         let listeners = Listeners::bind(&config)?;
@@ -409,6 +410,7 @@ impl admin::Node for Parts {
     }
 
     fn readiness(&self) -> Result<(), String> {
+        self.quorum.obstacle().map_or(Ok(()), Err)?;
         self.broker().map_err(|refusal| refusal.message)?.readiness()
     }
 
@@ -431,7 +433,8 @@ impl Parts {
     fn broker(&self) -> Result<&Arc<Broker>, Refusal> {
         const STARTING: &str = "this node is starting: it waits for the other initial voters";
         self.broker.get().ok_or_else(|| {
-            let why = self.recovery.describe().unwrap_or_else(|| STARTING.to_owned());
+            let why = self.quorum.obstacle().or_else(|| self.recovery.describe());
+            let why = why.unwrap_or_else(|| STARTING.to_owned());
             Refusal::new(ErrorCode::LeaderNotAvailable, why)
         })
     }
@@ -460,7 +463,9 @@ impl PeerService for Parts {
         })
     }
 
-    fn on_connected(&self, _: NodeHello) {}
+    fn on_connected(&self, node: NodeHello) {
+        self.quorum.on_peer_connected(node);
+    }
 
     fn on_disconnected(&self, node: NodeHello) {
         self.quorum.on_peer_lost(node);

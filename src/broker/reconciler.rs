@@ -369,7 +369,7 @@ impl Reconciler {
             image.partition(*id).is_some_and(|partition| partition.replicas.contains(&me))
         };
         for (id, log) in self.recovered.extract_if(|id, _| !is_held(image, id)) {
-            if is_held(&before, &id) {
+            if is_held(&before, &id) && self.identity.trusts_stored_metadata() {
                 info!(partition = %log.name(), "deleted a replica that was taken away meanwhile");
                 self.logs.delete(&log);
             } else {

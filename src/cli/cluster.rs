@@ -4,6 +4,7 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::broker;
+use super::clone::{self, CloneArgs};
 use super::connect::{Connect, OUTDATED, is_current};
 use super::error::Failure;
 use super::output::{count, table};
@@ -32,11 +33,15 @@ enum ClusterCommand {
     /// Follow a rolling upgrade, and finalize it
     #[command(subcommand)]
     Upgrade(UpgradeCommand),
+    /// Make stopped copies of nodes an independent cluster, with a new id and new addresses
+    Clone(CloneArgs),
 }
 
 pub(super) async fn run(args: ClusterArgs) -> Result<(), Failure> {
-    if let ClusterCommand::Upgrade(command) = args.command {
-        return upgrade::run(&args.connect, command).await;
+    match args.command {
+        ClusterCommand::Upgrade(command) => return upgrade::run(&args.connect, command).await,
+        ClusterCommand::Clone(copy) => return clone::run(&args.connect, &copy).await,
+        ClusterCommand::Status => {}
     }
     let admin = args.connect.client().await?.admin();
     let is_outdated = !is_current(&admin).await;

@@ -8,6 +8,7 @@
 mod broker;
 mod chaos;
 mod check;
+mod clone;
 mod cluster;
 mod configs;
 mod connect;
@@ -26,6 +27,7 @@ mod partition;
 mod produce;
 mod quorum;
 mod report_html;
+mod reset;
 mod server;
 mod topic;
 mod trim;

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::connect::{Connect, warn_if_outdated};
 use super::error::Failure;
 use super::output::{count, nodes, say, table};
+use super::reset::{self, ResetArgs};
 use crate::controller::ControllerRequest;
 use crate::protocol::native::{QuorumMember, QuorumStatus};
 use crate::quorum::recover::{self, Survivor};
@@ -44,6 +45,8 @@ enum QuorumCommand {
         #[arg(long)]
         dry_run: bool,
     },
+    /// Set the metadata of a stopped node aside, so that it rejoins the other voters with its partition logs
+    Reset(ResetArgs),
     /// Make another voter the active controller
     #[command(after_help = "Example:\n  kontiki quorum transfer 3")]
     Transfer { node: i32 },
@@ -53,9 +56,12 @@ pub(super) async fn run(args: QuorumArgs) -> Result<(), Failure> {
     if let QuorumCommand::Recover { dir, dry_run } = &args.command {
         return recover(&args.connect, dir, *dry_run).await;
     }
+    if let QuorumCommand::Reset(node) = &args.command {
+        return reset::run(&args.connect, node);
+    }
     let admin = args.connect.client().await?.admin();
     let request = match args.command {
-        QuorumCommand::Status | QuorumCommand::Recover { .. } => None,
+        QuorumCommand::Status | QuorumCommand::Recover { .. } | QuorumCommand::Reset(_) => None,
         QuorumCommand::Add { node } => Some(ControllerRequest::AddVoter { node_id: NodeId(node) }),
         QuorumCommand::Remove { node } => {
             Some(ControllerRequest::RemoveVoter { node_id: NodeId(node) })

@@ -1,7 +1,7 @@
 //! Who this process is, in every handshake.
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use crate::protocol::native::{Hello, HelloReply, NodeHello, Purpose, Refused};
 use crate::types::{BrokerEpoch, ClusterId, DirectoryId, IncarnationId, NodeId, random};
@@ -18,6 +18,7 @@ pub struct Identity {
     pub incarnation: IncarnationId,
     cluster_id: OnceLock<ClusterId>,
     broker_epoch: AtomicI64,
+    trusts_stored_metadata: AtomicBool,
 }
 
 impl Identity {
@@ -29,6 +30,7 @@ impl Identity {
             incarnation: random::uuid(),
             cluster_id: cluster_id.map(OnceLock::from).unwrap_or_default(),
             broker_epoch: AtomicI64::new(BrokerEpoch::NONE.0),
+            trusts_stored_metadata: AtomicBool::new(true),
         }
     }
 
@@ -49,6 +51,16 @@ impl Identity {
 
     pub fn set_broker_epoch(&self, broker_epoch: BrokerEpoch) {
         self.broker_epoch.store(broker_epoch.0, Ordering::Release);
+    }
+
+    /// Whether the quorum's history includes the metadata that this process found on disk. If not, a replica that only
+    /// that metadata lists was not necessarily deleted. Settled before the broker registers.
+    pub(crate) fn trusts_stored_metadata(&self) -> bool {
+        self.trusts_stored_metadata.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn distrust_stored_metadata(&self) {
+        self.trusts_stored_metadata.store(false, Ordering::Release);
     }
 
     pub(super) fn hello(&self, purpose: Purpose) -> Hello {

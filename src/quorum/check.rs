@@ -6,7 +6,9 @@ use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::Path;
 
-use super::directory::{Error, LOCK_FILE, LOG_DIRECTORY, SNAPSHOT_DIRECTORY, read_identity};
+use super::directory::{
+    Error, LOCK_FILE, LOG_DIRECTORY, SNAPSHOT_DIRECTORY, read_identity, required_format_level,
+};
 use super::log_store::LogStore;
 use super::snapshot_store::SnapshotStore;
 use crate::types::{ClusterId, NodeId};
@@ -73,12 +75,30 @@ pub fn check(path: &Path, scratch: &Path) -> Result<Checked, Error> {
     let store = LogStore::open(&copies.0).map_err(original)?;
     let last = store.check().map_err(|error| damaged(LOG_DIRECTORY, &error))?;
     let snapshots = SnapshotStore::open(&copies.1).map_err(original)?;
-    if store.purged() > snapshots.last() {
-        return Err(damaged(SNAPSHOT_DIRECTORY, &"the log begins after the last snapshot"));
-    }
+    check_parts_match(path, &store, &snapshots)?;
     checked.last_index = last;
     checked.snapshot_index = snapshots.last().map(|last| last.index);
     Ok(checked)
+}
+
+/// Finds a log or a snapshot that is sound by itself, but older than the rest of the directory at `path`.
+pub(super) fn check_parts_match(
+    path: &Path,
+    log: &LogStore,
+    snapshots: &SnapshotStore,
+) -> Result<(), Error> {
+    let damaged = |part: &str, reason: &str| Err(Error::damaged(&path.join(part), reason));
+    if log.purged() > snapshots.last() {
+        return damaged(SNAPSHOT_DIRECTORY, "the log begins after the last snapshot");
+    }
+    let term = log.vote().map(|vote| vote.leader_id.term);
+    if term < snapshots.last().map(|last| last.committed_leader_id().term) {
+        return damaged(LOG_DIRECTORY, "the log is older than the snapshot");
+    }
+    if term.is_none() && required_format_level(path) > 1 {
+        return damaged(LOG_DIRECTORY, "the log is empty, although this node has applied entries");
+    }
+    Ok(())
 }
 
 fn copy(from: &Path, to: &Path) -> io::Result<()> {

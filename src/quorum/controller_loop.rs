@@ -21,6 +21,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tracing::{debug, error, info};
 
 use super::Timing;
+use super::contacts::Contacts;
 use super::evidence::{Patience, log_elections};
 use super::formats::log_readers;
 use super::network::Members;
@@ -32,7 +33,7 @@ use crate::controller::{
     DecisionRequest, Liveness, LivenessConfig, PendingReply, ProbeVerdict, Refusal, Turn,
     heartbeat_reply,
 };
-use crate::metadata::MetadataImage;
+use crate::metadata::{MetadataImage, RegisterBrokerRecord};
 use crate::net::{BoxFuture, Identity};
 use crate::protocol::native::NodeHello;
 use crate::types::probes::{mark, mutated};
@@ -75,6 +76,7 @@ pub(super) struct Tools {
     pub(super) images: watch::Receiver<Arc<MetadataImage>>,
     pub(super) transport: Transport,
     pub(super) identity: Arc<Identity>,
+    pub(super) contacts: Arc<Contacts>,
     pub(super) events: mpsc::WeakSender<Event>,
     pub(super) liveness: LivenessConfig,
     pub(super) timing: Timing,
@@ -299,7 +301,11 @@ impl ControllerLoop {
             }
             Event::Probed { node_id, incarnation, verdict } => {
                 debug!(%node_id, ?verdict, "probed");
-                if verdict == ProbeVerdict::Dead {
+                let is_heard = self.is_heard_from(node_id, incarnation);
+                let verdict = if is_heard { ProbeVerdict::Alive } else { verdict };
+                // The end of a copy says nothing about its original.
+                let is_copy = self.tools.contacts.rival_silence(node_id, incarnation).is_some();
+                if verdict == ProbeVerdict::Dead && !is_copy {
                     self.succeed(node_id);
                 }
                 let now = self.now();
@@ -308,6 +314,12 @@ impl ControllerLoop {
                 self.execute(effects);
             }
         }
+    }
+
+    /// Whether that process is this one, or is connected and sending. This outranks any probe.
+    fn is_heard_from(&self, node_id: NodeId, incarnation: IncarnationId) -> bool {
+        incarnation == self.tools.identity.incarnation
+            || self.tools.contacts.is_connected(node_id, incarnation)
     }
 
     fn on_call(&mut self, mut call: ControllerCall, answering: Answering) {
@@ -344,13 +356,14 @@ impl ControllerLoop {
                     self.enqueue(DecisionRequest::Call(call), Some(answering));
                     return;
                 };
-                let probe = self
-                    .probe(predecessor.registration.node_id, predecessor.registration.incarnation);
+                let RegisterBrokerRecord { node_id, incarnation, .. } = predecessor.registration;
+                let probe = self.probe(node_id, incarnation);
+                let is_heard = self.is_heard_from(node_id, incarnation);
                 let events = self.tools.events.clone();
                 tasks::spawn(async move {
                     let verdict = probe.await;
                     if let ControllerRequest::RegisterBroker(request) = &mut call.request {
-                        request.supersede = verdict == ProbeVerdict::Dead;
+                        request.supersede = verdict == ProbeVerdict::Dead && !is_heard;
                     }
                     if let Some(events) = events.upgrade() {
                         // A loop that is gone answers nobody; the caller sees its answer dropped.

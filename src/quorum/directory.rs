@@ -8,12 +8,14 @@
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Write};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::reserve;
+use super::marker::Marker;
+use super::{reserve, set_aside};
 use crate::codec::{self, Envelope};
 use crate::metadata::FORMAT_LEVEL_MAX;
 use crate::protocol::native::FormedCluster;
@@ -25,7 +27,7 @@ const IDENTITY: Envelope =
 /// The same layout. Its version is the format level that a binary must support to use the directory.
 const NEWEST_IDENTITY: Envelope = Envelope { version: FORMAT_LEVEL_MAX.unsigned_abs(), ..IDENTITY };
 
-const IDENTITY_FILE: &str = "identity";
+pub(super) const IDENTITY_FILE: &str = "identity";
 pub(super) const LOCK_FILE: &str = "lock";
 /// Where the log store lives.
 pub(super) const LOG_DIRECTORY: &str = "log";
@@ -52,8 +54,9 @@ pub enum Error {
     Foreign { path: PathBuf, found: String },
     #[error(
         "{path} has lost {missing}: this node is a member of cluster {cluster_id} and must not take part with an \
-         emptied log, because what it once acknowledged could be lost; restore the directory, or empty it wholly: then \
-         the node joins with a new disk, and takes its old place when it has caught up"
+         emptied log, because what it once acknowledged could be lost; if the log is on a volume, mount it; otherwise \
+         run `kontiki quorum reset {}`: the node then rejoins the other voters and keeps its partition logs",
+        path.parent().unwrap_or(path).display()
     )]
     Emptied { path: PathBuf, missing: &'static str, cluster_id: ClusterId },
     #[error(
@@ -65,7 +68,8 @@ pub enum Error {
     /// The log store or a snapshot cannot be read.
     #[error(
         "{path} is damaged ({reason}); this node must not take part with a part of its log: restore the metadata \
-         directory as it was, or empty it wholly: then the node joins with a new disk"
+         directory as it was, or, if the other voters are running, run `kontiki quorum reset` on the data directory: \
+         the node then rejoins them and keeps its partition logs"
     )]
     Damaged { path: PathBuf, reason: String },
 }
@@ -101,7 +105,7 @@ impl MetaDirectory {
     pub fn open_or_format(path: impl Into<PathBuf>, node_id: NodeId) -> Result<Self, Error> {
         let path = path.into();
         let io_error = |source| Error::Io { path: path.clone(), source };
-        fs::create_dir_all(&path).map_err(io_error)?;
+        create_durably(&path).map_err(io_error)?;
         let lock = File::options()
             .create(true)
             .truncate(false)
@@ -112,6 +116,10 @@ impl MetaDirectory {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => return Err(Error::Locked { path }),
             Err(TryLockError::Error(source)) => return Err(Error::Io { path, source }),
+        }
+        if Marker::Cloning.is_set(&path) {
+            let reason = "`kontiki cluster clone` was interrupted; run it again";
+            return Err(io_error(io::Error::other(reason)));
         }
         // Before anything is opened: the log store writes when it is opened, and may be damaged where it cannot.
         let mut free = reserve::free(&path).map_err(io_error)?;
@@ -130,6 +138,7 @@ impl MetaDirectory {
         }
         if let Some(cluster) = &stored.cluster
             && !path.join(LOG_DIRECTORY).join("db").exists()
+            && !Marker::Diverged.is_set(&path)
         {
             let cluster_id = cluster.cluster_id;
             return Err(Error::Emptied { path, missing: "its log", cluster_id });
@@ -199,6 +208,12 @@ fn decode_identity(bytes: &[u8]) -> Result<Stored, codec::Error> {
     codec::decode(IDENTITY.what, body, IDENTITY.size_max)
 }
 
+/// The version of the identity file. It is raised only after entries of the metadata log were applied.
+pub(super) fn required_format_level(path: &Path) -> u16 {
+    let bytes = fs::read(path.join(IDENTITY_FILE)).unwrap_or_default();
+    NEWEST_IDENTITY.open_versioned(&bytes).map_or(IDENTITY.version, |(version, _)| version)
+}
+
 /// Raises the version of the identity file to `level`, so that an older binary stops before it opens anything else.
 pub(super) fn require_format_level(path: &Path, level: i16) -> io::Result<()> {
     let bytes = fs::read(path.join(IDENTITY_FILE))?;
@@ -212,10 +227,14 @@ pub(super) fn require_format_level(path: &Path, level: i16) -> io::Result<()> {
 
 fn format(path: &Path, node_id: NodeId) -> Result<Stored, Error> {
     let io_error = |source| Error::Io { path: path.to_owned(), source };
+    let was_reset = set_aside::exists(path);
     for entry in fs::read_dir(path).map_err(io_error)? {
         let name = entry.map_err(io_error)?.file_name();
         // A crash during an earlier formatting leaves the temporary file behind.
-        if name != LOCK_FILE && name != temporary(IDENTITY_FILE).as_str() {
+        let is_harmless =
+            [LOCK_FILE, "lost+found", &temporary(IDENTITY_FILE)].iter().any(|it| name == **it)
+                || (was_reset && name != LOG_DIRECTORY && name != SNAPSHOT_DIRECTORY);
+        if !is_harmless {
             let found = name.to_string_lossy().into_owned();
             return Err(Error::Foreign { path: path.to_owned(), found });
         }
@@ -225,9 +244,30 @@ fn format(path: &Path, node_id: NodeId) -> Result<Stored, Error> {
     Ok(stored)
 }
 
-fn write(path: &Path, stored: &Stored) -> Result<(), Error> {
-    write_durably(path, IDENTITY_FILE, &IDENTITY.seal(stored))
+pub(super) fn write(path: &Path, stored: &Stored) -> Result<(), Error> {
+    let version = required_format_level(path);
+    write_durably(path, IDENTITY_FILE, &Envelope { version, ..IDENTITY }.seal(stored))
         .map_err(|source| Error::Io { path: path.join(IDENTITY_FILE), source })
+}
+
+/// Creates the directory and its missing parents. Until it is formatted, each start syncs the directories that hold
+/// their names: an earlier start may have ended between the two steps.
+fn create_durably(path: &Path) -> io::Result<()> {
+    fs::create_dir_all(path)?;
+    if path.join(IDENTITY_FILE).exists() {
+        return Ok(());
+    }
+    let path = path.canonicalize()?;
+    let device = path.metadata()?.dev();
+    for parent in path.ancestors().skip(1) {
+        match File::open(parent) {
+            Ok(parent) if parent.metadata()?.dev() == device => parent.sync_all()?,
+            Err(error) if error.kind() != io::ErrorKind::PermissionDenied => return Err(error),
+            // This node created nothing above a mount point or an unreadable directory.
+            Ok(_) | Err(_) => break,
+        }
+    }
+    Ok(())
 }
 
 fn temporary(name: &str) -> String {

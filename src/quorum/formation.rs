@@ -18,8 +18,10 @@ use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
 use tracing::{debug, info};
 
+use super::engine::spawn_until;
 use super::raft::Member;
-use super::{Error, Inner};
+use super::{Error, Inner, set_aside};
+use crate::metadata::MetadataImage;
 use crate::net;
 use crate::protocol::native::{
     FormReply, FormRequest, FormedCluster, FormedVoter, JoinReply, JoinRequest, Kind, Refused,
@@ -39,42 +41,65 @@ impl Inner {
     ) -> Result<(), Error> {
         let seeds = self.checked_seeds(seeds)?;
         *self.seeds.lock() = seeds.clone();
-        while self.directory.cluster().is_none() {
+        self.gate.on_seeds();
+        let registered = self.images.borrow().broker(self.identity.node_id).cloned();
+        let has_moved = registered.is_some_and(|it| it.registration.endpoints.peer != self.peer);
+        while self.config.directory.cluster().is_none() {
             self.form(&seeds).await?;
-            if self.directory.cluster().is_none() {
+            if self.config.directory.cluster().is_none() {
                 tasks::sleep(RETRY).await;
             }
         }
-        let cluster = self.directory.cluster().expect("known since the loop above");
+        let cluster = self.config.directory.cluster().expect("known since the loop above");
         self.identity.set_cluster_id(cluster.cluster_id);
         let is_voter = cluster.voters.iter().any(|voter| self.is_me(voter));
-        if is_voter && self.decides(&cluster.voters) {
+        self.gate.wait_for(|gate| gate.follows).await;
+        let is_forming =
+            !self.gate.state().cluster_has_log && !set_aside::exists(self.config.directory.path());
+        // A cluster that has grown from this node alone was initialised long ago.
+        let has_grown = cluster.voters.len() == 1 && seeds.len() > 1;
+        if is_voter && is_forming && !has_grown && self.decides(&cluster.voters) {
             self.initialize(&cluster).await?;
         }
         let mut told = None;
         loop {
             match self.membership_of_me() {
-                Some(member) if member.peer == self.peer => {
-                    let confirmed = confirm(Arc::downgrade(self), cluster, seeds);
-                    let mut stop = self.stopping.subscribe();
-                    self.tasks.lock().push(tasks::spawn(async move {
-                        tokio::select! {
-                            biased; // Either ends it.
-                            _ = stop.wait_for(|stop| *stop) => {}
-                            () = confirmed => {}
-                        }
-                    }));
-                    return Ok(());
-                }
+                Some(member) if member.peer == self.peer => break,
                 // A voter waits to be called by the one that initialises; only a changed address makes it ask.
-                None if is_voter => {}
+                None if is_voter && !self.gate.state().cluster_has_log => {}
                 // Nobody may lead at the moment, and whoever does later would look for this node elsewhere.
                 Some(_) | None => {
+                    self.gate.wait_for(|gate| gate.may_join).await;
                     self.join(&cluster, &seeds, &mut told).await?;
                 }
             }
             tasks::sleep(RETRY).await;
         }
+        self.gate.update(|gate| gate.relocations.clear());
+        let confirming = confirm(Arc::downgrade(self), cluster, seeds);
+        self.tasks.lock().push(spawn_until(&self.stopping, confirming));
+        if has_moved {
+            self.outlast_former_addresses().await;
+        }
+        Ok(())
+    }
+
+    /// Waits until brokers that are registered at addresses they have left are fenced. Until then, this node would send
+    /// clients there, where the original of a cloned cluster may be running.
+    async fn outlast_former_addresses(&self) {
+        self.gate.wait_for(|gate| gate.is_confirmed).await;
+        let is_current = |image: &Arc<MetadataImage>| {
+            let members = self.raft.server_metrics().borrow_watched().membership_config.clone();
+            image.brokers.iter().all(|(node_id, broker)| {
+                let peer = &broker.registration.endpoints.peer;
+                broker.fenced
+                    || *node_id == self.identity.node_id
+                    || members.nodes().any(|(_, it)| it.node_id == *node_id && it.peer == *peer)
+            })
+        };
+        // Sessions end long before this, unless the controller is starved.
+        let patience = 20 * self.config.broker_session;
+        let _ = tasks::timeout(patience, self.images.clone().wait_for(is_current)).await;
     }
 
     fn checked_seeds(
@@ -133,8 +158,16 @@ impl Inner {
         voters.sort_by_key(|voter| voter.node_id);
         let is_decider = seeds.contains_key(&me) && self.decides(&voters) && !missing;
         // Somebody may have told this node meanwhile.
-        if !is_decider || self.directory.cluster().is_some() {
+        if !is_decider || self.config.directory.cluster().is_some() {
             return Ok(());
+        }
+        let path = self.config.directory.path();
+        if set_aside::exists(path) {
+            return Err(Error::Formation(format!(
+                "the metadata in {} was set aside, and no node in --peers belongs to a cluster to rejoin; list the \
+                 running nodes in --peers, or move the files back from the newest set-aside directory",
+                path.display()
+            )));
         }
         let cluster = FormedCluster { cluster_id: random::uuid(), voters };
         info!(cluster_id = %cluster.cluster_id, "forming a cluster");
@@ -143,7 +176,7 @@ impl Inner {
 
     fn adopt(&self, cluster: &FormedCluster) -> Result<(), Error> {
         // On disk first: from then on this node answers for that cluster.
-        self.directory.set_cluster(cluster)?;
+        self.config.directory.set_cluster(cluster)?;
         self.identity.set_cluster_id(cluster.cluster_id);
         Ok(())
     }
@@ -204,7 +237,7 @@ impl Inner {
     /// Answers [`FormRequest`]. May be asked before this node knows its own list of peers.
     pub(super) fn on_form(&self, request: &FormRequest) -> Result<FormReply, WireError> {
         let failed = |error: Error| WireError::Failed(error.to_string());
-        if let (None, Some(decided)) = (self.directory.cluster(), &request.decided) {
+        if let (None, Some(decided)) = (self.config.directory.cluster(), &request.decided) {
             let expected: BTreeSet<NodeId> = self.seeds.lock().keys().copied().collect();
             let named: BTreeSet<NodeId> = decided.voters.iter().map(|v| v.node_id).collect();
             if !expected.is_empty() && expected != named {
@@ -221,7 +254,7 @@ impl Inner {
         Ok(FormReply {
             node_id: self.identity.node_id,
             directory_id: self.identity.directory_id,
-            cluster: self.directory.cluster(),
+            cluster: self.config.directory.cluster(),
         })
     }
 
@@ -292,16 +325,18 @@ impl Inner {
         if let Ok(Ok(JoinReply::Joined)) = here {
             return Ok(true);
         }
-        let voters = cluster.voters.iter().map(|voter| &voter.peer);
-        let mut addresses: Vec<HostPort> = voters
-            .chain(seeds.values())
-            .filter(|address| **address != self.peer)
-            .cloned()
-            .collect();
-        addresses.reverse();
+        let mut addresses: Vec<HostPort> = self.gate.state().answering.into_iter().collect();
+        addresses.extend(seeds.values().rev().cloned());
+        // A last resort: another copy of this cluster may run where it was formed.
+        let members = self.raft.server_metrics().borrow_watched().membership_config.clone();
+        let mut listed: Vec<_> = members.nodes().map(|(_, member)| member.peer.clone()).collect();
+        if listed.is_empty() {
+            listed.extend(cluster.voters.iter().map(|voter| voter.peer.clone()));
+        }
         let (mut asked, mut is_answered) = (BTreeSet::new(), false);
-        while let Some(address) = addresses.pop() {
-            if !asked.insert(address.clone()) {
+        while let Some(address) = addresses.pop().or_else(|| listed.pop().filter(|_| !is_answered))
+        {
+            if address == self.peer || !asked.insert(address.clone()) {
                 continue;
             }
             let call = self.transport.call::<_, JoinReply>(
@@ -338,7 +373,10 @@ impl Inner {
 /// Asks until the active controller has this disk as a member, which is at once unless another one took its place.
 async fn confirm(node: Weak<Inner>, cluster: FormedCluster, seeds: BTreeMap<NodeId, HostPort>) {
     let mut told = None;
-    while let Some(node) = node.upgrade() {
+    let Some(gate) = node.upgrade().map(|node| node.gate.clone()) else { return };
+    loop {
+        gate.wait_for(|gate| gate.may_join).await;
+        let Some(node) = node.upgrade() else { return };
         match node.join(&cluster, &seeds, &mut told).await {
             Ok(true) => return,
             Ok(false) => {}

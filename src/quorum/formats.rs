@@ -49,7 +49,7 @@ impl Inner {
     /// Starts the task that records each finalised level in the metadata directory.
     pub(super) fn record_format_levels(&self) {
         let (mut images, mut stopping) = (self.images.clone(), self.stopping.subscribe());
-        let path = self.directory.path().to_owned();
+        let path = self.config.directory.path().to_owned();
         self.tasks.lock().push(tasks::spawn(async move {
             let mut level = 1;
             loop {

@@ -118,6 +118,11 @@ impl LogStore {
         self.shared.cached.lock().purged
     }
 
+    /// The last durable vote.
+    pub(super) fn vote(&self) -> Option<Vote> {
+        self.shared.cached.lock().vote
+    }
+
     /// Reads every entry. The index of the last one.
     pub(super) fn check(&self) -> io::Result<Option<u64>> {
         let mut last = None;
@@ -133,6 +138,17 @@ impl LogStore {
     /// Adds an entry at the end, durably.
     pub(super) async fn add(&self, entry: &Entry) -> io::Result<()> {
         let mut batch = Batch::default();
+        chunks(entry).into_iter().for_each(|(key, value)| batch.insert(&key, value));
+        self.shared.log.apply_batch(batch).map_err(failed)?;
+        self.synced().await
+    }
+
+    /// Replaces the entry of the same index, atomically and durably. For offline tools.
+    pub(super) async fn overwrite(&self, entry: &Entry) -> io::Result<()> {
+        let (index, mut batch) = (entry.log_id.index, Batch::default());
+        for item in self.shared.log.range(key(index, 0)..key(index + 1, 0)) {
+            batch.remove(&item.map_err(failed)?.0);
+        }
         chunks(entry).into_iter().for_each(|(key, value)| batch.insert(&key, value));
         self.shared.log.apply_batch(batch).map_err(failed)?;
         self.synced().await

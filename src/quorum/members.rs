@@ -34,7 +34,7 @@ const LAG_MAX: u64 = 64;
 const SILENCE: Duration = Duration::from_secs(2);
 /// A machine that was switched off refuses nothing. Its node id may be given away when nothing was heard from there for so
 /// long, while its successor kept asking: rounds in which it meets other silent machines take seconds.
-const GONE_AFTER: Duration = Duration::from_secs(10);
+pub(super) const GONE_AFTER: Duration = Duration::from_secs(10);
 
 type Change = ChangeMembers<RaftNodeId, Member>;
 
@@ -54,8 +54,14 @@ impl Inner {
             let committed = server.committed_membership_config.clone();
             (server.current_leader == Some(self.me), membership, committed)
         };
+        let holder = known.get_node(&raft_node_id).filter(|former| **former != member);
+        if let Some(holder) = holder
+            && let Some(reason) = self.check_move(holder, from).await?
+        {
+            return Ok(JoinReply::Refused { reason });
+        }
         if !leads {
-            if known.get_node(&raft_node_id).is_some_and(|former| *former != member) {
+            if holder.is_some() {
                 self.moved.lock().insert(raft_node_id, member.peer);
             }
             let leader = self.leader().map(|(_, member)| member.peer);
@@ -91,7 +97,13 @@ impl Inner {
             }
             Some(_) => {
                 info!(node_id = %member.node_id, peer = %member.peer, "a member has moved");
-                let nodes = BTreeMap::from([(raft_node_id, member)]);
+                let mut nodes = BTreeMap::new();
+                for (id, (old, peer)) in self.gate.state().relocations {
+                    if let Some(listed) = known.get_node(&id).filter(|listed| listed.peer == old) {
+                        nodes.insert(id, Member { node_id: listed.node_id, peer });
+                    }
+                }
+                nodes.insert(raft_node_id, member);
                 self.raft.change_membership(ChangeMembers::SetNodes(nodes), true).await
             }
             None => {
@@ -117,16 +129,17 @@ impl Inner {
         let found = self.transport.probe(&former.peer, PROBE_TIMEOUT).await;
         let is_silent = self.silent.lock().note(id, &found, time::now())
             && !is_heard(&self.raft.data_metrics().borrow_watched(), id);
+        let unless_heard = || Ok(self.check_heartbeats(former, from)?.map_or(Ok(()), Err));
         match found {
-            ProbeOutcome::Refused => Ok(Ok(())),
+            ProbeOutcome::Refused => unless_heard(),
             ProbeOutcome::Alive(who) if from.is_some_and(|f| f.incarnation == who.incarnation) => {
-                Ok(Ok(()))
+                unless_heard()
             }
             ProbeOutcome::Alive(_) => Ok(Err(format!(
                 "node {0} runs with another data directory, at {1}; give this node its own id",
                 former.node_id, former.peer
             ))),
-            ProbeOutcome::Unknown(_) if is_silent => Ok(Ok(())),
+            ProbeOutcome::Unknown(_) if is_silent => unless_heard(),
             ProbeOutcome::Unknown(reason) => Err(WireError::NotReady(format!(
                 "cannot tell whether node {} still runs at {}: {reason}",
                 former.node_id, former.peer

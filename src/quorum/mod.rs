@@ -11,8 +11,11 @@
 //! Invariant: this is the only module that names openraft or sled, and neither appears in its public interface.
 //! Votes, log entries and snapshots are on disk before anybody is told of them.
 
+mod admission;
 pub mod check;
+pub(crate) mod clone;
 mod config;
+mod contacts;
 mod controller_loop;
 #[cfg(not(feature = "simulation"))]
 mod database;
@@ -21,16 +24,19 @@ mod database;
 #[doc(hidden)]
 pub mod database;
 pub mod directory;
+mod engine;
 mod evidence;
 mod formation;
 mod formats;
 #[cfg(test)]
 mod golden_test;
+mod holder;
 mod log_size;
 #[doc(hidden)]
 pub mod log_store;
 #[cfg_attr(feature = "simulation", path = "simulated/log_sync.rs")]
 mod log_sync;
+mod marker;
 mod member_names;
 mod members;
 mod network;
@@ -38,10 +44,12 @@ mod propose;
 #[doc(hidden)]
 pub mod raft;
 pub mod recover;
+pub(crate) mod repair;
 mod reserve;
 mod route;
 #[cfg_attr(feature = "simulation", path = "simulated/runtime.rs")]
 mod runtime;
+mod set_aside;
 mod slow_disk;
 #[doc(hidden)]
 pub mod snapshot_store;
@@ -52,24 +60,23 @@ pub mod transport;
 mod wire;
 
 use std::collections::BTreeMap;
+use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, watch};
-use tracing::{debug, error, info};
+use tokio::sync::watch;
+use tracing::{debug, info};
 
-use self::controller_loop::{ControllerLoop, Event, QUEUE_MAX, Tools};
-use self::log_size::snapshot_by_size;
-use self::log_store::LogStore;
+use self::admission::gate::Gate;
+use self::contacts::Contacts;
+use self::controller_loop::Event;
+use self::engine::{Engine, ImageSender, Stores, Wiring, spawn_until};
 use self::members::Silent;
-use self::network::{Moved, NetworkFactory, RaftService};
-use self::raft::Raft;
-use self::snapshot_store::SnapshotStore;
-use self::state_machine::{Fault, StateMachine};
+use self::network::Moved;
 use self::transport::Transport;
-use crate::controller::{ControllerCall, ControllerReply, LivenessConfig, Refusal};
+use crate::controller::{ControllerCall, ControllerReply, Refusal};
 use crate::metadata::MetadataImage;
 use crate::net::{Identity, Peers, Reply};
 use crate::protocol::native::{
@@ -114,19 +121,29 @@ struct Inner {
     peer: HostPort,
     identity: Arc<Identity>,
     transport: Transport,
-    raft: Raft,
-    service: RaftService,
+    gate: Arc<Gate>,
+    contacts: Arc<Contacts>,
     images: watch::Receiver<Arc<MetadataImage>>,
-    events: mpsc::Sender<Event>,
     /// The initial nodes, once this node was told of them.
     seeds: Mutex<BTreeMap<NodeId, HostPort>>,
     silent: Mutex<Silent>,
     moved: Moved,
     stopping: watch::Sender<bool>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
-    store: LogStore,
+    first: Engine,
+    /// Takes over when the metadata of the first engine has diverged.
+    replacement: OnceLock<Engine>,
     /// Last, so that the lock is the last thing that goes.
-    directory: MetaDirectory,
+    config: QuorumConfig,
+}
+
+impl Deref for Inner {
+    type Target = Engine;
+
+    /// The engine in use.
+    fn deref(&self) -> &Engine {
+        self.replacement.get().unwrap_or(&self.first)
+    }
 }
 
 /// How long a shutdown waits for another node to take over.
@@ -141,8 +158,7 @@ impl Quorum {
     ) -> Result<Self, Error> {
         tasks::spawn(reserve::keep(config.directory.path().to_owned()));
         peers.scale_timeouts(config.timing.election_min);
-        let quorum = Self::open_on(config, identity, Transport::Sockets(peers.clone())).await?;
-        tasks::spawn(member_names::keep_resolved(quorum.inner.raft.server_metrics(), peers));
+        let quorum = Self::open_on(config, identity, Transport::Sockets(peers)).await?;
         quorum.inner.record_format_levels();
         Ok(quorum)
     }
@@ -154,85 +170,44 @@ impl Quorum {
         identity: Arc<Identity>,
         transport: Transport,
     ) -> Result<Self, Error> {
-        let QuorumConfig { directory, peer, fault, .. } = &config;
-        let me = identity.directory_id.raft_node_id();
-        let (log_path, snapshot_path) = directory.parts();
-        let opening = {
-            let (log_path, snapshot_path) = (log_path.clone(), snapshot_path.clone());
-            move || -> Result<_, directory::Error> {
-                Ok((LogStore::open(&log_path)?, SnapshotStore::open(&snapshot_path)?))
-            }
-        };
-        let opened = tasks::spawn_blocking(opening).await;
-        let (store, snapshots) = opened.map_err(|_| Error::ShutDown)??;
-        if store.purged() > snapshots.last() {
-            let reason = "the log begins after the last snapshot";
-            return Err(directory::Error::damaged(&snapshot_path, reason).into());
-        }
-        if let Some(cluster_id) = directory.cluster_id() {
+        let stores = Stores::open(config.directory.path()).await?;
+        let cluster_id = config.directory.cluster_id();
+        if let Some(cluster_id) = cluster_id {
             identity.set_cluster_id(cluster_id);
         }
-        let state_machine = StateMachine::new(snapshots, fault.clone());
-        let images = state_machine.images();
-        let members = Arc::new(OnceLock::new());
-        let moved = Moved::default();
-        let factory = NetworkFactory {
-            store: store.clone(),
-            transport: transport.clone(),
-            moved: moved.clone(),
-            members: members.clone(),
+        let gate = Arc::new(Gate::new(cluster_id.is_none() && stores.is_unused()));
+        let contacts = Arc::new(Contacts::new(config.broker_session));
+        let (moved, images) = (Moved::default(), ImageSender::default());
+        let wiring = Wiring {
+            config: &config,
+            identity: &identity,
+            transport: &transport,
+            moved: &moved,
+            gate: &gate,
+            contacts: &contacts,
+            images: &images,
         };
-        let raft = Raft::new(me, config.raft(), factory, store.clone(), state_machine)
-            .await
-            .map_err(|error| directory::Error::damaged(&log_path, error.to_string()))?;
-        let _ = members.set(raft.server_metrics());
-
-        let (events, received) = mpsc::channel(QUEUE_MAX);
-        let controller = ControllerLoop::new(Tools {
-            raft: raft.clone(),
-            images: images.clone(),
-            transport: transport.clone(),
-            identity: identity.clone(),
-            events: events.downgrade(),
-            liveness: LivenessConfig {
-                session: config.broker_session,
-                ..LivenessConfig::default()
-            },
-            timing: config.timing,
-            partition_count: config.partition_count,
-            replication_factor: config.replication_factor,
-            balance: config.balance,
-        });
-        let stopping = watch::Sender::new(false);
-        let guard = guard(raft.clone(), controller, received, stopping.subscribe(), fault.clone());
-        let snapshots = snapshot_by_size(raft.clone(), store.clone(), images.clone());
-        let mut stop = stopping.subscribe();
-        let snapshots = async move {
-            tokio::select! {
-                biased; // Either ends it.
-                () = snapshots => {}
-                _ = stop.wait_for(|stop| *stop) => {}
-            }
-        };
-        let tasks = Mutex::new(vec![tasks::spawn(guard), tasks::spawn(snapshots)]);
-        let inner = Inner {
-            me,
-            peer: peer.clone(),
+        let first = Engine::start(wiring, stores).await?;
+        let inner = Arc::new(Inner {
+            me: identity.directory_id.raft_node_id(),
+            peer: config.peer.clone(),
             identity,
             transport,
-            service: RaftService::new(me, raft.clone(), store.clone()),
-            raft,
-            images,
-            events,
+            gate: gate.clone(),
+            contacts,
+            images: images.subscribe(),
             seeds: Mutex::default(),
             silent: Mutex::default(),
             moved,
-            stopping,
-            tasks,
-            store,
-            directory: config.directory,
-        };
-        Ok(Self { inner: Arc::new(inner) })
+            stopping: watch::Sender::new(false),
+            tasks: Mutex::default(),
+            first,
+            replacement: OnceLock::new(),
+            config,
+        });
+        let admitting = admission::run(Arc::downgrade(&inner), gate, images);
+        inner.tasks.lock().push(spawn_until(&inner.stopping, admitting));
+        Ok(Self { inner })
     }
 
     /// Returns once this node is a member of a cluster: of the one that it forms with `seeds`, or of the one that they
@@ -272,13 +247,21 @@ impl Quorum {
         if *inner.stopping.borrow() {
             return Err(WireError::NotReady("it is shutting down".to_owned()));
         }
+        inner.gate.on_reached();
+        if frame.kind != Kind::Form {
+            inner.gate.admit_frame().await?;
+        }
+        if !matches!(frame.kind, Kind::Form | Kind::Join) {
+            inner.check_sender(from.as_ref()).await?;
+        }
         match frame.kind {
+            Kind::Form if !frame.payload.is_empty() => inner.on_survey(from, &frame).await,
             Kind::Form => {
                 let request: FormRequest = frame.body().map_err(malformed)?;
                 Ok(Reply::new(&inner.on_form(&request)?))
             }
             // Only who has written down its cluster takes part in it.
-            _ if inner.directory.cluster_id().is_none() => {
+            _ if inner.config.directory.cluster_id().is_none() => {
                 Err(WireError::NotReady("it belongs to no cluster yet".to_owned()))
             }
             Kind::Join => {
@@ -293,8 +276,21 @@ impl Quorum {
         }
     }
 
+    /// Why this node is held back from the quorum, if it is.
+    pub(crate) fn obstacle(&self) -> Option<String> {
+        self.inner.gate.state().obstacle
+    }
+
+    /// A control connection of that node opened.
+    pub(crate) fn on_peer_connected(&self, node: NodeHello) {
+        self.inner.contacts.on_connected(&node);
+    }
+
     /// A control connection of that node ended. Evidence, not a verdict: it starts a probe.
     pub fn on_peer_lost(&self, node: NodeHello) {
+        if !self.inner.contacts.on_disconnected(&node) {
+            return;
+        }
         // A queue that is full has worse news than this.
         let _ = self.inner.events.try_send(Event::PeerLost(node));
     }
@@ -315,16 +311,11 @@ impl Quorum {
     pub async fn halt(&self) {
         let inner = &self.inner;
         inner.stopping.send_replace(true);
-        if let Err(error) = inner.raft.shutdown().await {
-            debug!(%error, "Raft had stopped");
-        }
         let tasks = std::mem::take(&mut *inner.tasks.lock());
         for task in tasks {
             let _ = task.await;
         }
-        if let Err(error) = inner.store.synced().await {
-            error!(%error, "the last sync of the metadata log failed");
-        }
+        inner.stop_engine().await;
     }
 
     async fn hand_over(&self) {
@@ -356,31 +347,5 @@ impl Quorum {
         if timeout(TRANSFER_TIMEOUT, handed_over).await.is_err() {
             debug!("nobody took over in time");
         }
-    }
-}
-
-/// Runs the controller loop. When it ends for another reason than a shutdown, this node may not go on.
-async fn guard(
-    raft: Raft,
-    controller: ControllerLoop,
-    events: mpsc::Receiver<Event>,
-    mut stopping: watch::Receiver<bool>,
-    fault: Fault,
-) {
-    let mut running = tasks::spawn(controller.run(events));
-    let ended = tokio::select! {
-        biased; // A shutdown also ends the loop.
-        _ = stopping.wait_for(|stop| *stop) => None,
-        ended = &mut running => Some(ended),
-    };
-    let Some(ended) = ended.filter(|_| !*stopping.borrow()) else {
-        running.abort();
-        return;
-    };
-    let state = raft.metrics().borrow_watched().running_state.clone();
-    match (ended, state) {
-        (Err(error), _) => fault.stop(&format!("the controller loop failed: {error}")),
-        (Ok(()), Err(error)) => fault.stop(&format!("the metadata quorum failed: {error}")),
-        (Ok(()), Ok(())) => fault.stop("the metadata quorum stopped"),
     }
 }

@@ -23,8 +23,9 @@ use openraft::type_config::alias::{SnapshotOf, WatchReceiverOf};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
+use super::admission::gate::{AppendProof, Gate};
 use super::log_store::LogStore;
-use super::raft::{Member, Raft, SnapshotMeta, TypeConfig, Vote};
+use super::raft::{LogId, Member, Raft, SnapshotMeta, TypeConfig, Vote};
 use super::slow_disk::{Appends, VOTE_TIMEOUT};
 use super::transport::Transport;
 use super::wire::{self, Freeze, Frozen};
@@ -90,6 +91,7 @@ pub(super) struct NetworkFactory {
     pub(super) store: LogStore,
     pub(super) transport: Transport,
     pub(super) moved: Moved,
+    pub(super) gate: Arc<Gate>,
     /// There once Raft is.
     pub(super) members: Arc<OnceLock<Members>>,
 }
@@ -109,7 +111,31 @@ impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
     }
 }
 
+/// A peer's vote and last entry, read with a pre-vote for term 0, which changes nothing.
+pub(super) async fn read_peer_vote(
+    transport: &Transport,
+    address: &HostPort,
+    to: RaftNodeId,
+    within: Duration,
+) -> Result<(Vote, Option<LogId>), net::Error> {
+    let message = Ballot { pre_vote: true, request: VoteRequest::new(Vote::new(0, 0), None) };
+    let body = Addressed { to, message };
+    let Frozen(reply): Frozen<VoteResponse<TypeConfig>> =
+        transport.call(address, Kind::RaftVote, &body, Bytes::new(), within).await?;
+    Ok((reply.vote, reply.last_log_id))
+}
+
 impl Network {
+    fn check_candidacy(
+        &self,
+        request: &VoteRequest<TypeConfig>,
+    ) -> Result<(), Unreachable<TypeConfig>> {
+        if self.factory.gate.supports(request.last_log_id) {
+            return Ok(());
+        }
+        Err(Unreachable::from_string("this node may not stand for election yet"))
+    }
+
     fn address(&self) -> HostPort {
         if let Some(address) = self.factory.moved.lock().get(&self.to) {
             return address.clone();
@@ -157,7 +183,11 @@ impl RaftNetworkV2<TypeConfig> for Network {
             true => REPLY_PATIENCE * option.hard_ttl(),
             false => APPEND_TIMEOUT,
         };
+        let proof = AppendProof::of(&request);
         let answer = self.call(Kind::RaftAppend, Frozen(request), Bytes::new(), within).await;
+        if matches!(answer, Ok(AppendEntriesResponse::Success)) {
+            self.factory.gate.on_stored(self.to, proof);
+        }
         if mutated!(CommitOnMinority) && answer.is_err() {
             return Ok(AppendEntriesResponse::Success);
         }
@@ -169,6 +199,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        self.check_candidacy(&request)?;
         let ballot = Ballot { pre_vote: false, request };
         self.call(Kind::RaftVote, ballot, Bytes::new(), option.hard_ttl().max(VOTE_TIMEOUT)).await
     }
@@ -178,6 +209,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        self.check_candidacy(&request)?;
         let ballot = Ballot { pre_vote: true, request };
         let reply = self.call(Kind::RaftVote, ballot, Bytes::new(), option.hard_ttl()).await?;
         Ok(self.factory.store.election_backoff().filter(reply))
@@ -241,6 +273,7 @@ pub(super) struct RaftService {
     /// One snapshot at a time; another one, or a gap, starts over.
     incoming: Mutex<Option<Incoming>>,
     appends: Appends,
+    gate: Arc<Gate>,
     store: LogStore,
 }
 
@@ -252,9 +285,9 @@ struct Incoming {
 }
 
 impl RaftService {
-    pub(super) fn new(me: RaftNodeId, raft: Raft, store: LogStore) -> Self {
+    pub(super) fn new(me: RaftNodeId, raft: Raft, store: LogStore, gate: Arc<Gate>) -> Self {
         let appends = Appends::new(raft.clone(), store.clone());
-        Self { me, raft, incoming: Mutex::new(None), appends, store }
+        Self { me, raft, incoming: Mutex::new(None), appends, gate, store }
     }
 
     /// Serves the `Raft*` kinds.
@@ -264,11 +297,19 @@ impl RaftService {
             Kind::RaftAppend => {
                 let Frozen(request) =
                     self.message::<Frozen<AppendEntriesRequest<TypeConfig>>>(&frame)?;
+                let log_ids = request.entries.iter().map(|entry| entry.log_id);
+                let log_ids = log_ids.chain(request.prev_log_id).chain(request.leader_commit);
+                self.gate.admit_log_ids(&self.raft, request.vote, log_ids)?;
+                let proof = AppendProof::of(&request);
                 let response = self.appends.serve(request).await;
+                if matches!(response, Ok(AppendEntriesResponse::Success)) {
+                    self.gate.on_appended(proof);
+                }
                 Ok(Reply::new(&response.map_err(|error| failed(&error))?.freeze()))
             }
             Kind::RaftVote => {
                 let ballot = self.message::<Ballot>(&frame)?;
+                self.gate.admit_ballot(ballot.request.last_log_id)?;
                 let response = match ballot.pre_vote {
                     true => (self.raft.pre_vote(ballot.request).await)
                         .map(|reply| self.store.election_backoff().filter(reply)),
@@ -287,6 +328,7 @@ impl RaftService {
                 let Some((vote, meta, bytes)) = self.take_chunk(chunk, &frame.payload)? else {
                     return Ok(Reply::new(&None::<SnapshotResponse<TypeConfig>>.freeze()));
                 };
+                self.gate.admit_log_ids(&self.raft, vote, meta.last_log_id.into_iter())?;
                 // Checked as a whole before openraft hears of it: it would have to stop the node.
                 let image = MetadataImage::from_snapshot(&bytes).map_err(|error| failed(&error))?;
                 let snapshot = Snapshot { meta, snapshot: Arc::new(image) };

@@ -88,7 +88,7 @@ pub async fn recover(path: &Path, dry_run: bool) -> Result<Survivor, Error> {
 
 type Members = Membership<RaftNodeId, Member>;
 
-async fn last_membership(store: &mut LogStore) -> std::io::Result<Option<Members>> {
+pub(super) async fn last_membership(store: &mut LogStore) -> std::io::Result<Option<Members>> {
     let mut found = None;
     for entry in store.try_get_log_entries(..).await? {
         if let EntryPayload::Membership(members) = entry.payload {

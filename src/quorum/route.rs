@@ -95,7 +95,7 @@ impl Inner {
             if *self.stopping.borrow() {
                 return Err(Error::ShutDown);
             }
-            let attempt = match self.leader() {
+            let attempt = match self.leader().filter(|_| self.gate.is_confirmed()) {
                 Some((id, _)) if id == self.me => self.ask_here(call.clone(), left).await,
                 Some((id, member)) => self.ask_there(id, &member.peer, &call, left).await,
                 None => Attempt::NotApplied,

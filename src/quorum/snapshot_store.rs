@@ -81,6 +81,16 @@ impl SnapshotStore {
         Ok(Some((stored.meta, Arc::new(image))))
     }
 
+    /// As [`SnapshotStore::save`], also over a snapshot that is as new. For offline tools.
+    pub(super) fn overwrite(
+        &self,
+        meta: &SnapshotMeta,
+        image: &Arc<MetadataImage>,
+    ) -> io::Result<()> {
+        *self.latest.lock() = None;
+        self.save(meta, image)
+    }
+
     /// Makes this the snapshot, unless there is one as new already. Durable when it returns. Blocks.
     pub fn save(&self, meta: &SnapshotMeta, image: &Arc<MetadataImage>) -> io::Result<()> {
         let _one_at_a_time = self.writing.lock();

@@ -75,6 +75,12 @@ impl StateMachine {
         }
     }
 
+    /// Publishes on an existing channel, starting with the empty image.
+    pub(super) fn publishing_to(self, images: watch::Sender<Arc<MetadataImage>>) -> Self {
+        images.send_replace(self.image.clone());
+        Self { images, ..self }
+    }
+
     /// Changes with every published image.
     pub fn images(&self) -> watch::Receiver<Arc<MetadataImage>> {
         self.images.subscribe()

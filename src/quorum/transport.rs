@@ -33,16 +33,27 @@ impl Transport {
         payload: Bytes,
         within: Duration,
     ) -> Result<R, Error> {
+        self.exchange(to, kind, body, payload, within).await.map(|(reply, _)| reply)
+    }
+
+    /// As [`Transport::call`], with the payload of the reply.
+    pub(super) async fn exchange<Q: Serialize, R: DeserializeOwned>(
+        &self,
+        to: &HostPort,
+        kind: Kind,
+        body: &Q,
+        payload: Bytes,
+        within: Duration,
+    ) -> Result<(R, Bytes), Error> {
         match self {
-            Self::Sockets(peers) => {
-                peers.call(to, kind, body, payload, within).await.map(|(reply, _)| reply)
-            }
+            Self::Sockets(peers) => peers.call(to, kind, body, payload, within).await,
             Self::Router(router) => {
                 let frame = Frame::with_payload(kind, 0, body, payload);
                 let called = tasks::timeout(within, router.call(to.clone(), frame));
                 let reply = called.await.map_err(|_| Error::Timeout(within))??;
-                Ok(Frame { kind, request_id: 0, body: reply.body.into(), payload: reply.payload }
-                    .body()?)
+                let frame =
+                    Frame { kind, request_id: 0, body: reply.body.into(), payload: reply.payload };
+                Ok((frame.body()?, frame.payload))
             }
         }
     }

@@ -45,7 +45,7 @@ pub(super) fn restore(path: &Path, owner: Owner, directory_id: DirectoryId) -> R
     fs::replace(&path.join(IDENTITY), format(owner, directory_id).as_bytes(), Durable::Now)
 }
 
-fn format(owner: Owner, directory_id: DirectoryId) -> String {
+pub(super) fn format(owner: Owner, directory_id: DirectoryId) -> String {
     let Owner { cluster_id, node_id } = owner;
     format!(
         "#\ncluster.id={cluster_id}\ndirectory.id={directory_id}\nnode.id={node_id}\nversion={VERSION}\n"
@@ -53,7 +53,7 @@ fn format(owner: Owner, directory_id: DirectoryId) -> String {
 }
 
 /// Why it is not a directory of `owner`, if so.
-fn parse(content: &[u8], owner: Owner) -> Result<DirectoryId, String> {
+pub(super) fn parse(content: &[u8], owner: Owner) -> Result<DirectoryId, String> {
     let text = std::str::from_utf8(content).map_err(|_| "not text")?;
     let lines = || text.lines().map(str::trim).filter(|line| !line.starts_with(['#', '!']));
     let find = |key: &str| {

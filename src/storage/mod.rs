@@ -11,6 +11,7 @@ mod agenda;
 mod checkpoint;
 mod compaction;
 mod config;
+mod copied_dir;
 mod describe;
 mod dirs;
 mod duplicates;
@@ -81,6 +82,7 @@ mod transactions_test;
 
 pub use compaction::{CompactionConfig, CompactionFigures};
 pub use config::{OnTrouble, StorageConfig};
+pub(crate) use copied_dir::CopiedLogDir;
 pub use describe::{DescribedDir, DescribedLog};
 pub use dirs::{LogDirs, OnDurable, RecoveredLogs};
 pub use error::{AppendError, Error, ReadError};

@@ -22,6 +22,7 @@ mod environment;
 mod failover;
 #[cfg(feature = "long-tests")]
 mod growth;
+mod identity;
 #[cfg(target_os = "linux")]
 mod limits;
 mod lost_files;

@@ -73,6 +73,11 @@ pub fn fail(directory: &Path) {
     disk(&directory.join(super::directory::LOG_DIRECTORY)).0.lock().fails = true;
 }
 
+/// The log at this path was set aside: the next one there is empty.
+pub(super) fn forget(path: &Path) {
+    DISKS.with_borrow_mut(|disks| disks.remove(path));
+}
+
 /// The disks of a run are no more.
 pub fn forget_all() {
     DISKS.take();

@@ -1,0 +1,44 @@
+//! Starts a node a second time after its damaged metadata directory was repaired.
+
+use std::pin::pin;
+
+use tokio::runtime::Builder;
+
+use super::{Error, Node};
+use crate::config::Config;
+use crate::net::{Limits, Peers};
+use crate::quorum;
+use crate::quorum::repair::{DamagedNode, is_repairable};
+
+impl Node {
+    /// As [`Node::start`]. `None` if `cancelled` completes before this node has found its cluster.
+    pub(super) fn start_unless(
+        config: Config,
+        cancelled: impl Future,
+    ) -> Result<Option<Self>, Error> {
+        let mut cancelled = pin!(cancelled);
+        let damage = match Self::start_once(config.clone(), &mut cancelled) {
+            Err(Error::Quorum(quorum::Error::Directory(error))) if is_repairable(&error) => error,
+            started => return started,
+        };
+        let node = DamagedNode {
+            path: &config.data_dir.join("meta"),
+            node_id: config.node_id,
+            peer: &config.peer.advertised,
+            seeds: &config.voters,
+        };
+        let connect = |identity| Peers::from_address(identity, Limits::DEFAULT, config.peer_source);
+        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let repaired = runtime.block_on(async {
+            tokio::select! {
+                biased; // A node that is told to stop changes nothing.
+                _ = &mut cancelled => None,
+                repaired = node.repair(damage, connect) => Some(repaired),
+            }
+        });
+        runtime.shutdown_background();
+        let Some(repaired) = repaired else { return Ok(None) };
+        repaired.map_err(quorum::Error::from)?;
+        Self::start_once(config, cancelled)
+    }
+}

@@ -1,0 +1,153 @@
+//! Decides from survey rounds whether a restarted process may hold its identity at its address.
+//!
+//! A node at an address that the quorum does not list has either moved or is a copy. It has moved only if the holder of
+//! the old address is gone and, where the cluster still runs, its log has everything that the holder stored.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use super::View;
+use super::survey::Found;
+use super::voting::GRACE;
+use crate::quorum::members::GONE_AFTER;
+use crate::types::{HostPort, RaftNodeId};
+
+/// A message that arrives this long after this process started was not sent by its dead predecessor.
+const IN_FLIGHT_MAX: Duration = Duration::from_secs(2);
+
+const ADVICE: &str = "to make the copy an independent cluster, stop it and run `kontiki cluster clone`; \
+    if the original node is gone for good, stop this one and run `kontiki quorum reset` on its data directory";
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Admitted,
+    Waits(String),
+    /// The original runs. Final for this process.
+    Copy(String),
+}
+
+impl Verdict {
+    pub(super) fn copy_of_holder(view: &View<'_>, address: &HostPort) -> Self {
+        Self::Copy(format!(
+            "this data directory is a copy: node {} is running at {address}; {ADVICE}",
+            view.node_id
+        ))
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct AddressCheck {
+    started: Instant,
+    /// The directory was found to be a copy, now or at an earlier start.
+    pub(super) is_known_copy: bool,
+    /// Admitted with the answers of a leader or a majority.
+    pub(super) is_vetted: bool,
+    silent_since: Option<Instant>,
+    /// When a majority of a running cluster first answered.
+    cluster_seen: Option<Instant>,
+}
+
+impl AddressCheck {
+    pub(super) fn new(is_known_copy: bool, now: Instant) -> Self {
+        Self {
+            started: now,
+            is_known_copy,
+            is_vetted: false,
+            silent_since: None,
+            cluster_seen: None,
+        }
+    }
+
+    pub(super) fn decide(&mut self, view: &View<'_>, now: Instant) -> Verdict {
+        let Some(listed) = view.former_address() else {
+            self.is_vetted |= view.has_majority() || view.leader().is_some();
+            return Verdict::Admitted;
+        };
+        let silences = view.peers().filter_map(|peer| peer.report.rival_silence_ms);
+        let rival_silence = silences.min().map(Duration::from_millis);
+        let uptime = view.asked_at.saturating_duration_since(self.started);
+        if matches!(view.round.get(listed), Some(Found::Rival))
+            || rival_silence.is_some_and(|silence| silence + IN_FLIGHT_MAX < uptime)
+        {
+            self.is_known_copy = true;
+            return Verdict::copy_of_holder(view, listed);
+        }
+        if self.is_vetted {
+            return Verdict::Admitted;
+        }
+        let reason = match rival_silence {
+            Some(_) => Some("its previous process still sends heartbeats".to_owned()),
+            None => self.find_obstacle(view, listed, now),
+        };
+        self.is_vetted = reason.is_none();
+        reason.map_or(Verdict::Admitted, |reason| {
+            let View { node_id, address, .. } = view;
+            Verdict::Waits(format!(
+                "node {node_id} cannot move from {listed} to {address}: {reason}"
+            ))
+        })
+    }
+
+    fn find_obstacle(
+        &mut self,
+        view: &View<'_>,
+        listed: &HostPort,
+        now: Instant,
+    ) -> Option<String> {
+        let cluster_runs = view.cluster_runs();
+        // Without a running member to ask, any silent voter may be the original cluster.
+        let voters = view.seats().values().filter(|seat| seat.is_voter && !cluster_runs);
+        let mut watched: BTreeSet<_> = voters.map(|seat| &seat.peer).chain([listed]).collect();
+        watched.remove(view.address);
+        let is_silent = |at: &&HostPort| matches!(view.round.get(*at), None | Some(Found::Silent));
+        let silent = watched.into_iter().find(is_silent);
+        self.silent_since = silent.map(|_| self.silent_since.unwrap_or(now));
+
+        self.is_known_copy |= cluster_runs && view.lost_entry().is_some();
+        if cluster_runs && self.is_known_copy {
+            return Some(format!(
+                "this data directory is a copy, and the original ran after it was made; {ADVICE}"
+            ));
+        }
+        let seeds = || view.seeds.iter().filter(|(node_id, _)| **node_id != view.node_id);
+        let seed_reports = || {
+            seeds().filter_map(|(_, address)| match view.round.get(address) {
+                Some(Found::Peer(peer)) => Some(&peer.report),
+                _ => None,
+            })
+        };
+        if seed_reports().any(|report| report.is_copy) {
+            return Some(format!("--peers names a copy of a running cluster; {ADVICE}"));
+        }
+        if cluster_runs && seeds().next().is_some() && seed_reports().all(|it| it.is_moving) {
+            return Some(
+                "its cluster is running at addresses that --peers does not name, so this may be a copy; \
+                 to move the node, list the current addresses of the others in --peers; \
+                 to make the copy an independent cluster, stop it and run `kontiki cluster clone`"
+                    .to_owned(),
+            );
+        }
+        if !view.has_majority() && view.leader().is_none() {
+            return Some("a majority of the voters does not answer; check --peers".to_owned());
+        }
+        if cluster_runs && now - *self.cluster_seen.get_or_insert(now) < GRACE {
+            return Some(format!("waiting {GRACE:?} in case it restarts at the old address"));
+        }
+        let silent =
+            silent.filter(|_| self.silent_since.is_some_and(|at| now - at < GONE_AFTER))?;
+        Some(format!("{silent} neither answers nor refuses; waiting up to {GONE_AFTER:?} for it"))
+    }
+}
+
+/// When the whole cluster moves, `--peers` also gives the addresses of members that have not started yet. The old ones
+/// must not be used again: the original cluster may come back there.
+pub(super) fn relocations(view: &View<'_>) -> BTreeMap<RaftNodeId, (HostPort, HostPort)> {
+    if view.former_address().is_none() || view.cluster_runs() {
+        return BTreeMap::new();
+    }
+    let moves = view.seats().iter().filter_map(|(disk, seat)| {
+        let new = if *disk == view.disk { view.address } else { view.seeds.get(&seat.node_id)? };
+        (*new != seat.peer).then(|| (*disk, (seat.peer.clone(), new.clone())))
+    });
+    moves.collect()
+}

@@ -1,0 +1,199 @@
+//! The gate between the network and Raft: what this process may do so far, and the checks on each message.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use openraft::async_runtime::WatchReceiver;
+use openraft::raft::AppendEntriesRequest;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use super::survey::Position;
+use crate::protocol::native::WireError;
+use crate::quorum::raft::{LogId, Raft, TypeConfig, Vote};
+use crate::types::{HostPort, MetadataIndex, RaftNodeId, tasks};
+
+/// How long a message waits for the first survey, so that a quick restart costs the leader no back-off.
+const OPENING_WAIT: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Clone, Default)]
+pub(in crate::quorum) struct State {
+    /// Raft messages and calls are served.
+    pub(in crate::quorum) follows: bool,
+    /// Enough peers agree that this process may hold its identity at its address.
+    pub(in crate::quorum) may_join: bool,
+    /// Votes are cast and requested for logs that reach `vote_floor`.
+    pub(super) votes: bool,
+    pub(super) vote_floor: Option<Position>,
+    /// The log has held everything that a leader had committed. Votes are unrestricted.
+    pub(super) has_caught_up: bool,
+    /// The history was checked too. Requests go to the active controller.
+    pub(in crate::quorum) is_confirmed: bool,
+    pub(super) is_copy: bool,
+    /// A leader's log contradicts an entry that this node applied.
+    pub(super) has_diverged: bool,
+    pub(super) has_seeds: bool,
+    /// Another node has sent a frame to this process.
+    pub(super) was_reached: bool,
+    pub(super) was_asked_to_vote: bool,
+    /// A peer has a log, so an empty one here does not mean that the cluster is still forming.
+    pub(in crate::quorum) cluster_has_log: bool,
+    /// Where members answered the last survey.
+    pub(in crate::quorum) answering: BTreeSet<HostPort>,
+    /// The addresses in the newest membership that a peer reported, until this node has caught up.
+    pub(in crate::quorum) listed: BTreeMap<RaftNodeId, HostPort>,
+    /// The old and new address of each member when the whole cluster moves.
+    pub(in crate::quorum) relocations: BTreeMap<RaftNodeId, (HostPort, HostPort)>,
+    /// Why the node is not ready.
+    pub(in crate::quorum) obstacle: Option<String>,
+}
+
+#[derive(Debug)]
+pub(in crate::quorum) struct Gate {
+    state: watch::Sender<State>,
+    /// The last committed entry that each disk was seen to store.
+    stored: Mutex<BTreeMap<RaftNodeId, MetadataIndex>>,
+}
+
+/// What a successful append proves about both of its ends.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::quorum) struct AppendProof {
+    leader: RaftNodeId,
+    stored: Option<MetadataIndex>,
+    catches_up: bool,
+}
+
+impl AppendProof {
+    pub(in crate::quorum) fn of(request: &AppendEntriesRequest<TypeConfig>) -> Self {
+        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+        let committed = request.leader_commit;
+        // A leader knows everything that is committed once an entry of its own term is.
+        let term = request.vote.leader_id.term;
+        let is_current = committed.is_some_and(|id| Position::from(id).term == term);
+        Self {
+            leader: request.vote.leader_id.voted_for,
+            stored: last.min(committed).map(|id| id.index),
+            catches_up: is_current && last >= committed,
+        }
+    }
+}
+
+impl Gate {
+    /// Open for a new disk, which has nothing to forget and no earlier holder.
+    pub(in crate::quorum) fn new(is_new_disk: bool) -> Self {
+        let gate = Self { state: watch::Sender::default(), stored: Mutex::default() };
+        if is_new_disk {
+            gate.confirm();
+        }
+        gate
+    }
+
+    pub(in crate::quorum) fn state(&self) -> State {
+        self.state.borrow().clone()
+    }
+
+    pub(in crate::quorum) fn is_confirmed(&self) -> bool {
+        self.state.borrow().is_confirmed
+    }
+
+    pub(in crate::quorum) fn update(&self, change: impl FnOnce(&mut State)) {
+        self.state.send_modify(change);
+    }
+
+    fn set(&self, flag: impl FnOnce(&mut State) -> &mut bool) {
+        self.state.send_if_modified(|state| !std::mem::replace(flag(state), true));
+    }
+
+    pub(in crate::quorum) async fn wait_for(&self, reached: impl FnMut(&State) -> bool) {
+        // The sender lives in `self`, so the channel cannot close.
+        let _ = self.state.subscribe().wait_for(reached).await;
+    }
+
+    pub(super) fn confirm(&self) {
+        self.update(|state| {
+            (state.follows, state.may_join) = (true, true);
+            (state.has_caught_up, state.is_confirmed) = (true, true);
+            state.obstacle = None;
+            state.listed.clear();
+        });
+    }
+
+    pub(in crate::quorum) fn on_seeds(&self) {
+        self.set(|state| &mut state.has_seeds);
+    }
+
+    pub(in crate::quorum) fn on_reached(&self) {
+        self.set(|state| &mut state.was_reached);
+    }
+
+    pub(in crate::quorum) async fn admit_frame(&self) -> Result<(), WireError> {
+        let is_open = |state: &State| state.follows && !state.has_diverged;
+        if is_open(&self.state.borrow()) {
+            return Ok(());
+        }
+        tasks::timeout(OPENING_WAIT, self.wait_for(is_open)).await.map_err(|_| self.refusal())
+    }
+
+    /// Whether a candidate with this last entry gets this node's vote. The candidate may be this node.
+    pub(in crate::quorum) fn supports(&self, last: Option<impl Into<Position>>) -> bool {
+        let state = self.state.borrow();
+        let reaches_floor = state.votes && last.map(Into::into) >= state.vote_floor;
+        state.follows && !state.has_diverged && (state.has_caught_up || reaches_floor)
+    }
+
+    pub(in crate::quorum) fn admit_ballot(&self, last: Option<LogId>) -> Result<(), WireError> {
+        self.set(|state| &mut state.was_asked_to_vote);
+        if self.supports(last) { Ok(()) } else { Err(self.refusal()) }
+    }
+
+    /// Refuses a leader whose log ids rule out the last committed entry. Raft would skip them without comparing.
+    pub(in crate::quorum) fn admit_log_ids(
+        &self,
+        raft: &Raft,
+        leader: Vote,
+        mut log_ids: impl Iterator<Item = LogId>,
+    ) -> Result<(), WireError> {
+        let own_term = raft.server_metrics().borrow_watched().vote.leader_id.term;
+        let committed = raft.data_metrics().borrow_watched().local_committed;
+        let Some(committed) = committed.map(Position::from) else { return Ok(()) };
+        // Raft itself rejects a deposed leader, whose uncommitted entries may differ.
+        let is_deposed = leader.leader_id.term < own_term.max(committed.term);
+        if is_deposed || !log_ids.any(|log_id| contradicts(log_id.into(), committed)) {
+            return Ok(());
+        }
+        self.set(|state| &mut state.has_diverged);
+        Err(self.refusal())
+    }
+
+    /// This node accepted the append.
+    pub(in crate::quorum) fn on_appended(&self, proof: AppendProof) {
+        self.on_stored(proof.leader, proof);
+        if proof.catches_up {
+            self.set(|state| &mut state.has_caught_up);
+        }
+    }
+
+    /// That disk sent or accepted the append.
+    pub(in crate::quorum) fn on_stored(&self, disk: RaftNodeId, proof: AppendProof) {
+        if let Some(index) = proof.stored {
+            let mut stored = self.stored.lock();
+            let known = stored.entry(disk).or_default();
+            *known = index.max(*known);
+        }
+    }
+
+    pub(super) fn stored_by(&self, disk: RaftNodeId) -> Option<MetadataIndex> {
+        self.stored.lock().get(&disk).copied()
+    }
+
+    fn refusal(&self) -> WireError {
+        let obstacle = self.state.borrow().obstacle.clone();
+        WireError::NotReady(obstacle.unwrap_or_else(|| "comparing metadata logs".to_owned()))
+    }
+}
+
+/// Terms never decrease along a log, so these two entries cannot be in the same one.
+fn contradicts(entry: Position, committed: Position) -> bool {
+    (entry.index <= committed.index && entry.term > committed.term)
+        || (entry.index >= committed.index && entry.term < committed.term)
+}

@@ -1,0 +1,68 @@
+//! One survey round together with this node's own state: the input of the admission decisions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+use super::survey::{Found, Peer, Report, Round, Seats};
+use crate::types::{HostPort, MetadataIndex, NodeId, RaftNodeId};
+
+#[derive(Debug)]
+pub(super) struct View<'a> {
+    pub(super) node_id: NodeId,
+    pub(super) disk: RaftNodeId,
+    pub(super) address: &'a HostPort,
+    pub(super) seeds: &'a BTreeMap<NodeId, HostPort>,
+    pub(super) own: &'a Report,
+    pub(super) round: &'a Round,
+    pub(super) asked_at: Instant,
+}
+
+impl View<'_> {
+    /// The nodes that answered, except copies.
+    pub(super) fn answers(&self) -> impl Iterator<Item = (&HostPort, &Peer)> {
+        self.round.iter().filter_map(|(address, found)| match found {
+            Found::Peer(peer) if !peer.report.is_copy => Some((address, &**peer)),
+            _ => None,
+        })
+    }
+
+    pub(super) fn peers(&self) -> impl Iterator<Item = &Peer> {
+        self.answers().map(|(_, peer)| peer)
+    }
+
+    pub(super) fn leader(&self) -> Option<&Peer> {
+        self.peers().filter(|peer| peer.report.has_lease).max_by_key(|peer| peer.report.term)
+    }
+
+    /// The membership of the leader, or else of the most up-to-date log.
+    pub(super) fn seats(&self) -> &Seats {
+        let reports = self.peers().map(|peer| &peer.report).filter(|it| !it.seats.is_empty());
+        let newest = reports.chain([self.own]).max_by_key(|it| (it.has_lease, it.last));
+        &newest.unwrap_or(self.own).seats
+    }
+
+    /// Where the quorum lists this disk, if that is not where it runs.
+    pub(super) fn former_address(&self) -> Option<&HostPort> {
+        let seat = self.seats().get(&self.disk).or(self.own.seats.get(&self.disk))?;
+        (seat.peer != *self.address).then_some(&seat.peer)
+    }
+
+    /// Whether most voters answered. Counts node ids, because disks may have been replaced.
+    pub(super) fn has_majority(&self) -> bool {
+        let voters = self.seats().values().filter(|seat| seat.is_voter);
+        let voters: BTreeSet<_> = voters.map(|seat| seat.node_id).collect();
+        let present = self.peers().map(|peer| peer.node_id).chain([self.node_id]).collect();
+        voters.intersection(&present).count() > voters.len() / 2
+    }
+
+    /// Whether any member runs at its listed address.
+    pub(super) fn cluster_runs(&self) -> bool {
+        self.peers().any(|peer| !peer.report.is_moving && peer.report.last.is_some())
+    }
+
+    /// An entry that this node once stored and that its log does not reach.
+    pub(super) fn lost_entry(&self) -> Option<MetadataIndex> {
+        let stored = self.peers().filter_map(|peer| peer.report.asker_stored).max();
+        stored.filter(|index| Some(*index) > self.own.last.map(|last| last.index))
+    }
+}

@@ -1,0 +1,88 @@
+//! Decides from survey rounds when a restarted voter may vote, and for which logs.
+//!
+//! The voter may have forgotten entries and votes, so it judges candidates by its peers' logs as well as its own.
+
+use std::time::{Duration, Instant};
+
+use super::View;
+use super::survey::Position;
+use crate::types::NodeId;
+
+/// How long a cold start waits for absent voters once a majority is present.
+pub(super) const GRACE: Duration = Duration::from_secs(5);
+
+/// More than a cluster that commits anything sustains.
+const TERMS_PER_SECOND: u64 = 2;
+/// Covers a burst of elections.
+const TERMS_SKIPPED_MIN: u64 = 5;
+/// Keeps a wrong clock from using up the 31 bits that Kafka's protocol has for the term.
+const GAP_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Voting {
+    /// There is a leader to catch up with, or no majority.
+    Abstains,
+    Awaits {
+        absent: Vec<NodeId>,
+    },
+    Votes {
+        floor: Option<Position>,
+        absent: Vec<NodeId>,
+    },
+}
+
+#[derive(Debug, Default)]
+pub(super) struct VotingCheck {
+    /// The newest committed entry that any voter has reported. It binds even after that voter is gone.
+    committed: Option<Position>,
+    waiting_since: Option<Instant>,
+}
+
+impl VotingCheck {
+    /// `was_asked`: a candidate counts on this node, perhaps under a membership that it has not seen.
+    pub(super) fn decide(&mut self, view: &View<'_>, was_asked: bool, now: Instant) -> Voting {
+        let seats = view.seats();
+        let voters = || {
+            view.peers().filter(|peer| {
+                seats.get(&peer.disk).is_some_and(|seat| seat.is_voter)
+                    && (peer.report.follows || !peer.report.is_moving)
+            })
+        };
+        self.committed = voters().map(|peer| peer.report.committed).fold(self.committed, Ord::max);
+        if view.leader().is_some() {
+            self.waiting_since = None;
+            return Voting::Abstains;
+        }
+        let floor = voters().map(|peer| peer.report.last).fold(self.committed, Ord::max);
+        let absent = seats.iter().filter(|(disk, seat)| {
+            seat.is_voter && **disk != view.disk && voters().all(|peer| peer.disk != **disk)
+        });
+        let mut absent: Vec<_> = absent.map(|(_, seat)| seat.node_id).collect();
+        absent.sort_unstable();
+        if absent.is_empty() {
+            self.waiting_since = None;
+            return Voting::Votes { floor, absent };
+        }
+        if !view.has_majority() && !was_asked {
+            return Voting::Abstains;
+        }
+        let waited = now - *self.waiting_since.get_or_insert(now);
+        // A leader that lost its majority gets it back from this node without an election.
+        let is_failover = view.has_majority()
+            && voters().any(|peer| peer.report.stayed_up)
+            && !voters().any(|peer| peer.report.is_leader)
+            && view.lost_entry().is_none();
+        if is_failover || waited >= GRACE {
+            Voting::Votes { floor, absent }
+        } else {
+            Voting::Awaits { absent }
+        }
+    }
+}
+
+/// A term above any that an absent voter can have reached in the `gap` since an entry of `term` was committed.
+///
+/// Entries written from that term on never share a log id with forgotten ones, and they win later elections against them.
+pub(super) fn term_after_gap(term: u64, gap: Duration) -> u64 {
+    term + TERMS_SKIPPED_MIN + TERMS_PER_SECOND * gap.min(GAP_MAX).as_secs()
+}

@@ -1,0 +1,43 @@
+//! Empty files in the metadata directory that carry a finding over to the next start.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+
+use super::directory::write_durably;
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Marker {
+    /// The original of this directory ran after it was copied.
+    Copy,
+    /// The log and the snapshot must be set aside before Raft starts.
+    Diverged,
+    /// `kontiki cluster clone` was interrupted.
+    Cloning,
+}
+
+impl Marker {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Copy => "copy-detected",
+            Self::Diverged => "diverged",
+            Self::Cloning => "clone-unfinished",
+        }
+    }
+
+    pub(super) fn is_set(self, directory: &Path) -> bool {
+        directory.join(self.name()).is_file()
+    }
+
+    pub(super) fn set(self, directory: &Path) -> io::Result<()> {
+        write_durably(directory, self.name(), &[])
+    }
+
+    pub(super) fn clear(self, directory: &Path) -> io::Result<()> {
+        if !self.is_set(directory) {
+            return Ok(());
+        }
+        fs::remove_file(directory.join(self.name()))?;
+        File::open(directory)?.sync_all()
+    }
+}

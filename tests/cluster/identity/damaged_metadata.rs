@@ -1,0 +1,108 @@
+//! One file of one node's metadata directory is missing, damaged or extra.
+
+use super::*;
+use crate::tools::run;
+
+/// The victim, node 1, has the only replica of the ledger's topic.
+async fn with_single_replica() -> (Cluster, Ledger) {
+    let cluster = Cluster::start().await;
+    create_on(&cluster, TOPIC, 1).await;
+    let ledger = Load::start(&cluster, TOPIC).await.check(&cluster).await;
+    (cluster, ledger)
+}
+
+async fn votes_again(cluster: &Cluster) {
+    eventually("there are three voters and no learner", || async {
+        let quorum = quorum(cluster);
+        let count = |key: &str| quorum[key].as_array().map(Vec::len);
+        let is_done = (count("voters"), count("learners")) == (Some(3), Some(0));
+        if is_done { Ok(()) } else { Err(quorum.to_string()) }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn any_one_bad_file_is_repaired_from_the_quorum() {
+    let (mut cluster, ledger) = with_single_replica().await;
+    let meta = data(&cluster, 1).join("meta");
+    let old = |name: &str| fs::read(meta.join(name)).ok();
+    let garbage = || Some(vec![0x5a; 4096]);
+    let cases = [
+        ("log/db", Some(Vec::new())),
+        ("log/db", old("log/db")),
+        ("log/db", garbage()),
+        ("log/db", None),
+        ("log/conf", garbage()),
+        ("log/conf", None),
+        ("log/snap.00000000FFFFFFFF", garbage()),
+        ("log/blobs/notes", garbage()),
+        ("snapshots/metadata.snapshot", garbage()),
+        ("notes.txt", garbage()),
+        ("lock", None),
+        ("identity", None),
+        ("identity", garbage()),
+        ("identity", old("identity")),
+    ];
+    for (name, content) in cases {
+        println!("{name}: {:?} bytes", content.as_ref().map(Vec::len));
+        cluster.kill(1);
+        match content {
+            Some(content) => fs::write(meta.join(name), content).expect("written"),
+            None => fs::remove_file(meta.join(name)).expect("removed"),
+        }
+        cluster.restart(1).await;
+        assert!(has_topic(&cluster, 1, TOPIC), "{name}");
+    }
+    votes_again(&cluster).await;
+    ledger.check(&cluster).await;
+    assert_eq!(old("notes.txt"), garbage());
+    assert!(names(&meta).iter().any(|aside| old(&format!("{aside}/identity")) == garbage()));
+    // sled reports some damage with a panic, which the node catches.
+    cluster.expect_errors("sled-");
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repair_waits_for_a_quorum_and_a_refusal_names_the_command() {
+    let (mut cluster, ledger) = with_single_replica().await;
+    let (dir, meta) = (data(&cluster, 1).display().to_string(), data(&cluster, 1).join("meta"));
+    kill_all(&mut cluster);
+    fs::remove_file(meta.join("identity")).expect("removed");
+    cluster.launch(1);
+    logged(&mut cluster, 1, "looking for a quorum").await;
+    assert!(!meta.join("set-aside-1").exists());
+    start_nodes(&mut cluster, &[2, 3]).await;
+    assert!(meta.join("set-aside-1/log/db").is_file());
+
+    assert_eq!(run(&["quorum", "reset", &dir]).0, 1, "the node is running");
+    cluster.kill(1);
+    fs::remove_dir_all(meta.join("log")).expect("removed");
+    cluster.launch(1);
+    let log = cluster.node(1).exit().await.log;
+    assert!(log.contains(&format!("`kontiki quorum reset {dir}`")), "{log}");
+    assert_eq!(run(&["quorum", "reset", &dir, "--dry-run"]).0, 0);
+    assert!(meta.join("identity").exists());
+    assert_eq!(run(&["quorum", "reset", &dir]).0, 0);
+    cluster.restart(1).await;
+    votes_again(&cluster).await;
+    ledger.check(&cluster).await;
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_only_voter_never_starts_over_with_empty_metadata() {
+    let mut cluster = Cluster::prepare(&[], |_| Vec::new()).await;
+    let alone = format!("1@127.0.0.1:{}", cluster.peer_port(1));
+    cluster.node(1).set("controller.quorum.voters", &alone);
+    cluster.restart(1).await;
+    cluster.stop(1).await;
+    let (dir, meta) = (data(&cluster, 1).display().to_string(), data(&cluster, 1).join("meta"));
+    fs::write(meta.join("log/db"), "").expect("written");
+    assert_eq!(run(&["fsck", &dir]).0, 10);
+    cluster.launch(1);
+    assert!(cluster.node(1).exit().await.log.contains("is damaged"));
+    assert!(!meta.join("set-aside-1").exists());
+    assert_eq!(run(&["quorum", "reset", &dir]).0, 0);
+    cluster.launch(1);
+    assert!(cluster.node(1).exit().await.log.contains("move the files back"));
+}
