@@ -43,6 +43,13 @@ impl Mutant {
         Self::RetryFailedSync,
         Self::ServeBeforeOwnTerm,
     ];
+
+    /// [`Mutant::ALL`], and the bugs that need a stale or incomplete disk.
+    pub fn every() -> impl Iterator<Item = Self> {
+        let of_disks =
+            [Self::TrustRestartedDisk, Self::AcceptMissingFirstSegment, Self::AcceptSegmentGap];
+        Self::ALL.into_iter().chain(of_disks)
+    }
 }
 
 thread_local! {
@@ -57,7 +64,7 @@ pub fn mutate(mutant: Option<Mutant>) {
 /// Whether the bug is there: on this thread, or in this process by `KONTIKI_MUTANT`.
 pub fn mutated(mutant: Mutant) -> bool {
     static NAMED: OnceLock<Option<Mutant>> = OnceLock::new();
-    let by_name = |name: String| Mutant::ALL.into_iter().find(|it| format!("{it:?}") == name);
+    let by_name = |name: String| Mutant::every().find(|it| format!("{it:?}") == name);
     let named = || NAMED.get_or_init(|| std::env::var("KONTIKI_MUTANT").ok().and_then(by_name));
     PRESENT.get().or_else(|| *named()) == Some(mutant)
 }

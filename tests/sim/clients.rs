@@ -45,7 +45,11 @@ fn spawn(client: impl Future<Output = ()> + Send + 'static) {
 pub(crate) fn start(cluster: &Cluster) {
     let cluster = cluster.clone();
     spawn(async move {
-        let topic = creatable(TOPIC, cluster.plan.partitions, cluster.plan.replicas());
+        let mut topic = creatable(TOPIC, cluster.plan.partitions, cluster.plan.replicas());
+        if cluster.plan.spoils_disks() {
+            // So that there are first and middle segments to lose.
+            topic.configs.push(("segment.ms".to_owned(), Some("700".to_owned())));
+        }
         let topic_id = topic.topic_id;
         let request = ControllerRequest::CreateTopics { topics: vec![topic], validate_only: false };
         loop {
@@ -198,10 +202,12 @@ async fn trim(cluster: Cluster, id: TopicIdPartition) {
     while !cluster.clients_stop() {
         pause_up_to(4000).await;
         let Some(leader) = cluster.leader(id) else { continue };
+        let observer = cluster.clone();
         let asked = cluster.at(leader, move |broker| async move {
             let partition = broker.partition(id)?;
             let half = partition.high_watermark() / 2;
             let up_to = (random(|random| random.below(2)) == 0).then_some(half);
+            observer.truth.lock().allow_trim(id, up_to.unwrap_or(partition.high_watermark()));
             let trimmed = partition.trim(up_to, time::now() + Duration::from_secs(1)).ok()?;
             broker.touch(id);
             trimmed.await.ok()?.ok()

@@ -32,6 +32,8 @@ use crate::invariants::Witness;
 use crate::network::{Wire, address};
 use crate::truth::Truth;
 
+mod wrong_disk;
+
 /// What a seed draws before anything happens.
 #[derive(Debug, Clone)]
 pub(crate) struct Plan {
@@ -47,6 +49,8 @@ pub(crate) struct Plan {
     pub(crate) faults: usize,
     /// Whether replicas are moved.
     pub(crate) moves: bool,
+    /// Whether the cluster runs at the newest format level, or at level 1.
+    pub(crate) is_upgraded: bool,
 }
 
 impl Plan {
@@ -65,7 +69,13 @@ impl Plan {
             fault_pause_ms_max: pick(random, &[150, 600, 1500]),
             faults: 4 + random.below(8),
             moves: nodes > 1 && random.below(3) > 0,
+            is_upgraded: random.below(8) > 0,
         }
+    }
+
+    /// Whether disks are rolled back and lose files. A move may leave a partition with a single copy.
+    pub(crate) fn spoils_disks(&self) -> bool {
+        self.is_upgraded && self.nodes > 1 && !self.moves
     }
 
     pub(crate) fn node_ids(&self) -> impl Iterator<Item = NodeId> + use<> {
@@ -112,6 +122,8 @@ struct State {
     failing: BTreeSet<NodeId>,
     /// What happens to whoever does this next.
     ambush: Option<(Moment, Strike)>,
+    /// See [`Cluster::keep_backup`].
+    backup: Option<wrong_disk::Backup>,
     nemesis_is_done: bool,
     clients_stop: bool,
 }
@@ -210,14 +222,15 @@ impl Cluster {
             let transport = Transport::Router(Arc::new(wire));
             let opened = Quorum::open_on(config, identity.clone(), transport).await;
             let quorum = opened.unwrap_or_else(|error| panic!("{node} cannot open: {error}"));
-            let images = quorum.images();
+            let (images, metadata_at_start) = (quorum.images(), quorum.image());
             let life = Life { group, identity: identity.clone(), quorum, broker: None };
             boot.witness.watch(node, images);
             boot.state.lock().lives.insert(node, life.clone());
             if let Err(error) = life.quorum.form_or_join(&seeds).await {
                 panic!("{node} does not join: {error}");
             }
-            let broker = match Broker::start(boot.clone(), life, &logs.0, logs.1) {
+            let broker = match Broker::start(boot.clone(), life, &logs.0, logs.1, metadata_at_start)
+            {
                 Ok(broker) => broker,
                 // Its only disk has failed while it started.
                 Err(error @ Error::Io { .. }) => return boot.end_life(node, group, &error),

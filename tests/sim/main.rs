@@ -34,11 +34,15 @@ use parking_lot::Mutex;
 /// Rare paths that a long run must have taken. Not among them: "a batch of another basis is dropped", which only a controller
 /// with a bug could come to, as it proposes one batch at a time and begins from what its own term has committed.
 const PATHS: &[&str] = &[
+    "a file is lost",
     "a follower starts over at the log start of its leader",
     "a follower steps back by more than one epoch",
     "a follower truncates",
     "a high watermark waits for more replicas in sync",
+    "a leader is elected by comparing logs",
     "a leader without a majority makes way",
+    "a log directory is rolled back",
+    "a metadata directory is rolled back",
     "a partition has no leader",
     "a proposed member is not eligible",
     "a push comes for a subscription that has ended",
@@ -193,8 +197,9 @@ fn seeds(first: u64, count: u64) {
 /// Every old bug must be found, by a seed that nothing else is wrong with.
 fn drill(count: u64) {
     let survivors = Mutex::new(Vec::new());
-    spread(Mutant::ALL.len() as u64, |number| {
-        let mutant = Mutant::ALL[usize::try_from(number).expect("a few")];
+    let mutants: Vec<Mutant> = Mutant::every().collect();
+    spread(mutants.len() as u64, |number| {
+        let mutant = mutants[usize::try_from(number).expect("a few")];
         let started = Instant::now();
         let found = (1..=count)
             .find_map(|seed| run::run(seed, Some(mutant), false).err().map(|why| (seed, why)));

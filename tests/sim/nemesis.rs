@@ -19,6 +19,9 @@ pub(crate) fn start(cluster: &Cluster) {
     let faults = async move {
         for _ in 0..cluster.plan.faults {
             pause_up_to(cluster.plan.fault_pause_ms_max).await;
+            if cluster.plan.spoils_disks() && pick(&[true, false, false]) {
+                cluster.keep_backup();
+            }
             strike(&cluster);
             // What lies in wait comes to its moment soon, or is given up.
             for _ in 0..40 {
@@ -35,7 +38,7 @@ pub(crate) fn start(cluster: &Cluster) {
     with_world(|world| world.spawn_in(0, faults));
 }
 
-fn pick<T: Copy>(choices: &[T]) -> T {
+pub(crate) fn pick<T: Copy>(choices: &[T]) -> T {
     choices[random(|random| random.below(choices.len()))]
 }
 

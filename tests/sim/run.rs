@@ -1,7 +1,8 @@
 //! One seed: a cluster that starts, works under faults, heals, and is looked at.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use kontiki::quorum::database;
@@ -102,6 +103,17 @@ fn simulate(cluster: &Cluster) -> u64 {
     go(&|| cluster.nemesis_is_done(), "the faults end", Duration::from_secs(600));
     cluster.heal();
     go(&|| cluster.is_whole(), "every broker is unfenced and every replica in sync", HEALED_WITHIN);
+    for _ in 0..if cluster.plan.spoils_disks() { 2 } else { 0 } {
+        let is_done = Arc::new(AtomicBool::new(false));
+        let (victim, done) = (cluster.clone(), is_done.clone());
+        let spoiling = async move {
+            victim.spoil_disk().await;
+            done.store(true, Ordering::Relaxed);
+        };
+        with_world(|world| world.spawn_in(0, spoiling));
+        let is_repaired = || is_done.load(Ordering::Relaxed) && cluster.is_whole();
+        go(&is_repaired, "a spoiled disk is repaired", HEALED_WITHIN);
+    }
     let acknowledged = cluster.acknowledged();
     go(&|| cluster.acknowledged() > acknowledged + 3, "writes are acknowledged", HEALED_WITHIN);
     cluster.stop_clients();

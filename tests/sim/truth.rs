@@ -37,6 +37,8 @@ pub(crate) struct Truth {
     leaders_by_term: BTreeMap<u64, NodeId>,
     /// The largest answer to "latest", per partition.
     latest_offsets: BTreeMap<TopicIdPartition, Offset>,
+    /// How far a client has asked to delete records.
+    trimmed: BTreeMap<TopicIdPartition, Offset>,
     checks: u64,
 }
 
@@ -86,6 +88,11 @@ impl Truth {
     /// The node holds no replica of it any more. One that it gets later is another.
     pub(crate) fn forget_replica(&mut self, node: NodeId, id: TopicIdPartition) {
         self.exposed.remove(&(node, id));
+    }
+
+    pub(crate) fn allow_trim(&mut self, id: TopicIdPartition, up_to: Offset) {
+        let trimmed = self.trimmed.entry(id).or_default();
+        *trimmed = up_to.max(*trimmed);
     }
 
     pub(crate) fn forget_life(&mut self, node: NodeId) {
@@ -205,6 +212,11 @@ impl Cluster {
             Self::check_beginning(truth, *node, &partition);
             let status = partition.status();
             let (start, end) = (status.ends.start, status.ends.end);
+            let trimmed = truth.trimmed.get(id).copied().unwrap_or(0);
+            assert!(
+                is_broken || start <= trimmed,
+                "{node} starts at {start}, but records were deleted up to {trimmed} only (INV-10)"
+            );
             assert!(
                 is_broken || (start..=end).contains(&status.high_watermark),
                 "{node}: high watermark {} outside of {start}..={end}",
@@ -222,7 +234,9 @@ impl Cluster {
                     leading.min_isr
                 );
             }
-            truth.expose(*node, &partition, status.high_watermark);
+            if !partition.log().is_damaged() {
+                truth.expose(*node, &partition, status.high_watermark);
+            }
         }
         let ids: BTreeSet<_> = touched.iter().map(|(_, id)| *id).collect();
         for id in ids {

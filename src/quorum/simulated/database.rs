@@ -68,6 +68,18 @@ pub fn crash(directory: &Path, random: &mut Seeded) {
     DISKS.with_borrow_mut(|disks| disks.insert(path, Db(Arc::new(Mutex::new(disk)))));
 }
 
+/// A copy of what is on the disk of this metadata directory.
+pub fn back_up(directory: &Path) -> Db {
+    let durable = disk(&directory.join(super::directory::LOG_DIRECTORY)).0.lock().durable.clone();
+    Db(Arc::new(Mutex::new(Disk { live: durable.clone(), durable, ..Disk::default() })))
+}
+
+/// Replaces the disk of a stopped node with a copy.
+pub fn restore(directory: &Path, copy: Db) {
+    let path = directory.join(super::directory::LOG_DIRECTORY);
+    DISKS.with_borrow_mut(|disks| disks.insert(path, copy));
+}
+
 /// The next sync fails, and every one after it.
 pub fn fail(directory: &Path) {
     disk(&directory.join(super::directory::LOG_DIRECTORY)).0.lock().fails = true;

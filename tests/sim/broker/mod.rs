@@ -7,12 +7,12 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use kontiki::broker::{NextStep, Outbox, Partition, PartitionEvents};
+use kontiki::broker::{LogReporter, NextStep, Outbox, Partition, PartitionEvents};
 use kontiki::controller::{
     AlterPartitionRequest, ControllerCall, ControllerReply, ControllerRequest, HeartbeatRequest,
     Refusal, RegisterBrokerRequest,
 };
-use kontiki::metadata::{MetadataImage, RegisterBrokerRecord};
+use kontiki::metadata::{MetadataImage, RegisterBrokerRecord, supported_features};
 use kontiki::protocol::ErrorCode;
 use kontiki::protocol::native::{AckedPartition, PushEvent, Subscription};
 use kontiki::replication::{RoleChange, Timing};
@@ -29,6 +29,7 @@ use tokio::sync::{Notify, mpsc};
 use crate::cluster::{Cluster, Life, pause_up_to};
 use crate::network::address;
 
+mod repair;
 mod streams;
 
 pub(crate) struct Broker {
@@ -48,6 +49,7 @@ pub(crate) struct Broker {
     next_slot: AtomicU32,
     leaders: BTreeMap<NodeId, FollowedLeader>,
     previous_broker_epoch: BrokerEpoch,
+    log_reporter: LogReporter,
 }
 
 /// The follower's side of a stream.
@@ -94,6 +96,12 @@ impl PartitionEvents for Broker {
 struct Events(Weak<Broker>);
 
 impl PartitionEvents for Events {
+    fn comparison_wanted(&self, partition: TopicIdPartition) {
+        if let Some(broker) = self.0.upgrade() {
+            broker.log_reporter.want(partition);
+        }
+    }
+
     fn active_broker_epoch(&self, node: NodeId) -> Option<BrokerEpoch> {
         self.0.upgrade()?.active_broker_epoch(node)
     }
@@ -130,6 +138,7 @@ impl Broker {
         life: Life,
         path: &Path,
         previous_broker_epoch: BrokerEpoch,
+        metadata_at_start: Arc<MetadataImage>,
     ) -> Result<Arc<Self>, kontiki::storage::Error> {
         let owner = Owner {
             cluster_id: life.identity.cluster_id().expect("it is a member"),
@@ -137,7 +146,7 @@ impl Broker {
         };
         let config = StorageConfig {
             owner,
-            metadata: Arc::default(),
+            metadata: metadata_at_start.clone(),
             dirs: vec![path.to_owned()],
             durability: cluster.plan.durability,
             retention_check_interval: Duration::from_secs(300),
@@ -153,6 +162,12 @@ impl Broker {
         let others = cluster.plan.node_ids().filter(|other| *other != node);
         let leaders = others.map(|other| (other, FollowedLeader::default())).collect();
         let first_slot = u32::try_from(random(Seeded::number) >> 33).expect("31 bits");
+        let log_reporter = LogReporter::new(
+            life.identity.clone(),
+            metadata_at_start,
+            previous_broker_epoch,
+            false,
+        );
         let broker = Arc::new_cyclic(|me| Self {
             me: me.clone(),
             node,
@@ -169,12 +184,15 @@ impl Broker {
             // As every process: the slots of an earlier life mean nothing.
             next_slot: AtomicU32::new(first_slot),
             leaders,
+            log_reporter,
             previous_broker_epoch,
         });
         spawn(broker.clone().run_lifecycle());
         spawn(broker.clone().run_reconciler());
         spawn(broker.clone().run_isr_changes());
         spawn(broker.clone().run_ticks());
+        spawn(broker.clone().run_log_reporter());
+        spawn(broker.clone().run_repairs());
         spawn(broker.clone().run_flusher());
         spawn(broker.clone().run_housekeeper());
         for leader in broker.leaders.keys() {
@@ -222,7 +240,7 @@ impl Broker {
                     node_id: self.node,
                     broker_epoch,
                     applied_index: self.applied.load(Ordering::Relaxed),
-                    want_fence: self.is_offline(),
+                    want_fence: self.is_offline() || self.holds_back(),
                     want_shutdown: false,
                     disk_stall_ms: 0,
                 });
@@ -252,7 +270,11 @@ impl Broker {
                 directory_ids: vec![identity.directory_id],
                 endpoints: Endpoints { client: here.clone(), peer: here.clone(), admin: here },
                 rack: None,
-                features: BTreeMap::new(),
+                features: if self.cluster.plan.is_upgraded {
+                    supported_features()
+                } else {
+                    BTreeMap::new()
+                },
             },
             previous_broker_epoch: self.previous_broker_epoch,
             unread_dirs: 0,
@@ -396,6 +418,10 @@ impl Broker {
                 }
             }
         }
+    }
+
+    async fn run_log_reporter(self: Arc<Self>) {
+        self.log_reporter.run(&self.life.quorum, |id| self.partition(id)).await;
     }
 
     async fn run_ticks(self: Arc<Self>) {

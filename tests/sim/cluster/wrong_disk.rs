@@ -1,0 +1,141 @@
+//! Disks that are not their node's newest: restored from an old copy, or missing a file.
+//!
+//! One node is affected at a time, and only after the cluster has healed. All nodes may die with it, and one other may
+//! have fallen behind first.
+
+use std::fs;
+
+use kontiki::types::simulation::mark;
+
+use super::*;
+use crate::nemesis::pick;
+
+/// A snapshot of a running node's disks.
+pub(super) struct Backup {
+    node: NodeId,
+    directory: PathBuf,
+    metadata_log: database::Db,
+    broker_epoch: BrokerEpoch,
+    granted: Option<Vote>,
+}
+
+impl Cluster {
+    fn any_node(&self) -> NodeId {
+        pick(&self.plan.node_ids().collect::<Vec<_>>())
+    }
+
+    fn meta(&self, node: NodeId) -> PathBuf {
+        self.root.join(format!("{node}/meta"))
+    }
+
+    /// Takes the backup that the next spoiled disk is restored from.
+    pub(crate) fn keep_backup(&self) {
+        let backup = self.back_up();
+        self.state.lock().backup = backup;
+    }
+
+    /// Of a random node; `None` unless that node is running.
+    fn back_up(&self) -> Option<Backup> {
+        let node = self.any_node();
+        let broker = self.broker(node).filter(|broker| !broker.is_offline())?;
+        let directory = self.root.join(format!("backup-{}", random(Seeded::number)));
+        copy_tree(&self.meta(node), &directory.join("meta"));
+        self.note(|| format!("{node} is backed up"));
+        let state = self.state.lock();
+        let disk = &state.disks[&node];
+        copy_tree(&disk.path, &directory.join("logs"));
+        Some(Backup {
+            node,
+            directory,
+            metadata_log: database::back_up(&self.meta(node)),
+            broker_epoch: broker.life.identity.broker_epoch().max(disk.previous_broker_epoch),
+            granted: disk.granted,
+        })
+    }
+
+    /// Takes one node down, or all, spoils the disk of one, and starts them in any order.
+    pub(crate) async fn spoil_disk(&self) {
+        let backup = self.state.lock().backup.take();
+        let backup = backup.or_else(|| self.back_up()).expect("a healed cluster runs");
+        let node = backup.node;
+        pause_up_to(1500).await;
+        if pick(&[true, true, false]) {
+            if pick(&[true, false, false]) {
+                self.kill(self.any_node(), None);
+                pause_up_to(1000).await;
+            }
+            self.plan.node_ids().for_each(|node| self.kill(node, None));
+        }
+        self.kill(node, None);
+        match random(|random| random.below(4)) {
+            0 => self.restore_logs(&backup),
+            1 => {
+                self.restore_logs(&backup);
+                self.restore_metadata(backup);
+            }
+            _ => self.lose_file(node),
+        }
+        let mut down: Vec<NodeId> = self.plan.node_ids().collect();
+        let pause = pick(&[30, 3000]) / (down.len() - 1);
+        while !down.is_empty() {
+            pause_up_to(pause).await;
+            self.start(down.swap_remove(random(|random| random.below(down.len()))));
+        }
+    }
+
+    fn restore_logs(&self, backup: &Backup) {
+        mark("a log directory is rolled back");
+        self.note(|| format!("the logs of {} are rolled back", backup.node));
+        let mut state = self.state.lock();
+        let disk = state.disks.get_mut(&backup.node).expect("it ran");
+        disk.path = backup.directory.join("logs");
+        disk.previous_broker_epoch = backup.broker_epoch;
+    }
+
+    fn restore_metadata(&self, backup: Backup) {
+        mark("a metadata directory is rolled back");
+        self.note(|| format!("the metadata of {} is rolled back", backup.node));
+        let meta = self.meta(backup.node);
+        fs::remove_dir_all(&meta).expect("removed");
+        fs::rename(backup.directory.join("meta"), &meta).expect("restored");
+        database::restore(&meta, backup.metadata_log);
+        self.state.lock().disks.get_mut(&backup.node).expect("it ran").granted = backup.granted;
+    }
+
+    /// Removes a file or a partition directory; half of the time a segment.
+    fn lose_file(&self, node: NodeId) {
+        let root = self.state.lock().disks[&node].path.clone();
+        let mut paths = entries(&root);
+        let partitions = paths.iter().filter(|path| path.is_dir());
+        let files: Vec<PathBuf> = partitions.flat_map(|path| entries(path)).collect();
+        paths.extend(files);
+        if pick(&[true, false]) {
+            paths.retain(|path| path.extension().is_some_and(|extension| extension == "log"));
+        }
+        let Some(path) = paths.get(random(|random| random.below(paths.len()))) else { return };
+        mark("a file is lost");
+        self.note(|| format!("{node} loses {:?}", path.strip_prefix(&root)));
+        if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }
+            .expect("removed");
+    }
+}
+
+/// Sorted, so that a seed replays.
+fn entries(directory: &Path) -> Vec<PathBuf> {
+    let listing = fs::read_dir(directory).expect("listed");
+    let mut paths: Vec<PathBuf> = listing.map(|entry| entry.expect("listed").path()).collect();
+    paths.sort();
+    paths
+}
+
+fn copy_tree(from: &Path, to: &Path) {
+    fs::create_dir_all(to).expect("created");
+    for path in entries(from) {
+        let target = to.join(path.file_name().expect("a name"));
+        if path.is_dir() {
+            copy_tree(&path, &target);
+        } else {
+            fs::copy(&path, &target).expect("copied");
+        }
+    }
+}
