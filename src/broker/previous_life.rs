@@ -160,6 +160,12 @@ fn passes(error: &io::Error) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::codec::testing::Golden;
+
+    #[test]
+    fn the_life_record_matches_its_golden_bytes() {
+        Golden::new("broker-life").with::<Life>("Life").check();
+    }
 
     struct Dirs(Vec<tempfile::TempDir>);
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use kontiki::client::{Client, ClientConfig, Error};
+use kontiki::client::{Client, ClientConfig, Error, ProducerConfig, Record};
 use kontiki::controller::ConfigOperation;
 use kontiki::types::ConfigResource;
 
@@ -190,5 +190,37 @@ async fn a_cluster_founded_by_both_releases_survives_crashes_at_level_1() -> Res
     upgrade.replace(1, New).await;
     upgrade.finalize();
     upgrade.finish().await;
+    Ok(())
+}
+
+/// With one replica, no peer can hide that a release misreads the other's files, or trusts its own outdated ones.
+#[tokio::test(flavor = "multi_thread")]
+async fn unreplicated_logs_survive_full_restarts_back_and_forward() -> Result<(), Error> {
+    let settings = [SETTINGS, &[("default.replication.factor", "1")]].concat();
+    let mut cluster = Cluster::prepare(&settings, |_| Vec::new()).await;
+    let bootstrap = &cluster.bootstrap().join(",");
+    for (round, release) in (0..).zip([Old, New, Old, New]) {
+        for id in 1..=3 {
+            cluster.node(id).set_program(&release.program());
+            cluster.launch(id);
+        }
+        cluster.ready().await;
+        let client = &cluster.client().await;
+        if round == 0 {
+            seed::create_topics(client).await?;
+        } else {
+            seed::wait_for_compacted(client, round - 1).await;
+            assert_eq!(seed::read(client, "recreated", false).await?, [(round - 1).to_string()]);
+            release.run(bootstrap, "topic delete recreated");
+        }
+        release.run(bootstrap, "topic create recreated --assign 0=1");
+        let producer = cluster.client().await.producer(ProducerConfig::default());
+        producer.send(Record::to("recreated").value(round.to_string())).await?.await?;
+        seed::overwrite_and_compact(client, round).await?;
+        for id in 1..=3 {
+            cluster.stop(id).await;
+        }
+    }
+    cluster.finish();
     Ok(())
 }

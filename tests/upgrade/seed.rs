@@ -70,7 +70,7 @@ pub(crate) async fn overwrite_and_compact(client: &Client, round: u32) -> Result
     Ok(())
 }
 
-async fn wait_for_compacted(client: &Client, round: u32) {
+pub(crate) async fn wait_for_compacted(client: &Client, round: u32) {
     let producer = client.producer(ProducerConfig::default());
     let expected = ["a", "b", "c"].map(|key| format!("{key}={round}"));
     eventually("only the last value of each key is left", || async {
