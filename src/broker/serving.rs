@@ -15,6 +15,7 @@ use crate::coordinator::InternalTopic;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{ListedOffset, OffsetQuery, PartitionError, Produced, ReplicaState};
 use crate::storage::Admission;
+use crate::storage::open_files::slices_per_fetch_max;
 use crate::types::{LeaderEpoch, NodeId, Offset, TopicIdPartition, time};
 
 /// Longest wait of a fetch: what it takes of the memory for requests is kept that long.
@@ -175,6 +176,7 @@ impl Broker {
             is_final: partitions.is_empty(),
         };
         let mut has_more = false;
+        let mut slices_left = slices_per_fetch_max();
         for (entry, partition) in query.entries.iter().zip(partitions) {
             let result = partition.as_ref().map_err(Clone::clone).and_then(|partition| {
                 check_disk(partition)?;
@@ -187,7 +189,7 @@ impl Broker {
                     committed_only: query.committed_only,
                     from_followers: query.from_followers,
                 };
-                if nearest.is_some() {
+                if nearest.is_some() || slices_left == 0 {
                     (limits.bytes_max, limits.at_least_one) = (0, false);
                 }
                 let read = disk_watch::on_log(partition.log(), || {
@@ -204,6 +206,7 @@ impl Broker {
                     };
                     has_more |= fetched.slice.next_offset < upper;
                     read.size += fetched.slice.size;
+                    slices_left -= usize::from(!fetched.slice.is_empty());
                     read.is_final |=
                         fetched.diverging.is_some() || fetched.nearest_replica.is_some();
                 }

@@ -30,6 +30,7 @@ mod log;
 mod log_dir;
 mod manifest;
 mod mover;
+pub(crate) mod open_files;
 mod ownership;
 mod placement;
 mod producers;

@@ -170,7 +170,7 @@ async fn kafkas_lock_and_foreign_files_are_respected() {
 async fn a_killed_node_recovers_more_partitions_than_it_may_open_files() {
     use std::os::unix::fs::PermissionsExt;
 
-    const PARTITIONS: i32 = 1800;
+    const PARTITIONS: i32 = 690;
     let mut cluster = Cluster::start().await;
     let topic = kontiki::client::NewTopic::new("t").partitions(PARTITIONS).replication_factor(1);
     let client = cluster.client().await;
@@ -187,7 +187,7 @@ async fn a_killed_node_recovers_more_partitions_than_it_may_open_files() {
     };
     let limited = cluster.directory().join("limited");
     let script =
-        format!("#!/bin/sh\nulimit -n 400\nexec '{}' \"$@\"\n", env!("CARGO_BIN_EXE_kontiki"));
+        format!("#!/bin/sh\nulimit -n 200\nexec '{}' \"$@\"\n", env!("CARGO_BIN_EXE_kontiki"));
     fs::write(&limited, script).expect("written");
     fs::set_permissions(&limited, fs::Permissions::from_mode(0o755)).expect("executable");
     write_to_each(0).await;
@@ -199,5 +199,6 @@ async fn a_killed_node_recovers_more_partitions_than_it_may_open_files() {
     cluster.node(1).set_program(&limited);
     cluster.restart(1).await;
     assert!(!cluster.node(1).log().contains("Too many open files"));
+    assert_eq!(offsets(&cluster, "t"), [0; PARTITIONS as usize]);
     write_to_each(1).await;
 }

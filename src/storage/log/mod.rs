@@ -47,6 +47,7 @@ use super::checkpoint::format_epochs;
 use super::epochs::EpochCache;
 use super::fs::{self, Durable};
 use super::log_dir::{LogDir, partition_dir};
+use super::open_files::warm_logs_max;
 use super::producers::Producers;
 use super::segment::{Segment, file_name};
 use super::transactions::{Unstable, Verifications};
@@ -362,7 +363,10 @@ impl PartitionLog {
             && !self.warm.swap(true, Ordering::AcqRel)
             && let Some(me) = self.me.upgrade()
         {
-            self.dir().chores.add_when_first(|chores| &mut chores.warm, me);
+            let chores = &self.dir().chores;
+            if chores.add_when_first(|chores| &mut chores.warm, me) > warm_logs_max() {
+                chores.add(|chores| chores.is_starved = true);
+            }
         }
     }
 

@@ -67,7 +67,7 @@ impl PartitionLog {
                 return Err(ReadError::OutOfRange { requested: from, start, end });
             }
             let upper = wanted.upper.min(end);
-            if from >= upper {
+            if from >= upper || (wanted.size_max == 0 && !wanted.at_least_one) {
                 return Ok((Slice::empty(from), T::default()));
             }
             self.keep_warm();
@@ -76,6 +76,8 @@ impl PartitionLog {
             for index in first.saturating_sub(1)..segments.len() {
                 // Compaction may leave a gap at the end of a segment: then the next one goes on.
                 if let Some(slice) = segments[index].slice(&wanted, &is_right)? {
+                    // The housekeeper may have taken the log off its list before the file was opened.
+                    self.keep_warm();
                     let beside = beside(&segments[index..], &slice)?;
                     return Ok((slice, beside));
                 }
