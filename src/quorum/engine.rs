@@ -22,7 +22,7 @@ use super::raft::{Raft, Vote};
 use super::snapshot_store::SnapshotStore;
 use super::state_machine::{Fault, StateMachine};
 use super::transport::Transport;
-use super::{Error, Inner, QuorumConfig, member_names, set_aside};
+use super::{Error, Inner, MetaDirectory, QuorumConfig, member_names, set_aside};
 use crate::controller::LivenessConfig;
 use crate::metadata::MetadataImage;
 use crate::net::Identity;
@@ -191,8 +191,24 @@ async fn start_raft(wiring: &Wiring<'_>, stores: Stores) -> Result<Raft, directo
     let raft = started.map_err(|error| damaged(error.to_string()))?;
     // Raft publishes its first metrics before it answers.
     raft.is_initialized().await.map_err(|error| damaged(error.to_string()))?;
+    if is_foreign(&raft, &config.directory) {
+        let _ = raft.shutdown().await;
+        return Err(damaged(
+            "the log and the identity file belong to different clusters".to_owned(),
+        ));
+    }
     let _ = members.set(raft.server_metrics());
     Ok(raft)
+}
+
+/// Whether the stored membership lists this node id, but neither this disk nor any that formed its cluster.
+fn is_foreign(raft: &Raft, directory: &MetaDirectory) -> bool {
+    let Some(cluster) = directory.cluster() else { return false };
+    let members = raft.server_metrics().borrow_watched().membership_config.clone();
+    let founders = cluster.voters.iter().map(|voter| voter.directory_id);
+    let mut disks = founders.chain([directory.directory_id()]);
+    members.nodes().any(|(_, member)| member.node_id == directory.node_id())
+        && disks.all(|disk| members.get_node(&disk.raft_node_id()).is_none())
 }
 
 impl Inner {

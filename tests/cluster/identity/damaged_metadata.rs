@@ -106,3 +106,23 @@ async fn the_only_voter_never_starts_over_with_empty_metadata() {
     cluster.launch(1);
     assert!(cluster.node(1).exit().await.log.contains("move the files back"));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_log_of_another_cluster_is_set_aside() {
+    let mut cluster = Cluster::start().await;
+    let (meta, foreign) = (data(&cluster, 1).join("meta"), cluster.directory().join("foreign"));
+    create_on(&cluster, "foreign", 1).await;
+    kill_all(&mut cluster);
+    replace(&meta.join("log"), &foreign);
+    for id in cluster.ids() {
+        fs::remove_dir_all(data(&cluster, id)).expect("removed");
+    }
+    start_nodes(&mut cluster, &[1, 2, 3]).await;
+    create_on(&cluster, TOPIC, 1).await;
+    cluster.kill(1);
+    replace(&foreign, &meta.join("log"));
+    cluster.restart(1).await;
+    assert!(cluster.node(1).log().contains("belong to different clusters"));
+    assert!(has_topic(&cluster, 1, TOPIC) && !has_topic(&cluster, 1, "foreign"));
+    cluster.finish();
+}
