@@ -132,10 +132,10 @@ impl LogReporter {
         let (me, before) = (self.identity.node_id, &self.metadata_at_start);
         let has_records = log.end_offset > 0;
         let is_only_replica = image.partition(log.partition).is_some_and(|it| it.replicas == [me]);
-        let wrote_last =
-            is_only_replica && has_records && log.last_epoch().next() == log.leader_epoch;
+        let led_last = log.provenance.is_latest
+            || (is_only_replica && has_records && log.last_epoch().next() == log.leader_epoch);
         let (Some(then), Some(state)) = (before.broker(me), before.partition(log.partition)) else {
-            return Provenance { is_latest: wrote_last, ..Provenance::default() };
+            return Provenance { is_latest: led_last, ..Provenance::default() };
         };
         let (had, has) = (&then.registration.directory_ids, &own.registration.directory_ids);
         // An empty log may stand in for one in a directory that is gone.
@@ -153,7 +153,7 @@ impl LogReporter {
             stopped_cleanly: was_complete
                 && self.stopped_cleanly
                 && !before.is_unverified(state, me),
-            is_latest: wrote_last || (saw_last_leader && (was_complete || directory_returned)),
+            is_latest: led_last || (saw_last_leader && (was_complete || directory_returned)),
         }
     }
 }

@@ -253,7 +253,7 @@ async fn open_logs(
         metadata: config.metadata_at_start.clone(),
         retention_check_interval: config.retention_check_interval,
         producer_expiration_ms: config.producer_expiration_ms,
-        recovery_threads: std::thread::available_parallelism().map_or(2, Into::into),
+        recovery_threads: config.data.metrics().num_workers(),
         compaction: config.compaction.clone(),
         min_free: config.log_dirs_min_free,
         progress: config.recovery.clone(),

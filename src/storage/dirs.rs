@@ -73,6 +73,16 @@ impl LogDirs {
         Self::open_as(Opener::Broker { kept_page_cache }, config, on_durable)
     }
 
+    /// As a broker opens them.
+    #[cfg(feature = "simulation")]
+    pub fn open_simulated(
+        config: &StorageConfig,
+        kept_page_cache: bool,
+    ) -> Result<(Self, RecoveredLogs)> {
+        let on_durable: OnDurable = Arc::new(|_| {});
+        Self::open_for_broker(config, &on_durable, kept_page_cache)
+    }
+
     fn open_as(
         opener: Opener,
         config: &StorageConfig,

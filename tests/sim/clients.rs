@@ -73,6 +73,7 @@ pub(crate) fn start(cluster: &Cluster) {
             }
         }
         spawn(administrate(cluster.clone()));
+        spawn(recover_registers(cluster.clone()));
         spawn(allocate(cluster));
     });
 }
@@ -352,6 +353,22 @@ async fn administrate(cluster: Cluster) {
         assert_eq!(code, wanted, "{name} exists: {exists}, action {action} (INV-8)");
         if action == 0 {
             exists = !exists;
+        }
+    }
+}
+
+/// A register has one replica, and is offline once its disk is in doubt. An operator accepts the loss: it has no records.
+async fn recover_registers(cluster: Cluster) {
+    while !cluster.clients_stop() {
+        sleep(Duration::from_secs(5)).await;
+        let image = cluster.latest_image();
+        for topic in image.topics.values().filter(|topic| topic.name.starts_with(REGISTER)) {
+            let state = &topic.partitions[0];
+            if state.isr.is_empty() && state.elr.is_empty() && state.last_known_elr.is_empty() {
+                let partitions =
+                    Some(vec![TopicIdPartition { topic_id: topic.topic_id, partition: 0 }]);
+                ask(&cluster, ControllerRequest::ElectUnclean { partitions, leader: None }).await;
+            }
         }
     }
 }

@@ -32,6 +32,8 @@ impl Partition {
             return None;
         }
         state.was_compared = true;
+        let is_latest =
+            state.led_epoch.is_some_and(|led| led.next() == state.replica.leader_epoch());
         Some(LogPosition {
             partition: self.id,
             leader_epoch: state.replica.leader_epoch(),
@@ -39,7 +41,7 @@ impl Partition {
             high_watermark: state.replica.high_watermark().min(ends.end),
             end_offset: ends.end,
             epochs: self.log.recent_epochs(EPOCHS_MAX),
-            provenance: Provenance::default(),
+            provenance: Provenance { is_latest, ..Provenance::default() },
         })
     }
 

@@ -119,7 +119,7 @@ impl Partition {
             match applied.change {
                 RoleChange::Leader { epoch, new_epoch: true } => {
                     state.forget_streams();
-                    state.was_compared = false;
+                    (state.was_compared, state.led_epoch) = (false, Some(epoch));
                     self.log.assign_epoch(epoch, ends.end);
                     if ends.durable < ends.end {
                         self.log.flush_soon();

@@ -36,6 +36,8 @@ pub(super) struct State {
     pub(super) contests: Vec<(NodeId, LeaderEpoch)>,
     /// The log position was reported for an election, and no leader has sent records since.
     pub(super) was_compared: bool,
+    /// The last leader epoch in which this process led.
+    pub(super) led_epoch: Option<LeaderEpoch>,
 }
 
 /// A replica that is read from.
@@ -110,6 +112,7 @@ impl State {
             trims: Vec::new(),
             contests: Vec::new(),
             was_compared: false,
+            led_epoch: None,
         }
     }
 

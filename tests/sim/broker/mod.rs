@@ -12,7 +12,7 @@ use kontiki::controller::{
     AlterPartitionRequest, ControllerCall, ControllerReply, ControllerRequest, HeartbeatRequest,
     Refusal, RegisterBrokerRequest,
 };
-use kontiki::metadata::{MetadataImage, RegisterBrokerRecord, supported_features};
+use kontiki::metadata::{Durability, MetadataImage, RegisterBrokerRecord, supported_features};
 use kontiki::protocol::ErrorCode;
 use kontiki::protocol::native::{AckedPartition, PushEvent, Subscription};
 use kontiki::replication::{RoleChange, Timing};
@@ -157,7 +157,9 @@ impl Broker {
             min_free: Some(0),
             on_trouble: Arc::new(|| {}),
         };
-        let (logs, recovered) = LogDirs::open(config, Arc::new(|_| {}))?;
+        let kept_page_cache = config.durability == Durability::PageCache
+            && previous_broker_epoch != BrokerEpoch::NONE;
+        let (logs, recovered) = LogDirs::open_simulated(&config, kept_page_cache)?;
         let node = life.identity.node_id;
         let others = cluster.plan.node_ids().filter(|other| *other != node);
         let leaders = others.map(|other| (other, FollowedLeader::default())).collect();
