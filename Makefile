@@ -50,7 +50,7 @@ kill-rounds:
 
 # Damages one file or directory of one node and checks every replica: N seeds from SEED on; SEED alone runs one.
 damage:
-	KONTIKI_DAMAGE_SEED=$(SEED) KONTIKI_DAMAGE_SEEDS=$(or $(N),$(if $(SEED),1,200)) cargo test --locked --test cluster one_bad_file -- --nocapture $(ARGS)
+	KONTIKI_DAMAGE_SEED=$(SEED) KONTIKI_DAMAGE_SEEDS=$(or $(N),$(if $(SEED),1,200)) cargo test --locked --test cluster one_bad_file:: -- --nocapture $(ARGS)
 
 # All that must hold before a change lands. Writes nothing but the build.
 check:

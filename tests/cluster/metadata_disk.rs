@@ -1,4 +1,4 @@
-//! The metadata disk is slow, or the metadata log gets large entries.
+//! The metadata disk is slow, or the metadata log gets large entries or is damaged.
 
 use kontiki::controller::ConfigOperation;
 use kontiki::types::{ConfigResource, time};
@@ -70,4 +70,24 @@ async fn large_entries_are_purged_long_before_they_are_many() {
     let configs = admin.describe_configs(resource).await.expect("described");
     assert!(format!("{configs:?}").contains(&value(299)));
     cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_rejoins_after_damage_that_makes_the_log_store_panic() {
+    const SEGMENT_SIZE: usize = 512 << 10;
+    let mut cluster = Cluster::start().await;
+    cluster.create_topic(TOPIC, 3).await;
+    let load = Load::start(&cluster, TOPIC).await;
+    cluster.stop(1).await;
+    // sled asserts that no segment occurs twice.
+    let path = cluster.directory().join("node-1/meta/log/db");
+    let mut segment = std::fs::read(&path).expect("read");
+    segment.resize(SEGMENT_SIZE, 0);
+    std::fs::write(&path, segment.repeat(2)).expect("written");
+
+    cluster.restart(1).await;
+    cluster.in_sync().await;
+    let log = cluster.node(1).log();
+    assert_eq!(log.matches("cannot read the metadata log; restarting").count(), 1, "{log}");
+    load.check(&cluster).await;
 }

@@ -26,10 +26,12 @@ impl Disks {
         let old = tamper::list(&self.old).expect("listed");
         loop {
             let mut paths: Vec<PathBuf> = now.iter().chain(&old).cloned().collect();
-            // Segments and whole directories hold the most, so they are drawn more often.
-            match draw(6) {
-                0 => paths.retain(|path| tamper::kind_of(path) == ".log"),
-                1 => paths = ["", "logs", "meta"].map(PathBuf::from).into(),
+            // Segments, checkpoints, metadata and whole directories matter most, so they are drawn more often.
+            match draw(8) {
+                0 | 1 => paths.retain(|path| tamper::kind_of(path) == ".log"),
+                2 => paths.retain(|path| tamper::is_checkpoint(path)),
+                3 => paths.retain(|path| path.starts_with("meta")),
+                4 => paths = ["", "logs", "meta"].map(PathBuf::from).into(),
                 _ => {}
             }
             let name = tamper::pick(paths, draw).expect("a node has files");

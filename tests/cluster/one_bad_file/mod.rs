@@ -16,7 +16,7 @@ use kontiki::types::random::Seeded;
 
 use self::content::Content;
 use self::damage::Disks;
-use super::harness::{Cluster, eventually};
+use super::harness::{Cluster, eventually, kontiki};
 
 const SETTINGS: [(&str, &str); 3] = [
     ("offsets.topic.num.partitions", "1"),
@@ -47,6 +47,8 @@ async fn no_single_file_of_one_node_costs_an_acknowledged_record() {
 async fn run(seed: u64) {
     let mut random = Seeded(seed);
     let [victim, first_leader, last_leader] = [(); 3].map(|()| [1, 2, 3][random.below(3)]);
+    // A damaged leader can do the most harm.
+    let last_leader = [victim, last_leader][random.below(2)];
     let endings = [Ending::Stop, Ending::Kill, Ending::StopAll, Ending::KillAll, Ending::KillAll];
     let ending = endings[random.below(endings.len())];
     let mut cluster = Cluster::start_with(&SETTINGS).await;
@@ -89,6 +91,13 @@ async fn run(seed: u64) {
     let delays_ms = [0, [0, 500][random.below(2)], [0, 1000, 3000][random.below(3)]];
     let starts: Vec<(i32, u64)> = down.into_iter().zip(delays_ms).collect();
     println!("{damage}; starts {starts:?}");
+    if disks.node.join("meta").exists() && !disks.node.join("meta/log").exists() {
+        reset_as_advised(&mut cluster, victim).await;
+    }
+    if disks.node.exists() && !disks.node.join("logs").exists() {
+        // Otherwise the node waits for the volume to be mounted.
+        cluster.node(victim).set("log.dirs.accept.lost", "true");
+    }
     for (id, delay_ms) in starts {
         // The delay is part of the fault; no step relies on it.
         tokio::time::sleep(Duration::from_millis(delay_ms)).await;
@@ -108,6 +117,16 @@ async fn run(seed: u64) {
         // ERROR lines about the damage are expected.
         assert!(!cluster.node(id).log().contains("panicked at"), "node {id} panicked");
     }
+}
+
+/// A node whose whole metadata log directory is gone refuses to start, and names the command that helps.
+async fn reset_as_advised(cluster: &mut Cluster, id: i32) {
+    cluster.launch(id);
+    let node = cluster.node(id);
+    let log = node.exit().await.log;
+    assert!(log.contains("kontiki quorum reset"), "{log}");
+    let reset = kontiki().args(["quorum", "reset", node.setting("data.dir")]).output();
+    assert!(reset.as_ref().is_ok_and(|reset| reset.status.success()), "{reset:?}");
 }
 
 /// Makes the node the leader of every partition, and so the group and transaction coordinator.
