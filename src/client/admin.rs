@@ -437,6 +437,7 @@ impl Admin {
             if !retry.pause().await {
                 return Err(Error::Deadline { what: "the request", within, cause: last_cause });
             }
+            self.cluster.find_returned_broker().await;
         }
     }
 }

@@ -325,7 +325,7 @@ impl Cluster {
     /// Somebody else is asked next: a leader that is cut off from the others does not know who leads now.
     fn turn_from(&self, leader: NodeId) {
         let view = self.view();
-        let others = view.brokers.iter().filter(|(node_id, _)| **node_id != leader);
+        let others = view.brokers.iter().filter(|(node_id, it)| **node_id != leader && !it.fenced);
         let others: Vec<_> = others.map(|(_, broker)| &broker.endpoints.client).collect();
         if !others.is_empty() {
             let drawn = usize::try_from(random::seed() & 0xff).expect("8 bits") % others.len();
@@ -376,9 +376,28 @@ impl Cluster {
                     if !(exists || may_start) || !retry.pause().await {
                         return Err(Error::Unreachable { tried, cause });
                     }
+                    self.find_returned_broker().await;
                 }
             }
         }
+    }
+
+    /// Prefers a fenced broker that is back. Its address is not used unchecked: in a clone, it may lead to the original.
+    pub(super) async fn find_returned_broker(&self) {
+        let (view, known) = (self.view(), self.candidates());
+        let all = view.brokers.values().map(|broker| broker.endpoints.client.clone());
+        let fenced: Vec<HostPort> = all.filter(|address| !known.contains(address)).collect();
+        if fenced.is_empty() {
+            return;
+        }
+        let (cluster_id, question) =
+            (view.cluster_id, MetadataRequest { topics: Some(Vec::new()) });
+        let is_ours = move |reply: MetadataReply| match Some(reply.cluster_id) == cluster_id {
+            true => Ok(()),
+            false => Err("it belongs to another cluster".to_owned()),
+        };
+        // The caller retries either way.
+        let _ = self.ask_each(&fenced, Kind::ClientMetadata, &question, is_ours).await;
     }
 
     async fn ask_each<Q, R, T>(
@@ -424,7 +443,7 @@ impl Cluster {
     pub(super) fn candidates(&self) -> Vec<HostPort> {
         let view = self.view();
         let preferred = self.preferred.lock().clone();
-        let brokers = view.brokers.values().map(|broker| broker.endpoints.client.clone());
+        let brokers = view.serving().unwrap_or_default().into_iter();
         let mut others: Vec<HostPort> = brokers.chain(self.bootstrap.iter().cloned()).collect();
         if preferred.is_none() && !others.is_empty() {
             let shift = usize::try_from(random::seed() & 0xff).expect("8 bits");
@@ -488,6 +507,30 @@ mod tests {
         let _asking = cluster.refreshing.lock().await;
         let refreshed = timeout(Duration::from_secs(60), cluster.refresh(&cluster.view())).await;
         assert!(refreshed.expect("in time").expect_err("no answer").is_unreachable());
+    }
+
+    #[tokio::test]
+    async fn the_address_of_a_fenced_broker_is_no_candidate() {
+        let address = |port| HostPort { host: "127.0.0.1".to_owned(), port };
+        let cluster = Cluster::new(ClientConfig::new(&["127.0.0.1:1"]).expect("an address"));
+        let broker = |port: u16, fenced| BrokerView {
+            node_id: NodeId(port.into()),
+            endpoints: crate::types::Endpoints {
+                client: address(port),
+                peer: address(port),
+                admin: address(port),
+            },
+            rack: None,
+            broker_epoch: 1,
+            fenced,
+            in_controlled_shutdown: false,
+            offline_directories: BTreeMap::new(),
+            offline_replicas: 0,
+        };
+        let brokers = [broker(1, false), broker(2, true)].map(|it| (it.node_id, it)).into();
+        cluster.view.store(Arc::new(ClusterView { brokers, ..ClusterView::default() }));
+        cluster.turn_from(NodeId(1));
+        assert_eq!(cluster.candidates(), [address(1)]);
     }
 
     #[tokio::test]
