@@ -196,6 +196,10 @@ impl LogDirs {
                 Err(error) => offline = error,
             }
         }
+        let responds = |dir: &&Arc<LogDir>| dir.blocked_ms.load(Ordering::Relaxed) == 0;
+        if online.iter().any(responds) {
+            online.retain(responds);
+        }
         let preferred = self.inner.mover.moves.work.lock().preferred.remove(name);
         let preferred = online.iter().find(|dir| Some(&dir.path) == preferred.as_ref()).copied();
         let dir = preferred.or_else(|| placement::choose(&online)).ok_or(offline)?;
@@ -223,6 +227,7 @@ impl LogDirs {
     fn put_away(&self, log: &Arc<PartitionLog>, suffix: &str) -> Option<PathBuf> {
         log.abandon();
         let dir = log.dir();
+        let _under_way = dir.writes.begin();
         let mut logs = dir.logs.lock();
         let is_known = logs.get(log.name()).is_some_and(|known| Arc::ptr_eq(known, log));
         if !is_known {

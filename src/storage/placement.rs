@@ -72,5 +72,7 @@ mod tests {
         small.dir().load.lock().take();
         let placed = [2, 3, 4].map(|partition| Arc::ptr_eq(&create(partition).dir(), &small.dir()));
         assert_eq!(placed, [true, true, false], "until as much is expected on both");
+        dirs.set_blocked(|key| u64::from(key == small.dir_key()));
+        assert!((5..9).all(|partition| create(partition).dir_key() == large.dir_key()), "it hangs");
     }
 }

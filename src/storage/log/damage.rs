@@ -103,7 +103,7 @@ impl PartitionLog {
     }
 
     /// Why it must not serve, if it is damaged.
-    pub fn damage_reason(&self) -> Option<String> {
+    pub(crate) fn damage_reason(&self) -> Option<String> {
         if !self.is_damaged() {
             return None;
         }

@@ -29,7 +29,7 @@ const COPY_SIZE: usize = 1 << 20;
 impl PartitionLog {
     /// Makes a damaged log whole by giving up the records that cannot be read. Its start offset, end offset and high
     /// watermark may change in either direction. Reads the whole log; does nothing if it is not damaged.
-    pub fn accept_loss(&self) -> Result<(), AppendError> {
+    pub(crate) fn accept_loss(&self) -> Result<(), AppendError> {
         let mut writer = self.writer.lock();
         if writer.closed {
             return Err(AppendError::Closed);
