@@ -15,6 +15,7 @@ use super::log::refuse_many_nodes;
 use super::output::{Output, Progress, count, table};
 use crate::broker::previous_life::kept_page_cache;
 use crate::quorum::check;
+use crate::storage::Owner;
 use crate::storage::inspect::{Fault, Finding, Verified, is_partition, read};
 use crate::storage::repair::{self, Repair, leftovers, repair_of};
 use crate::storage::survey::{self, Restore, Survey};
@@ -140,8 +141,8 @@ const IDENTITY: &str = "write it anew, `version: 0` and `topic_id: ID` on two li
     describe` shows; or start the node, which restores it or repairs the partition";
 const AT_START: &str = "start the node: it corrects this";
 const LOG_DIRS: &str = "name the directories of log.dirs by --log-dir, or mount the disk";
-const RESTORE: &str = "restore the metadata directory as it was, or empty it wholly and start the node again under a \
-    node id that the cluster has not used";
+const RESTORE: &str = "mount or restore the metadata directory; or, while the other voters run, start the node with the \
+    same node id, after `kontiki quorum reset` if it asks for that";
 
 impl Issue {
     fn new(what: &'static str, path: &Path, reason: impl Into<String>, plan: Plan) -> Self {
@@ -228,6 +229,11 @@ impl Report {
         paths.sort_unstable();
         let progress = Progress::start(Some(paths.len() as u64), "entries");
         let mut survey = Survey::read(dir, self.locks.get(dir), self.kept_page_cache)?;
+        if let Some(check::Checked { node_id, cluster_id: Some(cluster_id), .. }) = self.metadata
+            && let Some(reason) = survey.find_ownership_problem(Owner { cluster_id, node_id })?
+        {
+            self.issues.push(Issue::new("log.dirs", dir, reason, Plan::Advice(LOG_DIRS)));
+        }
         for path in paths {
             if path.is_dir() && is_partition(&path) {
                 if let Some(seen) = survey.verify(&path)? {

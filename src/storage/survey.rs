@@ -5,7 +5,6 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use super::Result;
 use super::checkpoint::{OffsetMap, format_offsets};
 use super::expectation::{Checkpoint, Expectation};
 use super::fs::{self, Durable};
@@ -16,6 +15,7 @@ use super::log_dir::{CLEAN_SHUTDOWN, partition_dir};
 use super::manifest::{Loaded, MANIFEST, Manifest};
 use super::ownership::{Contents, find_topic_id, parse_put_away};
 use super::segment::file_name;
+use super::{Owner, Result};
 use crate::types::{TopicId, TopicPartition, Uuid};
 
 const UNKNOWN_TOPIC: TopicId = Uuid([0; 16]);
@@ -107,6 +107,17 @@ impl Survey {
             }
         }
         Ok(Self { expected, mismatches })
+    }
+
+    /// Why this is not a log directory of `owner`, if so.
+    pub(crate) fn find_ownership_problem(&self, owner: Owner) -> Result<Option<String>> {
+        if self.expected.manifest.as_ref().is_some_and(|manifest| manifest.owner() == owner) {
+            return Ok(None);
+        }
+        Ok(match fs::read_lossy(&self.expected.path.join(IDENTITY))? {
+            Some(content) => identity::parse(&content, owner).err(),
+            None => Some(format!("has no {IDENTITY}, so this node has never used it")),
+        })
     }
 
     /// Checks a directory that is named like a partition. `None` if the node did not write it.
