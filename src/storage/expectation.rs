@@ -63,6 +63,8 @@ pub(super) struct FoundLog {
     pub(super) kept_page_cache: bool,
     /// The partition has other replicas.
     pub(super) is_replicated: bool,
+    /// See [`Expectation::lost_manifest`].
+    pub(super) lost_manifest: bool,
     /// Kafka may have compacted it; unlike ours, its cleaner leaves gaps between segments.
     pub(super) may_be_kafkas: bool,
 }
@@ -79,6 +81,7 @@ impl FoundLog {
             is_trusted: false,
             kept_page_cache: false,
             is_replicated: false,
+            lost_manifest: false,
             may_be_kafkas: false,
         }
     }
@@ -105,6 +108,8 @@ pub(super) struct Expectation {
     checkpoints: [OffsetMap; 4],
     mark: Option<BrokerEpoch>,
     has_recovery_points: bool,
+    /// The last run kept a manifest, which is now missing or invalid.
+    pub(super) lost_manifest: bool,
     pub(super) kept_page_cache: bool,
 }
 
@@ -126,7 +131,15 @@ impl Expectation {
             }
         }
         let (path, has_recovery_points) = (dir.to_path_buf(), dir.join(RECOVERY_POINTS).exists());
-        Ok(Self { path, manifest, checkpoints, mark, has_recovery_points, kept_page_cache })
+        Ok(Self {
+            path,
+            manifest,
+            checkpoints,
+            mark,
+            has_recovery_points,
+            lost_manifest: false,
+            kept_page_cache,
+        })
     }
 
     /// The broker epoch of the last run, if that ended cleanly.
@@ -197,6 +210,7 @@ impl Expectation {
             is_moving: partition_dir(&self.path, name).join(MOVE_MARK).exists(),
             is_trusted: self.clean_shutdown().is_some() && (entry.is_closed || !is_manifested),
             kept_page_cache: self.kept_page_cache,
+            lost_manifest: self.lost_manifest,
             ..FoundLog::new(name.clone(), entry)
         }
     }

@@ -97,7 +97,9 @@ fn open_dir(
     let lock_path = path.join(LOCK);
     let lock = Arc::new(fs::open(&lock_path).or_else(|_| fs::open_or_create(&lock_path))?);
     lock::acquire(path, &lock)?;
-    let manifest = match Manifest::load(path, &lock)? {
+    let loaded = Manifest::load(path, &lock)?;
+    let lost_manifest = matches!(loaded, Loaded::Invalid(_));
+    let manifest = match loaded {
         Loaded::Valid(manifest) => Some(manifest).filter(|it| it.owner() == config.owner),
         Loaded::NotKept => None,
         Loaded::Invalid(reason) => {
@@ -115,7 +117,8 @@ fn open_dir(
     *dir.manifest.lock() = Some(ManifestWriter::new(config.owner, id, manifest.as_ref(), &lock));
 
     let kept_page_cache = opener == Opener::Broker { kept_page_cache: true };
-    let expected = Expectation::read(path, manifest, kept_page_cache)?;
+    let mut expected = Expectation::read(path, manifest, kept_page_cache)?;
+    expected.lost_manifest = lost_manifest;
     if expected.has_stale_mark() {
         tracing::warn!(dir = %path.display(), "stale clean-shutdown mark ignored");
     }

@@ -108,7 +108,12 @@ impl Auditor<'_> {
             return Ok(());
         };
         let (mut offsets, claimed) = (self.found.entry.offsets, self.found.claimed.log_start);
-        if !self.found.is_trusted {
+        let is_unconfirmed = self.found.lost_manifest && self.found.kept_page_cache;
+        if !self.found.is_trusted && is_unconfirmed && self.found.is_replicated && first < claimed {
+            // A wrong start would spread to the other replicas, while a true one comes back from them.
+            tracing::warn!(log = %self.found.name, claimed, start = first, "unconfirmed log start checkpoint ignored");
+            offsets.log_start = first;
+        } else if !self.found.is_trusted {
             // A deletion up to the checkpointed start that a power loss interrupted confirms the checkpoint.
             let is_half_deleted = self.bases.contains(&claimed)
                 && self.orphans().any(|orphan| first < orphan && orphan < claimed);
