@@ -150,6 +150,7 @@ impl LogReporter {
             is_only_replica && has_records && has.iter().any(|id| !had.contains(id));
         Provenance {
             was_complete,
+            broker_epoch: Some(then.broker_epoch),
             stopped_cleanly: was_complete
                 && self.stopped_cleanly
                 && !before.is_unverified(state, me),

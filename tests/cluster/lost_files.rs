@@ -59,6 +59,14 @@ fn remove_segment(log: &Path) {
     }
 }
 
+async fn elect_node_1(cluster: &Cluster, topic: &str) {
+    eventually("node 1 leads again", || async {
+        let (_, said) = command(cluster, "partition elect");
+        if cluster.leader(topic, 0).await == 1 { Ok(()) } else { Err(said.to_string()) }
+    })
+    .await;
+}
+
 fn fsck(cluster: &Cluster, flags: &[&str]) -> (i32, String) {
     let data = cluster.directory().join("node-1");
     let (code, report) = run(&[&["fsck", data.to_str().expect("UTF-8")], flags].concat());
@@ -86,11 +94,7 @@ async fn a_replica_that_lost_files_is_repaired_before_it_leads() {
 
     cluster.restart(1).await;
     for topic in topics {
-        eventually("node 1 leads again", || async {
-            let (_, said) = command(&cluster, "partition elect");
-            if cluster.leader(topic, 0).await == 1 { Ok(()) } else { Err(said.to_string()) }
-        })
-        .await;
+        elect_node_1(&cluster, topic).await;
         assert_eq!(offsets(&cluster, topic), ALL, "{topic}");
         assert!((1..=3).all(|node| segment(&logs(&cluster, node), topic, 0).exists()), "{topic}");
         let (code, said) = command(&cluster, &format!("partition compare {topic}"));
@@ -201,4 +205,55 @@ async fn a_killed_node_recovers_more_partitions_than_it_may_open_files() {
     assert!(!cluster.node(1).log().contains("Too many open files"));
     assert_eq!(offsets(&cluster, "t"), [0; PARTITIONS as usize]);
     write_to_each(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_in_sync_replica_is_repaired_from_one_that_provably_has_everything() {
+    let mut cluster = Cluster::start().await;
+    for topic in ["equal", "behind"] {
+        fill(&cluster, topic, "1,2").await;
+    }
+    cluster.in_sync().await;
+    cluster.stop(2).await;
+    write(&cluster, "behind", 1).await;
+    cluster.stop(1).await;
+    for topic in ["equal", "behind"] {
+        remove_segment(&segment(&logs(&cluster, 1), topic, 2));
+    }
+    (1..=2).for_each(|node| cluster.launch(node));
+    cluster.ready().await;
+    eventually("node 1 is repaired", || async {
+        let (_, said) = command(&cluster, "explain partition equal 0");
+        if said["state"] == "healthy" { Ok(()) } else { Err(said.to_string()) }
+    })
+    .await;
+    assert_eq!(offsets(&cluster, "equal"), ALL);
+    assert_eq!(command(&cluster, "explain partition behind 0").1["state"], "unavailable");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wrong_log_start_does_not_spread_even_without_the_manifest() {
+    let mut cluster = Cluster::start().await;
+    fill(&cluster, "t", "1,2,3").await;
+    cluster.stop(1).await;
+    cluster.restart(1).await;
+    cluster.kill(1);
+    let dir = logs(&cluster, 1);
+    fs::remove_file(dir.join("kontiki-manifest")).expect("removed");
+    fs::write(dir.join("log-start-offset-checkpoint"), "0\n1\nt 0 5\n").expect("written");
+    cluster.restart(1).await;
+    elect_node_1(&cluster, "t").await;
+    assert_eq!(offsets(&cluster, "t"), ALL);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn fsck_reports_an_empty_mount_point_and_the_logs_of_another_node() {
+    let mut cluster = Cluster::start().await;
+    (1..=2).for_each(|node| cluster.kill(node));
+    let empty = cluster.directory().join("mount-point");
+    fs::create_dir(&empty).expect("created");
+    for (dir, reason) in [(empty, "never used it"), (logs(&cluster, 2), "belongs to node 2")] {
+        let (code, report) = fsck(&cluster, &["--log-dir", dir.to_str().expect("UTF-8")]);
+        assert!(code == 10 && report.contains(reason), "{report}");
+    }
 }

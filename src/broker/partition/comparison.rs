@@ -20,17 +20,23 @@ impl Partition {
         self.state.lock().awaits_comparison()
     }
 
-    /// `None` unless the controller needs it and the whole log is durable and readable.
+    /// `None` unless the controller needs it and the position is durable and known.
     pub(crate) fn log_position(&self) -> Option<LogPosition> {
         let mut state = self.state.lock();
         let ends = self.log_ends();
-        if !state.awaits_comparison() || self.log.is_damaged() {
+        if !state.awaits_comparison() {
             return None;
         }
-        if ends.durable < ends.end && state.replica.current_leader().is_none() {
+        let is_lost = self.log.is_damaged();
+        let (epochs, end_offset) = if is_lost {
+            let (epoch, end) = self.log.end_before_damage()?;
+            (vec![(epoch, end - 1)], end)
+        } else if ends.durable < ends.end && state.replica.current_leader().is_none() {
             self.log.flush_soon();
             return None;
-        }
+        } else {
+            (self.log.recent_epochs(EPOCHS_MAX), ends.end)
+        };
         state.was_compared = true;
         let is_latest =
             state.led_epoch.is_some_and(|led| led.next() == state.replica.leader_epoch());
@@ -39,8 +45,9 @@ impl Partition {
             leader_epoch: state.replica.leader_epoch(),
             start_offset: ends.start,
             high_watermark: state.replica.high_watermark().min(ends.end),
-            end_offset: ends.end,
-            epochs: self.log.recent_epochs(EPOCHS_MAX),
+            end_offset,
+            epochs,
+            is_lost,
             provenance: Provenance { is_latest, ..Provenance::default() },
         })
     }

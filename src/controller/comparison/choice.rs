@@ -34,13 +34,16 @@ pub(super) fn choose<'a>(
     let reported = state.replicas.iter().filter_map(|node| {
         let (broker_epoch, log) = round.logs.get(node)?;
         let is_current = image.broker(*node)?.broker_epoch == *broker_epoch;
-        (is_current && image.can_serve(*node, id)).then_some((*node, log))
+        (is_current && (log.is_lost || image.can_serve(*node, id))).then_some((*node, log))
     });
+    let (lost, reported) = reported.partition(|(_, log)| log.is_lost);
     let field = Field {
         image,
         id,
         state,
-        reported: reported.collect(),
+        reports,
+        reported,
+        lost,
         isr_at_outage: reports.isr_at_outage(image, id),
     };
     let is_due = |wait: Duration| round.age >= wait || field.has_all_answers();
@@ -59,6 +62,9 @@ struct Field<'a> {
     state: &'a PartitionImage,
     /// Those that can lead and have reported, in order of preference.
     reported: Vec<Report<'a>>,
+    /// Damaged replicas that know where their log ended.
+    lost: Vec<Report<'a>>,
+    reports: &'a LogReports,
     isr_at_outage: &'a [NodeId],
 }
 
@@ -91,9 +97,12 @@ impl<'a> Field<'a> {
     /// The choice if no eligible leader replica is left: each may have lost its unsynced tail, or its disk.
     fn among_last_known(&self) -> Option<(Choice<'a>, Duration)> {
         let candidates = self.select(|node, log| {
-            self.state.last_known_elr.contains(&node)
+            let was_complete = |node| self.state.last_known_elr.contains(node);
+            let is_from_outage = log.provenance.broker_epoch == self.reports.inherited_epoch(node);
+            was_complete(&node)
                 || log.provenance.is_latest
-                || self.is_witness(node, log)
+                || (self.is_witness(node, log) && is_from_outage)
+                || self.lost.iter().any(|(node, lost)| was_complete(node) && log.covers(lost))
         });
         let candidate = self.best(&candidates).filter(|_| self.state.elr.is_empty())?;
         let best = self.longest_from(self.most_committed(candidate, &self.reported));

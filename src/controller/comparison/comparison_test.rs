@@ -18,6 +18,7 @@ fn log(epochs: &[(i32, i64)], high_watermark: i64, end_offset: i64) -> LogPositi
         partition: id(),
         leader_epoch: LeaderEpoch::NONE,
         start_offset: 0,
+        is_lost: false,
         high_watermark,
         end_offset,
         epochs: epochs.iter().map(|(epoch, first)| (LeaderEpoch(*epoch), *first)).collect(),
@@ -189,10 +190,13 @@ fn a_contested_leader_hands_over_to_the_longer_log() {
 fn a_single_replica_leads_only_from_its_current_disk() {
     let wiped = |it: &mut RegisterBrokerRequest| it.registration.directory_ids = vec![uuid(99)];
     let older = |it: &mut RegisterBrokerRequest| it.previous_broker_epoch.0 -= 1;
-    for damage in [wiped, older] {
+    for (damage, all_died) in [wiped, older].into_iter().flat_map(|it| [(it, false), (it, true)]) {
         let mut world = outage(&[2], &[2]);
         restart_with(&mut world, 2, |_| {});
         assert_eq!(world.partition(7, 0).leader, NodeId(2));
+        if all_died {
+            world.liveness.on_elected(&world.image, Duration::ZERO);
+        }
         restart_with(&mut world, 2, damage);
         report(&mut world, 2, plain(3), 0);
         assert_eq!(report(&mut world, 2, plain(3), 3600), -1);

@@ -34,6 +34,8 @@ pub struct LogPosition {
     /// The most recent leader epochs that have records, each with its first offset, ascending.
     pub(crate) epochs: Vec<(LeaderEpoch, Offset)>,
     pub(crate) provenance: Provenance,
+    /// The log is damaged, and the position is the one that it had at the last clean shutdown.
+    pub(crate) is_lost: bool,
 }
 
 /// What the disks of a broker say about a replica's past.
@@ -41,6 +43,8 @@ pub struct LogPosition {
 pub(crate) struct Provenance {
     /// The replica was in the ISR or the ELR when these disks were last used.
     pub(crate) was_complete: bool,
+    /// The broker's registration at that time.
+    pub(crate) broker_epoch: Option<BrokerEpoch>,
     /// The broker then shut down cleanly, so the log is not a snapshot of a running node.
     pub(crate) stopped_cleanly: bool,
     /// The log dates from the partition's last leadership.
@@ -63,11 +67,17 @@ impl LogPosition {
         found.filter(|_| offset < self.end_offset).map(|(epoch, _)| *epoch)
     }
 
-    /// Whether `other` is a proper prefix of this log (INV-13), so that electing this one instead loses nothing.
+    /// Whether this log has the last record of `other`, and so all before it (INV-13).
+    pub(super) fn covers(&self, other: &Self) -> bool {
+        other.end_offset <= self.start_offset
+            || self.epoch_at(other.end_offset - 1) == Some(other.last_epoch())
+    }
+
+    /// Whether `other` is a proper prefix of this log, so that electing this one instead loses nothing.
     pub(super) fn extends(&self, other: &Self) -> bool {
-        let is_prefix = other.end_offset <= self.start_offset
-            || self.epoch_at(other.end_offset - 1) == Some(other.last_epoch());
-        is_prefix && self.end_offset > other.end_offset && self.start_offset >= other.start_offset
+        self.covers(other)
+            && self.end_offset > other.end_offset
+            && self.start_offset >= other.start_offset
     }
 
     /// Whether this log has a committed record that `other` lacks.

@@ -40,7 +40,7 @@ impl LogReports {
     }
 
     pub(in crate::controller) fn on_heartbeat(&mut self, node_id: NodeId, epoch: BrokerEpoch) {
-        if self.inherited.broker(node_id).is_some_and(|broker| broker.broker_epoch == epoch) {
+        if self.inherited_epoch(node_id) == Some(epoch) {
             self.survivors.insert(node_id);
         }
     }
@@ -80,6 +80,11 @@ impl LogReports {
             self.rounds.retain(|id, round| is_leaderless(image, *id, round.leader_epoch));
             self.first_epochs.retain(|id, _| image.partition(*id).is_some());
         }
+    }
+
+    /// The registration that the broker had when this controller took over.
+    pub(super) fn inherited_epoch(&self, node_id: NodeId) -> Option<BrokerEpoch> {
+        self.inherited.broker(node_id).map(|broker| broker.broker_epoch)
     }
 
     pub(super) fn round(&self, id: TopicIdPartition, epoch: LeaderEpoch) -> Option<&Round> {

@@ -19,6 +19,14 @@ impl PartitionLog {
         epochs.entries()[count.saturating_sub(count_max)..count].to_vec()
     }
 
+    /// The last leader epoch and the end offset of a log that was closed cleanly and has lost records since.
+    pub(crate) fn end_before_damage(&self) -> Option<(LeaderEpoch, Offset)> {
+        let state = self.entry_state.lock();
+        let entry = state.frozen.as_ref().filter(|entry| entry.is_closed)?;
+        let (epochs, end) = (&entry.derived.as_ref()?.leader_epochs, entry.offsets.recovery_point);
+        epochs.iter().rfind(|(_, first)| *first < end).map(|(epoch, _)| (*epoch, end))
+    }
+
     /// Copies the records from `offset` on into a new `-stray` directory, durably.
     pub(crate) fn save_tail(&self, offset: Offset) -> Result<PathBuf> {
         let parent = self.dir().path.clone();
