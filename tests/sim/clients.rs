@@ -73,7 +73,8 @@ pub(crate) fn start(cluster: &Cluster) {
             }
         }
         spawn(administrate(cluster.clone()));
-        spawn(recover_registers(cluster.clone()));
+        // Registers have no records to lose.
+        spawn(recover_single_replicas(cluster.clone(), REGISTER));
         spawn(allocate(cluster));
     });
 }
@@ -274,6 +275,7 @@ pub(crate) fn unregister(cluster: &Cluster, node_id: NodeId) {
     let cluster = cluster.clone();
     let unregistering = async move {
         let _ = ask(&cluster, ControllerRequest::UnregisterBroker { node_id }).await;
+        recover_single_replicas(cluster, TOPIC).await;
     };
     with_world(|world| world.spawn_in(0, unregistering));
 }
@@ -357,17 +359,23 @@ async fn administrate(cluster: Cluster) {
     }
 }
 
-/// A register has one replica, and is offline once its disk is in doubt. An operator accepts the loss: it has no records.
-async fn recover_registers(cluster: Cluster) {
+/// An operator elects the single replicas of these topics once the controller doubts their disk.
+async fn recover_single_replicas(cluster: Cluster, prefix: &'static str) {
     while !cluster.clients_stop() {
         sleep(Duration::from_secs(5)).await;
         let image = cluster.latest_image();
-        for topic in image.topics.values().filter(|topic| topic.name.starts_with(REGISTER)) {
-            let state = &topic.partitions[0];
-            if state.isr.is_empty() && state.elr.is_empty() && state.last_known_elr.is_empty() {
-                let partitions =
-                    Some(vec![TopicIdPartition { topic_id: topic.topic_id, partition: 0 }]);
-                ask(&cluster, ControllerRequest::ElectUnclean { partitions, leader: None }).await;
+        for topic in image.topics.values().filter(|topic| topic.name.starts_with(prefix)) {
+            for (partition, state) in (0..).zip(&topic.partitions) {
+                if state.replicas.len() == 1
+                    && state.isr.is_empty()
+                    && state.elr.is_empty()
+                    && state.last_known_elr.is_empty()
+                {
+                    let partitions =
+                        Some(vec![TopicIdPartition { topic_id: topic.topic_id, partition }]);
+                    ask(&cluster, ControllerRequest::ElectUnclean { partitions, leader: None })
+                        .await;
+                }
             }
         }
     }
