@@ -22,11 +22,14 @@ pub mod quorum;
 
 pub mod broker;
 
+pub mod client;
+
+mod service;
+
 pub mod admin;
 pub mod server;
 
 pub mod checker;
-pub mod client;
 pub mod config;
 pub mod telemetry;
 

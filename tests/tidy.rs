@@ -394,7 +394,7 @@ impl Layers {
         for line in lib.lines() {
             if line.is_empty() {
                 layer += 1;
-            } else if let Some(name) = line.strip_prefix("pub mod ") {
+            } else if let Some(name) = line.trim_start_matches("pub ").strip_prefix("mod ") {
                 layers.insert(name.trim_end_matches(';').to_owned(), layer);
             }
         }

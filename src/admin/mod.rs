@@ -25,35 +25,13 @@ mod handle_test;
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
 use prometheus_client::registry::Registry;
 
 pub use connection::serve;
 pub(crate) use connection::{CONNECTIONS_MAX, serve_at_most};
 
-use crate::controller::{ControllerReply, ControllerRequest, Refusal};
-use crate::metadata::MetadataImage;
-use crate::net::BoxFuture;
-use crate::protocol::native::{ConfigView, QuorumStatus};
-use crate::types::ConfigResource;
-
-/// What the API needs of the node that it runs in: the one that `node` composes, or a stand-in in tests.
-pub trait Node: Send + Sync + 'static {
-    /// The published image.
-    fn image(&self) -> Arc<MetadataImage>;
-    fn quorum_status(&self) -> QuorumStatus;
-    /// `Err` says why not.
-    fn readiness(&self) -> Result<(), String>;
-    fn describe_configs(&self, resource: &ConfigResource) -> Result<Vec<ConfigView>, Refusal>;
-    /// Forwards to the active controller, wherever it is, and waits until every live broker serves the result.
-    fn admin<'a>(
-        &'a self,
-        principal: &'a str,
-        request: ControllerRequest,
-        timeout: Duration,
-    ) -> BoxFuture<'a, Result<ControllerReply, Refusal>>;
-}
+pub use crate::service::Node;
 
 /// What the API serves.
 #[derive(Clone)]

@@ -122,4 +122,8 @@ error_codes! {
     120 TransactionAbortable "TRANSACTION_ABORTABLE",
     129 RebootstrapRequired "REBOOTSTRAP_REQUIRED",
     128 InvalidRegularExpression "INVALID_REGULAR_EXPRESSION",
+    29 TopicAuthorizationFailed "TOPIC_AUTHORIZATION_FAILED",
+    30 GroupAuthorizationFailed "GROUP_AUTHORIZATION_FAILED",
+    31 ClusterAuthorizationFailed "CLUSTER_AUTHORIZATION_FAILED",
+    72 ListenerNotFound "LISTENER_NOT_FOUND",
 }

@@ -13,8 +13,9 @@ use tracing::{debug, info, warn};
 
 use super::sniff::Opening;
 use super::{ServerConfig, kafka, native};
-use crate::broker::Broker;
 use crate::net::end_when_silent;
+use crate::service::{BrokerService, Principal, RequestContext};
+use crate::types::listener::ListenerName;
 use crate::types::time;
 
 /// How long a new connection may stay silent before its first four bytes, once half of the places are taken.
@@ -29,12 +30,12 @@ const WARN_EVERY: Duration = Duration::from_secs(1);
 
 pub(super) async fn serve(
     listener: TcpListener,
-    broker: Arc<Broker>,
+    service: Arc<BrokerService>,
     config: Arc<ServerConfig>,
     mut shutdown: watch::Receiver<bool>,
 ) {
     let connections = Arc::new(Semaphore::new(config.connections_max));
-    let front = kafka::Front::new(broker.clone(), config.clone());
+    let front = kafka::Front::new(service, config.clone());
     let mut warned_at: Option<Instant> = None;
     let mut backoff = ACCEPT_BACKOFF;
     loop {
@@ -64,8 +65,7 @@ pub(super) async fn serve(
             }
             continue;
         };
-        let (broker, front) = (broker.clone(), front.clone());
-        tokio::spawn(open(stream, peer, admitted, broker, front, shutdown.clone()));
+        tokio::spawn(open(stream, peer, admitted, front.clone(), shutdown.clone()));
     }
 }
 
@@ -73,7 +73,6 @@ async fn open(
     mut stream: TcpStream,
     peer: SocketAddr,
     admitted: OwnedSemaphorePermit,
-    broker: Arc<Broker>,
     front: Arc<kafka::Front>,
     mut shutdown: watch::Receiver<bool>,
 ) {
@@ -95,9 +94,12 @@ async fn open(
         return debug!(%peer, %error, "left before its first request");
     }
     let _counted = Counted::new(&config.metrics.connections);
+    let context = RequestContext::new(Principal::anonymous(), ListenerName::default(), peer.ip());
     match Opening::of(first, config.request_size_max) {
-        Opening::Native => native::serve(stream, broker, &config, shutdown).await,
-        Opening::Kafka => kafka::serve(stream, peer, first, front, shutdown).await,
+        Opening::Native => {
+            native::serve(stream, context, front.service().clone(), &config, shutdown).await
+        }
+        Opening::Kafka => kafka::serve(stream, peer, context, first, front, shutdown).await,
         Opening::Http => {
             info!(%peer, "an HTTP request came to the clients port; HTTP is on {}", config.admin);
             refuse_http(stream, &config).await;

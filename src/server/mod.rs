@@ -21,6 +21,7 @@ use tokio::sync::watch;
 pub use self::memory::SharedMemory;
 pub use self::metrics::Metrics;
 use crate::broker::Broker;
+use crate::service::{BrokerService, Policy};
 use crate::types::HostPort;
 
 /// How long requests in progress may take to be answered after the client has closed its sending side.
@@ -59,5 +60,6 @@ pub async fn serve_clients(
     config: ServerConfig,
     shutdown: watch::Receiver<bool>,
 ) {
-    listener::serve(listener, broker, Arc::new(config), shutdown).await;
+    let service = BrokerService::new(broker, Policy::default());
+    listener::serve(listener, service, Arc::new(config), shutdown).await;
 }

@@ -23,7 +23,7 @@ use tracing::debug;
 use super::memory::{Share, SharedMemory};
 use super::{HALF_CLOSE_WAIT, ServerConfig};
 use crate::broker::{Broker, FetchPartition, FetchQuery, FetchedSlice, disk_watch};
-use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
+use crate::controller::ControllerCall;
 use crate::metadata::{BrokerImage, MetadataImage, TopicImage};
 use crate::net::{FrameReader, Limits, Reply, accept_hello, split};
 use crate::protocol::ErrorCode;
@@ -34,10 +34,9 @@ use crate::protocol::native::{
     MetadataReply, MetadataRequest, OffsetQuery, PartitionError, PartitionView, ProduceReply,
     ProduceRequest, Produced, Purpose, QuorumStatusRequest, TopicView, WireError,
 };
-use crate::types::{ConfigResource, LeaderEpoch, TopicIdPartition, random};
+use crate::service::{BrokerService, RequestContext};
+use crate::types::{ConfigResource, LeaderEpoch, TopicIdPartition};
 
-/// In the audit trail, until clients can say who they are.
-const PRINCIPAL: &str = "User:ANONYMOUS";
 /// How long an admin request waits for the active controller and for every live broker to serve its result.
 const ADMIN_WAIT_MAX: Duration = Duration::from_secs(8);
 /// Calls that were taken get this long to be answered when the node stops.
@@ -54,24 +53,27 @@ const STALL_MAX: Duration = Duration::from_secs(60);
 /// Serves one connection whose preface was read already, until it ends or `shutdown` turns true.
 pub(super) async fn serve(
     stream: TcpStream,
-    broker: Arc<Broker>,
+    context: RequestContext,
+    operations: Arc<BrokerService>,
     config: &ServerConfig,
     shutdown: watch::Receiver<bool>,
 ) {
-    if let Err(error) = serve_calls(stream, broker, config, shutdown).await {
+    if let Err(error) = serve_calls(stream, context, operations, config, shutdown).await {
         debug!(%error, "a native connection ended");
     }
 }
 
 async fn serve_calls(
     stream: TcpStream,
-    broker: Arc<Broker>,
+    context: RequestContext,
+    operations: Arc<BrokerService>,
     config: &ServerConfig,
     mut shutdown: watch::Receiver<bool>,
 ) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let limits = Limits { frame_size_max: config.request_size_max, ..Limits::DEFAULT };
     let (mut reader, mut writer) = split(stream, limits.frame_size_max);
+    let broker = operations.broker().clone();
     let served = [Purpose::Client];
     let hello = accept_hello(&mut reader, &mut writer, broker.identity(), &served, limits).await?;
     if hello.is_none() {
@@ -88,6 +90,8 @@ async fn serve_calls(
     });
     let service = Service {
         broker,
+        operations,
+        context,
         fetch_size_max: config.fetch_size_max,
         fetches: Arc::new(Semaphore::new(FETCHES_IN_MEMORY_MAX)),
         memory: config.reply_memory.clone(),
@@ -140,6 +144,8 @@ async fn admitted(
 #[derive(Clone)]
 struct Service {
     broker: Arc<Broker>,
+    operations: Arc<BrokerService>,
+    context: RequestContext,
     fetch_size_max: usize,
     /// One permit for each fetch reply of this connection that is in memory.
     fetches: Arc<Semaphore>,
@@ -276,7 +282,9 @@ impl Service {
             }
             Kind::Controller => {
                 let call: ControllerCall = body(&frame)?;
-                Ok(Reply::new(&self.admin(call).await))
+                Ok(Reply::new(
+                    &self.operations.submit_call(&self.context, call, ADMIN_WAIT_MAX).await,
+                ))
             }
             _ => Err(WireError::Unexpected),
         }
@@ -306,41 +314,6 @@ impl Service {
             topics,
             unknown,
         }
-    }
-
-    async fn admin(&self, mut call: ControllerCall) -> Result<ControllerReply, Refusal> {
-        match &mut call.request {
-            ControllerRequest::CreateTopics { topics, .. } => {
-                for topic in topics {
-                    topic.topic_id = random::uuid();
-                }
-            }
-            ControllerRequest::DeleteTopics { .. }
-            | ControllerRequest::CreatePartitions { .. }
-            | ControllerRequest::AlterConfigs { .. }
-            | ControllerRequest::Drain { .. }
-            | ControllerRequest::FinalizeFormat { .. }
-            | ControllerRequest::UnregisterBroker { .. }
-            | ControllerRequest::ElectLeaders { .. }
-            | ControllerRequest::ElectUnclean { .. }
-            | ControllerRequest::Reassign { .. }
-            | ControllerRequest::AddVoter { .. }
-            | ControllerRequest::RemoveVoter { .. }
-            | ControllerRequest::TransferController { .. }
-            | ControllerRequest::DescribeQuorum => {}
-            ControllerRequest::RegisterBroker(_)
-            | ControllerRequest::Heartbeat(_)
-            | ControllerRequest::AlterPartition(_)
-            | ControllerRequest::ReportOffline(_)
-            | ControllerRequest::ReportLogs(_)
-            | ControllerRequest::AllocateProducerIds { .. } => {
-                let message = "only nodes may ask this, on the peers port";
-                return Err(Refusal::new(ErrorCode::InvalidRequest, message));
-            }
-        }
-        // Whoever it says it is.
-        PRINCIPAL.clone_into(&mut call.principal);
-        self.broker.admin_call(call, ADMIN_WAIT_MAX).await
     }
 
     async fn fetch(&self, frame: Frame) {

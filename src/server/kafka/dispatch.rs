@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::future::Future;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicI32;
 
@@ -13,12 +12,14 @@ use super::connection::{Answer, Service, Started};
 use super::output::Response;
 use super::{Front, api_versions};
 use crate::broker::Shards;
+use crate::controller::{ControllerReply, ControllerRequest, Refusal};
 use crate::coordinator::group::{Caller, GroupShard};
 use crate::net::BoxFuture;
 use crate::protocol::kafka::{
     Api, ApiVersionsRequest, Reader, Request, RequestHeader, Text, api_table, encode_response,
 };
 use crate::server::memory::Share;
+use crate::service::{BrokerService, RequestContext};
 use crate::storage::Slice;
 
 /// A request's circumstances.
@@ -26,13 +27,25 @@ use crate::storage::Slice;
 pub(super) struct Call {
     pub(super) front: Arc<Front>,
     pub(super) version: i16,
-    pub(super) client_id: Option<Text>,
-    pub(super) peer: IpAddr,
+    pub(super) context: RequestContext,
     /// The last fetch session that was opened on this connection; 0 for none.
     pub(super) fetch_session: Arc<AtomicI32>,
 }
 
 impl Call {
+    pub(super) fn service(&self) -> &BrokerService {
+        &self.front.service
+    }
+
+    /// Submits a request to the controller, with a timeout as clients write it.
+    pub(super) async fn submit(
+        &self,
+        request: ControllerRequest,
+        timeout_ms: i32,
+    ) -> Result<ControllerReply, Refusal> {
+        self.service().submit(&self.context, request, super::admin_timeout(timeout_ms)).await
+    }
+
     pub(super) fn groups(&self) -> &Shards<GroupShard> {
         &self.front.broker.coordinators().groups
     }
@@ -41,8 +54,8 @@ impl Call {
     pub(super) fn member(&self) -> Caller {
         Caller {
             version: self.version,
-            client_id: self.client_id.clone().unwrap_or_default(),
-            client_host: format!("/{}", self.peer).into(),
+            client_id: self.context.client_id().cloned().unwrap_or_default(),
+            client_host: format!("/{}", self.context.address()).into(),
         }
     }
 }
@@ -72,13 +85,13 @@ impl<R> From<R> for Reply<R> {
 #[derive(Debug)]
 pub(super) struct Dispatcher {
     front: Arc<Front>,
-    peer: IpAddr,
+    context: RequestContext,
     fetch_session: Arc<AtomicI32>,
 }
 
 impl Dispatcher {
-    pub(super) fn new(front: Arc<Front>, peer: IpAddr) -> Self {
-        Self { front, peer, fetch_session: Arc::default() }
+    pub(super) fn new(front: Arc<Front>, context: RequestContext) -> Self {
+        Self { front, context, fetch_session: Arc::default() }
     }
 }
 
@@ -88,9 +101,9 @@ impl Service for Dispatcher {
         match route(frame) {
             Ok(Route::Serve { api, version, correlation_id, client, body }) => {
                 metrics.count_request(api, size);
-                let (front, client_id) = (self.front.clone(), client.0.clone());
-                let (peer, fetch_session) = (self.peer, self.fetch_session.clone());
-                let call = Call { front, version, client_id, peer, fetch_session };
+                let context = self.context.with_client_id(client.0.clone());
+                let (front, fetch_session) = (self.front.clone(), self.fetch_session.clone());
+                let call = Call { front, version, context, fetch_session };
                 match start(api, call, correlation_id, body) {
                     Ok(started) => started,
                     Err(error) => {

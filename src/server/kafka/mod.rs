@@ -78,6 +78,7 @@ use self::frames::Frames;
 use super::ServerConfig;
 use crate::broker::Broker;
 use crate::controller::{ControllerReply, ControllerRequest, Refusal};
+use crate::service::{BrokerService, RequestContext};
 
 /// Who does what Kafka clients ask, until clients authenticate.
 const PRINCIPAL: &str = "User:ANONYMOUS";
@@ -90,14 +91,19 @@ const ADMIN_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(super) struct Front {
     broker: Arc<Broker>,
+    service: Arc<BrokerService>,
     config: Arc<ServerConfig>,
     fetch_sessions: FetchSessions,
 }
 
 impl Front {
-    pub(super) fn new(broker: Arc<Broker>, config: Arc<ServerConfig>) -> Arc<Self> {
+    pub(super) fn new(service: Arc<BrokerService>, config: Arc<ServerConfig>) -> Arc<Self> {
         let fetch_sessions = FetchSessions::new(config.fetch_sessions_max);
-        Arc::new(Self { broker, config, fetch_sessions })
+        Arc::new(Self { broker: service.broker().clone(), service, config, fetch_sessions })
+    }
+
+    pub(super) fn service(&self) -> &Arc<BrokerService> {
+        &self.service
     }
 
     pub(super) fn config(&self) -> &Arc<ServerConfig> {
@@ -120,17 +126,22 @@ fn timeout(ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(ms).unwrap_or(0))
 }
 
+fn admin_timeout(ms: i32) -> Duration {
+    timeout(ms).max(ADMIN_TIMEOUT_MIN)
+}
+
 /// Serves one connection whose first bytes were read already, until it ends or `shutdown` turns true.
 pub(super) async fn serve(
     stream: TcpStream,
     peer: SocketAddr,
+    context: RequestContext,
     first: [u8; 4],
     front: Arc<Front>,
     shutdown: watch::Receiver<bool>,
 ) {
     let frames = Frames::new(front.config.request_size_max, front.config.memory.clone(), &first);
     let idle_max = front.config.idle_max;
-    let dispatcher = Dispatcher::new(front, peer.ip());
+    let dispatcher = Dispatcher::new(front, context);
     let connection = Connection::new(stream, frames, dispatcher, idle_max, shutdown);
     match connection.run().await {
         ended @ (Ended::Refused(_) | Ended::Frame(_) | Ended::Output(_)) => {

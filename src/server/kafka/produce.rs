@@ -37,7 +37,7 @@ struct Draft {
 
 pub(super) fn handle(mut call: Call, request: ProduceRequest) -> Begun<ProduceResponse> {
     // A slice of the request, like the names below, would keep its records in memory until the answer.
-    call.client_id = None;
+    call.context.release_client_id();
     let (acks, timeout) = (request.acks, super::timeout(request.timeout_ms));
     let transaction = request.transactional_id.as_ref().map(|id| Arc::from(id.as_str()));
     let (draft, entries) = draft(&call, request);

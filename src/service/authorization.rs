@@ -1,0 +1,188 @@
+//! The authorization point, with Kafka's ACL operations and resources.
+//!
+//! Invariant: [`Policy::allows`] is the only caller of the [`Authorizer`].
+
+use std::fmt;
+
+use tracing::debug;
+
+use super::{Policy, RequestContext, Service};
+use crate::controller::Refusal;
+use crate::protocol::ErrorCode;
+use crate::types::ConfigResource;
+
+/// Kafka's ACL operations, with their numbers on the wire.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AclOperation {
+    Read = 3,
+    Write = 4,
+    Create = 5,
+    Delete = 6,
+    Alter = 7,
+    Describe = 8,
+    ClusterAction = 9,
+    DescribeConfigs = 10,
+    AlterConfigs = 11,
+    IdempotentWrite = 12,
+}
+
+/// The object of an operation. It need not exist.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Resource<'a> {
+    Cluster,
+    Topic(&'a str),
+    /// At least one topic name (Kafka's `authorizeByResourceType`).
+    AnyTopic,
+    Group(&'a str),
+    TransactionalId(&'a str),
+}
+
+impl Resource<'_> {
+    /// The error code of a denial.
+    pub(super) fn denial_code(self) -> ErrorCode {
+        match self {
+            Self::Cluster => ErrorCode::ClusterAuthorizationFailed,
+            Self::Topic(_) | Self::AnyTopic => ErrorCode::TopicAuthorizationFailed,
+            Self::Group(_) => ErrorCode::GroupAuthorizationFailed,
+            Self::TransactionalId(_) => ErrorCode::TransactionalIdAuthorizationFailed,
+        }
+    }
+
+    /// Without the name, which a caller that passed a topic id must not learn.
+    fn kind(self) -> &'static str {
+        match self {
+            Self::Cluster => "cluster",
+            Self::Topic(_) | Self::AnyTopic => "topic",
+            Self::Group(_) => "group",
+            Self::TransactionalId(_) => "transactional id",
+        }
+    }
+
+    /// The operations that apply to this type of resource.
+    fn operations(self) -> &'static [AclOperation] {
+        use AclOperation::*;
+        match self {
+            Self::Cluster => &[
+                Create,
+                Alter,
+                Describe,
+                ClusterAction,
+                DescribeConfigs,
+                AlterConfigs,
+                IdempotentWrite,
+            ],
+            Self::Topic(_) | Self::AnyTopic => {
+                &[Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs]
+            }
+            Self::Group(_) => &[Read, Delete, Describe],
+            Self::TransactionalId(_) => &[Write, Describe],
+        }
+    }
+}
+
+/// Decides what a principal may do. Called on the data path, so it must not block.
+pub(crate) trait Authorizer: fmt::Debug + Send + Sync {
+    /// Implied operations (Read implies Describe, and so on) are the authorizer's concern.
+    fn allows(
+        &self,
+        context: &RequestContext,
+        operation: AclOperation,
+        resource: Resource<'_>,
+    ) -> bool;
+}
+
+impl Policy {
+    /// Whether the operation is allowed. Call it directly only where a denial is no error, as in a listing.
+    pub(super) fn allows(
+        &self,
+        context: &RequestContext,
+        operation: AclOperation,
+        resource: Resource<'_>,
+    ) -> bool {
+        self.authorizer.as_ref().is_none_or(|it| it.allows(context, operation, resource))
+    }
+
+    /// Requires a permission. Every denial that a client sees as an error is logged here.
+    pub(super) fn require(
+        &self,
+        context: &RequestContext,
+        operation: AclOperation,
+        resource: Resource<'_>,
+    ) -> Result<(), ErrorCode> {
+        if self.allows(context, operation, resource) {
+            return Ok(());
+        }
+        debug!(
+            principal = context.principal().as_str(),
+            address = %context.address(),
+            listener = %context.listener(),
+            ?operation,
+            ?resource,
+            "authorization denied"
+        );
+        Err(resource.denial_code())
+    }
+
+    /// [`Policy::require`], with a message.
+    pub(super) fn authorize(
+        &self,
+        context: &RequestContext,
+        operation: AclOperation,
+        resource: Resource<'_>,
+    ) -> Result<(), Refusal> {
+        self.require(context, operation, resource).map_err(|code| {
+            let (principal, kind) = (context.principal().as_str(), resource.kind());
+            let message =
+                format!("authorization failed: {principal} needs {operation:?} on the {kind}");
+            Refusal::new(code, message)
+        })
+    }
+
+    /// Kafka's `authorized_operations` field: one bit for each allowed operation.
+    pub(super) fn authorized_operations(
+        &self,
+        context: &RequestContext,
+        resource: Resource<'_>,
+    ) -> i32 {
+        let allowed =
+            resource.operations().iter().filter(|it| self.allows(context, **it, resource));
+        allowed.fold(0, |bits, operation| bits | (1 << *operation as i32))
+    }
+
+    /// Whether nothing can be denied, so that work which only prepares a decision can be skipped.
+    pub(super) fn allows_all(&self) -> bool {
+        self.authorizer.is_none()
+    }
+}
+
+impl Service {
+    /// See [`Policy::authorize`].
+    pub(super) fn authorize(
+        &self,
+        context: &RequestContext,
+        operation: AclOperation,
+        resource: Resource<'_>,
+    ) -> Result<(), Refusal> {
+        self.policy.authorize(context, operation, resource)
+    }
+
+    /// See [`Policy::allows`].
+    pub(super) fn allows(
+        &self,
+        context: &RequestContext,
+        operation: AclOperation,
+        resource: Resource<'_>,
+    ) -> bool {
+        self.policy.allows(context, operation, resource)
+    }
+}
+
+impl<'a> From<&'a ConfigResource> for Resource<'a> {
+    fn from(resource: &'a ConfigResource) -> Self {
+        match resource {
+            ConfigResource::Topic(name) => Self::Topic(name),
+            ConfigResource::Group(name) => Self::Group(name),
+            ConfigResource::Broker(_) | ConfigResource::Cluster => Self::Cluster,
+        }
+    }
+}

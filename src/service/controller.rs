@@ -1,0 +1,169 @@
+//! Requests that clients send to the active controller, and the permission that each needs.
+//!
+//! The node that receives a request authorizes it and forwards the allowed items under the caller's principal.
+
+use std::mem;
+use std::time::Duration;
+
+use super::AclOperation::{Alter, AlterConfigs, Create, Delete, Describe};
+use super::denied::Denied;
+use super::{RequestContext, Resource, Service};
+use crate::controller::{
+    ControllerCall, ControllerReply, ControllerRequest, Refusal, TopicSelector,
+};
+use crate::protocol::ErrorCode;
+use crate::types::{MetadataIndex, random};
+
+impl Service {
+    /// Has the active controller decide, and waits until every live broker serves the result. Denied items have their
+    /// errors among the results. REQUEST_TIMED_OUT means that the request may have been applied.
+    pub(crate) async fn submit(
+        &self,
+        context: &RequestContext,
+        request: ControllerRequest,
+        timeout: Duration,
+    ) -> Result<ControllerReply, Refusal> {
+        self.submit_call(context, ControllerCall::new("", request), timeout).await
+    }
+
+    /// As [`Service::submit`], with the client's idempotency key. The principal that the client claims is ignored.
+    pub(crate) async fn submit_call(
+        &self,
+        context: &RequestContext,
+        mut call: ControllerCall,
+        timeout: Duration,
+    ) -> Result<ControllerReply, Refusal> {
+        context.principal().as_str().clone_into(&mut call.principal);
+        let denied = self.admit(context, &mut call.request)?;
+        let mut reply = match reply_without_items(&call.request, self.node.image().index) {
+            Some(reply) if !denied.is_empty() => reply,
+            _ => self.node.forward(call, timeout).await?,
+        };
+        match &mut reply {
+            ControllerReply::CreateTopics { results, .. } => {
+                *results = denied.merge(mem::take(results))
+            }
+            ControllerReply::DeleteTopics { results, .. } => {
+                *results = denied.merge(mem::take(results))
+            }
+            ControllerReply::CreatePartitions { results, .. }
+            | ControllerReply::AlterConfigs { results, .. } => {
+                *results = denied.merge(mem::take(results))
+            }
+            _ => {}
+        }
+        Ok(reply)
+    }
+
+    /// Removes the denied items of a request, or refuses all of it. No wildcard arm: a new request needs a rule.
+    fn admit(
+        &self,
+        context: &RequestContext,
+        request: &mut ControllerRequest,
+    ) -> Result<Denied<Refusal>, Refusal> {
+        let on_cluster = |operation| {
+            self.authorize(context, operation, Resource::Cluster).map(|()| Denied::none())
+        };
+        match request {
+            ControllerRequest::CreateTopics { topics, .. } => {
+                // A client must not choose an id: that of a deleted topic could bring its records back.
+                for topic in topics.iter_mut() {
+                    topic.topic_id = random::uuid();
+                }
+                if self.allows(context, Create, Resource::Cluster) {
+                    return Ok(Denied::none());
+                }
+                Ok(Denied::remove(topics, |it| {
+                    self.authorize(context, Create, Resource::Topic(&it.name))
+                }))
+            }
+            ControllerRequest::DeleteTopics { topics } => {
+                if !self.policy.delete_topic_enable {
+                    return Err(Refusal::topic_deletion_disabled());
+                }
+                if self.allows(context, Delete, Resource::Cluster) {
+                    return Ok(Denied::none());
+                }
+                Ok(Denied::remove(topics, |it| self.authorize_deletion(context, it)))
+            }
+            ControllerRequest::CreatePartitions { topics, .. } => {
+                Ok(Denied::remove(topics, |it| {
+                    self.authorize(context, Alter, Resource::Topic(&it.name))
+                }))
+            }
+            ControllerRequest::AlterConfigs { changes, .. } => Ok(Denied::remove(changes, |it| {
+                self.authorize(context, AlterConfigs, (&it.resource).into())
+            })),
+            ControllerRequest::Drain { .. }
+            | ControllerRequest::FinalizeFormat { .. }
+            | ControllerRequest::UnregisterBroker { .. }
+            | ControllerRequest::ElectLeaders { .. }
+            | ControllerRequest::ElectUnclean { .. }
+            | ControllerRequest::Reassign { .. }
+            | ControllerRequest::AddVoter { .. }
+            | ControllerRequest::RemoveVoter { .. }
+            | ControllerRequest::TransferController { .. } => on_cluster(Alter),
+            ControllerRequest::DescribeQuorum => on_cluster(Describe),
+            // No permission makes a client a node.
+            ControllerRequest::RegisterBroker(_)
+            | ControllerRequest::Heartbeat(_)
+            | ControllerRequest::AlterPartition(_)
+            | ControllerRequest::ReportOffline(_)
+            | ControllerRequest::ReportLogs(_)
+            | ControllerRequest::AllocateProducerIds { .. } => {
+                let message = "only nodes may send this request, on the controller listener";
+                Err(Refusal::new(ErrorCode::InvalidRequest, message))
+            }
+        }
+    }
+
+    fn authorize_deletion(
+        &self,
+        context: &RequestContext,
+        topic: &TopicSelector,
+    ) -> Result<(), Refusal> {
+        let image = self.node.image();
+        match topic {
+            // An id that is unknown here is not forwarded: the controller may know it, and would delete it unchecked.
+            TopicSelector::Id(id) => match image.topic_by_id(*id) {
+                Some(topic) => self.authorize(context, Delete, Resource::Topic(&topic.name)),
+                None => Err(Refusal::new(
+                    ErrorCode::UnknownTopicId,
+                    format!("there is no topic with id {id}"),
+                )),
+            },
+            TopicSelector::Name(name) => {
+                self.authorize(context, Describe, Resource::Topic(name))?;
+                match self.authorize(context, Delete, Resource::Topic(name)) {
+                    Err(_) if image.topic(name).is_none() => {
+                        let message = format!("there is no topic {name}");
+                        Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, message))
+                    }
+                    decided => decided,
+                }
+            }
+        }
+    }
+}
+
+/// The reply to a request that has no items left.
+fn reply_without_items(
+    request: &ControllerRequest,
+    index: MetadataIndex,
+) -> Option<ControllerReply> {
+    match request {
+        ControllerRequest::CreateTopics { topics, .. } if topics.is_empty() => {
+            Some(ControllerReply::CreateTopics { results: Vec::new(), index })
+        }
+        ControllerRequest::DeleteTopics { topics } if topics.is_empty() => {
+            Some(ControllerReply::DeleteTopics { results: Vec::new(), index })
+        }
+        ControllerRequest::CreatePartitions { topics, .. } if topics.is_empty() => {
+            Some(ControllerReply::CreatePartitions { results: Vec::new(), index })
+        }
+        ControllerRequest::AlterConfigs { changes, .. } if changes.is_empty() => {
+            Some(ControllerReply::AlterConfigs { results: Vec::new(), index })
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,89 @@
+//! The request layer: every client and admin operation, shared by the Kafka, native and HTTP front ends.
+//!
+//! An operation takes a [`RequestContext`], authorizes it (see `authorization`), calls the broker or the controller and
+//! returns a typed result. Front ends decode requests and encode responses.
+//!
+//! [`Service`] has the operations that any node serves, including a dedicated controller. [`BrokerService`] adds those
+//! that need local partitions or coordinators.
+//!
+//! Invariant: neither the broker nor the unfiltered metadata image leaves this module.
+
+mod authorization;
+mod configs;
+mod context;
+mod controller;
+mod denied;
+mod node;
+mod status;
+mod visible_image;
+
+use std::fmt;
+use std::ops::Deref;
+use std::sync::Arc;
+
+pub(crate) use self::authorization::{AclOperation, Authorizer, Resource};
+pub(crate) use self::context::{Principal, RequestContext};
+pub use self::node::Node;
+pub(crate) use self::visible_image::VisibleImage;
+use crate::broker::Broker;
+
+/// The rules that a node applies to requests from every front end.
+#[derive(Debug, Clone)]
+pub(crate) struct Policy {
+    /// `None` allows everything.
+    pub(crate) authorizer: Option<Arc<dyn Authorizer>>,
+    /// `delete.topic.enable`
+    pub(crate) delete_topic_enable: bool,
+}
+
+impl Default for Policy {
+    fn default() -> Self {
+        Self { authorizer: None, delete_topic_enable: true }
+    }
+}
+
+/// The operations that need only the metadata and the controller.
+#[derive(Clone)]
+pub(crate) struct Service {
+    node: Arc<dyn Node>,
+    policy: Policy,
+}
+
+impl Service {
+    pub(crate) fn new(node: Arc<dyn Node>, policy: Policy) -> Self {
+        Self { node, policy }
+    }
+}
+
+impl fmt::Debug for Service {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Service").field("policy", &self.policy).finish_non_exhaustive()
+    }
+}
+
+/// All operations of a node that runs a broker.
+#[derive(Debug)]
+pub(crate) struct BrokerService {
+    service: Service,
+    broker: Arc<Broker>,
+}
+
+impl BrokerService {
+    pub(crate) fn new(broker: Arc<Broker>, policy: Policy) -> Arc<Self> {
+        let node = Arc::new(node::BrokerNode(broker.clone()));
+        Arc::new(Self { service: Service::new(node, policy), broker })
+    }
+
+    /// For handlers that do not use the service yet.
+    pub(crate) fn broker(&self) -> &Arc<Broker> {
+        &self.broker
+    }
+}
+
+impl Deref for BrokerService {
+    type Target = Service;
+
+    fn deref(&self) -> &Service {
+        &self.service
+    }
+}
