@@ -15,6 +15,7 @@ mod frozen;
 mod golden_test;
 mod image;
 mod internal_topic;
+mod listeners;
 pub(crate) mod partition_limit;
 mod record;
 mod recovery;

@@ -1,0 +1,59 @@
+//! The advertised address of each named listener of a broker.
+//!
+//! A broker lists them in the feature map of its registration, as keys of the form `listener:NAME://host:port`. Releases
+//! without named listeners store and replicate those entries unread, so they work at every format level.
+
+use super::RegisterBrokerRecord;
+use crate::types::HostPort;
+use crate::types::listener::ListenerName;
+
+const PREFIX: &str = "listener:";
+
+impl RegisterBrokerRecord {
+    pub(crate) fn advertise(&mut self, listener: &ListenerName, address: &HostPort) {
+        self.features.insert(format!("{PREFIX}{listener}://{address}"), (0, 0));
+    }
+
+    /// Where clients of `listener` reach this broker. `None` if it has no such listener.
+    ///
+    /// A release without named listeners has one client address, which stands for every name.
+    pub(crate) fn endpoint(&self, listener: &ListenerName) -> Option<HostPort> {
+        if self.named_listeners().next().is_none() {
+            return Some(self.endpoints.client.clone());
+        }
+        self.named_listeners().find(|(name, _)| *name == listener.as_str())?.1.parse().ok()
+    }
+
+    /// All client listeners of this broker.
+    pub(crate) fn listeners(&self) -> Vec<(ListenerName, HostPort)> {
+        if self.named_listeners().next().is_none() {
+            return vec![(ListenerName::default(), self.endpoints.client.clone())];
+        }
+        self.named_listeners()
+            .filter_map(|(name, address)| Some((ListenerName::new(name), address.parse().ok()?)))
+            .collect()
+    }
+
+    fn named_listeners(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.features.keys().filter_map(|key| key.strip_prefix(PREFIX)?.split_once("://"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::test_support::registration;
+
+    #[test]
+    fn endpoints_are_found_by_name_and_the_stored_form_is_fixed() {
+        let (outside, address) = (ListenerName::new("out-1"), "[::1]:9094".parse().unwrap());
+        let mut broker = registration(1, 1);
+        assert_eq!(broker.endpoint(&outside), Some(broker.endpoints.client.clone()));
+
+        broker.advertise(&outside, &address);
+        assert_eq!(broker.features["listener:OUT-1://[::1]:9094"], (0, 0));
+        assert_eq!(broker.endpoint(&outside), Some(address.clone()));
+        assert_eq!(broker.endpoint(&ListenerName::new("out")), None);
+        assert_eq!(broker.listeners(), [(outside, address)]);
+    }
+}

@@ -1,0 +1,108 @@
+//! Routes peer calls and admin requests to the quorum or, once it has started, to the broker.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use crate::admin;
+use crate::broker::Broker;
+use crate::controller::{ControllerReply, ControllerRequest, Refusal};
+use crate::metadata::MetadataImage;
+use crate::net::{BoxFuture, FrameReader, FrameWriter, PeerService, Reply};
+use crate::protocol::ErrorCode;
+use crate::protocol::native::{ConfigView, Frame, Kind, NodeHello, QuorumStatus, WireError};
+use crate::quorum::Quorum;
+use crate::storage::RecoveryProgress;
+use crate::types::ConfigResource;
+
+/// What peers and the admin port are served with. The broker comes last.
+#[derive(Debug)]
+pub(super) struct Parts {
+    pub(super) quorum: Quorum,
+    pub(super) recovery: Arc<RecoveryProgress>,
+    pub(super) broker: OnceLock<Arc<Broker>>,
+}
+
+impl admin::Node for Parts {
+    /// Before the broker has started: what the quorum has applied.
+    fn image(&self) -> Arc<MetadataImage> {
+        self.broker.get().map_or_else(|| self.quorum.image(), |broker| broker.image())
+    }
+
+    fn quorum_status(&self) -> QuorumStatus {
+        self.quorum.status()
+    }
+
+    fn readiness(&self) -> Result<(), String> {
+        self.quorum.obstacle().map_or(Ok(()), Err)?;
+        self.broker().map_err(|refusal| refusal.message)?.readiness()
+    }
+
+    fn describe_configs(&self, resource: &ConfigResource) -> Result<Vec<ConfigView>, Refusal> {
+        self.broker()?.describe_configs(resource)
+    }
+
+    fn admin<'a>(
+        &'a self,
+        principal: &'a str,
+        request: ControllerRequest,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<ControllerReply, Refusal>> {
+        Box::pin(async move { self.broker()?.admin(principal, request, timeout).await })
+    }
+}
+
+impl Parts {
+    /// Refuses while the node starts, with what it waits for. Whoever asks again later is served.
+    fn broker(&self) -> Result<&Arc<Broker>, Refusal> {
+        const STARTING: &str = "this node is starting: it waits for the other initial voters";
+        self.broker.get().ok_or_else(|| {
+            let why = self.quorum.obstacle().or_else(|| self.recovery.describe());
+            let why = why.unwrap_or_else(|| STARTING.to_owned());
+            Refusal::new(ErrorCode::LeaderNotAvailable, why)
+        })
+    }
+}
+
+impl PeerService for Parts {
+    fn on_call(
+        self: Arc<Self>,
+        from: Option<NodeHello>,
+        frame: Frame,
+    ) -> BoxFuture<'static, Result<Reply, WireError>> {
+        Box::pin(async move {
+            match frame.kind {
+                Kind::RaftAppend
+                | Kind::RaftVote
+                | Kind::RaftSnapshot
+                | Kind::RaftTransferLeader
+                | Kind::Form
+                | Kind::Join
+                | Kind::Controller => self.quorum.on_frame(from, frame).await,
+                _ => match self.broker.get() {
+                    Some(broker) => broker.on_peer_call(frame).await,
+                    None => Err(WireError::NotReady("the broker is starting".to_owned())),
+                },
+            }
+        })
+    }
+
+    fn on_connected(&self, node: NodeHello) {
+        self.quorum.on_peer_connected(node);
+    }
+
+    fn on_disconnected(&self, node: NodeHello) {
+        self.quorum.on_peer_lost(node);
+    }
+
+    fn on_replica_stream(
+        self: Arc<Self>,
+        node: NodeHello,
+        reader: FrameReader,
+        writer: FrameWriter,
+    ) {
+        // A follower that came too early connects again.
+        if let Some(broker) = self.broker.get() {
+            broker.on_replica_stream(node, reader, writer);
+        }
+    }
+}
