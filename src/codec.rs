@@ -15,7 +15,7 @@ use serde::{Serialize, de::DeserializeOwned};
 pub enum Error {
     #[error("{what}: malformed: {reason}")]
     Malformed { what: &'static str, reason: String },
-    #[error("{what}: not one of our files (magic {found:02x?})")]
+    #[error("{what}: not a Kontiki file (magic {found:02x?})")]
     ForeignMagic { what: &'static str, found: [u8; 4] },
     #[error(
         "{what}: written by a newer version ({found}, this one reads up to {supported}); upgrade this node"

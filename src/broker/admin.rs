@@ -48,7 +48,7 @@ impl Broker {
                 self.visibility.wait_everywhere(self.control.images(), index, deadline).await
             };
             if !have_followed {
-                info!(index, "answered an admin request before brokers have followed");
+                info!(index, "admin request answered before all brokers applied the change");
             }
         }
         Ok(reply)

@@ -110,13 +110,17 @@ impl AlterPartitionSender {
                 }
                 // The next request proposes the same again, under the broker epoch of then.
                 Ok(answer) => {
-                    info!(?answer, "ISR changes refused as a whole");
+                    info!(?answer, "AlterPartition request refused");
                     tokio::time::sleep(RETRY).await;
                     request.partitions.iter().for_each(|sent| self.tell(sent, None));
                     return;
                 }
                 Err(Unanswered(reason)) => {
-                    debug!(reason, sequence = request.sequence, "ISR changes unanswered");
+                    debug!(
+                        reason,
+                        sequence = request.sequence,
+                        "AlterPartition request not answered"
+                    );
                     tokio::time::sleep(RETRY).await;
                 }
             }

@@ -35,9 +35,14 @@ impl Collector for CompactionMetrics {
         let Some(watch) = self.0.get() else { return Ok(()) };
         let figures = watch();
         for (name, help, unit, value) in [
-            ("compaction_passes", "Passes over logs", None, figures.passes),
-            ("compaction_read", "Bytes read", Some(&Unit::Bytes), figures.read_bytes),
-            ("compaction_written", "Bytes written", Some(&Unit::Bytes), figures.written_bytes),
+            ("compaction_passes", "Compaction passes completed", None, figures.passes),
+            ("compaction_read", "Bytes read by compaction", Some(&Unit::Bytes), figures.read_bytes),
+            (
+                "compaction_written",
+                "Bytes written by compaction",
+                Some(&Unit::Bytes),
+                figures.written_bytes,
+            ),
             (
                 "compaction_records_without_key",
                 "Records dropped because they have no key",
@@ -52,7 +57,7 @@ impl Collector for CompactionMetrics {
         for (name, help, unit, value) in [
             (
                 "compaction_dirtiest_percent",
-                "Largest share of a log that is not compacted",
+                "Highest dirty ratio of a compacted log",
                 None,
                 figures.dirtiest_percent,
             ),
@@ -64,7 +69,7 @@ impl Collector for CompactionMetrics {
             ),
             (
                 "compaction_uncleanable_logs",
-                "Logs that cannot be compacted because of what is in them",
+                "Logs marked uncleanable after a compaction error",
                 None,
                 figures.uncleanable_logs,
             ),

@@ -68,7 +68,7 @@ impl Isolation {
         }
         let was_silent = self.vouching.swap(None).is_some();
         if was_silent {
-            info!("the controller answers again");
+            info!("contact with the active controller restored");
         }
         let was_unregistered = self.is_unregistered.swap(false, Ordering::Relaxed);
         if was_unregistered {
@@ -103,7 +103,7 @@ impl Isolation {
             self.vouched.lock().iter().filter(|(_, at)| is_recent(at)).map(|(id, _)| *id).collect();
         self.hears_nobody.store(asked > 0 && vouching.is_empty(), Ordering::Relaxed);
         if self.vouching.load().as_deref() != Some(&vouching) {
-            warn!(?silence, ?vouching, "no controller answers; leading only with those who vouch");
+            warn!(?silence, reachable_brokers = ?vouching, "lost contact with the active controller; serving only partitions with a reachable ISR");
             self.vouching.store(Some(Arc::new(vouching)));
             self.changed.notify_one();
         }

@@ -46,8 +46,8 @@ impl Metrics {
         let mut count = |name: &str, help: &str, counter: &Counter| {
             registry.register(name, help, counter.clone());
         };
-        count("produced_batches", "Batches appended for clients", &self.produced_batches);
-        count("produce_refusals", "Batches of clients refused", &self.produce_refusals);
+        count("produced_batches", "Produced batches appended", &self.produced_batches);
+        count("produce_refusals", "Produced batches refused", &self.produce_refusals);
         count(
             "isr_change_requests",
             "AlterPartition requests sent to the active controller",
@@ -55,7 +55,7 @@ impl Metrics {
         );
         count(
             "reconcile_failures",
-            "Replicas that could not be held as the metadata asks",
+            "Failures to create or update an assigned replica",
             &self.reconcile_failures,
         );
         count(
@@ -64,10 +64,10 @@ impl Metrics {
             &self.heartbeats_unanswered,
         );
         for (name, help, counter) in [
-            ("produced", "Bytes of batches appended for clients", &self.produced_bytes),
-            ("fetched", "Bytes of batches read for clients", &self.fetched_bytes),
-            ("replicated_in", "Bytes of batches appended from leaders", &self.replicated_in_bytes),
-            ("replicated_out", "Bytes of batches sent to followers", &self.replicated_out_bytes),
+            ("produced", "Bytes produced by clients", &self.produced_bytes),
+            ("fetched", "Bytes fetched by clients", &self.fetched_bytes),
+            ("replicated_in", "Bytes replicated from leaders", &self.replicated_in_bytes),
+            ("replicated_out", "Bytes replicated to followers", &self.replicated_out_bytes),
         ] {
             registry.register_with_unit(name, help, Unit::Bytes, counter.clone());
         }
@@ -151,7 +151,7 @@ impl Collector for FromImage {
         }
         let replicas = observed.replicas();
         for (name, help, value) in [
-            ("replicas", "Replicas of this broker", replicas.held),
+            ("replicas", "Replicas on this broker", replicas.held),
             ("leaders", "Partitions that this broker leads", replicas.led),
             (
                 "under_replicated_partitions",
@@ -165,12 +165,12 @@ impl Collector for FromImage {
             ),
             (
                 "leaderless_partitions",
-                "Partitions with a replica here that nobody leads",
+                "Partitions with a local replica and no leader",
                 replicas.leaderless,
             ),
             (
                 "offline_replicas",
-                "Replicas here that cannot serve: their directory is offline or their log is damaged",
+                "Local replicas whose log directory is offline or whose log is damaged",
                 replicas.offline,
             ),
             (
@@ -180,17 +180,17 @@ impl Collector for FromImage {
             ),
             (
                 "full_log_directories",
-                "Log directories with less room than log.dirs.min.free, where clients cannot write",
+                "Log directories with less free space than log.dirs.min.free; writes are refused",
                 observed.logs.full_count() as u64,
             ),
             (
                 "disk_stall_milliseconds",
-                "How long some log disk has not done what it was asked to do",
+                "Duration of the longest current I/O stall of a log directory",
                 u64::try_from(observed.logs.stall().as_millis()).unwrap_or(u64::MAX),
             ),
             (
                 "metadata_applied_index",
-                "Last metadata index that all partitions here follow",
+                "Last metadata index applied to all local partitions",
                 observed.publication.applied_index(),
             ),
         ] {
@@ -199,8 +199,8 @@ impl Collector for FromImage {
         }
         let (damages, repairs) = observed.logs.damages().found_and_repaired();
         for (name, help, value) in [
-            ("damaged_logs", "Logs found damaged below what was synced", damages),
-            ("repaired_logs", "Damaged logs that a leader has repaired", repairs),
+            ("damaged_logs", "Logs with damage in synced data", damages),
+            ("repaired_logs", "Damaged logs repaired from their leader", repairs),
         ] {
             let counter = ConstCounter::new(value);
             counter.encode(encoder.encode_descriptor(

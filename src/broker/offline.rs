@@ -164,12 +164,12 @@ impl OfflineReporter {
         );
         match self.control.submit(call, ANSWER_TIMEOUT).await {
             Ok(Ok(ControllerReply::Done)) => {
-                info!(replicas, ?directories, "told the controller what is offline here");
+                info!(replicas, ?directories, "offline replicas reported to the controller");
                 // The image that says so wakes us; if it was applied before we looked, it is there.
                 true
             }
             answer => {
-                warn!(?answer, replicas, "cannot tell the controller what is offline here");
+                warn!(?answer, replicas, "cannot report offline replicas to the controller");
                 false
             }
         }

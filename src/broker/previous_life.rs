@@ -24,7 +24,7 @@ use crate::types::BrokerEpoch;
 
 const FILE: &str = "kontiki-life";
 const LIFE: Envelope =
-    Envelope { what: "record of a broker's life", magic: *b"KTlf", version: 1, size_max: 1024 };
+    Envelope { what: "broker registration file", magic: *b"KTlf", version: 1, size_max: 1024 };
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Life {
@@ -101,10 +101,10 @@ impl Lives {
         unsure.clear();
         for dir in &self.dirs {
             if let Err(error) = write(dir, life) {
-                warn!(dir = %dir.display(), %error, "cannot note this registration");
+                warn!(dir = %dir.display(), %error, "cannot write the broker registration file");
                 // What stands there may promise too much. Without it the next crash is taken for a loss, which is safe.
                 if let Err(error) = remove(dir) {
-                    warn!(dir = %dir.display(), %error, "an earlier note may stay");
+                    warn!(dir = %dir.display(), %error, "cannot remove the stale broker registration file");
                     if passes(&error) {
                         unsure.push(dir.clone());
                     }

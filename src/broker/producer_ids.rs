@@ -90,8 +90,8 @@ impl ProducerIds {
                 Ok(())
             }
             Ok(Ok(other)) => Err(not_now(format!("unexpected reply {other:?}"))),
-            Ok(Err(refusal)) => Err(not_now(format!("no producer ids: {refusal}"))),
-            Err(error) => Err(not_now(format!("no producer ids: {error}"))),
+            Ok(Err(refusal)) => Err(not_now(format!("cannot allocate producer ids: {refusal}"))),
+            Err(error) => Err(not_now(format!("cannot allocate producer ids: {error}"))),
         }
     }
 }

@@ -123,7 +123,13 @@ impl Reconciler {
         if !held.is_empty() {
             let took = time::now().duration_since(started);
             let (led, following) = (led.len(), following.len());
-            debug!(index = image.index, led, following, ?took, "replicas follow the metadata");
+            debug!(
+                index = image.index,
+                led,
+                following,
+                ?took,
+                "metadata applied to local replicas"
+            );
         }
         self.publication.set_applied(image.index);
         if !delta.brokers.is_empty() {
@@ -234,13 +240,13 @@ impl Reconciler {
                 }
                 Err(error) => {
                     self.metrics.reconcile_failures.inc();
-                    warn!(partition = %name, %error, "cannot hold a replica");
+                    warn!(partition = %name, %error, "cannot create or update replica");
                     self.offline.add_missing(*id);
                 }
             }
         }
         if missing > 0 {
-            warn!(missing, "replicas that may lie in a directory that is offline are not served");
+            warn!(missing, "replicas that may be in an offline log directory stay offline");
         }
         if !created.is_empty() {
             self.registry.update(|partitions| partitions.extend(created));
@@ -317,11 +323,11 @@ impl Reconciler {
         let begun = if is_online { Ok(()) } else { log.begin_repair() };
         match &begun {
             Err(AppendError::Storage(error)) if error.passes() => {
-                warn!(partition = %partition.name(), %error, "a repair is put off");
+                warn!(partition = %partition.name(), %error, "replica repair postponed");
                 self.puts_off_repair = true;
             }
             Err(error) => {
-                error!(partition = %partition.name(), %error, "a damaged replica cannot be repaired");
+                error!(partition = %partition.name(), %error, "cannot repair damaged replica");
             }
             Ok(()) => {}
         }
@@ -370,7 +376,7 @@ impl Reconciler {
         };
         for (id, log) in self.recovered.extract_if(|id, _| !is_held(image, id)) {
             if is_held(&before, &id) && self.identity.trusts_stored_metadata() {
-                info!(partition = %log.name(), "deleted a replica that was taken away meanwhile");
+                info!(partition = %log.name(), "deleted a replica that is no longer assigned to this broker");
                 self.logs.delete(&log);
             } else {
                 self.logs.set_aside(&log);

@@ -274,7 +274,7 @@ impl Broker {
     fn find_writable(&self, id: TopicIdPartition) -> Result<Arc<Partition>, PartitionError> {
         let partition = self.find_partition(id)?;
         if InternalTopic::of_name(&partition.name().topic).is_some() {
-            let message = "only coordinators write to internal topics".to_owned();
+            let message = "clients cannot produce to internal topics".to_owned();
             return Err(refusal(ErrorCode::InvalidTopicException, message));
         }
         Ok(partition)
@@ -290,7 +290,7 @@ impl Broker {
         }
         let image = self.image();
         if image.topic_by_id(id.topic_id).is_none() {
-            let message = format!("no topic has the id {}", id.topic_id);
+            let message = format!("unknown topic id {}", id.topic_id);
             return Err(refusal(ErrorCode::UnknownTopicId, message));
         }
         let Some(partition) = image.partition(id) else {
@@ -298,7 +298,7 @@ impl Broker {
             return Err(refusal(ErrorCode::UnknownTopicOrPartition, message));
         };
         let leader = partition.leader.known().map(|leader| (leader, partition.leader_epoch));
-        let message = "this broker has no replica of it".to_owned();
+        let message = "this broker has no replica of the partition".to_owned();
         Err(PartitionError {
             code: ErrorCode::NotLeaderOrFollower,
             message,

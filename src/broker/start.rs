@@ -227,7 +227,9 @@ impl Broker {
         });
         match closing.await {
             Ok(()) => info!("logs closed"),
-            Err(error) => error!(%error, "logs are not closed cleanly; they will be recovered"),
+            Err(error) => {
+                error!(%error, "logs were not closed cleanly; the next start will recover them")
+            }
         }
     }
 
@@ -290,7 +292,7 @@ async fn keep_producer_ids(broker: std::sync::Weak<Broker>) {
         match filled {
             Ok(()) => signals.producer_ids_wanted().await,
             Err(refusal) => {
-                info!(%refusal, "no producer ids in reserve");
+                info!(%refusal, "cannot prefetch producer ids; retrying");
                 tokio::time::sleep(PRODUCER_IDS_RETRY).await;
             }
         }

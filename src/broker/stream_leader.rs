@@ -90,7 +90,7 @@ impl LeaderStreams {
         let (reader, writer) = match net::rehome(reader, writer) {
             Ok(halves) => halves,
             Err(error) => {
-                warn!(%follower, %error, "cannot take over a replica stream");
+                warn!(%follower, %error, "cannot accept replica stream");
                 return;
             }
         };
@@ -112,7 +112,7 @@ impl LeaderStreams {
             ended = stream.read(reader) => ended,
             () = stream.follow_images(applied) => Ok(()),
             ended = stream.write(writer) => ended,
-            () = superseded.notified() => Err(io::Error::other("the follower has opened another")),
+            () = superseded.notified() => Err(io::Error::other("the follower opened a newer stream")),
         };
         stream.unsubscribe_all();
         self.departures.on_ended(follower, &superseded);
@@ -383,7 +383,7 @@ impl Stream {
         };
         let start = payload.len();
         if let Err(error) = read.slice.read_into(payload) {
-            warn!(partition = %partition.name(), %error, "cannot read for a follower");
+            warn!(partition = %partition.name(), %error, "cannot read records for a follower");
             payload.truncate(start);
             self.slots.lock().remove(&slot);
             partition.unsubscribe(self.follower(), slot);

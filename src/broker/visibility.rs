@@ -98,7 +98,9 @@ impl Visibility {
             self.peers.call(peer, Kind::WaitApplied, &request, Bytes::new(), within).await;
         asked
             .map(|(reply, _)| reply.applied_index)
-            .inspect_err(|error| debug!(%peer, %error, "cannot ask a broker what it has applied"))
+            .inspect_err(
+                |error| debug!(%peer, %error, "cannot query a broker's applied metadata index"),
+            )
             .ok()
     }
 

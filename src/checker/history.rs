@@ -208,7 +208,7 @@ pub struct KeyEnd {
 pub enum HistoryError {
     #[error("cannot read the history: {0}")]
     Io(#[from] io::Error),
-    #[error("line {line} is no event of a history: {source}")]
+    #[error("line {line} is no event that `kontiki chaos` writes: {source}")]
     Malformed { line: usize, source: serde_json::Error },
     #[error("the history has version {0}; this program reads version {VERSION}")]
     Version(u32),

@@ -122,7 +122,7 @@ impl KeyHistory {
             findings.add(AnomalyKind::InconsistentOffset, sentence);
         }
         for offset in &self.torn {
-            let sentence = format!("key {key} offset {offset} holds what nobody sends");
+            let sentence = format!("key {key} offset {offset} holds a value that no producer sent");
             findings.add(AnomalyKind::Torn, sentence);
         }
     }
@@ -220,12 +220,12 @@ impl KeyHistory {
                 let expected = next.unwrap_or(offset);
                 if offset < expected {
                     let sentence = format!(
-                        "key {key} process {process} was at {expected} and was given {offset}"
+                        "key {key} process {process} expected offset {expected} and received {offset}"
                     );
                     findings.add(AnomalyKind::NonmonotonicPoll, sentence);
                 } else if let Some((missed, _)) = self.values_at.range(expected..offset).next() {
                     let sentence = format!(
-                        "key {key} process {process} was at {expected} and was led to {offset}, past {missed}"
+                        "key {key} process {process} skipped from offset {expected} to {offset}, missing {missed}"
                     );
                     findings.add(AnomalyKind::PollSkip, sentence);
                 }

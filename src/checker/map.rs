@@ -43,11 +43,13 @@ impl MapHistory {
                 (true, None) => AnomalyKind::Resurrected,
                 (true, Some(_)) => AnomalyKind::Lost,
             };
-            let sentence = format!("name {name} holds {found:?}; put last was {acknowledged:?}");
+            let sentence = format!(
+                "name {name} holds {found:?}; the last acknowledged write was {acknowledged:?}"
+            );
             findings.add(kind, sentence);
         }
         for name in last.keys().filter(|name| !self.puts.contains_key(name)) {
-            findings.add(AnomalyKind::Phantom, format!("name {name} was never put"));
+            findings.add(AnomalyKind::Phantom, format!("name {name} was never written"));
         }
     }
 }

@@ -15,13 +15,13 @@ pub(super) fn judge_copy(key: u32, source: &[u64], copy: &[Option<u64>], finding
     for value in copy {
         let place = value.and_then(|value| places.get(&value).copied());
         let (kind, what) = match (value, place) {
-            (None, _) => (AnomalyKind::Torn, "holds what nobody sends"),
-            (Some(_), None) => (AnomalyKind::Phantom, "holds what its source does not"),
+            (None, _) => (AnomalyKind::Torn, "holds a value that no producer sent"),
+            (Some(_), None) => (AnomalyKind::Phantom, "holds a value that is not in its source"),
             (Some(_), Some(place)) if std::mem::replace(&mut is_copied[place], true) => {
                 (AnomalyKind::Duplicate, "holds a record twice")
             }
             (Some(_), Some(place)) if place < last => {
-                (AnomalyKind::NonmonotonicSend, "has another order than its source")
+                (AnomalyKind::NonmonotonicSend, "is ordered differently from its source")
             }
             (Some(_), Some(place)) => {
                 last = place;

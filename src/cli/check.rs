@@ -11,19 +11,19 @@ use super::output::{Output, table};
 use super::report_html::{self, milliseconds};
 use crate::checker::{self, Report, Verdict};
 
-/// Judge a history: lost, duplicated, reordered, phantom and diverging records
+/// Check a recorded history for lost, duplicated, reordered, phantom and diverging records
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  kontiki check history.jsonl\n  kontiki check history.jsonl --html report.html --output json\n\nEnds with 0 when clean, 10 when a promise was broken or not everything was read."
+    after_help = "Examples:\n  kontiki check history.jsonl\n  kontiki check history.jsonl --html report.html --output json\n\nExit codes: 0 clean, 10 anomalies found or the final read is incomplete."
 )]
 pub(super) struct CheckArgs {
-    /// As `kontiki chaos` writes it; - is standard input
+    /// History file written by `kontiki chaos`; - reads standard input
     #[arg(value_name = "HISTORY")]
     history: PathBuf,
-    /// Also write a page with a timeline
+    /// Also write an HTML report with a timeline
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
-    /// For people, or for programs
+    /// Output format
     #[arg(long, value_enum, default_value_t = Output::Table)]
     output: Output,
 }
@@ -62,7 +62,7 @@ pub(super) fn show(report: &Report, output: Output) -> Result<(), Failure> {
 pub(super) fn sentence(report: &Report) -> &'static str {
     match report.verdict {
         Verdict::Clean => "clean: everything that was acknowledged was read back, once, in order",
-        Verdict::Violated => "VIOLATED: a promise was broken",
+        Verdict::Violated => "VIOLATED: the history contains anomalies",
         Verdict::Unknown if !report.counts.has_evidence() => {
             "unknown: no record was acknowledged, so nothing is proved"
         }
@@ -79,7 +79,7 @@ pub(super) fn figures(report: &Report) -> [[String; 2]; 14] {
         ["failed".to_owned(), counts.failed.to_string()],
         ["unknown".to_owned(), counts.unknown.to_string()],
         ["read".to_owned(), counts.polled.to_string()],
-        ["changes of topics".to_owned(), counts.admin.to_string()],
+        ["topic changes".to_owned(), counts.admin.to_string()],
         ["copied in transactions".to_owned(), counts.copied.to_string()],
         ["balances".to_owned(), counts.balances.to_string()],
         ["faults".to_owned(), availability.faults.len().to_string()],
@@ -111,13 +111,13 @@ pub(super) fn figures(report: &Report) -> [[String; 2]; 14] {
 fn to_text(report: &Report) -> String {
     let availability = &report.availability;
     let seconds = |us: u64| format!("{}.{:03}", us / 1_000_000, us % 1_000_000 / 1000);
-    let mut text = table(["what", "value"], figures(report));
+    let mut text = table(["measure", "value"], figures(report));
     if !availability.disturbances.is_empty() {
         let rows = availability.disturbances.iter().map(|it| {
             let count = it.count.to_string();
             [it.name.clone(), count, milliseconds(it.median_us), milliseconds(it.max_us)]
         });
-        let headings = ["fault", "times", "longest silence: median", "worst"];
+        let headings = ["fault", "times", "median write gap", "worst"];
         text += &format!("\n\n{}", table(headings, rows));
     }
     if !report.anomalies.is_empty() {
@@ -136,7 +136,7 @@ fn to_text(report: &Report) -> String {
             let (key, at) = (window.key.to_string(), seconds(window.begin_us));
             [key, at, milliseconds(length), availability.faults_of(window)]
         });
-        text += &format!("\n\n{}", table(["key", "nothing from (s)", "for", "during"], rows));
+        text += &format!("\n\n{}", table(["key", "gap starts (s)", "for", "during"], rows));
     }
     format!("{text}\n\n{}", sentence(report))
 }

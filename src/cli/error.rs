@@ -60,10 +60,10 @@ impl From<client::Error> for Failure {
     fn from(error: client::Error) -> Self {
         let hint = match &error {
             client::Error::Unreachable { .. } => {
-                "\nIs it running? `kontiki dev` starts one; --bootstrap or KONTIKI_BOOTSTRAP says where another is."
+                "\nStart a local cluster with `kontiki dev`, or set the address with --bootstrap or KONTIKI_BOOTSTRAP."
             }
             client::Error::UnknownTopic { .. } => {
-                "\n`kontiki topic list` shows all, `kontiki topic create` makes one."
+                "\nList topics with `kontiki topic list`, or create one with `kontiki topic create`."
             }
             _ => "",
         };

@@ -22,25 +22,25 @@ use crate::storage::survey::{self, Restore, Survey};
 use crate::telemetry;
 use crate::types::random;
 
-/// Check the data directory of a stopped node, and mend what can be mended
+/// Check, and optionally repair, the data directory of a stopped node
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  kontiki fsck kontiki-data/node-1\n  kontiki fsck /var/kontiki --log-dir /disk1/logs --log-dir /disk2/logs --repair --dry-run\n\nEnds with 0 when clean or all is mended, 10 when something is wrong, 1 when a node runs on the directory.\n--repair makes indexes and checkpoints anew, cuts off a torn end beyond what was flushed, and removes what interrupted\nwork left. It never removes a record that can be read."
+    after_help = "Examples:\n  kontiki fsck kontiki-data/node-1\n  kontiki fsck /var/kontiki --log-dir /disk1/logs --log-dir /disk2/logs --repair --dry-run\n\nExit codes: 0 clean or fully repaired, 10 problems remain, 1 the node is running.\n--repair rebuilds indexes and checkpoints, truncates a torn write beyond the recovery point, and removes leftover\ntemporary files. It never removes a readable record."
 )]
 pub(super) struct FsckArgs {
     /// `data.dir` of the node
     #[arg(value_name = "DIR")]
     dir: PathBuf,
-    /// `log.dirs` of the node, one each [default: logs in DIR]
+    /// A directory of the node's `log.dirs`; may be repeated [default: DIR/logs]
     #[arg(long = "log-dir", value_name = "DIR")]
     log_dirs: Vec<PathBuf>,
-    /// Do what the plan says
+    /// Apply the proposed repairs
     #[arg(long)]
     repair: bool,
-    /// With --repair: only say what would be done
+    /// With --repair: list the repairs without applying them
     #[arg(long, requires = "repair")]
     dry_run: bool,
-    /// For people, or for programs
+    /// Output format
     #[arg(long, value_enum, default_value_t = Output::Table)]
     output: Output,
 }
@@ -53,7 +53,7 @@ impl FsckArgs {
         }
         match self.log_dirs.iter().find(|dir| !dir.is_dir()) {
             Some(missing) => {
-                Err(Failure::refused(format!("{} is no directory", missing.display())))
+                Err(Failure::refused(format!("{} is not a directory", missing.display())))
             }
             None => Ok(self.log_dirs.clone()),
         }
@@ -64,7 +64,7 @@ pub(super) fn run(args: &FsckArgs) -> Result<(), Failure> {
     // Damage over which the store of the metadata log ends the process is logged before it does.
     telemetry::init_logging();
     if !args.dir.is_dir() {
-        return Err(Failure::refused(format!("{} is no directory", args.dir.display())));
+        return Err(Failure::refused(format!("{} is not a directory", args.dir.display())));
     }
     refuse_many_nodes(&args.dir)?;
     let log_dirs = args.log_dirs()?;
@@ -135,12 +135,10 @@ enum Outcome {
 
 const LEFTOVER: &str = "leftover";
 /// Whether there is another replica, only the cluster knows.
-const FROM_REPLICA: &str = "start the node: when it comes upon the damage, it repairs the partition from another replica \
-    in sync; if there is none, restore the file, or accept the loss with `kontiki partition recover`";
-const IDENTITY: &str = "write it anew, `version: 0` and `topic_id: ID` on two lines, with the ID that `kontiki topic \
-    describe` shows; or start the node, which restores it or repairs the partition";
+const FROM_REPLICA: &str = "start the node: when it detects the damage, it repairs the partition from another replica in sync; if there is none, restore the file, or accept the loss with `kontiki partition recover`";
+const IDENTITY: &str = "recreate it with the two lines `version: 0` and `topic_id: ID`, using the ID from `kontiki topic describe`; or start the node, which restores it or repairs the partition";
 const AT_START: &str = "start the node: it corrects this";
-const LOG_DIRS: &str = "name the directories of log.dirs by --log-dir, or mount the disk";
+const LOG_DIRS: &str = "pass each directory of log.dirs with --log-dir, or mount the disk";
 const RESTORE: &str = "mount or restore the metadata directory; or, while the other voters run, start the node with the \
     same node id, after `kontiki quorum reset` if it asks for that";
 
@@ -154,7 +152,7 @@ impl Issue {
         let plan = match repair_of(finding) {
             Some(repair) => Plan::Repair(dir.to_path_buf(), repair),
             None if finding.fault == Fault::Index => {
-                Plan::Advice("remove it: the next start makes it anew")
+                Plan::Advice("remove it: the next start recreates it")
             }
             None if finding.fault == Fault::Identity => Plan::Advice(IDENTITY),
             None => Plan::Advice(FROM_REPLICA),
@@ -180,9 +178,9 @@ impl Issue {
         match &self.plan {
             Plan::Advice(advice) => (*advice).to_owned(),
             Plan::Restore(restore) => restore.describe().to_owned(),
-            Plan::Repair(_, Repair::Reindex(_)) => "make the indexes anew".to_owned(),
-            Plan::Repair(_, Repair::CutTail(_)) => "cut it off".to_owned(),
-            Plan::Repair(_, Repair::RewriteEpochs) => "make it anew from the batches".to_owned(),
+            Plan::Repair(_, Repair::Reindex(_)) => "rebuild the indexes".to_owned(),
+            Plan::Repair(_, Repair::CutTail(_)) => "truncate it".to_owned(),
+            Plan::Repair(_, Repair::RewriteEpochs) => "rebuild it from the batches".to_owned(),
             Plan::Repair(_, Repair::Remove(_)) => "remove it".to_owned(),
             Plan::Repair(_, Repair::RemoveLeftovers) => "remove them".to_owned(),
         }
@@ -293,7 +291,7 @@ impl Report {
         // They may be all that is left of a missing segment.
         if left > 0 && lost.is_empty() {
             let plan = Plan::Repair(path.to_path_buf(), Repair::RemoveLeftovers);
-            let reason = format!("{} not needed any more", count(left, "file"));
+            let reason = format!("{} no longer needed", count(left, "file"));
             self.issues.push(Issue::new(LEFTOVER, path, reason, plan));
         }
     }
@@ -302,7 +300,12 @@ impl Report {
     fn file(&mut self, dir: &Path, path: &Path) {
         let remove = || Plan::Repair(dir.to_path_buf(), Repair::Remove(path.to_path_buf()));
         if survey::is_temporary(path) {
-            self.issues.push(Issue::new(LEFTOVER, path, "left by interrupted work", remove()));
+            self.issues.push(Issue::new(
+                LEFTOVER,
+                path,
+                "left by an interrupted operation",
+                remove(),
+            ));
         } else if survey::is_checkpoint(path)
             && let Err(error) = read(path)
         {

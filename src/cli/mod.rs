@@ -41,14 +41,14 @@ use clap::{Parser, Subcommand};
 
 use self::error::Failure;
 
-/// A replicated commit log that needs nothing beside itself.
+/// A Kafka-compatible replicated log in one binary
 #[derive(Debug, Parser)]
 #[command(
     name = "kontiki",
     version,
     propagate_version = true,
     disable_help_subcommand = true,
-    after_help = "The first minute:\n  kontiki dev\n  kontiki topic create greetings\n  echo hello | kontiki produce greetings\n  kontiki consume greetings --until-end\n\nExit codes: 0 done, 1 refused, 2 wrong usage, 3 nobody reachable, 10 unhealthy"
+    after_help = "Quick start:\n  kontiki dev\n  kontiki topic create greetings\n  echo hello | kontiki produce greetings\n  kontiki consume greetings --until-end\n\nExit codes: 0 success, 1 refused, 2 usage error, 3 no broker reachable, 10 unhealthy"
 )]
 struct Cli {
     #[command(subcommand)]

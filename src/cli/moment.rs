@@ -20,8 +20,7 @@ impl FromStr for From {
     fn from_str(text: &str) -> Result<Self, String> {
         Self::parse(text, time::wall_ms()).ok_or_else(|| {
             format!(
-                "{text:?} is neither earliest, latest, an offset, a time (2026-03-14T15:09:26Z or \
-                 @MILLISECONDS), nor an age (90s, 10m, 2h, 7d)"
+                "invalid position {text:?}; expected earliest, latest, an offset, a time (2026-03-14T15:09:26Z or @MILLISECONDS) or an age (90s, 10m, 2h, 7d)"
             )
         })
     }

@@ -10,6 +10,11 @@ const STYLE: &str = "body{font:14px/1.5 system-ui,sans-serif;margin:2em auto;max
     .clean{color:#176b2c}.violated{color:#b00020}.unknown{color:#8a5a00}svg{width:100%;background:#fafafa}\
     svg text{font-size:10px;fill:#555}code{font-size:12px}";
 
+const LEGEND: &str = "<p>Blue bars: acknowledged records per second. Purple dots: the highest latency of each second. \
+    Green marks: new partition leaders. Grey marks: new active controllers. Orange bars: faults. \
+    Red areas: no acknowledgements for a partition.\
+    <p>Key N is partition N of the queue topic, and key 10000+N is partition N of the register topic.";
+
 /// Pixels.
 const WIDTH: u64 = 1000;
 const BARS_HEIGHT: u64 = 120;
@@ -50,6 +55,7 @@ fn write_page(report: &Report, out: &mut String) -> std::fmt::Result {
     }
     out.push_str("</table><h3>Timeline</h3>");
     write_timeline(availability, out)?;
+    out.push_str(LEGEND);
     write_faults(availability, out)?;
     out.push_str("<h3>Anomalies</h3>");
     if report.anomalies.is_empty() {
@@ -144,17 +150,15 @@ fn write_timeline(availability: &Availability, out: &mut String) -> std::fmt::Re
 }
 
 fn write_faults(availability: &Availability, out: &mut String) -> std::fmt::Result {
-    out.push_str(
-        "<h3>Faults</h3><table><tr><th>fault<th>times<th>longest silence, median<th>worst",
-    );
+    out.push_str("<h3>Faults</h3><table><tr><th>fault<th>times<th>median write gap<th>worst");
     for it in &availability.disturbances {
         let (median, worst) = (milliseconds(it.median_us), milliseconds(it.max_us));
         write!(out, "<tr><td>{}<td>{}<td>{median}<td>{worst}", escape(&it.name), it.count)?;
     }
     out.push_str("</table>");
-    out.push_str("<h3>Without acknowledgements</h3>");
+    out.push_str("<h3>Gaps in acknowledgements</h3>");
     if availability.windows.is_empty() {
-        out.push_str("<p>Never for more than a second.");
+        out.push_str("<p>None longer than one second.");
         return Ok(());
     }
     out.push_str("<table><tr><th>key<th>at<th>for<th>during");

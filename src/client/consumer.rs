@@ -291,7 +291,7 @@ impl Consumer {
             let answer = tokio::select! {
                 biased;
                 answer = call => answer,
-                () = moved => Err(net::Error::Lost("the partition has another leader".to_owned())),
+                () = moved => Err(net::Error::Lost("the partition's leader changed".to_owned())),
             };
             Event::Fetched { asked, answer, answered_at: Instant::now() }
         });
@@ -313,7 +313,7 @@ impl Consumer {
             Ok((reply, payload)) if reply.results.len() == asked.len() => (reply.results, payload),
             answer => {
                 let cause = match answer {
-                    Ok(_) => "not one result a partition".to_owned(),
+                    Ok(_) => "expected one result per partition".to_owned(),
                     Err(error) => cause(&error),
                 };
                 for asked in asked {
@@ -329,7 +329,7 @@ impl Consumer {
                     if size > payload.len() {
                         // Nor can what follows be told apart.
                         payload.clear();
-                        self.retry_later(asked, answered_at, "batches cut short".to_owned());
+                        self.retry_later(asked, answered_at, "truncated record batches".to_owned());
                         continue;
                     }
                     let batches = payload.split_to(size);
@@ -347,7 +347,7 @@ impl Consumer {
         position.backoff = Backoff::START;
         if let Some((epoch, end_offset)) = fetched.diverging {
             let ((topic, partition), from) = (&asked.key, position.next_offset);
-            warn!(%topic, partition, from, end_offset, "records that were read are given up");
+            warn!(%topic, partition, from, end_offset, "log truncation detected; rewinding");
             position.next_offset = from.min(end_offset);
             position.last_epoch = epoch;
             return;

@@ -35,7 +35,7 @@ pub enum Error {
     #[error("{topic}-{partition}: {error}")]
     Partition { topic: Arc<str>, partition: i32, error: Box<Self> },
     /// An answer that makes no sense.
-    #[error("unexpected answer: {0}")]
+    #[error("unexpected response: {0}")]
     Protocol(String),
     /// The producer or consumer was closed.
     #[error("closed")]

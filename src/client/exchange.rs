@@ -235,9 +235,9 @@ fn refusal(code: ErrorCode, whom: &Whom) -> Error {
             format!("group {name:?} has members: stop them first")
         }
         (ErrorCode::GroupIdNotFound | ErrorCode::TransactionalIdNotFound, _) => {
-            format!("there is no {whom}")
+            format!("{whom} does not exist")
         }
-        _ => format!("{whom} cannot be had"),
+        _ => format!("the request for {whom} failed"),
     };
     Error::Refused(Refusal::new(code, message))
 }
@@ -259,5 +259,5 @@ pub(super) fn first_error(mut codes: impl Iterator<Item = i16>) -> i16 {
 }
 
 pub(super) fn no_row() -> Error {
-    Error::Protocol("an answer without what was asked for".to_owned())
+    Error::Protocol("the requested item is missing".to_owned())
 }

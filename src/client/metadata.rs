@@ -88,7 +88,7 @@ impl ClusterView {
         let serving = self.brokers.values().filter(|broker| !broker.fenced);
         let serving: Vec<_> = serving.map(|broker| broker.endpoints.client.clone()).collect();
         if serving.is_empty() {
-            let (code, message) = (ErrorCode::CoordinatorNotAvailable, "no broker serves clients");
+            let (code, message) = (ErrorCode::CoordinatorNotAvailable, "no broker is available");
             return Err(Refusal::new(code, message).into());
         }
         Ok(serving)
@@ -203,7 +203,7 @@ impl Cluster {
             let checked = self.check_quorum(Instant::now() + within).await;
             checked.map_err(|error| match error {
                 Error::Unreachable { cause, .. } => {
-                    Error::Deadline { what: "asking the active controller", within, cause }
+                    Error::Deadline { what: "the controller request", within, cause }
                 }
                 other => other,
             })?;
@@ -215,7 +215,7 @@ impl Cluster {
         }
         let question = MetadataRequest { topics: Some(vec![name.to_owned()]) };
         let found = move |mut reply: MetadataReply| match reply.topics.pop() {
-            None if !is_decisive => Err("it does not have the topic".to_owned()),
+            None if !is_decisive => Err("the broker does not know the topic".to_owned()),
             topic => Ok(topic),
         };
         match self.ask_each(&asked, Kind::ClientMetadata, &question, found).await {

@@ -144,7 +144,9 @@ impl Cluster {
         );
         let (reply, _) = asked.await.map_err(|error| Failed::Again(cause(&error)))?;
         if reply.results.len() != leaders.len() {
-            return Err(Failed::Final(Error::Protocol("not one answer a partition".to_owned())));
+            return Err(Failed::Final(Error::Protocol(
+                "expected one result per partition".to_owned(),
+            )));
         }
         let mut results = Vec::with_capacity(leaders.len());
         for (leader, result) in leaders.iter().zip(reply.results) {

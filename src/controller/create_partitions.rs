@@ -53,10 +53,12 @@ fn grow(
 ) -> Result<Vec<MetadataRecord>, Refusal> {
     let name = &asked.name;
     let Some(topic) = image.topic(name) else {
-        return refuse(ErrorCode::UnknownTopicOrPartition, format!("there is no topic {name}"));
+        return refuse(ErrorCode::UnknownTopicOrPartition, format!("topic {name} does not exist"));
     };
     if InternalTopic::of_name(name).is_some() {
-        let message = format!("coordinators would lose what {name} has: its keys would move");
+        let message = format!(
+            "cannot add partitions to internal topic {name}: its keys would map to other coordinators"
+        );
         return refuse(ErrorCode::InvalidTopicException, message);
     }
     let current = topic.partitions.len();
@@ -66,14 +68,15 @@ fn grow(
         _ => {
             let count = asked.count;
             let message = format!(
-                "topic {name} currently has {current} partitions; {count} would not be more"
+                "topic {name} currently has {current} partitions; {count} would not be an increase"
             );
             return refuse(ErrorCode::InvalidPartitions, message);
         }
     };
     if added > records_max {
-        let message =
-            format!("with topic {name} the request would make too many records; split it");
+        let message = format!(
+            "with topic {name} the request would create too many metadata records; split it"
+        );
         return refuse(ErrorCode::PolicyViolation, message);
     }
     let replication_factor = topic.replication_factor();
@@ -102,7 +105,10 @@ fn check_assignments(
 ) -> Result<(), Refusal> {
     let invalid = |reason: String| refuse(ErrorCode::InvalidReplicaAssignment, reason);
     if assignments.len() != added {
-        return invalid(format!("{added} partitions are new, {} are assigned", assignments.len()));
+        return invalid(format!(
+            "{added} partitions are being added, but {} assignments were given",
+            assignments.len()
+        ));
     }
     for (partition, replicas) in (current..).zip(assignments) {
         if replicas.len() != replication_factor {

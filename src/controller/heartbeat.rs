@@ -40,7 +40,7 @@ pub fn heartbeat_reply(
             applied_index: request.applied_index,
         })
     } else if request.want_fence {
-        Some(fence("it asked for it: it hears nobody, or cannot serve yet"))
+        Some(fence("it requested fencing: it is isolated or not ready"))
     } else if !request.want_shutdown {
         let relieve = DecisionRequest::Relieve { node_id, broker_epoch };
         (request.disk_stall_ms >= DISK_STALL_MAX_MS).then_some(relieve)

@@ -89,11 +89,11 @@ pub(super) fn place(
     let refuse = |reason| Err(Refusal::new(ErrorCode::InvalidReplicationFactor, reason));
     if replication_factor > count {
         return refuse(format!(
-            "a replication factor of {replication_factor} needs as many brokers, and there are {count}"
+            "replication factor {replication_factor} is larger than the number of available brokers ({count})"
         ));
     }
     if live_count == 0 {
-        return refuse("no broker is alive to lead the partitions".to_owned());
+        return refuse("no live broker is available to lead the partitions".to_owned());
     }
 
     let mut random = Seeded(seed);

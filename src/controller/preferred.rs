@@ -37,14 +37,14 @@ pub(super) fn elect(image: &MetadataImage, asked: Option<&[TopicIdPartition]>) -
     elect_each(image, asked, |id, topic, old| {
         let first = old.replicas.first().copied().unwrap_or(NodeId::NONE);
         if old.leader == first {
-            let sentence = format!("node {first} leads it already");
+            let sentence = format!("the preferred replica {first} is already the leader");
             return refuse(ErrorCode::ElectionNotNeeded, sentence);
         }
         let changed = sweep.change(id, old, old.clone(), image.min_isr(&topic.name));
         let Some(changed) =
             changed.filter(|_| old.isr.contains(&first) && image.can_serve(first, id))
         else {
-            let sentence = format!("node {first} is not in sync, or not there");
+            let sentence = format!("the preferred replica {first} is offline or not in sync");
             return refuse(ErrorCode::PreferredLeaderNotAvailable, sentence);
         };
         Ok(changed)
@@ -66,11 +66,14 @@ pub(super) fn elect_unclean(
     let sweep = Sweep { unclean: Unclean::Always, ..Sweep::new(&eligible, &acceptable) };
     elect_each(image, asked, |id, topic, old| {
         if let Some(leader) = old.leader.known() {
-            return refuse(ErrorCode::ElectionNotNeeded, format!("node {leader} leads it"));
+            return refuse(
+                ErrorCode::ElectionNotNeeded,
+                format!("node {leader} is already the leader"),
+            );
         }
         let changed = sweep.change(id, old, old.clone(), image.min_isr(&topic.name));
         changed.map_or_else(
-            || refuse(ErrorCode::EligibleLeadersNotAvailable, "no replica that may lead is there"),
+            || refuse(ErrorCode::EligibleLeadersNotAvailable, "no eligible replica is available"),
             Ok,
         )
     })
@@ -108,7 +111,7 @@ fn elect_each(
                 let result = match image.topic_and_partition(id) {
                     Some((topic, partition)) => elect_one(id, topic, partition),
                     None => {
-                        refuse(ErrorCode::UnknownTopicOrPartition, "there is no such partition")
+                        refuse(ErrorCode::UnknownTopicOrPartition, "the partition does not exist")
                     }
                 };
                 results.push((id, result));

@@ -20,9 +20,9 @@ pub(super) fn allocate(
 ) -> Result<Decision, Refusal> {
     registered_broker(image, node_id, broker_epoch)?;
     let first = image.next_producer_id.max(now_ms.saturating_mul(BLOCK));
-    let next = first.checked_add(BLOCK).ok_or_else(|| {
-        Refusal::new(ErrorCode::UnknownServerError, "all producer ids have been handed out")
-    })?;
+    let next = first
+        .checked_add(BLOCK)
+        .ok_or_else(|| Refusal::new(ErrorCode::UnknownServerError, "producer ids are exhausted"))?;
     Ok(Decision {
         records: vec![MetadataRecord::ProducerIds { next }],
         reply: Ok(ControllerReply::AllocateProducerIds { first, count: BLOCK }),

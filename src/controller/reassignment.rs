@@ -18,7 +18,7 @@ pub(super) fn reassign(image: &MetadataImage, asked: &[Reassignment]) -> Decisio
     let mut named = BTreeSet::new();
     for reassignment in asked {
         let decided = if !named.insert(reassignment.partition) {
-            refuse(ErrorCode::InvalidRequest, "the partition is named twice")
+            refuse(ErrorCode::InvalidRequest, "the partition is listed twice")
         } else {
             reassign_one(image, reassignment)
         };
@@ -34,7 +34,7 @@ fn reassign_one(
 ) -> Result<Option<MetadataRecord>, Refusal> {
     let id = asked.partition;
     let Some((topic, old)) = image.topic_and_partition(id) else {
-        return refuse(ErrorCode::UnknownTopicOrPartition, "there is no such partition");
+        return refuse(ErrorCode::UnknownTopicOrPartition, "the partition does not exist");
     };
     let wanted = match &asked.replicas {
         Some(target) => start(image, old, target)?,
@@ -55,11 +55,11 @@ fn start(
 ) -> Result<PartitionImage, Refusal> {
     let invalid = |sentence: String| refuse(ErrorCode::InvalidReplicaAssignment, sentence);
     if target.is_empty() {
-        return invalid("a partition needs a replica".to_owned());
+        return invalid("the replica list is empty".to_owned());
     }
     for (number, node) in target.iter().enumerate() {
         if target[..number].contains(node) {
-            return invalid(format!("broker {node} is named twice"));
+            return invalid(format!("broker {node} is listed twice"));
         }
         if image.broker(*node).is_none() {
             return invalid(format!("broker {node} is not registered"));
@@ -78,7 +78,7 @@ fn start(
 
 fn cancel(old: &PartitionImage) -> Result<PartitionImage, Refusal> {
     if old.adding.is_empty() && old.removing.is_empty() {
-        return refuse(ErrorCode::NoReassignmentInProgress, "no reassignment is under way");
+        return refuse(ErrorCode::NoReassignmentInProgress, "no reassignment is in progress");
     }
     Ok(PartitionImage {
         replicas: without(&old.replicas, &old.adding),
@@ -103,7 +103,7 @@ fn keep_copies(
     if !has_copies || leading.is_some_and(|nodes| staying(nodes) == 0) {
         return refuse(
             ErrorCode::InvalidReplicaAssignment,
-            "to drop the added replicas would leave too few copies: the others have to catch up first",
+            "cancelling would leave too few in-sync replicas; wait for the original replicas to catch up",
         );
     }
     wanted.isr.retain(|node| wanted.replicas.contains(node));

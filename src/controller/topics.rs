@@ -183,7 +183,7 @@ impl<'a> Creation<'a> {
             }
             if assignments.first().is_some_and(|first| first.len() != replicas.len()) {
                 return invalid(format!(
-                    "partition {partition} has {} replicas, partition 0 has another number",
+                    "partition {partition} has {} replicas, which differs from partition 0",
                     replicas.len()
                 ));
             }
@@ -242,8 +242,7 @@ pub fn check_topic_name(name: &str) -> Result<(), Refusal> {
         return refuse(
             ErrorCode::InvalidTopicException,
             format!(
-                "{name:?} is no topic name: those have 1 to {NAME_SIZE_MAX} characters: \
-                 ASCII alphanumerics, '.', '_' and '-'"
+                "invalid topic name {name:?}: use 1 to {NAME_SIZE_MAX} characters: ASCII alphanumerics, '.', '_' and '-'"
             ),
         );
     }
@@ -257,7 +256,7 @@ fn too_many<T>(name: &str) -> Result<T, Refusal> {
     refuse(
         ErrorCode::PolicyViolation,
         format!(
-            "with topic {name} the request would make more than {RECORDS_MAX} records; split it"
+            "with topic {name} the request would create more than {RECORDS_MAX} metadata records; split it"
         ),
     )
 }
@@ -320,8 +319,8 @@ fn find<'a>(image: &'a MetadataImage, selector: &TopicSelector) -> Result<&'a To
     };
     let found = found.map(|topic| &**topic);
     found.ok_or_else(|| match selector {
-        TopicSelector::Name(name) => Refusal::new(code, format!("there is no topic {name}")),
-        TopicSelector::Id(id) => Refusal::new(code, format!("there is no topic with id {id}")),
+        TopicSelector::Name(name) => Refusal::new(code, format!("topic {name} does not exist")),
+        TopicSelector::Id(id) => Refusal::new(code, format!("topic id {id} does not exist")),
     })
 }
 

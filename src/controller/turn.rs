@@ -128,7 +128,9 @@ impl<'a> Turn<'a> {
                 .replay_records(provisional, &self.records)
                 .expect("these records were replayed on this image before");
             let Cause { request, .. } = cause(request, 0);
-            let reason = format!("asked to {request}, the controller contradicts itself: {error}");
+            let reason = format!(
+                "the controller produced inconsistent records for the request to {request}: {error}"
+            );
             let reply = Err(Refusal::new(ErrorCode::UnknownServerError, reason));
             return PendingReply { reply, provisional };
         }
@@ -195,13 +197,13 @@ fn cause(request: &DecisionRequest, record_count: usize) -> Cause {
             (controller(), format!("unfence broker {node_id}"))
         }
         DecisionRequest::ElectPreferred { partitions } => {
-            (controller(), format!("elect the first replicas of {} partitions", partitions.len()))
+            (controller(), format!("elect preferred leaders of {} partitions", partitions.len()))
         }
         DecisionRequest::BeginControlledShutdown { node_id, .. } => {
             (format!("broker-{node_id}"), "begin controlled shutdown".to_owned())
         }
         DecisionRequest::Relieve { node_id, .. } => {
-            (controller(), format!("lead nothing on broker {node_id}: its disk is stalled"))
+            (controller(), format!("move leaders off broker {node_id}: its disk is stalled"))
         }
     };
     if request.len() > CAUSE_SIZE_MAX {
@@ -251,10 +253,10 @@ fn describe(request: &ControllerRequest) -> String {
             format!("transfer the controller to {node_id}")
         }
         ControllerRequest::DescribeQuorum => "describe the quorum".to_owned(),
-        ControllerRequest::ElectLeaders { .. } => "elect first replicas".to_owned(),
+        ControllerRequest::ElectLeaders { .. } => "elect preferred leaders".to_owned(),
         ControllerRequest::ElectUnclean { leader, .. } => match leader {
             Some(leader) => format!("elect {leader} although it lacks records"),
-            None => "elect whoever is there".to_owned(),
+            None => "elect leaders uncleanly".to_owned(),
         },
         ControllerRequest::Reassign { partitions } => {
             format!("reassign {} partitions", partitions.len())

@@ -172,5 +172,5 @@ impl CoordinatorRecord {
 
 /// A record that the log should not hold.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("a record of the coordinator is malformed: {0}")]
+#[error("malformed coordinator record: {0}")]
 pub struct Malformed(#[from] pub kafka::Error);

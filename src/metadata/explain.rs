@@ -73,7 +73,7 @@ impl Explanation {
         self.summary.insert_str(0, "when last heard of, ");
         self.waits_for = vec!["a majority of the voters, to elect an active controller".to_owned()];
         self.advice = vec![
-            "start the nodes that are down, and ask again; until then, stop none and wipe none"
+            "start the nodes that are down and retry; stop none of the others and keep all disks"
                 .to_owned(),
         ];
     }
@@ -118,7 +118,7 @@ impl Subject<'_> {
                 self.min_isr
             ),
             PartitionState::Unavailable | PartitionState::Unknown => {
-                format!("nobody leads: of {count} replicas, none that has everything can serve")
+                format!("no leader: none of the {count} replicas is both complete and available")
             }
         }
     }
@@ -132,7 +132,7 @@ impl Subject<'_> {
             if state.isr.is_empty() { is_eligible && !is_unverified } else { in_sync };
         let mut reasons = self.absences(node_id);
         if in_sync {
-            reasons.push("in sync: has everything that was acknowledged".to_owned());
+            reasons.push("in sync: has all acknowledged records".to_owned());
         } else if is_unverified {
             reasons.push(
                 match is_eligible {
@@ -143,11 +143,11 @@ impl Subject<'_> {
             );
         } else if is_eligible {
             reasons.push(
-                "out of sync, but has everything that was acknowledged (eligible leader replica)"
+                "out of sync, but has all acknowledged records (eligible leader replica)"
                     .to_owned(),
             );
         } else if state.adding.contains(&node_id) {
-            reasons.push("is being added, and catches up".to_owned());
+            reasons.push("is being added by a reassignment and is catching up".to_owned());
         } else if state.replicas.len() == 1 && self.image.can_serve(node_id, self.id) {
             reasons.push(
                 "its broker came back with an empty or older disk, or without a log directory"
@@ -157,10 +157,10 @@ impl Subject<'_> {
             reasons.push("out of sync: may lack acknowledged records".to_owned());
         }
         if state.last_known_elr.contains(&node_id) && !is_unverified {
-            reasons.push("led last, before nobody was left".to_owned());
+            reasons.push("was the last leader before the ISR became empty".to_owned());
         }
         if state.removing.contains(&node_id) {
-            reasons.push("is removed when those who stay are in sync".to_owned());
+            reasons.push("will be removed when the target replicas are in sync".to_owned());
         }
         ReplicaVerdict {
             node_id,
@@ -182,11 +182,11 @@ impl Subject<'_> {
             let because = self.image.absences.get(&node_id).map(|absence| &*absence.because);
             absences.push(match because.filter(|because| !because.is_empty()) {
                 Some(because) => format!("broker {node_id} is fenced ({because})"),
-                None => format!("broker {node_id} is fenced: it is down or cut off"),
+                None => format!("broker {node_id} is fenced: it is down or unreachable"),
             });
         }
         if broker.in_controlled_shutdown {
-            absences.push(format!("broker {node_id} is stopping, or drained"));
+            absences.push(format!("broker {node_id} is shutting down or drained"));
         }
         if !self.image.is_online(node_id, self.id) {
             let directories = self.image.offline.get(&node_id).map(|offline| &offline.directories);
@@ -242,8 +242,9 @@ impl Subject<'_> {
                     [_, ..] if self.image.compares_logs() => {
                         format!("{} to come back with a readable log", list(&state.last_known_elr))
                     }
-                    [last] => format!("node {last}, which led last, to come back"),
-                    _ => "an operator: no replica is known to have everything".to_owned(),
+                    [last] => format!("node {last}, the last leader, to come back"),
+                    _ => "an operator: no replica is known to have all acknowledged records"
+                        .to_owned(),
                 }];
             }
             return vec![format!("one of {} to come back", list(complete))];
@@ -282,16 +283,16 @@ impl Subject<'_> {
                 );
             }
             advice.extend(first.map(|node| {
-                format!("start node {node}, or mend its disk: then it leads, and nothing is lost")
+                format!("start node {node}, or repair its disk: it then becomes the leader without data loss")
             }));
             let topic = self.image.topic_by_id(self.id.topic_id).map_or("", |topic| &topic.name);
             advice.push(format!(
-                "{}`kontiki partition recover {topic} {} --dry-run` says who has most, and what is lost if it leads",
-                if first.is_some() { "if that cannot be: " } else { "" },
+                "{}`kontiki partition recover {topic} {} --dry-run` shows the most complete replica and the records lost by electing it",
+                if first.is_some() { "if that is not possible: " } else { "" },
                 self.id.partition
             ));
             advice.push(
-                "do not wipe any replica: one that is behind may be all that is left".to_owned(),
+                "do not wipe any replica: a lagging one may be the only copy left".to_owned(),
             );
             return advice;
         }
@@ -306,7 +307,7 @@ impl Subject<'_> {
             Some(left) if left >= self.min_isr => match &self.needed_voters()[..] {
                 [] => "any one node may stop: writes go on".to_owned(),
                 needed => format!(
-                    "keep {} running: without a majority of the voters nobody elects leaders",
+                    "keep {} running: leader elections need a majority of the voters",
                     list(needed)
                 ),
             },

@@ -223,7 +223,7 @@ impl MetadataImage {
             return Ok(());
         }
         let Ok(epoch) = i64::try_from(index) else {
-            return contradiction(format!("index {index} is no broker epoch"));
+            return contradiction(format!("index {index} is not a valid broker epoch"));
         };
         let broker = BrokerImage {
             registration: record.clone(),

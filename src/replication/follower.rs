@@ -27,7 +27,7 @@ pub enum Reset {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FollowerRefusal {
-    #[error("the message is of a subscription that has ended")]
+    #[error("the message belongs to a closed subscription")]
     StaleSlot,
     #[error("the batches start at {offset}, the log ends at {end_offset}")]
     Gap { offset: Offset, end_offset: Offset },

@@ -22,9 +22,9 @@ fn format_lines(lines: impl ExactSizeIterator<Item = String>) -> String {
 
 /// The entry lines of a checkpoint; the reason when it is not a whole one.
 fn parse_lines(content: &[u8]) -> Result<Vec<&str>, &'static str> {
-    let text = std::str::from_utf8(content).map_err(|_| "not text")?;
+    let text = std::str::from_utf8(content).map_err(|_| "not valid UTF-8")?;
     if !text.ends_with('\n') {
-        return Err("cut short");
+        return Err("truncated");
     }
     let mut lines = text.lines();
     if lines.next() != Some(VERSION_LINE) {
@@ -47,7 +47,7 @@ pub(super) fn parse_epochs(content: &[u8]) -> Result<Vec<(LeaderEpoch, Offset)>,
         let epoch = LeaderEpoch(epoch.parse().map_err(|_| "malformed epoch")?);
         let start: Offset = start.parse().map_err(|_| "malformed offset")?;
         if epochs.last().is_some_and(|last| last.0 >= epoch || last.1 > start) {
-            return Err("entries do not ascend");
+            return Err("entries are out of order");
         }
         epochs.push((epoch, start));
     }
@@ -71,7 +71,7 @@ pub(super) fn read_offsets(path: &Path) -> Result<OffsetMap> {
         return Ok(OffsetMap::new());
     };
     parse_offsets(&content).or_else(|reason| {
-        tracing::warn!(path = %path.display(), reason, "damaged checkpoint is ignored");
+        tracing::warn!(path = %path.display(), reason, "ignoring damaged checkpoint");
         Ok(OffsetMap::new())
     })
 }

@@ -33,8 +33,7 @@ pub type OnDurable = Arc<dyn Fn(&PartitionLog) + Send + Sync>;
 pub type RecoveredLogs = Vec<Arc<PartitionLog>>;
 
 /// Said where it happens, and again at each start.
-pub(super) const SET_ASIDE: &str = "records that no metadata claims are set aside, and never removed: \
-    `kontiki log import` puts them into a topic; if nobody misses them, remove the directory";
+pub(super) const SET_ASIDE: &str = "stray partitions are set aside and never deleted automatically; restore them with `kontiki log import`, or remove the directories";
 
 /// A handle; dropping the last one stops the threads, as a crash would.
 #[derive(Clone)]

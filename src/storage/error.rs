@@ -92,7 +92,7 @@ impl Error {
 pub enum AppendError {
     #[error(transparent)]
     Refused(#[from] record::Refusal),
-    #[error("{size} bytes are more than segment.bytes allows ({limit})")]
+    #[error("{size} bytes exceed segment.bytes ({limit})")]
     LargerThanSegment { size: u64, limit: u64 },
     #[error("producer {producer_id}: epoch {found} is older than {current}")]
     InvalidProducerEpoch { producer_id: i64, found: i16, current: i16 },
@@ -101,7 +101,7 @@ pub enum AppendError {
     /// Whether the partition is in an open transaction of its producer is not known, or not any more.
     #[error("producer {producer_id}: the batch is not part of an open transaction")]
     NotInTransaction { producer_id: i64 },
-    #[error("producer {producer_id}: a batch outside of the transaction that is open")]
+    #[error("producer {producer_id}: non-transactional batch during an open transaction")]
     InTransaction { producer_id: i64 },
     #[error("producer {producer_id}: coordinator epoch {found} is older than {current}")]
     CoordinatorFenced { producer_id: i64, found: i32, current: i32 },
@@ -141,7 +141,7 @@ impl AppendError {
 /// Why nothing could be read.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ReadError {
-    #[error("offset {requested} is outside of {start}..={end}")]
+    #[error("offset {requested} is out of range ({start} to {end})")]
     OutOfRange { requested: Offset, start: Offset, end: Offset },
     #[error("the log is closed")]
     Closed,

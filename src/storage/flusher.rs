@@ -92,7 +92,7 @@ fn flush(dir: &LogDir, logs: &[Arc<PartitionLog>], on_durable: &OnDurable) {
             Err(error) if error.is_not_found() && log.is_damaged() => {}
             // A segment that is being cut off has no file any more; the next attempt sees the one before it.
             Err(error) if error.is_not_found() => {
-                tracing::warn!(%error, "flush is put off");
+                tracing::warn!(%error, "flush postponed");
                 log.check_files_if_idle();
                 log.flush_soon();
                 let mut queue = dir.flush.work.lock();
@@ -119,7 +119,7 @@ fn flush(dir: &LogDir, logs: &[Arc<PartitionLog>], on_durable: &OnDurable) {
         && !dir.flush.work.lock().stopping
     {
         // It could not be opened. No sync has failed, and the logs take what they gave for synced.
-        tracing::warn!(%error, "sync is put off");
+        tracing::warn!(%error, "sync postponed");
         dir.on_starved(error.clone());
         thread::sleep(RETRY_WAIT);
         synced = unsynced.sync(dir);

@@ -79,7 +79,7 @@ pub(super) fn create_dir_all(path: &Path) -> Result<()> {
 
 /// Makes the name of a new log directory durable, and those of its parents, which may be new too.
 pub(super) fn sync_parents(path: &Path) -> Result<()> {
-    let path = path.canonicalize().map_err(Error::io("look at", path))?;
+    let path = path.canonicalize().map_err(Error::io("stat", path))?;
     for parent in path.ancestors().skip(1).take_while(|it| device(it) == device(&path)) {
         match sync_dir(parent) {
             // This process created no directory that it may not read.

@@ -121,7 +121,7 @@ fn sync_sealed(dir: &LogDir, logs: Vec<Arc<PartitionLog>>) -> Result<()> {
             // It was cut off or deleted meanwhile; its recovery point stays where it is.
             Err(error) if error.is_not_found() => {}
             Err(error) if error.is_resource_limit() => {
-                tracing::warn!(log = %log.name(), %error, "the sync of complete segments is put off");
+                tracing::warn!(log = %log.name(), %error, "sync of rolled segments postponed");
                 let mut chores = dir.chores.work.lock();
                 chores.sealed.push(log);
                 chores.sealed.extend(logs);
@@ -196,7 +196,7 @@ fn write_log_starts(dir: &LogDir, due: &mut Timetable, on_durable: &OnDurable) -
             Err(AppendError::Storage(error)) if !matches!(error, Error::Damaged { .. }) => {
                 done = done.and(Err(error));
             }
-            Err(error) => tracing::warn!(log = %log.name(), %error, "cannot drop segments"),
+            Err(error) => tracing::warn!(log = %log.name(), %error, "cannot delete segments"),
         }
     }
     done
@@ -229,7 +229,7 @@ fn retain(dir: &LogDir) {
             Err(AppendError::Closed) => {}
             Err(AppendError::Storage(error)) if log.is_gone() && error.is_not_found() => {}
             Err(error) => {
-                tracing::warn!(log = %name, %error, "retention is put off");
+                tracing::warn!(log = %name, %error, "retention postponed");
                 if let Some(next) = dir.end_of_interval(now()) {
                     dir.chores.work.lock().retention.bring_forward(&name, next);
                 }
@@ -288,7 +288,7 @@ fn remove_doomed(dir: &LogDir, due: &mut Timetable) {
     for path in doomed {
         if let Err(error) = ownership::remove(&path) {
             // It is tried again at the next start; nothing depends on it.
-            tracing::warn!(%error, "cannot remove what was deleted");
+            tracing::warn!(%error, "cannot remove deleted files");
         }
     }
 }

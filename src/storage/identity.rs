@@ -54,7 +54,7 @@ pub(super) fn format(owner: Owner, directory_id: DirectoryId) -> String {
 
 /// Why it is not a directory of `owner`, if so.
 pub(super) fn parse(content: &[u8], owner: Owner) -> Result<DirectoryId, String> {
-    let text = std::str::from_utf8(content).map_err(|_| "not text")?;
+    let text = std::str::from_utf8(content).map_err(|_| "not valid UTF-8")?;
     let lines = || text.lines().map(str::trim).filter(|line| !line.starts_with(['#', '!']));
     let find = |key: &str| {
         let mut pairs = lines().filter_map(|line| line.split_once(['=', ':']));
@@ -63,7 +63,7 @@ pub(super) fn parse(content: &[u8], owner: Owner) -> Result<DirectoryId, String>
     };
     let version = find("version")?;
     if version != VERSION {
-        return Err(format!("version {version} is not known, only {VERSION}"));
+        return Err(format!("unsupported version {version}; expected {VERSION}"));
     }
     let checks = [
         ("cluster.id", "cluster", owner.cluster_id.to_string()),

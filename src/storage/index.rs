@@ -171,7 +171,7 @@ impl<E: Entry> Index<E> {
     /// As [`Index::spill`], but fails if the file was removed: zeros must not stand in for its entries.
     pub(super) fn spill_strictly(&mut self, path: &Path) -> Result<()> {
         if self.on_disk > 0 {
-            path.metadata().map_err(Error::io("look at", path))?;
+            path.metadata().map_err(Error::io("stat", path))?;
         }
         self.spill(path)
     }

@@ -21,7 +21,7 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 /// Why a replica is not moved.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MoveRefusal {
-    #[error("{0} is no log directory of this broker")]
+    #[error("{0} is not a log directory of this broker")]
     NoSuchDirectory(PathBuf),
     #[error("log directory {0} is offline")]
     Offline(PathBuf),
@@ -148,8 +148,8 @@ impl Mover {
         );
         match done {
             Ok(true) => tracing::info!(%log, %to, "log moved to another directory"),
-            Ok(false) => tracing::info!(%log, %to, "log is not moved any more"),
-            Err(error) => tracing::warn!(%log, %to, %error, "cannot move a log"),
+            Ok(false) => tracing::info!(%log, %to, "log move cancelled"),
+            Err(error) => tracing::warn!(%log, %to, %error, "cannot move log"),
         }
     }
 }

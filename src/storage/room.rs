@@ -80,9 +80,9 @@ impl Room {
         if self.is_full.swap(is_full, Ordering::Relaxed) != is_full {
             let dir = dir.display();
             if is_full {
-                tracing::warn!(%dir, free, floor, "less than log.dirs.min.free: clients cannot write");
+                tracing::warn!(%dir, free, floor, "free space is below log.dirs.min.free; refusing writes");
             } else {
-                tracing::info!(%dir, free, floor, "there is room for records again");
+                tracing::info!(%dir, free, floor, "free space recovered; accepting writes");
             }
         }
         if is_full && (writer == Writer::Client || free.saturating_sub(floor / 4) <= size) {

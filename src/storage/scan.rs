@@ -100,7 +100,7 @@ impl<'f> Scanner<'f> {
             return Err(Refusal::CutShort.into());
         }
         if header.base_offset < self.offset_min {
-            return Err(Refusal::Corrupt("offsets do not ascend").into());
+            return Err(Refusal::Corrupt("offsets are out of order").into());
         }
         self.offset_min = header.next_offset();
         self.position = scanned.end();

@@ -285,7 +285,7 @@ pub(super) fn recover(
         work();
     });
     if count > 0 {
-        tracing::info!(partitions = count, took = ?started.elapsed(), "logs are open");
+        tracing::info!(partitions = count, took = ?started.elapsed(), "logs loaded");
     }
     let mut logs = results.into_inner().into_iter().collect::<Result<Vec<_>>>()?;
     logs.sort_unstable_by(|a, b| a.name().cmp(b.name()));

@@ -82,7 +82,7 @@ impl Broker {
             image.broker(leader).is_some_and(|broker| !broker.fenced).then_some(leader)
         };
         let none = || {
-            let message = "the partition of the coordinator has no leader at the moment";
+            let message = "the coordinator's partition currently has no leader";
             Refusal::new(ErrorCode::CoordinatorNotAvailable, message)
         };
         Ok(keys.iter().map(|key| leader(key).ok_or_else(none)).collect())
@@ -118,7 +118,7 @@ impl Broker {
         };
         let create = ControllerRequest::CreateTopics { topics: vec![wanted], validate_only: false };
         let unavailable = |refusal: &Refusal| {
-            let message = format!("{} cannot be made: {refusal}", topic.name());
+            let message = format!("cannot create {}: {refusal}", topic.name());
             Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message))
         };
         match self.admin(PRINCIPAL, create, CREATE_TIMEOUT).await {
@@ -146,9 +146,13 @@ pub(in crate::broker) async fn keep_replicated(broker: Weak<Broker>) {
             let request = ControllerRequest::Reassign { partitions: raised };
             let call = ControllerCall::new(PRINCIPAL, request);
             match broker.control.submit(call, RAISE_TIMEOUT).await {
-                Ok(Ok(_)) => info!(count, "partitions of internal topics get more replicas"),
-                Ok(Err(refusal)) => warn!(%refusal, "internal topics get no more replicas yet"),
-                Err(error) => warn!(%error, "internal topics may get no more replicas yet"),
+                Ok(Ok(_)) => info!(count, "raising the replication factor of internal topics"),
+                Ok(Err(refusal)) => {
+                    warn!(%refusal, "cannot raise the replication factor of internal topics; retrying")
+                }
+                Err(error) => {
+                    warn!(%error, "reassignment of internal topics not confirmed; retrying")
+                }
             }
             tokio::time::sleep(RAISE_RETRY).await;
         }

@@ -93,7 +93,7 @@ impl<M: StateMachine> Shard<M> {
             {
                 let error = Serving::new(self, machine).run(queue).await;
                 let partition = self.partition.name();
-                info!(%partition, code = ?error.code, message = error.message, "a coordinator starts anew");
+                info!(%partition, code = ?error.code, message = error.message, "reloading coordinator");
             }
             self.wait_until_writable(queue).await;
         }
@@ -130,11 +130,11 @@ impl<M: StateMachine> Shard<M> {
                 Some(machine)
             }
             Ok(Err(error)) => {
-                warn!(%partition, %error, "a coordinator cannot be loaded");
+                warn!(%partition, %error, "cannot load coordinator");
                 None
             }
             Err(error) => {
-                warn!(%partition, %error, "a coordinator was not loaded");
+                warn!(%partition, %error, "coordinator load task failed");
                 None
             }
         }
@@ -181,7 +181,7 @@ impl<M: StateMachine> Shard<M> {
 
     async fn load_committed(&self, queue: &mut mpsc::Receiver<Operation<M>>) -> Option<M> {
         let end = self.partition.committed_under(&self.epochs()).ok()??;
-        let done = "what a coordinator has committed can be read";
+        let done = "committed coordinator state loaded for reads";
         let mut machine = self.load(end, queue, done).await?;
         self.with_context(|context| machine.on_loaded(context));
         Some(machine)
@@ -402,7 +402,7 @@ impl<'a, M: StateMachine> Serving<'a, M> {
         transaction: Option<Producer>,
     ) -> Result<(), PartitionError> {
         self.machine.replay(&record.view(transaction)).map_err(|error| {
-            let message = format!("the coordinator wrote what it cannot read: {error}");
+            let message = format!("the coordinator cannot replay its own record: {error}");
             let code = ErrorCode::UnknownServerError;
             PartitionError { code, message, leader: None, record_errors: Vec::new() }
         })

@@ -119,6 +119,6 @@ fn leader_under<'a>(
     if epochs.contains(&leader.epoch()) {
         return Ok(leader);
     }
-    let message = format!("the coordinator of epoch {} is not the leader any more", epochs.start());
+    let message = format!("the coordinator of epoch {} is no longer the leader", epochs.start());
     Err(refuse(ErrorCode::NotLeaderOrFollower, message))
 }

@@ -17,8 +17,8 @@ pub(super) fn refuse(code: ErrorCode, message: impl Into<String>) -> PartitionEr
 pub(super) fn not_leader(me: NodeId, leader: Option<(NodeId, LeaderEpoch)>) -> PartitionError {
     let leader = leader.filter(|(node, _)| *node != me);
     let message = match leader {
-        Some((node, epoch)) => format!("broker {node} leads, since leader epoch {epoch}"),
-        None => "no broker is known to lead".to_owned(),
+        Some((node, epoch)) => format!("the leader is broker {node} (leader epoch {epoch})"),
+        None => "the leader is unknown".to_owned(),
     };
     PartitionError {
         code: ErrorCode::NotLeaderOrFollower,
@@ -33,7 +33,7 @@ pub(super) fn not_leader(me: NodeId, leader: Option<(NodeId, LeaderEpoch)>) -> P
 pub enum FollowerError {
     #[error(transparent)]
     Refused(#[from] FollowerRefusal),
-    #[error("a batch of leader epoch {found} came under leader epoch {current}")]
+    #[error("received a batch of leader epoch {found} in leader epoch {current}")]
     ForeignEpoch { found: LeaderEpoch, current: LeaderEpoch },
     #[error("malformed batch: {0}")]
     Malformed(#[from] record::Refusal),

@@ -76,7 +76,8 @@ impl Partition {
         match check_fetch(offset, last_fetched_epoch, ends, epoch_end) {
             Ok(()) => {}
             Err(_) if !served.is_leader && offset >= ends.start => {
-                let message = format!("this follower ends at {}, not yet at {offset}", ends.end);
+                let message =
+                    format!("this follower's log ends at {}, before offset {offset}", ends.end);
                 return Err(refuse(ErrorCode::OffsetNotAvailable, message));
             }
             Err(FetchRefusal::Diverging { epoch, end_offset }) => {
@@ -84,7 +85,8 @@ impl Partition {
                 return Ok(fetched);
             }
             Err(FetchRefusal::OutOfRange) => {
-                let message = format!("offset {offset} is not in {}..={}", ends.start, ends.end);
+                let message =
+                    format!("offset {offset} is out of range ({} to {})", ends.start, ends.end);
                 return Err(refuse(ErrorCode::OffsetOutOfRange, message));
             }
         }
@@ -179,7 +181,7 @@ impl Partition {
         let stable = |end| if committed_only { self.log.last_stable_offset(end) } else { end };
         let upper = stable(served.high_watermark);
         let not_available = || {
-            let message = "the new leader does not know yet how far the last one was read";
+            let message = "the new leader's high watermark has not caught up yet";
             refuse(ErrorCode::OffsetNotAvailable, message)
         };
         let found = |found: Result<Option<TimestampedOffset>, ReadError>| {

@@ -160,7 +160,7 @@ impl Partition {
             {
                 warn!(
                     partition = %self.name(), high_watermark, %offset,
-                    "committed records are given up: a replica without them was elected"
+                    "truncating committed records that the elected leader lacks"
                 );
                 follower(state)?.lower_high_watermark(offset);
                 self.log.set_high_watermark_checkpoint(offset);
@@ -168,7 +168,7 @@ impl Partition {
             }
             reset => reset.inspect_err(|refusal| {
                 if matches!(refusal, FollowerRefusal::BelowHighWatermark { .. }) {
-                    error!(partition = %self.name(), %refusal, "replica stops: records would be lost");
+                    error!(partition = %self.name(), %refusal, "replica stopped: following the leader would truncate committed records");
                 }
             })?,
         };
@@ -183,7 +183,7 @@ impl Partition {
             Reset::RestartAt(offset) => {
                 self.log.truncate_fully(offset)?;
                 follower(state)?.on_high_watermark(offset, self.log_ends());
-                info!(partition = %self.name(), from, at = offset, "restarted at the leader's start");
+                info!(partition = %self.name(), from, at = offset, "log reset to the leader's log start offset");
             }
         }
         Ok(())

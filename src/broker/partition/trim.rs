@@ -36,7 +36,7 @@ impl Partition {
             let high_watermark = state.leader(self.me)?.high_watermark();
             let policy = self.log.config().cleanup_policy;
             if policy.compact && !policy.delete {
-                let message = "records of a compacted topic are deleted by their keys";
+                let message = "cannot delete records by offset from a compacted topic";
                 return Err(refuse(ErrorCode::PolicyViolation, message));
             }
             let target = offset.unwrap_or(high_watermark);
@@ -80,7 +80,7 @@ impl Partition {
             let result = if trim.target <= low_watermark {
                 Ok(low_watermark)
             } else {
-                let message = "done, but not confirmed by every live replica before the timeout";
+                let message = "log start offset advanced, but not confirmed by every live replica before the timeout";
                 Err(refuse(ErrorCode::RequestTimedOut, message))
             };
             (trim.waiter, result)

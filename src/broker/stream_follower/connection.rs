@@ -114,7 +114,7 @@ impl Stream {
                     self.serve(generation, reader, writer).await;
                 }
                 Err(reason) => {
-                    debug!(leader = %self.leader, peer = %target.peer, reason, "no replica stream");
+                    debug!(leader = %self.leader, peer = %target.peer, reason, "cannot connect replica stream");
                 }
             }
             tokio::select! {
@@ -150,7 +150,7 @@ impl Stream {
             biased; // What a push makes known is acknowledged in the same turn.
             ended = self.read(reader) => ended,
             ended = self.write(writer) => ended,
-            () = self.superseded(generation) => Err(io::Error::other("not wanted any more")),
+            () = self.superseded(generation) => Err(io::Error::other("the stream was superseded")),
         };
         self.start_over();
         match ended {
@@ -194,14 +194,14 @@ impl Stream {
             if let PushEvent::Refused { code: ErrorCode::StaleBrokerEpoch, .. } = event {
                 // The hello told an epoch that is not the present one any more: say hello again.
                 return Err(io::Error::other(
-                    "the leader knows a later registration of this broker",
+                    "stale broker epoch: the leader has a newer registration of this broker",
                 ));
             }
             let mut batches: &[u8] = &[];
             if let PushEvent::Batches { size, .. } = event {
                 (batches, rest) = rest
                     .split_at_checked(size as usize)
-                    .ok_or_else(|| malformed("batches beyond the payload".to_owned()))?;
+                    .ok_or_else(|| malformed("batch sizes exceed the frame payload".to_owned()))?;
             }
             // An unknown slot was given up while the push was under way.
             if let Some(partition) = self.usable_partition(slot) {
@@ -249,12 +249,12 @@ impl Stream {
                 NextStep::Ignore => {}
                 // The log directory has said what is wrong.
                 NextStep::AwaitImage if error.is_storage() => {
-                    debug!(partition = %partition.name(), %error, "cannot follow");
+                    debug!(partition = %partition.name(), %error, "replication failed; waiting for new metadata");
                 }
                 NextStep::AwaitImage => {
-                    error!(partition = %partition.name(), %error, "cannot follow");
+                    error!(partition = %partition.name(), %error, "replication failed; waiting for new metadata");
                 }
-                _ => warn!(partition = %partition.name(), %error, "following with a fresh start"),
+                _ => warn!(partition = %partition.name(), %error, "replication failed; resubscribing"),
             }
             error.next_step()
         });

@@ -239,7 +239,7 @@ impl Broker {
         match self.while_led(leader, &[shard], answer).await {
             Some(Ok(codes)) => Ok(codes),
             other => {
-                debug!(%leader, ?other, "a coordinator of transactions did not answer");
+                debug!(%leader, ?other, "transaction coordinator did not respond");
                 Err(ErrorCode::NetworkException)
             }
         }
@@ -301,7 +301,7 @@ impl Broker {
         let peer = self
             .publication
             .with_image(|image| Some(image.broker(node_id)?.registration.endpoints.peer.clone()));
-        let peer = peer.ok_or_else(|| net::Error::Lost(format!("no broker {node_id}")))?;
+        let peer = peer.ok_or_else(|| net::Error::Lost(format!("unknown broker {node_id}")))?;
         self.data_peers.call(&peer, kind, request, Bytes::new(), within).await
     }
 }
@@ -326,6 +326,6 @@ fn told(code: ErrorCode, protocol: TransactionProtocol) -> ErrorCode {
 }
 
 fn refusal(code: ErrorCode, said: ErrorCode) -> PartitionError {
-    let message = format!("the coordinator of the transaction says {}", said.name());
+    let message = format!("the transaction coordinator returned {}", said.name());
     PartitionError { code, message, leader: None, record_errors: Vec::new() }
 }

@@ -163,13 +163,13 @@ impl Sender {
                 ErrorCode::None => self.on_written(&item, &broker),
                 // Somebody newer has ended this transaction, or will.
                 ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionCoordinatorFenced => {
-                    info!(id = %item.job.0, partition = %item.partition, ?code, "a marker came too late");
+                    info!(id = %item.job.0, partition = %item.partition, ?code, "transaction marker fenced by a newer epoch");
                     if self.current(&item).is_some() {
                         self.jobs.remove(&item.job);
                     }
                 }
                 _ => {
-                    debug!(id = %item.job.0, partition = %item.partition, ?code, "a marker is not written yet");
+                    debug!(id = %item.job.0, partition = %item.partition, ?code, "transaction marker not written; retrying");
                     self.later.push(item);
                 }
             }
@@ -275,7 +275,7 @@ async fn call(
     let codes = match broker.while_led(leader, &partitions, write(&broker, leader, request)).await {
         Some(Ok(codes)) if codes.len() == count => codes,
         other => {
-            debug!(%leader, ?other, "markers were not answered");
+            debug!(%leader, ?other, "transaction marker request not answered");
             vec![ErrorCode::NetworkException; count]
         }
     };

@@ -37,7 +37,7 @@ impl Audit<'_> {
                 }
             }
             let restore = async || self.lead(&topic, None).await;
-            self.retry(&format!("the leaders of {name} do not move back"), restore).await?;
+            self.retry(&format!("leadership of {name} did not move back"), restore).await?;
         }
         Ok(())
     }

@@ -16,51 +16,51 @@ use crate::client::Client;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum FaultKind {
-    /// A node ends as in a crash (SIGKILL), and starts again
+    /// A node is killed (SIGKILL) and restarted
     Kill,
-    /// A node freezes (SIGSTOP), and goes on
+    /// A node is paused (SIGSTOP) and resumed
     Pause,
-    /// A node stops in good order, and starts again
+    /// A node is restarted with a controlled shutdown
     Restart,
-    /// All nodes at once end as in a crash
+    /// All nodes are killed at once
     KillAll,
-    /// All nodes but one end as in a crash
+    /// All nodes but one are killed
     KillMajority,
-    /// All nodes but one freeze
+    /// All nodes but one are paused
     PauseMajority,
-    /// Each node after the other stops in good order and starts again
+    /// Each node in turn is restarted with a controlled shutdown
     RollingRestart,
-    /// A node ends as in a crash and loses its disks, and starts again with none
+    /// A node is killed and restarted with empty disks
     Wipe,
-    /// A node loses power: what it did not sync is gone
+    /// A node loses power and its unsynced writes
     PowerLoss,
     /// All nodes lose power at once
     PowerLossAll,
-    /// The disk of a node does nothing
+    /// A node's disk hangs
     FreezeDisk,
-    /// The disk of a node does nothing most of the time
+    /// A node's disk stalls intermittently
     SlowDisk,
-    /// The disk of a node is full
+    /// A node's disk is full
     FullDisk,
-    /// The disk of a node cannot write back what it took, and syncs fail
+    /// Writeback and fsync fail on a node's disk
     FailSync,
-    /// The disk of a node becomes read-only
+    /// A node's disk becomes read-only
     ReadOnlyDisk,
-    /// The wall clock of a node is half an hour ahead
+    /// A node's wall clock is half an hour ahead
     ClockAhead,
-    /// The wall clock of a node is half an hour behind
+    /// A node's wall clock is half an hour behind
     ClockBehind,
-    /// A node does not vote on metadata for a while
+    /// A voter is removed from the quorum and added again
     Membership,
-    /// Nothing passes between a node and the others
+    /// A node is partitioned from all others
     Cut,
-    /// Nothing passes between two nodes; both reach the others
+    /// Two nodes are partitioned from each other only
     CutPair,
-    /// A node hears the others, and is not heard
+    /// A node's outgoing peer traffic is blocked
     Mute,
-    /// A node is heard, and hears nobody
+    /// A node's incoming peer traffic is blocked
     Deaf,
-    /// All that passes between a node and the others takes long
+    /// A node's peer traffic is delayed
     SlowLink,
     /// A node starts on an earlier copy of its data
     RestoreOldCopy,

@@ -52,55 +52,55 @@ use crate::checker::{self, Begin, Event};
 use crate::client::{Client, ClientConfig, Protocol};
 use crate::types::{random, time};
 
-/// Break a cluster under load, and check that no promise was broken
+/// Inject faults into a cluster under load and check the clients' history
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  kontiki chaos --duration 2m\n  kontiki chaos --faults kill,pause --seed 7 --out chaos-7\n  kontiki chaos --times 30 --faults kill,pause --target leader\n  kontiki chaos --faults restore-old-copy,lose-file,wrong-checkpoint,clone-node,kill-all\n  kontiki chaos --bootstrap db1:9092 --node 1 --node 2 --node 3 --command 'kill=ssh db{} pkill -9 kontiki' --command 'start=ssh db{} systemctl start kontiki'\n\nCtrl-C ends the faults, and once more the final read.\nEnds with 0 when the verdict is clean, 10 when it is not."
+    after_help = "Examples:\n  kontiki chaos --duration 2m\n  kontiki chaos --faults kill,pause --seed 7 --out chaos-7\n  kontiki chaos --times 30 --faults kill,pause --target leader\n  kontiki chaos --faults restore-old-copy,lose-file,wrong-checkpoint,clone-node,kill-all\n  kontiki chaos --bootstrap db1:9092 --node 1 --node 2 --node 3 --command 'kill=ssh db{} pkill -9 kontiki' --command 'start=ssh db{} systemctl start kontiki'\n\nCtrl-C stops the faults; a second Ctrl-C stops the final read.\nExit codes: 0 clean, 10 anomalies found or the final read is incomplete."
 )]
 pub(super) struct ChaosArgs {
-    /// How long faults go on: 90s, 30m, 2h
+    /// How long to inject faults: 90s, 30m, 2h
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse_duration)]
     duration: Duration,
-    /// Rather than for a time: each fault so many times, by turns, once all replicas are in sync
+    /// Instead of --duration: inject each fault this many times, waiting for full ISRs in between
     #[arg(long, value_name = "COUNT", conflicts_with = "duration")]
     times: Option<u32>,
-    /// Whom faults of one node meet
+    /// The node that single-node faults hit
     #[arg(long, value_enum, default_value_t = Target::Any)]
     target: Target,
-    /// Which; `all` are all that this machine can do, or that the cluster has commands for
+    /// Faults to inject, such as kill,pause,cut; --help lists them all
     #[arg(long, value_name = "FAULT,...", value_delimiter = ',', default_value = "all", value_parser = parse_fault, long_help = faults_help())]
     faults: Vec<Option<FaultKind>>,
     /// How long a damaged or cloned node may take for each step of healing before that is a violation; at most 5m
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = parse_heal_timeout)]
     heal_timeout: Duration,
-    /// Draws the same faults again
+    /// Random seed; the same seed repeats the same faults
     #[arg(long)]
     seed: Option<u64>,
-    /// Where history.jsonl and report.html go, and the data of our own cluster [default: chaos-SEED]
+    /// Directory for history.jsonl, report.html and the local cluster's data [default: chaos-SEED]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
-    /// Nodes of our own cluster
+    /// Number of nodes in the local cluster
     #[arg(long, value_name = "COUNT", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: u16,
-    /// Ports of our own cluster, as `kontiki dev` has them
+    /// Base port of the local cluster, as in `kontiki dev`
     #[arg(long, value_name = "PORT", default_value_t = 9591, value_parser = clap::value_parser!(u16).range(1..=65_000))]
     base_port: u16,
-    /// A config of every node of our own cluster; may be repeated
+    /// A setting for every node of the local cluster; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_pair)]
     set: Vec<(String, String)>,
-    /// A foreign cluster instead of our own
+    /// Test this existing cluster instead of starting a local one; the test's topics stay there
     #[arg(long, value_name = "HOST:PORT,...", requires = "node")]
     bootstrap: Option<String>,
-    /// A node of the foreign cluster; may be repeated
+    /// A node id of the existing cluster; may be repeated
     #[arg(long, value_name = "ID", requires = "bootstrap")]
     node: Vec<i32>,
-    /// What its brokers are spoken to in
+    /// Client protocol: native or kafka
     #[arg(long, value_name = "PROTOCOL", value_parser = parse_protocol, default_value = "native")]
     protocol: Protocol,
-    /// How to do something to a node of it: kill, start, pause, resume, power-off, power-on, ...; {} becomes its id
+    /// Shell command for an action (kill, start, pause, resume, power-off, power-on, ...); {} is the node id
     #[arg(long, value_name = "ACT=COMMAND", value_parser = parse_pair, requires = "bootstrap")]
     command: Vec<(String, String)>,
-    /// What the clients do [default: all that the protocol can]
+    /// Client workloads [default: all that the protocol supports]
     #[arg(long, value_enum, value_delimiter = ',')]
     workload: Vec<Workload>,
     /// Partitions of each topic
@@ -112,13 +112,13 @@ pub(super) struct ChaosArgs {
     /// Consumers; each reads all partitions
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=100))]
     consumers: u32,
-    /// Records a second, of all producers together
+    /// Total records per second
     #[arg(long, default_value_t = 600, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     rate: u32,
-    /// Bytes of a record
+    /// Record size in bytes
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     size: u32,
-    /// For people, or for programs
+    /// Output format
     #[arg(long, value_enum, default_value_t = Output::Table)]
     output: Output,
 }
@@ -139,7 +139,7 @@ pub(super) async fn run(args: ChaosArgs) -> Result<(), Failure> {
     let history = out.join("history.jsonl");
     if history.exists() {
         return Err(Failure::refused(format!(
-            "{} is there already; --out chooses another directory",
+            "{} already exists; choose another directory with --out",
             history.display()
         )));
     }
@@ -226,7 +226,7 @@ async fn own(args: &ChaosArgs, data: &Path) -> Result<Victim, Failure> {
         let made = blocking(move || Ok(Disks::make(&data, &ids, load))).await?;
         made.map(Arc::new).map_err(|error| error.to_string())
     } else {
-        Err("no fault of disks was asked for".to_owned())
+        Err("no disk fault was selected".to_owned())
     };
     let ground = Ground::Own(Own { data: data.to_owned(), network, disks });
     Ok(Victim::new(ids, ground, args.protocol))
@@ -256,7 +256,7 @@ fn foreign(args: &ChaosArgs) -> Result<Victim, Failure> {
     for (name, command) in &args.command {
         let act = Act::from_str(name, false).map_err(|_| {
             let all = names_of(Act::value_variants());
-            Failure::usage(format!("--command {name}: it is none of {all}"))
+            Failure::usage(format!("--command {name}: unknown action; expected one of {all}"))
         })?;
         commands.insert(act, command.clone());
     }
@@ -272,13 +272,13 @@ fn workloads(args: &ChaosArgs) -> Result<Vec<Workload>, Failure> {
     if let Some(workload) = args.workload.iter().find(|workload| !is_possible(workload)) {
         let name = name_of(workload);
         return Err(Failure::usage(format!(
-            "--workload {name}: Kafka promises nothing about when others see a change of a topic"
+            "--workload {name} needs the native protocol: Kafka does not guarantee when topic changes become visible"
         )));
     }
     if args.target != Target::Any && args.workload.iter().all(|it| *it == Workload::Admin) {
         let name = name_of(&args.target);
         return Err(Failure::usage(format!(
-            "--target {name}: the workload has no topic that stays, whose leader it could be"
+            "--target {name} needs a workload with a permanent topic"
         )));
     }
     let mut chosen = args.workload.clone();
@@ -328,7 +328,7 @@ async fn torment(
     };
     // From now on, it must not leave a cluster broken.
     let mut interrupts = signal(SignalKind::interrupt())
-        .map_err(|error| Failure::refused(format!("cannot catch Ctrl-C: {error}")))?;
+        .map_err(|error| Failure::refused(format!("cannot install the Ctrl-C handler: {error}")))?;
     plan.create_topics(&client).await?;
     let extent = match args.times {
         Some(times) => format!("{} each", count(times as usize, "time")),
@@ -353,7 +353,7 @@ async fn torment(
         }
         let within = if recorder.has_violation() { FINISH_VIOLATED_MAX } else { FINISH_MAX };
         if let Err(why) = load.finish(within).await {
-            say(format_args!("not everything was read: {why}"));
+            say(format_args!("the final read is incomplete: {why}"));
         } else if victim.is_native && broken.is_ok() && done.is_ok() {
             done = compare_replicas(&admin, &topics, victim, recorder).await;
         }
@@ -454,15 +454,18 @@ fn possible(asked: &[Option<FaultKind>], victim: &Victim) -> Result<Vec<FaultKin
         match kind.cannot(victim) {
             None if kinds.contains(&kind) => {}
             None => kinds.push(kind),
-            Some(why) if is_all => say(format_args!("without {}: {why}", name_of(&kind))),
+            Some(why) if is_all => say(format_args!("skipping {}: {why}", name_of(&kind))),
             Some(why) => {
-                return Err(Failure::usage(format!("the fault {}: {why}", name_of(&kind))));
+                return Err(Failure::usage(format!(
+                    "cannot inject fault {}: {why}",
+                    name_of(&kind)
+                )));
             }
         }
     }
     if kinds.is_empty() {
         return Err(Failure::usage(
-            "no fault is possible: --command says how to break the cluster",
+            "no fault can be injected; define actions for this cluster with --command",
         ));
     }
     Ok(kinds)
@@ -472,8 +475,7 @@ fn faults_help() -> String {
     let values = FaultKind::value_variants().iter().filter_map(ValueEnum::to_possible_value);
     let lines = values.filter_map(|it| Some(format!("{:<26} {}", it.get_name(), it.get_help()?)));
     format!(
-        "`all` selects every fault that this machine can do, or that the cluster has commands for.\n\
-         Naming kill-all beside a fault also selects that fault's -kill-all form.\n\n{}",
+        "Faults to inject. `all` selects every fault that this machine, or the --command list, supports.\nNaming kill-all beside a fault also selects that fault's -kill-all form.\n\n{}",
         lines.collect::<Vec<_>>().join("\n")
     )
 }
@@ -490,7 +492,10 @@ fn parse_fault(text: &str) -> Result<Option<FaultKind>, String> {
         return Ok(None);
     }
     FaultKind::from_str(text, false).map(Some).map_err(|_| {
-        format!("{text:?} is neither `all` nor one of {}", names_of(FaultKind::value_variants()))
+        format!(
+            "unknown fault {text:?}; expected `all` or one of {}",
+            names_of(FaultKind::value_variants())
+        )
     })
 }
 
@@ -498,14 +503,16 @@ fn parse_protocol(text: &str) -> Result<Protocol, String> {
     match text {
         "native" => Ok(Protocol::Native),
         "kafka" => Ok(Protocol::Kafka),
-        _ => Err(format!("{text:?} is neither native nor kafka")),
+        _ => Err(format!("unknown protocol {text:?}; expected native or kafka")),
     }
 }
 
 fn parse_duration(text: &str) -> Result<Duration, String> {
     let length_ms = age_ms(text).and_then(|length| u64::try_from(length).ok());
     let length = length_ms.filter(|length| *length > 0).map(Duration::from_millis);
-    length.ok_or_else(|| format!("{text:?} is no time like 90s, 30m or 2h"))
+    length.ok_or_else(|| {
+        format!("invalid duration {text:?}; expected a value such as 90s, 30m or 2h")
+    })
 }
 
 #[cfg(test)]

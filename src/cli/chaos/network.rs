@@ -62,7 +62,7 @@ impl Network {
             // Now, so that an address in use is said at once.
             let listener = proxy.listen().map_err(|error| {
                 Failure::refused(format!(
-                    "cannot stand between the nodes at {}: {error}",
+                    "cannot start the network proxy on {}: {error}",
                     proxy.seen_at
                 ))
             })?;

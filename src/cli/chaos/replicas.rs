@@ -18,11 +18,11 @@ use crate::types::time;
 /// Whom a fault of one node meets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Target {
-    /// Whoever is drawn
+    /// A random node
     Any,
     /// The leader of the first partition, while another node is the active controller
     Leader,
-    /// The leader of the first partition, which is made the active controller before
+    /// The leader of the first partition, after making it the active controller
     Controller,
 }
 
@@ -58,7 +58,7 @@ impl Target {
             }
             tokio::time::sleep(PAUSE).await;
         }
-        Err(Failure::refused(format!("{topic} has no such leader within {WITHIN:?}")))
+        Err(Failure::refused(format!("no leader of {topic} matched --target within {WITHIN:?}")))
     }
 }
 
@@ -93,7 +93,7 @@ pub(super) async fn wait_for_all_copies(
         tokio::time::sleep(PAUSE).await;
     }
     Err(Failure::refused(format!(
-        "replicas or voters did not come back within {WITHIN:?}; `kontiki cluster status` says which"
+        "replicas or voters did not rejoin within {WITHIN:?}; see `kontiki cluster status`"
     )))
 }
 

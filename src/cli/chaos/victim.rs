@@ -80,7 +80,7 @@ impl Victim {
             (Ground::Own(_), Means::Network) => needs(2),
             (Ground::Own(_), Means::Directory) => needs(3),
             (Ground::Own(_), Means::Quorum) => {
-                Some("Kafka's protocol has no way to change our quorum".to_owned())
+                Some("quorum changes need --protocol native".to_owned())
             }
             (Ground::Own(_), Means::Supervisor(_) | Means::Clock(_)) => None,
         }
@@ -303,7 +303,7 @@ fn run(command: &str) -> Result<(), Failure> {
     shell.args(["-c", command]).stdin(Stdio::null()).process_group(0);
     match shell.status() {
         Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(Failure::refused(format!("`{command}` ended with {status}"))),
+        Ok(status) => Err(Failure::refused(format!("`{command}` failed with {status}"))),
         Err(error) => Err(Failure::refused(format!("cannot run sh: {error}"))),
     }
 }
@@ -349,7 +349,7 @@ impl Dev {
         }
         let banner: Value = serde_json::from_str(&banner).map_err(|_| {
             Failure::refused(format!(
-                "`kontiki dev` did not come up; try it alone: kontiki dev --data {} --base-port {base_port}",
+                "`kontiki dev` did not start; to see why, run: kontiki dev --data {} --base-port {base_port}",
                 data.display()
             ))
         })?;

@@ -40,7 +40,7 @@ impl Volume {
     ) -> io::Result<Self> {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         if !rustix::process::geteuid().is_root() {
-            return Err(io::Error::other("disks that can fail need root"));
+            return Err(io::Error::other("disk faults need root"));
         }
         let base = Path::new("/dev/shm");
         let base = if base.is_dir() { base.to_owned() } else { std::env::temp_dir() };

@@ -19,10 +19,10 @@ use crate::types::{Offset, TopicPartition};
 
 #[derive(Debug, Args)]
 pub(super) struct DumpArgs {
-    /// Files, or directories whose files are printed one after the other
+    /// Files, or directories whose files are all printed
     #[arg(required = true, value_name = "FILE|DIR")]
     paths: Vec<PathBuf>,
-    /// The records of each batch, too
+    /// Also print the records of each batch
     #[arg(long, short)]
     records: bool,
 }
@@ -30,9 +30,13 @@ pub(super) struct DumpArgs {
 pub(super) fn run(output: Output, args: &DumpArgs) -> Result<(), Failure> {
     let mut files = Vec::new();
     for path in &args.paths {
+        super::require_existing(path)?;
         if !path.is_dir() {
             if FileKind::of(path).is_none() {
-                let problem = format!("{} is no file of a log by its name", path.display());
+                let problem = format!(
+                    "{} is not a segment, index, snapshot or checkpoint file: its name is not recognized",
+                    path.display()
+                );
                 return Err(Failure::refused(problem));
             }
             files.push(path.clone());

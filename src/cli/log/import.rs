@@ -26,13 +26,13 @@ pub(super) struct ImportArgs {
     /// The directory of one partition
     #[arg(value_name = "DIR")]
     dir: PathBuf,
-    /// The topic, which must exist [default: as the directory is named]
+    /// The topic, which must exist [default: from the directory name]
     #[arg(long)]
     topic: Option<String>,
-    /// The partition, which must be empty [default: as the directory is named]
+    /// The partition, which must be empty [default: from the directory name]
     #[arg(long, short)]
     partition: Option<i32>,
-    /// Import unfinished transactions, too: readers of committed records stop before them until they are aborted
+    /// Also import open transactions, which block read_committed consumers until they are aborted
     #[arg(long)]
     with_unfinished: bool,
     /// Check the directory and the partition, and import nothing
@@ -41,12 +41,13 @@ pub(super) struct ImportArgs {
 }
 
 pub(super) async fn run(connect: Connect, args: ImportArgs) -> Result<(), Failure> {
+    super::require_existing(&args.dir)?;
     let dir = args.dir.canonicalize().map_err(|error| {
         Failure::refused(format!("cannot open {}: {error}", args.dir.display()))
     })?;
     let named = partition_of(&dir);
     let unnamed =
-        |say| Failure::usage(format!("the directory has no name of a partition; say {say}"));
+        |say| Failure::usage(format!("the directory is not named TOPIC-PARTITION; pass {say}"));
     let topic = args.topic.or(named.as_ref().map(|it| it.topic.to_string()));
     let topic = topic.ok_or_else(|| unnamed("--topic"))?;
     let partition = args.partition.or(named.map(|it| it.partition));
@@ -73,8 +74,7 @@ pub(super) async fn run(connect: Connect, args: ImportArgs) -> Result<(), Failur
         let policy = configs.into_iter().find(|config| config.name == "cleanup.policy");
         if policy.and_then(|policy| policy.value).as_deref() == Some("compact") {
             return Err(Failure::refused(format!(
-                "the log begins at offset {}, and {topic} cannot begin there: it is compacted only; \
-                 set cleanup.policy=compact,delete and retention.ms=-1 for the import",
+                "the log begins at offset {}, but the log start offset of {topic} cannot move because it is compacted only; set cleanup.policy=compact,delete and retention.ms=-1 for the import",
                 seen.start_offset
             )));
         }
@@ -116,7 +116,7 @@ fn check(dir: &Path, seen: &Verified, with_unfinished: bool) -> Result<(), Failu
     let lost = |fault| matches!(fault, Fault::Records | Fault::Tail);
     if let Some(finding) = seen.findings.iter().find(|finding| lost(finding.fault)) {
         let problem = format!(
-            "{}: {}; nothing was imported. `kontiki log verify {}` lists everything that is wrong",
+            "{}: {}; nothing was imported. `kontiki log verify {}` lists all problems",
             finding.path.display(),
             finding.reason,
             dir.display()
@@ -125,8 +125,7 @@ fn check(dir: &Path, seen: &Verified, with_unfinished: bool) -> Result<(), Failu
     }
     if seen.unfinished > 0 && !with_unfinished {
         let problem = format!(
-            "it holds {} unfinished transactions, before which readers of committed records would stop; \
-             --with-unfinished imports them all the same",
+            "the log has {} unfinished transactions, which would block read_committed consumers; pass --with-unfinished to import them anyway",
             seen.unfinished
         );
         return Err(Failure::refused(problem));

@@ -16,7 +16,7 @@ use super::connect::Connect;
 use super::error::Failure;
 use crate::storage::inspect::is_partition;
 
-/// Look into the files of partitions
+/// Inspect, verify and import partition files
 #[derive(Debug, Args)]
 pub(super) struct LogArgs {
     #[command(flatten)]
@@ -32,9 +32,9 @@ enum LogCommand {
         after_help = "Examples:\n  kontiki log dump kontiki-data/node-1/logs/orders-0\n  kontiki log dump kontiki-data/node-1/logs/orders-0/00000000000000000000.log --records --output json"
     )]
     Dump(dump::DumpArgs),
-    /// Check every batch, and everything beside the batches against them
+    /// Verify batches, indexes, snapshots and leader epochs
     #[command(
-        after_help = "Example:\n  kontiki log verify kontiki-data/node-1/logs\n\nExit code 10 when something is wrong. Changes nothing; `kontiki fsck` mends what can be mended. Of a running node, the end of a log may be seen half written."
+        after_help = "Example:\n  kontiki log verify kontiki-data/node-1/logs\n\nExits with 10 if it finds a problem. Read-only; `kontiki fsck --repair` makes repairs. On a running node, a write in progress can look like a torn batch."
     )]
     Verify(verify::VerifyArgs),
     /// Count records, bytes, codecs, producers and epochs
@@ -42,7 +42,7 @@ enum LogCommand {
     Stats(stats::StatsArgs),
     /// Copy a partition directory that Kafka or Kontiki wrote into an empty partition of a cluster
     #[command(
-        after_help = "Examples:\n  kontiki topic create orders --partitions 1\n  kontiki log import /var/kafka/orders-0\n  kontiki log import /var/kafka/orders-0 --topic archive --partition 3 --dry-run\n\nThe batches stay as they are: the same offsets, keys, values, headers, timestamps and codecs. Stop the broker that the directory belongs to first."
+        after_help = "Examples:\n  kontiki topic create orders --partitions 1\n  kontiki log import /var/kafka/orders-0\n  kontiki log import /var/kafka/orders-0 --topic archive --partition 3 --dry-run\n\nOffsets, keys, values, headers, timestamps and compression are preserved. Stop the broker that owns the directory first."
     )]
     Import(import::ImportArgs),
 }
@@ -71,8 +71,23 @@ pub(super) fn refuse_many_nodes(dir: &Path) -> Result<(), Failure> {
     Err(Failure::refused(format!("{dir} holds the data of several nodes: name one of {nodes}")))
 }
 
+/// Refuses a path that does not exist. An empty partition has no directory, so that case gets a hint.
+fn require_existing(path: &Path) -> Result<(), Failure> {
+    // Other errors are reported by the read that follows.
+    if path.try_exists().unwrap_or(true) {
+        return Ok(());
+    }
+    let hint = if is_partition(path) {
+        "; a partition has a directory only on its replicas, and only after its first record"
+    } else {
+        ""
+    };
+    Err(Failure::refused(format!("{} does not exist{hint}", path.display())))
+}
+
 /// The partition directories that a path means: itself, or those in it.
 fn partitions(path: &Path) -> Result<Vec<PathBuf>, Failure> {
+    require_existing(path)?;
     let unreadable = |error| Failure::refused(format!("cannot list {}: {error}", path.display()));
     // So that `.` has a name.
     let path = path.canonicalize().map_err(unreadable)?;
@@ -93,7 +108,7 @@ fn partitions(path: &Path) -> Result<Vec<PathBuf>, Failure> {
     found.retain(|path| path.is_dir() && is_partition(path));
     found.sort_unstable();
     if found.is_empty() {
-        let problem = format!("{} is no partition directory, and holds none", path.display());
+        let problem = format!("{} is not a partition directory and contains none", path.display());
         return Err(Failure::refused(problem));
     }
     Ok(found)

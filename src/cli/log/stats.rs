@@ -14,7 +14,7 @@ use crate::storage::inspect::{Stats, Tally, stats};
 
 #[derive(Debug, Args)]
 pub(super) struct StatsArgs {
-    /// Partition directories, or log directories that hold some
+    /// Partition directories or log directories
     #[arg(required = true, value_name = "DIR")]
     dirs: Vec<PathBuf>,
 }

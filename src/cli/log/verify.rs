@@ -12,7 +12,7 @@ use crate::storage::inspect::{Finding, Verified, verify};
 
 #[derive(Debug, Args)]
 pub(super) struct VerifyArgs {
-    /// Partition directories, or log directories that hold some
+    /// Partition directories or log directories
     #[arg(required = true, value_name = "DIR")]
     dirs: Vec<PathBuf>,
 }

@@ -119,14 +119,14 @@ impl Expected {
     fn frame(self, bytes: BytesMut) -> Frame {
         match (self.read)(bytes) {
             Ok((correlation_id, _)) if correlation_id != self.correlation_id => {
-                let problem = "an answer to another request".to_owned();
+                let problem = "the correlation id does not match the request".to_owned();
                 Frame::new(Kind::Error, self.request_id, &WireError::Failed(problem))
             }
             Ok((_, (body, payload))) => {
                 Frame { kind: self.kind, request_id: self.request_id, body, payload }
             }
             Err(error) => {
-                let error = WireError::Failed(format!("not understood: {error}"));
+                let error = WireError::Failed(format!("malformed response: {error}"));
                 Frame::new(Kind::Error, self.request_id, &error)
             }
         }
@@ -142,7 +142,10 @@ pub(super) fn framed(encoded: &Encoded) -> Vec<u8> {
 pub(super) async fn read_frame(read: &mut (impl AsyncRead + Unpin)) -> io::Result<BytesMut> {
     let size = read.read_u32().await? as usize;
     if size > Limits::DEFAULT.frame_size_max {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, format!("a frame of {size} bytes")));
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            format!("invalid response size {size}"),
+        ));
     }
     // Grows with what comes.
     let mut bytes = BytesMut::new();

@@ -75,7 +75,9 @@ impl Translator {
                 let call: ControllerCall = body(frame)?;
                 self.admin(call.request, correlation_id)
             }
-            kind => Err(WireError::Failed(format!("Kafka's protocol has no {kind:?}"))),
+            kind => {
+                Err(WireError::Failed(format!("{kind:?} is not supported over the Kafka protocol")))
+            }
         }
     }
 
@@ -129,7 +131,8 @@ impl Translator {
             [entry] if entry.size as usize == batches.len() && asked.acks != 0 => entry,
             _ => {
                 return Err(WireError::Failed(
-                    "one batch at a time, and with an answer".to_owned(),
+                    "the Kafka protocol needs one batch per request and acks other than 0"
+                        .to_owned(),
                 ));
             }
         };
@@ -305,7 +308,7 @@ impl Translator {
                 })
             }
             other => {
-                Err(WireError::Failed(format!("not possible over Kafka's protocol: {other:?}")))
+                Err(WireError::Failed(format!("not supported over the Kafka protocol: {other:?}")))
             }
         }
     }
@@ -348,7 +351,8 @@ fn check(code: i16, message: &str, leader: &wire::LeaderIdAndEpoch) -> Result<()
 
 /// As if the answer had been lost.
 fn unanswered() -> PartitionError {
-    let (code, message) = (ErrorCode::NetworkException, "no answer for the partition".to_owned());
+    let (code, message) =
+        (ErrorCode::NetworkException, "the response omits the partition".to_owned());
     PartitionError { code, message, leader: None, record_errors: Vec::new() }
 }
 
@@ -476,7 +480,7 @@ fn altered(
     change: crate::controller::ConfigChange,
 ) -> Result<wire::AlterConfigsResource, WireError> {
     let ConfigResource::Topic(name) = change.resource else {
-        return Err(WireError::Failed("only configs of topics can be altered".to_owned()));
+        return Err(WireError::Failed("only topic configs can be altered".to_owned()));
     };
     let config = |(name, operation): (String, ConfigOperation)| {
         let (config_operation, value) = match operation {

@@ -155,7 +155,7 @@ impl PartitionSender {
             return self.fail(batch, error);
         }
         if Instant::now() >= deadline {
-            let error = self.out_of_time("there was no time left to send it".to_owned());
+            let error = self.out_of_time("timed out before it was sent".to_owned());
             return self.fail(batch, error);
         }
         let bytes = self.encode_next(&batch);
@@ -249,13 +249,15 @@ impl PartitionSender {
                 biased;
                 reply = pending.reply::<ProduceReply>() => reply,
                 () = cluster.moved(&topic, &leader, now) => {
-                    return Outcome::Unknown("the partition has another leader now".to_owned());
+                    return Outcome::Unknown("the partition's leader changed".to_owned());
                 }
                 () = sleep_until(answer_by) => Err(net::Error::Timeout(wait + ANSWER_GRACE)),
             };
             let result = match reply {
                 Ok((mut reply, _)) if reply.results.len() == 1 => reply.results.remove(0),
-                Ok(_) => return Outcome::Unknown("an answer to something else".to_owned()),
+                Ok(_) => {
+                    return Outcome::Unknown("the response does not match the request".to_owned());
+                }
                 Err(error) => return Outcome::Unknown(cause(&error)),
             };
             match result {

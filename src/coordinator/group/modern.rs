@@ -332,7 +332,7 @@ fn check_size<'a>(
     if records.all(|record| record.fits(context)) {
         return Ok(());
     }
-    let message = "The member says more than can be written down.";
+    let message = "The member's metadata is too large to store.";
     Err(Refusal::new(ErrorCode::InvalidRequest, message))
 }
 

@@ -13,21 +13,21 @@ pub const STRING_SIZE_MAX: usize = 0x7fff;
 /// Why a frame is not the message it claims to be. It came from a network, so this is an answer, not a bug.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    #[error("{wanted} bytes wanted where {left} are left")]
+    #[error("expected {wanted} bytes, but only {left} remain")]
     Truncated { wanted: usize, left: usize },
-    #[error("length {0} is not a length")]
+    #[error("invalid length {0}")]
     Length(i64),
-    #[error("null where a value must be")]
+    #[error("null in a non-nullable field")]
     Null,
     #[error("a variable-length integer is longer than five bytes")]
     Varint,
     #[error("more than {ELEMENTS_MAX} array elements")]
     TooManyElements,
-    #[error("{0} bytes after the end")]
+    #[error("{0} trailing bytes")]
     Trailing(usize),
-    #[error("version {0} is not known")]
+    #[error("unknown version {0}")]
     Version(i16),
-    #[error("{0} is not among the values of its field")]
+    #[error("invalid field value {0}")]
     Value(i64),
     #[error("a string of {0} bytes does not fit this version")]
     StringTooLong(usize),

@@ -60,10 +60,10 @@ pub enum Refused {
     OtherCluster { theirs: ClusterId },
     #[error("it does not serve {0:?} connections on this port")]
     Purpose(Purpose),
-    #[error("node id {0} is its own: two nodes have the same id")]
+    #[error("duplicate node id {0}: two nodes have the same id")]
     DuplicateNodeId(NodeId),
     #[error("it is shutting down")]
     ShuttingDown,
-    #[error("it has {0} connections, its limit")]
+    #[error("it has reached its limit of {0} connections")]
     TooManyConnections(u32),
 }

@@ -47,7 +47,7 @@ impl<'s> Chunks<'s> {
         if whole == 0 {
             let size = BatchHeader::parse(&self.buffer)?.size;
             if size > left {
-                return Err(Refusal::Corrupt("cut short").into());
+                return Err(Refusal::Corrupt("truncated").into());
             }
             self.fill(size)?;
             whole = size;

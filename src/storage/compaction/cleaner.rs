@@ -107,14 +107,14 @@ impl Cleaner {
                 Ok(Verdict::Roll) => {
                     tracked.look_ms = Some(now_ms + RETRY_MS);
                     if let Err(error) = log.roll_active() {
-                        tracing::warn!(log = %log.name(), %error, "cannot end a segment to compact it");
+                        tracing::warn!(log = %log.name(), %error, "cannot roll segment for compaction");
                     }
                     return true;
                 }
                 Ok(Verdict::Clean(dirt)) => dirt,
                 Err(error) => {
                     // What has changed under the look is looked at again; what is damaged, a pass will find.
-                    tracing::warn!(log = %log.name(), %error, "cannot see what to compact");
+                    tracing::warn!(log = %log.name(), %error, "cannot determine the range to compact");
                     tracked.look_ms = Some(now_ms + RETRY_MS);
                     return true;
                 }
@@ -154,11 +154,11 @@ impl Cleaner {
             }
             Err(Stop::Interrupted) => tracked.look_ms = Some(now_ms + RETRY_MS),
             Err(error @ Stop::NoRoom) => {
-                tracing::warn!(log = %log.name(), %error, "compaction is put off");
+                tracing::warn!(log = %log.name(), %error, "compaction postponed");
                 tracked.look_ms = Some(wall_ms() + NO_ROOM_MS);
             }
             Err(Stop::Unreadable(error)) => {
-                tracing::error!(log = %log.name(), %error, "the log cannot be compacted");
+                tracing::error!(log = %log.name(), %error, "cannot compact log");
                 tracked.uncleanable = Some((log.config(), log.cuts()));
                 tracked.look_ms = None;
             }

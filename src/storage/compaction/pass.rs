@@ -28,9 +28,9 @@ use crate::types::{Offset, TimestampMs};
 /// Why a pass did not come to its end.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Stop {
-    #[error("the log is not what it was, or the broker stops")]
+    #[error("the log changed, or the broker is shutting down")]
     Interrupted,
-    #[error("there is no room for a new segment")]
+    #[error("not enough disk space for a new segment")]
     NoRoom,
     /// Nobody but a human, or a repair, makes this log cleanable.
     #[error(transparent)]
@@ -140,7 +140,10 @@ impl Pass<'_, '_> {
             }
             if !add_keys(batch, start, &mut rules)? {
                 if rules.clean_end == start {
-                    return Err(Refusal::Corrupt("more keys than memory").into());
+                    return Err(Refusal::Corrupt(
+                        "the keys do not fit in log.cleaner.dedupe.buffer.size",
+                    )
+                    .into());
                 }
                 return Ok(ControlFlow::Break(()));
             }

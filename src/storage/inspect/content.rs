@@ -57,7 +57,7 @@ pub struct ProducerEntry {
 pub fn read(path: &Path) -> Result<Content> {
     let kind = FileKind::of(path)
         .filter(|kind| *kind != FileKind::Log)
-        .ok_or_else(|| Error::malformed(path, "not a file that can be shown"))?;
+        .ok_or_else(|| Error::malformed(path, "unsupported file type"))?;
     let bytes = fs::read(path).map_err(Error::io("read", path))?;
     let base = base_offset(path).unwrap_or(0);
     let malformed = |reason: &str| Error::malformed(path, reason);
@@ -81,13 +81,13 @@ pub fn read(path: &Path) -> Result<Content> {
         FileKind::TransactionIndex => {
             let is_known = bytes.chunks(Aborted::SIZE).all(|entry| entry.starts_with(&[0; 2]));
             if !is_known {
-                return Err(malformed("not entries of version 0"));
+                return Err(malformed("malformed entries, or a version other than 0"));
             }
             Content::Aborted(entries(path, &bytes)?)
         }
         FileKind::ProducerSnapshot => {
             let producers = Producers::decode(&bytes, base, -1)
-                .ok_or_else(|| malformed("not a whole snapshot, or its checksum does not match"))?;
+                .ok_or_else(|| malformed("truncated snapshot or checksum mismatch"))?;
             Content::Producers(producers.entries().collect())
         }
         FileKind::LeaderEpochs => Content::LeaderEpochs(parse_epochs(&bytes).map_err(malformed)?),
@@ -98,7 +98,7 @@ pub fn read(path: &Path) -> Result<Content> {
             Content::TopicId(parse_topic_id(&bytes).ok_or_else(|| malformed("no topic id"))?)
         }
         FileKind::Text | FileKind::Log => {
-            Content::Text(String::from_utf8(bytes).map_err(|_| malformed("not text"))?)
+            Content::Text(String::from_utf8(bytes).map_err(|_| malformed("not valid UTF-8"))?)
         }
     })
 }
@@ -107,7 +107,8 @@ pub fn read(path: &Path) -> Result<Content> {
 /// the end, which are no entries.
 fn entries<E: Entry>(path: &Path, bytes: &[u8]) -> Result<Vec<E>> {
     if !bytes.len().is_multiple_of(E::SIZE) {
-        let reason = format!("{} bytes are not whole entries of {}", bytes.len(), E::SIZE);
+        let reason =
+            format!("size {} is not a multiple of the entry size {}", bytes.len(), E::SIZE);
         return Err(Error::malformed(path, reason));
     }
     let used = bytes.chunks_exact(E::SIZE).rposition(|entry| entry.iter().any(|byte| *byte != 0));

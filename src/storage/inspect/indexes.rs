@@ -54,7 +54,7 @@ impl<E> Checked<E> {
             self.complaint = Some((None, "is missing".to_owned()));
         }
         if self.at < self.entries.len() {
-            self.complain(|| "names what is beyond the end of the log".to_owned());
+            self.complain(|| "points beyond the log end".to_owned());
         }
         let path = self.path;
         self.complaint.map(|(position, reason)| (path, position, reason))
@@ -95,7 +95,7 @@ impl Indexes {
             if last.is_some_and(|last| {
                 last.timestamp_ms >= entry.timestamp_ms || last.offset > entry.offset
             }) {
-                times.complain(|| "entries do not ascend".to_owned());
+                times.complain(|| "entries are out of order".to_owned());
             } else if entry.offset < header.base_offset
                 || entry.timestamp_ms != header.max_timestamp_ms
             {

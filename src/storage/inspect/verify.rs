@@ -237,7 +237,7 @@ impl<'d> Pass<'d> {
         let expected = self.seen.end_offset;
         // What is below the start of the log may lie there until it is deleted, and says nothing of where a segment ends.
         if index > 0 && base < expected && expected > self.seen.start_offset {
-            let reason = format!("begins below {expected}, where the segment before it ends");
+            let reason = format!("begins below {expected}, the end of the previous segment");
             self.find(Fault::Records, &path, Some(0), reason);
         }
         let witness = self.seen.files.snapshots.binary_search(&expected).is_ok()
@@ -256,7 +256,7 @@ impl<'d> Pass<'d> {
             self.find_refused(&path, last_refused.take());
             if header.base_offset < next || header.last_offset() - base > i64::from(i32::MAX) {
                 let reason = format!(
-                    "offsets {} to {} do not follow on {next}",
+                    "offsets {} to {} do not continue from {next}",
                     header.base_offset,
                     header.last_offset()
                 );
@@ -337,13 +337,13 @@ impl<'d> Pass<'d> {
         for record in body.iter() {
             let record = record?;
             if record.offset < next || record.offset > header.last_offset() {
-                return Err(Refusal::Corrupt("offsets of records do not ascend"));
+                return Err(Refusal::Corrupt("record offsets are out of order"));
             }
             next = record.offset + 1;
             count += 1;
         }
         if i64::from(header.record_count) != count {
-            return Err(Refusal::Corrupt("fewer records than it says"));
+            return Err(Refusal::Corrupt("fewer records than the batch header states"));
         }
         self.is_sparse |= count != i64::from(header.last_offset_delta) + 1;
         self.seen.records += count.cast_unsigned();
@@ -373,8 +373,10 @@ impl<'d> Pass<'d> {
         }
         self.epoch_found = true;
         let stated = stated.map_or("nothing".to_owned(), |stated| format!("epoch {stated}"));
-        let reason =
-            format!("says {stated} for offset {}, its batch epoch {found}", header.base_offset);
+        let reason = format!(
+            "has {stated} for offset {}, but the batch has epoch {found}",
+            header.base_offset
+        );
         self.find(Fault::Epochs, &self.dir.join(EPOCHS), None, reason);
     }
 
@@ -389,7 +391,7 @@ impl<'d> Pass<'d> {
             let reason = match decoded {
                 Err(error) if error.kind() == ErrorKind::NotFound => None,
                 Err(error) => Some(error.to_string()),
-                Ok(None) => Some("not a whole snapshot, or its checksum does not match".to_owned()),
+                Ok(None) => Some("truncated snapshot or checksum mismatch".to_owned()),
                 // The batches of a producer may be gone by compaction, or lost.
                 Ok(Some(_))
                     if self.is_sparse || self.has_lost_records() || !self.gaps.is_empty() =>
@@ -417,7 +419,7 @@ impl<'d> Pass<'d> {
             Ok(_) => return,
         };
         if !stated.is_sorted_by(|a, b| a.last_offset < b.last_offset) {
-            self.find(Fault::Index, &path, None, "entries do not ascend");
+            self.find(Fault::Index, &path, None, "entries are out of order");
         }
         // What a transaction began with may be gone: by retention, or by compaction.
         let first = self.seen.files.segments.first().copied().unwrap_or(0);
@@ -438,8 +440,9 @@ impl<'d> Pass<'d> {
             .iter()
             .find(|stated| !is_from_before(stated) && !found.iter().any(|it| are_same(stated, it)));
         if let Some(Aborted { producer_id, last_offset, .. }) = invented {
-            let reason =
-                format!("lists an abort of producer {producer_id} at {last_offset} that is none");
+            let reason = format!(
+                "lists an abort of producer {producer_id} at {last_offset} that is not in the log"
+            );
             self.find(Fault::Index, &path, None, reason);
         }
     }
@@ -461,7 +464,7 @@ impl<'d> Pass<'d> {
                 Fault::Producers,
                 &path,
                 None,
-                format!("is of offset {offset}, the log ends at {end}"),
+                format!("is for offset {offset}, but the log ends at {end}"),
             );
         }
         if end < self.recovery_point && !self.has_lost_records() {

@@ -160,7 +160,7 @@ impl Auditor<'_> {
             return Ok((!is_accepted).then(|| "is missing".to_owned()));
         }
         let (path, entry) = (self.path(listed.base_offset), &self.found.entry);
-        let size = path.metadata().map_err(Error::io("look at", &path))?.len();
+        let size = path.metadata().map_err(Error::io("stat", &path))?.len();
         let may_have_grown = !entry.is_closed && listed.end_offset == entry.offsets.recovery_point;
         if let Some(expected) = listed.size
             && (size < expected || (size > expected && !may_have_grown))

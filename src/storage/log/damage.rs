@@ -198,7 +198,7 @@ impl PartitionLog {
     fn on_damaged(&self, damage: Damage) {
         tracing::error!(
             log = %self.name, from = damage.from, reason = damage.reason,
-            "records that were on disk are damaged; the replica is out of service until a leader repairs it"
+            "records that were on disk are damaged; the replica is offline until it is repaired from a leader"
         );
         {
             let mut health = self.health.lock();
@@ -215,7 +215,7 @@ impl PartitionLog {
             self.publish_health(true);
             // Under the lock, so that no repair has begun by then.
             if let Err(error) = damage.write(&self.path().join(DAMAGE_MARK), Durable::Later) {
-                tracing::warn!(log = %self.name, %error, "the next start may not know of the damage");
+                tracing::warn!(log = %self.name, %error, "cannot persist the damage marker");
             }
         }
     }
@@ -301,7 +301,7 @@ impl PartitionLog {
                 Ok(()) => {
                     *self.health.lock() = Health::Repairing;
                     let from = self.end_offset();
-                    tracing::warn!(log = %self.name, from, "a damaged replica is repaired from its leader");
+                    tracing::warn!(log = %self.name, from, "repairing damaged replica from its leader");
                 }
                 Err(error) => {
                     let error = self.on_cut_failed(error);

@@ -190,7 +190,7 @@ impl PartitionLog {
             if let Some(file) = segment.find_open_file() {
                 files.push(file);
             } else {
-                segment.path().metadata().map_err(Error::io("look at", segment.path()))?;
+                segment.path().metadata().map_err(Error::io("stat", segment.path()))?;
                 paths.push(segment.path().to_path_buf());
             }
         }

@@ -39,7 +39,7 @@ pub(in super::super) fn open_log(
         let frozen = LogEntry { is_frozen: true, ..found.entry };
         log.entry_state.lock().frozen = Some(Box::new(frozen));
     } else if distrusted.is_some() {
-        tracing::info!(log = %log.name, "a log that was marked damaged is whole");
+        tracing::info!(log = %log.name, "log marked as damaged is intact");
         Damage::forget(&log.path())?;
     }
     log.is_configured.store(false, Ordering::Relaxed);
@@ -282,7 +282,7 @@ impl<'a> Opening<'a> {
             }
             for &later in later.iter().rev() {
                 let later = Segment::open_unindexed(&self.log.path(), later, self.now_ms)?;
-                tracing::warn!(path = %later.path().display(), "dropped: what precedes it is lost");
+                tracing::warn!(path = %later.path().display(), "deleting segment that follows lost records");
                 remove_segment(&later)?;
             }
             break;
@@ -322,7 +322,7 @@ impl<'a> Opening<'a> {
     fn what_is_missing(&self, end: Offset, later: &[Offset]) -> Option<String> {
         match later.first() {
             None if end < self.found.end_min() => {
-                Some(format!("ends at {end}, before what was synced ({})", self.found.end_min()))
+                Some(format!("ends at {end}, before the recovery point ({})", self.found.end_min()))
             }
             None => None,
             // A segment begins where the one before ends, but for a gap that is too large for one.
@@ -423,7 +423,7 @@ impl<'a> Opening<'a> {
         } else {
             tracing::warn!(
                 path = %segment.path().display(), position, size, reason = %error,
-                "the end of the segment is damaged and is cut off"
+                "truncating the damaged end of a segment"
             );
             segment.cut_tail()?;
         }

@@ -177,7 +177,7 @@ impl Leftovers {
             match path.extension().and_then(|extension| extension.to_str()) {
                 Some("log") if is_begun => {
                     let end = end_of(&swap)?;
-                    tracing::info!(path = %swap.display(), end, "completing a compaction");
+                    tracing::info!(path = %swap.display(), end, "completing interrupted compaction");
                     // Of the first one, nothing but indexes may be left. They are not those of the new segment.
                     let originals = bases.iter().copied().filter(|it| (base..end).contains(it));
                     for original in originals.chain([base]) {
@@ -201,7 +201,7 @@ impl Leftovers {
 /// The offset after the last batch of a segment's file.
 fn end_of(path: &Path) -> Result<Offset> {
     let file = std::fs::File::open(path).map_err(Error::io("open", path))?;
-    let size = file.metadata().map_err(Error::io("look at", path))?.len();
+    let size = file.metadata().map_err(Error::io("stat", path))?.len();
     let mut scanner = Scanner::sequential(&file, 0, size);
     let mut end = 0;
     while let Some(batch) =

@@ -40,7 +40,7 @@ impl Replay {
             let path = log.snapshot_path(snapshot);
             let content = fs::read_lossy(&path)?.unwrap_or_default();
             let Some(producers) = Producers::decode(&content, snapshot, steady_ms) else {
-                tracing::warn!(path = %path.display(), "damaged producer snapshot is replayed");
+                tracing::warn!(path = %path.display(), "producer snapshot is damaged; replaying the log");
                 fs::remove_if_exists(&path)?;
                 snapshots.remove(count);
                 continue;

@@ -101,7 +101,7 @@ impl PartitionLog {
             };
             tracing::info!(
                 log = %self.name, segments = look.expired, from = self.start_offset(), to = start,
-                "retention raises the log start"
+                "log start offset advanced by retention"
             );
             self.raise_start(start);
         }

@@ -142,7 +142,7 @@ impl Salvage<'_> {
     fn segment(&mut self, offsets: Range<Offset>) -> Result<()> {
         let path = self.dir.join(file_name(offsets.start, "log"));
         let file = File::open(&path).map_err(Error::io("open", &path))?;
-        let size = file.metadata().map_err(Error::io("look at", &path))?.len();
+        let size = file.metadata().map_err(Error::io("stat", &path))?.len();
         let mut runs: Vec<(Offset, Range<u64>)> = Vec::new();
         let mut fillers = Vec::new();
         let mut scanner = Scanner::sequential(&file, 0, size);

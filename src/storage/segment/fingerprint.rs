@@ -104,7 +104,7 @@ pub(in super::super) fn first_batch(log: &Path) -> Result<Option<BatchHeader>> {
 /// The header of the last whole batch in a segment file. The offset index only shortens the search.
 pub(in super::super) fn last_batch(log: &Path) -> Result<Option<BatchHeader>> {
     let file = File::open(log).map_err(Error::io("open", log))?;
-    let size = file.metadata().map_err(Error::io("look at", log))?.len();
+    let size = file.metadata().map_err(Error::io("stat", log))?.len();
     let index = log.with_extension("index");
     let hint = Index::<OffsetEntry>::open(&index).and_then(|mut it| it.last(&index).ok()?);
     let mut last = None;

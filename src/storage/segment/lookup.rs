@@ -185,7 +185,7 @@ impl Segment {
         if is_right {
             return Ok(Scanner::new(file, position, size));
         }
-        tracing::warn!(path = %self.index_path().display(), ?entry, "wrong index entry is ignored");
+        tracing::warn!(path = %self.index_path().display(), ?entry, "ignoring invalid index entry");
         Ok(Scanner::new(file, 0, size))
     }
 

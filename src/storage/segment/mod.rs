@@ -244,7 +244,7 @@ impl Segment {
     /// When the `.log` file was written last.
     pub(super) fn modified_ms(&self) -> Result<TimestampMs> {
         let modified = self.path.metadata().and_then(|metadata| metadata.modified());
-        let modified = modified.map_err(Error::io("look at", &self.path))?;
+        let modified = modified.map_err(Error::io("stat", &self.path))?;
         let since_epoch = modified.duration_since(UNIX_EPOCH).unwrap_or_default();
         Ok(TimestampMs::try_from(since_epoch.as_millis()).unwrap_or(TimestampMs::MAX))
     }

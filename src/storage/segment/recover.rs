@@ -72,7 +72,7 @@ impl Segment {
         now_ms: TimestampMs,
     ) -> Result<Self> {
         let path: PathBuf = dir.join(file_name(base_offset, "log"));
-        let size = path.metadata().map_err(Error::io("look at", &path))?.len();
+        let size = path.metadata().map_err(Error::io("stat", &path))?.len();
         Ok(Self::new(path, base_offset, size, base_offset, now_ms))
     }
 
@@ -98,7 +98,7 @@ impl Segment {
             let is_wrong =
                 batch.position == position && named.is_some_and(|n| n != header.last_offset());
             if is_wrong {
-                return Err(Refusal::Corrupt("not the batch that the index names").into());
+                return Err(Refusal::Corrupt("the batch does not match its index entry").into());
             }
             if header.record_count > 0 && header.max_timestamp_ms > max.timestamp_ms {
                 max = MaxTimestamp {
@@ -159,12 +159,14 @@ impl Segment {
                 break Some(Refusal::Corrupt("offsets out of order").into());
             }
             if header.leader_epoch < epoch_min {
-                break Some(Refusal::Corrupt("leader epochs do not ascend").into());
+                break Some(Refusal::Corrupt("leader epochs are out of order").into());
             }
             let known = rules.epochs.as_ref().filter(|(_, end)| header.base_offset < *end);
             let known = known.and_then(|(epochs, _)| epochs.epoch_of(header.base_offset));
             if known.is_some_and(|known| known != header.leader_epoch) {
-                break Some(Refusal::Corrupt("another leader epoch than was noted").into());
+                break Some(
+                    Refusal::Corrupt("the leader epoch differs from the checkpoint").into(),
+                );
             }
             let marker = match scanner.end_marker(&batch) {
                 Ok(marker) => marker,

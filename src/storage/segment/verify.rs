@@ -81,7 +81,10 @@ impl Segment {
             scanner.check_crc(&batch).map_err(|error| error.into_read_error(self.path()))?;
             let is_older = last.is_some_and(|last| batch.header.leader_epoch < last.leader_epoch);
             if is_older || !is_right(&batch.header) {
-                return Err(Refusal::Corrupt("not of the leader epoch that it names").into());
+                return Err(Refusal::Corrupt(
+                    "the batch's leader epoch differs from the checkpoint",
+                )
+                .into());
             }
             last = Some(batch.header);
         }
@@ -98,7 +101,7 @@ impl Segment {
             None => last.next_offset() <= end,
         };
         if !is_followed {
-            return Err(Refusal::Corrupt("not followed by the next batch").into());
+            return Err(Refusal::Corrupt("the next batch does not continue its offsets").into());
         }
         self.state.lock().checked.add(from, to);
         Ok(())

@@ -46,15 +46,15 @@ pub(super) const FINISH_MAX: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Workload {
-    /// Producers that write all the time, and consumers that read all
+    /// Continuous producers, and consumers that read every record
     Queue,
     /// Single writes, and reads of the newest record: a linearizable register
     Register,
-    /// Writes and removals in a compacted topic, whose last values count
+    /// Writes and tombstones in a compacted topic; checks the last value of each key
     Map,
-    /// Topics that come, change and go
+    /// Topic creation, alteration and deletion
     Admin,
-    /// A group that copies what the queue writes, in transactions
+    /// A consumer group that copies the queue topic in transactions
     Copy,
     /// Transfers between accounts, in transactions
     Bank,
@@ -237,7 +237,7 @@ impl Load {
             }
             Ok(Err(error)) => Err(error.to_string()),
             Err(_) => Err(format!(
-                "clients did not come to their ends within {within:?}; `kontiki txn list` shows a transaction that hangs"
+                "clients did not finish within {within:?}; check `kontiki txn list` for a hanging transaction"
             )),
         }
     }

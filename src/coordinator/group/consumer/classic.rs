@@ -254,7 +254,10 @@ fn check_generation(current: &Current, generation: i32) -> Result<(), Refusal> {
     if generation == current.epoch {
         return Ok(());
     }
-    let message = format!("The generation {generation} is not the member's, {}.", current.epoch);
+    let message = format!(
+        "Generation {generation} does not match the member's generation {}.",
+        current.epoch
+    );
     Err(Refusal::new(ErrorCode::IllegalGeneration, message))
 }
 

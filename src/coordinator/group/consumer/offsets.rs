@@ -64,7 +64,8 @@ impl ConsumerGroup {
         if epoch == known {
             return Ok(());
         }
-        let message = format!("The member epoch {epoch} is not the one of {member}, {known}.");
+        let message =
+            format!("Member epoch {epoch} does not match the epoch of {member}, {known}.");
         let code =
             if is_classic { ErrorCode::IllegalGeneration } else { ErrorCode::StaleMemberEpoch };
         Err(Refusal::new(code, message))

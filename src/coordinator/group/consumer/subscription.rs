@@ -24,7 +24,7 @@ pub(super) fn compile(pattern: &str) -> Result<Regex, Refusal> {
     let plain = unquoted(pattern);
     // By itself first: `a)|(b` is none, although it would be one in parentheses.
     build(&plain).and_then(|_| build(&format!(r"\A(?:{plain})\z"))).map_err(|error| {
-        let message = format!("{pattern:?} is no regular expression: {error}");
+        let message = format!("invalid regular expression {pattern:?}: {error}");
         Refusal::new(ErrorCode::InvalidRegularExpression, message)
     })
 }
