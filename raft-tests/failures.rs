@@ -1,4 +1,4 @@
-//! Failures of other systems' quorums, tried on ours: the scenarios B of docs/reliability.md that are not elsewhere.
+//! Failures of other systems' quorums, tried on ours. `docs/guarantees.md` has the expected behaviour.
 
 use std::time::Duration;
 
