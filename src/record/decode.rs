@@ -23,20 +23,34 @@ pub(super) fn with_body<T>(
     bytes: &[u8],
     read: impl FnOnce(&mut dyn BufRead) -> T,
 ) -> Result<T, Refusal> {
+    inspect_body(codec, bytes, read).map(|(result, _)| result)
+}
+
+/// Like [`with_body`], and also tells whether the part that was read has framing that only Java's decoders accept:
+/// concatenated xerial streams, or a wrong lz4 content checksum.
+pub(super) fn inspect_body<T>(
+    codec: u8,
+    bytes: &[u8],
+    read: impl FnOnce(&mut dyn BufRead) -> T,
+) -> Result<(T, bool), Refusal> {
     let mut plain = bytes;
     Ok(match Compression::from_codec(codec).ok_or(Refusal::Codec(codec))? {
-        Compression::None => read(&mut plain),
-        Compression::Gzip => read(&mut window(GzipReader(GzDecoder::new(bytes)))),
-        Compression::Snappy => read(&mut SnappyReader::new(bytes)),
+        Compression::None => (read(&mut plain), false),
+        Compression::Gzip => (read(&mut window(GzipReader(GzDecoder::new(bytes)))), false),
+        Compression::Snappy => {
+            let mut reader = SnappyReader::new(bytes);
+            (read(&mut reader), reader.is_concatenated)
+        }
         Compression::Lz4 => {
             if !has_independent_blocks(bytes) {
                 return Err(UNREADABLE);
             }
-            read(&mut window(lz4::Decoder::new(bytes).map_err(|_| UNREADABLE)?))
+            let mut reader = window(Lz4Reader::new(bytes).map_err(|_| UNREADABLE)?);
+            (read(&mut reader), reader.get_ref().is_checksum_wrong)
         }
         Compression::Zstd => zstd_memory::with_context(bytes, |context| {
             context.reset(ResetDirective::SessionOnly).map_err(|_| UNREADABLE)?;
-            Ok(read(&mut window(zstd::Decoder::with_context(bytes, context))))
+            Ok((read(&mut window(zstd::Decoder::with_context(bytes, context))), false))
         })?,
     })
 }
@@ -71,6 +85,11 @@ fn has_independent_blocks(frame: &[u8]) -> bool {
 /// Whether an lz4 frame that can be decompressed says where it ends. The decoder takes one that was cut between two blocks
 /// for a whole one; Java reads on, and fails.
 pub(super) fn is_ended(frame: &[u8]) -> bool {
+    split_content_checksum(frame).is_some()
+}
+
+/// A complete lz4 frame up to its end mark, and its content checksum, which is empty if it has none.
+fn split_content_checksum(frame: &[u8]) -> Option<(&[u8], &[u8])> {
     let flags = frame.get(4).copied().unwrap_or_default();
     let size_of = |flag: u8, size| if flags & flag == 0 { 0 } else { size };
     let (content_size, dictionary) = (size_of(0b1000, 8), size_of(1, 4));
@@ -80,11 +99,44 @@ pub(super) fn is_ended(frame: &[u8]) -> bool {
     while let Some((size, after)) = rest.split_first_chunk() {
         const IS_UNCOMPRESSED: u32 = 1 << 31;
         match u32::from_le_bytes(*size) & !IS_UNCOMPRESSED {
-            0 => return after.len() >= content_checksum,
+            0 => {
+                return Some((&frame[..frame.len() - after.len()], after.get(..content_checksum)?));
+            }
             size => rest = after.get(size as usize + block_checksum..).unwrap_or_default(),
         }
     }
-    false
+    None
+}
+
+/// Tolerates a wrong content checksum, as Java does. The batch's CRC covers the same data.
+struct Lz4Reader<'a> {
+    /// Receives the checksum in a read of its own, after it has returned all content.
+    decoder: lz4::Decoder<io::Chain<&'a [u8], &'a [u8]>>,
+    /// Bytes from the checksum on; 0 if there is none.
+    trailer_size: usize,
+    is_checksum_wrong: bool,
+}
+
+impl<'a> Lz4Reader<'a> {
+    fn new(frame: &'a [u8]) -> io::Result<Self> {
+        let split = split_content_checksum(frame).filter(|(_, checksum)| !checksum.is_empty());
+        let blocks_size = split.map_or(frame.len(), |(blocks, _)| blocks.len());
+        let (blocks, rest) = frame.split_at(blocks_size);
+        let decoder = lz4::Decoder::new(blocks.chain(rest))?;
+        Ok(Self { decoder, trailer_size: rest.len(), is_checksum_wrong: false })
+    }
+}
+
+impl Read for Lz4Reader<'_> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        if self.is_checksum_wrong {
+            return Ok(0);
+        }
+        let result = self.decoder.read(out);
+        let (_, trailer) = self.decoder.reader().get_ref();
+        self.is_checksum_wrong = result.is_err() && trailer.len() < self.trailer_size;
+        if self.is_checksum_wrong { Ok(0) } else { result }
+    }
 }
 
 /// Reads one member after the other. Bytes that begin no other one end the stream, as in Java: logs hold such batches.
@@ -107,6 +159,7 @@ impl Read for GzipReader<'_> {
 struct SnappyReader<'a> {
     rest: &'a [u8],
     is_framed: bool,
+    is_concatenated: bool,
     /// Of which the first `taken` bytes have been read.
     block: Vec<u8>,
     taken: usize,
@@ -117,7 +170,13 @@ impl<'a> SnappyReader<'a> {
         let framed = bytes.get(XERIAL_HEADER.len()..);
         let framed = framed.filter(|_| bytes.starts_with(&XERIAL_HEADER[..XERIAL_MAGIC_SIZE]));
         let rest = framed.unwrap_or(bytes);
-        Self { rest, is_framed: framed.is_some(), block: Vec::new(), taken: 0 }
+        Self {
+            rest,
+            is_framed: framed.is_some(),
+            is_concatenated: false,
+            block: Vec::new(),
+            taken: 0,
+        }
     }
 
     fn next_block(&mut self) -> Option<()> {
@@ -125,6 +184,11 @@ impl<'a> SnappyReader<'a> {
         const RATIO_MAX: usize = 22;
         let mut block = std::mem::take(&mut self.rest);
         if self.is_framed {
+            if block.starts_with(&XERIAL_HEADER[..XERIAL_MAGIC_SIZE]) {
+                self.rest = block.get(XERIAL_HEADER.len()..)?;
+                self.is_concatenated = true;
+                return Some(());
+            }
             let (size, after) = block.split_first_chunk()?;
             let size = usize::try_from(u32::from_be_bytes(*size)).ok()?;
             (block, self.rest) = after.split_at_checked(size)?;

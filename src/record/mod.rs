@@ -12,6 +12,8 @@ mod compression;
 mod decode;
 mod encode;
 mod error;
+#[cfg(test)]
+mod java_framing_test;
 mod marker;
 mod records;
 mod rewrite;

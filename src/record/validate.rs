@@ -3,9 +3,9 @@
 //! Every batch is opened, whatever its codec: one that cannot be read would stop its readers at its offset. Bodies are
 //! streamed through a small window, so what they decompress to takes no memory; it is bounded all the same, by
 //! [`DECOMPRESSED_SIZE_MAX`], because it takes time. A batch goes on as it came, byte for byte, unless the topic wants
-//! another codec or its offsets have gaps.
+//! another codec, its offsets have gaps, or only Java could decompress it.
 
-use super::decode::{is_ended, with_body};
+use super::decode::{inspect_body, is_ended};
 use super::records::{Outline, SizeLimits, visit_outlines};
 use super::rewrite::rewrite;
 use super::{
@@ -63,7 +63,7 @@ pub fn validate(bytes: &mut [u8], rules: &ProduceRules) -> Result<Validated, Ref
     header.set_max_timestamp(max_timestamp_ms, rules.log_append_time);
     let codec = Compression::from_codec(header.codec()).ok_or(Refusal::Codec(header.codec()))?;
     let (target, level) = rules.compression.unwrap_or((codec, codec.default_level()));
-    if target != codec || !findings.is_consecutive {
+    if target != codec || !findings.is_consecutive || findings.is_java_only {
         let mut rewritten = rewrite(&batch, target, level, !findings.is_consecutive)?;
         rules.check_size(rewritten.len())?;
         header.set_compression(target);
@@ -110,6 +110,8 @@ struct Findings {
     max_timestamp_ms: TimestampMs,
     /// Their offsets are 0, 1, 2 and so on.
     is_consecutive: bool,
+    /// Other clients, and older nodes, could not decompress them.
+    is_java_only: bool,
 }
 
 impl Findings {
@@ -124,7 +126,7 @@ impl Findings {
             },
             body: DECOMPRESSED_SIZE_MAX,
         };
-        let mut findings = Self { max_timestamp_ms: -1, is_consecutive: true };
+        let mut findings = Self { max_timestamp_ms: -1, is_consecutive: true, is_java_only: false };
         let mut errors = Vec::new();
         let mut is_timestamp_bad = false;
         let mut visit = |index: i32, outline: Outline| {
@@ -138,14 +140,16 @@ impl Findings {
             }
             is_timestamp_bad |= is_bad;
         };
-        with_body(header.codec(), batch.body(), |body| {
+        let (visited, is_java_only) = inspect_body(header.codec(), batch.body(), |body| {
             visit_outlines(header, body, limits, &mut visit)?;
             // Java would meet a record too many. Batches that are stored are read all the same.
             match body.fill_buf() {
                 Ok([]) => Ok(()),
                 _ => Err(Refusal::Invalid("bytes after the last record")),
             }
-        })??;
+        })?;
+        visited?;
+        findings.is_java_only = is_java_only;
         if header.codec() == Compression::Lz4 as u8 && !is_ended(batch.body()) {
             return Err(Refusal::Invalid("an lz4 frame without its end"));
         }
