@@ -16,7 +16,7 @@ use super::output::Output;
 use crate::client::{ConsumedRecord, ConsumerConfig, FetchedChunk, OffsetQuery, StartAt};
 use crate::types::Offset;
 
-/// Read records: values as lines, or everything as JSON
+/// Print records: one value per line, or all fields as JSON
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  kontiki consume greetings --until-end\n  kontiki consume orders --from 10m --key-separator ' '\n  kontiki consume orders --from latest --count 1 --output json"
@@ -24,23 +24,24 @@ use crate::types::Offset;
 pub(super) struct ConsumeArgs {
     #[command(flatten)]
     connect: Connect,
+    /// Topic to read
     topic: String,
     /// Read this partition only; may be repeated [default: all]
     #[arg(long = "partition", short, value_name = "PARTITION")]
     partitions: Vec<i32>,
-    /// earliest, latest, an offset, a time (2026-03-14T15:09:26Z, @MILLISECONDS) or an age (10m)
+    /// Start position: earliest, latest, an offset, a time (2026-03-14T15:09:26Z, @MILLISECONDS) or an age (10m)
     #[arg(long, short, value_name = "WHERE", default_value = "earliest")]
     from: From,
     /// Stop after this many records
     #[arg(long, short, value_name = "COUNT")]
     count: Option<u64>,
-    /// Stop at what is the end now
+    /// Stop at the current end offsets
     #[arg(long)]
     until_end: bool,
-    /// Of transactions, which records to read
+    /// Which transactional records to read
     #[arg(long, value_enum, value_name = "LEVEL", default_value_t = IsolationLevel::ReadUncommitted)]
     isolation_level: IsolationLevel,
-    /// Print keys too, with this between key and value
+    /// Print the key and this separator before each value
     #[arg(long, value_name = "TEXT")]
     key_separator: Option<String>,
 }
@@ -49,9 +50,9 @@ pub(super) struct ConsumeArgs {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 #[value(rename_all = "snake_case")]
 enum IsolationLevel {
-    /// Those of open and aborted ones too
+    /// Include records of open and aborted transactions
     ReadUncommitted,
-    /// Those of committed ones, and nothing behind an open one
+    /// Skip aborted transactions and read up to the last stable offset
     ReadCommitted,
 }
 

@@ -18,6 +18,7 @@ mod dev;
 mod error;
 mod explain;
 mod fsck;
+mod generate;
 mod group;
 mod lifeline;
 mod log;
@@ -73,6 +74,8 @@ enum Command {
     Check(check::CheckArgs),
     Log(log::LogArgs),
     Fsck(fsck::FsckArgs),
+    Completion(generate::CompletionArgs),
+    Man(generate::ManArgs),
 }
 
 /// Parses the command line of this process, does what it says, and returns the code to exit with.
@@ -95,6 +98,8 @@ pub fn run() -> ExitCode {
         Command::Check(args) => check::run(&args),
         Command::Log(args) => log::run(args),
         Command::Fsck(args) => fsck::run(&args),
+        Command::Completion(args) => generate::completion(&args),
+        Command::Man(args) => generate::man(&args),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,

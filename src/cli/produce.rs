@@ -1,4 +1,6 @@
-//! `kontiki produce`: lines become records, byte for byte.
+//! `kontiki produce`: lines become records.
+
+mod text;
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -9,10 +11,12 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use clap::builder::PossibleValuesParser;
 use clap::{Args, ValueEnum};
+use encoding_rs::Encoding;
 use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
+use self::text::{TextReader, is_text, parse_encoding, strip_byte_order_mark};
 use super::configs::parse_pair;
 use super::connect::Connect;
 use super::error::Failure;
@@ -29,19 +33,26 @@ const READS_MAX: usize = 4;
 /// Records whose outcome has not been looked at.
 const OUTCOMES_MAX: usize = 1 << 17;
 
-/// Write records, one a line, from standard input or a file
+/// Write one record per line from standard input or a file
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  echo hello | kontiki produce greetings\n  kontiki produce orders --file orders.csv --key-separator ,\n  yes tick | kontiki produce clock --rate 10 --header source=cli"
+    after_help = "Examples:\n  echo hello | kontiki produce greetings\n  kontiki produce orders --file orders.csv --key-separator ,\n  yes tick | kontiki produce clock --rate 10 --header source=cli\n\nLF, CRLF and CR each end a line, as in Kafka's console producer. Byte order marks are\nremoved and UTF-16 is converted to UTF-8. Use --raw for binary data.\n\nKeys are hashed with murmur2, as in the Java client. kcat and other librdkafka clients\nchoose the same partitions only with partitioner=murmur2_random."
 )]
 pub(super) struct ProduceArgs {
     #[command(flatten)]
     connect: Connect,
+    /// Topic to write to
     topic: String,
-    /// Where the lines are [default: standard input]
+    /// Input file [default: standard input]
     #[arg(long, short, value_name = "FILE")]
     file: Option<PathBuf>,
-    /// What stands between key and value; a line without it is an error
+    /// Convert the input from this encoding to UTF-8, e.g. windows-1252 or utf-16le; a byte order mark takes precedence
+    #[arg(long, value_name = "NAME", value_parser = parse_encoding)]
+    encoding: Option<&'static Encoding>,
+    /// Split at LF only and keep every other byte, including CR and byte order marks
+    #[arg(long, conflicts_with = "encoding")]
+    raw: bool,
+    /// Split each line into key and value at the first occurrence of this text; a line without it is an error
     #[arg(long, value_name = "TEXT")]
     key_separator: Option<String>,
     /// The key of every record
@@ -50,32 +61,32 @@ pub(super) struct ProduceArgs {
     /// A header of every record; may be repeated
     #[arg(long = "header", short = 'H', value_name = "NAME=VALUE", value_parser = parse_pair)]
     headers: Vec<(String, String)>,
-    /// Write to this partition [default: by key; without one, whole batches in turn]
+    /// Write to this partition [default: murmur2 hash of the key; without a key, batches rotate over the partitions]
     #[arg(long, short)]
     partition: Option<i32>,
-    /// When a record counts as written
+    /// Acknowledgements to wait for
     #[arg(long, value_enum, default_value_t = AcksArg::All)]
     acks: AcksArg,
-    /// How batches are compressed
+    /// Compression codec
     #[arg(
         long,
         default_value = "none",
         value_parser = PossibleValuesParser::new(Compression::ALL.map(Compression::name))
     )]
     compression: String,
-    /// Records a second, at most
+    /// Maximum records per second
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     rate: Option<u32>,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum AcksArg {
-    /// Every replica in sync has it
+    /// All in-sync replicas
     All,
-    /// The leader has it
+    /// The leader only
     #[value(name = "1")]
     Leader,
-    /// The leader was told
+    /// None
     #[value(name = "0")]
     None,
 }
@@ -86,7 +97,7 @@ pub(super) async fn run(args: ProduceArgs) -> Result<(), Failure> {
     // Without this, a topic that does not exist would be noticed after the first line was typed.
     client.topic(&args.topic).await?;
     if args.file.is_none() && io::stdin().is_terminal() {
-        say("One record a line; Ctrl-D ends.");
+        say("Type one record per line; press Ctrl-D to finish.");
     }
     let producer = client.producer(config(&args));
     let (outcomes, to_see) = mpsc::channel(OUTCOMES_MAX);
@@ -140,7 +151,9 @@ async fn send_all(
     input: Box<dyn Read + Send>,
     outcomes: &mpsc::Sender<Pending>,
 ) -> Result<(), Failure> {
+    let input = if args.raw { input } else { Box::new(TextReader::new(input, args.encoding)) };
     let mut reads = read_lines(input);
+    let mut warn_of_binary = !args.raw && args.encoding.is_none();
     let mut pace = args.rate.map(|rate| Pace::new(rate, Instant::now()));
     let mut line = 0_u64;
     loop {
@@ -150,16 +163,29 @@ async fn send_all(
             () = outcomes.closed() => None,
         };
         let Some(lines) = lines else { return Ok(()) };
-        let lines = lines.map_err(|error| Failure::refused(format!("cannot read: {error}")))?;
-        for text in lines {
+        let lines = lines
+            .map_err(|error| Failure::refused(format!("cannot read line {}: {error}", line + 1)))?;
+        for mut text in lines {
             if let Some(pace) = &mut pace {
                 sleep_until(pace.next(Instant::now())).await;
             }
             line += 1;
+            if !args.raw {
+                strip_byte_order_mark(&mut text);
+            }
+            if warn_of_binary && !is_text(&text) {
+                warn_of_binary = false;
+                say(format_args!(
+                    "warning: line {line} is not UTF-8 text and is sent unconverted; pass --encoding \
+                     (e.g. windows-1252, UTF-16LE) for text, or --raw for binary data"
+                ));
+            }
             let size = text.len() as u64 + 1;
             let record = record(args, text).ok_or_else(|| {
                 let separator = args.key_separator.as_deref().unwrap_or_default();
-                Failure::refused(format!("line {line} has no key: no {separator:?} in it"))
+                Failure::refused(format!(
+                    "line {line} has no key: separator {separator:?} not found"
+                ))
             })?;
             let delivery = producer.send(record).await?;
             if outcomes.send(Pending { line, size, delivery }).await.is_err() {

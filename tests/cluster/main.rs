@@ -31,6 +31,8 @@ mod metadata_disk;
 #[cfg(target_os = "linux")]
 mod network;
 mod one_bad_file;
+mod packaging;
+mod produce_input;
 mod recovery;
 mod restart;
 mod stale_disk;
