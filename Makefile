@@ -144,6 +144,24 @@ bench-groups:
 bench-compaction:
 	cargo bench --locked --bench compaction
 
+.PHONY: dist install-test deploy-test docs
+
+# A tarball and a .deb in target/dist. Needs jq, and dpkg-dev for the .deb. BIN packs an existing binary.
+dist:
+	deploy/package/build
+
+# Installs from git, the packaged crate, the tarball and the .deb, and runs each. `METHODS="tarball deb" BIN=...` compiles nothing.
+install-test:
+	tests/install/run
+
+# Lints deploy/ and starts nodes from its rendered settings. Needs root and the tools in docs/deployment.md.
+deploy-test:
+	tests/deploy/run $(ARGS)
+
+# Rewrites the generated pages in docs/.
+docs:
+	KONTIKI_DOCS=write cargo test --locked --lib generated_docs_
+
 doc:
 	cargo doc --locked --no-deps
 

@@ -1,0 +1,53 @@
+{{- $name := include "kontiki.name" . }}
+{{- $domain := include "kontiki.domain" . }}
+{{- $replicas := int .Values.replicas }}
+{{- $controllers := int .Values.controllers }}
+{{- $external := .Values.external }}
+{{- if not .Values.allowUnauthenticatedListeners }}
+{{- fail "every pod that reaches Kontiki's ports has full access; confirm with --set allowUnauthenticatedListeners=true" }}
+{{- end }}
+{{- if gt $controllers $replicas }}
+{{- fail "replicas must be at least controllers; for a new one-node cluster set both to 1" }}
+{{- end }}
+{{- $voters := list }}
+{{- range until $controllers }}
+{{- $voters = append $voters (printf "%d@%s-%d.%s:9192" . $name . $domain) }}
+{{- end }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}
+  labels: {{- include "kontiki.labels" . | nindent 4 }}
+data:
+  {{- range $id := until $replicas }}
+  {{- $host := printf "%s-%d.%s" $name $id $domain }}
+  {{- $roles := list "broker" }}
+  {{- $listeners := list "INTERNAL://:9092" }}
+  {{- $advertised := list (printf "INTERNAL://%s:9092" $host) }}
+  {{- if lt $id $controllers }}
+  {{- $roles = append $roles "controller" }}
+  {{- $listeners = append $listeners "CONTROLLER://:9192" }}
+  {{- end }}
+  {{- if $external.enabled }}
+  {{- $listeners = append $listeners "EXTERNAL://:9094" }}
+  {{- $advertised = append $advertised (print "EXTERNAL://" (include "kontiki.externalAddress" (list $external $id))) }}
+  {{- end }}
+  {{- $own := dict
+    "node.id" $id
+    "process.roles" $roles
+    "controller.quorum.voters" $voters
+    "listeners" $listeners
+    "advertised.listeners" $advertised
+    "listener.security.protocol.map" (print "INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT,EXTERNAL:" $external.securityProtocol)
+    "controller.listener.names" "CONTROLLER"
+    "inter.broker.listener.name" "INTERNAL"
+    "admin.listener" "0.0.0.0:9292"
+    "advertised.admin.listener" (print $host ":9292")
+    "allow.unauthenticated.listeners" true
+    "data.dir" "/var/lib/kontiki/data" }}
+  {{- /* Other directories would put the data outside the persistent volume. */}}
+  {{- $reserved := concat (keys $own) (list "broker.id" "log.dir" "log.dirs" "metadata.log.dir") }}
+  {{ $name }}-{{ $id }}.properties: |
+    {{- include "kontiki.properties" (dict "prefix" "" "settings" $own "reserved" list) | trim | nindent 4 }}
+    {{- include "kontiki.properties" (dict "prefix" "" "settings" $.Values.config "reserved" $reserved) | trim | nindent 4 }}
+  {{- end }}

@@ -1,0 +1,203 @@
+"""Starts nodes with the commands, variables, files, users and probes that deploy/ renders."""
+
+import json
+import re
+import shutil
+import signal
+import subprocess
+import tempfile
+import time
+import unittest
+from pathlib import Path
+
+import yaml
+
+from sandbox import BINARY, Container, create_network, ip, run
+
+CHART = ["deploy/helm/kontiki", "--set", "image.repository=example.test/kontiki,allowUnauthenticatedListeners=true"]
+ALL_OPTIONS = ["--values", "tests/deploy/values.yaml"]
+# The last instruction of each kind.
+IMAGE = dict(re.findall(r"^([A-Z]+) (.*)", Path("deploy/Containerfile").read_text(), re.M))
+IMAGE_USER = tuple(map(int, IMAGE["USER"].split(":")))
+ENTRYPOINT = json.loads(IMAGE["ENTRYPOINT"])
+HEALTHCHECK = json.loads(IMAGE["HEALTHCHECK"].split("CMD")[1])
+
+
+def eventually(nodes, check):
+    deadline = time.monotonic() + 90
+    while True:
+        try:
+            return check()
+        except AssertionError as error:
+            if time.monotonic() > deadline or any(node.process.poll() is not None for node in nodes):
+                logs = "".join(f"\n--- {node.name}\n{node.path('/log').read_text()[-3000:]}" for node in nodes)
+                raise AssertionError(f"{error}{logs}") from None
+            time.sleep(0.2)
+
+
+def healthcheck(node):
+    run("ip", "netns", "exec", node.namespace, *HEALTHCHECK)
+
+
+def http_get(url):
+    return run("curl", "-fsS", "--noproxy", "*", url)
+
+
+class Lint(unittest.TestCase):
+    def test_versions_agree(self):
+        manifest = dict(re.findall(r'^([a-z-]*version) = "(.*)"', Path("Cargo.toml").read_text(), re.M))
+        self.assertEqual(yaml.safe_load(run("helm", "show", "chart", CHART[0]))["appVersion"], manifest["version"])
+        self.assertIn(f"rust:{manifest['rust-version']}-", Path("deploy/Containerfile").read_text())
+
+    def test_unit(self):
+        with tempfile.TemporaryDirectory() as directory:
+            unit = Path(directory, "kontiki.service")
+            unit.write_text(Path("deploy/package/kontiki.service").read_text().replace("/usr/bin/kontiki", BINARY))
+            done = subprocess.run(["systemd-analyze", "verify", "--man=no", unit], capture_output=True, text=True)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        self.assertNotIn("kontiki.service", done.stderr)
+
+    @unittest.skipUnless(shutil.which("dockerfile-utils"), "dockerfile-utils is not installed")
+    def test_containerfile(self):
+        self.assertEqual(run("dockerfile-utils", "lint", "deploy/Containerfile").strip(), "")
+
+    def test_chart(self):
+        for values in ([], ALL_OPTIONS):
+            run("helm", "lint", "--strict", *CHART, *values)
+
+    @unittest.skipUnless(shutil.which("kubernetes-validate"), "kubernetes-validate is not installed")
+    def test_chart_matches_the_kubernetes_schemas(self):
+        for values in ([], ALL_OPTIONS):
+            with tempfile.NamedTemporaryFile(suffix=".yaml") as file:
+                Path(file.name).write_text(run("helm", "template", *CHART, *values))
+                run("kubernetes-validate", "--strict", file.name)
+
+    def test_chart_refuses_bad_values(self):
+        for value, message in {
+            "allowUnauthenticatedListeners=false": "full access",
+            "replicas=2": "at least controllers",
+            "replicaCount=5": "not allowed",
+            "external.enabled=true": "one HOST:PORT for each",
+            "config.log.dirs=/tmp/logs": "managed by the chart",
+            "config.node.id=1": "managed by the chart",
+        }.items():
+            with self.subTest(value), self.assertRaisesRegex(AssertionError, message):
+                run("helm", "template", *CHART, "--set", value)
+
+
+class Start(unittest.TestCase):
+    def setUp(self):
+        self.directory = tempfile.mkdtemp()
+        self.addCleanup(shutil.rmtree, self.directory)
+
+    def start(self, nodes, probe):
+        # As in DNS, a name appears only when its container starts.
+        for count, node in enumerate(nodes, 1):
+            for started in nodes[:count]:
+                started.resolve(nodes[:count])
+            node.start()
+            self.addCleanup(node.stop, signal.SIGKILL)
+            eventually([node], lambda: self.assertTrue(node.path("/log").read_text()))
+        eventually(nodes, lambda: [probe(node) for node in nodes])
+
+    def exercise(self, nodes, probe, outside=None):
+        """Writes a record, brings a killed node back under a new address, and reads from inside and outside."""
+        first, last = nodes[0], nodes[-1]
+        first.kontiki("topic", "create", "deployed", "--replication-factor", str(len(nodes)))
+        first.kontiki("produce", "deployed", "--key", "k", input="before\n")
+        first.stop(signal.SIGKILL)
+        ip(f"link delete {first.namespace}")
+        first.attach()
+        for node in nodes:
+            node.resolve(nodes)
+        first.start()
+        eventually(nodes, lambda: (probe(first), last.kontiki("cluster", "status")))
+        last.kontiki("produce", "deployed", "--key", "k", input="after\n")
+        consume = ["consume", "deployed", "--count", "2"]
+        self.assertEqual(last.kontiki(*consume), "before\nafter\n")
+        if outside:
+            self.assertEqual(run(BINARY, *consume, "--bootstrap", outside), "before\nafter\n")
+        eventually(nodes, lambda: last.kontiki("partition", "compare", "deployed"))
+        self.assertEqual(last.stop(signal.SIGTERM), 0)
+
+    def test_unit_with_the_sample_configuration(self):
+        unit = dict(re.findall(r"^(\w+)=(.*)", Path("deploy/package/kontiki.service").read_text(), re.M))
+        node = Container(
+            self.directory, "server", unit["ExecStart"].split(), (999, 999), unit["WorkingDirectory"],
+            volumes=[f"/var/lib/{unit['StateDirectory']}"], environment={},
+            files={"/etc/kontiki/server.properties": Path("deploy/package/server.properties").read_text()},
+        )
+        self.start([node], healthcheck)
+        self.exercise([node], healthcheck)
+
+    def test_compose(self):
+        project = json.loads(run("docker-compose", "-f", "deploy/compose.yaml", "config", "--format", "json"))
+        nodes = []
+        for name, service in project["services"].items():
+            node = Container(
+                self.directory, name, ENTRYPOINT + json.loads(IMAGE["CMD"]), IMAGE_USER, IMAGE["WORKDIR"],
+                volumes=[volume["target"] for volume in service["volumes"]], environment=service["environment"], files={},
+            )
+            for port in service["ports"]:
+                self.assertEqual(port["host_ip"], "127.0.0.1")
+                node.publish(int(port["published"]), port["target"])
+            nodes.append(node)
+        self.start(nodes, healthcheck)
+        http_get("http://127.0.0.1:9292/metrics")
+        self.exercise(nodes, healthcheck, outside="127.0.0.1:9092")
+
+    def install_chart(self, *values):
+        objects = list(yaml.safe_load_all(run("helm", "template", "events", *CHART, "--namespace", "data", *values)))
+        named = {(item["kind"], item["metadata"]["name"]): item for item in objects}
+        spec = named["StatefulSet", "events-kontiki"]["spec"]
+        self.assertTrue(named["Service", spec["serviceName"]]["spec"]["publishNotReadyAddresses"])
+        pod = spec["template"]["spec"]
+        (container,) = pod["containers"]
+        ports = {port["name"]: port["containerPort"] for port in container["ports"]}
+        mounts = {mount["name"]: mount["mountPath"] for mount in container["volumeMounts"]}
+        files = {
+            f"{mounts[volume['name']]}/{name}": text
+            for volume in pod["volumes"] if "configMap" in volume
+            for name, text in named["ConfigMap", volume["configMap"]["name"]]["data"].items()
+        }
+        user = pod["securityContext"]["runAsUser"], pod["securityContext"]["runAsGroup"]
+        volumes = [mounts[claim["metadata"]["name"]] for claim in spec["volumeClaimTemplates"]]
+        pods = {}
+        for name in (f"events-kontiki-{ordinal}" for ordinal in range(spec["replicas"])):
+            environment = {
+                item["name"]: item.get("value") or {"metadata.name": name}[item["valueFrom"]["fieldRef"]["fieldPath"]]
+                for item in container["env"]
+            }
+            arguments = [re.sub(r"\$\((\w+)\)", lambda found: environment[found[1]], word) for word in container["args"]]
+            host = f"{name}.{spec['serviceName']}.data.svc.cluster.local"
+            pods[name] = Container(
+                self.directory, host, ENTRYPOINT + arguments, user, IMAGE["WORKDIR"], volumes, environment, files
+            )
+        for service in (item["spec"] for item in objects if item.get("spec", {}).get("type") == "NodePort"):
+            (port,) = service["ports"]
+            pods[service["selector"]["statefulset.kubernetes.io/pod-name"]].publish(port["nodePort"], ports[port["targetPort"]])
+
+        def probe(node):
+            for kind in ("startupProbe", "livenessProbe", "readinessProbe"):
+                request = container[kind]["httpGet"]
+                http_get(f"http://{node.address}:{ports[request['port']]}{request['path']}")
+
+        nodes = list(pods.values())
+        self.start(nodes, probe)
+        return nodes, probe
+
+    def test_helm_defaults(self):
+        self.exercise(*self.install_chart())
+
+    def test_helm_with_a_fourth_broker_extra_settings_and_an_external_listener(self):
+        nodes, probe = self.install_chart(*ALL_OPTIONS)
+        self.exercise(nodes, probe, outside="127.0.0.1:30090")
+        topic = json.loads(http_get(f"http://{nodes[0].address}:9292/v1/topics/deployed"))
+        self.assertEqual(len(topic["partitions"]), 4)
+        for value in ("172800000", "33554432"):
+            self.assertIn(value, json.dumps(topic["configs"]))
+
+
+if __name__ == "__main__":
+    create_network()
+    unittest.main()
