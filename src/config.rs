@@ -1,12 +1,25 @@
 //! What an operator can set for one process.
 //!
-//! Keys are Kafka's where Kafka has them. One table, [`KEYS`], holds every key with its default and its meaning; it
-//! feeds loading, validation, help and `DescribeConfigs`. Sources, strongest first: `--set key=value` and flags, the
-//! properties file, the table. Loading reports all problems at once, and names the nearest known key for an unknown one.
+//! Keys are Kafka's where Kafka has them. [`KEYS`] holds the keys that a process reads, with defaults and meanings;
+//! `types::settings` classifies the rest of Kafka's. Sources, strongest first: `--set key=value` and flags, environment
+//! variables (only for `kontiki server`), the properties file, the defaults. Loading reports all problems at once, and
+//! names the nearest known key for an unknown one.
 
+mod classify;
+mod directories;
 mod environment;
 mod keys;
+mod properties;
+mod providers;
+mod ranges;
+mod review;
 mod sizing;
+mod sources;
+mod texts;
+mod variables;
+
+#[cfg(test)]
+mod review_test;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,18 +33,22 @@ use crate::broker::{InternalTopicConfig, InternalTopicsConfig};
 use crate::coordinator::group::consumer::{Assignor, ConsumerSettings};
 use crate::coordinator::group::{GroupConfig, MigrationPolicy};
 use crate::coordinator::transaction::TransactionConfig;
-use crate::metadata::config::{Durability, cluster_def, in_milliseconds, list_items};
+use crate::metadata::config::{Durability, list_items};
 use crate::storage::CompactionConfig;
-use crate::types::{HostPort, NodeId, nearest};
+use crate::types::{HostPort, NodeId};
 
 use self::keys::*;
+use self::ranges::INT_MAX;
 
 pub use self::keys::{KEYS, Key};
+pub(crate) use self::review::{Review, Status};
+pub(crate) use self::sources::{Sources, read_properties};
 
 /// The settings of one process, complete and valid.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct Config {
     pub node_id: NodeId,
+    /// The parent of the metadata directory: `metadata.log.dir`, else `data.dir`, else one of `log.dirs`.
     pub data_dir: PathBuf,
     pub log_dirs: Vec<PathBuf>,
     pub accepts_lost_dirs: bool,
@@ -72,7 +89,7 @@ pub struct Config {
     pub fetch_bytes_max: usize,
     pub fetch_sessions_max: usize,
     pub controlled_shutdown_timeout: Duration,
-    /// Every key with its value as text, for display.
+    /// Every key with its value as text. Passwords are included; `Debug` leaves them out.
     pub texts: BTreeMap<String, String>,
 }
 
@@ -109,21 +126,15 @@ const WAN: [(&str, &str); 5] = [
 impl Config {
     /// Reads the properties file, if any, lets `overrides` win, and checks everything.
     pub fn load(file: Option<&Path>, overrides: &[(String, String)]) -> Result<Self, Problems> {
-        let mut set = BTreeMap::new();
-        if let Some(path) = file {
-            let text = std::fs::read_to_string(path).map_err(|error| {
-                Problems(vec![format!("cannot read {}: {error}", path.display())])
-            })?;
-            set.extend(parse_properties(&text)?);
-        }
-        set.extend(overrides.iter().cloned());
-        Self::from_set(set)
+        Review::of(Sources { file, overrides, variables: &[] }).1
     }
 
-    fn from_set(mut set: BTreeMap<String, String>) -> Result<Self, Problems> {
+    /// `explicit` holds accepted keys with canonical values.
+    fn from_set(explicit: BTreeMap<String, String>) -> Result<Self, Problems> {
+        let mut set = explicit.clone();
         let profile = set.get(PROFILE).map_or("lan", String::as_str);
         if !["lan", "wan"].contains(&profile) {
-            return Err(Problems(vec![format!("{PROFILE}={profile}: lan or wan")]));
+            return Err(Problems(vec![format!("{PROFILE}={profile}: expected lan or wan")]));
         }
         if profile == "wan" {
             for (key, value) in WAN {
@@ -135,12 +146,15 @@ impl Config {
         {
             set.insert(PEER_LISTENER.to_owned(), address);
         }
+        if !explicit.contains_key(SESSION_TIMEOUT) {
+            ranges::fit_session_to_heartbeat(&mut set);
+        }
         sizing::fill_defaults(&mut set, environment::Environment::detect());
         let own = set.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
-        let unknown = set.keys().filter(|key| !KEYS.iter().any(|known| known.name == **key));
-        let mut reader =
-            Reader { problems: unknown.map(|key| unknown_key(key)).collect(), set: own };
-        let config = reader.config();
+        let mut reader = Reader { set: own, problems: Vec::new() };
+        let mut config = reader.config();
+        config.record_explicit(explicit);
+        reader.check_texts();
         // Only validated here; see `Config::sizing`.
         reader.sizing();
         if reader.problems.is_empty() { Ok(config) } else { Err(Problems(reader.problems)) }
@@ -154,39 +168,6 @@ fn own_voter(set: &BTreeMap<String, String>) -> Option<String> {
     voters.find(|(id, _)| id == own).map(|(_, address)| address.to_owned())
 }
 
-fn unknown_key(key: &str) -> String {
-    if cluster_def(key).is_some() {
-        return format!("{key} belongs to the whole cluster: set it there, with an admin client");
-    }
-    if let Some(name) = in_milliseconds(key) {
-        return format!(
-            "{key} belongs to the whole cluster: set {name} there, with an admin client"
-        );
-    }
-    match nearest(key, KEYS.iter().map(|known| known.name)) {
-        Some(nearest) => format!("unknown key {key}; did you mean {nearest}?"),
-        None => format!("unknown key {key}; `kontiki server --help` lists the keys"),
-    }
-}
-
-/// `key=value` lines; `#` and `!` start comments, as in Java properties files.
-fn parse_properties(text: &str) -> Result<Vec<(String, String)>, Problems> {
-    let (mut set, mut problems) = (Vec::new(), Vec::new());
-    // As in Java, a lone carriage return ends a line too.
-    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
-    for (number, line) in text.lines().enumerate() {
-        let line = line.trim();
-        if line.is_empty() || line.starts_with(['#', '!']) {
-            continue;
-        }
-        match line.split_once('=') {
-            Some((key, value)) => set.push((key.trim().to_owned(), value.trim().to_owned())),
-            None => problems.push(format!("line {}: {line:?} is not key=value", number + 1)),
-        }
-    }
-    if problems.is_empty() { Ok(set) } else { Err(Problems(problems)) }
-}
-
 /// Takes values out of what was set, and collects what is wrong with them.
 struct Reader<'a> {
     set: BTreeMap<&'a str, &'a str>,
@@ -195,22 +176,22 @@ struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     fn config(&mut self) -> Config {
-        let data_dir = PathBuf::from(self.text(DATA_DIR));
         let node_id = NodeId(self.number(NODE_ID, 0..=i64::from(i32::MAX)));
         let peer = self.listener(PEER_LISTENER, ADVERTISED_PEER_LISTENER);
         let mut voters = self.voters();
         if voters.is_empty() {
             voters.push((node_id, peer.advertised.clone()));
         }
-        let log_dirs: Vec<PathBuf> = list_items(self.text(LOG_DIRS)).map(Into::into).collect();
+        let (data_dir, log_dirs) = self.directories(node_id);
         let durability = self.text(DURABILITY);
         if !["fsync", "page-cache"].contains(&durability) {
-            self.problems.push(format!("{DURABILITY}={durability}: fsync or page-cache"));
+            self.problems.push(format!("{DURABILITY}={durability}: expected fsync or page-cache"));
         }
         let selector = self.text(REPLICA_SELECTOR);
         if !["", LEADER_SELECTOR, RACK_SELECTOR].contains(&selector) {
-            let problem =
-                format!("{REPLICA_SELECTOR}={selector}: {RACK_SELECTOR} or {LEADER_SELECTOR}");
+            let problem = format!(
+                "{REPLICA_SELECTOR}={selector}: expected {RACK_SELECTOR} or {LEADER_SELECTOR}"
+            );
             self.problems.push(problem);
         }
         let heartbeat_interval = self.duration(HEARTBEAT_INTERVAL);
@@ -232,10 +213,10 @@ impl<'a> Reader<'a> {
         }
         let imbalance_interval = 1..=i64::from(i32::MAX);
         let imbalance_interval =
-            Duration::from_secs(self.number(IMBALANCE_INTERVAL, imbalance_interval));
+            Duration::from_secs(self.clamped(IMBALANCE_INTERVAL, 1, imbalance_interval));
         Config {
             node_id,
-            log_dirs: if log_dirs.is_empty() { vec![data_dir.join("logs")] } else { log_dirs },
+            log_dirs,
             accepts_lost_dirs: self.parsed(ACCEPT_LOST_DIRS, false),
             log_dirs_min_free: Some(self.text(LOG_DIRS_MIN_FREE))
                 .filter(|text| !text.is_empty())
@@ -264,12 +245,12 @@ impl<'a> Reader<'a> {
             producer_expiration_ms: self.number(PRODUCER_EXPIRATION, 1..=i64::MAX),
             compaction: CompactionConfig {
                 enabled: self.parsed(CLEANER, true),
-                memory_max: self.number(CLEANER_MEMORY, 16 << 20..=i64::from(u32::MAX)),
-                bytes_per_second_max: self.number(CLEANER_RATE, 1024..=i64::MAX),
+                memory_max: self.clamped(CLEANER_MEMORY, 1, 16 << 20..=i64::from(u32::MAX)),
+                bytes_per_second_max: self.cleaner_rate(),
             },
             groups: Arc::new(self.groups()),
             transactions: Arc::new(TransactionConfig {
-                timeout_ms_max: self.number(TRANSACTION_TIMEOUT, 1..=i64::from(i32::MAX - 1)),
+                timeout_ms_max: self.clamped(TRANSACTION_TIMEOUT, 1, 1..=i64::from(i32::MAX - 1)),
                 id_expiration_ms: self.number(TRANSACTIONAL_ID_EXPIRATION, 1..=i64::MAX),
             }),
             internal_topics: InternalTopicsConfig {
@@ -287,11 +268,11 @@ impl<'a> Reader<'a> {
             balance: self.parsed(REBALANCE, true).then_some(imbalance_interval),
             replica_lag_time_max: self.duration(REPLICA_LAG_TIME),
             request_size_max: self.number(REQUEST_SIZE, 1024..=i64::from(i32::MAX)),
-            requests_size_max: self.number(REQUESTS_SIZE, 1 << 20..=i64::from(u32::MAX)),
-            connections_max: self.number(CONNECTIONS, 1..=1_000_000),
-            connection_idle_max: self.duration(CONNECTIONS_IDLE),
+            requests_size_max: self.requests_size_max(),
+            connections_max: self.clamped(CONNECTIONS, 1, 1..=1_000_000),
+            connection_idle_max: self.connection_idle_max(),
             fetch_bytes_max: self.number(FETCH_BYTES, 1024..=i64::from(i32::MAX)),
-            fetch_sessions_max: self.number(FETCH_SESSIONS, 0..=1_000_000),
+            fetch_sessions_max: self.clamped(FETCH_SESSIONS, 0, 0..=1_000_000),
             controlled_shutdown_timeout: self.duration(CONTROLLED_SHUTDOWN_TIMEOUT),
             texts: KEYS
                 .iter()
@@ -301,9 +282,8 @@ impl<'a> Reader<'a> {
     }
 
     fn groups(&mut self) -> GroupConfig {
-        const INT_MAX: i64 = i32::MAX as i64;
         let (session_timeout_min_ms, session_timeout_max_ms) =
-            (self.number(SESSION_MIN, 1..=INT_MAX), self.number(SESSION_MAX, 1..=INT_MAX));
+            (self.number(SESSION_MIN, 0..=INT_MAX), self.number(SESSION_MAX, 1..=INT_MAX));
         if session_timeout_min_ms > session_timeout_max_ms {
             self.problems.push(format!("{SESSION_MIN} must not be more than {SESSION_MAX}"));
         }
@@ -334,7 +314,7 @@ impl<'a> Reader<'a> {
         let names = self.text(CONSUMER_ASSIGNORS);
         let known: Result<Vec<_>, ()> = list_items(names).map(str::parse).collect();
         known.ok().filter(|known| !known.is_empty()).unwrap_or_else(|| {
-            let message = format!("{CONSUMER_ASSIGNORS}={names}: there are uniform and range");
+            let message = format!("{CONSUMER_ASSIGNORS}={names}: expected uniform, range or both");
             self.problems.push(message);
             Vec::new()
         })
@@ -388,7 +368,7 @@ impl<'a> Reader<'a> {
     }
 
     fn duration(&mut self, name: &str) -> Duration {
-        Duration::from_millis(self.number(name, 1..=i64::from(i32::MAX)))
+        Duration::from_millis(self.clamped(name, 1, 1..=INT_MAX))
     }
 
     fn listener(&mut self, bind: &str, advertised: &str) -> Listener {
@@ -509,12 +489,5 @@ mod tests {
         ] {
             assert!(all.contains(part), "{part:?} is missing in:\n{all}");
         }
-    }
-
-    #[test]
-    fn properties_are_java_like() {
-        let set = parse_properties("# comment\n\n a = b=c \n").expect("valid");
-        assert_eq!(set, vec![("a".to_owned(), "b=c".to_owned())]);
-        assert!(parse_properties("nonsense").is_err());
     }
 }

@@ -12,6 +12,7 @@ use super::connect::Connect;
 use super::error::Failure;
 use super::output::{nodes, table};
 use crate::quorum::clone::{ClonePlan, NewPeers};
+use crate::storage::origin::default_log_dir;
 use crate::types::{HostPort, NodeId, random};
 
 const HELP: &str = "Examples:
@@ -24,13 +25,13 @@ omits leave the quorum. It is safe to repeat. Never run it on the original: a co
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(super) struct CloneArgs {
-    /// `data.dir` of each copied node on this machine
+    /// The directory that contains `meta`, for each copied node on this machine
     #[arg(required = true, value_name = "DIR")]
     dirs: Vec<PathBuf>,
     /// The advertised peer address of every node of the new cluster
     #[arg(long, required = true, value_name = "ID@HOST:PORT,...", value_delimiter = ',', value_parser = parse_peer)]
     peers: Vec<(NodeId, HostPort)>,
-    /// The copy's `log.dirs`; only with one DIR [default: DIR/logs]
+    /// The copy's `log.dirs`; only with one DIR [default: DIR if it is a log directory, else DIR/logs]
     #[arg(long, value_name = "DIR,...", value_delimiter = ',')]
     log_dirs: Vec<PathBuf>,
     /// Check everything and print the result without changing anything
@@ -79,7 +80,7 @@ pub(super) async fn run(connect: &Connect, args: &CloneArgs) -> Result<(), Failu
 }
 
 async fn prepare(dir: &Path, log_dirs: &[PathBuf], peers: &NewPeers) -> Result<ClonePlan, String> {
-    let default = [dir.join("logs")];
+    let default = [default_log_dir(dir)];
     if log_dirs.is_empty() && default[0].is_symlink() {
         return Err(format!(
             "{} is a symbolic link and may lead to the original; name the copy's log directory with --log-dirs",

@@ -14,11 +14,11 @@ use super::error::Failure;
 use super::log::refuse_many_nodes;
 use super::output::{Output, Progress, count, table};
 use crate::broker::previous_life::kept_page_cache;
-use crate::quorum::check;
-use crate::storage::Owner;
+use crate::quorum::{check, peek};
 use crate::storage::inspect::{Fault, Finding, Verified, is_partition, read};
 use crate::storage::repair::{self, Repair, leftovers, repair_of};
 use crate::storage::survey::{self, Restore, Survey};
+use crate::storage::{Owner, origin};
 use crate::telemetry;
 use crate::types::random;
 
@@ -28,7 +28,7 @@ use crate::types::random;
     after_help = "Examples:\n  kontiki fsck kontiki-data/node-1\n  kontiki fsck /var/kontiki --log-dir /disk1/logs --log-dir /disk2/logs --repair --dry-run\n\nExit codes: 0 clean or fully repaired, 10 problems remain, 1 the node is running.\n--repair rebuilds indexes and checkpoints, truncates a torn write beyond the recovery point, and removes leftover\ntemporary files. It never removes a readable record."
 )]
 pub(super) struct FsckArgs {
-    /// `data.dir` of the node
+    /// The directory that contains the node's `meta`: `data.dir`, `metadata.log.dir` or one of `log.dirs`
     #[arg(value_name = "DIR")]
     dir: PathBuf,
     /// A directory of the node's `log.dirs`; may be repeated [default: DIR/logs]
@@ -49,7 +49,7 @@ impl FsckArgs {
     /// Those that were named are there.
     fn log_dirs(&self) -> Result<Vec<PathBuf>, Failure> {
         if self.log_dirs.is_empty() {
-            return Ok(vec![self.dir.join("logs")]);
+            return Ok(vec![origin::default_log_dir(&self.dir)]);
         }
         match self.log_dirs.iter().find(|dir| !dir.is_dir()) {
             Some(missing) => {
@@ -69,6 +69,11 @@ pub(super) fn run(args: &FsckArgs) -> Result<(), Failure> {
     refuse_many_nodes(&args.dir)?;
     let log_dirs = args.log_dirs()?;
     let meta = args.dir.join("meta");
+    let ours = peek::identity(&meta)
+        .and_then(|(node_id, cluster_id)| Some(Owner { node_id, cluster_id: cluster_id? }));
+    for dir in log_dirs.iter().filter(|_| args.repair) {
+        origin::refuse_kafka(dir, ours).map_err(Failure::refused)?;
+    }
     let refused = |error: String| Failure::refused(format!("{error}; nothing was changed"));
     // Held until the end.
     let _lock = check::lock(&meta).map_err(|error| refused(error.to_string()))?;

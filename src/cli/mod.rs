@@ -10,6 +10,7 @@ mod chaos;
 mod check;
 mod clone;
 mod cluster;
+mod config_check;
 mod configs;
 mod connect;
 mod consume;
@@ -59,6 +60,7 @@ struct Cli {
 #[derive(Debug, Subcommand)]
 enum Command {
     Server(server::ServerArgs),
+    Config(config_check::ConfigArgs),
     Dev(dev::DevArgs),
     Topic(topic::TopicArgs),
     Produce(produce::ProduceArgs),
@@ -83,6 +85,7 @@ pub fn run() -> ExitCode {
     let cli = Cli::parse();
     let done = match cli.command {
         Command::Server(args) => server::run(args),
+        Command::Config(args) => config_check::run(&args),
         Command::Dev(args) => dev::run(args),
         Command::Topic(args) => block_on(topic::run(args)),
         Command::Produce(args) => block_on(produce::run(args)),

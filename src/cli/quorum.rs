@@ -39,7 +39,7 @@ enum QuorumCommand {
         after_help = "Examples:\n  kontiki quorum recover kontiki-data/node-1 --dry-run\n  kontiki quorum recover kontiki-data/node-1\n\nRISK. Use it only when a majority of the voters will never come back. What they had agreed on and this node had not heard\nof is lost: topics, configs, and who had which records; so acknowledged records may be lost too. Compare --dry-run on all\nsurvivors first, and recover the one whose last entry is the largest (term before index), and no other. A lost voter that\nis started again with its old disk makes a second cluster of the same name: empty its data directory first; it then joins\nas a new one. Survivors follow by themselves as learners; `kontiki quorum add` makes them voters again."
     )]
     Recover {
-        /// `data.dir` of the node
+        /// The directory that contains the node's `meta`: `data.dir`, `metadata.log.dir` or one of `log.dirs`
         dir: PathBuf,
         /// Only say what is there and what would be done
         #[arg(long)]

@@ -18,7 +18,7 @@ active controller: reset one node at a time, and never the only voter. To undo i
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(super) struct ResetArgs {
-    /// `data.dir` of the node
+    /// The directory that contains the node's `meta`: `data.dir`, `metadata.log.dir` or one of `log.dirs`
     dir: PathBuf,
     /// Only check that the directory can be reset
     #[arg(long)]

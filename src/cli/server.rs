@@ -8,10 +8,11 @@ use clap::Args;
 use super::configs::parse_pair;
 use super::error::Failure;
 use super::lifeline;
-use crate::config::{Config, KEYS};
+use crate::config::{Config, KEYS, Problems, Review, Sources};
 use crate::{node, telemetry};
 
-const EXAMPLE: &str = "Example:
+const EXAMPLE: &str = "Examples:
+  kontiki server /etc/kafka/server.properties --override log.dirs=/var/lib/kontiki
   kontiki server --node-id 1 --peers 1@10.0.0.1:9192,2@10.0.0.2:9192,3@10.0.0.3:9192 \\
     --listen 10.0.0.1:9092 --data /var/lib/kontiki --set allow.unauthenticated.listeners=true";
 
@@ -19,16 +20,32 @@ const EXAMPLE: &str = "Example:
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLE, after_long_help = long_help())]
 pub(super) struct ServerArgs {
-    /// A properties file; flags win over it
+    #[command(flatten)]
+    settings: SettingsArgs,
+    /// Stop when standard input is closed
+    #[arg(long, hide = true)]
+    exit_with_parent: bool,
+}
+
+// Shared with `kontiki config check`.
+#[derive(Debug, Args)]
+pub(super) struct SettingsArgs {
+    /// A Java properties file, such as Kafka's server.properties
+    #[arg(value_name = "FILE", conflicts_with = "config")]
+    file: Option<PathBuf>,
+    /// The same as FILE
     #[arg(long, short, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// A config; may be repeated, wins over everything else
-    #[arg(long, value_name = "KEY=VALUE", value_parser = parse_pair)]
+    /// A setting that overrides all other sources; may be repeated
+    #[arg(long, visible_alias = "override", value_name = "KEY=VALUE", value_parser = parse_pair)]
     set: Vec<(String, String)>,
+    /// Do not read settings from KONTIKI_* and KAFKA_* variables
+    #[arg(long)]
+    no_env: bool,
     /// node.id
     #[arg(long, value_name = "ID")]
     node_id: Option<String>,
-    /// controller.quorum.voters: where the initial voters listen for each other; this node too, if it is one
+    /// controller.quorum.voters: the peer addresses of all initial voters
     #[arg(long, value_name = "ID@HOST:PORT,...")]
     peers: Option<String>,
     /// data.dir
@@ -37,19 +54,41 @@ pub(super) struct ServerArgs {
     /// listeners: where clients connect
     #[arg(long, value_name = "HOST:PORT")]
     listen: Option<String>,
-    /// peer.listener: where other nodes connect [default: as --peers says]
+    /// peer.listener: where other nodes connect [default: this node's address in --peers]
     #[arg(long, value_name = "HOST:PORT")]
     peer_listen: Option<String>,
-    /// admin.listener: where browsers connect
+    /// admin.listener: address of the admin HTTP API, health checks and metrics
     #[arg(long, value_name = "HOST:PORT")]
     admin_listen: Option<String>,
-    /// Stop when standard input ends: whoever started this holds the other end
-    #[arg(long, hide = true)]
-    exit_with_parent: bool,
+}
+
+impl SettingsArgs {
+    pub(super) fn review(&self) -> Result<(Review, Result<Config, Problems>), Failure> {
+        let variables = if self.no_env { Vec::new() } else { variables()? };
+        let file = self.file.as_deref().or(self.config.as_deref());
+        Ok(Review::of(Sources { file, variables: &variables, overrides: &overrides(self) }))
+    }
+}
+
+fn variables() -> Result<Vec<(String, String)>, Failure> {
+    let mut variables = Vec::new();
+    for (name, value) in std::env::vars_os() {
+        let name = name.to_string_lossy().into_owned();
+        if let Ok(value) = value.into_string() {
+            variables.push((name, value));
+        } else if name.starts_with("KAFKA_") || name.starts_with("KONTIKI_") {
+            return Err(Failure::usage(format!("the value of {name} is not valid UTF-8")));
+        }
+    }
+    Ok(variables)
 }
 
 fn long_help() -> String {
-    let mut help = format!("{EXAMPLE}\n\nKeys of --set and --config:\n");
+    let mut help = format!(
+        "{EXAMPLE}\n\nFlags override variables (KONTIKI_NODE_ID, KAFKA_NODE_ID), which override the file.\n\
+         `kontiki config check FILE` explains a file; docs/settings.md covers every Kafka setting.\n\n\
+         Keys of --set and --config:\n"
+    );
     for key in KEYS {
         let default = if key.default.is_empty() { "" } else { " = " };
         let (name, value) = (key.name, key.default);
@@ -65,16 +104,17 @@ pub(super) fn run(args: ServerArgs) -> Result<(), Failure> {
     if args.exit_with_parent {
         lifeline::hold();
     }
-    let config = Config::load(args.config.as_deref(), &overrides(&args))
-        .map_err(|problems| Failure::usage(problems.to_string()))?;
+    let (review, config) = args.settings.review()?;
     telemetry::init_logging();
+    review.log();
+    let config = config.map_err(|problems| Failure::usage(problems.to_string()))?;
     #[cfg(not(feature = "simulation"))]
     crate::quorum::allow_restart();
     runner.run(config).map_err(refused)
 }
 
 /// Flags as configs, the weakest first.
-fn overrides(args: &ServerArgs) -> Vec<(String, String)> {
+fn overrides(args: &SettingsArgs) -> Vec<(String, String)> {
     let flags = [
         ("node.id", &args.node_id),
         ("controller.quorum.voters", &args.peers),
@@ -96,7 +136,7 @@ mod tests {
     #[derive(Debug, Parser)]
     struct Command {
         #[command(flatten)]
-        args: ServerArgs,
+        args: SettingsArgs,
     }
 
     fn load(flags: &str) -> Config {

@@ -41,10 +41,16 @@ pub(super) fn fill_defaults(set: &mut BTreeMap<String, String>, environment: Env
     let memory = stated.unwrap_or(environment.memory_bytes).max(MEMORY_MIN);
     // Data threads do file I/O inline, so a second one helps even on a single CPU.
     let threads = environment.cpus.min(memory / (32 * MIB)).clamp(2, 1024);
-    let derived = BY_MEMORY.map(|(key, bytes, min, max)| (key, (memory / bytes).clamp(min, max)));
+    let derived = BY_MEMORY.map(|(key, ..)| (key, derived(key, memory)));
     for (key, value) in derived.into_iter().chain([(MEMORY, memory), (DATA_THREADS, threads)]) {
         set.entry(key.to_owned()).or_insert_with(|| value.to_string());
     }
+}
+
+/// The default of a setting on a node with this much memory; 0 if it does not depend on memory.
+pub(super) fn derived(name: &str, memory: u64) -> u64 {
+    let row = BY_MEMORY.into_iter().find(|(key, ..)| *key == name);
+    row.map_or(0, |(_, bytes, min, max)| (memory / bytes).clamp(min, max))
 }
 
 impl Reader<'_> {

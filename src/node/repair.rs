@@ -16,6 +16,9 @@ impl Node {
         config: Config,
         cancelled: impl Future,
     ) -> Result<Option<Self>, Error> {
+        if let Some(warning) = config.check_directories().map_err(std::io::Error::other)? {
+            tracing::warn!("{warning}");
+        }
         let mut cancelled = pin!(cancelled);
         let damage = match Self::start_once(config.clone(), &mut cancelled) {
             Err(Error::Quorum(quorum::Error::Directory(error))) if is_repairable(&error) => error,

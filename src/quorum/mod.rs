@@ -40,6 +40,7 @@ mod marker;
 mod member_names;
 mod members;
 mod network;
+pub(crate) mod peek;
 mod propose;
 #[doc(hidden)]
 pub mod raft;

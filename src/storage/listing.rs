@@ -13,6 +13,7 @@ use super::fs::{self, Durable};
 use super::log::PARTITION_METADATA;
 use super::log_dir::{LogDir, partition_dir};
 use super::manifest::LogEntry;
+use super::origin::META;
 use super::ownership::{self, Contents, find_topic_id, parse_put_away};
 use super::segment::{file_name, first_batch};
 use super::start::Opener;
@@ -62,7 +63,7 @@ impl Lister<'_> {
                 listing.futures.push(path);
             } else if parse_put_away(file_name, "stray").is_some() {
                 strays.push(path);
-            } else {
+            } else if file_name != META {
                 self.leave(&path, file_name.ends_with("-delete"));
             }
         }

@@ -31,6 +31,7 @@ mod log_dir;
 mod manifest;
 mod mover;
 pub(crate) mod open_files;
+pub(crate) mod origin;
 mod ownership;
 mod placement;
 mod producers;

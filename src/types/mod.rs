@@ -13,6 +13,7 @@ pub(crate) mod probes;
 pub(crate) mod quota;
 pub mod random;
 mod resource;
+pub(crate) mod settings;
 #[cfg(feature = "simulation")]
 pub mod simulation;
 pub mod tasks;

@@ -77,7 +77,7 @@ impl<'a> NodeClone<'a> {
             format!("admin.listener={}", self.address(ADMIN)),
         ];
         let mut command = Command::new(std::env::current_exe().map_err(cannot)?);
-        command.args(["server", "--exit-with-parent"]);
+        command.args(["server", "--exit-with-parent", "--no-env"]);
         for set in self.args.set.iter().map(|(key, value)| format!("{key}={value}")).chain(own) {
             command.arg("--set").arg(set);
         }

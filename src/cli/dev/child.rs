@@ -58,7 +58,7 @@ impl Child {
     pub(super) fn start(&mut self, program: &Path, layout: &Layout) -> io::Result<()> {
         let log = OpenOptions::new().create(true).append(true).open(layout.log_file(self.id))?;
         let mut command = process::Command::new(program);
-        command.args(["server", "--exit-with-parent"]);
+        command.args(["server", "--exit-with-parent", "--no-env"]);
         for (key, value) in layout.configs(self.id) {
             command.arg("--set").arg(format!("{key}={value}"));
         }

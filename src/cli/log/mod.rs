@@ -15,6 +15,7 @@ use super::block_on;
 use super::connect::Connect;
 use super::error::Failure;
 use crate::storage::inspect::is_partition;
+use crate::storage::origin::default_log_dir;
 
 /// Inspect, verify and import partition files
 #[derive(Debug, Args)]
@@ -93,12 +94,13 @@ fn partitions(path: &Path) -> Result<Vec<PathBuf>, Failure> {
     let path = path.canonicalize().map_err(unreadable)?;
     refuse_many_nodes(&path)?;
     // `node-1` looks like a partition of the topic `node`.
-    if path.join("meta").is_dir() {
+    let is_home = path.join("meta").is_dir();
+    if is_home && default_log_dir(&path) != path {
         let problem = "is the data directory of a node: name its log directory, by default";
         let logs = path.join("logs");
         return Err(Failure::refused(format!("{} {problem} {}", path.display(), logs.display())));
     }
-    if is_partition(&path) {
+    if !is_home && is_partition(&path) {
         return Ok(vec![path]);
     }
     let entries = path.read_dir().map_err(unreadable)?;

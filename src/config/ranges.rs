@@ -1,0 +1,59 @@
+//! Values that are valid in Kafka and lie outside the range that Kontiki works with, such as "no limit".
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use super::keys::*;
+use super::{Reader, sizing};
+
+pub(super) const INT_MAX: i64 = i32::MAX as i64;
+
+impl Reader<'_> {
+    /// Any number from `lowest`, moved to the nearest end of `usable`.
+    pub(super) fn clamped<T: TryFrom<i64> + Default>(
+        &mut self,
+        name: &str,
+        lowest: i64,
+        usable: RangeInclusive<i64>,
+    ) -> T {
+        let number: i64 = self.number(name, lowest..=i64::MAX);
+        T::try_from(number.clamp(*usable.start(), *usable.end())).unwrap_or_default()
+    }
+
+    pub(super) fn connection_idle_max(&mut self) -> Duration {
+        if self.text(CONNECTIONS_IDLE).parse::<i64>().is_ok_and(i64::is_negative) {
+            return Duration::from_millis(INT_MAX.unsigned_abs());
+        }
+        self.duration(CONNECTIONS_IDLE)
+    }
+
+    /// At -1 Kafka still bounds its queue, by a count of requests. Kontiki keeps its default budget.
+    pub(super) fn requests_size_max(&mut self) -> usize {
+        if self.text(REQUESTS_SIZE).parse::<i64>().is_ok_and(|bytes| bytes <= 0) {
+            let memory = self.text(MEMORY).parse().unwrap_or(0);
+            return usize::try_from(sizing::derived(REQUESTS_SIZE, memory)).unwrap_or(usize::MAX);
+        }
+        self.clamped(REQUESTS_SIZE, 1, 1 << 20..=i64::from(u32::MAX))
+    }
+
+    #[expect(clippy::cast_possible_truncation, reason = "the cast saturates, which means no limit")]
+    pub(super) fn cleaner_rate(&mut self) -> u64 {
+        let rate = self.parsed(CLEANER_RATE, f64::MAX) as i64;
+        if rate < 1 {
+            let text = self.text(CLEANER_RATE);
+            self.problems.push(format!("{CLEANER_RATE}={text}: must be at least 1"));
+        }
+        rate.max(1024).unsigned_abs()
+    }
+}
+
+/// Lengthens a default session that is too short for the heartbeat interval, by the ratio of Kafka's defaults.
+pub(super) fn fit_session_to_heartbeat(set: &mut BTreeMap<String, String>) {
+    let texts = set.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
+    let mut reader = Reader { set: texts, problems: Vec::new() };
+    let heartbeat = reader.duration(HEARTBEAT_INTERVAL);
+    if reader.duration(SESSION_TIMEOUT) < 2 * heartbeat {
+        set.insert(SESSION_TIMEOUT.to_owned(), (heartbeat * 9 / 2).as_millis().to_string());
+    }
+}

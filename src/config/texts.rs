@@ -1,0 +1,72 @@
+//! Settings that have no field in [`Config`]. They are kept in `texts` and read from there when needed.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use super::keys::{DELETE_TOPICS, KEYS, PARTITIONS_PER_RESPONSE};
+use super::ranges::INT_MAX;
+use super::{Config, Problems, Reader};
+use crate::types::settings::{self, EXPLICIT, is_secret};
+
+impl Reader<'_> {
+    /// Validates the settings that other modules read from `texts`.
+    pub(super) fn check_texts(&mut self) {
+        const TRANSACTIONS_MIN_ISR: &str = "transaction.state.log.min.isr";
+        self.parsed(DELETE_TOPICS, true);
+        self.number::<i32>(PARTITIONS_PER_RESPONSE, 1..=INT_MAX);
+        if self.set.contains_key(TRANSACTIONS_MIN_ISR) {
+            self.number::<i32>(TRANSACTIONS_MIN_ISR, 1..=INT_MAX);
+        }
+    }
+}
+
+impl Config {
+    pub(super) fn record_explicit(&mut self, set: BTreeMap<String, String>) {
+        let keys: Vec<&str> = set.keys().map(String::as_str).collect();
+        self.texts.insert(EXPLICIT.to_owned(), keys.join(","));
+        self.texts.extend(set);
+    }
+
+    /// Whether the operator set this key, under any of its names.
+    pub(crate) fn is_set(&self, key: &str) -> bool {
+        self.texts.get(EXPLICIT).is_some_and(|keys| keys.split(',').any(|set| set == key))
+    }
+
+    /// The settings of the operator, secrets included. An old name appears beside its primary name.
+    pub(crate) fn explicit(&self) -> BTreeMap<String, String> {
+        settings::explicit(&self.texts)
+    }
+
+    /// Everything that may be shown: all of [`KEYS`] and the other keys that were set, without secrets.
+    pub(crate) fn effective(&self) -> BTreeMap<String, String> {
+        let is_shown = |key: &str| key != EXPLICIT && !is_secret(key);
+        self.texts.clone().into_iter().filter(|(key, _)| is_shown(key)).collect()
+    }
+
+    /// Fails only if a program has put invalid values into `texts` after loading.
+    pub(super) fn read<T>(&self, read: impl FnOnce(&mut Reader<'_>) -> T) -> Result<T, Problems> {
+        let is_default = |key: &str, value: &str| {
+            !self.is_set(key) && KEYS.iter().any(|own| (own.name, own.default) == (key, value))
+        };
+        let set = self.texts.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+        let set = set.filter(|(key, value)| !is_default(key, value)).collect();
+        let mut reader = Reader { set, problems: Vec::new() };
+        let value = read(&mut reader);
+        if reader.problems.is_empty() { Ok(value) } else { Err(Problems(reader.problems)) }
+    }
+
+    pub(crate) fn delete_topic_enable(&self) -> bool {
+        self.read(|reader| reader.parsed(DELETE_TOPICS, true)) == Ok(true)
+    }
+}
+
+impl fmt::Debug for Config {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Config")
+            .field("node_id", &self.node_id)
+            .field("data_dir", &self.data_dir)
+            .field("log_dirs", &self.log_dirs)
+            .field("texts", &self.effective())
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,20 @@
+//! Looks at a metadata directory without locking or changing it.
+
+use std::path::Path;
+
+use super::directory::{IDENTITY_FILE, LOG_DIRECTORY, read_identity};
+use super::set_aside;
+use crate::types::{ClusterId, NodeId};
+
+/// Whether a node has kept its metadata here, even if it is damaged or was reset since.
+pub(crate) fn was_used(path: &Path) -> bool {
+    path.join(IDENTITY_FILE).exists()
+        || path.join(LOG_DIRECTORY).join("db").exists()
+        || set_aside::exists(path)
+}
+
+/// The node, and its cluster once it has joined one. `None` if the identity file is missing or unreadable.
+pub(crate) fn identity(path: &Path) -> Option<(NodeId, Option<ClusterId>)> {
+    let stored = read_identity(path).ok()??;
+    Some((stored.node_id, stored.cluster.map(|cluster| cluster.cluster_id)))
+}
