@@ -13,8 +13,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use socket2::SockRef;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -22,7 +21,7 @@ use super::AdminApi;
 use super::handle::handle;
 use super::problem::Problem;
 use super::route::Routes;
-use crate::net::{Place, Places};
+use crate::net::{self, Acceptor, Place, Places};
 
 /// Connections at a time. One more replaces the longest idle one; if all are busy, it is told so and closed.
 pub(crate) const CONNECTIONS_MAX: usize = 256;
@@ -37,52 +36,38 @@ const HEAD_SIZE_MAX: usize = 32 * 1024;
 const HEADERS_MAX: usize = 64;
 /// How long requests may take to end at shutdown.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
-/// After an accept that failed (out of descriptors, mostly).
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Serves until `shutdown` turns true, then lets requests that run end.
 pub async fn serve(listener: TcpListener, api: AdminApi, shutdown: watch::Receiver<bool>) {
-    serve_at_most(CONNECTIONS_MAX, listener, api, shutdown).await;
+    serve_at_most(CONNECTIONS_MAX, Acceptor::new("ADMIN", listener), api, shutdown).await;
 }
 
 /// As [`serve`], with another limit of connections.
 pub(crate) async fn serve_at_most(
     connections_max: usize,
-    listener: TcpListener,
+    acceptor: Acceptor,
     api: AdminApi,
     mut shutdown: watch::Receiver<bool>,
 ) {
     let connections = Places::new(connections_max);
     let routes = Arc::new(Routes::new());
-    loop {
-        let accepted = tokio::select! {
-            accepted = listener.accept() => accepted,
-            () = stopped(&mut shutdown) => break,
-        };
-        let stream = match accepted {
-            Ok((stream, _)) => stream,
-            Err(error) => {
-                tracing::warn!(%error, "the admin port cannot accept");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-                continue;
-            }
-        };
+    while let Some(incoming) = acceptor.accept(&mut shutdown).await {
         let was_full = connections.is_full();
         match connections.admit().await {
             Some(place) => {
                 let connection = Connection { api: api.clone(), routes: routes.clone(), place };
                 let shutdown = shutdown.clone();
                 tokio::spawn(async move {
-                    if was_full && connection.stays_silent(&stream).await {
-                        return refuse(&stream, connections_max);
+                    if was_full && connection.stays_silent(&incoming).await {
+                        return incoming.refuse(too_many(connections_max).as_bytes());
                     }
-                    connection.run(stream, shutdown).await;
+                    connection.run(incoming, shutdown).await;
                 });
             }
-            None => refuse(&stream, connections_max),
+            None => incoming.refuse(too_many(connections_max).as_bytes()),
         }
     }
-    drop(listener);
+    drop(acceptor);
     let _ = timeout(SHUTDOWN_TIMEOUT, connections.emptied()).await;
 }
 
@@ -98,19 +83,25 @@ struct Connection {
 }
 
 impl Connection {
-    async fn stays_silent(&self, stream: &TcpStream) -> bool {
-        let mut first = [0];
+    async fn stays_silent(&self, incoming: &net::Incoming) -> bool {
         tokio::select! {
-            begun = timeout(CROWDED_TIMEOUT, stream.peek(&mut first)) => begun.is_err(),
+            begun = timeout(CROWDED_TIMEOUT, incoming.first_byte()) => begun.is_err(),
             () = self.place.evicted() => true,
         }
     }
 
-    async fn run(self, stream: TcpStream, mut shutdown: watch::Receiver<bool>) {
+    async fn run(self, incoming: net::Incoming, mut shutdown: watch::Receiver<bool>) {
         let Self { api, routes, place } = self;
+        let established = tokio::select! {
+            established = timeout(HEAD_TIMEOUT, incoming.establish_off_thread()) => established,
+            () = place.evicted() => return,
+            () = stopped(&mut shutdown) => return,
+        };
+        let Ok(Ok((stream, caller))) = established else { return };
         let place = Arc::new(place);
         let service = service_fn(|request: Request<Incoming>| {
-            let request = request.map(|body| TrackedBody::new(body, place.clone()));
+            let mut request = request.map(|body| TrackedBody::new(body, place.clone()));
+            request.extensions_mut().insert(caller.clone());
             let (api, routes, place) = (api.clone(), routes.clone(), place.clone());
             async move {
                 let response = timeout(REQUEST_TIMEOUT, handle(&api, &routes, request)).await;
@@ -135,7 +126,7 @@ impl Connection {
             }
         };
         if let Err(error) = ended {
-            tracing::debug!(%error, "a connection to the admin port ended");
+            tracing::debug!(%error, "admin connection ended");
         }
     }
 }
@@ -173,11 +164,6 @@ impl Body for TrackedBody {
     }
 }
 
-/// Best effort: the kernel's buffer of a new connection has room for it.
-fn refuse(stream: &TcpStream, connections_max: usize) {
-    let _ = SockRef::from(stream).send(too_many(connections_max).as_bytes());
-}
-
 /// As hyper would write it, for a connection that never gets to hyper.
 fn too_many(connections_max: usize) -> String {
     let detail = format!("{connections_max} connections are open already");
@@ -190,6 +176,6 @@ fn too_many(connections_max: usize) -> String {
 }
 
 fn too_slow() -> Response<Full<Bytes>> {
-    let detail = format!("not done after {} s", REQUEST_TIMEOUT.as_secs());
+    let detail = format!("request timed out after {} s", REQUEST_TIMEOUT.as_secs());
     Problem::new(StatusCode::REQUEST_TIMEOUT, detail).and_close().into_response()
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::controller::Refusal;
 use crate::protocol::ErrorCode;
-use crate::protocol::native::PartitionError;
+use crate::protocol::native::{PartitionError, Refused};
 use crate::types::{HostPort, InvalidHostPort};
 use crate::{codec, net, record};
 
@@ -87,6 +87,9 @@ pub(super) fn cause(error: &net::Error) -> String {
     match error {
         // The address is said by whoever shows this.
         net::Error::Connect { source, .. } => source.to_string(),
+        net::Error::Refused { refused: Refused::Purpose(_), .. } => {
+            "this is a controller listener, which serves only other nodes; use a broker's client listener".to_owned()
+        }
         other => other.to_string(),
     }
 }

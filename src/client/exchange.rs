@@ -6,8 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
 use super::Error;
@@ -15,11 +13,12 @@ use super::kafka::{framed, read_frame};
 use super::metadata::{Cluster, ClusterView};
 use super::retry::{Retry, first_answer, is_retriable};
 use crate::controller::Refusal;
+use crate::net::Stream;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     self, FindCoordinatorRequest, Request, Text, decode_response, encode_request,
 };
-use crate::protocol::native::TopicView;
+use crate::protocol::native::{Purpose, TopicView};
 use crate::types::HostPort;
 
 /// A broker that is frozen or cut off does not answer; somebody else may by then.
@@ -43,7 +42,7 @@ pub(super) enum Whom {
 #[derive(Debug)]
 pub(super) struct Exchange {
     cluster: Arc<Cluster>,
-    idle: BTreeMap<HostPort, TcpStream>,
+    idle: BTreeMap<HostPort, Stream>,
     /// Where they were last.
     coordinators: BTreeMap<Whom, HostPort>,
 }
@@ -120,7 +119,8 @@ impl Exchange {
     ) -> Result<Q::Response, Error> {
         let address = self.find(whom).await?;
         let (frame, within) = (frame(version, request)?, self.answer_max());
-        let answer = call(self.idle.remove(&address), address, frame, within).await?;
+        let answer =
+            call(self.cluster.clone(), self.idle.remove(&address), address, frame, within).await?;
         let response = self.read::<Q>(version, answer)?;
         refused_as(refused(&response), whom).map(|()| response)
     }
@@ -145,8 +145,9 @@ impl Exchange {
         let (frame, within) = (frame(FIND_VERSION, &request)?, self.answer_max());
         // Any broker knows.
         let brokers = self.cluster.view().serving()?;
-        let asks = (brokers.into_iter())
-            .map(|address| call(self.idle.remove(&address), address, frame.clone(), within));
+        let asks = (brokers.into_iter()).map(|address| {
+            call(self.cluster.clone(), self.idle.remove(&address), address, frame.clone(), within)
+        });
         let answer = first_answer(asks).await;
         let answer = answer.map_err(|mut errors| errors.pop().unwrap_or(Error::Closed))?;
         let found = self.read::<FindCoordinatorRequest>(FIND_VERSION, answer)?;
@@ -172,14 +173,15 @@ impl Exchange {
 
 struct Answer {
     address: HostPort,
-    stream: TcpStream,
+    stream: Stream,
     frame: BytesMut,
 }
 
 /// Sends one request over `idle`, or over a new connection. It comes back with the answer: what is cancelled or fails
 /// leaves no half answer to the next request.
 async fn call(
-    idle: Option<TcpStream>,
+    cluster: Arc<Cluster>,
+    idle: Option<Stream>,
     address: HostPort,
     frame: Bytes,
     within: Duration,
@@ -187,10 +189,9 @@ async fn call(
     let exchange = async {
         let mut stream = match idle {
             Some(stream) => stream,
-            None => TcpStream::connect((address.host.as_str(), address.port)).await?,
+            None => cluster.connector.connect(&address, Purpose::Client).await?,
         };
-        stream.set_nodelay(true)?;
-        stream.write_all(&frame).await?;
+        stream.send(&frame).await?;
         let response = read_frame(&mut stream).await?;
         Ok::<_, std::io::Error>((stream, response))
     };

@@ -19,7 +19,7 @@ use super::kafka::KafkaDialect;
 use super::retry::{Retry, first_answer};
 use super::{ClientConfig, Error, Protocol};
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
-use crate::net::{self, Limits, Peers};
+use crate::net::{self, Connector, Limits, Peers};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{
     BrokerView, Kind, MetadataReply, MetadataRequest, PartitionError, PartitionView, TopicView,
@@ -56,6 +56,7 @@ pub(super) struct Leader {
 #[derive(Debug)]
 pub(super) struct Cluster {
     pub(super) peers: Peers,
+    pub(super) connector: Connector,
     /// Two attempts at one change are made once. Kafka's protocol has nothing for that.
     pub(super) knows_copies: bool,
     bootstrap: Vec<HostPort>,
@@ -103,13 +104,19 @@ impl TopicView {
 
 impl Cluster {
     pub(super) fn new(config: ClientConfig) -> Self {
+        Self::over(config, Connector::of_client())
+    }
+
+    pub(super) fn over(config: ClientConfig, connector: Connector) -> Self {
         Self {
             peers: match config.protocol {
-                Protocol::Native => Peers::of_client(Limits::DEFAULT),
-                Protocol::Kafka => {
-                    Peers::in_dialect(Arc::<KafkaDialect>::default(), Limits::DEFAULT)
-                }
+                Protocol::Native => Peers::over(connector.clone(), None, Limits::DEFAULT),
+                Protocol::Kafka => Peers::in_dialect(
+                    Arc::new(KafkaDialect::new(connector.clone())),
+                    Limits::DEFAULT,
+                ),
             },
+            connector,
             knows_copies: config.protocol == Protocol::Native,
             bootstrap: config.bootstrap,
             deadline: config.deadline,

@@ -67,6 +67,7 @@ pub use crate::protocol::native::{OffsetQuery, ReadReplicaRequest, ReplicaRange}
 pub use crate::record::Compression;
 
 use self::metadata::Cluster;
+use crate::net::Connector;
 use crate::protocol::native::{ListedOffset, TopicView};
 
 /// A connection to a cluster. Cheap to clone; everything that it makes shares its connections and what it knows.
@@ -87,6 +88,11 @@ impl Client {
         let cluster = Arc::new(Cluster::new(config));
         cluster.refresh(&cluster.view()).await?;
         Ok(Self { cluster })
+    }
+
+    /// A client that connects through `connector` when it is first used.
+    pub(crate) fn over(config: ClientConfig, connector: Connector) -> Self {
+        Self { cluster: Arc::new(Cluster::over(config, connector)) }
     }
 
     /// For tests of what takes a client but does not use it.

@@ -5,22 +5,27 @@ use std::io;
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
+use super::stream::{ReadHalf, Stream, WriteHalf};
 use crate::codec;
 use crate::protocol::native::{FRAME_HEADER_SIZE, Frame, FrameHeader};
 
 /// Takes a connected socket apart into its two directions.
 pub fn split(stream: TcpStream, frame_size_max: usize) -> (FrameReader, FrameWriter) {
-    let (read, write) = stream.into_split();
-    (FrameReader::new(read, frame_size_max), FrameWriter { socket: write })
+    Stream::from(stream).into_frames(frame_size_max)
+}
+
+impl Stream {
+    pub(crate) fn into_frames(self, frame_size_max: usize) -> (FrameReader, FrameWriter) {
+        let (read, write) = self.into_split();
+        (FrameReader::new(read, frame_size_max), FrameWriter { socket: write })
+    }
 }
 
 /// Hands a connection to the current runtime, so that its readiness is polled there. Nothing that was read is lost.
 pub fn rehome(reader: FrameReader, writer: FrameWriter) -> io::Result<(FrameReader, FrameWriter)> {
     let FrameReader { socket, buffer, frame_size_max } = reader;
-    let stream = socket.reunite(writer.socket).map_err(io::Error::other)?;
-    let (read, write) = TcpStream::from_std(stream.into_std()?)?.into_split();
+    let (read, write) = Stream::reunite(socket, writer.socket)?.rehome()?.into_split();
     let reader = FrameReader { socket: read, buffer, frame_size_max };
     Ok((reader, FrameWriter { socket: write }))
 }
@@ -28,7 +33,7 @@ pub fn rehome(reader: FrameReader, writer: FrameWriter) -> io::Result<(FrameRead
 /// Reads whole frames. What is read past the end of one is kept for the next.
 #[derive(Debug)]
 pub struct FrameReader {
-    socket: OwnedReadHalf,
+    socket: ReadHalf,
     buffer: BytesMut,
     frame_size_max: usize,
 }
@@ -37,20 +42,28 @@ pub struct FrameReader {
 const READ_SIZE: usize = 16 << 10;
 
 impl FrameReader {
-    fn new(socket: OwnedReadHalf, frame_size_max: usize) -> Self {
+    fn new(socket: ReadHalf, frame_size_max: usize) -> Self {
         Self { socket, buffer: BytesMut::new(), frame_size_max }
     }
 
     /// To look at its options.
     #[cfg(test)]
     pub(super) fn socket(&self) -> &TcpStream {
-        self.socket.as_ref()
+        let Stream::Plain(socket) = &self.socket else { panic!("not a plain socket") };
+        socket.as_ref()
     }
 
     /// A second handle of the connection, with which another task can shut it down.
     pub(crate) fn duplicate_socket(&self) -> io::Result<socket2::Socket> {
-        let stream: &TcpStream = self.socket.as_ref();
-        socket2::SockRef::from(stream).try_clone()
+        match &self.socket {
+            Stream::Plain(socket) => socket2::SockRef::from(socket.as_ref()).try_clone(),
+            Stream::Tls(session) => session.duplicate_socket(),
+        }
+    }
+
+    /// Bytes that were received but not yet returned as a frame.
+    pub(super) fn buffered(&mut self) -> &mut BytesMut {
+        &mut self.buffer
     }
 
     /// Applies to the frames that come.
@@ -115,24 +128,26 @@ fn invalid_data(error: codec::Error) -> io::Error {
 /// Writes whole frames. Not cancel safe: owned by one task that does not drop a write half way.
 #[derive(Debug)]
 pub struct FrameWriter {
-    socket: OwnedWriteHalf,
+    socket: WriteHalf,
 }
 
 impl FrameWriter {
     /// Head and payload leave in one vectored write where the kernel takes them.
     pub async fn write_frame(&mut self, frame: &Frame) -> io::Result<()> {
         let head: Bytes = frame.encode_head().freeze();
-        self.socket.write_all_buf(&mut head.chain(frame.payload.clone())).await
+        self.socket.write_all_buf(&mut head.chain(frame.payload.clone())).await?;
+        self.socket.flush().await
     }
 
     /// A frame in two parts, in one vectored write where the kernel takes it.
     pub async fn write_parts(&mut self, head: &[u8], payload: &[u8]) -> io::Result<()> {
-        self.socket.write_all_buf(&mut Buf::chain(head, payload)).await
+        self.socket.write_all_buf(&mut Buf::chain(head, payload)).await?;
+        self.socket.flush().await
     }
 
     /// Bytes that are a frame already, or part of one.
     pub async fn write_bytes(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.socket.write_all(bytes).await
+        self.socket.send(bytes).await
     }
 }
 

@@ -2,20 +2,25 @@
 
 use std::future::Future;
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::Serialize;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::io::AsyncReadExt;
+use tokio::net::TcpListener;
+use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tracing::{debug, warn};
 
-use super::peers::end_when_silent;
-use super::{FrameReader, FrameWriter, Identity, Limits, Place, Places, split};
+use super::{
+    Acceptor, FrameReader, FrameWriter, Identity, Limits, LogLimit, Place, Places, Stream,
+};
 use crate::codec;
 use crate::protocol::native::{
-    Frame, Hello, Kind, NodeHello, Purpose, Refused, WhoAmIReply, WireError,
+    CLIENT_PREFACE, FRAME_HEADER_SIZE, Frame, FrameHeader, Hello, Kind, NodeHello, Purpose,
+    Refused, WhoAmIReply, WireError,
 };
 
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -63,37 +68,109 @@ pub async fn serve_peers(
     identity: Arc<Identity>,
     service: Arc<dyn PeerService>,
     limits: Limits,
-    mut shutdown: watch::Receiver<bool>,
+    shutdown: watch::Receiver<bool>,
 ) {
-    let connections = Places::new(limits.connections_max);
-    loop {
-        let accepted = tokio::select! {
-            biased; // Shutdown wins over a flood of connections.
-            _ = shutdown.wait_for(|stop| *stop) => return,
-            accepted = listener.accept() => accepted,
-        };
-        let (stream, address) = match accepted {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                // Out of descriptors, most likely. Accepting again at once would spin.
-                warn!(%error, "cannot accept a peer's connection");
-                tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-                continue;
+    let acceptor = Acceptor::new("CONTROLLER", listener);
+    PeerServer::new(identity, service, limits, shutdown).serve(acceptor).await;
+}
+
+/// Serves the connections of other nodes, whichever listener accepted them. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct PeerServer {
+    identity: Arc<Identity>,
+    service: Arc<dyn PeerService>,
+    limits: Limits,
+    served: &'static [Purpose],
+    connections: Arc<Places>,
+    warnings: Arc<LogLimit>,
+    runtime: Handle,
+    shutdown: watch::Receiver<bool>,
+}
+
+impl PeerServer {
+    /// Connections will be served on the current runtime.
+    pub(crate) fn new(
+        identity: Arc<Identity>,
+        service: Arc<dyn PeerService>,
+        limits: Limits,
+        shutdown: watch::Receiver<bool>,
+    ) -> Self {
+        Self {
+            identity,
+            service,
+            limits,
+            served: &[Purpose::Control, Purpose::Probe, Purpose::Replica],
+            connections: Places::new(limits.connections_max),
+            warnings: Arc::default(),
+            runtime: Handle::current(),
+            shutdown,
+        }
+    }
+
+    /// The same server for a listener that carries replication but not the quorum's traffic.
+    pub(crate) fn replication_only(&self) -> Self {
+        Self { served: &[Purpose::Replica], ..self.clone() }
+    }
+
+    /// Serves a listener that only nodes use, until shutdown.
+    pub(crate) async fn serve(mut self, acceptor: Acceptor) {
+        while let Some(incoming) = acceptor.accept(&mut self.shutdown).await {
+            let address = incoming.address();
+            if let Some(place) = self.admit(address).await {
+                let stream = async move { Ok(incoming.establish_off_thread().await?.0) };
+                self.spawn(stream, Vec::new(), address, place);
             }
-        };
-        let Some(place) = connections.admit().await else {
-            warn!(%address, limit = limits.connections_max, "too many connections of peers");
-            continue;
-        };
-        let (identity, service) = (identity.clone(), service.clone());
-        let mut shutdown = shutdown.clone();
-        tokio::spawn(async move {
+        }
+    }
+
+    /// A place among the peer connections. It can be evicted until a node has said hello on it.
+    pub(crate) async fn admit(&self, address: SocketAddr) -> Option<Place> {
+        let place = self.connections.admit().await;
+        if place.is_none() && self.warnings.is_due() {
+            warn!(%address, limit = self.limits.connections_max, "too many peer connections");
+        }
+        place
+    }
+
+    /// Whether a connection to a client listener comes from a node. `first` holds its first four bytes, and receives
+    /// any more that are read. No valid Kafka request begins with the header of a hello.
+    pub(crate) async fn recognise(stream: &mut Stream, first: &mut Vec<u8>) -> io::Result<bool> {
+        let size = first.first_chunk().map_or(0, |size| u32::from_be_bytes(*size) as usize);
+        if !(FRAME_HEADER_SIZE..HELLO_SIZE_MAX).contains(&size) {
+            return Ok(false);
+        }
+        first.resize(FRAME_HEADER_SIZE, 0);
+        stream.read_exact(&mut first[4..]).await?;
+        let header =
+            first.first_chunk().and_then(|it| FrameHeader::decode(it, HELLO_SIZE_MAX).ok());
+        Ok(header
+            .is_some_and(|it| (it.kind, it.request_id, it.payload_size) == (Kind::Hello, 0, 0)))
+    }
+
+    /// Takes over a connection that [`PeerServer::recognise`] has read `first` from.
+    pub(crate) fn adopt(&self, stream: Stream, first: Vec<u8>, address: SocketAddr, place: Place) {
+        self.spawn(async move { stream.rehome() }, first, address, place);
+    }
+
+    fn spawn(
+        &self,
+        stream: impl Future<Output = io::Result<Stream>> + Send + 'static,
+        first: Vec<u8>,
+        address: SocketAddr,
+        place: Place,
+    ) {
+        let (server, mut shutdown) = (self.clone(), self.shutdown.clone());
+        self.runtime.spawn(async move {
+            let serving = async {
+                let stream = tokio::time::timeout(server.limits.hello_timeout, stream).await??;
+                serve_connection(stream, &first, &place, &server).await
+            };
             tokio::select! {
                 _ = shutdown.wait_for(|stop| *stop) => {}
-                () = place.evicted() => debug!(%address, "closed a silent connection to make room"),
-                ended = serve_connection(stream, &place, &identity, service, limits) => {
+                () = place.evicted() => debug!(%address, "closed an idle connection to make room"),
+                ended = serving => {
                     if let Err(error) = ended {
-                        debug!(%address, %error, "a peer's connection ended");
+                        debug!(%address, %error, "peer connection ended");
                     }
                 }
             }
@@ -120,7 +197,7 @@ pub async fn accept_hello(
         .ok_or(io::ErrorKind::UnexpectedEof)?;
     reader.limit_frames(limits.frame_size_max);
     if frame.kind != Kind::Hello {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "the first frame is no hello"));
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "the first frame is not a hello"));
     }
     let hello: Hello =
         frame.body().map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
@@ -146,21 +223,26 @@ fn report_refusal(hello: &Hello, refused: &Refused) {
 }
 
 async fn serve_connection(
-    stream: TcpStream,
+    stream: Stream,
+    first: &[u8],
     place: &Place,
-    identity: &Arc<Identity>,
-    service: Arc<dyn PeerService>,
-    limits: Limits,
+    server: &PeerServer,
 ) -> io::Result<()> {
-    stream.set_nodelay(true)?;
-    // Not sooner: a follower whose disk is slow takes nothing for a while.
-    end_when_silent(&stream)?;
-    let (mut reader, mut writer) = split(stream, limits.frame_size_max);
-    let served = [Purpose::Control, Purpose::Probe, Purpose::Replica];
-    let Some(hello) = accept_hello(&mut reader, &mut writer, identity, &served, limits).await?
-    else {
-        return Ok(());
-    };
+    let (identity, service, limits) = (&server.identity, server.service.clone(), server.limits);
+    let (mut reader, mut writer) = stream.into_frames(limits.frame_size_max);
+    reader.buffered().extend_from_slice(first);
+    let hello = accept_hello(&mut reader, &mut writer, identity, server.served, limits).await;
+    if hello.is_err() {
+        if reader.buffered().starts_with(&CLIENT_PREFACE) {
+            let reply = identity.hello_reply(Some(Refused::Purpose(Purpose::Client)));
+            writer.write_frame(&Frame::new(Kind::Hello, 0, &reply)).await?;
+        } else if reader.buffered().starts_with(&[22, 3]) && server.warnings.is_due() {
+            warn!(
+                "TLS handshake on a PLAINTEXT controller listener; compare listener.security.protocol.map on all nodes"
+            );
+        }
+    }
+    let Some(hello) = hello? else { return Ok(()) };
     if hello.node.is_some() {
         place.set_busy();
     }

@@ -1,4 +1,6 @@
-//! Connections that speak the native protocol: frames over TCP, calls over frames.
+//! Connections: streams over TCP or TLS, native frames over streams, calls over frames.
+//!
+//! Every connection is a `Stream`, opened by a `Connector` or accepted by an `Acceptor`.
 //!
 //! `Peers` is the calling side (one connection per address, opened when first needed, many calls in flight),
 //! `serve_peers` the listening side of the peers port, `FrameReader` and `FrameWriter` what both are made of.
@@ -6,19 +8,33 @@
 //! Invariant: a call whose reply did not arrive is *unknown*, never "failed", unless
 //! [`Error::certainly_not_delivered`] says so (replication.md 1.1 R4).
 
+mod acceptor;
+mod admission;
+mod connector;
 mod framed;
 mod identity;
 mod listener;
+mod log_limit;
+pub(crate) mod mismatch;
 mod peers;
 mod places;
 mod resolver;
+mod stream;
 mod timeouts;
+#[allow(dead_code, unused_imports, reason = "no listener is configured with it yet")]
+pub(crate) mod tls;
 
+pub(crate) use acceptor::{Acceptor, Caller, Incoming};
+pub(crate) use admission::{Admission, Admitted, ConnectionLimits};
+pub(crate) use connector::{Connector, Route, Routes};
 pub use framed::{FrameReader, FrameWriter, rehome, split};
 pub use identity::Identity;
+pub(crate) use listener::PeerServer;
 pub use listener::{BoxFuture, PeerService, Reply, accept_hello, serve_peers};
+pub(crate) use log_limit::LogLimit;
 pub use peers::{Dialect, Line, Peers, PendingReply, ProbeOutcome, end_when_silent};
 pub(crate) use places::{Place, Places};
+pub(crate) use stream::{Sink, Stream};
 
 use std::io;
 use std::time::Duration;
@@ -27,6 +43,11 @@ use crate::codec;
 use crate::protocol::native::{Refused, WireError};
 use crate::record::STORED_SIZE_MAX;
 use crate::types::HostPort;
+
+/// The prefix of settings that apply to one listener.
+pub(crate) fn listener_prefix(listener: &str) -> String {
+    format!("listener.name.{}.", listener.to_ascii_lowercase())
+}
 
 /// Bounds of native connections.
 #[derive(Debug, Clone, Copy)]

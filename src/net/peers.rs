@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::fmt::Debug;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -12,15 +12,19 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
 use socket2::{SockRef, TcpKeepalive};
-use tokio::net::{TcpSocket, TcpStream};
+#[cfg(test)]
+use tokio::net::TcpSocket;
+use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
+use tracing::warn;
 
 use super::identity::SOFTWARE;
-use super::resolver::Resolver;
-use super::timeouts::Timeouts;
-use super::{BoxFuture, Error, FrameReader, FrameWriter, Identity, Limits, split};
+use super::mismatch::{explain_close, foreign_answer};
+#[cfg(test)]
+use super::split;
+use super::{BoxFuture, Connector, Error, FrameReader, FrameWriter, Identity, Limits, LogLimit};
 use crate::protocol::native::{
     CLIENT_PREFACE, Frame, Hello, HelloReply, Kind, Purpose, WhoAmI, WhoAmIReply, WireError,
 };
@@ -53,18 +57,11 @@ struct Shared {
     /// `None`: our own.
     dialect: Option<Arc<dyn Dialect>>,
     limits: Limits,
-    dialer: Arc<Dialer>,
+    connector: Connector,
+    handshake_warnings: LogLimit,
     /// Where the tasks of connections run, whoever calls.
     runtime: Handle,
     by_address: Mutex<HashMap<HostPort, Arc<Peer>>>,
-}
-
-/// How sockets are opened, on all runtimes of a node.
-#[derive(Debug)]
-struct Dialer {
-    source: Option<IpAddr>,
-    resolver: Resolver,
-    timeouts: Mutex<Timeouts>,
 }
 
 /// One address.
@@ -109,12 +106,12 @@ impl Peers {
     /// # Panics
     /// Outside of a tokio runtime: the current one will run the connections' tasks.
     pub fn new(identity: Arc<Identity>, limits: Limits) -> Self {
-        Self::open_as(Some(identity), None, limits, None)
+        Self::from_address(identity, limits, None)
     }
 
     /// As [`Peers::new`], from this address of the machine.
     pub fn from_address(identity: Arc<Identity>, limits: Limits, source: Option<IpAddr>) -> Self {
-        Self::open_as(Some(identity), None, limits, source)
+        Self::over(Connector::of_node(source), Some(identity), limits)
     }
 
     /// Connections of a client to the clients ports of nodes.
@@ -122,15 +119,22 @@ impl Peers {
     /// # Panics
     /// As [`Peers::new`].
     pub fn of_client(limits: Limits) -> Self {
-        Self::open_as(None, None, limits, None)
+        Self::over(Connector::of_client(), None, limits)
+    }
+
+    /// Native connections through `connector`: a node's, or without an identity a client's.
+    pub(crate) fn over(
+        connector: Connector,
+        identity: Option<Arc<Identity>>,
+        limits: Limits,
+    ) -> Self {
+        Self::open_as(identity, None, limits, connector, Handle::current())
     }
 
     /// Connections of the same node, but others, that `runtime` serves.
     pub fn on(&self, runtime: Handle) -> Self {
-        let Shared { identity, dialect, limits, dialer, .. } = &*self.shared;
-        let (identity, dialect) = (identity.clone(), dialect.clone());
-        let (limits, dialer, by_address) = (*limits, dialer.clone(), Mutex::default());
-        Self { shared: Arc::new(Shared { identity, dialect, limits, dialer, runtime, by_address }) }
+        let Shared { identity, dialect, limits, connector, .. } = &*self.shared;
+        Self::open_as(identity.clone(), dialect.clone(), *limits, connector.clone(), runtime)
     }
 
     /// As [`Peers::of_client`], to nodes that speak another protocol.
@@ -138,32 +142,37 @@ impl Peers {
     /// # Panics
     /// As [`Peers::new`].
     pub fn in_dialect(dialect: Arc<dyn Dialect>, limits: Limits) -> Self {
-        Self::open_as(None, Some(dialect), limits, None)
+        Self::open_as(None, Some(dialect), limits, Connector::of_client(), Handle::current())
     }
 
     fn open_as(
         identity: Option<Arc<Identity>>,
         dialect: Option<Arc<dyn Dialect>>,
         limits: Limits,
-        source: Option<IpAddr>,
+        connector: Connector,
+        runtime: Handle,
     ) -> Self {
-        let timeouts = Mutex::new(match identity {
-            Some(_) => Timeouts::of_node(Duration::ZERO),
-            None => Timeouts::CLIENT,
-        });
-        let dialer = Arc::new(Dialer { source, resolver: Resolver::default(), timeouts });
-        let (runtime, by_address) = (Handle::current(), Mutex::default());
-        Self { shared: Arc::new(Shared { identity, dialect, limits, dialer, runtime, by_address }) }
+        let (handshake_warnings, by_address) = Default::default();
+        let shared = Shared {
+            identity,
+            dialect,
+            limits,
+            connector,
+            handshake_warnings,
+            runtime,
+            by_address,
+        };
+        Self { shared: Arc::new(shared) }
     }
 
     /// Sizes the time-outs of this node's new connections for a network that needs this election time-out.
     pub(crate) fn scale_timeouts(&self, election_timeout: Duration) {
-        *self.shared.dialer.timeouts.lock() = Timeouts::of_node(election_timeout);
+        self.shared.connector.scale_timeouts(election_timeout);
     }
 
     /// Looks the host up in the background, so that its address is known during a resolver outage.
     pub(crate) fn resolve_ahead(&self, address: &HostPort) {
-        self.shared.dialer.resolver.resolve_ahead(&address.host);
+        self.shared.connector.resolve_ahead(address);
     }
 
     /// Sends one request and waits for its reply.
@@ -225,28 +234,50 @@ impl Peers {
         address: &HostPort,
         purpose: Purpose,
     ) -> Result<(FrameReader, FrameWriter, HelloReply), Error> {
-        let connect_error = |source| Error::Connect { address: address.clone(), source };
-        let stream = connect(&self.shared.dialer, address).await.map_err(connect_error)?;
-        stream.set_nodelay(true).map_err(connect_error)?;
-        let (mut reader, mut writer) = split(stream, self.shared.limits.frame_size_max);
-        let hello = match &self.shared.identity {
-            Some(identity) => identity.hello(purpose),
-            None => {
-                writer.write_bytes(&CLIENT_PREFACE).await.map_err(connect_error)?;
-                Hello { cluster_id: None, node: None, purpose, software: SOFTWARE.to_owned() }
+        let Shared { identity, connector, limits, handshake_warnings, .. } = &*self.shared;
+        let connect_error = |source: io::Error| {
+            // Callers retry quietly, but a wrong protocol or certificate needs an operator.
+            let is_mismatch = source.kind() == io::ErrorKind::InvalidData;
+            if identity.is_some() && is_mismatch && handshake_warnings.is_due() {
+                warn!(%address, error = %source, "handshake with another node failed");
             }
+            Error::Connect { address: address.clone(), source }
         };
-        writer.write_frame(&Frame::new(Kind::Hello, 0, &hello)).await.map_err(connect_error)?;
-        let frame = timeout(self.shared.limits.hello_timeout, reader.read_frame())
-            .await
-            .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
-            .map_err(connect_error)?
-            .ok_or_else(|| connect_error(io::ErrorKind::UnexpectedEof.into()))?;
+        let stream = connector.connect(address, purpose).await.map_err(connect_error)?;
+        let (mut reader, mut writer) = stream.into_frames(limits.frame_size_max);
+        let answered = self.say_hello(&mut reader, &mut writer, purpose).await;
+        let frame = answered.map_err(|error| {
+            let causes = match identity {
+                Some(_) => "the node may be stopping, or this is not its controller listener",
+                None => "the broker may be starting or at a connection limit, or it is not Kontiki",
+            };
+            let foreign = foreign_answer(reader.buffered());
+            connect_error(foreign.unwrap_or_else(|| explain_close(error, causes)))
+        })?;
         let reply: HelloReply = frame.body()?;
         match reply.refused {
             Some(refused) => Err(Error::Refused { address: address.clone(), refused }),
             None => Ok((reader, writer, reply)),
         }
+    }
+
+    /// Sends the hello and returns the frame that answers it.
+    async fn say_hello(
+        &self,
+        reader: &mut FrameReader,
+        writer: &mut FrameWriter,
+        purpose: Purpose,
+    ) -> io::Result<Frame> {
+        let (preface, hello): (&[u8], _) = match &self.shared.identity {
+            Some(identity) => (&[], identity.hello(purpose)),
+            None => {
+                let software = SOFTWARE.to_owned();
+                (&CLIENT_PREFACE, Hello { cluster_id: None, node: None, purpose, software })
+            }
+        };
+        writer.write_parts(preface, &Frame::new(Kind::Hello, 0, &hello).encode_head()).await?;
+        let frame = timeout(self.shared.limits.hello_timeout, reader.read_frame()).await??;
+        frame.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
     }
 
     async fn connection(&self, to: &HostPort) -> Result<Arc<Connection>, Error> {
@@ -390,28 +421,6 @@ impl Drop for PendingReply {
 /// Has the kernel end an idle connection whose other side is gone. Bytes in flight get the kernel's own time-out.
 pub fn end_when_silent(stream: &TcpStream) -> io::Result<()> {
     SockRef::from(stream).set_tcp_keepalive(&KEEPALIVE)
-}
-
-/// To the first address that answers; from `source`, to one of the same family.
-async fn connect(dialer: &Dialer, to: &HostPort) -> io::Result<TcpStream> {
-    let (source, timeouts) = (dialer.source, *dialer.timeouts.lock());
-    let resolved = dialer.resolver.resolve(to).await?;
-    let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
-    for address in resolved {
-        if source.is_some_and(|source| source.is_ipv4() != address.is_ipv4()) {
-            continue;
-        }
-        let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-        if let Some(source) = source {
-            socket.bind(SocketAddr::new(source, 0))?;
-        }
-        match timeout(timeouts.connect, socket.connect(address)).await {
-            Ok(Ok(stream)) => return timeouts.apply(&stream).map(|()| stream),
-            Ok(Err(error)) => last = error,
-            Err(_) => last = io::ErrorKind::TimedOut.into(),
-        }
-    }
-    Err(last)
 }
 
 #[cfg(test)]

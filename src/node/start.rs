@@ -16,7 +16,7 @@ use crate::admin::{self, AdminApi};
 use crate::broker::disk_watch::DiskWatch;
 use crate::broker::{Broker, BrokerConfig};
 use crate::config::Config;
-use crate::net::{Identity, Limits, Peers, serve_peers};
+use crate::net::{Acceptor, Identity, Limits, Peers, serve_peers};
 use crate::quorum::{self, MetaDirectory, Quorum, QuorumConfig, Timing};
 use crate::server::{self, ServerConfig};
 use crate::storage::RecoveryProgress;
@@ -80,7 +80,7 @@ impl Node {
             server_metrics.register(&mut registry);
             tokio::spawn(admin::serve_at_most(
                 connections.admin,
-                tokio::net::TcpListener::from_std(listeners.admin)?,
+                Acceptor::new("ADMIN", tokio::net::TcpListener::from_std(listeners.admin)?),
                 AdminApi { node: parts.clone(), registry: Arc::new(registry) },
                 stopped.clone(),
             ));

@@ -1,19 +1,22 @@
 //! Accepts connections, tells protocols apart by their first four bytes, and hands each connection to its own task.
 
+use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
 use super::sniff::Opening;
 use super::{ServerConfig, kafka, native};
-use crate::net::end_when_silent;
+use crate::net::{
+    Acceptor, Admission, Admitted, Caller, ConnectionLimits, Incoming, LogLimit, PeerServer, Place,
+    Stream,
+};
 use crate::service::{BrokerService, Principal, RequestContext};
 use crate::types::listener::ListenerName;
 use crate::types::time;
@@ -21,100 +24,171 @@ use crate::types::time;
 /// How long a new connection may stay silent before its first four bytes, once half of the places are taken.
 const OPENING_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long to wait after `accept` failed: out of descriptors, most likely, and trying at once would spin. Twice as long
-/// each time, up to a second.
-const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
+/// How long a connection over a limit may take to show that it comes from a node.
+const PROBATION: Duration = Duration::from_secs(5);
 
-/// Refused clients reconnect at once; the metric counts them all.
-const WARN_EVERY: Duration = Duration::from_secs(1);
-
-pub(super) async fn serve(
-    listener: TcpListener,
-    service: Arc<BrokerService>,
+/// The client listeners of a node. They share connection limits, memory and fetch sessions.
+#[derive(Debug)]
+pub(crate) struct ClientServer {
     config: Arc<ServerConfig>,
-    mut shutdown: watch::Receiver<bool>,
-) {
-    let connections = Arc::new(Semaphore::new(config.connections_max));
-    let front = kafka::Front::new(service, config.clone());
-    let mut warned_at: Option<Instant> = None;
-    let mut backoff = ACCEPT_BACKOFF;
-    loop {
-        let accepted = tokio::select! {
-            biased; // Shutdown wins over a flood of connections.
+    front: OnceLock<Arc<kafka::Front>>,
+    admission: Arc<Admission>,
+    refusal_warnings: LogLimit,
+    shutdown: watch::Receiver<bool>,
+}
+
+/// A connection after its handshake, with the bytes that were read to find its protocol.
+struct Opened {
+    stream: Stream,
+    caller: Caller,
+    first: Vec<u8>,
+    is_peer: bool,
+}
+
+impl ClientServer {
+    pub(crate) fn new(config: ServerConfig, shutdown: watch::Receiver<bool>) -> Arc<Self> {
+        let admission = Arc::<Admission>::default();
+        admission.set_limits(ConnectionLimits::at_most(config.connections_max));
+        let (front, refusal_warnings) = Default::default();
+        Arc::new(Self { config: Arc::new(config), front, admission, refusal_warnings, shutdown })
+    }
+
+    /// Starts to serve clients. Until then their connections are closed.
+    pub(crate) fn open(&self, service: Arc<BrokerService>) {
+        self.front.get_or_init(|| kafka::Front::new(service, self.config.clone()));
+    }
+
+    pub(crate) fn admission(&self) -> Arc<Admission> {
+        self.admission.clone()
+    }
+
+    /// Serves one listener until shutdown. With `peers`, other nodes use it too, and client limits do not apply to them.
+    pub(crate) async fn serve(self: Arc<Self>, acceptor: Acceptor, peers: Option<PeerServer>) {
+        let mut shutdown = self.shutdown.clone();
+        while let Some(incoming) = acceptor.accept(&mut shutdown).await {
+            let address = incoming.address();
+            match (self.admission.admit(acceptor.name(), address.ip()), peers.clone()) {
+                (Ok(admitted), peers) => {
+                    if peers.is_none() {
+                        throttle(&admitted).await;
+                    }
+                    tokio::spawn(self.clone().serve_admitted(incoming, admitted, peers));
+                }
+                (Err(limit), Some(peers)) => match peers.admit(address).await {
+                    Some(place) => {
+                        tokio::spawn(self.clone().serve_if_peer(incoming, limit, peers, place));
+                    }
+                    None => self.report_refusal(address, &limit),
+                },
+                (Err(limit), None) => self.report_refusal(address, &limit),
+            }
+        }
+    }
+
+    async fn serve_admitted(
+        self: Arc<Self>,
+        incoming: Incoming,
+        admitted: Admitted,
+        peers: Option<PeerServer>,
+    ) {
+        let (peer, mut shutdown) = (incoming.address(), self.shutdown.clone());
+        let opened = tokio::select! {
             _ = shutdown.wait_for(|stop| *stop) => return,
-            accepted = listener.accept() => accepted,
-        };
-        let (stream, peer) = match accepted {
-            Ok(accepted) => {
-                backoff = ACCEPT_BACKOFF;
-                accepted
-            }
-            Err(error) => {
-                warn!(%error, "cannot accept a client's connection");
-                sleep(backoff).await;
-                backoff = (2 * backoff).min(Duration::from_secs(1));
-                continue;
+            opened = Opened::read(incoming, peers.is_some()) => opened,
+            () = patience(self.config.idle_max, OPENING_TIMEOUT, || admitted.is_crowded()) => {
+                return debug!(%peer, "closed a connection that sent no request");
             }
         };
-        let Ok(admitted) = connections.clone().try_acquire_owned() else {
-            let limit = config.connections_max;
-            config.metrics.connections_refused.inc();
-            if warned_at.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
-                warned_at = Some(time::now());
-                warn!(%peer, "refused a client's connection: max.connections={limit} are open");
-            }
-            continue;
+        let opened = match opened {
+            Ok(opened) => opened,
+            Err(error) => return debug!(%peer, %error, "connection ended before its first request"),
         };
-        tokio::spawn(open(stream, peer, admitted, front.clone(), shutdown.clone()));
+        if let Some(peers) = peers {
+            if opened.is_peer {
+                if let Some(place) = peers.admit(peer).await {
+                    peers.adopt(opened.stream, opened.first, peer, place);
+                }
+                return;
+            }
+            // Not in the accept loop, where it would delay other nodes too.
+            throttle(&admitted).await;
+        }
+        self.serve_client(opened, shutdown).await;
+    }
+
+    /// For a connection over `limit`.
+    async fn serve_if_peer(
+        self: Arc<Self>,
+        incoming: Incoming,
+        limit: String,
+        peers: PeerServer,
+        place: Place,
+    ) {
+        let address = incoming.address();
+        let opened = tokio::select! {
+            opened = Opened::read(incoming, true) => opened.ok(),
+            () = place.evicted() => None,
+            () = sleep(PROBATION) => None,
+        };
+        match opened.filter(|opened| opened.is_peer) {
+            Some(opened) => peers.adopt(opened.stream, opened.first, address, place),
+            None => self.report_refusal(address, &limit),
+        }
+    }
+
+    fn report_refusal(&self, peer: SocketAddr, limit: &str) {
+        self.config.metrics.connections_refused.inc();
+        if self.refusal_warnings.is_due() {
+            warn!(%peer, "refused a client connection: {limit} reached");
+        }
+    }
+
+    async fn serve_client(&self, opened: Opened, shutdown: watch::Receiver<bool>) {
+        let Opened { stream, caller, first, .. } = opened;
+        let (config, peer, listener) = (&self.config, caller.address, &caller.listener);
+        let Some(front) = self.front.get().cloned() else {
+            return debug!(%peer, %listener, "closed a client connection: the broker is starting");
+        };
+        let _counted = Counted::new(&config.metrics.connections);
+        let principal = caller.user.as_deref().map_or_else(Principal::anonymous, Principal::user);
+        debug!(%peer, %listener, principal = principal.as_str(), "client connected");
+        let context = RequestContext::new(principal, ListenerName::new(listener), peer.ip());
+        let prefix = *first.first_chunk().expect("four bytes were read");
+        match Opening::of(prefix, config.request_size_max) {
+            Opening::Native => {
+                native::serve(stream, context, front.service().clone(), config, shutdown).await
+            }
+            Opening::Kafka => kafka::serve(stream, peer, context, &first, front, shutdown).await,
+            Opening::Http => {
+                info!(%peer, %listener, "HTTP request on a client listener; HTTP is on {}", config.admin);
+                refuse_http(stream, config).await;
+            }
+            Opening::Tls => {
+                info!(%peer, %listener, "TLS handshake on a PLAINTEXT listener; check the client's security.protocol");
+            }
+            Opening::Other => {
+                let (size, limit) = (i32::from_be_bytes(prefix), config.request_size_max);
+                info!(%peer, %listener, "invalid request size {size}; socket.request.max.bytes={limit}");
+            }
+        }
     }
 }
 
-async fn open(
-    mut stream: TcpStream,
-    peer: SocketAddr,
-    admitted: OwnedSemaphorePermit,
-    front: Arc<kafka::Front>,
-    mut shutdown: watch::Receiver<bool>,
-) {
-    // Responses are written whole: waiting for more bytes to fill a packet only delays them.
-    let _ = stream.set_nodelay(true);
-    // A host that vanished closes nothing.
-    let _ = end_when_silent(&stream);
-    let config = front.config().clone();
-    let is_crowded = || admitted.semaphore().available_permits() < config.connections_max / 2;
-    let mut first = [0; 4];
-    let read = tokio::select! {
-        _ = shutdown.wait_for(|stop| *stop) => return,
-        read = stream.read_exact(&mut first) => read,
-        () = patience(config.idle_max, OPENING_TIMEOUT, is_crowded) => {
-            return debug!(%peer, "said nothing for too long");
-        }
-    };
-    if let Err(error) = read {
-        return debug!(%peer, %error, "left before its first request");
+impl Opened {
+    async fn read(incoming: Incoming, may_be_peer: bool) -> io::Result<Self> {
+        let (mut stream, caller) = incoming.establish().await?;
+        let mut first = vec![0; 4];
+        stream.read_exact(&mut first).await?;
+        let is_peer = may_be_peer && PeerServer::recognise(&mut stream, &mut first).await?;
+        Ok(Self { stream, caller, first, is_peer })
     }
-    let _counted = Counted::new(&config.metrics.connections);
-    let context = RequestContext::new(Principal::anonymous(), ListenerName::default(), peer.ip());
-    match Opening::of(first, config.request_size_max) {
-        Opening::Native => {
-            native::serve(stream, context, front.service().clone(), &config, shutdown).await
-        }
-        Opening::Kafka => kafka::serve(stream, peer, context, first, front, shutdown).await,
-        Opening::Http => {
-            info!(%peer, "an HTTP request came to the clients port; HTTP is on {}", config.admin);
-            refuse_http(stream, &config).await;
-        }
-        Opening::Tls => {
-            info!(%peer, "a TLS handshake came to the clients port, which speaks plain text");
-        }
-        Opening::Other => {
-            let (size, limit) = (i32::from_be_bytes(first), config.request_size_max);
-            info!(
-                %peer,
-                "{first:02x?} begins no Kafka request: as a frame length it is {size}, \
-                 over socket.request.max.bytes={limit}"
-            );
-        }
+}
+
+/// Waits as long as `max.connection.creation.rate` requires.
+async fn throttle(admitted: &Admitted) {
+    let delay = admitted.charge(time::now());
+    if !delay.is_zero() {
+        sleep(delay).await;
     }
 }
 
@@ -149,7 +223,7 @@ impl Drop for Counted<'_> {
 }
 
 /// Tells a browser where to go.
-async fn refuse_http(mut stream: TcpStream, config: &ServerConfig) {
+async fn refuse_http(mut stream: Stream, config: &ServerConfig) {
     let admin = &config.admin;
     let body = format!(
         "This is the port of Kafka clients. The web page and the HTTP API are on http://{admin}/\n"

@@ -18,9 +18,11 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
+pub(crate) use self::listener::ClientServer;
 pub use self::memory::SharedMemory;
 pub use self::metrics::Metrics;
 use crate::broker::Broker;
+use crate::net::Acceptor;
 use crate::service::{BrokerService, Policy};
 use crate::types::HostPort;
 
@@ -60,6 +62,7 @@ pub async fn serve_clients(
     config: ServerConfig,
     shutdown: watch::Receiver<bool>,
 ) {
-    let service = BrokerService::new(broker, Policy::default());
-    listener::serve(listener, service, Arc::new(config), shutdown).await;
+    let server = ClientServer::new(config, shutdown);
+    server.open(BrokerService::new(broker, Policy::default()));
+    server.serve(Acceptor::new("PLAINTEXT", listener), None).await;
 }

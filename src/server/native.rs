@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{TryStreamExt, stream};
-use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::task::{JoinSet, yield_now};
 use tokio::time::timeout;
@@ -25,7 +24,7 @@ use super::{HALF_CLOSE_WAIT, ServerConfig};
 use crate::broker::{Broker, FetchPartition, FetchQuery, FetchedSlice, disk_watch};
 use crate::controller::ControllerCall;
 use crate::metadata::{BrokerImage, MetadataImage, TopicImage};
-use crate::net::{FrameReader, Limits, Reply, accept_hello, split};
+use crate::net::{FrameReader, Limits, Reply, Stream, accept_hello};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{
     BrokerView, DeleteRecordsReply, DeleteRecordsRequest, DescribeConfigsRequest,
@@ -52,7 +51,7 @@ const STALL_MAX: Duration = Duration::from_secs(60);
 
 /// Serves one connection whose preface was read already, until it ends or `shutdown` turns true.
 pub(super) async fn serve(
-    stream: TcpStream,
+    stream: Stream,
     context: RequestContext,
     operations: Arc<BrokerService>,
     config: &ServerConfig,
@@ -64,15 +63,14 @@ pub(super) async fn serve(
 }
 
 async fn serve_calls(
-    stream: TcpStream,
+    stream: Stream,
     context: RequestContext,
     operations: Arc<BrokerService>,
     config: &ServerConfig,
     mut shutdown: watch::Receiver<bool>,
 ) -> io::Result<()> {
-    stream.set_nodelay(true)?;
     let limits = Limits { frame_size_max: config.request_size_max, ..Limits::DEFAULT };
-    let (mut reader, mut writer) = split(stream, limits.frame_size_max);
+    let (mut reader, mut writer) = stream.into_frames(limits.frame_size_max);
     let broker = operations.broker().clone();
     let served = [Purpose::Client];
     let hello = accept_hello(&mut reader, &mut writer, broker.identity(), &served, limits).await?;

@@ -12,35 +12,43 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::mpsc;
 
 use self::translate::{ReadReply, Topics, Translator, Versions};
-use crate::net::{BoxFuture, Dialect, Error, Limits, Line};
+use crate::net::mismatch::{explain_close, foreign_answer};
+use crate::net::{BoxFuture, Connector, Dialect, Error, Limits, Line, Stream};
 use crate::protocol::kafka::{
     ApiVersionsRequest, ApiVersionsResponse, Encoded, decode_response, encode_request,
 };
-use crate::protocol::native::{Frame, Kind, WireError};
+use crate::protocol::native::{Frame, Kind, Purpose, WireError};
 use crate::types::HostPort;
 
 /// Of ApiVersions: every broker knows it.
 const HANDSHAKE_VERSION: i16 = 0;
 
 /// Shared by all connections of a client.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct KafkaDialect {
     topics: Arc<Topics>,
+    connector: Connector,
+}
+
+impl KafkaDialect {
+    pub(super) fn new(connector: Connector) -> Self {
+        Self { topics: Arc::default(), connector }
+    }
 }
 
 impl Dialect for KafkaDialect {
     fn open<'a>(&'a self, address: &'a HostPort) -> BoxFuture<'a, Result<Line, Error>> {
         Box::pin(async move {
             let failed = |source| Error::Connect { address: address.clone(), source };
-            let stream =
-                TcpStream::connect((address.host.as_str(), address.port)).await.map_err(failed)?;
-            stream.set_nodelay(true).map_err(failed)?;
-            let (stream, versions) = shake_hands(stream).await.map_err(failed)?;
+            let stream = self.connector.connect(address, Purpose::Client).await.map_err(failed)?;
+            let causes =
+                "this may be a controller listener, or the broker is at a connection limit";
+            let (stream, versions) =
+                shake_hands(stream).await.map_err(|error| failed(explain_close(error, causes)))?;
             let translator = Translator { versions, topics: self.topics.clone() };
             let (requests, queue) = mpsc::channel(Limits::DEFAULT.calls_max);
             let (answers, replies) = mpsc::channel(Limits::DEFAULT.calls_max);
@@ -51,9 +59,9 @@ impl Dialect for KafkaDialect {
 }
 
 /// Which versions of which APIs the broker has.
-async fn shake_hands(mut stream: TcpStream) -> io::Result<(TcpStream, Versions)> {
+async fn shake_hands(mut stream: Stream) -> io::Result<(Stream, Versions)> {
     let asked = encode_request(HANDSHAKE_VERSION, 0, None, &ApiVersionsRequest::default());
-    stream.write_all(&framed(&asked.map_err(invalid)?)).await?;
+    stream.send(&framed(&asked.map_err(invalid)?)).await?;
     let answer = read_frame(&mut stream).await?;
     let (_, answer): (_, ApiVersionsResponse) =
         decode_response::<ApiVersionsRequest>(HANDSHAKE_VERSION, answer).map_err(invalid)?;
@@ -62,7 +70,7 @@ async fn shake_hands(mut stream: TcpStream) -> io::Result<(TcpStream, Versions)>
 
 /// Until either side closes.
 async fn speak(
-    stream: TcpStream,
+    stream: Stream,
     translator: Translator,
     mut queue: mpsc::Receiver<Frame>,
     answers: mpsc::Sender<Frame>,
@@ -78,7 +86,7 @@ async fn speak(
                 Ok((bytes, read)) => {
                     let expected = Expected { kind, request_id, correlation_id, read };
                     if expect.send(expected).await.is_err()
-                        || write.write_all(&framed(&bytes)).await.is_err()
+                        || write.send(&framed(&bytes)).await.is_err()
                     {
                         return;
                     }
@@ -140,12 +148,12 @@ pub(super) fn framed(encoded: &Encoded) -> Vec<u8> {
 }
 
 pub(super) async fn read_frame(read: &mut (impl AsyncRead + Unpin)) -> io::Result<BytesMut> {
-    let size = read.read_u32().await? as usize;
+    let prefix = read.read_u32().await?;
+    let size = prefix as usize;
     if size > Limits::DEFAULT.frame_size_max {
-        return Err(io::Error::new(
-            io::ErrorKind::InvalidData,
-            format!("invalid response size {size}"),
-        ));
+        let invalid =
+            io::Error::new(io::ErrorKind::InvalidData, format!("invalid response size {size}"));
+        return Err(foreign_answer(&prefix.to_be_bytes()).unwrap_or(invalid));
     }
     // Grows with what comes.
     let mut bytes = BytesMut::new();

@@ -16,14 +16,13 @@ use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
-use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::error::Elapsed;
 use tokio::time::{timeout, timeout_at};
 
 use super::frames::{FrameError, Frames};
 use super::output::{Output, OutputError, Response};
-use crate::net::BoxFuture;
+use crate::net::{BoxFuture, Stream};
 use crate::server::HALF_CLOSE_WAIT;
 use crate::server::memory::Share;
 use crate::types::time;
@@ -76,7 +75,7 @@ pub(super) enum Answer {
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Ended {
-    #[error("the client left")]
+    #[error("closed by the client")]
     ByClient,
     #[error("this node is stopping")]
     Stopping,
@@ -104,7 +103,7 @@ impl From<OutputError> for Ended {
 }
 
 pub(super) struct Connection<S> {
-    stream: TcpStream,
+    stream: Stream,
     frames: Frames,
     output: Output,
     pending: VecDeque<Work>,
@@ -119,7 +118,7 @@ pub(super) struct Connection<S> {
 
 impl<S: Service> Connection<S> {
     pub(super) fn new(
-        stream: TcpStream,
+        stream: impl Into<Stream>,
         frames: Frames,
         service: S,
         idle_max: Duration,
@@ -129,7 +128,7 @@ impl<S: Service> Connection<S> {
         let pending = VecDeque::new();
         let (last_request, partial_since) = (time::now(), None);
         Self {
-            stream,
+            stream: stream.into(),
             frames,
             output,
             pending,

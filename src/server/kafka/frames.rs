@@ -10,8 +10,8 @@ use std::io;
 
 use bytes::{Buf, BufMut, BytesMut};
 use tokio::io::AsyncReadExt;
-use tokio::net::TcpStream;
 
+use crate::net::Stream;
 use crate::server::memory::{FREE_SIZE, Share, SharedMemory};
 
 /// Bytes before a frame: its length.
@@ -73,7 +73,7 @@ impl Frames {
     }
 
     /// Waits for bytes and takes them; 0 means that there will be none. Dropping the future loses nothing.
-    pub(super) async fn fill(&mut self, stream: &mut TcpStream) -> io::Result<usize> {
+    pub(super) async fn fill(&mut self, stream: &mut Stream) -> io::Result<usize> {
         // An idle connection keeps no room.
         stream.readable().await?;
         if self.share.is_none()
@@ -87,7 +87,7 @@ impl Frames {
 
     /// The same for requests that are not served yet: a little at a time, for which no memory is taken. A request that has
     /// only begun would keep it from all others for as long as it waits.
-    pub(super) async fn fill_ahead(&mut self, stream: &mut TcpStream) -> io::Result<usize> {
+    pub(super) async fn fill_ahead(&mut self, stream: &mut Stream) -> io::Result<usize> {
         stream.readable().await?;
         self.buffer.reserve(READ_SIZE);
         stream.read_buf(&mut (&mut self.buffer).limit(READ_SIZE)).await

@@ -67,7 +67,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tracing::{debug, info};
 
@@ -78,6 +77,7 @@ use self::frames::Frames;
 use super::ServerConfig;
 use crate::broker::Broker;
 use crate::controller::{ControllerReply, ControllerRequest, Refusal};
+use crate::net::Stream;
 use crate::service::{BrokerService, RequestContext};
 
 /// Who does what Kafka clients ask, until clients authenticate.
@@ -106,10 +106,6 @@ impl Front {
         &self.service
     }
 
-    pub(super) fn config(&self) -> &Arc<ServerConfig> {
-        &self.config
-    }
-
     /// Has the controller decide, and waits until every live broker serves the result.
     async fn admin(
         &self,
@@ -132,14 +128,14 @@ fn admin_timeout(ms: i32) -> Duration {
 
 /// Serves one connection whose first bytes were read already, until it ends or `shutdown` turns true.
 pub(super) async fn serve(
-    stream: TcpStream,
+    stream: Stream,
     peer: SocketAddr,
     context: RequestContext,
-    first: [u8; 4],
+    first: &[u8],
     front: Arc<Front>,
     shutdown: watch::Receiver<bool>,
 ) {
-    let frames = Frames::new(front.config.request_size_max, front.config.memory.clone(), &first);
+    let frames = Frames::new(front.config.request_size_max, front.config.memory.clone(), first);
     let idle_max = front.config.idle_max;
     let dispatcher = Dispatcher::new(front, context);
     let connection = Connection::new(stream, frames, dispatcher, idle_max, shutdown);

@@ -8,6 +8,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::broker::disk_watch;
+use crate::net::Sink;
 use crate::protocol::kafka::Encoded;
 use crate::storage::{ReadError, Slice};
 
@@ -16,6 +17,9 @@ const FLUSH_SIZE: usize = 64 << 10;
 
 /// Larger record sets go from the page cache to the socket without passing through our memory.
 const SENDFILE_SIZE_MIN: usize = 32 << 10;
+
+/// Without `sendfile`, record sets are copied in pieces of this size, so that a slow reader holds little memory.
+const COPY_SIZE_MAX: usize = 64 << 10;
 
 /// An encoded response, and the record sets for its gaps.
 #[derive(Debug, Default)]
@@ -28,9 +32,9 @@ pub(super) struct Response {
 pub(super) enum OutputError {
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error("cannot read what a fetch found: {0}")]
+    #[error("cannot read fetched records: {0}")]
     Read(#[from] ReadError),
-    #[error("a response of {0} bytes")]
+    #[error("response of {0} bytes is too large")]
     TooLarge(usize),
     #[error("a response has {gaps} gaps and {slices} record sets for them")]
     Gaps { gaps: usize, slices: usize },
@@ -51,7 +55,7 @@ impl Output {
     /// Adds a response; writes if that makes enough of them.
     pub(super) async fn push(
         &mut self,
-        stream: &mut TcpStream,
+        stream: &mut impl Sink,
         response: Response,
     ) -> Result<(), OutputError> {
         let Response { encoded, slices } = response;
@@ -77,17 +81,31 @@ impl Output {
 
     async fn push_slice(
         &mut self,
-        stream: &mut TcpStream,
+        stream: &mut impl Sink,
         slice: &Slice,
     ) -> Result<(), OutputError> {
         #[cfg(target_os = "linux")]
         if slice.size >= SENDFILE_SIZE_MIN
             && let Some(file) = &slice.file
+            && let Some(socket) = stream.plain_socket()
         {
-            return self.send_file(stream, file, slice).await;
+            return self.send_file(socket, file, slice).await;
         }
+        if slice.size <= COPY_SIZE_MAX {
+            return self.copy(stream, slice).await;
+        }
+        let mut piece = slice.clone();
+        for copied in (0..slice.size).step_by(COPY_SIZE_MAX) {
+            piece.position = slice.position + copied as u64;
+            piece.size = COPY_SIZE_MAX.min(slice.size - copied);
+            self.copy(stream, &piece).await?;
+        }
+        Ok(())
+    }
+
+    async fn copy(&mut self, stream: &mut impl Sink, slice: &Slice) -> Result<(), OutputError> {
         disk_watch::on_file(|| slice.read_into(&mut self.bytes))?;
-        if self.bytes.len() >= FLUSH_SIZE.max(SENDFILE_SIZE_MIN) {
+        if self.bytes.len() >= FLUSH_SIZE {
             self.flush(stream).await?;
         }
         Ok(())
@@ -95,7 +113,7 @@ impl Output {
 
     /// Writes what was gathered. After an error that is gone: a part of it may be with the client, who would take what
     /// comes again for the rest of a response.
-    pub(super) async fn flush(&mut self, stream: &mut TcpStream) -> io::Result<()> {
+    pub(super) async fn flush(&mut self, stream: &mut impl Sink) -> io::Result<()> {
         let bytes = std::mem::take(&mut self.bytes);
         let mut written = 0;
         while written < bytes.len() {
@@ -103,6 +121,9 @@ impl Output {
                 0 => return Err(io::ErrorKind::WriteZero.into()),
                 size => written += size,
             }
+        }
+        if written > 0 && stream.plain_socket().is_none() {
+            timeout(self.stall_max, stream.flush()).await??;
         }
         self.reuse(bytes);
         Ok(())
@@ -123,7 +144,7 @@ impl Output {
     #[cfg(target_os = "linux")]
     async fn send_file(
         &mut self,
-        stream: &mut TcpStream,
+        stream: &TcpStream,
         file: &std::fs::File,
         slice: &Slice,
     ) -> Result<(), OutputError> {
@@ -137,14 +158,14 @@ impl Output {
         while written < bytes.len() {
             let rest = &bytes[written..];
             let flags = SendFlags::MORE | SendFlags::NOSIGNAL;
-            let send = || Ok(retry_on_intr(|| rustix::net::send(&*stream, rest, flags))?);
+            let send = || Ok(retry_on_intr(|| rustix::net::send(stream, rest, flags))?);
             let sent = timeout(stall_max, stream.async_io(Interest::WRITABLE, send)).await;
             written += sent.map_err(io::Error::from)??;
         }
         self.reuse(bytes);
         let (mut position, mut size) = (slice.position, slice.size);
         while size > 0 {
-            let mut send_some = || rustix::fs::sendfile(&*stream, file, Some(&mut position), size);
+            let mut send_some = || rustix::fs::sendfile(stream, file, Some(&mut position), size);
             let send = || Ok(disk_watch::on_file(|| retry_on_intr(&mut send_some))?);
             let sent = timeout(stall_max, stream.async_io(Interest::WRITABLE, send)).await;
             let error = match sent.map_err(io::Error::from)? {

@@ -1,0 +1,123 @@
+//! Accepts the connections of one listener: client, controller or admin.
+//!
+//! [`Acceptor::accept`] never waits for a client. The handshake is left to the connection's own task.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::time::sleep;
+use tracing::warn;
+
+use super::tls::{self, Tls};
+use super::{Stream, end_when_silent};
+
+/// Pauses after a failed `accept`, which mostly means that descriptors ran out.
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
+const BACKOFF_MAX: Duration = Duration::from_millis(400);
+
+/// A listening socket with its name and security protocol.
+#[derive(Debug)]
+pub(crate) struct Acceptor {
+    name: Arc<str>,
+    listener: TcpListener,
+    tls: Option<Arc<Tls>>,
+}
+
+/// An accepted connection before its handshake.
+#[derive(Debug)]
+pub(crate) struct Incoming {
+    socket: TcpStream,
+    caller: Caller,
+    tls: Option<Arc<Tls>>,
+}
+
+/// The other end of an accepted connection.
+#[derive(Debug, Clone)]
+pub(crate) struct Caller {
+    pub(crate) listener: Arc<str>,
+    pub(crate) address: SocketAddr,
+    /// The name from the client certificate, after `ssl.principal.mapping.rules`. `None` is anonymous.
+    pub(crate) user: Option<Arc<str>>,
+}
+
+impl Acceptor {
+    pub(crate) fn new(name: &str, listener: TcpListener) -> Self {
+        Self { name: name.into(), listener, tls: None }
+    }
+
+    pub(crate) fn with_tls(self, tls: Option<Arc<Tls>>) -> Self {
+        Self { tls, ..self }
+    }
+
+    pub(crate) fn name(&self) -> &Arc<str> {
+        &self.name
+    }
+
+    /// The next connection, or `None` once `shutdown` is true or its sender is gone.
+    pub(crate) async fn accept(&self, shutdown: &mut watch::Receiver<bool>) -> Option<Incoming> {
+        let (socket, address) = tokio::select! {
+            biased; // Shutdown wins over a flood of connections.
+            _ = shutdown.wait_for(|stop| *stop) => return None,
+            accepted = self.next_socket() => accepted,
+        };
+        // If either fails, the connection is already closed, and the first read reports that.
+        let _ = socket.set_nodelay(true);
+        let _ = end_when_silent(&socket);
+        // A dual-stack socket reports IPv4 clients as mapped IPv6 addresses.
+        let address = SocketAddr::new(address.ip().to_canonical(), address.port());
+        let caller = Caller { listener: self.name.clone(), address, user: None };
+        Some(Incoming { socket, caller, tls: self.tls.clone() })
+    }
+
+    async fn next_socket(&self) -> (TcpStream, SocketAddr) {
+        let mut backoff = BACKOFF_MIN;
+        loop {
+            match self.listener.accept().await {
+                Ok(accepted) => return accepted,
+                Err(error) => warn!(listener = %self.name, %error, "cannot accept a connection"),
+            }
+            sleep(backoff).await;
+            backoff = (2 * backoff).min(BACKOFF_MAX);
+        }
+    }
+}
+
+impl Incoming {
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.caller.address
+    }
+
+    /// Waits until the client has sent a byte or has left. Cancel safe.
+    pub(crate) async fn first_byte(&self) {
+        let _ = self.socket.peek(&mut [0]).await;
+    }
+
+    /// Closes the connection. On a plaintext listener `notice` is sent first, without waiting.
+    pub(crate) fn refuse(self, notice: &[u8]) {
+        if self.tls.is_none() {
+            let _ = socket2::SockRef::from(&self.socket).send(notice);
+        }
+    }
+
+    /// Runs the listener's handshake, if any. Its deadline starts with the client's first byte, because some clients
+    /// connect long before they write. The caller limits the wait for that byte.
+    pub(crate) async fn establish(mut self) -> io::Result<(Stream, Caller)> {
+        let Some(tls) = self.tls.take() else { return Ok((self.socket.into(), self.caller)) };
+        self.first_byte().await;
+        // Boxed, so that plaintext connections do not carry the handshake's state.
+        let (session, user) = Box::pin(tls.accept(self.socket, self.caller.address)).await?;
+        Ok((Stream::Tls(session), Caller { user, ..self.caller }))
+    }
+
+    /// As [`Incoming::establish`], for tasks that may share a thread with Raft.
+    pub(crate) async fn establish_off_thread(self) -> io::Result<(Stream, Caller)> {
+        match self.tls {
+            Some(_) => tls::off_thread(self.establish()).await,
+            None => self.establish().await,
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! Opens every outgoing connection of nodes and clients: name resolution, time-outs, socket options and TLS.
+
+use std::fmt::Debug;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::net::{TcpSocket, TcpStream};
+use tokio::time::timeout;
+
+use super::Stream;
+use super::resolver::Resolver;
+use super::timeouts::Timeouts;
+use super::tls::{self, Tls};
+use crate::protocol::native::Purpose;
+use crate::types::HostPort;
+
+/// Cheap to clone. Plaintext unless it is given TLS or routes.
+#[derive(Debug, Clone)]
+pub(crate) struct Connector {
+    source: Option<IpAddr>,
+    resolver: Arc<Resolver>,
+    timeouts: Arc<Mutex<Timeouts>>,
+    routes: Arc<dyn Routes>,
+    /// A node's callers may share a thread with Raft.
+    is_node: bool,
+}
+
+/// Chooses the listener to dial, because the listeners of one cluster may differ in protocol and stores.
+pub(crate) trait Routes: Debug + Send + Sync {
+    fn route(&self, to: &HostPort, purpose: Purpose) -> io::Result<Route>;
+}
+
+#[derive(Debug)]
+pub(crate) struct Route {
+    pub(crate) address: HostPort,
+    pub(crate) tls: Option<Arc<Tls>>,
+}
+
+/// The same protocol for every address.
+#[derive(Debug)]
+struct Direct(Option<Arc<Tls>>);
+
+impl Routes for Direct {
+    fn route(&self, to: &HostPort, _: Purpose) -> io::Result<Route> {
+        Ok(Route { address: to.clone(), tls: self.0.clone() })
+    }
+}
+
+impl Connector {
+    pub(crate) fn of_client() -> Self {
+        Self {
+            source: None,
+            resolver: Arc::default(),
+            timeouts: Arc::new(Mutex::new(Timeouts::CLIENT)),
+            routes: Arc::new(Direct(None)),
+            is_node: false,
+        }
+    }
+
+    /// `source` is the local address to connect from.
+    pub(crate) fn of_node(source: Option<IpAddr>) -> Self {
+        let timeouts = Arc::new(Mutex::new(Timeouts::of_node(Duration::ZERO)));
+        Self { source, timeouts, is_node: true, ..Self::of_client() }
+    }
+
+    pub(crate) fn with_tls(self, tls: Option<Arc<Tls>>) -> Self {
+        self.with_routes(Arc::new(Direct(tls)))
+    }
+
+    pub(crate) fn with_routes(self, routes: Arc<dyn Routes>) -> Self {
+        Self { routes, ..self }
+    }
+
+    pub(super) fn scale_timeouts(&self, election_timeout: Duration) {
+        *self.timeouts.lock() = Timeouts::of_node(election_timeout);
+    }
+
+    pub(super) fn resolve_ahead(&self, address: &HostPort) {
+        self.resolver.resolve_ahead(&address.host);
+    }
+
+    /// Connects on the caller's runtime. Cancel safe.
+    pub(crate) async fn connect(&self, to: &HostPort, purpose: Purpose) -> io::Result<Stream> {
+        let Route { address, tls } = self.routes.route(to, purpose)?;
+        let socket = self.open_socket(&address).await?;
+        socket.set_nodelay(true)?;
+        let Some(tls) = tls else { return Ok(socket.into()) };
+        let handshake = Box::pin(async move { tls.connect(socket, address.host).await });
+        let session = if self.is_node { tls::off_thread(handshake).await } else { handshake.await };
+        session.map(Stream::Tls)
+    }
+
+    /// Tries the host's addresses in order; with a source address, only those of its family.
+    async fn open_socket(&self, to: &HostPort) -> io::Result<TcpStream> {
+        let timeouts = *self.timeouts.lock();
+        let resolved = self.resolver.resolve(to).await?;
+        let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
+        for address in resolved {
+            if self.source.is_some_and(|source| source.is_ipv4() != address.is_ipv4()) {
+                continue;
+            }
+            match timeout(timeouts.connect, self.open_socket_to(address)).await {
+                Ok(Ok(stream)) => return timeouts.apply(&stream).map(|()| stream),
+                Ok(Err(error)) => last = error,
+                Err(_) => last = io::ErrorKind::TimedOut.into(),
+            }
+        }
+        Err(last)
+    }
+
+    async fn open_socket_to(&self, address: SocketAddr) -> io::Result<TcpStream> {
+        let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+        if let Some(source) = self.source {
+            socket.bind(SocketAddr::new(source, 0))?;
+        }
+        socket.connect(address).await
+    }
+}

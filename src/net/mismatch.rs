@@ -1,0 +1,34 @@
+//! Explains a connection to the wrong port, or with the wrong protocol.
+
+use std::io;
+
+/// Names the protocol that answered, if the first bytes of the answer are not those of a frame.
+pub(crate) fn foreign_answer(first: &[u8]) -> Option<io::Error> {
+    let message = match first {
+        [b'H', b'T', b'T', b'P', ..] => {
+            "this port answers in HTTP, so it is probably the admin listener; use an address from `listeners`"
+        }
+        // A TLS alert record.
+        [21, 3, ..] => {
+            "this listener expects TLS; connect with security.protocol=SSL (see --command-config)"
+        }
+        [a, b, c, d, ..] if [a, b, c, d].iter().all(|byte| (b' '..=b'~').contains(*byte)) => {
+            "this port answers in a text protocol, so it is not a Kontiki or Kafka listener"
+        }
+        _ => return None,
+    };
+    Some(io::Error::new(io::ErrorKind::InvalidData, message))
+}
+
+/// Adds the likely `causes` if the error says that the other side closed the connection.
+pub(crate) fn explain_close(error: io::Error, causes: &str) -> io::Error {
+    if !is_close(&error) {
+        return error;
+    }
+    io::Error::new(error.kind(), format!("connection closed during the handshake; {causes}"))
+}
+
+pub(super) fn is_close(error: &io::Error) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+    matches!(error.kind(), UnexpectedEof | ConnectionReset | BrokenPipe)
+}

@@ -1,0 +1,151 @@
+//! The byte stream of every connection: a TCP socket, with or without TLS.
+//!
+//! TLS buffers what is written, so every message must be followed by a flush. On a plain socket a flush does nothing.
+
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
+use tokio::net::TcpStream;
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+
+use super::tls::Session;
+
+/// A connection, or one direction of it.
+#[derive(Debug)]
+pub(crate) enum Stream<S = TcpStream> {
+    Plain(S),
+    Tls(Session),
+}
+
+pub(crate) type ReadHalf = Stream<OwnedReadHalf>;
+pub(crate) type WriteHalf = Stream<OwnedWriteHalf>;
+
+/// A destination that may allow `sendfile`.
+pub(crate) trait Sink: AsyncWrite + Unpin + Send {
+    /// The socket, if bytes may be written to it directly.
+    fn plain_socket(&self) -> Option<&TcpStream>;
+}
+
+impl Sink for TcpStream {
+    fn plain_socket(&self) -> Option<&TcpStream> {
+        Some(self)
+    }
+}
+
+impl Sink for Stream {
+    fn plain_socket(&self) -> Option<&TcpStream> {
+        match self {
+            Self::Plain(socket) => Some(socket),
+            Self::Tls(_) => None,
+        }
+    }
+}
+
+impl From<TcpStream> for Stream {
+    fn from(socket: TcpStream) -> Self {
+        Self::Plain(socket)
+    }
+}
+
+impl Stream {
+    /// Waits until a read is likely to make progress. Cancel safe.
+    pub(crate) async fn readable(&self) -> io::Result<()> {
+        match self {
+            Self::Plain(socket) => socket.readable().await,
+            Self::Tls(session) => session.readable().await,
+        }
+    }
+
+    pub(crate) fn into_split(self) -> (ReadHalf, WriteHalf) {
+        match self {
+            Self::Plain(socket) => {
+                let (read, write) = socket.into_split();
+                (Stream::Plain(read), Stream::Plain(write))
+            }
+            Self::Tls(session) => (Stream::Tls(session.clone()), Stream::Tls(session)),
+        }
+    }
+
+    pub(super) fn reunite(read: ReadHalf, write: WriteHalf) -> io::Result<Self> {
+        match (read, write) {
+            (Stream::Plain(read), Stream::Plain(write)) => {
+                read.reunite(write).map(Self::Plain).map_err(io::Error::other)
+            }
+            (Stream::Tls(read), Stream::Tls(write)) if read.is_same(&write) => Ok(Self::Tls(read)),
+            _ => Err(io::Error::other("the halves belong to different connections")),
+        }
+    }
+
+    /// Registers the socket with the current runtime.
+    pub(super) fn rehome(self) -> io::Result<Self> {
+        match self {
+            Self::Plain(socket) => TcpStream::from_std(socket.into_std()?).map(Self::Plain),
+            Self::Tls(session) => session.rehome().map(|()| Self::Tls(session)),
+        }
+    }
+}
+
+impl<S: AsyncWrite + Unpin> Stream<S> {
+    /// Writes a whole message and flushes it.
+    pub(crate) async fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.write_all(bytes).await?;
+        self.flush().await
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for Stream<S> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        match self.get_mut() {
+            Self::Plain(socket) => Pin::new(socket).poll_read(context, buffer),
+            Self::Tls(session) => session.poll_read(context, buffer),
+        }
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for Stream<S> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        match self.get_mut() {
+            Self::Plain(socket) => Pin::new(socket).poll_write(context, bytes),
+            Self::Tls(session) => session.with(|tls| tls.poll_write(context, bytes)),
+        }
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        match self.get_mut() {
+            Self::Plain(socket) => Pin::new(socket).poll_write_vectored(context, parts),
+            Self::Tls(session) => session.with(|tls| tls.poll_write_vectored(context, parts)),
+        }
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self.get_mut() {
+            Self::Plain(socket) => Pin::new(socket).poll_flush(context),
+            Self::Tls(session) => session.with(|tls| tls.poll_flush(context)),
+        }
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self.get_mut() {
+            Self::Plain(socket) => Pin::new(socket).poll_shutdown(context),
+            Self::Tls(session) => session.with(|tls| tls.poll_shutdown(context)),
+        }
+    }
+}

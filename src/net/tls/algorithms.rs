@@ -1,0 +1,89 @@
+//! Protocol versions and cipher suites, by their Java names.
+
+use std::sync::Arc;
+
+use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
+use tokio_rustls::rustls::version::{TLS12, TLS13};
+use tokio_rustls::rustls::{SupportedCipherSuite, SupportedProtocolVersion};
+
+use super::settings::{CIPHER_SUITES, ENABLED_PROTOCOLS, PROTOCOL, Settings};
+
+/// Parts of the names of suites that Java has and rustls does not.
+const LEGACY_SUITES: &[&str] = &["_CBC_", "_DHE_", "_ECDH_", "TLS_RSA_", "_CCM", "_RC4_", "_SCSV"];
+
+pub(super) struct Algorithms {
+    pub(super) provider: Arc<CryptoProvider>,
+    pub(super) accepted: Vec<&'static SupportedProtocolVersion>,
+    pub(super) dialled: Vec<&'static SupportedProtocolVersion>,
+    /// About list entries that were skipped. Offering less than a list allows is safe.
+    pub(super) notes: Vec<String>,
+}
+
+impl Algorithms {
+    pub(super) fn of(settings: &Settings) -> Result<Self, String> {
+        let mut notes = Vec::new();
+        let mut accepted = versions(settings, &mut notes)?;
+        let mut cipher_suites = suites(settings, &mut notes)?;
+        cipher_suites.retain(|suite| accepted.contains(&suite.version()));
+        accepted.retain(|version| cipher_suites.iter().any(|suite| suite.version() == *version));
+        if accepted.is_empty() {
+            let reason = format!("no supported suite for {}", settings.key(ENABLED_PROTOCOLS));
+            return Err(settings.problem(CIPHER_SUITES, reason));
+        }
+        let dialled = match settings.choice(PROTOCOL, &["TLSv1.3", "TLSv1.2", "TLS", "SSL"])? {
+            Some("TLSv1.2") if accepted.contains(&&TLS12) => vec![&TLS12],
+            _ => accepted.clone(),
+        };
+        #[expect(deprecated, reason = "ring has no post-quantum key exchange, but needs only cc")]
+        let provider = Arc::new(CryptoProvider { cipher_suites, ..ring::default_provider() });
+        Ok(Self { provider, accepted, dialled, notes })
+    }
+}
+
+fn versions(
+    settings: &Settings,
+    notes: &mut Vec<String>,
+) -> Result<Vec<&'static SupportedProtocolVersion>, String> {
+    let problem = |reason: &str| settings.problem(ENABLED_PROTOCOLS, reason);
+    let (names, mut versions) = (settings.list(ENABLED_PROTOCOLS), Vec::new());
+    if names.is_empty() {
+        return Ok(vec![&TLS13, &TLS12]);
+    }
+    for name in names {
+        match name {
+            "TLSv1.3" => versions.push(&TLS13),
+            "TLSv1.2" => versions.push(&TLS12),
+            "TLSv1.1" | "TLSv1" | "SSLv3" | "SSLv2Hello" => {
+                notes.push(problem(&format!("{name} is not supported and is not offered")));
+            }
+            _ => return Err(problem(&format!("unknown protocol {name}; use TLSv1.3 or TLSv1.2"))),
+        }
+    }
+    if versions.is_empty() { Err(problem("must include TLSv1.3 or TLSv1.2")) } else { Ok(versions) }
+}
+
+fn suites(
+    settings: &Settings,
+    notes: &mut Vec<String>,
+) -> Result<Vec<SupportedCipherSuite>, String> {
+    let problem = |reason: String| settings.problem(CIPHER_SUITES, reason);
+    let (names, mut suites) = (settings.list(CIPHER_SUITES), Vec::new());
+    if names.is_empty() {
+        return Ok(ring::DEFAULT_CIPHER_SUITES.to_vec());
+    }
+    for name in names {
+        if let Some(suite) = ring::ALL_CIPHER_SUITES.iter().find(|suite| java_name(suite) == name) {
+            suites.push(*suite);
+        } else if LEGACY_SUITES.iter().any(|part| name.contains(part)) {
+            notes.push(problem(format!("{name} is not supported and is not offered")));
+        } else {
+            let known: Vec<_> = ring::ALL_CIPHER_SUITES.iter().map(java_name).collect();
+            return Err(problem(format!("unknown suite {name}; supported: {}", known.join(", "))));
+        }
+    }
+    Ok(suites)
+}
+
+fn java_name(suite: &SupportedCipherSuite) -> String {
+    suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_")
+}

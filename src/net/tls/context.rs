@@ -1,0 +1,177 @@
+//! Builds the rustls configurations from one reading of the stores, and checks that they can work.
+//!
+//! Sessions are not resumed, so that every connection is checked against the current stores and date.
+
+use std::sync::Arc;
+
+use tokio_rustls::rustls::client::Resumption;
+use tokio_rustls::rustls::crypto::CryptoProvider;
+use tokio_rustls::rustls::pki_types::UnixTime;
+use tokio_rustls::rustls::server::NoServerSessionStorage;
+use tokio_rustls::rustls::server::danger::ClientCertVerifier;
+use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
+use tokio_rustls::rustls::{ClientConfig, Error, ServerConfig};
+
+use super::algorithms::Algorithms;
+use super::certificate::parse;
+use super::failure;
+use super::principal::MappingRules;
+use super::settings::*;
+use super::stores::{self, Fingerprint, KeyEntry};
+use super::verifier::Verifier;
+
+pub(super) struct Context {
+    /// `None` without a key store.
+    pub(super) server: Option<Arc<ServerConfig>>,
+    /// `None` for a listener that is not dialled and verifies no clients.
+    pub(super) client: Option<Arc<ClientConfig>>,
+    pub(super) key: Option<Arc<CertifiedKey>>,
+    /// The earliest expiry in the chain, in Unix seconds.
+    pub(super) expires_at: Option<i64>,
+    pub(super) rules: MappingRules,
+    pub(super) fingerprint: Fingerprint,
+    pub(super) notes: Vec<String>,
+}
+
+impl Context {
+    pub(super) fn load(settings: &Settings) -> Result<Self, String> {
+        // Taken first, so that a file that changes during the load is loaded again.
+        let fingerprint = stores::fingerprint(settings);
+        let algorithms = Algorithms::of(settings)?;
+        let rules = MappingRules::parse(settings.get(MAPPING_RULES).unwrap_or("DEFAULT"))
+            .map_err(|reason| settings.problem(MAPPING_RULES, reason))?;
+        let client_auth = settings.choice(CLIENT_AUTH, &["required", "requested", "none"])?;
+        let client_auth = client_auth.filter(|it| *it != "none" && settings.usage != Usage::Dial);
+        let key = load_key(settings, &algorithms.provider)?;
+        let verifier = load_verifier(settings, &algorithms.provider, client_auth)?;
+        if let (Usage::Both, Some(key), Some(verifier)) = (settings.usage, &key, &verifier) {
+            check_own_trust(settings, key, verifier, client_auth.is_some())?;
+        }
+        let of_clients = client_auth.and(verifier.clone());
+        let server = key.clone().map(|key| server_config(&algorithms, key, of_clients));
+        let client = verifier.map(|verifier| client_config(&algorithms, key.clone(), verifier));
+        let unusable = |error: Error| settings.problem(CIPHER_SUITES, error);
+        let chain = key.iter().flat_map(|key| &key.cert).filter_map(|der| parse(der).ok());
+        Ok(Self {
+            server: server.transpose().map_err(unusable)?,
+            client: client.transpose().map_err(unusable)?,
+            expires_at: chain.map(|it| it.validity().not_after.timestamp()).min(),
+            key,
+            rules,
+            fingerprint,
+            notes: algorithms.notes,
+        })
+    }
+}
+
+fn load_key(
+    settings: &Settings,
+    provider: &CryptoProvider,
+) -> Result<Option<Arc<CertifiedKey>>, String> {
+    let problem = |reason: &str| settings.problem(stores::key_source(settings), reason);
+    let accepts = settings.usage != Usage::Dial;
+    let Some(KeyEntry { key, chain }) = stores::key_entry(settings)? else {
+        let reason = format!("must be set for SSL, or else {KEYSTORE_KEY} and {KEYSTORE_CHAIN}");
+        return if accepts { Err(problem(&reason)) } else { Ok(None) };
+    };
+    let key = provider.key_provider.load_private_key(key).map_err(|_| {
+        problem("unsupported private key; use RSA (2048 to 4096 bits), P-256, P-384 or Ed25519")
+    })?;
+    let parsed: Result<Vec<_>, _> = chain.iter().map(|der| parse(der)).collect();
+    let parsed = parsed.map_err(|_| problem("contains an invalid certificate"))?;
+    let leaf = parsed.first().ok_or_else(|| problem("contains no certificate"))?;
+    if key.public_key().is_some_and(|public| public.as_ref() != leaf.public_key().raw) {
+        return Err(problem("the private key does not match the first certificate"));
+    }
+    if !leaf.validity().is_valid() {
+        let (from, to) = (leaf.validity().not_before, leaf.validity().not_after);
+        return Err(problem(&format!(
+            "the certificate has expired or is not valid yet: it is valid from {from} to {to}"
+        )));
+    }
+    let (kind, suites) = (key.algorithm(), &provider.cipher_suites);
+    if accepts && !suites.iter().any(|suite| suite.usable_for_signature_algorithm(kind)) {
+        return Err(settings.problem(CIPHER_SUITES, format!("no suite works with an {kind:?} key")));
+    }
+    Ok(Some(Arc::new(CertifiedKey::new(chain.clone(), key))))
+}
+
+fn load_verifier(
+    settings: &Settings,
+    provider: &Arc<CryptoProvider>,
+    client_auth: Option<&str>,
+) -> Result<Option<Arc<Verifier>>, String> {
+    let problem = |reason: &str| settings.problem(stores::trust_source(settings), reason);
+    let verifies_host_names = settings.verifies_host_names()?;
+    let trusted = match (stores::trusted(settings)?, client_auth) {
+        (_, None) if settings.usage == Usage::Accept => return Ok(None),
+        (Some(trusted), _) if trusted.is_empty() => return Err(problem("contains no certificate")),
+        (Some(trusted), _) => trusted,
+        // With the system's CAs, any publicly issued certificate would authenticate.
+        (None, Some(mode)) => {
+            return Err(problem(&format!("must be set for {}={mode}", settings.key(CLIENT_AUTH))));
+        }
+        (None, None) => stores::system_trusted()
+            .ok_or_else(|| problem("must be set, because this system has no CA bundle"))?,
+    };
+    let mut verifier =
+        Verifier::new(trusted, provider).map_err(|_| problem("contains an invalid certificate"))?;
+    verifier.verifies_host_names = verifies_host_names;
+    verifier.requires_client_certificate = client_auth == Some("required");
+    Ok(Some(Arc::new(verifier)))
+}
+
+/// Nodes with these stores must accept each other. Kafka makes the same check for its inter-broker listener.
+fn check_own_trust(
+    settings: &Settings,
+    key: &CertifiedKey,
+    verifier: &Verifier,
+    as_client_too: bool,
+) -> Result<(), String> {
+    let (leaf, issuers, now) = (&key.cert[0], &key.cert[1..], UnixTime::now());
+    let mut checked = verifier.verify_server_chain(leaf, issuers, now);
+    if checked.is_ok() && as_client_too {
+        checked = verifier.verify_client_cert(leaf, issuers, now).map(drop);
+    }
+    checked.map_err(|error| {
+        let (trust, why) =
+            (settings.key(stores::trust_source(settings)), failure::describe(&error));
+        let reason = format!("other nodes with this {trust} would refuse the certificate: {why}");
+        settings.problem(stores::key_source(settings), reason)
+    })
+}
+
+fn server_config(
+    algorithms: &Algorithms,
+    key: Arc<CertifiedKey>,
+    clients: Option<Arc<Verifier>>,
+) -> Result<Arc<ServerConfig>, Error> {
+    let builder = ServerConfig::builder_with_provider(algorithms.provider.clone())
+        .with_protocol_versions(&algorithms.accepted)?;
+    let builder = match clients {
+        Some(verifier) => builder.with_client_cert_verifier(verifier),
+        None => builder.with_no_client_auth(),
+    };
+    let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
+    config.ignore_client_order = true;
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    config.send_tls13_tickets = 0;
+    Ok(Arc::new(config))
+}
+
+fn client_config(
+    algorithms: &Algorithms,
+    key: Option<Arc<CertifiedKey>>,
+    servers: Arc<Verifier>,
+) -> Result<Arc<ClientConfig>, Error> {
+    let builder = ClientConfig::builder_with_provider(algorithms.provider.clone())
+        .with_protocol_versions(&algorithms.dialled)?
+        .dangerous()
+        .with_custom_certificate_verifier(servers);
+    let mut config = match key {
+        Some(key) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key))),
+        None => builder.with_no_client_auth(),
+    };
+    config.resumption = Resumption::disabled();
+    Ok(Arc::new(config))
+}

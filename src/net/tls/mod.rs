@@ -1,0 +1,64 @@
+//! TLS under Kafka's `ssl.*` settings, for listeners and clients.
+//!
+//! ```text
+//! settings -> stores (PEM, PKCS#12, JKS) -> context (rustls, verifier) -> handshake -> session
+//!               ^ reload watches their files
+//! ```
+//! Invariant: an invalid setting or store is an error that names the key. It never results in plaintext, and no error or
+//! `Debug` output contains a password or a key.
+
+mod algorithms;
+mod certificate;
+mod context;
+mod failure;
+mod handshake;
+mod metrics;
+mod pem;
+mod principal;
+mod reload;
+mod session;
+mod settings;
+mod stores;
+mod verifier;
+
+use std::fmt;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+
+use self::context::Context;
+pub(super) use self::handshake::off_thread;
+pub(crate) use self::metrics::Metrics;
+pub(crate) use self::reload::watch_stores;
+pub(crate) use self::session::Session;
+pub(crate) use self::settings::{Settings, Usage};
+use super::LogLimit;
+
+/// The TLS state of one listener or client. New connections use the stores that were loaded last.
+pub(crate) struct Tls {
+    settings: Settings,
+    context: ArcSwap<Context>,
+    metrics: Metrics,
+    warnings: LogLimit,
+}
+
+impl Tls {
+    /// Reads and checks the stores. Blocks.
+    pub(crate) fn load(settings: Settings, metrics: Metrics) -> Result<Arc<Self>, String> {
+        let context = ArcSwap::from_pointee(Context::load(&settings)?);
+        let tls = Self { settings, context, metrics, warnings: LogLimit::default() };
+        tls.report_loaded();
+        Ok(Arc::new(tls))
+    }
+
+    /// Lines for the operator about listed protocols and cipher suites that are not offered.
+    pub(crate) fn notes(&self) -> Vec<String> {
+        self.context.load().notes.clone()
+    }
+}
+
+impl fmt::Debug for Tls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Tls").field("name", &self.settings.name).finish_non_exhaustive()
+    }
+}

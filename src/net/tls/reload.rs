@@ -1,0 +1,96 @@
+//! Loads key stores and trust stores again when their files change.
+//!
+//! Contents are compared, not timestamps, so renames and Kubernetes' symbolic links work. Open connections are not affected.
+
+use std::io;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use tracing::{info, warn};
+use x509_parser::prelude::GeneralName;
+
+use super::Tls;
+use super::certificate::{alternative_names, distinguished_name, parse};
+use super::context::Context;
+use super::settings::{ALLOW_DN_CHANGES, ALLOW_SAN_CHANGES, Settings};
+use super::stores::{self, Fingerprint};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Watches the files on a thread, which ends when all of `listeners` are dropped.
+pub(crate) fn watch_stores<'a>(listeners: impl Iterator<Item = &'a Arc<Tls>>) -> io::Result<()> {
+    let mut watched: Vec<(Weak<Tls>, Watch)> =
+        listeners.map(|tls| (Arc::downgrade(tls), Watch::default())).collect();
+    if watched.is_empty() {
+        return Ok(());
+    }
+    let run = move || {
+        while !watched.is_empty() {
+            std::thread::sleep(POLL_INTERVAL);
+            watched.retain_mut(|(tls, watch)| tls.upgrade().inspect(|it| watch.poll(it)).is_some());
+        }
+    };
+    std::thread::Builder::new().name("tls-reload".to_owned()).spawn(run).map(drop)
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Watch {
+    seen: Option<Fingerprint>,
+    /// The failure that was logged last.
+    pub(super) failure: Option<String>,
+}
+
+impl Watch {
+    /// A failed load is repeated at every poll, because a certificate may become valid.
+    pub(super) fn poll(&mut self, tls: &Tls) {
+        let (settings, current) = (&tls.settings, tls.context.load_full());
+        let found = stores::fingerprint(settings);
+        // A PEM file that is still being written can be valid but incomplete.
+        let is_stable = self.seen.replace(found) == Some(found);
+        if !is_stable || (found == current.fingerprint && self.failure.is_none()) {
+            return;
+        }
+        let loaded = Context::load(settings)
+            .and_then(|next| check_names(settings, &current, &next).map(|()| next));
+        match loaded {
+            _ if stores::fingerprint(settings) != found => {}
+            Ok(next) => {
+                self.failure = None;
+                tls.context.store(Arc::new(next));
+                tls.report_loaded();
+                tls.metric(|all| &all.reloads).inc();
+                info!(listener = %settings.name, "reloaded TLS stores");
+            }
+            Err(error) => {
+                if self.failure.as_ref() != Some(&error) {
+                    warn!(listener = %settings.name, %error, "cannot reload TLS stores; keeping the previous ones");
+                }
+                self.failure = Some(error);
+                tls.metric(|all| &all.reload_failing).set(1);
+            }
+        }
+    }
+}
+
+/// As in Kafka, a new certificate keeps the subject and all alternative names unless a setting allows otherwise.
+fn check_names(settings: &Settings, old: &Context, new: &Context) -> Result<(), String> {
+    let leaves = [old, new].map(|context| parse(context.key.as_ref()?.cert.first()?).ok());
+    let [Some(old), Some(new)] = &leaves else { return Ok(()) };
+    let refuse = |change: String, key: &str| {
+        let reason = format!("the new certificate {change}; that needs a restart or {key}=true");
+        Err(settings.problem(stores::key_source(settings), reason))
+    };
+    let subject = distinguished_name(new);
+    if !subject.eq_ignore_ascii_case(&distinguished_name(old))
+        && !settings.is_true(ALLOW_DN_CHANGES)
+    {
+        return refuse(format!("has another subject, {subject}"), ALLOW_DN_CHANGES);
+    }
+    let kept: Vec<_> = alternative_names(new).iter().map(GeneralName::to_string).collect();
+    match alternative_names(old).iter().find(|name| !kept.contains(&name.to_string())) {
+        Some(name) if !settings.is_true(ALLOW_SAN_CHANGES) => {
+            refuse(format!("lacks {name}"), ALLOW_SAN_CHANGES)
+        }
+        _ => Ok(()),
+    }
+}
