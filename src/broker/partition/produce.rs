@@ -1,6 +1,6 @@
 //! Appending what clients send, and when it counts as written (replication.md 2.4, 3.6).
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 
@@ -13,6 +13,9 @@ use crate::protocol::native::{PartitionError, Produced};
 use crate::replication::{Context, Leader};
 use crate::storage::{Admission, AppendError, Appended};
 use crate::types::{LeaderEpoch, Offset, time};
+
+/// A request's timeout is for other replicas, as in Kafka, and may be 0. The leader's own sync gets at least this long.
+pub(super) const OWN_SYNC_WAIT_MIN: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub enum ProduceOutcome {
@@ -96,6 +99,12 @@ impl Partition {
         };
         let required = appended.last_offset + 1;
         let leader = state.leader(self.me)?;
+        let waits_for_followers = acks == -1 && leader.isr().committed().len() > 1;
+        let deadline = if waits_for_followers {
+            deadline
+        } else {
+            deadline.max(context.now + OWN_SYNC_WAIT_MIN)
+        };
         Ok(match acks {
             -1 if leader.high_watermark() >= required => {
                 ProduceOutcome::Done(judge(leader, produced))

@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 
 use super::Partition;
 use super::error::refuse;
+use super::produce::OWN_SYNC_WAIT_MIN;
 use super::state::{AfterUnlock, State};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::PartitionError;
@@ -22,6 +23,8 @@ pub type TrimResult = Result<Offset, PartitionError>;
 pub(super) struct Trim {
     target: Offset,
     deadline: Instant,
+    /// Until then, `deadline` does not end the wait for the leader's own sync.
+    own_sync_deadline: Instant,
     waiter: oneshot::Sender<TrimResult>,
 }
 
@@ -54,7 +57,8 @@ impl Partition {
                 stream.mark();
             }
             let (waiter, result) = oneshot::channel();
-            state.trims.push(Trim { target, deadline, waiter });
+            let own_sync_deadline = context.now + OWN_SYNC_WAIT_MIN;
+            state.trims.push(Trim { target, deadline, own_sync_deadline, waiter });
             self.settle_trims(state, context, after);
             Ok(result)
         })
@@ -72,9 +76,12 @@ impl Partition {
         }
         let Some(leader) = state.replica.leader_mut() else { return };
         let is_live = |node| self.events.can_serve(node, self.id);
-        let low_watermark = leader.low_watermark(self.log.durable_start_offset(), is_live);
+        let own_start = self.log.durable_start_offset();
+        let low_watermark = leader.low_watermark(own_start, is_live);
         let is_over = |trim: &mut Trim| {
-            trim.target <= low_watermark || trim.deadline <= context.now || trim.waiter.is_closed()
+            let is_syncing = own_start < trim.target && context.now < trim.own_sync_deadline;
+            let is_late = trim.deadline <= context.now && !is_syncing;
+            trim.target <= low_watermark || is_late || trim.waiter.is_closed()
         };
         after.trims.extend(state.trims.extract_if(.., is_over).map(|trim| {
             let result = if trim.target <= low_watermark {
