@@ -19,7 +19,7 @@ use super::publication::Publication;
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, ReportOfflineRequest};
 use crate::metadata::{MetadataImage, OfflineImage};
 use crate::net::Identity;
-use crate::storage::LogDirs;
+use crate::storage::{DescribedDir, LogDirs};
 use crate::types::{DirectoryId, NodeId, TopicIdPartition};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -73,7 +73,7 @@ impl Offline {
         let directories = self.logs.offline().into_iter().map(|(path, error)| {
             let mut reason = error.to_string();
             reason.truncate(reason.floor_char_boundary(REASON_SIZE_MAX));
-            (path.display().to_string(), reason)
+            (DescribedDir::reported_path(&path).display().to_string(), reason)
         });
         let offline = OfflineImage {
             directories: directories.collect(),

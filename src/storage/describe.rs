@@ -1,6 +1,6 @@
 //! What lies in which log directory, for people and tools.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -28,6 +28,11 @@ pub struct DescribedLog {
 }
 
 impl DescribedDir {
+    /// A log directory as clients see it: absolute and without a trailing slash. Kafka's tools compare paths as text.
+    pub(crate) fn reported_path(path: &Path) -> PathBuf {
+        std::path::absolute(path).as_deref().unwrap_or(path).components().collect()
+    }
+
     pub(super) fn of<'a>(dir: &LogDir, moves: impl Iterator<Item = &'a Arc<Move>>) -> Self {
         let logs = dir.logs.lock().clone();
         let logs = logs.into_iter().map(|(name, log)| DescribedLog {
@@ -44,7 +49,7 @@ impl DescribedDir {
             }
         });
         Self {
-            path: dir.path.clone(),
+            path: Self::reported_path(&dir.path),
             is_offline: dir.offline().is_some(),
             space: Space::of(&dir.path),
             logs: logs.chain(futures).collect(),
