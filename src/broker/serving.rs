@@ -12,6 +12,7 @@ use super::partition::{FetchLimits, FetchedSlice, Partition, ProduceOutcome, Tri
 use super::purgatory::FetchWaiter;
 use super::{Broker, Enlisting, FetchQuery, disk_watch, producer_limit};
 use crate::coordinator::InternalTopic;
+use crate::metadata::BrokerImage;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{ListedOffset, OffsetQuery, PartitionError, Produced, ReplicaState};
 use crate::storage::Admission;
@@ -20,6 +21,8 @@ use crate::types::{LeaderEpoch, NodeId, Offset, TopicIdPartition, time};
 
 /// Longest wait of a fetch: what it takes of the memory for requests is kept that long.
 const FETCH_WAIT_MAX: Duration = Duration::from_secs(60);
+
+type IsReachable<'a> = &'a (dyn Fn(&BrokerImage) -> bool + Sync);
 
 impl Broker {
     /// Appends each batch to its partition before it returns; the future completes when all of them count as written
@@ -142,12 +145,21 @@ impl Broker {
     /// Reads all entries; waits while they are fewer than `bytes_min` bytes, no more could be read and none is refused,
     /// until `wait` has passed. At least one batch is returned, if there is one, however large.
     pub async fn fetch(&self, query: FetchQuery) -> Vec<Result<FetchedSlice, PartitionError>> {
+        self.fetch_for(&query, &|_| true).await
+    }
+
+    /// As [`Broker::fetch`]. Only a broker that the client can reach becomes its preferred read replica.
+    pub(crate) async fn fetch_for(
+        &self,
+        query: &FetchQuery,
+        is_reachable: IsReachable<'_>,
+    ) -> Vec<Result<FetchedSlice, PartitionError>> {
         let wait = query.wait.min(FETCH_WAIT_MAX);
         let deadline = Instant::now() + wait;
         let partitions: Vec<_> =
             query.entries.iter().map(|entry| self.find_partition(entry.partition)).collect();
         loop {
-            let read = self.read_all(&query, &partitions);
+            let read = self.read_all(query, &partitions, is_reachable);
             let may_wait = read.size < query.bytes_min && !read.is_final && !wait.is_zero();
             if !may_wait || Instant::now() >= deadline {
                 self.metrics.fetched_bytes.inc_by(read.size as u64);
@@ -169,6 +181,7 @@ impl Broker {
         &self,
         query: &FetchQuery,
         partitions: &[Result<Arc<Partition>, PartitionError>],
+        is_reachable: IsReachable<'_>,
     ) -> Read {
         let mut read = Read {
             results: Vec::with_capacity(partitions.len()),
@@ -182,7 +195,8 @@ impl Broker {
                 check_disk(partition)?;
                 let (offset, epoch) = (entry.fetch_offset, entry.leader_epoch);
                 let rack = query.rack.as_deref();
-                let nearest = rack.and_then(|rack| self.nearest_replica(partition, offset, rack));
+                let nearest = rack
+                    .and_then(|rack| self.nearest_replica(partition, offset, rack, is_reachable));
                 let mut limits = FetchLimits {
                     bytes_max: entry.bytes_max.min(query.bytes_max.saturating_sub(read.size)),
                     at_least_one: read.size == 0,
@@ -220,7 +234,13 @@ impl Broker {
     }
 
     /// The live follower that a reader in `rack` should ask from `offset` on, if it should not ask the leader (KIP-392).
-    fn nearest_replica(&self, led: &Partition, offset: Offset, rack: &str) -> Option<NodeId> {
+    fn nearest_replica(
+        &self,
+        led: &Partition,
+        offset: Offset,
+        rack: &str,
+        is_reachable: IsReachable<'_>,
+    ) -> Option<NodeId> {
         let image = self.image();
         let is_there = |node: &NodeId| {
             let broker = image.broker(*node).filter(|broker| !broker.fenced);
@@ -229,7 +249,8 @@ impl Broker {
         if is_there(&self.node_id()) {
             return None;
         }
-        led.followers_with(offset).into_iter().find(is_there)
+        let mut in_rack = led.followers_with(offset).into_iter().filter(is_there);
+        in_rack.find(|node| image.broker(*node).is_some_and(|broker| is_reachable(broker)))
     }
 
     pub fn list_offset(

@@ -21,20 +21,19 @@ use tracing::debug;
 
 use super::memory::{Share, SharedMemory};
 use super::{HALF_CLOSE_WAIT, ServerConfig};
-use crate::broker::{Broker, FetchPartition, FetchQuery, FetchedSlice, disk_watch};
-use crate::controller::ControllerCall;
-use crate::metadata::{BrokerImage, MetadataImage, TopicImage};
+use crate::broker::{FetchPartition, FetchQuery, FetchedSlice, disk_watch};
+use crate::controller::{ControllerCall, Refusal};
 use crate::net::{FrameReader, Limits, Reply, Stream, accept_hello};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{
-    BrokerView, DeleteRecordsReply, DeleteRecordsRequest, DescribeConfigsRequest,
-    DescribeReplicaRequest, ExplainRequest, FetchReply, FetchRequest, Fetched, Frame,
-    InitProducerIdReply, InitProducerIdRequest, Kind, ListOffsetsReply, ListOffsetsRequest,
-    MetadataReply, MetadataRequest, OffsetQuery, PartitionError, PartitionView, ProduceReply,
-    ProduceRequest, Produced, Purpose, QuorumStatusRequest, TopicView, WireError,
+    DeleteRecordsReply, DeleteRecordsRequest, DescribeConfigsRequest, DescribeReplicaRequest,
+    ExplainRequest, FetchReply, FetchRequest, Fetched, Frame, InitProducerIdReply,
+    InitProducerIdRequest, Kind, ListOffsetsReply, ListOffsetsRequest, MetadataRequest,
+    OffsetQuery, PartitionError, ProduceReply, ProduceRequest, Produced, Purpose,
+    QuorumStatusRequest, WireError,
 };
 use crate::service::{BrokerService, RequestContext};
-use crate::types::{ConfigResource, LeaderEpoch, TopicIdPartition};
+use crate::types::{LeaderEpoch, TopicIdPartition};
 
 /// How long an admin request waits for the active controller and for every live broker to serve its result.
 const ADMIN_WAIT_MAX: Duration = Duration::from_secs(8);
@@ -71,9 +70,9 @@ async fn serve_calls(
 ) -> io::Result<()> {
     let limits = Limits { frame_size_max: config.request_size_max, ..Limits::DEFAULT };
     let (mut reader, mut writer) = stream.into_frames(limits.frame_size_max);
-    let broker = operations.broker().clone();
     let served = [Purpose::Client];
-    let hello = accept_hello(&mut reader, &mut writer, broker.identity(), &served, limits).await?;
+    let hello =
+        accept_hello(&mut reader, &mut writer, operations.identity(), &served, limits).await?;
     if hello.is_none() {
         return Ok(());
     }
@@ -87,7 +86,6 @@ async fn serve_calls(
         io::Result::Ok(())
     });
     let service = Service {
-        broker,
         operations,
         context,
         fetch_size_max: config.fetch_size_max,
@@ -141,7 +139,6 @@ async fn admitted(
 /// What the calls of one connection share.
 #[derive(Clone)]
 struct Service {
-    broker: Arc<Broker>,
     operations: Arc<BrokerService>,
     context: RequestContext,
     fetch_size_max: usize,
@@ -168,7 +165,7 @@ impl Service {
         let (kind, request_id) = (frame.kind, frame.request_id);
         let service = self.clone();
         if kind == Kind::ClientProduce {
-            let produced = start_produce(&self.broker, &frame);
+            let produced = start_produce(self, &frame);
             drop((frame, share));
             calls.spawn(async move {
                 let answer = match produced {
@@ -184,11 +181,8 @@ impl Service {
                 Kind::ClientFetch => service.fetch(frame).await,
                 Kind::ClientReadReplica => {
                     let room = service.room(service.fetch_size_max).await;
-                    let read = |request| {
-                        disk_watch::on_file(|| {
-                            tools::read_replica(&service.broker, request, service.fetch_size_max)
-                        })
-                    };
+                    let read =
+                        |request| disk_watch::on_file(|| tools::read_replica(&service, request));
                     let answer = body(&frame).map(read);
                     service.answer(kind, request_id, answer, Some(room)).await;
                 }
@@ -223,8 +217,12 @@ impl Service {
     }
 
     async fn call(&self, frame: Frame) -> Result<Reply, WireError> {
+        let (operations, context) = (&self.operations, &self.context);
         match frame.kind {
-            Kind::ClientMetadata => Ok(Reply::new(&self.metadata(body(&frame)?).await)),
+            Kind::ClientMetadata => {
+                let MetadataRequest { topics } = body(&frame)?;
+                Ok(Reply::new(&operations.settled_metadata(context, topics).await))
+            }
             Kind::ClientListOffsets => {
                 let request: ListOffsetsRequest = body(&frame)?;
                 let mut results = Vec::with_capacity(request.entries.len());
@@ -232,7 +230,13 @@ impl Service {
                     let partition = TopicIdPartition { topic_id, partition };
                     let committed_only = query == OffsetQuery::LastStable;
                     let epoch = LeaderEpoch::NONE;
-                    results.push(self.broker.list_offset(partition, query, epoch, committed_only));
+                    results.push(operations.list_offset(
+                        context,
+                        partition,
+                        query,
+                        epoch,
+                        committed_only,
+                    ));
                     // A look-up by time reads a batch, and others have work too.
                     if query.reads_batches() {
                         yield_now().await;
@@ -247,70 +251,41 @@ impl Service {
                     (TopicIdPartition { topic_id, partition }, offset)
                 };
                 let entries = entries.into_iter().map(entry).collect();
-                let results = self.broker.delete_records(entries, timeout).await;
+                let results = operations.delete_records(context, entries, timeout).await;
                 Ok(Reply::new(&DeleteRecordsReply { results }))
             }
             Kind::ClientInitProducerId => {
                 let InitProducerIdRequest = body(&frame)?;
-                let answer = self.broker.init_producer_id().await;
-                let answer = answer.map(|(producer_id, producer_epoch)| InitProducerIdReply {
-                    producer_id,
-                    producer_epoch,
+                let answer = operations.init_producer_id(context).await;
+                let answer = answer.map(|producer| InitProducerIdReply {
+                    producer_id: producer.id,
+                    producer_epoch: producer.epoch,
                 });
                 Ok(Reply::new(&answer))
             }
             Kind::ClientQuorumStatus => {
                 let QuorumStatusRequest = body(&frame)?;
-                Ok(Reply::new(&self.broker.quorum_status()))
+                Ok(Reply::new(&operations.quorum_status(context).map_err(failed)?))
             }
             Kind::ClientExplain => {
                 let ExplainRequest { topic, partition } = body(&frame)?;
-                let (image, voters) =
-                    (self.broker.image(), self.broker.quorum_status().voter_ids());
-                Ok(Reply::new(&image.explain(&topic, partition, &voters)))
+                let explanation = operations.explain(context, &topic, partition);
+                Ok(Reply::new(&explanation.map_err(failed)?))
             }
             Kind::ClientDescribeConfigs => {
                 let request: DescribeConfigsRequest = body(&frame)?;
-                Ok(Reply::new(&self.broker.describe_configs(&request.resource)))
+                Ok(Reply::new(&operations.describe_configs(context, &request.resource)))
             }
-            Kind::ClientImport => Ok(tools::import(&self.broker, &frame, body(&frame)?).await),
+            Kind::ClientImport => Ok(tools::import(self, &frame, body(&frame)?).await),
             Kind::ClientDescribeReplica => {
                 let DescribeReplicaRequest { partition } = body(&frame)?;
-                Ok(Reply::new(&self.broker.replica_state(partition)))
+                Ok(Reply::new(&operations.replica_state(context, partition)))
             }
             Kind::Controller => {
                 let call: ControllerCall = body(&frame)?;
-                Ok(Reply::new(
-                    &self.operations.submit_call(&self.context, call, ADMIN_WAIT_MAX).await,
-                ))
+                Ok(Reply::new(&operations.submit_call(context, call, ADMIN_WAIT_MAX).await))
             }
             _ => Err(WireError::Unexpected),
-        }
-    }
-
-    async fn metadata(&self, request: MetadataRequest) -> MetadataReply {
-        let image = self.broker.settled_image().await;
-        let quorum = self.broker.quorum_status();
-        let mut unknown = Vec::new();
-        let topics = match request.topics {
-            None => image.topics.values().map(|topic| topic_view(&image, topic)).collect(),
-            Some(names) => {
-                let find = |name: String| match image.topic(&name) {
-                    Some(topic) => Some(topic_view(&image, topic)),
-                    None => {
-                        unknown.push(name);
-                        None
-                    }
-                };
-                names.into_iter().filter_map(find).collect()
-            }
-        };
-        MetadataReply {
-            cluster_id: quorum.cluster_id,
-            controller: quorum.leader_id,
-            brokers: image.brokers.values().map(|broker| broker_view(&image, broker)).collect(),
-            topics,
-            unknown,
         }
     }
 
@@ -339,7 +314,7 @@ impl Service {
         };
         let mut shutdown = self.shutdown.clone();
         let found = tokio::select! {
-            found = self.broker.fetch(query) => found,
+            found = self.operations.fetch(&self.context, query) => found,
             // It asks somebody else then.
             _ = shutdown.wait_for(|stop| *stop) => return,
         };
@@ -349,13 +324,18 @@ impl Service {
     }
 }
 
+/// For replies that have no place for a refusal.
+fn failed(refusal: Refusal) -> WireError {
+    WireError::Failed(refusal.to_string())
+}
+
 fn body<T: serde::de::DeserializeOwned>(frame: &Frame) -> Result<T, WireError> {
     frame.body().map_err(|error| WireError::Malformed(error.to_string()))
 }
 
 /// Appends the batches of a request. The future completes when they count as written.
 fn start_produce(
-    broker: &Broker,
+    service: &Service,
     frame: &Frame,
 ) -> Result<impl Future<Output = Vec<Result<Produced, PartitionError>>> + Send + use<>, WireError> {
     let request: ProduceRequest = body(frame)?;
@@ -374,7 +354,7 @@ fn start_produce(
         return Err(WireError::Malformed("the payload is longer than its entries".to_owned()));
     }
     let timeout = Duration::from_millis(u64::from(request.timeout_ms));
-    Ok(broker.produce(entries, request.acks, timeout))
+    Ok(service.operations.produce(&service.context, entries, request.acks, timeout))
 }
 
 /// Reads what was found. A file that cannot be read fails its own partition only.
@@ -409,40 +389,4 @@ fn read_slices(found: Vec<Result<FetchedSlice, PartitionError>>) -> Reply {
         }));
     }
     Reply { payload: payload.into(), ..Reply::new(&FetchReply { results }) }
-}
-
-fn broker_view(image: &MetadataImage, broker: &BrokerImage) -> BrokerView {
-    let offline = image.offline.get(&broker.registration.node_id);
-    BrokerView {
-        offline_directories: offline.map(|it| it.directories.clone()).unwrap_or_default(),
-        offline_replicas: offline.map_or(0, |it| it.replicas.len() as u64),
-        node_id: broker.registration.node_id,
-        endpoints: broker.registration.endpoints.clone(),
-        rack: broker.registration.rack.clone(),
-        broker_epoch: broker.broker_epoch.0,
-        fenced: broker.fenced,
-        in_controlled_shutdown: broker.in_controlled_shutdown,
-    }
-}
-
-fn topic_view(image: &MetadataImage, topic: &TopicImage) -> TopicView {
-    let partitions = topic.partitions.iter().enumerate().map(|(number, state)| PartitionView {
-        partition: i32::try_from(number).expect("partition numbers are 32 bits"),
-        leader: state.leader,
-        leader_epoch: state.leader_epoch,
-        partition_epoch: state.partition_epoch,
-        replicas: state.replicas.clone(),
-        isr: state.isr.clone(),
-        elr: state.elr.clone(),
-        adding: state.adding.clone(),
-        removing: state.removing.clone(),
-    });
-    let configs = image.configs.get(&ConfigResource::Topic(topic.name.clone()));
-    let configs = configs.into_iter().flatten();
-    TopicView {
-        topic_id: topic.topic_id,
-        name: topic.name.to_string(),
-        partitions: partitions.collect(),
-        configs: configs.map(|(key, value)| (key.clone(), value.clone())).collect(),
-    }
 }

@@ -8,13 +8,22 @@
 //!
 //! Invariant: neither the broker nor the unfiltered metadata image leaves this module.
 
+mod acls;
 mod authorization;
 mod configs;
 mod context;
 mod controller;
+mod coordinators;
 mod denied;
+mod groups;
+mod metadata_view;
+mod native_metadata;
 mod node;
+mod offsets;
+mod records;
+mod replicas;
 mod status;
+mod transactions;
 mod visible_image;
 
 use std::fmt;
@@ -23,9 +32,15 @@ use std::sync::Arc;
 
 pub(crate) use self::authorization::{AclOperation, Authorizer, Resource};
 pub(crate) use self::context::{Principal, RequestContext};
+pub(crate) use self::groups::GroupAnswer;
+pub(crate) use self::metadata_view::MetadataView;
 pub use self::node::Node;
+pub(crate) use self::offsets::{OffsetTransaction, failed_offset_fetch};
+pub(crate) use self::records::TransactionalWrite;
+pub(crate) use self::transactions::Enlistment;
 pub(crate) use self::visible_image::VisibleImage;
 use crate::broker::Broker;
+use crate::net::Identity;
 
 /// The rules that a node applies to requests from every front end.
 #[derive(Debug, Clone)]
@@ -34,11 +49,13 @@ pub(crate) struct Policy {
     pub(crate) authorizer: Option<Arc<dyn Authorizer>>,
     /// `delete.topic.enable`
     pub(crate) delete_topic_enable: bool,
+    /// `max.request.partition.size.limit`
+    pub(crate) partitions_per_page_max: usize,
 }
 
 impl Default for Policy {
     fn default() -> Self {
-        Self { authorizer: None, delete_topic_enable: true }
+        Self { authorizer: None, delete_topic_enable: true, partitions_per_page_max: 2000 }
     }
 }
 
@@ -52,6 +69,10 @@ pub(crate) struct Service {
 impl Service {
     pub(crate) fn new(node: Arc<dyn Node>, policy: Policy) -> Self {
         Self { node, policy }
+    }
+
+    pub(crate) fn partitions_per_page_max(&self) -> usize {
+        self.policy.partitions_per_page_max
     }
 }
 
@@ -72,6 +93,11 @@ impl BrokerService {
     pub(crate) fn new(broker: Arc<Broker>, policy: Policy) -> Arc<Self> {
         let node = Arc::new(node::BrokerNode(broker.clone()));
         Arc::new(Self { service: Service::new(node, policy), broker })
+    }
+
+    /// How this node introduces itself in a handshake.
+    pub(crate) fn identity(&self) -> &Identity {
+        self.broker.identity()
     }
 
     /// For handlers that do not use the service yet.

@@ -5,11 +5,18 @@ use super::{RequestContext, Resource, Service};
 use crate::controller::Refusal;
 use crate::metadata::Explanation;
 use crate::protocol::native::QuorumStatus;
+use crate::types::{ClusterId, NodeId};
 
 impl Service {
     /// Whether clients can be sent here. Needs no permission, as probes have no credentials.
     pub(crate) fn readiness(&self) -> Result<(), String> {
         self.node.readiness()
+    }
+
+    /// The cluster id and the active controller. As in Kafka, every client may know them.
+    pub(crate) fn cluster_identity(&self) -> (ClusterId, Option<NodeId>) {
+        let status = self.node.quorum_status();
+        (status.cluster_id, status.leader_id)
     }
 
     pub(crate) fn quorum_status(&self, context: &RequestContext) -> Result<QuorumStatus, Refusal> {

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use super::dispatch::{Call, Reply};
 use super::transactions::known_to;
 use crate::coordinator::Producer;
-use crate::coordinator::transaction::EPOCH_BUMP_FROM;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
     AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult, AddPartitionsToTxnTransaction,
     NamedPartitions,
 };
+use crate::service::Enlistment;
 use crate::types::TopicPartition;
 
 /// From here on, clients know PRODUCER_FENCED.
@@ -32,10 +32,19 @@ pub(super) async fn handle(
             verify_only: false,
             topics: request.v3_and_below_topics,
         };
-        response.results_by_topic_v3_and_below = add(&call, &transaction).await;
+        response.results_by_topic_v3_and_below = match add(&call, &transaction).await {
+            Ok(codes) => results(&call, &transaction, codes),
+            Err(code) => results(&call, &transaction, std::iter::repeat(code)),
+        };
     } else {
         for transaction in request.transactions {
-            let topic_results = add(&call, &transaction).await;
+            let topic_results = match add(&call, &transaction).await {
+                Ok(codes) => results(&call, &transaction, codes),
+                Err(code) => {
+                    response.error_code = code.code();
+                    break;
+                }
+            };
             let transactional_id = transaction.transactional_id;
             let result = AddPartitionsToTxnResult { transactional_id, topic_results };
             response.results_by_transaction.push(result);
@@ -47,36 +56,25 @@ pub(super) async fn handle(
 async fn add(
     call: &Call,
     transaction: &AddPartitionsToTxnTransaction,
+) -> Result<Vec<ErrorCode>, ErrorCode> {
+    let form = match (call.version, transaction.verify_only) {
+        (..MANY_FROM, _) => Enlistment::ByProducer,
+        (_, false) => Enlistment::ByLeader,
+        (_, true) => Enlistment::VerifyOnly,
+    };
+    let partitions = transaction.topics.iter().flat_map(partitions_of).collect();
+    let producer = Producer { id: transaction.producer_id, epoch: transaction.producer_epoch };
+    let id = &transaction.transactional_id;
+    call.service()
+        .add_partitions_to_transaction(&call.context, id, producer, partitions, form)
+        .await
+}
+
+fn results(
+    call: &Call,
+    transaction: &AddPartitionsToTxnTransaction,
+    codes: impl IntoIterator<Item = ErrorCode>,
 ) -> Vec<AddPartitionsToTxnTopicResult> {
-    let broker = &call.front.broker;
-    let partitions: Vec<TopicPartition> =
-        transaction.topics.iter().flat_map(partitions_of).collect();
-    let count = partitions.len();
-    let all = |code| vec![code; count];
-    let image = broker.image();
-    let exists = |it: &TopicPartition| {
-        let topic = image.topic(&it.topic);
-        topic.is_some_and(|topic| {
-            usize::try_from(it.partition).is_ok_and(|number| number < topic.partitions.len())
-        })
-    };
-    let codes = if partitions.iter().all(exists) {
-        let producer = Producer { id: transaction.producer_id, epoch: transaction.producer_epoch };
-        let id = Arc::from(transaction.transactional_id.as_str());
-        if transaction.verify_only {
-            broker.verify_transaction(id, producer, partitions).await.unwrap_or_else(all)
-        } else {
-            let version = if call.version < MANY_FROM { 0 } else { EPOCH_BUMP_FROM };
-            let added = broker.add_to_transaction(id, producer, partitions, version).await;
-            all(added.err().unwrap_or(ErrorCode::None))
-        }
-    } else {
-        let code = |it| match exists(it) {
-            true => ErrorCode::OperationNotAttempted,
-            false => ErrorCode::UnknownTopicOrPartition,
-        };
-        partitions.iter().map(code).collect()
-    };
     let mut codes = codes.into_iter();
     let topic_result = |topic: &NamedPartitions| AddPartitionsToTxnTopicResult {
         name: topic.name.clone(),

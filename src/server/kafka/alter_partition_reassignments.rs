@@ -1,24 +1,31 @@
 //! AlterPartitionReassignments: starts and cancels moves of replicas.
 
 use super::dispatch::{Call, Reply};
-use super::refusal::{each, outcome, refused, results_of};
+use super::refusal::{DONE, Outcome, each, outcome, outcome_of, refused, results_of};
 use crate::controller::{ControllerRequest, Reassignment};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
     ReassignedPartitionResult, ReassignedTopicResult,
 };
+use crate::service::AclOperation::Alter;
 use crate::types::{NodeId, TopicIdPartition, Uuid};
 
 pub(super) async fn handle(
     call: Call,
     request: AlterPartitionReassignmentsRequest,
 ) -> Reply<AlterPartitionReassignmentsResponse> {
-    let image = call.front.broker.image();
+    let image = match call.service().cluster_wide_view(&call.context, Alter) {
+        Ok(image) => image,
+        Err(refusal) => {
+            let denied = outcome_of(&refusal);
+            return respond(request, denied.clone(), std::iter::repeat(denied));
+        }
+    };
     let mut asked = Vec::new();
     let mut changes_factor = false;
     for topic in &request.topics {
-        let found = image.topic(&topic.name);
+        let found = image.topic(Alter, &topic.name).ok();
         for partition in &topic.partitions {
             let id = TopicIdPartition {
                 // Nobody has the id of a topic that does not exist.
@@ -27,7 +34,7 @@ pub(super) async fn handle(
             };
             let replicas = partition.replicas.as_ref();
             let replicas = replicas.map(|ids| ids.iter().copied().map(NodeId).collect::<Vec<_>>());
-            let state = image.partition(id);
+            let state = found.and_then(|topic| topic.partition(id.partition));
             let settled = state.map(|state| state.replicas.len() - state.adding.len());
             changes_factor |=
                 replicas.as_ref().is_some_and(|new| settled.is_some_and(|old| old != new.len()));
@@ -37,15 +44,22 @@ pub(super) async fn handle(
     let count = asked.len();
     let results = if request.allow_replication_factor_change || !changes_factor {
         let reassign = ControllerRequest::Reassign { partitions: asked };
-        each(results_of!(call.front.admin(reassign, request.timeout_ms).await, Reassign), count)
+        each(results_of!(call.submit(reassign, request.timeout_ms).await, Reassign), count)
             .into_iter()
             .map(outcome)
             .collect::<Vec<_>>()
     } else {
-        let sentence = "the request forbids to change the number of replicas; nothing was moved";
+        let sentence = "the request disallows a replication factor change; nothing was moved";
         vec![refused(ErrorCode::InvalidReplicationFactor, sentence); count]
     };
-    let mut results = results.into_iter();
+    respond(request, DONE, results.into_iter())
+}
+
+fn respond(
+    request: AlterPartitionReassignmentsRequest,
+    (error_code, error_message): Outcome,
+    mut results: impl Iterator<Item = Outcome>,
+) -> Reply<AlterPartitionReassignmentsResponse> {
     let responses = request.topics.into_iter().map(|topic| ReassignedTopicResult {
         partitions: (topic.partitions.iter().zip(&mut results))
             .map(|(partition, (error_code, error_message))| ReassignedPartitionResult {
@@ -56,6 +70,11 @@ pub(super) async fn handle(
             .collect(),
         name: topic.name,
     });
-    AlterPartitionReassignmentsResponse { responses: responses.collect(), ..Default::default() }
-        .into()
+    AlterPartitionReassignmentsResponse {
+        error_code,
+        error_message,
+        responses: responses.collect(),
+        ..Default::default()
+    }
+    .into()
 }

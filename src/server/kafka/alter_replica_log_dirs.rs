@@ -13,14 +13,17 @@ pub(super) async fn handle(
     call: Call,
     request: AlterReplicaLogDirsRequest,
 ) -> Reply<AlterReplicaLogDirsResponse> {
-    let broker = &call.front.broker;
     // A topic may be there once for each directory.
     let mut topics: BTreeMap<&str, Vec<PartitionCode>> = BTreeMap::new();
     for dir in &request.dirs {
         for topic in &dir.topics {
             let partitions = topic.partitions.iter().map(|&partition_index| {
-                let moved =
-                    broker.move_replica(&topic.name, partition_index, Path::new(&*dir.path));
+                let moved = call.service().move_replica(
+                    &call.context,
+                    &topic.name,
+                    partition_index,
+                    Path::new(&*dir.path),
+                );
                 PartitionCode {
                     partition_index,
                     error_code: moved.err().map_or(0, |refusal| refusal.code.code()),

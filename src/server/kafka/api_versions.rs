@@ -11,26 +11,27 @@ use crate::protocol::kafka::{
 /// Kafka's names, the lowest level there is and the one that holds, which is the highest.
 pub(super) const FEATURES: &[(&str, i16, i16)] = &[
     // What Kafka 4.4 has; tools want to see that it is there.
-    ("metadata.version", 7, 30),
+    ("metadata.version", 7, 33),
     ("group.version", 0, 1),
     ("transaction.version", 0, 2),
+    ("eligible.leader.replicas.version", 0, 1),
 ];
 
 /// Before this version, Java clients do not take levels that begin at 0 (KAFKA-17011).
 const LEVEL_ZERO_FROM: i16 = 4;
 
 pub(super) async fn handle(call: Call, request: ApiVersionsRequest) -> Reply<ApiVersionsResponse> {
-    let broker = &call.front.broker;
-    let cluster_id = broker.quorum_status().cluster_id.to_string();
-    if let Err(code) = check_addressee(&request, &cluster_id, broker.node_id().0) {
+    let service = call.service();
+    let cluster_id = service.cluster_identity().0.to_string();
+    if let Err(code) = check_addressee(&request, &cluster_id, service.identity().node_id.0) {
         return ApiVersionsResponse { error_code: code.code(), ..Default::default() }.into();
     }
-    let image = call.front.broker.image();
+    let image = service.view(&call.context);
     let format = (KAFKA_FORMAT_FEATURE, FORMAT_LEVEL_MIN, image.format_level());
     ApiVersionsResponse {
         api_keys: Api::ALL.iter().copied().map(range).collect(),
         supported_features: supported(call.version),
-        finalized_features_epoch: i64::try_from(image.batch_index).unwrap_or(i64::MAX),
+        finalized_features_epoch: image.features_epoch(),
         finalized_features: FEATURES.iter().chain([&format]).map(finalized).collect(),
         ..Default::default()
     }

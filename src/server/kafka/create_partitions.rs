@@ -22,7 +22,7 @@ pub(super) async fn handle(
         }),
     });
     let create = ControllerRequest::CreatePartitions { topics: topics.collect(), validate_only };
-    let results = results_of!(call.front.admin(create, timeout_ms).await, CreatePartitions);
+    let results = results_of!(call.submit(create, timeout_ms).await, CreatePartitions);
     let results = each(results, asked.len());
     let results = asked.into_iter().zip(results).map(|(topic, result)| {
         let (error_code, error_message) = outcome(result);

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use super::describe_configs;
 use super::dispatch::{Call, Reply};
 use super::refusal::{each, filled_in, outcome_of, results_of};
-use super::{Front, describe_configs};
 use crate::controller::{self, ControllerRequest, Refusal};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
@@ -31,12 +31,13 @@ pub(super) async fn handle(
         Vec::new()
     } else {
         let create = ControllerRequest::CreateTopics { topics, validate_only };
-        let reply = results_of!(call.front.admin(create, timeout_ms).await, CreateTopics);
+        let reply = results_of!(call.submit(create, timeout_ms).await, CreateTopics);
         each(reply, count)
     };
-    let topics = asked.into_iter().zip(filled_in(checked, results)).map(|(asked, result)| {
-        created(&call.front, call.version, asked.name, result, validate_only)
-    });
+    let topics = asked
+        .into_iter()
+        .zip(filled_in(checked, results))
+        .map(|(asked, result)| created(&call, asked.name, result, validate_only));
     CreateTopicsResponse { topics: topics.collect(), ..Default::default() }.into()
 }
 
@@ -60,7 +61,7 @@ fn check(
     }
     if !topic.assignments.is_empty() && (topic.num_partitions, topic.replication_factor) != (-1, -1)
     {
-        let message = "with an assignment, the number of partitions and the factor must be -1";
+        let message = "with an assignment, partition count and replication factor must be -1";
         return refuse(ErrorCode::InvalidRequest, message);
     }
     let mut assignments = BTreeMap::new();
@@ -85,21 +86,25 @@ fn check(
 }
 
 fn created(
-    front: &Front,
-    version: i16,
+    call: &Call,
     name: Text,
     result: Result<controller::CreatedTopic, Refusal>,
     validate_only: bool,
 ) -> CreatedTopic {
     match result {
-        Ok(topic) => CreatedTopic {
-            topic_id: if validate_only { Uuid::ZERO } else { topic.topic_id },
-            num_partitions: topic.partition_count,
-            replication_factor: topic.replication_factor,
-            configs: (version >= CONFIGS_FROM).then(|| configs(front, &topic.name)),
-            name,
-            ..Default::default()
-        },
+        Ok(topic) => {
+            let topic_id = if validate_only { Uuid::ZERO } else { topic.topic_id };
+            let created = CreatedTopic { name, topic_id, ..Default::default() };
+            match (call.version >= CONFIGS_FROM).then(|| configs(call, &topic.name)).transpose() {
+                Ok(configs) => CreatedTopic {
+                    num_partitions: topic.partition_count,
+                    replication_factor: topic.replication_factor,
+                    configs,
+                    ..created
+                },
+                Err(code) => CreatedTopic { topic_config_error_code: code.code(), ..created },
+            }
+        }
         Err(refusal) => {
             let (error_code, error_message) = outcome_of(&refusal);
             CreatedTopic { name, error_code, error_message, ..Default::default() }
@@ -108,9 +113,12 @@ fn created(
 }
 
 /// All configs of the topic. None after a mere validation: there is nothing to describe.
-fn configs(front: &Front, topic: &str) -> Vec<CreatedTopicConfig> {
+fn configs(call: &Call, topic: &str) -> Result<Vec<CreatedTopicConfig>, ErrorCode> {
     let resource = ConfigResource::Topic(topic.into());
-    let views = front.broker.describe_configs(&resource).unwrap_or_default();
+    let views = match call.service().describe_configs(&call.context, &resource) {
+        Err(Refusal { code: code @ ErrorCode::TopicAuthorizationFailed, .. }) => return Err(code),
+        views => views.unwrap_or_default(),
+    };
     let configs = views.into_iter().map(|view| CreatedTopicConfig {
         config_source: describe_configs::source(&view.source),
         name: view.name.into(),
@@ -118,7 +126,7 @@ fn configs(front: &Front, topic: &str) -> Vec<CreatedTopicConfig> {
         read_only: view.read_only,
         is_sensitive: false,
     });
-    configs.collect()
+    Ok(configs.collect())
 }
 
 #[cfg(test)]

@@ -7,10 +7,7 @@ pub(super) async fn handle(
     call: Call,
     request: DeleteGroupsRequest,
 ) -> Reply<DeleteGroupsResponse> {
-    let delete = |id: Text| {
-        let asked = id.clone();
-        (id, call.groups().run(&asked.clone(), move |shard, _| shard.delete(&asked)))
-    };
+    let delete = |id: Text| (id.clone(), call.service().delete_group(&call.context, id));
     let asked: Vec<_> = request.groups_names.into_iter().map(delete).collect();
     let mut results = Vec::with_capacity(asked.len());
     for (group_id, answer) in asked {

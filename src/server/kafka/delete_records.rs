@@ -1,30 +1,24 @@
 //! DeleteRecords: answered once all live replicas have the new log start.
 
-use std::sync::Arc;
-
 use super::dispatch::{Call, Reply};
 use super::{timeout, view};
-use crate::broker::Broker;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse,
     DeleteRecordsTopicResult,
 };
-use crate::types::{TopicIdPartition, Uuid};
+use crate::service::AclOperation::Delete;
+use crate::types::TopicIdPartition;
 
 pub(super) async fn handle(
     call: Call,
     request: DeleteRecordsRequest,
 ) -> Reply<DeleteRecordsResponse> {
-    let broker: &Arc<Broker> = &call.front.broker;
-    let image = broker.image();
+    let image = call.service().view(&call.context);
     let mut entries = Vec::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
-        let found = match view::topic(&image, &topic.name, Uuid::ZERO, false) {
-            Ok(_) if view::is_internal(&topic.name) => Err(ErrorCode::InvalidTopicException),
-            found => found,
-        };
+        let found = image.topic(Delete, &topic.name);
         let partitions = topic.partitions.iter().map(|partition| {
             if let Ok(topic) = &found {
                 let partition_index = partition.partition_index;
@@ -40,7 +34,8 @@ pub(super) async fn handle(
         let partitions = partitions.collect();
         topics.push(DeleteRecordsTopicResult { partitions, name: topic.name });
     }
-    let results = broker.delete_records(entries, timeout(request.timeout_ms)).await;
+    let results =
+        call.service().delete_records(&call.context, entries, timeout(request.timeout_ms)).await;
     let mut results = results.into_iter();
     let asked = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
     for partition in asked.filter(|partition| partition.error_code == 0) {

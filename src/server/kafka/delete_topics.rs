@@ -3,11 +3,14 @@
 use super::dispatch::{Call, Reply};
 use super::refusal::{each, outcome_of, results_of};
 use crate::controller::{ControllerRequest, TopicSelector};
+use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{DeleteTopicsRequest, DeleteTopicsResponse, DeletedTopic, Text};
 use crate::types::Uuid;
 
 /// From here on, a request may name topics by id.
 const IDS_FROM: i16 = 6;
+/// From here on, clients know TOPIC_DELETION_DISABLED.
+const DISABLED_FROM: i16 = 3;
 
 pub(super) async fn handle(
     call: Call,
@@ -20,7 +23,7 @@ pub(super) async fn handle(
     };
     let asked = topics.clone();
     let delete = ControllerRequest::DeleteTopics { topics };
-    let results = results_of!(call.front.admin(delete, request.timeout_ms).await, DeleteTopics);
+    let results = results_of!(call.submit(delete, request.timeout_ms).await, DeleteTopics);
     let results = each(results, asked.len());
     let responses = asked.into_iter().zip(results).map(|(asked, result)| match result {
         Ok(deleted) => DeletedTopic {
@@ -28,7 +31,10 @@ pub(super) async fn handle(
             topic_id: deleted.topic_id,
             ..Default::default()
         },
-        Err(refusal) => {
+        Err(mut refusal) => {
+            if refusal.code == ErrorCode::TopicDeletionDisabled && call.version < DISABLED_FROM {
+                refusal.code = ErrorCode::InvalidRequest;
+            }
             let (error_code, error_message) = outcome_of(&refusal);
             let (name, topic_id) = match asked {
                 TopicSelector::Name(name) => (Some(name.into()), Uuid::ZERO),

@@ -2,12 +2,12 @@
 
 use super::dispatch::{Call, Reply};
 use super::refusal::{DONE, refused};
-use super::view;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse, ENDPOINT_BROKERS,
-    ENDPOINT_CONTROLLERS, OPERATIONS_OMITTED, Text,
+    ENDPOINT_CONTROLLERS, OPERATIONS_OMITTED,
 };
+use crate::service::Resource;
 
 pub(super) async fn handle(
     call: Call,
@@ -17,7 +17,7 @@ pub(super) async fn handle(
         ENDPOINT_BROKERS => DONE,
         ENDPOINT_CONTROLLERS => refused(
             ErrorCode::MismatchedEndpointType,
-            "this is the clients port of a broker: use --bootstrap-server",
+            "this is a broker listener; use --bootstrap-server",
         ),
         other => {
             refused(ErrorCode::UnsupportedEndpointType, format!("unknown endpoint type {other}"))
@@ -30,26 +30,22 @@ pub(super) async fn handle(
         ..Default::default()
     };
     if error_code == 0 {
-        let broker = &call.front.broker;
-        let (image, status) = (broker.image(), broker.quorum_status());
-        response.cluster_id = status.cluster_id.to_string().into();
-        response.controller_id = view::controller_id(&image, status.leader_id);
-        let shown =
-            image.brokers.iter().filter(|(_, b)| !b.fenced || request.include_fenced_brokers);
-        let brokers = shown.map(|(id, broker)| {
-            let client = &broker.registration.endpoints.client;
-            DescribeClusterBroker {
-                broker_id: id.0,
-                host: client.host.clone().into(),
-                port: client.port.into(),
-                rack: broker.registration.rack.clone().map(Text::from),
-                is_fenced: broker.fenced,
-            }
+        let image = call.service().view(&call.context);
+        let (cluster_id, controller) = call.service().cluster_identity();
+        response.cluster_id = cluster_id.to_string().into();
+        response.controller_id = image.controller_id(controller).0;
+        let shown = image.brokers().filter(|(_, fenced)| !fenced || request.include_fenced_brokers);
+        let brokers = shown.map(|(broker, is_fenced)| DescribeClusterBroker {
+            broker_id: broker.node_id,
+            host: broker.host,
+            port: broker.port,
+            rack: broker.rack,
+            is_fenced,
         });
         response.brokers = brokers.collect();
         let asked = request.include_cluster_authorized_operations;
         response.cluster_authorized_operations =
-            if asked { view::CLUSTER_OPERATIONS } else { OPERATIONS_OMITTED };
+            if asked { image.authorized_operations(Resource::Cluster) } else { OPERATIONS_OMITTED };
     }
     response.into()
 }

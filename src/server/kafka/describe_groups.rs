@@ -5,6 +5,7 @@ use super::refusal::refused;
 use super::view;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup, Text};
+use crate::service::Resource;
 
 /// From here on, a group that is not there is an error; before, it is dead.
 const NOT_FOUND_FROM: i16 = 6;
@@ -14,10 +15,8 @@ pub(super) async fn handle(
     mut request: DescribeGroupsRequest,
 ) -> Reply<DescribeGroupsResponse> {
     view::name_once(&mut request.groups, |id| id.as_str());
-    let describe = |id: Text| {
-        let asked = id.clone();
-        (id, call.groups().read(&asked.clone(), move |shard, _| shard.describe(&asked)))
-    };
+    let describe =
+        |id: Text| (id.clone(), call.service().describe_classic_group(&call.context, id));
     let asked: Vec<_> = request.groups.into_iter().map(describe).collect();
     let mut groups = Vec::with_capacity(asked.len());
     for (group_id, answer) in asked {
@@ -26,8 +25,11 @@ pub(super) async fn handle(
             Ok(Err(refusal)) => not_found(call.version, group_id, refusal.message),
             Err(code) => DescribedGroup { group_id, error_code: code.code(), ..Default::default() },
         };
-        if request.include_authorized_operations {
-            group.authorized_operations = view::GROUP_OPERATIONS;
+        if request.include_authorized_operations && group.error_code == 0 {
+            group.authorized_operations = call
+                .service()
+                .view(&call.context)
+                .authorized_operations(Resource::Group(&group.group_id));
         }
         groups.push(group);
     }

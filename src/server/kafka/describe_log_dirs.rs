@@ -20,7 +20,13 @@ pub(super) async fn handle(
     let is_asked = |name: &TopicPartition| {
         asked.as_ref().is_none_or(|asked| asked.contains(&(&*name.topic, name.partition)))
     };
-    let dirs = call.front.broker.describe_log_dirs();
+    let dirs = match call.service().describe_log_dirs(&call.context) {
+        Ok(dirs) => dirs,
+        Err(refusal) => {
+            let error_code = refusal.code.code();
+            return DescribeLogDirsResponse { error_code, ..Default::default() }.into();
+        }
+    };
     let results = dirs.into_iter().map(|dir| describe(dir, is_asked)).collect();
     DescribeLogDirsResponse { results, ..Default::default() }.into()
 }

@@ -4,29 +4,32 @@ use std::collections::HashSet;
 
 use super::dispatch::{Call, Reply};
 use super::view;
+use crate::controller::check_topic_name;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     ActiveProducer, DescribeProducersPartition, DescribeProducersRequest,
     DescribeProducersResponse, DescribeProducersTopicResponse,
 };
 use crate::protocol::native::PartitionError;
+use crate::service::AclOperation::Read;
 use crate::storage::inspect::ProducerEntry;
-use crate::types::{TopicIdPartition, Uuid};
+use crate::types::TopicIdPartition;
 
 pub(super) async fn handle(
     call: Call,
     mut request: DescribeProducersRequest,
 ) -> Reply<DescribeProducersResponse> {
-    let image = call.front.broker.image();
+    let image = call.service().view(&call.context);
     view::name_once(&mut request.topics, |topic| topic.name.as_str());
     let topics = request.topics.into_iter().map(|mut topic| {
         let mut seen = HashSet::new();
         topic.partition_indexes.retain(|partition| seen.insert(*partition));
-        let found = view::topic(&image, &topic.name, Uuid::ZERO, false);
+        let valid = check_topic_name(&topic.name).map_err(|refusal| refusal.code);
+        let found = valid.and_then(|()| image.topic(Read, &topic.name));
         let partitions = topic.partition_indexes.into_iter().map(|partition| match &found {
             Ok(topic) => {
                 let id = TopicIdPartition { topic_id: topic.topic_id, partition };
-                described(partition, call.front.broker.describe_producers(id))
+                described(partition, call.service().describe_producers(&call.context, id))
             }
             Err(code) => DescribeProducersPartition {
                 partition_index: partition,

@@ -18,7 +18,7 @@ pub(super) async fn handle(
     call: Call,
     request: DescribeQuorumRequest,
 ) -> Reply<DescribeQuorumResponse> {
-    let status = match call.front.admin(ControllerRequest::DescribeQuorum, TIMEOUT_MS).await {
+    let status = match call.submit(ControllerRequest::DescribeQuorum, TIMEOUT_MS).await {
         Ok(ControllerReply::Quorum(status)) => Ok(status),
         Ok(_) => Err(unexpected_reply()),
         Err(refusal) => Err(refusal),

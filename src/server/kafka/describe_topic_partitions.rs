@@ -4,35 +4,57 @@ use std::cmp::Ordering;
 
 use super::dispatch::{Call, Reply};
 use super::view;
-use crate::metadata::{MetadataImage, TopicImage};
+use crate::controller::check_topic_name;
+use crate::metadata::TopicImage;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, DescribedPartition,
     DescribedTopic, Nullable, Text, TopicPartitionCursor,
 };
-use crate::types::TopicIdPartition;
-
-/// Most partitions in one page, whatever the client asks for.
-const PAGE_MAX: usize = 2_000;
+use crate::service::AclOperation::Describe;
+use crate::service::{MetadataView, Resource};
+use crate::types::{NodeId, TopicIdPartition};
 
 pub(super) async fn handle(
     call: Call,
     request: DescribeTopicPartitionsRequest,
 ) -> Reply<DescribeTopicPartitionsResponse> {
-    let image = call.front.broker.settled_image().await;
+    let image = call.service().settled_view(&call.context).await;
     let mut names: Vec<Text> = request.topics.into_iter().map(|topic| topic.name).collect();
+    if request.cursor.0.as_ref().is_some_and(|cursor| !is_valid(cursor, &names)) {
+        let topics =
+            names.into_iter().map(|name| failed(name, ErrorCode::InvalidRequest)).collect();
+        return DescribeTopicPartitionsResponse { topics, ..Default::default() }.into();
+    }
     if names.is_empty() {
-        names.extend(image.topic_ids.keys().cloned().map(Text::from));
+        names.extend(image.topics().map(|topic| Text::from(topic.name.clone())));
     }
     // Pages need an order that outlives the request.
     names.sort_by(|a, b| a.as_str().cmp(b));
     names.dedup();
-    let limit = usize::try_from(request.response_partition_limit).unwrap_or(0).clamp(1, PAGE_MAX);
+    let limit = usize::try_from(request.response_partition_limit).unwrap_or(0);
+    let limit = limit.min(call.service().partitions_per_page_max()).max(1);
     page(&image, names, request.cursor.0.as_ref(), limit).into()
 }
 
+/// A cursor points into the requested topics; no names stand for all.
+fn is_valid(cursor: &TopicPartitionCursor, names: &[Text]) -> bool {
+    cursor.partition_index >= 0 && (names.is_empty() || names.contains(&cursor.topic_name))
+}
+
+fn failed(name: Text, code: ErrorCode) -> DescribedTopic {
+    DescribedTopic { error_code: code.code(), name: Some(name), ..Default::default() }
+}
+
+fn unknown(image: &MetadataView<'_>, name: Text) -> DescribedTopic {
+    let code =
+        check_topic_name(&name).map_or_else(|it| it.code, |()| ErrorCode::UnknownTopicOrPartition);
+    let topic_authorized_operations = image.authorized_operations(Resource::Topic(&name));
+    DescribedTopic { topic_authorized_operations, ..failed(name, code) }
+}
+
 fn page(
-    image: &MetadataImage,
+    image: &MetadataView<'_>,
     names: Vec<Text>,
     cursor: Option<&TopicPartitionCursor>,
     limit: usize,
@@ -49,11 +71,17 @@ fn page(
             response.next_cursor = next(name, 0);
             break;
         }
-        let Some(topic) = image.topic(&name) else {
-            let error_code = ErrorCode::UnknownTopicOrPartition.code();
-            let name = Some(name);
-            response.topics.push(DescribedTopic { error_code, name, ..Default::default() });
-            continue;
+        let topic = match image.topic(Describe, &name) {
+            Ok(topic) => topic,
+            Err(code) => {
+                let is_unknown = code == ErrorCode::UnknownTopicOrPartition;
+                response.topics.push(if is_unknown {
+                    unknown(image, name)
+                } else {
+                    failed(name, code)
+                });
+                continue;
+            }
         };
         let described = describe(image, topic, first, left);
         left -= described.partitions.len();
@@ -73,17 +101,18 @@ fn next(topic_name: Text, partition: usize) -> Nullable<TopicPartitionCursor> {
 }
 
 fn describe(
-    image: &MetadataImage,
+    image: &MetadataView<'_>,
     topic: &TopicImage,
     first: usize,
     limit: usize,
 ) -> DescribedTopic {
     let partitions = (0..).zip(&topic.partitions).skip(first).take(limit);
     let partitions = partitions.map(|(partition_index, partition)| {
-        let (error, leader) = view::live_leader(image, partition);
+        let leader = image.leader(partition).unwrap_or(NodeId::NONE);
         let id = TopicIdPartition { topic_id: topic.topic_id, partition: partition_index };
         DescribedPartition {
-            error_code: error.code(),
+            // Unlike in Metadata, a partition without a leader has no error.
+            error_code: 0,
             partition_index,
             leader_id: leader.0,
             leader_epoch: partition.leader_epoch.0,
@@ -91,7 +120,7 @@ fn describe(
             isr_nodes: view::ids(&partition.isr),
             eligible_leader_replicas: Some(view::ids(&partition.elr)),
             last_known_elr: Some(view::ids(&partition.last_known_elr)),
-            offline_replicas: view::offline(image, id, partition),
+            offline_replicas: image.offline_replicas(id, partition),
         }
     });
     DescribedTopic {
@@ -99,7 +128,7 @@ fn describe(
         topic_id: topic.topic_id,
         is_internal: view::is_internal(&topic.name),
         partitions: partitions.collect(),
-        topic_authorized_operations: view::TOPIC_OPERATIONS,
+        topic_authorized_operations: image.authorized_operations(Resource::Topic(&topic.name)),
         ..Default::default()
     }
 }
@@ -124,7 +153,7 @@ mod tests {
 
     #[test]
     fn pages_follow_one_another_without_gaps() {
-        let image = image_with_topic("m", 5);
+        let image = MetadataView::for_test(image_with_topic("m", 5));
         let names = || vec![Text::from("a"), "m".into(), "z".into()];
         let first = page(&image, names(), None, 2);
         let unknown = |name: &str| (name.to_owned(), 3, Vec::new());
@@ -139,7 +168,7 @@ mod tests {
 
     #[test]
     fn a_cursor_beyond_everything_shows_nothing() {
-        let image = image_with_topic("m", 2);
+        let image = MetadataView::for_test(image_with_topic("m", 2));
         let cursor = TopicPartitionCursor { topic_name: "m".into(), partition_index: i32::MAX };
         let response = page(&image, vec!["m".into()], Some(&cursor), 10);
         assert_eq!(shown(&response), (vec![("m".to_owned(), 0, Vec::new())], None));

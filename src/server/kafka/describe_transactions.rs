@@ -1,7 +1,5 @@
 //! DescribeTransactions: where transactions are, as their coordinator knows it.
 
-use std::sync::Arc;
-
 use super::dispatch::{Call, Reply};
 use super::view;
 use crate::coordinator::transaction::Transaction;
@@ -17,14 +15,7 @@ pub(super) async fn handle(
     view::name_once(&mut request.transactional_ids, |id| id.as_str());
     let mut response = DescribeTransactionsResponse::default();
     for id in request.transactional_ids {
-        let found = match id.is_empty() {
-            true => Err(ErrorCode::InvalidRequest),
-            false => {
-                let key = Arc::from(id.as_str());
-                let found = call.front.broker.look(key, |all, id| all.find(id).cloned()).await;
-                found.and_then(|found| found.ok_or(ErrorCode::TransactionalIdNotFound))
-            }
-        };
+        let found = call.service().describe_transaction(&call.context, &id).await;
         response.transaction_states.push(match found {
             Ok(transaction) => described(id, &transaction),
             Err(code) => DescribedTransaction {

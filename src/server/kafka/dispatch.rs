@@ -11,9 +11,7 @@ use tracing::debug;
 use super::connection::{Answer, Service, Started};
 use super::output::Response;
 use super::{Front, api_versions};
-use crate::broker::Shards;
 use crate::controller::{ControllerReply, ControllerRequest, Refusal};
-use crate::coordinator::group::{Caller, GroupShard};
 use crate::net::BoxFuture;
 use crate::protocol::kafka::{
     Api, ApiVersionsRequest, Reader, Request, RequestHeader, Text, api_table, encode_response,
@@ -44,19 +42,6 @@ impl Call {
         timeout_ms: i32,
     ) -> Result<ControllerReply, Refusal> {
         self.service().submit(&self.context, request, super::admin_timeout(timeout_ms)).await
-    }
-
-    pub(super) fn groups(&self) -> &Shards<GroupShard> {
-        &self.front.broker.coordinators().groups
-    }
-
-    /// Whoever sends this, as a member of a group.
-    pub(super) fn member(&self) -> Caller {
-        Caller {
-            version: self.version,
-            client_id: self.context.client_id().cloned().unwrap_or_default(),
-            client_host: format!("/{}", self.context.address()).into(),
-        }
     }
 }
 

@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::dispatch::{Call, Reply};
-use super::refusal::{Outcome, outcome, refused, results_of};
+use super::refusal::{Outcome, outcome, outcome_of, refused, results_of};
 use crate::controller::{ControllerRequest, Refusal};
-use crate::metadata::MetadataImage;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     ElectLeadersRequest, ElectLeadersResponse, ElectionResult, PartitionElectionResult,
     TopicPartitions,
 };
+use crate::service::AclOperation::Alter;
+use crate::service::MetadataView;
 use crate::types::TopicIdPartition;
 
 const PREFERRED: i8 = 0;
@@ -24,12 +25,18 @@ pub(super) async fn handle(
     call: Call,
     request: ElectLeadersRequest,
 ) -> Reply<ElectLeadersResponse> {
+    let image = match call.service().cluster_wide_view(&call.context, Alter) {
+        Ok(image) => image,
+        Err(refusal) => {
+            let outcomes = same_for_all(request.topic_partitions, &outcome_of(&refusal));
+            return respond(refusal.code, outcomes).into();
+        }
+    };
     if !matches!(request.election_type, PREFERRED | UNCLEAN) {
         let code = ErrorCode::InvalidRequest;
-        let outcome = refused(code, "elections are preferred (0) or unclean (1)");
+        let outcome = refused(code, "election type must be preferred (0) or unclean (1)");
         return respond(code, same_for_all(request.topic_partitions, &outcome)).into();
     }
-    let image = call.front.broker.image();
     let (mut outcomes, partitions) = match request.topic_partitions {
         None => (Outcomes::new(), None),
         Some(asked) => {
@@ -41,7 +48,7 @@ pub(super) async fn handle(
         UNCLEAN => ControllerRequest::ElectUnclean { partitions: partitions.clone(), leader: None },
         _ => ControllerRequest::ElectLeaders { partitions: partitions.clone() },
     };
-    let results = results_of!(call.front.admin(elect, request.timeout_ms).await, ElectLeaders);
+    let results = results_of!(call.submit(elect, request.timeout_ms).await, ElectLeaders);
     let (code, results) = match results {
         Ok(results) => (ErrorCode::None, results),
         Err(refusal) => {
@@ -50,7 +57,7 @@ pub(super) async fn handle(
         }
     };
     for (id, result) in results {
-        if let Some(topic) = image.topic_by_id(id.topic_id) {
+        if let Ok(topic) = image.topic_by_id(Alter, id.topic_id) {
             outcomes.insert((topic.name.clone(), id.partition), outcome(result));
         }
     }
@@ -59,12 +66,12 @@ pub(super) async fn handle(
 
 /// Those that nobody has, and the ids of the others.
 fn look_up(
-    image: &MetadataImage,
+    image: &MetadataView<'_>,
     asked: Vec<TopicPartitions>,
 ) -> (Outcomes, Vec<TopicIdPartition>) {
     let (mut unknown, mut known) = (Outcomes::new(), Vec::new());
     for TopicPartitions { topic: name, partitions } in asked {
-        let topic = image.topic(&name);
+        let topic = image.topic(Alter, &name).ok();
         for partition in partitions {
             match topic.filter(|topic| topic.partition(partition).is_some()) {
                 Some(topic) => {
@@ -117,7 +124,7 @@ mod tests {
 
     #[test]
     fn partitions_are_grouped_by_topic_and_unknown_ones_are_said() {
-        let image = image_with_topic("t", 2);
+        let image = MetadataView::for_test(image_with_topic("t", 2));
         let asked = |topic: &'static str, partitions: &[i32]| TopicPartitions {
             topic: topic.into(),
             partitions: partitions.to_vec(),

@@ -1,7 +1,5 @@
 //! EndTxn: answered when the outcome is decided for good; the partitions hear of it afterwards.
 
-use std::sync::Arc;
-
 use super::dispatch::{Call, Reply};
 use super::transactions::known_to;
 use crate::coordinator::Producer;
@@ -16,8 +14,11 @@ const EPOCH_BUMPED_FROM: i16 = 5;
 pub(super) async fn handle(call: Call, request: EndTxnRequest) -> Reply<EndTxnResponse> {
     let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
     let version = if call.version < EPOCH_BUMPED_FROM { 0 } else { EPOCH_BUMP_FROM };
-    let id = Arc::from(request.transactional_id.as_str());
-    let ended = call.front.broker.end_transaction(id, producer, request.committed, version).await;
+    let id = &request.transactional_id;
+    let ended = call
+        .service()
+        .end_transaction(&call.context, id, producer, request.committed, version)
+        .await;
     match ended {
         Ok(Producer { id, epoch }) => {
             EndTxnResponse { producer_id: id, producer_epoch: epoch, ..Default::default() }

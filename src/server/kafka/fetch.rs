@@ -10,6 +10,7 @@ use crate::protocol::kafka::{
     FetchResponse, FetchTopic, FetchTopicResponse, Records,
 };
 use crate::protocol::native::PartitionError;
+use crate::service::AclOperation::Read;
 use crate::storage::{Aborted, Slice};
 use crate::types::{LeaderEpoch, NodeId, TopicIdPartition, time};
 
@@ -34,7 +35,9 @@ pub(super) async fn handle(call: Call, mut request: FetchRequest) -> Reply<Fetch
         id => id,
     };
     if replica >= 0 {
-        return Reply::Close(format!("broker {replica} of Kafka wants to be a follower here"));
+        return Reply::Close(format!(
+            "follower fetch from Apache Kafka broker {replica} is not supported"
+        ));
     }
     let plan = match call.front.fetch_sessions.begin(&mut request, call.version, time::now()) {
         Ok(plan) => plan,
@@ -57,7 +60,7 @@ pub(super) async fn handle(call: Call, mut request: FetchRequest) -> Reply<Fetch
         rack: rack.filter(|_| call.front.config.nearest_replicas),
         entries,
     };
-    let results = call.front.broker.fetch(query).await;
+    let results = call.service().fetch(&call.context, query).await;
     finish(&call, draft, results, request.isolation_level, plan)
 }
 
@@ -70,7 +73,7 @@ struct Draft {
 }
 
 fn draft(call: &Call, asked: Vec<FetchTopic>) -> (Draft, Vec<broker::FetchPartition>) {
-    let image = call.front.broker.image();
+    let image = call.service().view(&call.context);
     let mut draft = Draft {
         topics: Vec::with_capacity(asked.len()),
         some_are_unknown: false,
@@ -78,7 +81,7 @@ fn draft(call: &Call, asked: Vec<FetchTopic>) -> (Draft, Vec<broker::FetchPartit
     };
     let mut entries = Vec::with_capacity(asked.len());
     for FetchTopic { topic, topic_id, partitions } in asked {
-        let found = view::topic(&image, &topic, topic_id, call.version >= IDS_FROM);
+        let found = view::topic(&image, Read, &topic, topic_id, call.version >= IDS_FROM);
         draft.some_are_unknown |= found.is_err();
         let mut responses = Vec::with_capacity(partitions.len());
         for asked in &partitions {
@@ -106,7 +109,7 @@ fn finish(
     isolation_level: i8,
     plan: Plan,
 ) -> Reply<FetchResponse> {
-    let image = call.front.broker.image();
+    let image = call.service().view(&call.context);
     let mut hints = LeaderHints::new(&image);
     let mut slices = Vec::new();
     for ((id, topic, row), result) in draft.rows.into_iter().zip(results) {

@@ -2,15 +2,12 @@
 
 use super::dispatch::{Call, Reply};
 use super::refusal::{each, outcome_of};
-use super::view;
 use crate::controller::Refusal;
 use crate::coordinator::InternalTopic;
-use crate::metadata::MetadataImage;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     Coordinator, FindCoordinatorRequest, FindCoordinatorResponse, NodeEndpoint, Text,
 };
-use crate::types::NodeId;
 
 /// From here on, a request names many keys.
 const KEYS_FROM: i16 = 4;
@@ -26,9 +23,7 @@ pub(super) async fn handle(
     let many = call.version >= KEYS_FROM;
     let keys = if many { request.coordinator_keys } else { vec![request.key] };
     let names: Vec<&str> = keys.iter().map(Text::as_str).collect();
-    let found = each(find(&call, request.key_type, &names).await, keys.len());
-    let image = call.front.broker.image();
-    let found = found.into_iter().map(|node| endpoint(&image, node?));
+    let found = each(find(&call, request.key_type, names).await, keys.len());
     let mut coordinators: Vec<_> = keys.into_iter().zip(found).map(|(k, it)| row(k, it)).collect();
     if many {
         return FindCoordinatorResponse { coordinators, ..Default::default() }.into();
@@ -67,22 +62,15 @@ fn row(key: Text, found: Result<NodeEndpoint, Refusal>) -> Coordinator {
 async fn find(
     call: &Call,
     key_type: i8,
-    keys: &[&str],
-) -> Result<Vec<Result<NodeId, Refusal>>, Refusal> {
+    keys: Vec<&str>,
+) -> Result<Vec<Result<NodeEndpoint, Refusal>>, Refusal> {
     let topic = match key_type {
         GROUP => InternalTopic::ConsumerOffsets,
         TRANSACTION => InternalTopic::TransactionState,
         _ => {
-            let message = format!("unknown kind of coordinator {key_type}");
+            let message = format!("unknown coordinator type {key_type}");
             return Err(Refusal::new(ErrorCode::InvalidRequest, message));
         }
     };
-    call.front.broker.find_coordinators(topic, keys).await
-}
-
-fn endpoint(image: &MetadataImage, node: NodeId) -> Result<NodeEndpoint, Refusal> {
-    view::live_endpoint(image, node).ok_or_else(|| {
-        let message = format!("broker {node}, which coordinates it, has just gone");
-        Refusal::new(ErrorCode::CoordinatorNotAvailable, message)
-    })
+    Ok(call.service().find_coordinators(&call.context, topic, keys).await)
 }

@@ -1,7 +1,5 @@
 //! InitProducerId: an identity for an idempotent producer, or the one of a transactional id.
 
-use std::sync::Arc;
-
 use super::dispatch::{Call, Reply};
 use super::transactions::known_to;
 use crate::coordinator::Producer;
@@ -15,16 +13,13 @@ pub(super) async fn handle(
     call: Call,
     request: InitProducerIdRequest,
 ) -> Reply<InitProducerIdResponse> {
-    let broker = &call.front.broker;
+    let service = call.service();
     let result = match (&request.transactional_id, expected(&request)) {
         (_, Err(code)) => Err(code),
-        (None, _) => {
-            let producer = broker.init_producer_id().await;
-            producer.map(|(id, epoch)| Producer { id, epoch }).map_err(|refusal| refusal.code)
-        }
+        (None, _) => service.init_producer_id(&call.context).await.map_err(|refusal| refusal.code),
         (Some(id), Ok(expected)) => {
-            let (id, timeout_ms) = (Arc::from(id.as_str()), request.transaction_timeout_ms);
-            broker.init_transactional_producer(id, timeout_ms, expected).await
+            let timeout_ms = request.transaction_timeout_ms;
+            service.init_transactional_producer(&call.context, id, timeout_ms, expected).await
         }
     };
     let mut response = InitProducerIdResponse::default();

@@ -1,11 +1,11 @@
 //! JoinGroup: a member asks to take part, and waits for the others.
 
 use super::dispatch::{Call, Parked, Reply};
-use crate::broker::Pending;
 use crate::coordinator::group::Late;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{JoinGroupRequest, JoinGroupResponse, Text};
 use crate::server::memory::Share;
+use crate::service::GroupAnswer;
 
 pub(super) fn handle(call: Call, request: JoinGroupRequest) -> Parked<JoinGroupResponse> {
     Parked::new(|share| joined(call, request, share))
@@ -24,12 +24,8 @@ async fn joined(call: Call, request: JoinGroupRequest, share: Share) -> Reply<Jo
 }
 
 /// The request is kept until its turn comes, and its share with it.
-fn join(call: Call, request: JoinGroupRequest, share: Share) -> Pending<Late> {
-    let (caller, group) = (call.member(), request.group_id.clone());
-    call.groups().run_late(&group, move |shard, ticket, context| {
-        let _share = share;
-        shard.join(ticket, &request, &caller, context)
-    })
+fn join(call: Call, request: JoinGroupRequest, share: Share) -> GroupAnswer<Late> {
+    call.service().join_group(&call.context, call.version, request, share)
 }
 
 /// A code that is about offsets says nothing to a member.

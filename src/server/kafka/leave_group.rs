@@ -11,12 +11,7 @@ pub(super) async fn handle(call: Call, request: LeaveGroupRequest) -> Reply<Leav
     let is_single = call.version < MEMBERS_FROM;
     let members =
         if is_single { vec![LeavingMember { member_id, ..Default::default() }] } else { members };
-    let asked = members.clone();
-    let group = group_id.clone();
-    let left = call
-        .groups()
-        .run(&group_id, move |shard, context| shard.leave(&group, &asked, context))
-        .await;
+    let left = call.service().leave_group(&call.context, group_id, members.clone()).await;
     let mut response = LeaveGroupResponse::default();
     match left {
         Err(code) => response.error_code = code.code(),

@@ -5,17 +5,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{ListGroupsRequest, ListGroupsResponse, ListedGroup};
 
 pub(super) async fn handle(call: Call, request: ListGroupsRequest) -> Reply<ListGroupsResponse> {
-    let shards = call.groups();
-    let list = |partition| {
-        let request = request.clone();
-        shards.read_on(Some(partition), move |shard, _| shard.list(&request))
-    };
-    let asked: Vec<_> = shards.led().into_iter().map(list).collect();
-    let mut answers = Vec::with_capacity(asked.len());
-    for answer in asked {
-        answers.push(answer.await);
-    }
-    all(answers).into()
+    all(call.service().list_groups(&call.context, &request).await).into()
 }
 
 fn all(answers: Vec<Result<Vec<ListedGroup>, ErrorCode>>) -> ListGroupsResponse {

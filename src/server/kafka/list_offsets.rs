@@ -14,23 +14,25 @@ use crate::protocol::kafka::{
     TIMESTAMP_EARLIEST_PENDING_UPLOAD, TIMESTAMP_LATEST, TIMESTAMP_LATEST_TIERED, TIMESTAMP_MAX,
 };
 use crate::protocol::native::OffsetQuery;
+use crate::service::AclOperation::Describe;
 use crate::types::{LeaderEpoch, TopicIdPartition, Uuid};
 
 /// From here on, clients know OFFSET_NOT_AVAILABLE.
 const NOT_AVAILABLE_FROM: i16 = 5;
 
 pub(super) async fn handle(call: Call, request: ListOffsetsRequest) -> Reply<ListOffsetsResponse> {
-    let image = call.front.broker.image();
+    let image = call.service().view(&call.context);
     let committed_only = request.isolation_level == READ_COMMITTED;
     let repeated = repeated(&request.topics);
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
-        let found = view::topic(&image, &topic.name, Uuid::ZERO, false);
+        let found = image.topic(Describe, &topic.name);
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
             let partition_index = partition.partition_index;
             let asked = query(call.version, partition.timestamp);
             let answer = match &found {
+                Err(code @ ErrorCode::TopicAuthorizationFailed) => Err(*code),
                 _ if repeated.contains(&(topic.name.as_str(), partition_index)) => {
                     Err(ErrorCode::InvalidRequest)
                 }
@@ -73,7 +75,7 @@ fn look_up(
     if let Some(query) = asked? {
         let id = TopicIdPartition { topic_id, partition: partition_index };
         let epoch = LeaderEpoch(partition.current_leader_epoch);
-        let listed = call.front.broker.list_offset(id, query, epoch, committed_only);
+        let listed = call.service().list_offset(&call.context, id, query, epoch, committed_only);
         let listed = listed.map_err(|error| known_to(call.version, error.code))?;
         response.offset = listed.offset;
         response.timestamp = listed.timestamp;

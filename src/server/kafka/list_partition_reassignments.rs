@@ -3,24 +3,33 @@
 use std::collections::BTreeSet;
 
 use super::dispatch::{Call, Reply};
+use super::refusal::outcome_of;
 use super::view;
 use crate::metadata::TopicImage;
 use crate::protocol::kafka::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };
+use crate::service::AclOperation::Describe;
 
 pub(super) async fn handle(
     call: Call,
     request: ListPartitionReassignmentsRequest,
 ) -> Reply<ListPartitionReassignmentsResponse> {
-    let image = call.front.broker.image();
+    let image = match call.service().cluster_wide_view(&call.context, Describe) {
+        Ok(image) => image,
+        Err(refusal) => {
+            let mut response = ListPartitionReassignmentsResponse::default();
+            (response.error_code, response.error_message) = outcome_of(&refusal);
+            return response.into();
+        }
+    };
     let topics = match request.topics {
-        None => image.topics.values().filter_map(|topic| ongoing(topic, |_| true)).collect(),
+        None => image.topics().filter_map(|topic| ongoing(topic, |_| true)).collect(),
         Some(mut asked) => {
             view::name_once(&mut asked, |asked| &asked.name);
             let ongoing = asked.iter().filter_map(|asked| {
-                let topic = image.topic(&asked.name)?;
+                let topic = image.topic(Describe, &asked.name).ok()?;
                 let numbers: BTreeSet<i32> = asked.partition_indexes.iter().copied().collect();
                 ongoing(topic, |partition| numbers.contains(&partition))
             });

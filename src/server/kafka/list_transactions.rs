@@ -38,16 +38,7 @@ async fn list(
     request: &ListTransactionsRequest,
 ) -> Result<Vec<ListedTransaction>, ErrorCode> {
     let filter = Arc::new(Filter::of(request)?);
-    let look = move |all: &crate::coordinator::transaction::Transactions| -> Vec<_> {
-        let passing = all.iter().filter(|(id, transaction)| filter.passes(id, transaction));
-        let listed = |(id, transaction): (&Arc<str>, &Transaction)| ListedTransaction {
-            transactional_id: id.clone().into(),
-            producer_id: transaction.producer.id,
-            transaction_state: transaction.state.name().into(),
-        };
-        passing.map(listed).collect()
-    };
-    Ok(call.front.broker.look_at_all(look).await?.concat())
+    call.service().list_transactions(&call.context, move |id, it| filter.passes(id, it)).await
 }
 
 struct Filter {

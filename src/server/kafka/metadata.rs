@@ -4,17 +4,19 @@ use std::collections::HashSet;
 
 use super::dispatch::{Call, Reply};
 use super::refusal::{each, results_of};
-use super::{Front, view};
+use super::view;
 use crate::controller::{
     ControllerRequest, CreatableTopic, CreatedTopic, Refusal, check_topic_name,
 };
-use crate::metadata::{MetadataImage, TopicImage};
+use crate::metadata::TopicImage;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     MetadataPartition, MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataTopic,
     OPERATIONS_OMITTED, Text,
 };
-use crate::types::{TopicIdPartition, random};
+use crate::service::AclOperation::Describe;
+use crate::service::{MetadataView, Resource};
+use crate::types::{NodeId, TopicIdPartition, random};
 
 /// Topics that one request may create by asking for them. The client asks again for the rest.
 const CREATE_MAX: usize = 100;
@@ -22,49 +24,51 @@ const CREATE_MAX: usize = 100;
 /// How long a topic that is created by asking for it may take.
 const CREATE_TIMEOUT_MS: i32 = 5_000;
 
+/// From here on, clients know LISTENER_NOT_FOUND.
+const LISTENER_NOT_FOUND_FROM: i16 = 6;
+
 pub(super) async fn handle(call: Call, request: MetadataRequest) -> Reply<MetadataResponse> {
-    let front = &*call.front;
+    let service = call.service();
     let asked = match request.topics {
         Some(topics) if topics.is_empty() && call.version == 0 => None,
         topics => topics.map(each_once),
     };
-    let mut image = front.broker.settled_image().await;
+    let mut image = service.settled_view(&call.context).await;
     let mut refused = Vec::new();
     if let Some(asked) = &asked
         && request.allow_auto_topic_creation
-        && front.config.auto_create_topics
+        && call.front.config.auto_create_topics
     {
         let missing = missing_names(&image, asked);
         if !missing.is_empty() {
-            refused = create(front, missing).await;
-            image = front.broker.image();
+            refused = create(&call, missing).await;
+            image = service.view(&call.context);
         }
     }
     let mut topics: Vec<MetadataTopic> = match &asked {
-        None => image
-            .topic_ids
-            .keys()
-            .filter_map(|name| image.topic(name))
-            .map(|t| known(&image, t))
-            .collect(),
+        None => image.topics().map(|topic| known(&image, topic, call.version)).collect(),
         Some(asked) => {
             asked.iter().map(|topic| one(&image, topic, &refused, call.version)).collect()
         }
     };
     if request.include_topic_authorized_operations {
-        for topic in topics.iter_mut().filter(|topic| topic.error_code == 0) {
-            topic.topic_authorized_operations = view::TOPIC_OPERATIONS;
+        let denied = ErrorCode::TopicAuthorizationFailed.code();
+        for topic in topics.iter_mut().filter(|topic| topic.error_code != denied) {
+            if let Some(name) = &topic.name {
+                topic.topic_authorized_operations =
+                    image.authorized_operations(Resource::Topic(name));
+            }
         }
     }
-    let status = front.broker.quorum_status();
+    let (cluster_id, controller) = service.cluster_identity();
     let cluster_operations = request.include_cluster_authorized_operations;
     MetadataResponse {
-        brokers: view::endpoints(&image, |broker| front.broker.is_listed(broker)),
-        cluster_id: Some(status.cluster_id.to_string().into()),
-        controller_id: view::controller_id(&image, status.leader_id),
+        brokers: service.listed_brokers(&image),
+        cluster_id: Some(cluster_id.to_string().into()),
+        controller_id: image.controller_id(controller).0,
         topics,
         cluster_authorized_operations: if cluster_operations {
-            view::CLUSTER_OPERATIONS
+            image.authorized_operations(Resource::Cluster)
         } else {
             OPERATIONS_OMITTED
         },
@@ -81,15 +85,17 @@ fn each_once(mut topics: Vec<MetadataRequestTopic>) -> Vec<MetadataRequestTopic>
 }
 
 /// Names that were asked for and that nobody has. Coordinators make their topics themselves.
-fn missing_names(image: &MetadataImage, asked: &[MetadataRequestTopic]) -> Vec<Text> {
+fn missing_names(image: &MetadataView<'_>, asked: &[MetadataRequestTopic]) -> Vec<Text> {
     let named = asked.iter().filter(|topic| topic.topic_id.is_zero());
     let missing = named.filter_map(|topic| topic.name.as_ref());
-    let missing = missing.filter(|name| image.topic(name).is_none() && !view::is_internal(name));
+    let is_missing =
+        |name: &str| image.topic(Describe, name) == Err(ErrorCode::UnknownTopicOrPartition);
+    let missing = missing.filter(|name| is_missing(name) && !view::is_internal(name));
     missing.take(CREATE_MAX).cloned().collect()
 }
 
 /// Creates topics with the cluster's defaults. Returns those that were refused, and why.
-async fn create(front: &Front, names: Vec<Text>) -> Vec<(Text, Refusal)> {
+async fn create(call: &Call, names: Vec<Text>) -> Vec<(Text, Refusal)> {
     let topics = names.iter().map(|name| CreatableTopic {
         name: name.to_string(),
         topic_id: random::uuid(),
@@ -101,26 +107,28 @@ async fn create(front: &Front, names: Vec<Text>) -> Vec<(Text, Refusal)> {
     let request =
         ControllerRequest::CreateTopics { topics: topics.collect(), validate_only: false };
     let results: Vec<Result<CreatedTopic, Refusal>> =
-        each(results_of!(front.admin(request, CREATE_TIMEOUT_MS).await, CreateTopics), names.len());
+        each(results_of!(call.submit(request, CREATE_TIMEOUT_MS).await, CreateTopics), names.len());
     let refused = names.into_iter().zip(results).filter_map(|(name, r)| Some((name, r.err()?)));
     refused.collect()
 }
 
 fn one(
-    image: &MetadataImage,
+    image: &MetadataView<'_>,
     asked: &MetadataRequestTopic,
     refused: &[(Text, Refusal)],
     version: i16,
 ) -> MetadataTopic {
     let by_id = !asked.topic_id.is_zero();
     let name = asked.name.as_deref().unwrap_or_default();
-    match view::topic(image, name, asked.topic_id, by_id) {
-        Ok(topic) => known(image, topic),
+    match view::topic(image, Describe, name, asked.topic_id, by_id) {
+        Ok(topic) => known(image, topic, version),
         Err(unknown) => {
             let refusal = refused.iter().find(|(refused, _)| **refused == *name);
             let error = match (refusal, check_topic_name(name)) {
                 (Some((_, refusal)), _) => while_creating(refusal.code),
-                (None, Err(refusal)) if !by_id => refusal.code,
+                (None, Err(refusal)) if unknown == ErrorCode::UnknownTopicOrPartition => {
+                    refusal.code
+                }
                 _ => unknown,
             };
             MetadataTopic {
@@ -138,14 +146,19 @@ fn while_creating(refused: ErrorCode) -> ErrorCode {
     match refused {
         ErrorCode::InvalidTopicException
         | ErrorCode::InvalidReplicationFactor
+        | ErrorCode::TopicAuthorizationFailed
         | ErrorCode::PolicyViolation => refused,
         _ => ErrorCode::LeaderNotAvailable,
     }
 }
 
-fn known(image: &MetadataImage, topic: &TopicImage) -> MetadataTopic {
+fn known(image: &MetadataView<'_>, topic: &TopicImage, version: i16) -> MetadataTopic {
     let partitions = (0..).zip(&topic.partitions).map(|(partition_index, partition)| {
-        let (error, leader) = view::live_leader(image, partition);
+        let (error, leader) = match image.leader(partition) {
+            Ok(leader) => (ErrorCode::None, leader),
+            Err(code) if version >= LISTENER_NOT_FOUND_FROM => (code, NodeId::NONE),
+            Err(_) => (ErrorCode::LeaderNotAvailable, NodeId::NONE),
+        };
         let id = TopicIdPartition { topic_id: topic.topic_id, partition: partition_index };
         MetadataPartition {
             error_code: error.code(),
@@ -154,7 +167,7 @@ fn known(image: &MetadataImage, topic: &TopicImage) -> MetadataTopic {
             leader_epoch: partition.leader_epoch.0,
             replica_nodes: view::ids(&partition.replicas),
             isr_nodes: view::ids(&partition.isr),
-            offline_replicas: view::offline(image, id, partition),
+            offline_replicas: image.offline_replicas(id, partition),
         }
     });
     MetadataTopic {
@@ -171,7 +184,6 @@ mod tests {
     use super::*;
     use crate::metadata::MetadataRecord;
     use crate::metadata::test_support::{apply, image_with_topic, led_by, uuid};
-    use crate::types::NodeId;
 
     fn named(name: &'static str) -> MetadataRequestTopic {
         MetadataRequestTopic { name: Some(name.into()), ..Default::default() }
@@ -182,6 +194,7 @@ mod tests {
         let mut image = image_with_topic("t", 2);
         let topic = image.topic("t").expect("created").clone();
         apply(&mut image, vec![led_by(&topic, 1, NodeId::NONE.0)]);
+        let image = MetadataView::for_test(image);
         let shown = one(&image, &named("t"), &[], 12);
         let leaders: Vec<_> = shown
             .partitions
@@ -204,12 +217,13 @@ mod tests {
             in_controlled_shutdown: None,
         };
         apply(&mut image, vec![MetadataRecord::BrokerChange(fence)]);
+        let image = MetadataView::for_test(image);
         assert_eq!(one(&image, &named("t"), &[], 12).partitions[0].offline_replicas, [3]);
     }
 
     #[test]
     fn unknown_topics_are_told_by_name_or_by_id() {
-        let image = image_with_topic("t", 1);
+        let image = MetadataView::for_test(image_with_topic("t", 1));
         let by_name = one(&image, &named("u"), &[], 12);
         assert_eq!((by_name.error_code, by_name.name), (3, Some("u".into())));
         let asked = MetadataRequestTopic { topic_id: uuid(9), name: None };
@@ -228,13 +242,19 @@ mod tests {
     fn what_is_asked_for_twice_is_served_once() {
         let asked = each_once(vec![named("a"), named("b"), named("a")]);
         assert_eq!(asked.len(), 2);
-        assert_eq!(missing_names(&image_with_topic("a", 1), &asked), [Text::from("b")]);
+        assert_eq!(
+            missing_names(&MetadataView::for_test(image_with_topic("a", 1)), &asked),
+            [Text::from("b")]
+        );
     }
 
     /// They would have the configs of ordinary topics: retention would delete what groups have committed.
     #[test]
     fn topics_of_coordinators_are_not_made_by_asking_for_them() {
         let asked = [named("__consumer_offsets"), named("__transaction_state"), named("b")];
-        assert_eq!(missing_names(&image_with_topic("a", 1), &asked), [Text::from("b")]);
+        assert_eq!(
+            missing_names(&MetadataView::for_test(image_with_topic("a", 1)), &asked),
+            [Text::from("b")]
+        );
     }
 }

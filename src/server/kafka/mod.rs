@@ -1,4 +1,4 @@
-//! Kafka's protocol on the clients port: one file per API, thin over [`Broker`].
+//! Kafka's protocol on the clients port: one file per API, thin over [`BrokerService`].
 //!
 //! A handler takes the decoded request and returns the response; `dispatch` decodes and encodes around it. What
 //! several handlers need (who leads, refusals as error codes, default answers) is in `view` and `refusal`.

@@ -7,9 +7,7 @@ pub(super) async fn handle(
     call: Call,
     request: OffsetDeleteRequest,
 ) -> Reply<OffsetDeleteResponse> {
-    let group = request.group_id.clone();
-    let deleted =
-        call.groups().run(&group, move |shard, context| shard.delete_offsets(&request, context));
+    let deleted = call.service().delete_offsets(&call.context, request);
     let refused = |code: crate::protocol::ErrorCode| OffsetDeleteResponse {
         error_code: code.code(),
         ..Default::default()

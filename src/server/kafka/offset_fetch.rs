@@ -4,10 +4,10 @@ use super::dispatch::{Call, Reply};
 use super::view;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
-    OffsetFetchGroup, OffsetFetchGroupResponse, OffsetFetchPartitionResponse, OffsetFetchRequest,
-    OffsetFetchResponse, OffsetFetchTopicResponse, OffsetFetchTopics, OffsetFetchTopicsResponse,
-    Text,
+    OffsetFetchGroup, OffsetFetchGroupResponse, OffsetFetchRequest, OffsetFetchResponse,
+    OffsetFetchTopicResponse, OffsetFetchTopics,
 };
+use crate::service::failed_offset_fetch;
 use crate::types::Uuid;
 
 /// From here on, a request names many groups.
@@ -23,9 +23,7 @@ pub(super) async fn handle(call: Call, request: OffsetFetchRequest) -> Reply<Off
     let mut answers = Vec::with_capacity(asked.len());
     for asked in asked {
         let refused = asked.clone();
-        let answer = call.groups().read(&asked.group_id.clone(), move |shard, context| {
-            shard.fetch_offsets(&asked, require_stable, context)
-        });
+        let answer = call.service().fetch_offsets(&call.context, asked, require_stable);
         answers.push((refused, answer));
     }
     let mut responses = Vec::with_capacity(answers.len());
@@ -68,22 +66,7 @@ fn refused(asked: OffsetFetchGroup, code: ErrorCode) -> OffsetFetchGroupResponse
         ErrorCode::CoordinatorNotAvailable => ErrorCode::NotCoordinator,
         code => code,
     };
-    let topics = asked.topics.unwrap_or_default().into_iter().map(|topic| {
-        let partitions = topic.partition_indexes.into_iter();
-        OffsetFetchTopicsResponse {
-            name: topic.name,
-            topic_id: topic.topic_id,
-            partitions: partitions
-                .map(|partition_index| OffsetFetchPartitionResponse {
-                    partition_index,
-                    committed_offset: -1,
-                    metadata: Some(Text::default()),
-                    error_code: code.code(),
-                    ..Default::default()
-                })
-                .collect(),
-        }
-    });
+    let topics = asked.topics.iter().flatten().map(|topic| failed_offset_fetch(topic, code));
     OffsetFetchGroupResponse {
         group_id: asked.group_id,
         topics: topics.collect(),

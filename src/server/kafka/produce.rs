@@ -13,6 +13,8 @@ use crate::protocol::kafka::{
     ProduceTopicResponse, RecordError, Records, Text,
 };
 use crate::protocol::native::{PartitionError, Produced};
+use crate::service::AclOperation::Write;
+use crate::service::TransactionalWrite;
 use crate::types::TopicIdPartition;
 
 /// From here on, a topic is named by its id.
@@ -35,25 +37,31 @@ struct Draft {
     rows: Vec<(TopicIdPartition, usize, usize)>,
 }
 
-pub(super) fn handle(mut call: Call, request: ProduceRequest) -> Begun<ProduceResponse> {
-    // A slice of the request, like the names below, would keep its records in memory until the answer.
-    call.context.release_client_id();
+pub(super) fn handle(call: Call, request: ProduceRequest) -> Begun<ProduceResponse> {
     let (acks, timeout) = (request.acks, super::timeout(request.timeout_ms));
     let transaction = request.transactional_id.as_ref().map(|id| Arc::from(id.as_str()));
     let (draft, entries) = draft(&call, request);
-    let broker = &call.front.broker;
-    let enlisting = transaction.and_then(|id| broker.enlist(id, &entries, protocol(call.version)));
-    match enlisting {
-        None => {
-            let results = broker.produce(entries, acks, timeout);
-            Begun::Done(Box::pin(finish(call, draft, results, acks)))
+    let service = call.service();
+    let Some(id) = transaction else {
+        let results = service.produce(&call.context, entries, acks, timeout);
+        return Begun::Done(Box::pin(finish(detached(call), draft, results, acks)));
+    };
+    let protocol = protocol(call.version);
+    match service.produce_in_transaction(&call.context, id, protocol, entries, acks, timeout) {
+        TransactionalWrite::Appended(results) => {
+            Begun::Done(Box::pin(finish(detached(call), draft, results, acks)))
         }
-        Some(enlisting) => Begun::NotYet(Box::pin(async move {
-            let guards = enlisting.await;
-            let results = call.front.broker.produce_enlisted(entries, guards, acks, timeout);
-            Reply::Later(Box::pin(finish(call, draft, results, acks)))
+        TransactionalWrite::Enlisting(appended) => Begun::NotYet(Box::pin(async move {
+            let results = appended.await;
+            Reply::Later(Box::pin(finish(detached(call), draft, results, acks)))
         })),
     }
+}
+
+/// A slice of the request, like the names below, would keep its records in memory until the answer.
+fn detached(mut call: Call) -> Call {
+    call.context.release_client_id();
+    call
 }
 
 /// What a client that sends this version knows of transactions.
@@ -67,15 +75,15 @@ fn protocol(version: i16) -> TransactionProtocol {
 
 /// Sorts out what cannot be appended, and what is to be.
 fn draft(call: &Call, request: ProduceRequest) -> (Draft, Vec<(TopicIdPartition, BytesMut)>) {
-    let image = call.front.broker.image();
-    let refusal = refusal_of_all(call.version, &request);
+    let image = call.service().view(&call.context);
+    let refusal = refusal_of_all(call.version, &request).or_else(|| denial_of_all(call, &request));
     let by_id = call.version >= IDS_FROM;
     let has_id = request.transactional_id.is_some();
     let mut draft =
         Draft { topics: Vec::with_capacity(request.topic_data.len()), rows: Vec::new() };
     let mut entries = Vec::new();
     for data in request.topic_data {
-        let found = view::topic(&image, &data.name, data.topic_id, by_id);
+        let found = view::topic(&image, Write, &data.name, data.topic_id, by_id);
         let name = match &found {
             Ok(topic) => topic.name.clone().into(),
             Err(_) => data.name.detached(),
@@ -85,6 +93,9 @@ fn draft(call: &Call, request: ProduceRequest) -> (Draft, Vec<(TopicIdPartition,
             let index = partition.index;
             let checked = match (&refusal, &found) {
                 (Some((code, message)), _) => Err((*code, *message)),
+                (None, Err(code @ ErrorCode::TopicAuthorizationFailed)) => {
+                    Err((*code, "topic authorization failed"))
+                }
                 (None, Err(code)) => Err((*code, "there is no such topic")),
                 (None, Ok(topic)) => batch(call.version, has_id, partition).map(|batch| {
                     let id = TopicIdPartition { topic_id: topic.topic_id, partition: index };
@@ -121,6 +132,17 @@ fn refusal_of_all(version: i16, request: &ProduceRequest) -> Option<(ErrorCode, 
     }
 }
 
+fn denial_of_all(call: &Call, request: &ProduceRequest) -> Option<(ErrorCode, &'static str)> {
+    let partitions = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
+    let batches = partitions.filter_map(|partition| match &partition.records {
+        Records::Bytes(batch) => Some(batch),
+        _ => None,
+    });
+    let id = request.transactional_id.as_deref();
+    let code = call.service().authorize_transactional_batches(&call.context, id, batches).err()?;
+    Some((code, "transactional id authorization failed"))
+}
+
 /// The record set of a partition, if a request of this version, with or without transactional id, may send it.
 fn batch(
     version: i16,
@@ -132,7 +154,7 @@ fn batch(
     };
     let attributes = batch.get(ATTRIBUTES_AT).copied().unwrap_or_default();
     if attributes & TRANSACTIONAL != 0 && !has_id {
-        let message = "a transaction without its id";
+        let message = "a transactional batch needs a transactional id";
         return Err((ErrorCode::TransactionalIdAuthorizationFailed, message));
     }
     let codec = attributes & 7;
@@ -150,7 +172,7 @@ async fn finish(
     acks: i16,
 ) -> Reply<ProduceResponse> {
     let results = results.await;
-    let image = call.front.broker.image();
+    let image = call.service().view(&call.context);
     let by_id = call.version >= IDS_FROM;
     let mut hints = LeaderHints::new(&image);
     for ((id, topic, row), result) in draft.rows.iter().zip(results) {

@@ -73,7 +73,7 @@ fn all_refused<T>(refusal: &Refusal, count: usize) -> Vec<Result<T, Refusal>> {
 
 /// The controller answered another question than the one that was asked.
 pub(super) fn unexpected_reply() -> Refusal {
-    Refusal::new(ErrorCode::UnknownServerError, "the controller gave an answer of another kind")
+    Refusal::new(ErrorCode::UnknownServerError, "unexpected reply from the controller")
 }
 
 #[cfg(test)]

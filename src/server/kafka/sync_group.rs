@@ -2,11 +2,11 @@
 
 use super::dispatch::{Call, Parked, Reply};
 use super::join_group::unsaved;
-use crate::broker::Pending;
 use crate::coordinator::group::Late;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{SyncGroupRequest, SyncGroupResponse};
 use crate::server::memory::Share;
+use crate::service::GroupAnswer;
 
 pub(super) fn handle(call: Call, request: SyncGroupRequest) -> Parked<SyncGroupResponse> {
     Parked::new(|share| synced(call, request, share))
@@ -22,13 +22,8 @@ async fn synced(call: Call, request: SyncGroupRequest, share: Share) -> Reply<Sy
 }
 
 /// The request is kept until its turn comes, and its share with it.
-fn sync(call: Call, request: SyncGroupRequest, share: Share) -> Pending<Late> {
-    let group = request.group_id.clone();
-    let groups = call.groups();
-    groups.run_late(&group, move |shard, ticket, context| {
-        let _share = share;
-        shard.sync(ticket, &request, context)
-    })
+fn sync(call: Call, request: SyncGroupRequest, share: Share) -> GroupAnswer<Late> {
+    call.service().sync_group(&call.context, request, share)
 }
 
 /// Not every client knows here that a coordinator may be loading. All know it of JoinGroup, which they go back to.

@@ -3,16 +3,14 @@
 use std::sync::Arc;
 
 use super::dispatch::{Call, Reply};
-use super::offset_commit::refused;
-use super::transactions::offsets_partition;
 use crate::broker::TransactionProtocol;
 use crate::coordinator::Producer;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
-    OffsetCommitPartition, OffsetCommitRequest, OffsetCommitResponse, OffsetCommitTopic,
-    TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitResponse,
-    TxnOffsetCommitResponseTopic,
+    OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic, TxnOffsetCommitRequest,
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitResponse, TxnOffsetCommitResponseTopic,
 };
+use crate::service::OffsetTransaction;
 
 /// From here on, a client knows TRANSACTION_ABORTABLE, and that a commit adds the group to the transaction.
 const ABORTABLE_FROM: i16 = 4;
@@ -26,9 +24,21 @@ pub(super) async fn handle(
 ) -> Reply<TxnOffsetCommitResponse> {
     let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
     let id = Arc::from(request.transactional_id.as_str());
-    let offsets = offsets(request);
-    let committed = commit(&call, id, producer, offsets.clone()).await;
-    let topics = committed.unwrap_or_else(|code| refused(offsets, code)).topics;
+    let protocol = match call.version {
+        ..ABORTABLE_FROM => TransactionProtocol::Oldest,
+        ABORTABLE_FROM..IMPLICIT_FROM => TransactionProtocol::Abortable,
+        _ => TransactionProtocol::Implicit,
+    };
+    let transaction = Some(OffsetTransaction { id, producer, protocol });
+    let mut topics =
+        call.service().commit_offsets(&call.context, offsets(request), transaction).await;
+    if call.version < STALE_EPOCH_FROM {
+        for partition in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+            if partition.error_code == ErrorCode::StaleMemberEpoch.code() {
+                partition.error_code = ErrorCode::IllegalGeneration.code();
+            }
+        }
+    }
     let topics = topics.into_iter().map(|topic| TxnOffsetCommitResponseTopic {
         name: topic.name,
         topic_id: topic.topic_id,
@@ -57,55 +67,5 @@ fn offsets(request: TxnOffsetCommitRequest) -> OffsetCommitRequest {
         group_instance_id: request.group_instance_id,
         topics: topics.collect(),
         ..Default::default()
-    }
-}
-
-async fn commit(
-    call: &Call,
-    id: Arc<str>,
-    producer: Producer,
-    offsets: OffsetCommitRequest,
-) -> Result<OffsetCommitResponse, ErrorCode> {
-    let broker = &call.front.broker;
-    let protocol = match call.version {
-        ..ABORTABLE_FROM => TransactionProtocol::Oldest,
-        ABORTABLE_FROM..IMPLICIT_FROM => TransactionProtocol::Abortable,
-        _ => TransactionProtocol::Implicit,
-    };
-    let partition = offsets_partition(&broker.image(), &offsets.group_id)?.partition;
-    let guard = broker.enlist_offsets(id, producer, partition, protocol).await;
-    let guard = guard.map_err(|code| told(code, protocol))?;
-    let group = offsets.group_id.clone();
-    let committed =
-        broker.coordinators().groups.run_in_transaction(&group, guard, move |shard, context| {
-            shard.commit_offsets(&offsets, Some(producer), context)
-        });
-    let mut response = committed.await?;
-    if call.version < STALE_EPOCH_FROM {
-        for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
-            if partition.error_code == ErrorCode::StaleMemberEpoch.code() {
-                partition.error_code = ErrorCode::IllegalGeneration.code();
-            }
-        }
-    }
-    Ok(response)
-}
-
-/// What the coordinator of the transaction says, in terms that a client of the group's coordinator knows.
-fn told(code: ErrorCode, protocol: TransactionProtocol) -> ErrorCode {
-    match code {
-        ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
-        ErrorCode::TransactionAbortable if protocol == TransactionProtocol::Oldest => {
-            ErrorCode::InvalidTxnState
-        }
-        // To be tried again, here.
-        ErrorCode::NetworkException
-        | ErrorCode::NotCoordinator
-        | ErrorCode::CoordinatorNotAvailable => ErrorCode::CoordinatorLoadInProgress,
-        ErrorCode::ConcurrentTransactions if protocol != TransactionProtocol::Implicit => {
-            ErrorCode::CoordinatorLoadInProgress
-        }
-        ErrorCode::NotLeaderOrFollower => ErrorCode::NotCoordinator,
-        code => code,
     }
 }

@@ -14,6 +14,6 @@ pub(super) async fn handle(
     request: UnregisterBrokerRequest,
 ) -> Reply<UnregisterBrokerResponse> {
     let unregister = ControllerRequest::UnregisterBroker { node_id: NodeId(request.broker_id) };
-    let (error_code, error_message) = outcome(call.front.admin(unregister, TIMEOUT_MS).await);
+    let (error_code, error_message) = outcome(call.submit(unregister, TIMEOUT_MS).await);
     UnregisterBrokerResponse { error_code, error_message, ..Default::default() }.into()
 }

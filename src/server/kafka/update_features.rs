@@ -2,13 +2,17 @@
 
 use super::api_versions::FEATURES;
 use super::dispatch::{Call, Reply};
-use super::refusal::{DONE, Outcome, outcome, refused};
+use super::refusal::{DONE, Outcome, outcome, outcome_of, refused};
 use crate::controller::{ControllerRequest, Refusal};
 use crate::metadata::KAFKA_FORMAT_FEATURE;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     FeatureUpdate, FeatureUpdateResult, UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
+use crate::service::AclOperation::Alter;
+
+/// Features of Kafka that are not implemented. Level 0, disabled, is the one that holds.
+const DISABLED: [&str; 3] = ["kraft.version", "share.version", "streams.version"];
 
 /// Values of `upgrade_type`.
 const UPGRADE: i8 = 1;
@@ -19,10 +23,19 @@ pub(super) async fn handle(
     call: Call,
     request: UpdateFeaturesRequest,
 ) -> Reply<UpdateFeaturesResponse> {
+    let current = match call.service().cluster_wide_view(&call.context, Alter) {
+        Ok(image) => image.format_level(),
+        Err(refusal) => {
+            let (error_code, error_message) = outcome_of(&refusal);
+            return UpdateFeaturesResponse { error_code, error_message, ..Default::default() }
+                .into();
+        }
+    };
     let mut response = respond(&request.feature_updates);
     // As in Kafka, a request is applied whole or not at all.
     if response.error_code == 0 {
-        (response.error_code, response.error_message) = outcome(finalize(&call, &request).await);
+        (response.error_code, response.error_message) =
+            outcome(finalize(&call, &request, current).await);
     }
     for result in response.results.iter_mut().filter(|it| *it.feature == *KAFKA_FORMAT_FEATURE) {
         result.error_code = response.error_code;
@@ -32,7 +45,11 @@ pub(super) async fn handle(
 }
 
 /// Passes the update of the format level, if the request has one, to the active controller.
-async fn finalize(call: &Call, request: &UpdateFeaturesRequest) -> Result<(), Refusal> {
+async fn finalize(
+    call: &Call,
+    request: &UpdateFeaturesRequest,
+    current: i16,
+) -> Result<(), Refusal> {
     let updates = request.feature_updates.iter();
     let updates: Vec<_> = updates.filter(|it| *it.feature == *KAFKA_FORMAT_FEATURE).collect();
     let invalid =
@@ -48,11 +65,11 @@ async fn finalize(call: &Call, request: &UpdateFeaturesRequest) -> Result<(), Re
         SAFE_DOWNGRADE | UNSAFE_DOWNGRADE => true,
         _ => return invalid(ErrorCode::InvalidUpdateVersion, "unknown upgrade type"),
     };
-    if is_downgrade && level > call.front.broker.image().format_level() {
+    if is_downgrade && level > current {
         return invalid(ErrorCode::InvalidUpdateVersion, "cannot downgrade to a newer level");
     }
     let change = ControllerRequest::FinalizeFormat { level, validate_only: request.validate_only };
-    call.front.admin(change, request.timeout_ms).await.map(drop)
+    call.submit(change, request.timeout_ms).await.map(drop)
 }
 
 fn respond(updates: &[FeatureUpdate]) -> UpdateFeaturesResponse {
@@ -74,8 +91,9 @@ fn update(asked: &FeatureUpdate) -> Outcome {
         Some((.., current)) if *current == level => DONE,
         Some((.., current)) => refused(
             ErrorCode::InvalidUpdateVersion,
-            format!("{name} has level {current} in this release, and no other; {hint}"),
+            format!("{name} is fixed at level {current} in this release; {hint}"),
         ),
+        None if level == 0 && DISABLED.contains(&name) => DONE,
         // The controller decides.
         None if name == KAFKA_FORMAT_FEATURE => DONE,
         None => {

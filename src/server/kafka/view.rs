@@ -4,21 +4,12 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use crate::coordinator::InternalTopic;
-use crate::metadata::{BrokerImage, MetadataImage, PartitionImage, TopicImage};
+use crate::metadata::TopicImage;
 use crate::protocol::ErrorCode;
-use crate::protocol::kafka::{LeaderIdAndEpoch, NodeEndpoint, Text};
+use crate::protocol::kafka::{LeaderIdAndEpoch, NodeEndpoint};
 use crate::protocol::native::PartitionError;
+use crate::service::{AclOperation, MetadataView};
 use crate::types::{NodeId, TopicIdPartition, Uuid};
-
-/// What anyone may do with a topic as long as nothing is forbidden: read, write, create, delete, alter, describe,
-/// describe and alter configs. One bit per operation of Kafka's.
-pub(super) const TOPIC_OPERATIONS: i32 = 0b1101_1111_1000;
-
-/// And with a group: read, delete, describe.
-pub(super) const GROUP_OPERATIONS: i32 = 0b1_0100_1000;
-
-/// And with the cluster: create, alter, describe, act as a broker, describe and alter configs, write idempotently.
-pub(super) const CLUSTER_OPERATIONS: i32 = 0b1_1111_1010_0000;
 
 /// What a request names twice is answered once, so that a small request has no huge answer.
 pub(super) fn name_once<T>(asked: &mut Vec<T>, name: impl Fn(&T) -> &str) {
@@ -30,81 +21,20 @@ pub(super) fn is_internal(topic: &str) -> bool {
     InternalTopic::of_name(topic).is_some()
 }
 
-/// Whether clients can reach this broker.
-pub(super) fn is_live(image: &MetadataImage, id: NodeId) -> bool {
-    image.broker(id).is_some_and(|broker| !broker.fenced)
-}
-
-/// Brokers of some kind, by id.
-pub(super) fn endpoints(
-    image: &MetadataImage,
-    is_listed: impl Fn(&BrokerImage) -> bool,
-) -> Vec<NodeEndpoint> {
-    image.brokers.values().filter(|broker| is_listed(broker)).map(|b| endpoint(b)).collect()
-}
-
-pub(super) fn live_endpoint(image: &MetadataImage, id: NodeId) -> Option<NodeEndpoint> {
-    image.broker(id).filter(|broker| !broker.fenced).map(|broker| endpoint(broker))
-}
-
-fn endpoint(broker: &BrokerImage) -> NodeEndpoint {
-    let client = &broker.registration.endpoints.client;
-    NodeEndpoint {
-        node_id: broker.registration.node_id.0,
-        host: client.host.clone().into(),
-        port: client.port.into(),
-        rack: broker.registration.rack.clone().map(Text::from),
-    }
-}
-
-/// A live broker for admin requests: the active controller itself where it can be, else the lowest id. Any broker
-/// would do, because all of them forward.
-pub(super) fn controller_id(image: &MetadataImage, leader: Option<NodeId>) -> i32 {
-    let live = |id: &NodeId| is_live(image, *id);
-    let id = leader.filter(live).or_else(|| image.brokers.keys().copied().find(live));
-    id.unwrap_or(NodeId::NONE).0
-}
-
-/// The leader that clients should go to, with the error of a partition that has none.
-pub(super) fn live_leader(
-    image: &MetadataImage,
-    partition: &PartitionImage,
-) -> (ErrorCode, NodeId) {
-    if is_live(image, partition.leader) {
-        (ErrorCode::None, partition.leader)
-    } else {
-        (ErrorCode::LeaderNotAvailable, NodeId::NONE)
-    }
-}
-
 /// Node ids as the wire has them.
 pub(super) fn ids(nodes: &[NodeId]) -> Vec<i32> {
     nodes.iter().map(|id| id.0).collect()
 }
 
-/// Replicas whose broker is away, or cannot serve them.
-pub(super) fn offline(
-    image: &MetadataImage,
-    id: TopicIdPartition,
-    partition: &PartitionImage,
-) -> Vec<i32> {
-    let is_away = |node: &&NodeId| !is_live(image, **node) || !image.is_online(**node, id);
-    let away = partition.replicas.iter().filter(is_away);
-    away.map(|id| id.0).collect()
-}
-
 /// The topic that a request names, by id where the version has ids, else by name.
 pub(super) fn topic<'a>(
-    image: &'a MetadataImage,
+    image: &'a MetadataView<'_>,
+    operation: AclOperation,
     name: &str,
     id: Uuid,
     by_id: bool,
 ) -> Result<&'a Arc<TopicImage>, ErrorCode> {
-    if by_id {
-        image.topic_by_id(id).ok_or(ErrorCode::UnknownTopicId)
-    } else {
-        image.topic(name).ok_or(ErrorCode::UnknownTopicOrPartition)
-    }
+    if by_id { image.topic_by_id(operation, id) } else { image.topic(operation, name) }
 }
 
 /// A topic that vanished since it was looked up, in the words of a request that named it.
@@ -118,12 +48,12 @@ pub(super) fn vanished(code: ErrorCode, by_id: bool) -> ErrorCode {
 /// Tells clients that asked the wrong broker which one to ask (KIP-951), so that they need not ask for metadata.
 #[derive(Debug)]
 pub(super) struct LeaderHints<'a> {
-    image: &'a MetadataImage,
+    image: &'a MetadataView<'a>,
     pub(super) endpoints: Vec<NodeEndpoint>,
 }
 
 impl<'a> LeaderHints<'a> {
-    pub(super) fn new(image: &'a MetadataImage) -> Self {
+    pub(super) fn new(image: &'a MetadataView<'a>) -> Self {
         Self { image, endpoints: Vec::new() }
     }
 
@@ -137,11 +67,11 @@ impl<'a> LeaderHints<'a> {
         if !moved.contains(&error.code) {
             return LeaderIdAndEpoch::default();
         }
-        let known = self.image.partition(partition).map(|p| (p.leader, p.leader_epoch));
+        let known = self.image.leader_and_epoch(partition);
         // The partition may have heard of its next leader before the published image did, or the other way round.
         let newest = error.leader.into_iter().chain(known).max_by_key(|(_, epoch)| *epoch);
         let Some((leader, epoch)) = newest else { return LeaderIdAndEpoch::default() };
-        let Some(endpoint) = live_endpoint(self.image, leader) else {
+        let Some(endpoint) = self.image.live_endpoint(leader) else {
             return LeaderIdAndEpoch::default();
         };
         if !self.endpoints.iter().any(|known| known.node_id == leader.0) {
@@ -154,6 +84,7 @@ impl<'a> LeaderHints<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metadata::MetadataImage;
     use crate::metadata::test_support::image_with_topic;
     use crate::types::LeaderEpoch;
 
@@ -173,7 +104,8 @@ mod tests {
         let id = |partition| TopicIdPartition { topic_id: topic.topic_id, partition };
         let in_image = topic.partitions[0].leader.0;
         let other = topic.partitions[0].replicas.iter().find(|r| r.0 != in_image).expect("two").0;
-        let mut hints = LeaderHints::new(&image);
+        let view = MetadataView::for_test(image.clone());
+        let mut hints = LeaderHints::new(&view);
 
         let from_image = hints.hint(id(0), &moved(None));
         assert_eq!(from_image.leader_id, in_image);
@@ -203,6 +135,9 @@ mod tests {
     #[test]
     fn the_controller_is_always_a_live_broker() {
         let image = image_with_topic("t", 1);
+        let controller_id = |image: &MetadataImage, active| {
+            MetadataView::for_test(image.clone()).controller_id(active).0
+        };
         assert_eq!(controller_id(&image, Some(NodeId(2))), 2);
         assert_eq!(controller_id(&image, Some(NodeId(77))), 1);
         assert_eq!(controller_id(&image, None), 1);

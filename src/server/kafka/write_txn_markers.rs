@@ -10,19 +10,20 @@ use crate::protocol::kafka::{
     WriteTxnMarkersResponse,
 };
 use crate::protocol::native::Marker;
-use crate::types::{TopicIdPartition, Uuid};
+use crate::service::AclOperation::Write;
+use crate::types::TopicIdPartition;
 
 pub(super) async fn handle(
     call: Call,
     request: WriteTxnMarkersRequest,
 ) -> Reply<WriteTxnMarkersResponse> {
-    let broker = &call.front.broker;
-    let image = broker.image();
+    let image = call.service().marker_view(&call.context);
     let mut markers = Vec::new();
     let mut results = Vec::with_capacity(request.markers.len());
     for asked in request.markers {
         let topics = asked.topics.into_iter().map(|topic| {
-            let found = view::topic(&image, &topic.name, Uuid::ZERO, false);
+            let found =
+                image.as_ref().map_err(|code| *code).and_then(|it| it.topic(Write, &topic.name));
             let partitions = topic.partition_indexes.into_iter().map(|partition_index| {
                 if let Ok(topic) = &found {
                     markers.push(Marker {
@@ -46,7 +47,7 @@ pub(super) async fn handle(
         let topics = topics.collect();
         results.push(WritableTxnMarkerResult { producer_id: asked.producer_id, topics });
     }
-    let mut codes = broker.write_markers(markers).await.into_iter();
+    let mut codes = call.service().write_markers(&call.context, markers).await.into_iter();
     let topics = results.iter_mut().flat_map(|result| &mut result.topics);
     let partitions = topics.flat_map(|topic| &mut topic.partitions);
     for partition in partitions.filter(|partition| partition.error_code == 0) {

@@ -1,0 +1,192 @@
+//! Membership and administration of the consumer groups that this broker coordinates.
+//!
+//! An operation that returns a future without being `async` is queued at the coordinator before it returns.
+
+use futures_util::future::{Either, Ready, ready};
+
+use super::AclOperation::{self, Delete, Describe, Read};
+use super::{BrokerService, RequestContext, Resource};
+use crate::broker::{Pending, Shards};
+use crate::controller::Refusal;
+use crate::coordinator::Changes;
+use crate::coordinator::group::{Caller, GroupShard, Late};
+use crate::protocol::ErrorCode;
+use crate::protocol::kafka::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, DescribedConsumerGroup,
+    DescribedGroup, HeartbeatRequest, JoinGroupRequest, LeavingMember, ListGroupsRequest,
+    ListedGroup, SyncGroupRequest, Text,
+};
+
+/// The answer of a group's coordinator, or the denial. It does not keep the request in memory.
+pub(crate) type GroupAnswer<R> = Either<Pending<R>, Ready<Result<R, ErrorCode>>>;
+
+impl BrokerService {
+    /// Calls `ask` if the caller has the permission on the group.
+    pub(super) fn on_group<R>(
+        &self,
+        context: &RequestContext,
+        operation: AclOperation,
+        group: Text,
+        ask: impl FnOnce(&Shards<GroupShard>, &str) -> Pending<R>,
+    ) -> GroupAnswer<R> {
+        match self.policy.require(context, operation, Resource::Group(&group)) {
+            Ok(()) => Either::Left(ask(&self.broker.coordinators().groups, &group)),
+            Err(code) => Either::Right(ready(Err(code))),
+        }
+    }
+
+    /// `reservation` accounts for the request's memory, and is dropped together with the request.
+    pub(crate) fn join_group(
+        &self,
+        context: &RequestContext,
+        version: i16,
+        request: JoinGroupRequest,
+        reservation: impl Send + 'static,
+    ) -> GroupAnswer<Late> {
+        let member = member(context, version);
+        self.on_group(context, Read, request.group_id.clone(), |shards, group| {
+            shards.run_late(group, move |shard, ticket, turn| {
+                let _reservation = reservation;
+                shard.join(ticket, &request, &member, turn)
+            })
+        })
+    }
+
+    /// For `reservation`, see [`BrokerService::join_group`].
+    pub(crate) fn sync_group(
+        &self,
+        context: &RequestContext,
+        request: SyncGroupRequest,
+        reservation: impl Send + 'static,
+    ) -> GroupAnswer<Late> {
+        self.on_group(context, Read, request.group_id.clone(), |shards, group| {
+            shards.run_late(group, move |shard, ticket, turn| {
+                let _reservation = reservation;
+                shard.sync(ticket, &request, turn)
+            })
+        })
+    }
+
+    pub(crate) fn group_heartbeat(
+        &self,
+        context: &RequestContext,
+        request: HeartbeatRequest,
+    ) -> GroupAnswer<Result<(), ErrorCode>> {
+        self.on_group(context, Read, request.group_id.clone(), |shards, group| {
+            shards.run(group, move |shard, turn| (Changes::none(), shard.heartbeat(&request, turn)))
+        })
+    }
+
+    pub(crate) fn leave_group(
+        &self,
+        context: &RequestContext,
+        id: Text,
+        members: Vec<LeavingMember>,
+    ) -> GroupAnswer<Vec<Result<(), ErrorCode>>> {
+        self.on_group(context, Read, id.clone(), |shards, group| {
+            shards.run(group, move |shard, turn| shard.leave(&id, &members, turn))
+        })
+    }
+
+    pub(crate) async fn consumer_group_heartbeat(
+        &self,
+        context: &RequestContext,
+        version: i16,
+        request: ConsumerGroupHeartbeatRequest,
+    ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+        let group = request.group_id.clone();
+        self.authorize(context, Read, Resource::Group(&group))?;
+        for topic in request.subscribed_topic_names.iter().flatten() {
+            self.authorize(context, Describe, Resource::Topic(topic))?;
+        }
+        let (shards, member) = (&self.broker.coordinators().groups, member(context, version));
+        let answer = shards
+            .run(&group, move |shard, turn| shard.consumer_heartbeat(&request, &member, turn));
+        let mut response = answer.await.map_err(refusal)??;
+        // The coordinator matches a regular expression against all topics.
+        if let Some(assignment) = &mut response.assignment.0 {
+            let view = self.view(context);
+            assignment.topic_partitions.retain(|assigned| {
+                view.image.topic_by_id(assigned.topic_id).is_none_or(|it| view.is_visible(&it.name))
+            });
+        }
+        Ok(response)
+    }
+
+    /// The refusal says that there is no classic group with this id.
+    pub(crate) fn describe_classic_group(
+        &self,
+        context: &RequestContext,
+        id: Text,
+    ) -> GroupAnswer<Result<DescribedGroup, Refusal>> {
+        self.on_group(context, Describe, id.clone(), |shards, group| {
+            shards.read(group, move |shard, _| shard.describe(&id))
+        })
+    }
+
+    /// As in Kafka, the caller must also be allowed to describe every assigned topic.
+    pub(crate) fn describe_consumer_group(
+        &self,
+        context: &RequestContext,
+        id: Text,
+    ) -> impl Future<Output = Result<DescribedConsumerGroup, Refusal>> {
+        let answer = self.on_group(context, Describe, id.clone(), |shards, group| {
+            shards.read(group, move |shard, turn| shard.describe_consumer_group(&id, turn))
+        });
+        async move {
+            let group = answer.await.map_err(refusal)??;
+            let assignments =
+                group.members.iter().flat_map(|it| [&it.assignment, &it.target_assignment]);
+            for topic in assignments.flat_map(|it| &it.topic_partitions) {
+                self.authorize(context, Describe, Resource::Topic(&topic.topic_name))?;
+            }
+            Ok(group)
+        }
+    }
+
+    /// The groups of each local coordinator: all with Describe on the cluster, else those that may be described.
+    pub(crate) async fn list_groups(
+        &self,
+        context: &RequestContext,
+        request: &ListGroupsRequest,
+    ) -> Vec<Result<Vec<ListedGroup>, ErrorCode>> {
+        let shards = &self.broker.coordinators().groups;
+        let list = |partition| {
+            let request = request.clone();
+            shards.read_on(Some(partition), move |shard, _| shard.list(&request))
+        };
+        let asked: Vec<_> = shards.led().into_iter().map(list).collect();
+        let mut answers = Vec::with_capacity(asked.len());
+        for answer in asked {
+            answers.push(answer.await);
+        }
+        if !self.allows(context, Describe, Resource::Cluster) {
+            for groups in answers.iter_mut().flatten() {
+                groups.retain(|it| self.allows(context, Describe, Resource::Group(&it.group_id)));
+            }
+        }
+        answers
+    }
+
+    pub(crate) fn delete_group(
+        &self,
+        context: &RequestContext,
+        id: Text,
+    ) -> GroupAnswer<Result<(), ErrorCode>> {
+        self.on_group(context, Delete, id.clone(), |shards, group| {
+            shards.run(group, move |shard, _| shard.delete(&id))
+        })
+    }
+}
+
+fn member(context: &RequestContext, version: i16) -> Caller {
+    Caller {
+        version,
+        client_id: context.client_id().cloned().unwrap_or_default(),
+        client_host: format!("/{}", context.address()).into(),
+    }
+}
+
+fn refusal(code: ErrorCode) -> Refusal {
+    Refusal::new(code, code.name())
+}
