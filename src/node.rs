@@ -5,11 +5,14 @@
 //!         -> cluster formed or joined -> logs recovered, broker started -> clients served
 //! stop:   broker (leaderships move, logs close) -> quorum (leadership moves) -> clients, peers, admin
 //! ```
-//! Two runtimes (design D10): *control* has one thread for Raft, heartbeats, probes and the admin port and never waits
+//! Two runtimes (design D10): *control* has one thread for Raft, heartbeats and peer probes and never waits
 //! for a data disk; *data* has the connections of clients and the replica streams and does file I/O inline.
+//! The admin port has two more threads (`control_thread`).
 //!
 //! Invariant: the only place that knows every part. Parts get what they need as arguments.
 
+#[cfg(test)]
+mod admin_test;
 mod control_thread;
 mod descriptors;
 mod parts;

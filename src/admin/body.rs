@@ -14,38 +14,39 @@ use super::problem::Problem;
 /// Largest body that is read. A topic with 10,000 assigned partitions takes less than half of it.
 pub(super) const BODY_SIZE_MAX: usize = 1 << 20;
 
-/// Reads a JSON body. Unknown fields are an error: they are mostly misspelt ones.
-pub(super) async fn read_json<T, B>(headers: &HeaderMap, body: B) -> Result<T, Problem>
-where
-    T: DeserializeOwned,
-    B: Body,
-    B::Error: Into<Box<dyn StdError + Send + Sync>>,
-{
-    let content_type = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
-    let essence = content_type.unwrap_or("").split(';').next().unwrap_or("").trim();
-    if !essence.eq_ignore_ascii_case("application/json") {
-        let detail = "the body must be JSON, sent with Content-Type: application/json";
-        return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, detail).and_close());
-    }
-    let bytes = read(body).await?;
-    serde_json::from_slice(&bytes)
-        .map_err(|error| Problem::bad_request(format!("the body: {error}")))
+/// A request body that has been read whole.
+#[derive(Debug, Default)]
+pub(super) struct RequestBody {
+    bytes: Bytes,
+    is_json: bool,
 }
 
-/// Refuses anything but an empty body, or the empty object that some tools send instead.
-pub(super) async fn read_nothing<B>(body: B) -> Result<(), Problem>
-where
-    B: Body,
-    B::Error: Into<Box<dyn StdError + Send + Sync>>,
-{
-    let bytes = read(body).await?;
-    match bytes.trim_ascii() {
-        b"" | b"{}" => Ok(()),
-        _ => Err(Problem::bad_request("this request takes no body")),
+impl RequestBody {
+    pub(super) fn new(headers: &HeaderMap, bytes: Bytes) -> Self {
+        let content_type = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
+        let essence = content_type.unwrap_or("").split(';').next().unwrap_or("").trim();
+        Self { bytes, is_json: essence.eq_ignore_ascii_case("application/json") }
+    }
+
+    pub(super) fn json<T: DeserializeOwned>(&self) -> Result<T, Problem> {
+        if !self.is_json {
+            let detail = "the body must be JSON, sent with Content-Type: application/json";
+            return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, detail).and_close());
+        }
+        serde_json::from_slice(&self.bytes)
+            .map_err(|error| Problem::bad_request(format!("the body: {error}")))
+    }
+
+    /// Refuses anything but an empty body, or the empty object that some tools send instead.
+    pub(super) fn require_empty(&self) -> Result<(), Problem> {
+        match self.bytes.trim_ascii() {
+            b"" | b"{}" => Ok(()),
+            _ => Err(Problem::bad_request("this request takes no body")),
+        }
     }
 }
 
-async fn read<B>(body: B) -> Result<Bytes, Problem>
+pub(super) async fn read<B>(body: B) -> Result<Bytes, Problem>
 where
     B: Body,
     B::Error: Into<Box<dyn StdError + Send + Sync>>,

@@ -17,10 +17,10 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::AdminApi;
 use super::handle::handle;
 use super::problem::Problem;
 use super::route::Routes;
+use super::{AdminApi, Front};
 use crate::net::{self, Acceptor, Place, Places};
 
 /// Connections at a time. One more replaces the longest idle one; if all are busy, it is told so and closed.
@@ -39,6 +39,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Serves until `shutdown` turns true, then lets requests that run end.
 pub async fn serve(listener: TcpListener, api: AdminApi, shutdown: watch::Receiver<bool>) {
+    let api = Front::embedded(&api);
     serve_at_most(CONNECTIONS_MAX, Acceptor::new("ADMIN", listener), api, shutdown).await;
 }
 
@@ -46,7 +47,7 @@ pub async fn serve(listener: TcpListener, api: AdminApi, shutdown: watch::Receiv
 pub(crate) async fn serve_at_most(
     connections_max: usize,
     acceptor: Acceptor,
-    api: AdminApi,
+    api: Front,
     mut shutdown: watch::Receiver<bool>,
 ) {
     let connections = Places::new(connections_max);
@@ -77,7 +78,7 @@ async fn stopped(shutdown: &mut watch::Receiver<bool>) {
 }
 
 struct Connection {
-    api: AdminApi,
+    api: Front,
     routes: Arc<Routes>,
     place: Place,
 }
@@ -104,7 +105,7 @@ impl Connection {
             request.extensions_mut().insert(caller.clone());
             let (api, routes, place) = (api.clone(), routes.clone(), place.clone());
             async move {
-                let response = timeout(REQUEST_TIMEOUT, handle(&api, &routes, request)).await;
+                let response = timeout(REQUEST_TIMEOUT, handle(api, &routes, request)).await;
                 place.set_idle();
                 Ok::<_, Infallible>(response.unwrap_or_else(|_| too_slow()))
             }

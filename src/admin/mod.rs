@@ -1,15 +1,16 @@
 //! The admin HTTP port: health, metrics, and the cluster as JSON.
 //!
-//! Any node answers: reads come from its published image, changes go through [`Node::admin`] to the active controller.
+//! Any node answers: a handler decodes its request, calls one operation of `service` and encodes the view.
 //! Every error is a problem document (RFC 9457). The table in `route` lists what is served; the router, the 405 answers and
 //! `/v1/openapi.json` are made from it.
 //!
 //! Invariant: nothing here holds state of the cluster, touches partition data, or waits for a data disk: the port answers
-//! on the control runtime while a disk is stuck.
+//! while a disk is stuck.
 
 mod body;
-mod brokers;
+mod call;
 mod connection;
+mod front;
 mod handle;
 mod health;
 mod openapi;
@@ -22,6 +23,8 @@ mod topics;
 mod fake;
 #[cfg(test)]
 mod handle_test;
+#[cfg(test)]
+mod permissions_test;
 
 use std::fmt;
 use std::sync::Arc;
@@ -30,6 +33,7 @@ use prometheus_client::registry::Registry;
 
 pub use connection::serve;
 pub(crate) use connection::{CONNECTIONS_MAX, serve_at_most};
+pub(crate) use front::Front;
 
 pub use crate::service::Node;
 

@@ -26,7 +26,7 @@ fn operation(route: &Route) -> Value {
     let (status, description) = match route.operation {
         Operation::CreateTopic => ("201", "Created; 200 where it was only validated"),
         Operation::DeleteTopic => ("204", "Deleted"),
-        _ => ("200", "As asked"),
+        _ => ("200", "Success"),
     };
     let mut responses = json!({ "default": problem_response() });
     responses[status] = json!({ "description": description });
@@ -37,7 +37,8 @@ fn operation(route: &Route) -> Value {
     });
     let parameters: Vec<Value> = parameters(route.path)
         .map(|name| {
-            let schema = json!({ "type": if name == "name" { "string" } else { "integer" } });
+            let is_number = matches!(name, "id" | "partition");
+            let schema = json!({ "type": if is_number { "integer" } else { "string" } });
             json!({ "name": name, "in": "path", "required": true, "schema": schema })
         })
         .collect();
@@ -81,7 +82,7 @@ fn schemas() -> Value {
             "required": ["type", "title", "status", "detail"],
             "properties": {
                 "type": text, "title": text, "status": number, "detail": text,
-                "code": { "type": "string", "description": "Kafka's name for the refusal" },
+                "code": { "type": "string", "description": "Kafka's error code" },
             },
         },
         "CreateTopic": {

@@ -7,14 +7,13 @@ use hyper::StatusCode;
 use hyper::header::{HOST, HeaderMap, ORIGIN};
 
 use super::problem::Problem;
-use crate::metadata::MetadataImage;
 
 /// Refuses a request whose `Host` is a name that no node of the cluster goes by, or whose `Origin` is another host.
-pub(super) fn check(headers: &HeaderMap, image: &MetadataImage) -> Result<(), Problem> {
+pub(super) fn check(headers: &HeaderMap, is_known: impl Fn(&str) -> bool) -> Result<(), Problem> {
     let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or(""));
     let host = text(HOST);
     if let Some(host) = host
-        && !is_ours(host_name(host), image)
+        && !is_ours(host_name(host), is_known)
     {
         let detail = format!("{host} is not a name of this cluster");
         return Err(Problem::new(StatusCode::MISDIRECTED_REQUEST, detail).and_close());
@@ -38,13 +37,8 @@ fn host_name(host: &str) -> &str {
 }
 
 /// Addresses cannot be rebound; names must be known.
-fn is_ours(name: &str, image: &MetadataImage) -> bool {
-    name.eq_ignore_ascii_case("localhost")
-        || name.parse::<IpAddr>().is_ok()
-        || image.brokers.values().any(|broker| {
-            let endpoints = &broker.registration.endpoints;
-            [&endpoints.admin, &endpoints.client].iter().any(|e| e.host.eq_ignore_ascii_case(name))
-        })
+fn is_ours(name: &str, is_known: impl Fn(&str) -> bool) -> bool {
+    name.eq_ignore_ascii_case("localhost") || name.parse::<IpAddr>().is_ok() || is_known(name)
 }
 
 #[cfg(test)]
@@ -52,18 +46,18 @@ mod tests {
     use hyper::header::HeaderValue;
 
     use super::*;
-    use crate::admin::fake;
+    use crate::admin::{Front, fake};
 
     #[test]
     fn hosts_and_origins() {
-        let image = fake::image();
+        let front = Front::from(&fake::FakeNode::new().api());
         let check = |host: &'static str, origin: Option<&'static str>| {
             let mut headers = HeaderMap::new();
             headers.insert(HOST, HeaderValue::from_static(host));
             if let Some(origin) = origin {
                 headers.insert(ORIGIN, HeaderValue::from_static(origin));
             }
-            check(&headers, &image)
+            check(&headers, |name| front.is_own_host(name))
         };
         for ours in
             ["127.0.0.1:9292", "localhost:9292", "localhost", "[::1]:9292", "node-1.test:80"]

@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use crate::controller::Refusal;
 use crate::protocol::ErrorCode;
+use crate::service::cluster::Error;
 
 /// An answer that is not the one that was asked for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,10 +48,6 @@ impl Problem {
         let detail = format!("{path} does not take {method}; it takes {allowed}");
         let header = Some((ALLOW, allowed));
         Self { header, ..Self::new(StatusCode::METHOD_NOT_ALLOWED, detail) }
-    }
-
-    pub(super) fn is_not_found(&self) -> bool {
-        self.status == StatusCode::NOT_FOUND
     }
 
     /// The rest of the request was not read, so the connection cannot go on.
@@ -93,13 +90,30 @@ impl From<Refusal> for Problem {
     }
 }
 
+impl From<Error> for Problem {
+    fn from(mut error: Error) -> Self {
+        // The suggestion was found with the node's permissions, not the caller's.
+        if let Error::UnknownTopic { nearest, .. } = &mut error {
+            *nearest = None;
+        }
+        let code = match error {
+            Error::Refused(refusal) => return refusal.into(),
+            Error::Unreachable { .. } => ErrorCode::LeaderNotAvailable,
+            Error::Deadline { .. } => ErrorCode::RequestTimedOut,
+            _ => error.code().unwrap_or(ErrorCode::UnknownServerError),
+        };
+        Refusal::new(code, error.to_string()).into()
+    }
+}
+
 /// The nearest HTTP status, for programs that look no further.
 fn status_of(code: ErrorCode) -> StatusCode {
     use ErrorCode as E;
     match code {
-        E::UnknownTopicOrPartition | E::UnknownTopicId | E::BrokerIdNotRegistered => {
-            StatusCode::NOT_FOUND
-        }
+        E::UnknownTopicOrPartition
+        | E::UnknownTopicId
+        | E::BrokerIdNotRegistered
+        | E::GroupIdNotFound => StatusCode::NOT_FOUND,
         E::TopicAlreadyExists | E::DuplicateBrokerRegistration | E::InvalidUpdateVersion => {
             StatusCode::CONFLICT
         }
@@ -108,12 +122,21 @@ fn status_of(code: ErrorCode) -> StatusCode {
         | E::InvalidReplicationFactor
         | E::InvalidReplicaAssignment
         | E::InvalidConfig
+        | E::InvalidGroupId
         | E::InvalidRequest => StatusCode::BAD_REQUEST,
-        E::PolicyViolation | E::TopicDeletionDisabled => StatusCode::FORBIDDEN,
+        E::PolicyViolation
+        | E::TopicDeletionDisabled
+        | E::ClusterAuthorizationFailed
+        | E::TopicAuthorizationFailed
+        | E::GroupAuthorizationFailed
+        | E::TransactionalIdAuthorizationFailed => StatusCode::FORBIDDEN,
         E::ThrottlingQuotaExceeded => StatusCode::TOO_MANY_REQUESTS,
-        E::NotController | E::NetworkException | E::LeaderNotAvailable => {
-            StatusCode::SERVICE_UNAVAILABLE
-        }
+        E::NotController
+        | E::NetworkException
+        | E::LeaderNotAvailable
+        | E::CoordinatorNotAvailable
+        | E::CoordinatorLoadInProgress
+        | E::NotCoordinator => StatusCode::SERVICE_UNAVAILABLE,
         E::RequestTimedOut => StatusCode::GATEWAY_TIMEOUT,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     }

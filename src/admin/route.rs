@@ -3,28 +3,13 @@
 use hyper::{Method, StatusCode};
 use matchit::Router;
 
+use super::call::{Answer, Call, json};
 use super::problem::Problem;
+use super::{health, openapi, topics};
+use crate::net::BoxFuture;
 use crate::types::nearest;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Operation {
-    Health,
-    Ready,
-    Metrics,
-    OpenApi,
-    Cluster,
-    Quorum,
-    Brokers,
-    Broker,
-    DrainBroker,
-    Topics,
-    CreateTopic,
-    Topic,
-    AlterTopic,
-    DeleteTopic,
-    Partitions,
-    Explain,
-}
+type Handler = fn(Call) -> BoxFuture<'static, Answer>;
 
 #[derive(Debug)]
 pub(super) struct Route {
@@ -32,36 +17,67 @@ pub(super) struct Route {
     pub(super) path: &'static str,
     pub(super) operation: Operation,
     pub(super) summary: &'static str,
+    handler: Handler,
 }
 
+/// A row is: method, path, OpenAPI operation id, summary, and the handler, in which `.await` and `?` work.
 macro_rules! routes {
-    ($($method:ident $path:literal $operation:ident $summary:literal,)*) => {
+    ($($method:ident $path:literal $operation:ident $summary:literal |$call:ident| $response:expr,)*) => {
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub(super) enum Operation {
+            $($operation,)*
+        }
+
         pub(super) const ROUTES: &[Route] = &[$(Route {
             method: Method::$method,
             path: $path,
             operation: Operation::$operation,
             summary: $summary,
+            handler: |$call| Box::pin(async move { Ok($response) }),
         },)*];
     };
 }
 
 routes! {
-    GET "/healthz" Health "200 while the process lives",
-    GET "/readyz" Ready "200 when the node is registered, unfenced and caught up; 503 says why it is not",
-    GET "/metrics" Metrics "Metrics in the OpenMetrics text format; docs/metrics.md lists them",
-    GET "/v1/openapi.json" OpenApi "This document",
-    GET "/v1/cluster" Cluster "The cluster at a glance",
-    GET "/v1/quorum" Quorum "The metadata quorum as this node sees it",
-    GET "/v1/brokers" Brokers "All brokers",
-    GET "/v1/brokers/{id}" Broker "One broker",
-    POST "/v1/brokers/{id}/drain" DrainBroker "Moves every leadership off the broker and keeps new ones away until it registers again",
-    GET "/v1/topics" Topics "All topics",
-    POST "/v1/topics" CreateTopic "Creates a topic; when this returns, every live broker serves it",
-    GET "/v1/topics/{name}" Topic "One topic with its partitions and effective configs",
-    PATCH "/v1/topics/{name}" AlterTopic "Changes configs; null goes back to the default",
-    DELETE "/v1/topics/{name}" DeleteTopic "Deletes a topic; when this returns, no live broker serves it",
-    GET "/v1/topics/{name}/partitions" Partitions "The partitions of a topic",
-    GET "/v1/topics/{name}/partitions/{partition}/explain" Explain "Who may lead a partition, who not and why, and what it waits for",
+    GET "/healthz" Health "Liveness probe: 200 while the process runs"
+        |_call| health::health(),
+    GET "/readyz" Ready "Readiness probe: 200 when the node has current metadata and its broker is unfenced, else 503 with the reason"
+        |call| health::ready(call.node.readiness())?,
+    GET "/metrics" Metrics "Metrics in the OpenMetrics text format; docs/metrics.md lists them"
+        |call| health::metrics(&call.registry),
+    GET "/v1/openapi.json" OpenApi "This document"
+        |_call| json(&openapi::document()),
+    GET "/v1/health" ClusterHealth "Cluster health, as `kontiki cluster status`; the verdict is in `healthy`"
+        |call| json(&call.cluster.health(&call.context).await?),
+    GET "/v1/cluster" Cluster "Counts of brokers, topics and partitions"
+        |call| json(&call.node.cluster_view(&call.context)?),
+    GET "/v1/quorum" Quorum "The metadata quorum as this node sees it"
+        |call| json(&call.node.quorum_view(&call.context)?),
+    GET "/v1/brokers" Brokers "All brokers"
+        |call| json(&call.node.brokers_view(&call.context)?),
+    GET "/v1/brokers/{id}" Broker "One broker"
+        |call| json(&call.node.broker_view(&call.context, &call.name)?),
+    POST "/v1/brokers/{id}/drain" DrainBroker "Moves leaders off the broker and removes it from ISRs until it restarts"
+        |call| {
+            call.body.require_empty()?;
+            json(&call.node.drain_broker(&call.context, &call.name).await?)
+        },
+    GET "/v1/topics" Topics "All topics"
+        |call| json(&call.node.topics_view(&call.context)),
+    POST "/v1/topics" CreateTopic "Creates a topic; when this returns, every live broker serves it"
+        |call| topics::create(call).await?,
+    GET "/v1/topics/{name}" Topic "One topic with its partitions and effective configs"
+        |call| json(&call.node.topic_view(&call.context, &call.name)?),
+    PATCH "/v1/topics/{name}" AlterTopic "Changes configs; null resets one to its default"
+        |call| topics::alter(call).await?,
+    DELETE "/v1/topics/{name}" DeleteTopic "Deletes a topic; when this returns, no live broker serves it"
+        |call| topics::delete(call).await?,
+    GET "/v1/topics/{name}/partitions" Partitions "The partitions of a topic"
+        |call| json(&call.node.partitions_view(&call.context, &call.name)?),
+    GET "/v1/topics/{name}/partitions/{partition}/explain" Explain "A partition's state, its eligible leaders and safe next steps"
+        |call| topics::explain(call).await?,
+    GET "/v1/groups/{group}" Group "A consumer group's members, offsets and lag, as `kontiki group describe`"
+        |call| json(&call.cluster.describe_group(&call.context, &call.name).await?),
 }
 
 /// Room for the longest topic name, each character percent-encoded, and more.
@@ -74,6 +90,7 @@ pub(super) struct Routes(Router<Vec<&'static Route>>);
 #[derive(Debug)]
 pub(super) struct Found {
     pub(super) operation: Operation,
+    pub(super) handler: Handler,
     pub(super) argument: String,
     pub(super) partition: String,
 }
@@ -110,14 +127,19 @@ impl Routes {
                 .unwrap_or_else(|| Some(String::new()))
                 .ok_or_else(|| Problem::bad_request(format!("{path} is not percent-encoded UTF-8")))
         };
-        Ok(Found { operation: route.operation, argument: next()?, partition: next()? })
+        Ok(Found {
+            operation: route.operation,
+            handler: route.handler,
+            argument: next()?,
+            partition: next()?,
+        })
     }
 }
 
 fn unknown_path(path: &str) -> Problem {
     let detail = match nearest(path, ROUTES.iter().map(|route| route.path)) {
         Some(known) => format!("there is no {path}; did you mean {known}?"),
-        None => format!("there is no {path}; /v1/openapi.json lists what there is"),
+        None => format!("there is no {path}; /v1/openapi.json lists the routes"),
     };
     Problem::new(StatusCode::NOT_FOUND, detail)
 }

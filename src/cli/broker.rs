@@ -1,17 +1,16 @@
 //! `kontiki broker`.
 
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
 
 use super::configs::{self, ConfigChanges};
-use super::connect::{Connect, warn_if_outdated};
+use super::connect::Connect;
 use super::error::Failure;
 use super::output::table;
-use crate::client::ClusterView;
-use crate::protocol::native::BrokerView;
+use super::session::Session;
+use crate::service::cluster::brokers::BrokerSummary;
 use crate::types::{ConfigResource, NodeId};
 
-/// See brokers
+/// List and configure brokers
 #[derive(Debug, Args)]
 pub(super) struct BrokerArgs {
     #[command(flatten)]
@@ -22,17 +21,17 @@ pub(super) struct BrokerArgs {
 
 #[derive(Debug, Subcommand)]
 enum BrokerCommand {
-    /// All brokers, with what they lead
+    /// List brokers with their state, leader count and replica count
     #[command(after_help = "Example:\n  kontiki broker list --output json")]
     List,
-    /// See or change the configs of one broker, or those that all brokers have in common
+    /// Show or change the configs of one broker, or the cluster-wide defaults
     ///
-    /// Most of them are defaults of topics: what a topic does not set itself.
+    /// Changes apply without a restart. Topic defaults affect every topic that does not override them.
     #[command(
         after_help = "Examples:\n  kontiki broker config\n  kontiki broker config --set log.retention.ms=86400000\n  kontiki broker config 2 --unset log.retention.ms"
     )]
     Config {
-        /// Id of the broker [default: all brokers]
+        /// Broker id [default: all brokers]
         id: Option<i32>,
         #[command(flatten)]
         changes: ConfigChanges,
@@ -40,63 +39,36 @@ enum BrokerCommand {
 }
 
 pub(super) async fn run(args: BrokerArgs) -> Result<(), Failure> {
-    let admin = args.connect.client().await?.admin();
-    if let BrokerCommand::Config { id, changes } = args.command {
-        let (resource, name) = match id {
-            Some(id) => (ConfigResource::Broker(NodeId(id)), format!("broker {id}")),
-            None => (ConfigResource::Cluster, "all brokers".to_owned()),
-        };
-        return configs::run(&args.connect, &admin, resource, &name, changes).await;
+    let session = Session::open(&args.connect).await?;
+    let Session { service, context, output } = &session;
+    match args.command {
+        BrokerCommand::List => {
+            session.warn_if_stale().await;
+            let brokers = service.list_brokers(context).await?;
+            let heading = ["id", "state", "address", "rack", "leads", "replicas", "offline"];
+            output.print(&brokers, || table(heading, brokers.iter().map(to_row)))
+        }
+        BrokerCommand::Config { id, changes } => {
+            let resource = id.map(NodeId).map_or(ConfigResource::Cluster, ConfigResource::Broker);
+            configs::run(&session, resource, changes).await
+        }
     }
-    warn_if_outdated(&admin).await;
-    let view = admin.describe_cluster().await?;
-    let json: Vec<Value> = view.brokers.values().map(|broker| to_json(&view, broker)).collect();
-    args.connect.output.print(&Value::from(json), || {
-        let row = |broker: &BrokerView| {
-            let (leads, replicas) = load(&view, broker);
-            [
-                broker.node_id.to_string(),
-                state(broker).to_owned(),
-                broker.endpoints.client.to_string(),
-                broker.rack.clone().unwrap_or_else(|| "-".to_owned()),
-                leads.to_string(),
-                replicas.to_string(),
-                offline(broker),
-            ]
-        };
-        let heading = ["id", "state", "address", "rack", "leads", "replicas", "offline"];
-        table(heading, view.brokers.values().map(row))
-    })
 }
 
-pub(super) fn to_json(view: &ClusterView, broker: &BrokerView) -> Value {
-    let (leads, replicas) = load(view, broker);
-    json!({
-        "id": broker.node_id,
-        "state": state(broker),
-        "epoch": broker.broker_epoch,
-        "kafka": broker.endpoints.client.to_string(),
-        "peer": broker.endpoints.peer.to_string(),
-        "admin": broker.endpoints.admin.to_string(),
-        "rack": broker.rack,
-        "is_controller": view.controller == Some(broker.node_id),
-        "leads": leads,
-        "replicas": replicas,
-        "offline_replicas": broker.offline_replicas,
-        "offline_directories": broker.offline_directories,
-    })
-}
-
-pub(super) fn state(broker: &BrokerView) -> &'static str {
-    match (broker.fenced, broker.in_controlled_shutdown) {
-        (true, _) => "fenced",
-        (false, true) => "draining",
-        (false, false) => "active",
-    }
+fn to_row(broker: &BrokerSummary) -> [String; 7] {
+    [
+        broker.id.to_string(),
+        broker.state.to_owned(),
+        broker.kafka.clone(),
+        broker.rack.clone().unwrap_or_else(|| "-".to_owned()),
+        broker.leads.to_string(),
+        broker.replicas.to_string(),
+        offline(broker),
+    ]
 }
 
 /// Replicas out of service, and failed log directories with what is wrong.
-fn offline(broker: &BrokerView) -> String {
+fn offline(broker: &BrokerSummary) -> String {
     let directories: Vec<String> = broker
         .offline_directories
         .iter()
@@ -107,13 +79,4 @@ fn offline(broker: &BrokerView) -> String {
         (replicas, []) => format!("{replicas} replicas"),
         (replicas, some) => format!("{replicas} replicas; {}", some.join("; ")),
     }
-}
-
-/// Partitions that it leads, and replicas that it holds.
-fn load(view: &ClusterView, broker: &BrokerView) -> (usize, usize) {
-    let partitions = || view.topics.values().flat_map(|topic| &topic.partitions);
-    let leads = partitions().filter(|partition| partition.leader == broker.node_id).count();
-    let replicas =
-        partitions().filter(|partition| partition.replicas.contains(&broker.node_id)).count();
-    (leads, replicas)
 }

@@ -1,27 +1,23 @@
 //! Configs of topics and brokers: seeing and changing them.
 
-use std::collections::BTreeMap;
-
 use clap::Args;
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::connect::{Connect, warn_if_outdated};
 use super::error::Failure;
-use super::output::{columns, count};
-use crate::client::Admin;
+use super::output::{columns, count, escape, to_json};
+use super::session::Session;
 use crate::controller::ConfigOperation;
-use crate::protocol::native::ConfigView;
 use crate::types::ConfigResource;
 
 #[derive(Debug, Args)]
 pub(super) struct ConfigChanges {
-    /// A config to set; may be repeated
+    /// Set a config; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_pair)]
     set: Vec<(String, String)>,
-    /// A config to set back to its default; may be repeated
+    /// Reset a config to its default; may be repeated
     #[arg(long, value_name = "KEY")]
     unset: Vec<String>,
-    /// Check, and change nothing
+    /// Validate without applying
     #[arg(long)]
     dry_run: bool,
 }
@@ -35,43 +31,23 @@ pub(super) fn parse_pair(text: &str) -> Result<(String, String), String> {
 
 /// Makes the changes; shows the configs when there are none to make.
 pub(super) async fn run(
-    connect: &Connect,
-    admin: &Admin,
+    session: &Session,
     resource: ConfigResource,
-    name: &str,
     changes: ConfigChanges,
 ) -> Result<(), Failure> {
+    let Session { service, context, output } = session;
     let set = changes.set.into_iter().map(|(key, value)| (key, ConfigOperation::Set(value)));
     let unset = changes.unset.into_iter().map(|key| (key, ConfigOperation::Delete));
     let operations: Vec<_> = set.chain(unset).collect();
     if operations.is_empty() {
-        warn_if_outdated(admin).await;
-        let configs = admin.describe_configs(resource).await?;
-        return show(connect, &configs);
+        session.warn_if_stale().await;
+        let configs = service.describe_configs(context, resource).await?;
+        return output.print(&configs, || to_text(to_json(&configs)));
     }
-    let changed = operations.len();
-    admin.alter_configs(resource, operations, changes.dry_run).await?;
-    let json = json!({ "name": name, "changed": if changes.dry_run { 0 } else { changed } });
-    connect.output.print(&json, || {
-        let verb = if changes.dry_run { "would change" } else { "changed" };
-        format!("{verb} {} of {name}", count(changed, "config"))
-    })
-}
-
-fn show(connect: &Connect, configs: &[ConfigView]) -> Result<(), Failure> {
-    let in_json = |config: &ConfigView| {
-        json!({
-            "name": config.name,
-            "value": config.value,
-            "source": config.source,
-            "read_only": config.read_only,
-            "documentation": config.documentation,
-        })
-    };
-    let by_name: BTreeMap<&str, Value> =
-        configs.iter().map(|config| (config.name.as_str(), in_json(config))).collect();
-    let json: Value = by_name.into_values().collect();
-    connect.output.print(&json, || to_text(json.clone()))
+    let configs = count(operations.len(), "config");
+    let update = service.alter_configs(context, resource, operations, changes.dry_run).await?;
+    let verb = if changes.dry_run { "would change" } else { "changed" };
+    output.print(&update, || format!("{verb} {configs} of {}", escape(&update.name)))
 }
 
 fn to_text(mut configs: Value) -> String {
@@ -86,6 +62,8 @@ fn to_text(mut configs: Value) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

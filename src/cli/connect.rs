@@ -3,17 +3,10 @@
 use std::time::Duration;
 
 use clap::Args;
-use tokio::time::timeout;
 
 use super::error::Failure;
-use super::output::{Output, say};
-use crate::client::{Admin, Client, ClientConfig};
-
-/// Of metadata that no active controller has confirmed.
-pub(super) const OUTDATED: &str =
-    "no active controller answers: what is shown may be old, and no change is possible";
-/// An active controller that is there answers within milliseconds; an election takes less than this.
-const QUORUM_ROUND_MAX: Duration = Duration::from_secs(3);
+use super::output::Output;
+use crate::client::{Client, ClientConfig};
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct Connect {
@@ -50,19 +43,4 @@ impl Connect {
         config.deadline = self.timeout();
         Ok(Client::connect_with(config).await?)
     }
-}
-
-/// Whether a round through the quorum shows that nodes know the cluster as it is now. To be asked before what is shown: that
-/// comes then from a node in touch with the active controller.
-pub(super) async fn is_current(admin: &Admin) -> bool {
-    matches!(timeout(QUORUM_ROUND_MAX, admin.check_quorum()).await, Ok(Ok(())))
-}
-
-/// For whatever shows metadata, before it is read: says so where it may be old.
-pub(super) async fn warn_if_outdated(admin: &Admin) -> bool {
-    let is_outdated = !is_current(admin).await;
-    if is_outdated {
-        say(format_args!("warning: {OUTDATED}"));
-    }
-    is_outdated
 }

@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 
 use super::connect::Connect;
 use super::error::Failure;
-use super::moment::{self, From};
+use super::moment::From;
 use super::output::Output;
 use crate::client::{ConsumedRecord, ConsumerConfig, FetchedChunk, OffsetQuery, StartAt};
 use crate::types::Offset;
@@ -62,7 +62,7 @@ pub(super) async fn run(args: ConsumeArgs) -> Result<(), Failure> {
     let mut consumer =
         client.consumer(ConsumerConfig { committed_only, ..ConsumerConfig::default() });
     let admin = client.admin();
-    let mut places = moment::find(&admin, &args.topic, &args.partitions, args.from.0).await?;
+    let mut places = admin.find_places(&args.topic, &args.partitions, args.from.0).await?;
     if committed_only && args.until_end {
         let partitions: Vec<i32> = places.keys().copied().collect();
         let ends = admin.list_offsets(&args.topic, &partitions, OffsetQuery::LastStable).await?;

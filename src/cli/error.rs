@@ -3,7 +3,7 @@
 use std::io;
 use std::process::ExitCode;
 
-use super::output::say;
+use super::output::{escape, say};
 use crate::client;
 
 /// The cluster, or the system, said no.
@@ -72,7 +72,7 @@ impl From<client::Error> for Failure {
             error if error.is_unreachable() => UNREACHABLE,
             _ => REFUSED,
         };
-        Self { code, sentence: Some(format!("{error}{hint}")) }
+        Self { code, sentence: Some(escape(&error.to_string()) + hint) }
     }
 }
 

@@ -2,15 +2,14 @@
 
 use clap::{Args, Subcommand};
 
-use super::connect::{Connect, warn_if_outdated};
-use super::damage;
+use super::connect::Connect;
 use super::error::Failure;
-use super::output::table;
-use crate::client::Client;
+use super::output::{escape, table, warn};
+use super::session::Session;
 use crate::metadata::{Explanation, PartitionState};
-use crate::types::{TimestampMs, TopicIdPartition, time};
+use crate::types::{TimestampMs, time};
 
-/// Why something is as it is, and what is safe to do next
+/// Diagnose a partition and suggest safe next steps
 #[derive(Debug, Args)]
 pub(super) struct ExplainArgs {
     #[command(flatten)]
@@ -21,54 +20,38 @@ pub(super) struct ExplainArgs {
 
 #[derive(Debug, Subcommand)]
 enum ExplainCommand {
-    /// Who may lead a partition, who not and why, and what it waits for; exit code 10 unless it is healthy
+    /// Show a partition's state and which replicas are eligible to lead; exit code 10 if unhealthy
     #[command(after_help = "Example:\n  kontiki explain partition orders 3")]
-    Partition { topic: String, partition: i32 },
+    Partition {
+        /// Topic name
+        topic: String,
+        /// Partition number
+        partition: i32,
+    },
 }
 
 pub(super) async fn run(args: ExplainArgs) -> Result<(), Failure> {
     let ExplainCommand::Partition { topic, partition } = &args.command;
-    let client = args.connect.client().await?;
-    let admin = client.admin();
-    let is_outdated = warn_if_outdated(&admin).await;
-    let explanation = admin.explain(topic, *partition).await?;
-    let mut explanation = explanation
-        .ok_or_else(|| Failure::refused(format!("{topic} has no partition {partition}")))?;
-    if is_outdated {
-        explanation.distrust();
-    } else if explanation.state != PartitionState::Healthy {
-        add_damage(&client, &mut explanation).await;
-    }
-    let json = serde_json::to_value(&explanation).expect("it has only string keys");
-    args.connect.output.print(&json, || to_text(&explanation))?;
-    match explanation.state {
+    let Session { service, context, output } = &Session::open(&args.connect).await?;
+    let diagnosis = service.explain_partition(context, topic, *partition).await?;
+    warn(&diagnosis.warning);
+    output.print(&diagnosis, || to_text(&diagnosis.explanation))?;
+    match diagnosis.explanation.state {
         PartitionState::Healthy => Ok(()),
         _ => Err(Failure::unhealthy()),
-    }
-}
-
-/// Adds what the brokers of damaged replicas say is wrong with them.
-async fn add_damage(client: &Client, explanation: &mut Explanation) {
-    let admin = client.admin();
-    let Ok(topic) = admin.describe_topic(&explanation.topic).await else { return };
-    let id = TopicIdPartition { topic_id: topic.topic_id, partition: explanation.partition };
-    for replica in &mut explanation.replicas {
-        if !replica.in_sync && replica.away_since_ms.is_none() {
-            replica.reasons.extend(damage::find_reason(&admin, replica.node_id, id).await);
-        }
     }
 }
 
 /// How long it has been away.
 fn age(since_ms: Option<TimestampMs>) -> String {
     let age = since_ms.map(|since| time::wall_ms().saturating_sub(since).max(0) / 1000);
-    age.map_or_else(String::new, |seconds| format!("; away for {seconds} s"))
+    age.map_or_else(String::new, |seconds| format!("; fenced for {seconds} s"))
 }
 
 fn to_text(explanation: &Explanation) -> String {
     let yes = |yes: bool| if yes { "yes" } else { "no" }.to_owned();
     let rows = explanation.replicas.iter().map(|replica| {
-        let leads = if replica.is_leader { " (leads)" } else { "" };
+        let leads = if replica.is_leader { " (leader)" } else { "" };
         [
             format!("{}{leads}", replica.node_id),
             yes(replica.in_sync),
@@ -81,12 +64,13 @@ fn to_text(explanation: &Explanation) -> String {
         explanation.topic,
         explanation.partition,
         explanation.summary,
-        table(["node", "in sync", "may lead", "because"], rows)
+        table(["node", "in sync", "may lead", "reason"], rows)
     );
-    for (heading, sentences) in [("waits for", &explanation.waits_for), ("do", &explanation.advice)]
+    for (heading, sentences) in
+        [("waits for", &explanation.waits_for), ("advice", &explanation.advice)]
     {
         for sentence in sentences {
-            text += &format!("\n\n{heading}: {sentence}");
+            text += &format!("\n\n{heading}: {}", escape(sentence));
         }
     }
     text

@@ -1,12 +1,9 @@
-//! Places in partitions: as people write them, and where they are.
+//! Parses positions in partitions: earliest, latest, an offset, a time or an age.
 
-use std::collections::BTreeMap;
 use std::str::FromStr;
 
-use super::error::Failure;
-use crate::client::{Admin, OffsetQuery, StartAt};
-use crate::protocol::native::ListedOffset;
-use crate::types::{Offset, TimestampMs, time};
+use crate::client::StartAt;
+use crate::types::{TimestampMs, time};
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 
@@ -43,58 +40,6 @@ impl From {
             }
         };
         Some(Self(start))
-    }
-}
-
-/// Where a place is in a partition, and what the partition has.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Place {
-    pub(super) start: Offset,
-    /// From `start` to `end`: an offset that is not there means the nearest that is.
-    pub(super) at: Offset,
-    pub(super) end: Offset,
-}
-
-/// In the partitions that were chosen, or in all that the topic has.
-pub(super) async fn find(
-    admin: &Admin,
-    topic: &str,
-    chosen: &[i32],
-    at: StartAt,
-) -> Result<BTreeMap<i32, Place>, Failure> {
-    let mut partitions = chosen.to_vec();
-    if partitions.is_empty() {
-        let topic = admin.describe_topic(topic).await?;
-        partitions.extend(topic.partitions.iter().map(|partition| partition.partition));
-    }
-    let starts = admin.list_offsets(topic, &partitions, OffsetQuery::Earliest).await?;
-    let ends = admin.list_offsets(topic, &partitions, OffsetQuery::Latest).await?;
-    let found = match at {
-        StartAt::Time(at_ms) => {
-            admin.list_offsets(topic, &partitions, OffsetQuery::Timestamp(at_ms)).await?
-        }
-        _ => BTreeMap::new(),
-    };
-    let place = |partition: i32| {
-        let offset = |listed: &BTreeMap<i32, ListedOffset>| Some(listed.get(&partition)?.offset);
-        let (start, end) = (offset(&starts).unwrap_or(0), offset(&ends).unwrap_or(0));
-        (partition, Place::new(at, offset(&found), start, end))
-    };
-    Ok(partitions.into_iter().map(place).collect())
-}
-
-impl Place {
-    /// `found` is where the records of a time begin.
-    fn new(at: StartAt, found: Option<Offset>, start: Offset, end: Offset) -> Self {
-        let at = match at {
-            StartAt::Earliest => start,
-            StartAt::Offset(offset) => offset,
-            StartAt::Latest => end,
-            // All of it may be older.
-            StartAt::Time(_) => found.filter(|found| *found >= 0).unwrap_or(end),
-        };
-        // The end may be older than the start, which goes on.
-        Self { start, at: at.min(end).max(start), end }
     }
 }
 
@@ -181,19 +126,6 @@ mod tests {
         check("@42", Some(StartAt::Time(42)));
         check("10m", Some(StartAt::Time(999_999_400_000)));
         check("1d", Some(StartAt::Time(999_913_600_000)));
-    }
-
-    #[test]
-    fn a_place_is_in_the_partition() {
-        for (at, found, expected) in [
-            (StartAt::Offset(3), None, 5),
-            (StartAt::Offset(7), None, 7),
-            (StartAt::Offset(1000), None, 9),
-            (StartAt::Time(1), Some(6), 6),
-            (StartAt::Time(1), Some(-1), 9),
-        ] {
-            assert_eq!(Place::new(at, found, 5, 9).at, expected, "{at:?}");
-        }
     }
 
     #[test]

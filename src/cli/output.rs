@@ -1,4 +1,7 @@
 //! Tables for people, JSON for programs, progress for those who watch.
+//!
+//! Control characters are escaped here. Outside a table cell, pass client-chosen text through [`escape`] as well, so that it
+//! cannot start a new line.
 
 use std::fmt::Display;
 use std::io::{self, ErrorKind, IsTerminal, Write};
@@ -7,26 +10,34 @@ use std::time::{Duration, Instant};
 use clap::ValueEnum;
 use comfy_table::{Table, presets};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use serde::Serialize;
 use serde_json::Value;
 
 use super::error::Failure;
-use crate::types::{NodeId, time};
+pub(super) use super::escape::escape;
+use super::escape::{escape_json, escape_lines};
+pub(super) use crate::types::text::{count, nodes};
+use crate::types::time;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Output {
     /// Text
     Table,
-    /// One JSON document; of streams, one a line
+    /// One JSON document, or one per line for streams
     Json,
 }
 
 impl Output {
     /// Prints an answer in the form that was asked for. When nobody reads it, the command goes on all the same.
-    pub(super) fn print(self, json: &Value, text: impl FnOnce() -> String) -> Result<(), Failure> {
+    pub(super) fn print(
+        self,
+        view: &impl Serialize,
+        text: impl FnOnce() -> String,
+    ) -> Result<(), Failure> {
         let mut out = io::stdout().lock();
         let printed = match self {
-            Self::Json => writeln!(out, "{json}"),
-            Self::Table => writeln!(out, "{}", text().trim_end()),
+            Self::Json => writeln!(out, "{}", escape_json(&to_json(view).to_string())),
+            Self::Table => writeln!(out, "{}", escape_lines(text().trim_end())),
         };
         match printed {
             Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
@@ -37,7 +48,18 @@ impl Output {
 
 /// A line on standard error, for whoever reads it.
 pub(super) fn say(line: impl Display) {
-    let _ = writeln!(io::stderr(), "{line}");
+    let _ = writeln!(io::stderr(), "{}", escape_lines(&line.to_string()));
+}
+
+/// Prints one line for each warning, on standard error.
+pub(super) fn warn(warnings: impl IntoIterator<Item = impl AsRef<str>>) {
+    for warning in warnings {
+        say(format_args!("warning: {}", escape(warning.as_ref())));
+    }
+}
+
+pub(super) fn to_json(view: &impl Serialize) -> Value {
+    serde_json::to_value(view).expect("views have only string keys")
 }
 
 /// Columns under headings, without lines: good to read and good to cut.
@@ -48,7 +70,7 @@ pub(super) fn table<const N: usize>(
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
     table.set_header(heading.map(str::to_uppercase));
-    table.add_rows(rows);
+    table.add_rows(rows.into_iter().map(|row| row.map(|cell| escape(&cell))));
     for column in table.column_iter_mut() {
         column.set_padding((0, 2));
     }
@@ -56,7 +78,8 @@ pub(super) fn table<const N: usize>(
 }
 
 /// A table of what JSON says, too: of each row some fields, under headings.
-pub(super) fn columns<const N: usize>(rows: &Value, columns: [(&str, &str); N]) -> String {
+pub(super) fn columns<const N: usize>(rows: &impl Serialize, columns: [(&str, &str); N]) -> String {
+    let rows = to_json(rows);
     let rows = rows.as_array().into_iter().flatten();
     let row = |row: &Value| columns.map(|(_, field)| cell(&row[field]));
     table(columns.map(|(heading, _)| heading), rows.map(row))
@@ -69,20 +92,6 @@ fn cell(value: &Value) -> String {
         Value::String(text) => text.clone(),
         other => other.to_string(),
     }
-}
-
-/// `1, 2, 3`, or a dash for none.
-pub(super) fn nodes(ids: &[NodeId]) -> String {
-    if ids.is_empty() {
-        return "-".to_owned();
-    }
-    let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
-    ids.join(",")
-}
-
-/// A count with its noun.
-pub(super) fn count(number: usize, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 /// A bar for those who watch something that takes longer than a second.
@@ -133,6 +142,7 @@ impl Drop for Progress {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::NodeId;
 
     #[test]
     fn tables_have_columns_and_no_lines() {

@@ -3,18 +3,18 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::connect::{Connect, warn_if_outdated};
+use super::connect::Connect;
 use super::error::Failure;
-use super::output::{count, nodes, say, table};
+use super::output::{nodes, table, warn};
 use super::reset::{self, ResetArgs};
-use crate::controller::ControllerRequest;
-use crate::protocol::native::{QuorumMember, QuorumStatus};
+use super::session::Session;
 use crate::quorum::recover::{self, Survivor};
+use crate::service::cluster::quorum::{Member, QuorumChange, QuorumDescription};
 use crate::types::NodeId;
 
-/// See and change the metadata quorum
+/// Show and change the metadata quorum
 #[derive(Debug, Args)]
 pub(super) struct QuorumArgs {
     #[command(flatten)]
@@ -25,23 +25,29 @@ pub(super) struct QuorumArgs {
 
 #[derive(Debug, Subcommand)]
 enum QuorumCommand {
-    /// Leader, term, voters and learners, with how far each is behind
+    /// Show the leader, term, voters and learners, with their lag
     #[command(after_help = "Example:\n  kontiki quorum status --output json")]
     Status,
-    /// Make a node that has caught up a voter
+    /// Promote a caught-up learner to voter
     #[command(after_help = "Example:\n  kontiki quorum add 4")]
-    Add { node: i32 },
-    /// Make a voter a learner: it still gets all metadata, and does not count any more
+    Add {
+        /// Node id
+        node: i32,
+    },
+    /// Demote a voter to learner; it keeps replicating metadata
     #[command(after_help = "Example:\n  kontiki quorum remove 2")]
-    Remove { node: i32 },
-    /// Make the metadata of a stopped node a quorum of its own, when the majority of voters is lost for good
+    Remove {
+        /// Node id
+        node: i32,
+    },
+    /// Make a stopped node the only voter after a majority of voters is permanently lost
     #[command(
-        after_help = "Examples:\n  kontiki quorum recover kontiki-data/node-1 --dry-run\n  kontiki quorum recover kontiki-data/node-1\n\nRISK. Use it only when a majority of the voters will never come back. What they had agreed on and this node had not heard\nof is lost: topics, configs, and who had which records; so acknowledged records may be lost too. Compare --dry-run on all\nsurvivors first, and recover the one whose last entry is the largest (term before index), and no other. A lost voter that\nis started again with its old disk makes a second cluster of the same name: empty its data directory first; it then joins\nas a new one. Survivors follow by themselves as learners; `kontiki quorum add` makes them voters again."
+        after_help = "Examples:\n  kontiki quorum recover kontiki-data/node-1 --dry-run\n  kontiki quorum recover kontiki-data/node-1\n\nRISK: use this only if a majority of the voters will never return. Metadata that this node has not replicated is\nlost (topics, configs, ISR changes), so acknowledged records may be lost too. Run --dry-run on every survivor, then\nrecover only the one with the highest last entry (term, then index). Empty the data directory of a lost voter before\nrestarting it, or it can form a second cluster with the same id. Other survivors rejoin as learners;\n`kontiki quorum add` promotes them."
     )]
     Recover {
         /// The directory that contains the node's `meta`: `data.dir`, `metadata.log.dir` or one of `log.dirs`
         dir: PathBuf,
-        /// Only say what is there and what would be done
+        /// Show the node's metadata state without changing it
         #[arg(long)]
         dry_run: bool,
     },
@@ -49,56 +55,30 @@ enum QuorumCommand {
     Reset(ResetArgs),
     /// Make another voter the active controller
     #[command(after_help = "Example:\n  kontiki quorum transfer 3")]
-    Transfer { node: i32 },
+    Transfer {
+        /// Node id
+        node: i32,
+    },
 }
 
 pub(super) async fn run(args: QuorumArgs) -> Result<(), Failure> {
-    if let QuorumCommand::Recover { dir, dry_run } = &args.command {
-        return recover(&args.connect, dir, *dry_run).await;
-    }
-    if let QuorumCommand::Reset(node) = &args.command {
-        return reset::run(&args.connect, node);
-    }
-    let admin = args.connect.client().await?.admin();
-    let request = match args.command {
-        QuorumCommand::Status | QuorumCommand::Recover { .. } | QuorumCommand::Reset(_) => None,
-        QuorumCommand::Add { node } => Some(ControllerRequest::AddVoter { node_id: NodeId(node) }),
-        QuorumCommand::Remove { node } => {
-            Some(ControllerRequest::RemoveVoter { node_id: NodeId(node) })
-        }
-        QuorumCommand::Transfer { node } => {
-            Some(ControllerRequest::TransferController { node_id: NodeId(node) })
-        }
+    let connect = &args.connect;
+    let change = match args.command {
+        QuorumCommand::Recover { dir, dry_run } => return recover(connect, &dir, dry_run).await,
+        QuorumCommand::Reset(node) => return reset::run(connect, &node),
+        QuorumCommand::Status => None,
+        QuorumCommand::Add { node } => Some(QuorumChange::AddVoter(NodeId(node))),
+        QuorumCommand::Remove { node } => Some(QuorumChange::RemoveVoter(NodeId(node))),
+        QuorumCommand::Transfer { node } => Some(QuorumChange::TransferLeadership(NodeId(node))),
     };
-    if let Some(request) = request {
-        admin.change_quorum(request).await?;
-    }
-    // After a transfer, this waits for the next active controller.
-    let is_outdated = warn_if_outdated(&admin).await;
-    let status = admin.quorum_status().await?;
-    args.connect.output.print(&to_json(&status), || to_text(&status))?;
-    if let Some(remark) = remark(&status) {
-        say(format_args!("warning: {remark}"));
-    }
-    match status.leader_id {
-        Some(_) if !is_outdated => Ok(()),
-        _ => Err(Failure::unhealthy()),
-    }
-}
-
-/// What is to be known of a number of voters that is even, or too small for the cluster.
-pub(super) fn remark(status: &QuorumStatus) -> Option<String> {
-    let (voters, others) = (status.voters.len(), status.learners.len());
-    let survives = voters.saturating_sub(1) / 2;
-    if voters == 0 || voters % 2 == 1 && (voters >= 3 || others == 0) {
-        return None;
-    }
-    let outcome = match survives {
-        0 => "no change of metadata is possible once a voter fails".to_owned(),
-        _ => format!("only {survives} may fail, as with {} voters", voters - 1),
+    let Session { service, context, output } = &Session::open(connect).await?;
+    let quorum = match change {
+        Some(change) => service.change_quorum(context, change).await?,
+        None => service.describe_quorum(context).await?,
     };
-    let more = if others > 0 { "; `kontiki quorum add` makes another node a voter" } else { "" };
-    Some(format!("the metadata quorum has {}: {outcome}{more}", count(voters, "voter")))
+    output.print(&quorum, || to_text(&quorum))?;
+    warn(&quorum.warnings);
+    if quorum.is_available { Ok(()) } else { Err(Failure::unhealthy()) }
 }
 
 async fn recover(connect: &Connect, dir: &Path, dry_run: bool) -> Result<(), Failure> {
@@ -115,49 +95,28 @@ async fn recover(connect: &Connect, dir: &Path, dry_run: bool) -> Result<(), Fai
         let (would, others) = (if dry_run { "would be" } else { "is" }, nodes(&others));
         let known = committed_index.map_or("?".to_owned(), |index| index.to_string());
         format!(
-            "cluster    {cluster_id}\nnode       {node_id}\nlast entry term {term}, index {index} (known to be agreed on: {known})\n\
-             voters     {}\n\nnode {node_id} {would} the only voter; what it has counts, agreed on or not.\n\
-             lost: whatever {others} agreed on after index {index}.\n\
-             never start {others} with the old disks again, unless as survivors that follow node {node_id}: a majority of \
-             them would be a second cluster.\n\
-             next: start node {node_id}, look at `kontiki cluster status`, then `kontiki quorum add` for each survivor",
+            "cluster    {cluster_id}\nnode       {node_id}\nlast entry term {term}, index {index} (known committed: {known})\n\
+             voters     {}\n\nnode {node_id} {would} the only voter; its whole log counts as committed.\n\
+             lost: entries that {others} committed after index {index}.\n\
+             do not restart {others} on their old disks, except as survivors that follow node {node_id}: a majority of \
+             them would form a second cluster.\n\
+             next: start node {node_id}, check `kontiki cluster status`, then `kontiki quorum add` for each survivor",
             nodes(&voters),
         )
     })
 }
 
-fn to_json(status: &QuorumStatus) -> Value {
-    let member = |member: &QuorumMember| {
-        json!({
-            "id": member.node_id,
-            "raft_node_id": format!("{:016x}", member.raft_node_id),
-            "peer": member.peer.to_string(),
-            "lag": member.lag,
-        })
-    };
-    json!({
-        "cluster_id": status.cluster_id.to_string(),
-        "leader_id": status.leader_id,
-        "term": status.term,
-        "last_log_index": status.last_log_index,
-        "applied_index": status.applied_index,
-        "answered_by": status.node_id,
-        "voters": status.voters.iter().map(member).collect::<Vec<_>>(),
-        "learners": status.learners.iter().map(member).collect::<Vec<_>>(),
-    })
-}
-
-fn to_text(status: &QuorumStatus) -> String {
+fn to_text(status: &QuorumDescription) -> String {
     let leader = match status.leader_id {
         Some(leader) => format!("node {leader}"),
-        None => "none: no change of metadata is possible".to_owned(),
+        None => "none: metadata cannot be changed".to_owned(),
     };
-    let row = |member: &QuorumMember, role: &str| {
-        let is_leader = status.leader_id == Some(member.node_id);
+    let row = |member: &Member, role: &str| {
+        let is_leader = status.leader_id == Some(member.id);
         [
-            member.node_id.to_string(),
+            member.id.to_string(),
             if is_leader { "leader".to_owned() } else { role.to_owned() },
-            member.peer.to_string(),
+            member.peer.clone(),
             member.lag.map_or_else(|| "?".to_owned(), |lag| lag.to_string()),
         ]
     };
@@ -171,45 +130,4 @@ fn to_text(status: &QuorumStatus) -> String {
         status.last_log_index,
         table(["id", "role", "peer", "lag"], voters.chain(learners)),
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::types::Uuid;
-
-    #[test]
-    fn few_or_even_voters_are_remarked_on() {
-        let members = |count: i32| {
-            let member = |id| QuorumMember {
-                node_id: NodeId(id),
-                raft_node_id: 1,
-                peer: "127.0.0.1:1".parse().unwrap(),
-                lag: None,
-            };
-            (0..count).map(member).collect()
-        };
-        for (voters, learners, expected) in [
-            (1, 0, None),
-            (3, 0, None),
-            (3, 2, None),
-            (1, 2, Some("has 1 voter: no change")),
-            (2, 0, Some("has 2 voters: no change")),
-            (4, 0, Some("only 1 may fail, as with 3 voters")),
-        ] {
-            let status = QuorumStatus {
-                cluster_id: Uuid([1; 16]),
-                node_id: NodeId(1),
-                leader_id: Some(NodeId(1)),
-                term: 1,
-                last_log_index: 1,
-                applied_index: 1,
-                voters: members(voters),
-                learners: members(learners),
-            };
-            let remark = remark(&status);
-            assert_eq!(remark.is_some(), expected.is_some(), "{voters} {learners}: {remark:?}");
-            assert!(remark.unwrap_or_default().contains(expected.unwrap_or_default()));
-        }
-    }
 }

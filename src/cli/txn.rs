@@ -1,14 +1,14 @@
 //! `kontiki txn`.
 
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
 
 use super::connect::Connect;
 use super::error::Failure;
-use super::output::{columns, table};
-use crate::types::time;
+use super::output::{columns, escape, table};
+use super::session::Session;
+use crate::service::cluster::transactions::TransactionDescription;
 
-/// See transactions of producers; end one that is left open
+/// List, describe and abort transactions
 #[derive(Debug, Args)]
 pub(super) struct TxnArgs {
     #[command(flatten)]
@@ -19,77 +19,52 @@ pub(super) struct TxnArgs {
 
 #[derive(Debug, Subcommand)]
 enum TxnCommand {
-    /// All transactional ids, and where their transactions are
+    /// List transactional ids and their state
     #[command(after_help = "Example:\n  kontiki txn list --output json")]
     List,
-    /// Its producer, since when it is open, and which partitions wait for its end
+    /// Show the producer, age and partitions of a transaction
     #[command(after_help = "Example:\n  kontiki txn describe billing-1")]
-    Describe { id: String },
-    /// Abort what is open, so that readers of committed records go on; its producer must begin anew
+    Describe {
+        /// Transactional id
+        id: String,
+    },
+    /// Abort an open transaction and fence its producer, unblocking read_committed consumers
     #[command(after_help = "Example:\n  kontiki txn abort billing-1")]
-    Abort { id: String },
+    Abort {
+        /// Transactional id
+        id: String,
+    },
 }
 
 pub(super) async fn run(args: TxnArgs) -> Result<(), Failure> {
-    let admin = args.connect.client().await?.admin();
-    let output = args.connect.output;
+    let Session { service, context, output } = &Session::open(&args.connect).await?;
     match args.command {
         TxnCommand::List => {
-            let listed = admin.list_transactions().await?;
-            let json = listed.iter().map(|it| {
-                json!({
-                    "id": it.transactional_id.as_str(),
-                    "state": it.transaction_state.as_str(),
-                    "producer_id": it.producer_id,
-                })
-            });
-            let json: Value = json.collect();
+            let listed = service.list_transactions(context).await?;
             let shown = [("id", "id"), ("state", "state"), ("producer", "producer_id")];
-            output.print(&json, || columns(&json, shown))?;
+            output.print(&listed, || columns(&listed, shown))
         }
         TxnCommand::Describe { id } => {
-            let it = admin.describe_transaction(&id).await?;
-            let open_ms = (it.transaction_start_time_ms >= 0 && !it.topics.is_empty())
-                .then(|| time::wall_ms().saturating_sub(it.transaction_start_time_ms));
-            let partitions: Vec<String> = (it.topics.iter())
-                .flat_map(|topic| topic.partitions.iter().map(|id| format!("{}-{id}", topic.topic)))
-                .collect();
-            let json = json!({
-                "id": id,
-                "state": it.transaction_state.as_str(),
-                "producer_id": it.producer_id,
-                "producer_epoch": it.producer_epoch,
-                "timeout_ms": it.transaction_timeout_ms,
-                "open_ms": open_ms,
-                "partitions": partitions,
-            });
-            output.print(&json, || {
-                let rows = [
-                    ["state", it.transaction_state.as_str()].map(str::to_owned),
-                    [
-                        "producer".to_owned(),
-                        format!("{} epoch {}", it.producer_id, it.producer_epoch),
-                    ],
-                    ["timeout".to_owned(), format!("{} ms", it.transaction_timeout_ms)],
-                    [
-                        "open for".to_owned(),
-                        open_ms.map_or("-".to_owned(), |ms| format!("{ms} ms")),
-                    ],
-                    ["partitions".to_owned(), partitions.join(", ")],
-                ];
-                table(["what", "value"], rows)
-            })?;
+            let transaction = service.describe_transaction(context, &id).await?;
+            output.print(&transaction, || to_text(&transaction))
         }
         TxnCommand::Abort { id } => {
-            let aborted = admin.abort_transaction(&id).await?;
-            output.print(
-                &json!({ "id": id, "open": false, "aborted": aborted }),
-                || match aborted {
-                    true => format!("aborted the open transaction of {id}"),
-                    false => format!("nothing of {id} was open"),
-                },
-            )?;
+            let abort = service.abort_transaction(context, &id).await?;
+            output.print(&abort, || match abort.aborted {
+                true => format!("aborted the open transaction of {}", escape(&id)),
+                false => format!("{} has no open transaction", escape(&id)),
+            })
         }
     }
-    Ok(())
+}
+
+fn to_text(transaction: &TransactionDescription) -> String {
+    let rows = [
+        ("state", transaction.state.clone()),
+        ("producer", format!("{} epoch {}", transaction.producer_id, transaction.producer_epoch)),
+        ("timeout", format!("{} ms", transaction.timeout_ms)),
+        ("open for", transaction.open_ms.map_or("-".to_owned(), |ms| format!("{ms} ms"))),
+        ("partitions", transaction.partitions.join(", ")),
+    ];
+    table(["field", "value"], rows.map(|(field, value)| [field.to_owned(), value]))
 }

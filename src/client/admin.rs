@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::error::cause;
 use super::metadata::Cluster;
@@ -26,6 +26,8 @@ use crate::types::{ConfigResource, HostPort, NodeId, Offset, TopicId, TopicIdPar
 
 /// How long a node may take over one request: it answers once every live broker serves the result.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
+/// For a read that a broker forwards to the active controller. An election takes less.
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A topic to create. What is not said takes the cluster's defaults.
 ///
@@ -76,7 +78,7 @@ impl NewTopic {
 }
 
 /// Changes and questions. What was answered is visible on every live broker.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Admin {
     pub(super) cluster: Arc<Cluster>,
 }
@@ -89,6 +91,11 @@ impl Admin {
     /// Brokers and all topics, as of now.
     pub async fn describe_cluster(&self) -> Result<ClusterView, Error> {
         Ok(self.cluster.fetch(None).await?.into())
+    }
+
+    /// Reloads the broker addresses that calls to a single replica use.
+    pub(crate) async fn refresh(&self) -> Result<Arc<ClusterView>, Error> {
+        self.cluster.refresh(&self.cluster.view()).await
     }
 
     /// One topic, as of now.
@@ -291,15 +298,25 @@ impl Admin {
             self.cluster.ask_any(Kind::ClientQuorumStatus, QuorumStatusRequest).await?;
         let leader = status.leader_id.filter(|leader| *leader != status.node_id);
         if let Some(leader) = leader
-            && let Ok(reply) = self.cluster.fetch(Some(Vec::new())).await
-            && let Some(broker) = reply.brokers.iter().find(|broker| broker.node_id == leader)
-            && let Ok(better) = self
-                .ask_at(&broker.endpoints.client, Kind::ClientQuorumStatus, &QuorumStatusRequest)
-                .await
+            && let Some(better) = self.quorum_status_of_leader(leader).await
         {
             return Ok(better);
         }
         Ok(status)
+    }
+
+    async fn quorum_status_of_leader(&self, leader: NodeId) -> Option<QuorumStatus> {
+        let brokers = self.cluster.fetch(Some(Vec::new())).await.ok()?.brokers;
+        if let Some(broker) = brokers.iter().find(|broker| broker.node_id == leader) {
+            let address = &broker.endpoints.client;
+            return self.ask_at(address, Kind::ClientQuorumStatus, &QuorumStatusRequest).await.ok();
+        }
+        // A dedicated controller has no client listener, so a broker forwards the request.
+        let forwarded = timeout(FORWARD_TIMEOUT, self.submit(ControllerRequest::DescribeQuorum));
+        match forwarded.await.ok()?.ok()?.reply {
+            ControllerReply::Quorum(status) => Some(status),
+            _ => None,
+        }
     }
 
     /// Moves every leadership away from a broker and keeps new ones away, until it registers again.

@@ -42,6 +42,7 @@ mod offsets;
 #[cfg(test)]
 mod outage_test;
 mod partitioner;
+mod places;
 mod producer;
 mod retry;
 #[cfg(test)]

@@ -305,6 +305,10 @@ impl Subject<'_> {
         advice.push(match state.isr.len().checked_sub(1) {
             Some(0) => format!("do not stop node {}: no other replica is in sync", state.leader),
             Some(left) if left >= self.min_isr => match &self.needed_voters()[..] {
+                // The image does not say which dedicated controllers are running.
+                [] if self.voters.iter().any(|voter| self.image.broker(*voter).is_none()) => {
+                    "any one broker may stop: writes go on".to_owned()
+                }
                 [] => "any one node may stop: writes go on".to_owned(),
                 needed => format!(
                     "keep {} running: leader elections need a majority of the voters",

@@ -12,13 +12,15 @@ use super::descriptors::Connections;
 use super::parts::Parts;
 use super::ports::Listeners;
 use super::{Error, Node, RUNTIME_STOP_MAX};
-use crate::admin::{self, AdminApi};
+use crate::admin;
 use crate::broker::disk_watch::DiskWatch;
 use crate::broker::{Broker, BrokerConfig};
 use crate::config::Config;
-use crate::net::{Acceptor, Identity, Limits, Peers, serve_peers};
+use crate::net::{Acceptor, Connector, Identity, Limits, Peers, serve_peers};
 use crate::quorum::{self, MetaDirectory, Quorum, QuorumConfig, Timing};
 use crate::server::{self, ServerConfig};
+use crate::service::cluster::BrokerAccess;
+use crate::service::{Policy, Service};
 use crate::storage::RecoveryProgress;
 use crate::types::Endpoints;
 use crate::{broker, telemetry};
@@ -78,12 +80,24 @@ impl Node {
             let mut registry = telemetry::registry();
             metrics.register(&mut registry);
             server_metrics.register(&mut registry);
-            tokio::spawn(admin::serve_at_most(
-                connections.admin,
-                Acceptor::new("ADMIN", tokio::net::TcpListener::from_std(listeners.admin)?),
-                AdminApi { node: parts.clone(), registry: Arc::new(registry) },
-                stopped.clone(),
-            ));
+            let front = admin::Front {
+                service: Service::new(parts.clone(), Policy::default()),
+                registry: Arc::new(registry),
+                brokers: Some(BrokerAccess::new(Connector::of_client(), Default::default())),
+                host: Some(endpoints.admin.host.as_str().into()),
+                api_runtime: Some(control.admin_api().clone()),
+            };
+            {
+                let _entered = control.admin().enter();
+                let acceptor =
+                    Acceptor::new("ADMIN", tokio::net::TcpListener::from_std(listeners.admin)?);
+                tokio::spawn(admin::serve_at_most(
+                    connections.admin,
+                    acceptor,
+                    front,
+                    stopped.clone(),
+                ));
+            }
             tokio::select! {
                 biased; // A node that is told to stop opens no logs.
                 _ = cancelled => {

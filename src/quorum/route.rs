@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft::LinearizerOption;
 use openraft::async_runtime::WatchReceiver;
+use openraft::{Instant as _, LinearizerOption};
 use tokio::sync::oneshot;
 
 use super::controller_loop::{Answer, Event, Unanswered};
@@ -26,6 +26,9 @@ const RETRY: Duration = Duration::from_millis(10);
 /// How long a forwarded request may wait here. Its sender has its own, shorter deadline.
 const FORWARDED_WAIT_MAX: Duration = Duration::from_secs(60);
 
+/// A voter that is no broker is never fenced. After this silence its lag is unknown, which health checks report.
+const CONTROLLER_SILENCE_MAX: Duration = Duration::from_secs(3);
+
 type Reply = Result<ControllerReply, Refusal>;
 
 /// One attempt.
@@ -38,13 +41,19 @@ enum Attempt {
 impl Inner {
     /// The quorum as this node sees it.
     pub(super) fn status(&self) -> QuorumStatus {
+        let image = self.images.borrow().clone();
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let membership = &metrics.membership_config;
         let member = |(id, member): (&RaftNodeId, &Member)| {
             let replication = metrics.replication.as_ref().and_then(|all| all.get(id));
             let next = |index: Option<u64>| index.map_or(0, |index| index + 1);
-            let lag = replication.map(|matched| {
+            let acked = metrics.heartbeat.as_ref().and_then(|all| *all.get(id)?);
+            let is_silent = *id != self.me
+                && membership.voter_ids().any(|voter| voter == *id)
+                && image.broker(member.node_id).is_none()
+                && acked.is_none_or(|acked| acked.elapsed() > CONTROLLER_SILENCE_MAX);
+            let lag = replication.filter(|_| !is_silent).map(|matched| {
                 next(metrics.last_log_index).saturating_sub(next(matched.map(|id| id.index)))
             });
             QuorumMember {

@@ -10,12 +10,14 @@
 
 mod acls;
 mod authorization;
+pub(crate) mod cluster;
 mod configs;
 mod context;
 mod controller;
 mod coordinators;
 mod denied;
 mod groups;
+pub(crate) mod inventory;
 mod metadata_view;
 mod native_metadata;
 mod node;

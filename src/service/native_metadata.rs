@@ -8,25 +8,29 @@ use crate::protocol::ErrorCode;
 use crate::protocol::native::{BrokerView, MetadataReply, PartitionView, TopicView};
 use crate::types::{ConfigResource, Endpoints, NodeId};
 
+/// Which client address a reply gives for each broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Addresses {
+    /// That of the caller's listener. A broker without it is left out and leads nothing.
+    OfListener,
+    Main,
+}
+
 impl BrokerService {
-    /// As [`Service::metadata`], of the settled view.
+    /// The named topics, or all. The reply has no error codes, so a topic that may not be described counts as unknown.
     pub(crate) async fn settled_metadata(
         &self,
         context: &RequestContext,
         topics: Option<Vec<String>>,
     ) -> MetadataReply {
-        self.metadata_of(context, &self.settled_view(context).await, topics)
+        self.metadata_of(context, &self.settled_view(context).await, topics, Addresses::OfListener)
     }
 }
 
 impl Service {
-    /// The named topics, or all. The reply has no error codes, so a topic that may not be described counts as unknown.
-    pub(crate) fn metadata(
-        &self,
-        context: &RequestContext,
-        topics: Option<Vec<String>>,
-    ) -> MetadataReply {
-        self.metadata_of(context, &self.view(context), topics)
+    /// Every broker and every visible topic, for a caller that is not on a client listener.
+    pub(super) fn admin_metadata(&self, context: &RequestContext) -> MetadataReply {
+        self.metadata_of(context, &self.view(context), None, Addresses::Main)
     }
 
     fn metadata_of(
@@ -34,6 +38,7 @@ impl Service {
         context: &RequestContext,
         view: &MetadataView<'_>,
         names: Option<Vec<String>>,
+        addresses: Addresses,
     ) -> MetadataReply {
         let mut unknown = Vec::new();
         let topics: Vec<_> = match names {
@@ -49,8 +54,13 @@ impl Service {
         MetadataReply {
             cluster_id,
             controller,
-            brokers: brokers.filter_map(|it| self.native_broker(context, view, it)).collect(),
-            topics: topics.into_iter().map(|it| self.native_topic(context, view, it)).collect(),
+            brokers: brokers
+                .filter_map(|it| self.native_broker(context, view, it, addresses))
+                .collect(),
+            topics: topics
+                .into_iter()
+                .map(|it| self.native_topic(context, view, it, addresses))
+                .collect(),
             unknown,
         }
     }
@@ -60,9 +70,13 @@ impl Service {
         context: &RequestContext,
         view: &MetadataView<'_>,
         broker: &BrokerImage,
+        addresses: Addresses,
     ) -> Option<BrokerView> {
         let registration = &broker.registration;
-        let client = broker_address(context, broker)?;
+        let client = match addresses {
+            Addresses::OfListener => broker_address(context, broker)?,
+            Addresses::Main => registration.endpoints.client.clone(),
+        };
         let offline = view.image.offline.get(&registration.node_id);
         let offline = offline.filter(|_| self.allows(context, Describe, Resource::Cluster));
         Some(BrokerView {
@@ -82,11 +96,14 @@ impl Service {
         context: &RequestContext,
         view: &MetadataView<'_>,
         topic: &TopicImage,
+        addresses: Addresses,
     ) -> TopicView {
         let partitions = (0..).zip(&topic.partitions).map(|(partition, state)| PartitionView {
             partition,
             leader: match view.leader(state) {
-                Err(ErrorCode::ListenerNotFound) => NodeId::NONE,
+                Err(ErrorCode::ListenerNotFound) if addresses == Addresses::OfListener => {
+                    NodeId::NONE
+                }
                 _ => state.leader,
             },
             leader_epoch: state.leader_epoch,

@@ -17,6 +17,7 @@ pub(crate) mod settings;
 #[cfg(feature = "simulation")]
 pub mod simulation;
 pub mod tasks;
+pub(crate) mod text;
 pub mod time;
 
 pub use epoch::{BrokerEpoch, LeaderEpoch, PartitionEpoch};

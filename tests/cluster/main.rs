@@ -9,6 +9,7 @@ mod harness;
 mod shim;
 mod workload;
 
+mod admin_views;
 mod bad_input;
 mod bad_start;
 mod chaos;

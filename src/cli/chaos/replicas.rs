@@ -9,10 +9,11 @@ use super::victim::Victim;
 use crate::checker::Event;
 use crate::cli::error::Failure;
 use crate::cli::output::Progress;
-use crate::cli::partition::compare::Comparison;
 use crate::client::Admin;
 use crate::controller::ControllerRequest;
 use crate::protocol::native::TopicView;
+use crate::service::cluster::ClusterService;
+use crate::service::cluster::compare::ReplicaProblem;
 use crate::types::time;
 
 /// Whom a fault of one node meets.
@@ -106,19 +107,19 @@ pub(super) async fn compare_replicas(
 ) -> Result<(), Failure> {
     wait_for_all_copies(admin, victim, Some(topics)).await?;
     let progress = Progress::start(None, "bytes compared");
+    let (service, context) = ClusterService::remote(admin.clone());
     for (name, first_key) in topics {
-        let topic = admin.describe_topic(name).await?;
-        for view in &topic.partitions {
-            let compared = Comparison::run(admin, &topic, view, &progress).await;
-            let partition = u32::try_from(view.partition).unwrap_or_default();
+        let on_bytes = |bytes| progress.advance(bytes);
+        for compared in service.compare_replicas(&context, name, None, on_bytes).await? {
+            let partition = u32::try_from(compared.partition).unwrap_or_default();
             let key = first_key.unwrap_or_default() + partition;
-            let (differences, others): (Vec<_>, Vec<_>) =
-                compared.problems().partition(|(_, is_difference)| *is_difference);
-            if let Some((problem, _)) = others.first() {
-                return Err(Failure::refused(format!("cannot compare {name}: {problem}")));
+            let mut problems = Vec::new();
+            for problem in compared.problems {
+                if matches!(problem, ReplicaProblem::Unreadable { .. }) {
+                    return Err(Failure::refused(format!("cannot compare {name}: {problem}")));
+                }
+                problems.push(format!("{name}: {problem}"));
             }
-            let problems =
-                differences.into_iter().map(|(problem, _)| format!("{name}: {problem}")).collect();
             recorder.record(&Event::Replicas { key, problems });
         }
     }

@@ -1,18 +1,20 @@
-//! `/v1/cluster`, `/v1/quorum` and `/v1/brokers`.
+//! The cluster summary, the quorum and the brokers.
 
 use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::problem::Problem;
+use super::CHANGE_TIMEOUT;
 use super::topics::is_under_replicated;
+use crate::controller::{ControllerRequest, Refusal};
 use crate::metadata::{BrokerImage, MetadataImage};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{QuorumMember, QuorumStatus};
+use crate::service::{AclOperation, RequestContext, Resource, Service};
 use crate::types::NodeId;
 
 #[derive(Debug, Serialize)]
-pub(super) struct ClusterView {
+pub(crate) struct ClusterView {
     cluster_id: String,
     /// The node that answered.
     node_id: i32,
@@ -36,7 +38,7 @@ struct Counts {
 }
 
 #[derive(Debug, Serialize)]
-pub(super) struct QuorumView {
+pub(crate) struct QuorumView {
     cluster_id: String,
     node_id: i32,
     leader_id: Option<i32>,
@@ -58,12 +60,12 @@ struct MemberView {
 }
 
 #[derive(Debug, Serialize)]
-pub(super) struct BrokersView {
+pub(crate) struct BrokersView {
     brokers: Vec<BrokerView>,
 }
 
 #[derive(Debug, Serialize)]
-pub(super) struct BrokerView {
+pub(crate) struct BrokerView {
     node_id: i32,
     state: &'static str,
     rack: Option<String>,
@@ -81,7 +83,56 @@ pub(super) struct BrokerView {
     offline_directories: BTreeMap<String, String>,
 }
 
-pub(super) fn cluster(image: &MetadataImage, status: &QuorumStatus) -> ClusterView {
+impl Service {
+    pub(crate) fn cluster_view(&self, context: &RequestContext) -> Result<ClusterView, Refusal> {
+        let status = self.quorum_status(context)?;
+        Ok(cluster(&self.visible_image(context), &status))
+    }
+
+    pub(crate) fn quorum_view(&self, context: &RequestContext) -> Result<QuorumView, Refusal> {
+        Ok(quorum(&self.quorum_status(context)?))
+    }
+
+    pub(crate) fn brokers_view(&self, context: &RequestContext) -> Result<BrokersView, Refusal> {
+        self.authorize(context, AclOperation::Describe, Resource::Cluster)?;
+        let image = self.visible_image(context);
+        Ok(BrokersView { brokers: image.brokers.values().map(|it| view(&image, it)).collect() })
+    }
+
+    pub(crate) fn broker_view(
+        &self,
+        context: &RequestContext,
+        id: &str,
+    ) -> Result<BrokerView, Refusal> {
+        self.authorize(context, AclOperation::Describe, Resource::Cluster)?;
+        let image = self.visible_image(context);
+        Ok(view(&image, &image.brokers[&find_broker(&image, id)?]))
+    }
+
+    /// Puts a broker into controlled shutdown until it registers again.
+    pub(crate) async fn drain_broker(
+        &self,
+        context: &RequestContext,
+        id: &str,
+    ) -> Result<BrokerView, Refusal> {
+        let node_id = NodeId(self.broker_view(context, id)?.node_id);
+        self.submit(context, ControllerRequest::Drain { node_id }, CHANGE_TIMEOUT).await?;
+        self.broker_view(context, id)
+    }
+
+    /// Whether a broker or controller advertises this host name. Needs no permission: it is checked before authentication.
+    pub(crate) fn is_cluster_host(&self, name: &str) -> bool {
+        let matches = |host: &str| host.eq_ignore_ascii_case(name);
+        let (image, quorum) = (self.node.image(), self.node.quorum_status());
+        quorum.voters.iter().chain(&quorum.learners).any(|member| matches(&member.peer.host))
+            || image.brokers.values().map(|broker| &broker.registration).any(|broker| {
+                matches(&broker.endpoints.admin.host)
+                    || broker.listeners().iter().any(|(_, address)| matches(&address.host))
+            })
+    }
+}
+
+fn cluster(image: &MetadataImage, status: &QuorumStatus) -> ClusterView {
     let mut view = ClusterView {
         cluster_id: status.cluster_id.to_string(),
         node_id: status.node_id.0,
@@ -110,7 +161,7 @@ pub(super) fn cluster(image: &MetadataImage, status: &QuorumStatus) -> ClusterVi
     view
 }
 
-pub(super) fn quorum(status: &QuorumStatus) -> QuorumView {
+fn quorum(status: &QuorumStatus) -> QuorumView {
     let member = |member: &QuorumMember| MemberView {
         node_id: member.node_id.0,
         raft_node_id: member.raft_node_id.to_string(),
@@ -129,18 +180,8 @@ pub(super) fn quorum(status: &QuorumStatus) -> QuorumView {
     }
 }
 
-pub(super) fn brokers(image: &MetadataImage) -> BrokersView {
-    BrokersView { brokers: image.brokers.values().map(|broker| view(image, broker)).collect() }
-}
-
-pub(super) fn broker(image: &MetadataImage, id: &str) -> Result<BrokerView, Problem> {
-    let id = find_broker(image, id)?;
-    let broker = image.broker(id).expect("it was found in this image");
-    Ok(view(image, broker))
-}
-
 /// The broker that a path names.
-pub(super) fn find_broker(image: &MetadataImage, text: &str) -> Result<NodeId, Problem> {
+fn find_broker(image: &MetadataImage, text: &str) -> Result<NodeId, Refusal> {
     let id = text.parse().ok().map(NodeId).filter(|id| image.brokers.contains_key(id));
     id.ok_or_else(|| {
         let known: Vec<String> = image.brokers.keys().map(NodeId::to_string).collect();
@@ -148,7 +189,7 @@ pub(super) fn find_broker(image: &MetadataImage, text: &str) -> Result<NodeId, P
             [] => format!("there is no broker {text:?}; none has registered yet"),
             known => format!("there is no broker {text:?}; there are {}", known.join(", ")),
         };
-        Problem::not_found(ErrorCode::BrokerIdNotRegistered, detail)
+        Refusal::new(ErrorCode::BrokerIdNotRegistered, detail)
     })
 }
 

@@ -1,0 +1,48 @@
+//! What all connections of the admin port share.
+
+use std::sync::Arc;
+
+use prometheus_client::registry::Registry;
+use tokio::runtime::Handle;
+
+use super::AdminApi;
+use crate::net::Connector;
+use crate::service::cluster::BrokerAccess;
+use crate::service::{Policy, Service};
+use crate::types::listener::ListenerName;
+
+#[derive(Debug, Clone)]
+pub(crate) struct Front {
+    pub(crate) service: Service,
+    pub(crate) registry: Arc<Registry>,
+    pub(crate) brokers: Option<Arc<BrokerAccess>>,
+    /// The port's advertised host. A dedicated controller's is not in the metadata.
+    pub(crate) host: Option<Arc<str>>,
+    /// Runs the `/v1` handlers. `None` runs them on the listener's runtime.
+    pub(crate) api_runtime: Option<Handle>,
+}
+
+impl Front {
+    /// For a program that serves the API itself: no authorizer, and plaintext to brokers.
+    pub(super) fn embedded(api: &AdminApi) -> Self {
+        let brokers = BrokerAccess::new(Connector::of_client(), ListenerName::default());
+        Self { brokers: Some(brokers), ..api.into() }
+    }
+
+    pub(super) fn is_own_host(&self, name: &str) -> bool {
+        self.host.as_ref().is_some_and(|host| host.eq_ignore_ascii_case(name))
+            || self.service.is_cluster_host(name)
+    }
+}
+
+impl From<&AdminApi> for Front {
+    fn from(api: &AdminApi) -> Self {
+        Self {
+            service: Service::new(api.node.clone(), Policy::default()),
+            registry: api.registry.clone(),
+            brokers: None,
+            host: None,
+            api_runtime: None,
+        }
+    }
+}

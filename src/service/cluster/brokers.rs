@@ -1,0 +1,62 @@
+//! Registered brokers with their state and load.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use super::{ClusterService, Result};
+use crate::client::ClusterView;
+use crate::service::{AclOperation, RequestContext, Resource};
+use crate::types::NodeId;
+
+#[derive(Debug, Serialize)]
+pub(crate) struct BrokerSummary {
+    pub(crate) id: NodeId,
+    /// `active`, `draining` or `fenced`.
+    pub(crate) state: &'static str,
+    epoch: i64,
+    pub(crate) kafka: String,
+    peer: String,
+    admin: String,
+    pub(crate) rack: Option<String>,
+    is_controller: bool,
+    /// Partitions that it leads.
+    pub(crate) leads: usize,
+    pub(crate) replicas: usize,
+    pub(crate) offline_replicas: u64,
+    /// Failed log directories with their errors.
+    pub(crate) offline_directories: BTreeMap<String, String>,
+}
+
+impl ClusterService {
+    pub(crate) async fn list_brokers(
+        &self,
+        context: &RequestContext,
+    ) -> Result<Vec<BrokerSummary>> {
+        self.policy.authorize(context, AclOperation::Describe, Resource::Cluster)?;
+        Ok(summaries(&self.visible_metadata(context).await?))
+    }
+}
+
+pub(super) fn summaries(view: &ClusterView) -> Vec<BrokerSummary> {
+    let partitions = || view.topics.values().flat_map(|topic| &topic.partitions);
+    let summaries = view.brokers.iter().map(|(&id, broker)| BrokerSummary {
+        id,
+        state: match (broker.fenced, broker.in_controlled_shutdown) {
+            (true, _) => "fenced",
+            (false, true) => "draining",
+            (false, false) => "active",
+        },
+        epoch: broker.broker_epoch,
+        kafka: broker.endpoints.client.to_string(),
+        peer: broker.endpoints.peer.to_string(),
+        admin: broker.endpoints.admin.to_string(),
+        rack: broker.rack.clone(),
+        is_controller: view.controller == Some(id),
+        leads: partitions().filter(|partition| partition.leader == id).count(),
+        replicas: partitions().filter(|partition| partition.replicas.contains(&id)).count(),
+        offline_replicas: broker.offline_replicas,
+        offline_directories: broker.offline_directories.clone(),
+    });
+    summaries.collect()
+}

@@ -1,0 +1,72 @@
+//! Explains a partition, including what the brokers of damaged replicas report.
+
+use std::time::Duration;
+
+use serde::Serialize;
+use tokio::time::timeout;
+
+use super::{ClusterService, Result, refused};
+use crate::client::{Admin, ReadReplicaRequest};
+use crate::metadata::{Explanation, PartitionState};
+use crate::protocol::ErrorCode;
+use crate::service::{AclOperation, RequestContext, Resource};
+use crate::types::{NodeId, TopicIdPartition};
+
+/// The broker may be unreachable, and its answer is optional.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Diagnosis {
+    #[serde(flatten)]
+    pub(crate) explanation: Explanation,
+    #[serde(skip)]
+    pub(crate) warning: Option<String>,
+}
+
+impl ClusterService {
+    pub(crate) async fn explain_partition(
+        &self,
+        context: &RequestContext,
+        topic: &str,
+        partition: i32,
+    ) -> Result<Diagnosis> {
+        self.policy.authorize(context, AclOperation::Describe, Resource::Topic(topic))?;
+        let warning = self.staleness_warning(context).await;
+        let explanation = self.source.explain(context, topic, partition).await?;
+        let mut explanation = explanation.ok_or_else(|| {
+            let message = format!("{topic} has no partition {partition}");
+            refused(ErrorCode::UnknownTopicOrPartition, message)
+        })?;
+        if warning.is_some() {
+            explanation.distrust();
+        } else if explanation.state != PartitionState::Healthy {
+            for replica in &mut explanation.replicas {
+                if !replica.in_sync && replica.away_since_ms.is_none() {
+                    let damage = self.damage(topic, partition, replica.node_id);
+                    replica.reasons.extend(timeout(ANSWER_TIMEOUT, damage).await.ok().flatten());
+                }
+            }
+        }
+        Ok(Diagnosis { explanation, warning })
+    }
+
+    /// The metadata only says that a replica is offline; its broker knows why.
+    async fn damage(&self, topic: &str, partition: i32, node: NodeId) -> Option<String> {
+        let admin = self.source.admin().await.ok()?;
+        let topic_id = admin.describe_topic(topic).await.ok()?.topic_id;
+        find_damage(admin, node, TopicIdPartition { topic_id, partition }).await
+    }
+}
+
+/// `None` if the replica is readable, or its broker does not answer.
+pub(super) async fn find_damage(
+    admin: &Admin,
+    node: NodeId,
+    partition: TopicIdPartition,
+) -> Option<String> {
+    let request =
+        ReadReplicaRequest { partition, from: 0, upper: 0, bytes_max: 1, with_bytes: false };
+    let answer = timeout(ANSWER_TIMEOUT, admin.read_replica(node, request)).await;
+    let error = answer.ok()?.err()?;
+    (error.code() == Some(ErrorCode::KafkaStorageError)).then(|| error.to_string())
+}

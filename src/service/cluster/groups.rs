@@ -1,0 +1,270 @@
+//! Consumer groups: listing, lag, deletion and offset reset.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Serialize, Serializer};
+use tokio::task::JoinSet;
+
+use super::{ClusterService, Result, refused};
+use crate::client::{Admin, OffsetQuery, StartAt};
+use crate::protocol::ErrorCode;
+use crate::service::{AclOperation, RequestContext, Resource};
+use crate::types::text::count;
+use crate::types::{Offset, TopicPartition};
+
+/// Topics whose end offsets are requested concurrently.
+const TOPICS_IN_FLIGHT_MAX: usize = 32;
+
+#[derive(Debug, Serialize)]
+pub(crate) struct GroupSummary {
+    name: String,
+    state: String,
+    r#type: String,
+    protocol_type: String,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct GroupDescription {
+    pub(crate) name: String,
+    pub(crate) r#type: &'static str,
+    pub(crate) state: String,
+    /// The partition assignor.
+    protocol: String,
+    pub(crate) members: Vec<Member>,
+    pub(crate) offsets: Vec<PartitionLag>,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Member {
+    pub(crate) id: String,
+    instance: Option<String>,
+    pub(crate) client: String,
+    pub(crate) host: String,
+    #[serde(serialize_with = "partition_names")]
+    pub(crate) assigned: Vec<TopicPartition>,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct PartitionLag {
+    topic: Arc<str>,
+    partition: i32,
+    /// `None` until the group commits.
+    offset: Option<Offset>,
+    /// The high watermark; `None` if no leader answers.
+    end: Option<Offset>,
+    lag: Option<i64>,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct GroupDeletion {
+    pub(crate) names: Vec<String>,
+    deleted: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct ResetRequest {
+    pub(crate) group: String,
+    pub(crate) topic: String,
+    /// Empty for all partitions.
+    pub(crate) partitions: Vec<i32>,
+    pub(crate) to: StartAt,
+    pub(crate) dry_run: bool,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct OffsetReset {
+    name: String,
+    topic: String,
+    reset: bool,
+    pub(crate) offsets: Vec<NewOffset>,
+    #[serde(skip)]
+    pub(crate) warnings: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct NewOffset {
+    partition: i32,
+    offset: Offset,
+}
+
+impl ClusterService {
+    /// As in Kafka, Describe on the cluster shows every group.
+    pub(crate) async fn list_groups(&self, context: &RequestContext) -> Result<Vec<GroupSummary>> {
+        let mut groups = self.source.admin().await?.list_groups().await?;
+        if !self.may_describe(context, Resource::Cluster) {
+            groups.retain(|it| self.may_describe(context, Resource::Group(it.group_id.as_str())));
+        }
+        let summaries = groups.into_iter().map(|group| GroupSummary {
+            name: group.group_id.to_string(),
+            state: group.group_state.to_string(),
+            r#type: group.group_type.to_string(),
+            protocol_type: group.protocol_type.to_string(),
+        });
+        Ok(summaries.collect())
+    }
+
+    /// Members, committed offsets and lag, of the topics that the caller may describe.
+    pub(crate) async fn describe_group(
+        &self,
+        context: &RequestContext,
+        name: &str,
+    ) -> Result<GroupDescription> {
+        let admin = self.admin_for(context, AclOperation::Describe, Resource::Group(name)).await?;
+        let mut group = admin.describe_group(name).await?;
+        let mut committed = admin.group_offsets(name).await?;
+        let is_visible =
+            |id: &TopicPartition| self.may_describe(context, Resource::Topic(&id.topic));
+        committed.retain(|id, _| is_visible(id));
+        let mut consumed: BTreeSet<TopicPartition> = committed.keys().cloned().collect();
+        for member in &mut group.members {
+            member.assigned.retain(is_visible);
+            consumed.extend(member.assigned.iter().cloned());
+        }
+        let ends = end_offsets(admin, &consumed).await?;
+        let offsets = consumed.into_iter().map(|id| {
+            let (offset, end) = (committed.get(&id).copied(), ends.get(&id).copied());
+            PartitionLag {
+                topic: id.topic,
+                partition: id.partition,
+                offset,
+                end,
+                lag: lag(offset, end),
+            }
+        });
+        let members = group.members.into_iter().map(|member| Member {
+            id: member.id,
+            instance: member.instance_id,
+            client: member.client_id,
+            host: member.client_host,
+            assigned: member.assigned,
+        });
+        Ok(GroupDescription {
+            name: name.to_owned(),
+            r#type: group.kind,
+            state: group.state,
+            protocol: group.assignor,
+            members: members.collect(),
+            offsets: offsets.collect(),
+        })
+    }
+
+    /// Deletes groups in order, and stops at the first that is refused.
+    pub(crate) async fn delete_groups(
+        &self,
+        context: &RequestContext,
+        names: Vec<String>,
+        dry_run: bool,
+    ) -> Result<GroupDeletion> {
+        for name in &names {
+            let admin =
+                self.admin_for(context, AclOperation::Delete, Resource::Group(name)).await?;
+            if !dry_run {
+                admin.delete_group(name).await?;
+                continue;
+            }
+            let members = admin.describe_group(name).await?.members.len();
+            if members > 0 {
+                let members = count(members, "member");
+                let message = format!("group {name:?} has {members}; stop its consumers first");
+                return Err(refused(ErrorCode::NonEmptyGroup, message));
+            }
+        }
+        Ok(GroupDeletion { names, deleted: !dry_run })
+    }
+
+    /// Commits offsets for an empty group. An offset out of range is clamped, with a warning.
+    pub(crate) async fn reset_offsets(
+        &self,
+        context: &RequestContext,
+        request: ResetRequest,
+    ) -> Result<OffsetReset> {
+        let ResetRequest { group, topic, partitions, to, dry_run } = request;
+        self.policy.authorize(context, AclOperation::Read, Resource::Group(&group))?;
+        let admin = self.admin_for(context, AclOperation::Read, Resource::Topic(&topic)).await?;
+        let (mut targets, mut warnings) = (BTreeMap::new(), Vec::new());
+        for (partition, place) in admin.find_places(&topic, &partitions, to).await? {
+            targets.insert(partition, place.at);
+            if let StartAt::Offset(wanted) = to
+                && wanted != place.at
+            {
+                warnings.push(format!(
+                    "offset {wanted} is out of range for {topic}-{partition} ({} to {}); using {}",
+                    place.start, place.end, place.at
+                ));
+            }
+        }
+        if !dry_run {
+            admin.reset_group_offsets(&group, &topic, &targets).await?;
+        }
+        let offsets =
+            targets.into_iter().map(|(partition, offset)| NewOffset { partition, offset });
+        Ok(OffsetReset {
+            name: group,
+            topic,
+            reset: !dry_run,
+            offsets: offsets.collect(),
+            warnings,
+        })
+    }
+}
+
+/// A client may commit any number. Consumers treat a negative one as "no offset".
+fn lag(committed: Option<Offset>, end: Option<Offset>) -> Option<i64> {
+    Some(end?.saturating_sub(committed.filter(|offset| *offset >= 0)?).max(0))
+}
+
+/// The high watermarks of those partitions whose leaders answer.
+async fn end_offsets(
+    admin: &Admin,
+    partitions: &BTreeSet<TopicPartition>,
+) -> Result<BTreeMap<TopicPartition, Offset>> {
+    let cluster = admin.describe_cluster().await?;
+    let mut by_topic: BTreeMap<Arc<str>, Vec<i32>> = BTreeMap::new();
+    for TopicPartition { topic, partition } in partitions {
+        if cluster.partition(topic, *partition).is_some_and(|it| it.leader.known().is_some()) {
+            by_topic.entry(topic.clone()).or_default().push(*partition);
+        }
+    }
+    let (mut ends, mut requests) = (BTreeMap::new(), JoinSet::new());
+    loop {
+        while requests.len() < TOPICS_IN_FLIGHT_MAX
+            && let Some((topic, partitions)) = by_topic.pop_first()
+        {
+            let admin = admin.clone();
+            requests.spawn(async move {
+                let found = admin.list_offsets(&topic, &partitions, OffsetQuery::Latest).await;
+                (topic, found)
+            });
+        }
+        match requests.join_next().await {
+            Some(Ok((topic, Ok(found)))) => {
+                ends.extend(found.into_iter().map(|(partition, end)| {
+                    (TopicPartition { topic: topic.clone(), partition }, end.offset)
+                }))
+            }
+            // A topic that was just deleted or lost a leader must not hide the others.
+            Some(_) => {}
+            None => return Ok(ends),
+        }
+    }
+}
+
+fn partition_names<S: Serializer>(ids: &[TopicPartition], to: S) -> Result<S::Ok, S::Error> {
+    to.collect_seq(ids.iter().map(ToString::to_string))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lag_is_defined_for_any_committed_offset() {
+        for (committed, expected) in
+            [(4, Some(6)), (10, Some(0)), (i64::MAX, Some(0)), (-1, None), (i64::MIN, None)]
+        {
+            assert_eq!(lag(Some(committed), Some(10)), expected, "{committed}");
+        }
+        assert_eq!((lag(None, Some(1)), lag(Some(1), None)), (None, None));
+    }
+}

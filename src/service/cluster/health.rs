@@ -1,0 +1,244 @@
+//! Cluster health: the quorum, partitions, brokers and log directories.
+
+use std::time::Duration;
+
+use serde::Serialize;
+use tokio::time::sleep;
+
+use super::brokers::{self, BrokerSummary};
+use super::{ClusterService, Result, quorum};
+use crate::client::ClusterView;
+use crate::protocol::native::{PartitionView, QuorumMember, QuorumStatus};
+use crate::service::{AclOperation, RequestContext, Resource};
+use crate::types::NodeId;
+use crate::types::text::count;
+
+/// How often, and at what interval, a dedicated controller that lags is checked again.
+const CATCH_UP_CHECKS: usize = 10;
+const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Health {
+    cluster_id: Option<String>,
+    pub(crate) healthy: bool,
+    /// Worst first.
+    pub(crate) problems: Vec<String>,
+    /// Advice that does not make the cluster unhealthy.
+    pub(crate) remark: Option<String>,
+    /// The active controller.
+    pub(crate) controller: Option<NodeId>,
+    pub(crate) topics: usize,
+    pub(crate) partitions: usize,
+    pub(crate) brokers: Vec<BrokerSummary>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) dedicated_controllers: Vec<DedicatedController>,
+}
+
+/// A voter that is not a registered broker.
+#[derive(Debug, Serialize)]
+pub(crate) struct DedicatedController {
+    pub(crate) id: NodeId,
+    /// `active`, `unresponsive`, or `unknown` if no active controller answers.
+    pub(crate) state: &'static str,
+    pub(crate) peer: String,
+}
+
+impl ClusterService {
+    /// Inside a node this needs no broker, so it also answers during start-up and while all brokers are down.
+    pub(crate) async fn health(&self, context: &RequestContext) -> Result<Health> {
+        self.policy.authorize(context, AclOperation::Describe, Resource::Cluster)?;
+        let stale = self.staleness_warning(context).await;
+        let view = self.visible_metadata(context).await?;
+        let mut status = self.source.quorum(context).await?;
+        // A brief lag is normal. A controller counts as unresponsive if it does not reach this index.
+        let index = status.last_log_index;
+        for _ in 0..CATCH_UP_CHECKS {
+            if stale.is_some() || unresponsive(&view, &status, index).is_empty() {
+                break;
+            }
+            sleep(CATCH_UP_INTERVAL).await;
+            status = self.source.quorum(context).await?;
+        }
+        let unresponsive = unresponsive(&view, &status, index);
+        let is_known = stale.is_none() && is_from_leader(&status);
+        let controllers = dedicated(&view, &status).map(|voter| DedicatedController {
+            id: voter.node_id,
+            state: match (unresponsive.contains(&voter.node_id), is_known) {
+                (true, _) => "unresponsive",
+                (false, true) => "active",
+                (false, false) => "unknown",
+            },
+            peer: voter.peer.to_string(),
+        });
+        let no_broker = view.brokers.is_empty().then(|| "no broker is registered".to_owned());
+        let problems = problems(&view, &status, &unresponsive);
+        let problems: Vec<String> = stale.into_iter().chain(no_broker).chain(problems).collect();
+        Ok(Health {
+            cluster_id: view.cluster_id.map(|id| id.to_string()),
+            healthy: problems.is_empty(),
+            problems,
+            remark: quorum::remark(&status, &view),
+            controller: view.controller,
+            topics: view.topics.len(),
+            partitions: view.topics.values().map(|topic| topic.partitions.len()).sum(),
+            brokers: brokers::summaries(&view),
+            dedicated_controllers: controllers.collect(),
+        })
+    }
+}
+
+/// Only the leader knows the lag of the other members.
+fn is_from_leader(status: &QuorumStatus) -> bool {
+    status.leader_id == Some(status.node_id)
+}
+
+fn dedicated<'a>(
+    view: &'a ClusterView,
+    status: &'a QuorumStatus,
+) -> impl Iterator<Item = &'a QuorumMember> {
+    status.voters.iter().filter(|voter| !view.brokers.contains_key(&voter.node_id))
+}
+
+/// Dedicated controllers that have lost contact with the leader, or have not replicated `index`.
+fn unresponsive(view: &ClusterView, status: &QuorumStatus, index: u64) -> Vec<NodeId> {
+    dedicated(view, status)
+        .filter(|voter| is_from_leader(status) && voter.node_id != status.node_id)
+        .filter(|voter| {
+            voter.lag.is_none_or(|lag| status.last_log_index.saturating_sub(lag) < index)
+        })
+        .map(|voter| voter.node_id)
+        .collect()
+}
+
+fn problems(view: &ClusterView, quorum: &QuorumStatus, unresponsive: &[NodeId]) -> Vec<String> {
+    let mut problems = Vec::new();
+    if quorum.leader_id.is_none() {
+        problems.push("the metadata quorum has no leader: no change is possible".to_owned());
+    }
+    let partitions = |is_bad: fn(&PartitionView) -> bool| -> Vec<String> {
+        let named = view.topics.values().flat_map(|topic| {
+            let bad = topic.partitions.iter().filter(|partition| is_bad(partition));
+            bad.map(|partition| format!("{}-{}", topic.name, partition.partition))
+        });
+        named.collect()
+    };
+    let mut say = |names: Vec<String>, what: &str| {
+        const NAMES_MAX: usize = 5;
+        if !names.is_empty() {
+            let more = names.len().saturating_sub(NAMES_MAX);
+            let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+            let shown = names[..names.len().min(NAMES_MAX)].join(", ");
+            problems.push(format!("{} {what}: {shown}{more}", count(names.len(), "partition")));
+        }
+    };
+    say(partitions(|p| p.leader.known().is_none()), "without a leader (unavailable)");
+    say(
+        partitions(|p| p.leader.known().is_some() && p.isr.len() < p.replicas.len()),
+        "with replicas out of sync",
+    );
+    for broker in view.brokers.values().filter(|broker| broker.fenced) {
+        problems.push(format!("broker {} is fenced: it is down or cut off", broker.node_id));
+    }
+    for voter in unresponsive {
+        problems.push(format!(
+            "node {voter} votes on metadata and does not respond: start it, or `kontiki quorum remove {voter}`"
+        ));
+    }
+    for broker in view.brokers.values() {
+        let failed = broker.offline_directories.iter();
+        problems.extend(failed.map(|(path, why)| {
+            format!("broker {} has lost a log directory: {path}: {why}", broker.node_id)
+        }));
+    }
+    problems
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::protocol::native::{BrokerView, TopicView};
+    use crate::types::{Endpoints, HostPort, LeaderEpoch, PartitionEpoch, Uuid};
+
+    #[test]
+    fn problems_are_named() {
+        let partition = |number: i32, leader: i32, isr: &[i32]| PartitionView {
+            partition: number,
+            leader: NodeId(leader),
+            leader_epoch: LeaderEpoch(1),
+            partition_epoch: PartitionEpoch(1),
+            replicas: vec![NodeId(1), NodeId(2)],
+            isr: isr.iter().map(|id| NodeId(*id)).collect(),
+            elr: Vec::new(),
+            adding: Vec::new(),
+            removing: Vec::new(),
+        };
+        let topic = TopicView {
+            topic_id: Uuid([1; 16]),
+            name: "t".to_owned(),
+            partitions: vec![
+                partition(0, 1, &[1, 2]),
+                partition(1, -1, &[]),
+                partition(2, 1, &[1]),
+            ],
+            configs: BTreeMap::new(),
+        };
+        let mut view = ClusterView::default();
+        view.topics.insert("t".to_owned(), Arc::new(topic));
+        let mut quorum = QuorumStatus {
+            cluster_id: Uuid([2; 16]),
+            node_id: NodeId(1),
+            leader_id: Some(NodeId(1)),
+            term: 1,
+            last_log_index: 1,
+            applied_index: 1,
+            voters: Vec::new(),
+            learners: Vec::new(),
+        };
+        assert_eq!(
+            problems(&view, &quorum, &[]),
+            [
+                "1 partition without a leader (unavailable): t-1",
+                "1 partition with replicas out of sync: t-2"
+            ]
+        );
+        quorum.leader_id = None;
+        view.topics.clear();
+        assert_eq!(problems(&view, &quorum, &[]).len(), 1);
+
+        quorum.leader_id = Some(NodeId(1));
+        let address: HostPort = "127.0.0.1:1".parse().unwrap();
+        let member = |id| QuorumMember {
+            node_id: NodeId(id),
+            raft_node_id: 1,
+            peer: address.clone(),
+            lag: None,
+        };
+        quorum.voters = vec![member(1), member(3)];
+        let (client, peer, admin) = (address.clone(), address.clone(), address.clone());
+        let broker = BrokerView {
+            node_id: NodeId(1),
+            endpoints: Endpoints { client, peer, admin },
+            rack: None,
+            broker_epoch: 1,
+            fenced: false,
+            in_controlled_shutdown: false,
+            offline_directories: BTreeMap::from([("/disk-2".into(), "gone".into())]),
+            offline_replicas: 0,
+        };
+        view.brokers.insert(NodeId(1), broker);
+        let found = problems(&view, &quorum, &unresponsive(&view, &quorum, 1));
+        assert_eq!(found.len(), 2, "{found:?}");
+        assert!(found[0].contains("node 3") && found[1].contains("/disk-2: gone"), "{found:?}");
+
+        // Node 3 is a dedicated controller: it may lag, as long as it reaches the index.
+        quorum.last_log_index = 9;
+        quorum.voters[1].lag = Some(2);
+        assert_eq!(unresponsive(&view, &quorum, 7), []);
+        assert_eq!(unresponsive(&view, &quorum, 8), [NodeId(3)]);
+        quorum.leader_id = None;
+        assert_eq!(unresponsive(&view, &quorum, 8), []);
+    }
+}

@@ -1,0 +1,112 @@
+//! Admin operations that combine the answers of several nodes: health, lag, reassignment, recovery and so on.
+//!
+//! They reach brokers through `client`, so the same code runs in the CLI and behind a node's HTTP port. Each file holds
+//! the requests, operations and views of one subject. A view's serialized fields are public interface: add, never rename.
+//!
+//! Invariant: every operation authorizes its caller or filters its result. Inside a node that is the only check of the
+//! caller, because brokers see the node's identity. In the CLI the policy is open and the brokers check each request.
+
+pub(crate) mod brokers;
+pub(crate) mod compare;
+mod configs;
+mod difference;
+mod explain;
+pub(crate) mod groups;
+pub(crate) mod health;
+pub(crate) mod move_progress;
+pub(crate) mod moves;
+#[cfg(test)]
+mod permissions_test;
+pub(crate) mod quorum;
+pub(crate) mod recovery;
+mod source;
+pub(crate) mod topics;
+pub(crate) mod transactions;
+pub(crate) mod trim;
+mod upgrade;
+
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use tokio::sync::OnceCell;
+
+pub(crate) use self::source::BrokerAccess;
+use self::source::Source;
+use super::{AclOperation, Policy, Principal, RequestContext, Resource, Service};
+pub(crate) use crate::client::Error;
+use crate::client::{Admin, ClusterView};
+use crate::controller::Refusal;
+use crate::protocol::ErrorCode;
+use crate::protocol::native::{PartitionView, TopicView};
+use crate::types::listener::ListenerName;
+
+type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// Lives for one command or HTTP request. Dropping it closes the connections that it opened.
+#[derive(Debug)]
+pub(crate) struct ClusterService {
+    source: Source,
+    policy: Policy,
+}
+
+impl ClusterService {
+    /// For a process outside the cluster, with the context of its own requests.
+    pub(crate) fn remote(admin: Admin) -> (Self, RequestContext) {
+        let address = Ipv4Addr::LOCALHOST.into();
+        let context = RequestContext::new(Principal::anonymous(), ListenerName::default(), address);
+        (Self { source: Source::Remote(admin), policy: Policy::default() }, context)
+    }
+
+    /// Inside a node. Without `access`, operations that need a broker are refused.
+    pub(crate) fn local(service: Service, access: Option<Arc<BrokerAccess>>) -> Self {
+        let policy = service.policy.clone();
+        Self { source: Source::Local { service, access, connection: OnceCell::new() }, policy }
+    }
+
+    /// `None` if an active controller confirms its leadership; metadata read afterwards is then current. Needs no permission.
+    pub(crate) async fn staleness_warning(&self, context: &RequestContext) -> Option<String> {
+        const STALE: &str =
+            "no active controller answers: what is shown may be old, and no change is possible";
+        (!self.source.is_current(context).await).then(|| STALE.to_owned())
+    }
+
+    /// Authorizes the caller and returns the client that carries the operation out.
+    async fn admin_for(
+        &self,
+        context: &RequestContext,
+        operation: AclOperation,
+        resource: Resource<'_>,
+    ) -> Result<&Admin> {
+        self.policy.authorize(context, operation, resource)?;
+        self.source.admin().await
+    }
+
+    fn may_describe(&self, context: &RequestContext, resource: Resource<'_>) -> bool {
+        self.policy.allows(context, AclOperation::Describe, resource)
+    }
+
+    async fn visible_topic(&self, context: &RequestContext, name: &str) -> Result<TopicView> {
+        let admin = self.admin_for(context, AclOperation::Describe, Resource::Topic(name)).await?;
+        admin.describe_topic(name).await
+    }
+
+    /// All brokers, and the topics that the caller may describe.
+    async fn visible_metadata(&self, context: &RequestContext) -> Result<ClusterView> {
+        let mut view = self.source.metadata(context).await?;
+        view.topics.retain(|name, _| self.may_describe(context, Resource::Topic(name)));
+        Ok(view)
+    }
+}
+
+fn refused(code: ErrorCode, message: impl Into<String>) -> Error {
+    Refusal::new(code, message).into()
+}
+
+fn find_partition(topic: &TopicView, partition: i32) -> Result<&PartitionView> {
+    let found = topic.partitions.iter().find(|view| view.partition == partition);
+    found.ok_or_else(|| Error::UnknownPartition {
+        topic: topic.name.clone(),
+        partition,
+        count: topic.partitions.len(),
+    })
+}

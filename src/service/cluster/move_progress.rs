@@ -1,0 +1,124 @@
+//! Progress of partition reassignments: bytes left, rate and time left.
+
+use std::time::Duration;
+
+use serde::Serialize;
+use tokio::time::sleep;
+
+use super::moves::without;
+use super::{ClusterService, Result};
+use crate::client::Admin;
+use crate::protocol::native::PartitionView;
+use crate::service::{AclOperation, RequestContext, Resource};
+use crate::types::{NodeId, TopicIdPartition, time};
+
+/// Between the two samples that give a rate.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct MoveProgress {
+    pub(crate) moving: Vec<MovingPartition>,
+    pub(crate) bytes_left: u64,
+    pub(crate) bytes_per_second: Option<u64>,
+    pub(crate) seconds_left: Option<u64>,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct MovingPartition {
+    pub(crate) topic: String,
+    pub(crate) partition: i32,
+    pub(crate) leader: NodeId,
+    pub(crate) isr: Vec<NodeId>,
+    pub(crate) adding: Vec<NodeId>,
+    pub(crate) removing: Vec<NodeId>,
+    pub(crate) waits_for: Vec<NodeId>,
+    /// `None` if the leader does not answer.
+    pub(crate) bytes_left: Option<u64>,
+}
+
+impl ClusterService {
+    /// Samples twice, or with `wait` until all reassignments are complete. While waiting, `on_sample` gets the bytes
+    /// that were copied in each interval and the bytes left.
+    pub(crate) async fn move_progress(
+        &self,
+        context: &RequestContext,
+        wait: bool,
+        mut on_sample: impl FnMut(u64, u64),
+    ) -> Result<MoveProgress> {
+        let admin = self.admin_for(context, AclOperation::Describe, Resource::Cluster).await?;
+        let mut progress = self.sample_moves(context, admin).await?;
+        while !progress.moving.is_empty() {
+            let (left_before, started) = (progress.bytes_left, time::now());
+            sleep(SAMPLE_INTERVAL).await;
+            progress = self.sample_moves(context, admin).await?;
+            let copied = left_before.saturating_sub(progress.bytes_left);
+            let rate = per_second(copied, time::now() - started);
+            progress.bytes_per_second = Some(rate);
+            progress.seconds_left = (rate > 0).then(|| progress.bytes_left.div_ceil(rate));
+            if !wait {
+                break;
+            }
+            on_sample(copied, progress.bytes_left);
+        }
+        Ok(progress)
+    }
+
+    async fn sample_moves(&self, context: &RequestContext, admin: &Admin) -> Result<MoveProgress> {
+        let mut progress = MoveProgress::default();
+        for topic in self.visible_metadata(context).await?.topics.into_values() {
+            for view in &topic.partitions {
+                if view.adding.is_empty() && view.removing.is_empty() {
+                    continue;
+                }
+                let id = TopicIdPartition { topic_id: topic.topic_id, partition: view.partition };
+                let bytes_left = bytes_left(admin, id, view).await;
+                progress.bytes_left += bytes_left.unwrap_or(0);
+                progress.moving.push(MovingPartition {
+                    topic: topic.name.clone(),
+                    partition: view.partition,
+                    leader: view.leader,
+                    isr: view.isr.clone(),
+                    adding: view.adding.clone(),
+                    removing: view.removing.clone(),
+                    waits_for: waits_for(view),
+                    bytes_left,
+                });
+            }
+        }
+        Ok(progress)
+    }
+}
+
+fn per_second(bytes: u64, elapsed: Duration) -> u64 {
+    let rate = u128::from(bytes) * 1000 / elapsed.as_millis().max(1);
+    u64::try_from(rate).unwrap_or(u64::MAX)
+}
+
+/// How far the target replicas are behind the leader, in bytes.
+async fn bytes_left(admin: &Admin, id: TopicIdPartition, view: &PartitionView) -> Option<u64> {
+    let leader = admin.replica_state(view.leader, id).await.ok()?;
+    let mut left = 0;
+    for node in waits_for(view) {
+        // A replica that has not begun yet has nothing.
+        let size = admin.replica_state(node, id).await.map_or(0, |state| state.size);
+        left += leader.size.saturating_sub(size);
+    }
+    Some(left)
+}
+
+/// Target replicas that are not in sync yet.
+fn waits_for(partition: &PartitionView) -> Vec<NodeId> {
+    let stays = without(&partition.replicas, &partition.removing);
+    without(&stays, &partition.isr)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_look_is_part_of_the_time() {
+        assert_eq!(per_second(9000, Duration::from_millis(1500)), 6000);
+        assert_eq!(per_second(5, Duration::ZERO), 5000);
+    }
+}

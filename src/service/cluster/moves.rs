@@ -1,0 +1,241 @@
+//! Plans, starts and cancels partition reassignments, and elects preferred leaders.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::Serialize;
+
+use super::{ClusterService, Error, Result, find_partition, refused};
+use crate::client::{Admin, ClusterView};
+use crate::controller::ConfigOperation;
+use crate::metadata::config::{THROTTLED_RATES, THROTTLED_REPLICAS};
+use crate::protocol::ErrorCode;
+use crate::protocol::native::PartitionView;
+use crate::service::{AclOperation, RequestContext, Resource};
+use crate::types::{ConfigResource, NodeId};
+
+#[derive(Debug)]
+pub(crate) struct MoveRequest {
+    pub(crate) scope: MoveScope,
+    /// Bytes per second and broker.
+    pub(crate) throttle: Option<u64>,
+    pub(crate) dry_run: bool,
+}
+
+#[derive(Debug)]
+pub(crate) enum MoveScope {
+    /// New replicas for one partition, the preferred leader first.
+    Partition { topic: String, partition: i32, to: Vec<NodeId> },
+    /// Replaces `from` with `to` in each partition that `to` does not hold yet.
+    Broker { from: NodeId, to: NodeId, topic: Option<String> },
+}
+
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct MovePlan {
+    pub(crate) moves: Vec<Move>,
+    #[serde(skip)]
+    pub(crate) warnings: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Move {
+    pub(crate) topic: String,
+    pub(crate) partition: i32,
+    dry_run: bool,
+    pub(crate) to: Vec<NodeId>,
+    pub(crate) adding: Vec<NodeId>,
+    pub(crate) removing: Vec<NodeId>,
+    /// The replicas before any reassignment in progress.
+    #[serde(skip)]
+    settled: Vec<NodeId>,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct CancelledMove {
+    topic: String,
+    partition: i32,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Election {
+    pub(crate) moved: usize,
+    /// The reason for each leader that could not move.
+    pub(crate) refused: Vec<String>,
+}
+
+impl ClusterService {
+    /// Returns once the reassignments have started.
+    pub(crate) async fn move_partitions(
+        &self,
+        context: &RequestContext,
+        request: MoveRequest,
+    ) -> Result<MovePlan> {
+        let admin = self.admin_for(context, AclOperation::Alter, Resource::Cluster).await?;
+        let plan = self.plan_moves(context, request.scope, request.dry_run).await?;
+        if request.throttle.is_some() {
+            self.policy.authorize(context, AclOperation::AlterConfigs, Resource::Cluster)?;
+            for Move { topic, .. } in &plan.moves {
+                self.policy.authorize(
+                    context,
+                    AclOperation::AlterConfigs,
+                    Resource::Topic(topic),
+                )?;
+            }
+        }
+        if !request.dry_run {
+            if let Some(rate) = request.throttle {
+                throttle(admin, &plan.moves, rate).await?;
+            }
+            start(admin, &plan.moves).await?;
+        }
+        Ok(plan)
+    }
+
+    async fn plan_moves(
+        &self,
+        context: &RequestContext,
+        scope: MoveScope,
+        dry_run: bool,
+    ) -> Result<MovePlan> {
+        let mut plan = MovePlan::default();
+        let (from, to, topic) = match scope {
+            MoveScope::Partition { topic, partition, to } => {
+                let topic = self.visible_topic(context, &topic).await?;
+                let view = find_partition(&topic, partition)?;
+                plan.moves.push(Move::new(&topic.name, view, to, dry_run));
+                return Ok(plan);
+            }
+            MoveScope::Broker { from, to, topic } => (from, to, topic),
+        };
+        plan.warnings.extend(self.staleness_warning(context).await);
+        let cluster = self.visible_metadata(context).await?;
+        if let Some(node) = [from, to].iter().find(|node| !is_known(&cluster, **node)) {
+            let message = format!("there is no broker {node}; see `kontiki broker list`");
+            return Err(refused(ErrorCode::BrokerIdNotRegistered, message));
+        }
+        let topics = match topic {
+            Some(name) => vec![Arc::new(self.visible_topic(context, &name).await?)],
+            None => cluster.topics.into_values().collect(),
+        };
+        let mut skipped = 0_usize;
+        for topic in &topics {
+            for view in &topic.partitions {
+                let mut replicas = without(&view.replicas, &view.adding);
+                match replicas.iter().position(|node| *node == from) {
+                    Some(_) if replicas.contains(&to) => skipped += 1,
+                    Some(index) => {
+                        replicas[index] = to;
+                        plan.moves.push(Move::new(&topic.name, view, replicas, dry_run));
+                    }
+                    None => {}
+                }
+            }
+        }
+        if skipped > 0 {
+            plan.warnings.push(format!(
+                "broker {from} keeps {skipped} of its replicas because broker {to} already holds \
+                 those partitions; move them to another broker"
+            ));
+        }
+        Ok(plan)
+    }
+
+    pub(crate) async fn cancel_move(
+        &self,
+        context: &RequestContext,
+        topic: &str,
+        partition: i32,
+    ) -> Result<CancelledMove> {
+        self.policy.authorize(context, AclOperation::Alter, Resource::Cluster)?;
+        let admin = self.admin_for(context, AclOperation::Describe, Resource::Topic(topic)).await?;
+        admin.reassign(topic, vec![(partition, None)]).await?;
+        Ok(CancelledMove { topic: topic.to_owned(), partition })
+    }
+
+    /// In one topic, or in all.
+    pub(crate) async fn elect_preferred_leaders(
+        &self,
+        context: &RequestContext,
+        topic: Option<&str>,
+    ) -> Result<Election> {
+        let admin = self.admin_for(context, AclOperation::Alter, Resource::Cluster).await?;
+        if let Some(topic) = topic {
+            self.policy.authorize(context, AclOperation::Describe, Resource::Topic(topic))?;
+        }
+        let (moved, refusals) = admin.elect_preferred(topic).await?;
+        Ok(Election { moved, refused: refusals.into_iter().map(|it| it.message).collect() })
+    }
+}
+
+impl Move {
+    fn new(topic: &str, view: &PartitionView, to: Vec<NodeId>, dry_run: bool) -> Self {
+        let settled = without(&view.replicas, &view.adding);
+        let (adding, removing) = (without(&to, &settled), without(&settled, &to));
+        let (topic, partition) = (topic.to_owned(), view.partition);
+        Self { topic, partition, dry_run, to, adding, removing, settled }
+    }
+}
+
+pub(super) fn without(nodes: &[NodeId], others: &[NodeId]) -> Vec<NodeId> {
+    nodes.iter().copied().filter(|node| !others.contains(node)).collect()
+}
+
+/// An unregistered broker may still have replicas.
+fn is_known(cluster: &ClusterView, node: NodeId) -> bool {
+    let mut partitions = cluster.topics.values().flat_map(|topic| &topic.partitions);
+    cluster.brokers.contains_key(&node) || partitions.any(|it| it.replicas.contains(&node))
+}
+
+/// Submits every topic even after a refusal, so that the controller clears the throttles of refused moves.
+async fn start(admin: &Admin, moves: &[Move]) -> Result<()> {
+    let mut by_topic: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+    for Move { topic, partition, to, .. } in moves {
+        by_topic.entry(topic).or_default().push((*partition, Some(to.clone())));
+    }
+    let mut started = Ok(());
+    for (topic, moves) in by_topic {
+        started = started.and(admin.reassign(topic, moves).await);
+        if started.as_ref().is_err_and(Error::is_unreachable) {
+            break;
+        }
+    }
+    started
+}
+
+/// Sets Kafka's throttle configs on the topics and brokers involved. The controller clears them afterwards.
+async fn throttle(admin: &Admin, moves: &[Move], rate: u64) -> Result<()> {
+    let mut lists: BTreeMap<&str, [Vec<String>; 2]> = BTreeMap::new();
+    let mut brokers = BTreeSet::new();
+    for m in moves.iter().filter(|m| !m.adding.is_empty()) {
+        let lists = lists.entry(&m.topic).or_default();
+        for (list, members) in lists.iter_mut().zip([&m.settled, &m.adding]) {
+            brokers.extend(members.iter().copied());
+            list.extend(members.iter().map(|node| format!("{}:{node}", m.partition)));
+        }
+    }
+    let lists = lists.into_iter().map(|(topic, lists)| {
+        let appended = THROTTLED_REPLICAS.into_iter().zip(lists);
+        let operations =
+            appended.map(|(key, list)| (key.to_owned(), ConfigOperation::Append(list.join(","))));
+        (ConfigResource::Topic(topic.into()), operations.collect::<Vec<_>>())
+    });
+    let lists: Vec<_> = lists.collect();
+    // A list that is too long for a config is refused before anything is throttled.
+    for (topic, operations) in &lists {
+        admin.alter_configs(topic.clone(), operations.clone(), true).await?;
+    }
+    for broker in brokers {
+        let operations =
+            THROTTLED_RATES.map(|key| (key.to_owned(), ConfigOperation::Set(rate.to_string())));
+        let resource = ConfigResource::Broker(broker);
+        match admin.alter_configs(resource, operations.to_vec(), false).await {
+            // Its move is about to be refused, with a better sentence.
+            Err(error) if error.code() == Some(ErrorCode::BrokerIdNotRegistered) => {}
+            set => set?,
+        }
+    }
+    for (topic, operations) in lists {
+        admin.alter_configs(topic, operations, false).await?;
+    }
+    Ok(())
+}

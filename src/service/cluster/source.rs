@@ -1,0 +1,142 @@
+//! Where cluster-wide operations get their facts.
+//!
+//! The CLI asks brokers for everything. A node reads metadata and the quorum itself, and connects to brokers only when
+//! an operation needs their partitions or coordinators.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
+
+use super::{Error, Result, refused};
+use crate::client::{Admin, Client, ClientConfig, ClusterView, Protocol};
+use crate::controller::{ControllerReply, ControllerRequest};
+use crate::metadata::Explanation;
+use crate::net::Connector;
+use crate::protocol::ErrorCode;
+use crate::protocol::native::QuorumStatus;
+use crate::service::{RequestContext, Service};
+use crate::types::listener::ListenerName;
+
+/// An active controller answers within milliseconds, and an election takes less than this.
+const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a node retries one call to a broker.
+const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Operations of one node that hold broker connections at a time. This bounds their file descriptors.
+const CONNECTED_MAX: usize = 4;
+
+/// How a node connects to brokers.
+#[derive(Debug)]
+pub(crate) struct BrokerAccess {
+    connector: Connector,
+    /// The inter-broker listener. A broker without that name is reached at its main address.
+    listener: ListenerName,
+    slots: Arc<Semaphore>,
+}
+
+#[derive(Debug)]
+pub(super) struct Connection {
+    admin: Admin,
+    _slot: OwnedSemaphorePermit,
+}
+
+impl BrokerAccess {
+    pub(crate) fn new(connector: Connector, listener: ListenerName) -> Arc<Self> {
+        Arc::new(Self { connector, listener, slots: Arc::new(Semaphore::new(CONNECTED_MAX)) })
+    }
+
+    async fn connect(&self, service: &Service) -> Result<Connection> {
+        let slot = self.slots.clone().acquire_owned().await.map_err(|_| Error::Closed)?;
+        let bootstrap: Vec<_> = (service.node.image().brokers.values())
+            .filter(|broker| !broker.fenced)
+            .map(|broker| &broker.registration)
+            .map(|it| it.endpoint(&self.listener).unwrap_or_else(|| it.endpoints.client.clone()))
+            .collect();
+        if bootstrap.is_empty() {
+            return Err(unavailable("no broker is available; see /v1/health"));
+        }
+        let config =
+            ClientConfig { bootstrap, deadline: BROKER_TIMEOUT, protocol: Protocol::Native };
+        let admin = Client::over(config, self.connector.clone()).admin();
+        if admin.refresh().await?.cluster_id != Some(service.node.quorum_status().cluster_id) {
+            return Err(unavailable(
+                "a broker's advertised address leads to another cluster; check advertised.listeners",
+            ));
+        }
+        Ok(Connection { admin, _slot: slot })
+    }
+}
+
+#[derive(Debug)]
+pub(super) enum Source {
+    Remote(Admin),
+    Local { service: Service, access: Option<Arc<BrokerAccess>>, connection: OnceCell<Connection> },
+}
+
+impl Source {
+    /// Checks no permission.
+    pub(super) async fn admin(&self) -> Result<&Admin> {
+        match self {
+            Self::Remote(admin) => Ok(admin),
+            Self::Local { access: None, .. } => Err(unavailable("this node cannot reach brokers")),
+            Self::Local { service, access: Some(access), connection } => {
+                Ok(&connection.get_or_try_init(|| access.connect(service)).await?.admin)
+            }
+        }
+    }
+
+    pub(super) async fn is_current(&self, context: &RequestContext) -> bool {
+        match self {
+            Self::Remote(admin) => {
+                matches!(timeout(CONTROLLER_TIMEOUT, admin.check_quorum()).await, Ok(Ok(())))
+            }
+            Self::Local { service, .. } => service
+                .submit(context, ControllerRequest::nothing(), CONTROLLER_TIMEOUT)
+                .await
+                .is_ok(),
+        }
+    }
+
+    pub(super) async fn metadata(&self, context: &RequestContext) -> Result<ClusterView> {
+        match self {
+            Self::Remote(admin) => admin.describe_cluster().await,
+            Self::Local { service, .. } => Ok(service.admin_metadata(context).into()),
+        }
+    }
+
+    /// The leader's view if it answers, else that of another node.
+    pub(super) async fn quorum(&self, context: &RequestContext) -> Result<QuorumStatus> {
+        let service = match self {
+            Self::Remote(admin) => return admin.quorum_status().await,
+            Self::Local { service, .. } => service,
+        };
+        let own = service.quorum_status(context)?;
+        if own.leader_id.is_none_or(|leader| leader == own.node_id) {
+            return Ok(own);
+        }
+        match service.submit(context, ControllerRequest::DescribeQuorum, CONTROLLER_TIMEOUT).await {
+            Ok(ControllerReply::Quorum(status)) => Ok(status),
+            _ => Ok(own),
+        }
+    }
+
+    pub(super) async fn explain(
+        &self,
+        context: &RequestContext,
+        topic: &str,
+        partition: i32,
+    ) -> Result<Option<Explanation>> {
+        match self {
+            Self::Remote(admin) => admin.explain(topic, partition).await,
+            Self::Local { service, .. } => {
+                service.find_topic(context, topic)?;
+                Ok(service.explain(context, topic, partition)?)
+            }
+        }
+    }
+}
+
+fn unavailable(message: &str) -> Error {
+    refused(ErrorCode::LeaderNotAvailable, message)
+}

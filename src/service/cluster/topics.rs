@@ -1,0 +1,280 @@
+//! Topics: creation, listing, description, more partitions and deletion.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+
+use super::quorum::has_separate_roles;
+use super::{ClusterService, Error, Result};
+use crate::client::{ClusterView, NewTopic};
+use crate::controller::{CreatedTopic, DEFAULT_REPLICATION_FACTOR};
+use crate::protocol::ErrorCode;
+use crate::service::inventory::PartitionView;
+use crate::service::{AclOperation, RequestContext, Resource};
+use crate::types::NodeId;
+use crate::types::text::{count, nodes};
+
+#[derive(Debug)]
+pub(crate) struct CreateRequest {
+    pub(crate) topic: NewTopic,
+    pub(crate) if_not_exists: bool,
+    pub(crate) dry_run: bool,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct TopicCreation {
+    pub(crate) name: String,
+    created: bool,
+    /// `None` if the topic already existed.
+    #[serde(flatten)]
+    pub(crate) layout: Option<Layout>,
+    #[serde(skip)]
+    pub(crate) warning: Option<String>,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Layout {
+    /// `None` in a dry run.
+    topic_id: Option<String>,
+    pub(crate) partitions: i32,
+    pub(crate) replication_factor: i16,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct TopicSummary {
+    name: String,
+    topic_id: String,
+    partitions: usize,
+    replication_factor: usize,
+    under_replicated: usize,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct TopicDescription {
+    pub(crate) name: String,
+    pub(crate) topic_id: String,
+    /// Overrides only; empty without DescribeConfigs on the topic.
+    pub(crate) configs: BTreeMap<String, String>,
+    pub(crate) partitions: Vec<PartitionView>,
+}
+
+#[derive(Debug)]
+pub(crate) struct DeleteRequest {
+    pub(crate) names: Vec<String>,
+    pub(crate) if_exists: bool,
+    pub(crate) dry_run: bool,
+}
+
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct TopicDeletion {
+    pub(crate) found: Vec<String>,
+    deleted: Vec<String>,
+    /// Of each topic in `found`.
+    #[serde(skip)]
+    pub(crate) partition_counts: Vec<usize>,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct PartitionIncrease {
+    name: String,
+    partitions: i32,
+    /// Of the new partitions.
+    pub(crate) replication_factor: usize,
+    changed: bool,
+}
+
+impl ClusterService {
+    pub(crate) async fn create_topic(
+        &self,
+        context: &RequestContext,
+        request: CreateRequest,
+    ) -> Result<TopicCreation> {
+        let CreateRequest { topic, if_not_exists, dry_run } = request;
+        let name = topic.name.clone();
+        let resource = match self.policy.allows(context, AclOperation::Create, Resource::Cluster) {
+            true => Resource::Cluster,
+            false => Resource::Topic(&name),
+        };
+        let admin = self.admin_for(context, AclOperation::Create, resource).await?;
+        let is_placed_by_default =
+            topic.replication_factor.is_none() && topic.assignments.is_empty();
+        let created = match dry_run {
+            true => admin.check_topic(topic).await,
+            false => admin.create_topic(topic).await,
+        };
+        let created = match created {
+            Err(error) if if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) => {
+                return Ok(TopicCreation { name, created: false, layout: None, warning: None });
+            }
+            created => created?,
+        };
+        let mut warning = None;
+        if is_placed_by_default
+            && let Ok(view) = admin.refresh().await
+            && let Ok(quorum) = admin.quorum_status().await
+        {
+            warning = fewer_replicas(&view, &quorum.voter_ids(), &created);
+        }
+        let layout = Layout {
+            topic_id: (!dry_run).then(|| created.topic_id.to_string()),
+            partitions: created.partition_count,
+            replication_factor: created.replication_factor,
+        };
+        Ok(TopicCreation { name, created: !dry_run, layout: Some(layout), warning })
+    }
+
+    pub(crate) async fn list_topics(&self, context: &RequestContext) -> Result<Vec<TopicSummary>> {
+        let view = self.visible_metadata(context).await?;
+        let summaries = view.topics.values().map(|topic| TopicSummary {
+            name: topic.name.clone(),
+            topic_id: topic.topic_id.to_string(),
+            partitions: topic.partitions.len(),
+            replication_factor: topic.partitions.first().map_or(0, |first| first.replicas.len()),
+            under_replicated: topic
+                .partitions
+                .iter()
+                .filter(|it| it.isr.len() < it.replicas.len())
+                .count(),
+        });
+        Ok(summaries.collect())
+    }
+
+    pub(crate) async fn describe_topic(
+        &self,
+        context: &RequestContext,
+        name: &str,
+    ) -> Result<TopicDescription> {
+        let admin = self.admin_for(context, AclOperation::Describe, Resource::Topic(name)).await?;
+        let mut topic = admin.describe_topic(name).await?;
+        if !self.policy.allows(context, AclOperation::DescribeConfigs, Resource::Topic(name)) {
+            topic.configs.clear();
+        }
+        Ok(TopicDescription {
+            name: topic.name,
+            topic_id: topic.topic_id.to_string(),
+            configs: topic.configs,
+            partitions: topic.partitions.into_iter().map(PartitionView::from).collect(),
+        })
+    }
+
+    /// Checks that every topic exists and may be deleted before it deletes any.
+    pub(crate) async fn delete_topics(
+        &self,
+        context: &RequestContext,
+        request: DeleteRequest,
+    ) -> Result<TopicDeletion> {
+        let DeleteRequest { names, if_exists, dry_run } = request;
+        let mut deletion = TopicDeletion::default();
+        for name in names {
+            let admin =
+                self.admin_for(context, AclOperation::Delete, Resource::Topic(&name)).await?;
+            let topic = match admin.describe_topic(&name).await {
+                Err(Error::UnknownTopic { .. }) if if_exists => continue,
+                topic => topic?,
+            };
+            deletion.partition_counts.push(topic.partitions.len());
+            deletion.found.push(name);
+        }
+        if dry_run {
+            return Ok(deletion);
+        }
+        for name in &deletion.found {
+            match self.source.admin().await?.delete_topic(name).await {
+                // It was deleted concurrently, or described by a node with stale metadata.
+                Err(Error::UnknownTopic { .. }) if if_exists => {}
+                done => done?,
+            }
+            deletion.deleted.push(name.clone());
+        }
+        Ok(deletion)
+    }
+
+    /// Raises the partition count to `partitions`.
+    pub(crate) async fn add_partitions(
+        &self,
+        context: &RequestContext,
+        name: &str,
+        partitions: i32,
+        dry_run: bool,
+    ) -> Result<PartitionIncrease> {
+        let admin = self.admin_for(context, AclOperation::Alter, Resource::Topic(name)).await?;
+        // New partitions get as many replicas as the first.
+        let topic = admin.describe_topic(name).await?;
+        let replication_factor =
+            topic.partitions.first().map_or(0, |it| it.replicas.len() - it.removing.len());
+        admin.create_partitions(name, partitions, dry_run).await?;
+        Ok(PartitionIncrease {
+            name: topic.name,
+            partitions,
+            replication_factor,
+            changed: !dry_run,
+        })
+    }
+}
+
+/// Warns if stopped or not yet registered brokers lowered the default replication factor.
+fn fewer_replicas(view: &ClusterView, voters: &[NodeId], created: &CreatedTopic) -> Option<String> {
+    let is_there =
+        |id: &NodeId| view.brokers.get(id).is_some_and(|broker| !broker.in_controlled_shutdown);
+    let voters = if has_separate_roles(view, voters) { &[] } else { voters };
+    let known: BTreeSet<NodeId> = view.brokers.keys().chain(voters).copied().collect();
+    let (there, away): (Vec<NodeId>, Vec<NodeId>) = known.into_iter().partition(is_there);
+    let replicas = usize::try_from(created.replication_factor).unwrap_or(0);
+    if away.is_empty() || replicas >= DEFAULT_REPLICATION_FACTOR || replicas < there.len() {
+        return None;
+    }
+    let all = there.iter().chain(&away).copied().take(DEFAULT_REPLICATION_FACTOR);
+    let all: Vec<NodeId> = all.collect();
+    Some(format!(
+        "with {} of {} away, partitions have only {}, and none is added later; \
+         `kontiki partition move {} 0 --to {}` adds replicas to partition 0",
+        away.len(),
+        count(there.len() + away.len(), "broker"),
+        count(replicas, "replica"),
+        created.name,
+        nodes(&all),
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::native::BrokerView;
+    use crate::types::{Endpoints, TopicId};
+
+    #[test]
+    fn who_creates_a_topic_while_a_broker_is_stopped_is_told() {
+        let address = || "127.0.0.1:1".parse().unwrap();
+        let broker = |id| BrokerView {
+            node_id: NodeId(id),
+            endpoints: Endpoints { client: address(), peer: address(), admin: address() },
+            rack: None,
+            broker_epoch: 1,
+            fenced: id == 2,
+            in_controlled_shutdown: id == 2,
+            offline_directories: BTreeMap::new(),
+            offline_replicas: 0,
+        };
+        let created = |replication_factor| CreatedTopic {
+            name: "arch".to_owned(),
+            topic_id: TopicId::ZERO,
+            partition_count: 1,
+            replication_factor,
+        };
+        let mut view = ClusterView::default();
+        view.brokers.extend((1..=3).map(|id| (NodeId(id), broker(id))));
+        let warning = fewer_replicas(&view, &[], &created(2)).expect("one is missing");
+        assert!(warning.contains("partition move arch 0 --to 1,3,2`"), "{warning}");
+        assert_eq!(fewer_replicas(&view, &[], &created(1)), None);
+        view.brokers.insert(NodeId(4), broker(4));
+        assert_eq!(fewer_replicas(&view, &[], &created(3)), None);
+        // In the first moments of a cluster, its voters are known before they are brokers.
+        let mut young = ClusterView::default();
+        young.brokers.insert(NodeId(1), broker(1));
+        let voters = [1, 2, 3].map(NodeId);
+        let warning = fewer_replicas(&young, &voters, &created(1)).expect("two are missing");
+        assert!(warning.starts_with("with 2 of 3 brokers away"), "{warning}");
+        let dedicated_controllers = [7, 8, 9].map(NodeId);
+        assert_eq!(fewer_replicas(&young, &dedicated_controllers, &created(1)), None);
+    }
+}

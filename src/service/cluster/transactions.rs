@@ -1,0 +1,85 @@
+//! Transactions: listing, description and abort.
+
+use serde::Serialize;
+
+use super::{ClusterService, Result};
+use crate::service::{AclOperation, RequestContext, Resource};
+use crate::types::time;
+
+#[derive(Debug, Serialize)]
+pub(crate) struct TransactionSummary {
+    id: String,
+    state: String,
+    producer_id: i64,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct TransactionDescription {
+    id: String,
+    pub(crate) state: String,
+    pub(crate) producer_id: i64,
+    pub(crate) producer_epoch: i16,
+    pub(crate) timeout_ms: i32,
+    /// The age of the open transaction, if there is one.
+    pub(crate) open_ms: Option<i64>,
+    pub(crate) partitions: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct TransactionAbort {
+    id: String,
+    open: bool,
+    /// False if no transaction was open.
+    pub(crate) aborted: bool,
+}
+
+impl ClusterService {
+    pub(crate) async fn list_transactions(
+        &self,
+        context: &RequestContext,
+    ) -> Result<Vec<TransactionSummary>> {
+        let listed = self.source.admin().await?.list_transactions().await?;
+        let all = listed.into_iter().map(|it| TransactionSummary {
+            id: it.transactional_id.to_string(),
+            state: it.transaction_state.to_string(),
+            producer_id: it.producer_id,
+        });
+        Ok(all.filter(|it| self.may_describe(context, Resource::TransactionalId(&it.id))).collect())
+    }
+
+    pub(crate) async fn describe_transaction(
+        &self,
+        context: &RequestContext,
+        id: &str,
+    ) -> Result<TransactionDescription> {
+        let resource = Resource::TransactionalId(id);
+        let admin = self.admin_for(context, AclOperation::Describe, resource).await?;
+        let found = admin.describe_transaction(id).await?;
+        let is_open = found.transaction_start_time_ms >= 0 && !found.topics.is_empty();
+        let partitions = (found.topics.iter())
+            .filter(|it| self.may_describe(context, Resource::Topic(it.topic.as_str())))
+            .flat_map(|it| it.partitions.iter().map(|number| format!("{}-{number}", it.topic)));
+        Ok(TransactionDescription {
+            id: id.to_owned(),
+            state: found.transaction_state.to_string(),
+            producer_id: found.producer_id,
+            producer_epoch: found.producer_epoch,
+            timeout_ms: found.transaction_timeout_ms,
+            open_ms: is_open
+                .then(|| time::wall_ms().saturating_sub(found.transaction_start_time_ms)),
+            partitions: partitions.collect(),
+        })
+    }
+
+    /// Aborts the open transaction and fences its producer.
+    pub(crate) async fn abort_transaction(
+        &self,
+        context: &RequestContext,
+        id: &str,
+    ) -> Result<TransactionAbort> {
+        let resource = Resource::TransactionalId(id);
+        let admin = self.admin_for(context, AclOperation::Write, resource).await?;
+        let aborted = admin.abort_transaction(id).await?;
+        Ok(TransactionAbort { id: id.to_owned(), open: false, aborted })
+    }
+}

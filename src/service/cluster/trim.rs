@@ -1,0 +1,53 @@
+//! Deletes records from the start of partitions.
+
+use serde::Serialize;
+
+use super::{ClusterService, Result};
+use crate::client::StartAt;
+use crate::service::{AclOperation, RequestContext, Resource};
+use crate::types::Offset;
+
+#[derive(Debug)]
+pub(crate) struct TrimRequest {
+    pub(crate) topic: String,
+    /// Empty for all partitions.
+    pub(crate) partitions: Vec<i32>,
+    /// The first position to keep.
+    pub(crate) to: StartAt,
+    pub(crate) dry_run: bool,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Trim {
+    name: String,
+    trimmed: bool,
+    pub(crate) partitions: Vec<TrimmedPartition>,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct TrimmedPartition {
+    partition: i32,
+    /// The previous log start offset.
+    from: Offset,
+    start: Offset,
+    end: Offset,
+}
+
+impl ClusterService {
+    pub(crate) async fn trim(
+        &self,
+        context: &RequestContext,
+        request: TrimRequest,
+    ) -> Result<Trim> {
+        let TrimRequest { topic, partitions, to, dry_run } = request;
+        let admin = self.admin_for(context, AclOperation::Delete, Resource::Topic(&topic)).await?;
+        let places = admin.find_places(&topic, &partitions, to).await?;
+        let targets = places.iter().map(|(partition, place)| (*partition, place.at)).collect();
+        let starts = if dry_run { targets } else { admin.delete_records(&topic, &targets).await? };
+        let partitions = starts.into_iter().filter_map(|(partition, start)| {
+            let place = places.get(&partition)?;
+            Some(TrimmedPartition { partition, from: place.start, start, end: place.end })
+        });
+        Ok(Trim { name: topic, trimmed: !dry_run, partitions: partitions.collect() })
+    }
+}

@@ -1,0 +1,15 @@
+//! Brokers, topics and the quorum as this node's metadata has them, and changes to single ones.
+//!
+//! Reads contact no other node, so they work without a quorum and may then be stale. The views are the bodies of
+//! `/v1/cluster`, `/v1/quorum`, `/v1/brokers` and `/v1/topics`.
+
+mod brokers;
+mod topic_changes;
+mod topics;
+
+use std::time::Duration;
+
+pub(crate) use self::topics::PartitionView;
+
+/// How long a change may wait for a controller and for the other brokers.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);

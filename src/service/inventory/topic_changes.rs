@@ -1,0 +1,95 @@
+//! Creates, reconfigures and deletes one topic through [`Service::submit`].
+
+use serde::Serialize;
+
+use super::CHANGE_TIMEOUT;
+use super::topics::TopicView;
+use crate::controller::{
+    ConfigChange, ConfigOperation, ControllerReply, ControllerRequest, CreatableTopic, Refusal,
+    TopicSelector,
+};
+use crate::protocol::ErrorCode;
+use crate::service::{RequestContext, Service};
+use crate::types::ConfigResource;
+
+#[derive(Debug, Serialize)]
+pub(crate) struct CreatedView {
+    pub(crate) name: String,
+    /// Absent if the request was only validated.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    topic_id: Option<String>,
+    partition_count: i32,
+    replication_factor: i16,
+}
+
+impl Service {
+    pub(crate) async fn create_topic(
+        &self,
+        context: &RequestContext,
+        topic: CreatableTopic,
+        validate_only: bool,
+    ) -> Result<CreatedView, Refusal> {
+        let request = ControllerRequest::CreateTopics { topics: vec![topic], validate_only };
+        let reply = self.submit(context, request, CHANGE_TIMEOUT).await?;
+        let ControllerReply::CreateTopics { results, .. } = reply else {
+            return Err(unexpected_reply());
+        };
+        let created = only(results)?;
+        Ok(CreatedView {
+            name: created.name,
+            topic_id: (!validate_only).then(|| created.topic_id.to_string()),
+            partition_count: created.partition_count,
+            replication_factor: created.replication_factor,
+        })
+    }
+
+    pub(crate) async fn alter_topic(
+        &self,
+        context: &RequestContext,
+        name: &str,
+        operations: Vec<(String, ConfigOperation)>,
+        validate_only: bool,
+    ) -> Result<TopicView, Refusal> {
+        let change = ConfigChange { resource: ConfigResource::Topic(name.into()), operations };
+        let request = ControllerRequest::AlterConfigs { changes: vec![change], validate_only };
+        let reply = self.submit(context, request, CHANGE_TIMEOUT).await?;
+        let ControllerReply::AlterConfigs { results, .. } = reply else {
+            return Err(unexpected_reply());
+        };
+        only(results).map_err(|refusal| self.with_suggestion(context, name, refusal))?;
+        self.topic_view(context, name)
+    }
+
+    pub(crate) async fn delete_topic(
+        &self,
+        context: &RequestContext,
+        name: &str,
+    ) -> Result<(), Refusal> {
+        let topics = vec![TopicSelector::Name(name.to_owned())];
+        let request = ControllerRequest::DeleteTopics { topics };
+        let reply = self.submit(context, request, CHANGE_TIMEOUT).await?;
+        let ControllerReply::DeleteTopics { results, .. } = reply else {
+            return Err(unexpected_reply());
+        };
+        only(results).map(drop).map_err(|refusal| self.with_suggestion(context, name, refusal))
+    }
+
+    /// The controller decides whether a topic exists, as this node may lag. A name that neither knows gets a suggestion.
+    fn with_suggestion(&self, context: &RequestContext, name: &str, refusal: Refusal) -> Refusal {
+        match refusal.code {
+            ErrorCode::UnknownTopicOrPartition => {
+                self.find_topic(context, name).err().unwrap_or(refusal)
+            }
+            _ => refusal,
+        }
+    }
+}
+
+fn only<T>(results: Vec<Result<T, Refusal>>) -> Result<T, Refusal> {
+    results.into_iter().next().ok_or_else(unexpected_reply)?
+}
+
+/// The active controller may run another version, so this is an error and not a broken invariant.
+fn unexpected_reply() -> Refusal {
+    Refusal::new(ErrorCode::UnknownServerError, "unexpected reply from the active controller")
+}

@@ -1,0 +1,154 @@
+//! Topics and their partitions.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::Serialize;
+
+use crate::controller::Refusal;
+use crate::metadata::{PartitionImage, TopicImage};
+use crate::protocol::{ErrorCode, native};
+use crate::service::{AclOperation, RequestContext, Resource, Service};
+use crate::types::{ConfigResource, LeaderEpoch, NodeId, PartitionEpoch, nearest};
+
+#[derive(Debug, Serialize)]
+pub(crate) struct TopicsView {
+    topics: Vec<TopicSummary>,
+}
+
+#[derive(Debug, Serialize)]
+struct TopicSummary {
+    name: String,
+    topic_id: String,
+    partition_count: usize,
+    replication_factor: usize,
+    leaderless_partitions: usize,
+    under_replicated_partitions: usize,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct TopicView {
+    #[serde(flatten)]
+    summary: TopicSummary,
+    /// Effective values, defaults included; empty without DescribeConfigs on the topic.
+    configs: BTreeMap<String, ConfigValue>,
+    partitions: Vec<PartitionView>,
+}
+
+#[derive(Debug, Serialize)]
+struct ConfigValue {
+    value: Option<String>,
+    source: String,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct PartitionsView {
+    partitions: Vec<PartitionView>,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct PartitionView {
+    pub(crate) partition: i32,
+    pub(crate) leader: Option<NodeId>,
+    pub(crate) leader_epoch: LeaderEpoch,
+    partition_epoch: PartitionEpoch,
+    pub(crate) replicas: Vec<NodeId>,
+    pub(crate) isr: Vec<NodeId>,
+    pub(crate) elr: Vec<NodeId>,
+}
+
+impl From<native::PartitionView> for PartitionView {
+    fn from(view: native::PartitionView) -> Self {
+        Self {
+            partition: view.partition,
+            leader: view.leader.known(),
+            leader_epoch: view.leader_epoch,
+            partition_epoch: view.partition_epoch,
+            replicas: view.replicas,
+            isr: view.isr,
+            elr: view.elr,
+        }
+    }
+}
+
+impl Service {
+    /// Sorted by name.
+    pub(crate) fn topics_view(&self, context: &RequestContext) -> TopicsView {
+        let image = self.visible_image(context);
+        let topics = image.topic_ids.values().filter_map(|id| image.topic_by_id(*id));
+        TopicsView { topics: topics.map(|topic| summary(topic)).collect() }
+    }
+
+    pub(crate) fn topic_view(
+        &self,
+        context: &RequestContext,
+        name: &str,
+    ) -> Result<TopicView, Refusal> {
+        let topic = self.find_topic(context, name)?;
+        let mut configs = BTreeMap::new();
+        if self.allows(context, AclOperation::DescribeConfigs, Resource::Topic(name)) {
+            for it in self.describe_configs(context, &ConfigResource::Topic(topic.name.clone()))? {
+                configs.insert(it.name, ConfigValue { value: it.value, source: it.source });
+            }
+        }
+        Ok(TopicView { summary: summary(&topic), configs, partitions: partitions(&topic) })
+    }
+
+    pub(crate) fn partitions_view(
+        &self,
+        context: &RequestContext,
+        name: &str,
+    ) -> Result<PartitionsView, Refusal> {
+        let topic = self.find_topic(context, name)?;
+        Ok(PartitionsView { partitions: partitions(&topic) })
+    }
+
+    /// For an unknown name, the error suggests the nearest that the caller may describe.
+    pub(in crate::service) fn find_topic(
+        &self,
+        context: &RequestContext,
+        name: &str,
+    ) -> Result<Arc<TopicImage>, Refusal> {
+        self.authorize(context, AclOperation::Describe, Resource::Topic(name))?;
+        self.node.image().topic(name).cloned().ok_or_else(|| {
+            let image = self.visible_image(context);
+            let detail = match nearest(name, image.topic_ids.keys().map(|known| &**known)) {
+                Some(known) => format!("there is no topic {name:?}; did you mean {known:?}?"),
+                None => format!("there is no topic {name:?}"),
+            };
+            Refusal::new(ErrorCode::UnknownTopicOrPartition, detail)
+        })
+    }
+}
+
+fn partitions(topic: &TopicImage) -> Vec<PartitionView> {
+    let views = (0..).zip(&topic.partitions).map(|(partition, image)| PartitionView {
+        partition,
+        leader: image.leader.known(),
+        leader_epoch: image.leader_epoch,
+        partition_epoch: image.partition_epoch,
+        replicas: image.replicas.clone(),
+        isr: image.isr.clone(),
+        elr: image.elr.clone(),
+    });
+    views.collect()
+}
+
+/// Fewer replicas in sync than assigned.
+pub(super) fn is_under_replicated(partition: &PartitionImage) -> bool {
+    partition.isr.len() < partition.replicas.len()
+}
+
+fn summary(topic: &TopicImage) -> TopicSummary {
+    let count = |holds: fn(&PartitionImage) -> bool| {
+        topic.partitions.iter().filter(|partition| holds(partition)).count()
+    };
+    TopicSummary {
+        name: topic.name.to_string(),
+        topic_id: topic.topic_id.to_string(),
+        partition_count: topic.partitions.len(),
+        replication_factor: topic.replication_factor(),
+        leaderless_partitions: count(|partition| partition.leader.known().is_none()),
+        under_replicated_partitions: count(is_under_replicated),
+    }
+}

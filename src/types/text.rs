@@ -1,0 +1,17 @@
+//! Formats counts and node lists for messages and tables.
+
+use super::NodeId;
+
+/// `1,2,3`, or a dash for none.
+pub(crate) fn nodes(ids: &[NodeId]) -> String {
+    if ids.is_empty() {
+        return "-".to_owned();
+    }
+    let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
+    ids.join(",")
+}
+
+/// A count with its noun.
+pub(crate) fn count(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
