@@ -141,7 +141,7 @@ enum Outcome {
 const LEFTOVER: &str = "leftover";
 /// Whether there is another replica, only the cluster knows.
 const FROM_REPLICA: &str = "start the node: when it detects the damage, it repairs the partition from another replica in sync; if there is none, restore the file, or accept the loss with `kontiki partition recover`";
-const IDENTITY: &str = "recreate it with the two lines `version: 0` and `topic_id: ID`, using the ID from `kontiki topic describe`; or start the node, which restores it or repairs the partition";
+const IDENTITY: &str = "write a new file with the two lines `version: 0` and `topic_id: ID`, using the ID from `kontiki topic describe`; or start the node, which restores it or repairs the partition";
 const AT_START: &str = "start the node: it corrects this";
 const LOG_DIRS: &str = "pass each directory of log.dirs with --log-dir, or mount the disk";
 const RESTORE: &str = "mount or restore the metadata directory; or, while the other voters run, start the node with the \

@@ -26,6 +26,7 @@ mod growth;
 mod identity;
 #[cfg(target_os = "linux")]
 mod limits;
+mod log_paths;
 mod lost_files;
 #[cfg(target_os = "linux")]
 mod metadata_disk;
@@ -34,6 +35,7 @@ mod network;
 mod one_bad_file;
 mod packaging;
 mod produce_input;
+mod readme;
 mod recovery;
 mod restart;
 mod stale_disk;
