@@ -1,10 +1,12 @@
 //! Configs as this broker describes them.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use super::{Broker, disk_watch};
 use crate::controller::Refusal;
-use crate::metadata::config::{ConfigSource, DescribedConfig, cluster_def};
+use crate::metadata::MetadataImage;
+use crate::metadata::config::{ConfigEntry, DescribedConfig};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::ConfigView;
 use crate::storage::{DescribedDir, MoveRefusal};
@@ -40,7 +42,10 @@ impl Broker {
                     true => ErrorCode::NotLeaderOrFollower,
                     false => ErrorCode::UnknownTopicOrPartition,
                 };
-                Err(Refusal::new(code, format!("no replica of {topic}-{partition} is here")))
+                Err(Refusal::new(
+                    code,
+                    format!("this broker has no replica of {topic}-{partition}"),
+                ))
             }
         }
     }
@@ -50,55 +55,37 @@ impl Broker {
         &self,
         resource: &ConfigResource,
     ) -> Result<Vec<DescribedConfig>, Refusal> {
-        let image = self.image();
-        match resource {
-            ConfigResource::Topic(name) if image.topic(name).is_none() => {
-                let message = format!("there is no topic {name}");
-                return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, message));
-            }
-            ConfigResource::Broker(node_id) if *node_id != self.node_id() => {
-                let message =
-                    format!("ask broker {node_id} itself; this is broker {}", self.node_id());
-                return Err(Refusal::new(ErrorCode::InvalidRequest, message));
-            }
-            _ => {}
-        }
-        let of_node = |name: &str| self.static_configs.get(name).cloned();
-        Ok(image.describe_configs(resource, self.node_id(), of_node))
+        let of_node = |name: &str| self.static_config().explicit(name).map(str::to_owned);
+        Ok(self.image_with(resource)?.describe_configs(resource, self.node_id(), of_node))
     }
 
     /// Every config of a resource with its effective value; of this broker, also what it was started with.
     pub fn describe_configs(&self, resource: &ConfigResource) -> Result<Vec<ConfigView>, Refusal> {
-        let described = self.dynamic_configs(resource)?.into_iter().map(|config| ConfigView {
-            name: config.name.to_owned(),
-            value: Some(config.value),
-            source: source_name(config.source).to_owned(),
-            read_only: !config.def.implemented,
-            documentation: config.def.doc.to_owned(),
-        });
-        let mut views: Vec<ConfigView> = described.collect();
-        if matches!(resource, ConfigResource::Broker(_)) {
-            let of_start =
-                self.static_configs.iter().filter(|(name, _)| cluster_def(name).is_none());
-            views.extend(of_start.map(|(name, value)| ConfigView {
-                name: name.clone(),
-                value: Some(value.clone()),
-                source: source_name(ConfigSource::StaticBroker).to_owned(),
-                read_only: true,
-                documentation: String::new(),
-            }));
-        }
-        Ok(views)
+        Ok(self.config_entries(resource)?.into_iter().map(ConfigEntry::into_view).collect())
     }
-}
 
-fn source_name(source: ConfigSource) -> &'static str {
-    match source {
-        ConfigSource::Topic => "topic",
-        ConfigSource::Group => "group",
-        ConfigSource::DynamicBroker => "broker",
-        ConfigSource::DynamicDefaultBroker => "cluster",
-        ConfigSource::StaticBroker => "static",
-        ConfigSource::Default => "default",
+    /// As [`Broker::describe_configs`], with types and synonyms.
+    pub(crate) fn config_entries(
+        &self,
+        resource: &ConfigResource,
+    ) -> Result<Vec<ConfigEntry>, Refusal> {
+        let image = self.image_with(resource)?;
+        Ok(image.config_entries(resource, self.node_id(), self.static_config()))
+    }
+
+    /// The current image, if this broker can describe the resource from it.
+    fn image_with(&self, resource: &ConfigResource) -> Result<Arc<MetadataImage>, Refusal> {
+        let (image, me) = (self.image(), self.node_id());
+        match resource {
+            ConfigResource::Topic(name) if image.topic(name).is_none() => {
+                let message = format!("there is no topic {name}");
+                Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, message))
+            }
+            ConfigResource::Broker(node_id) if *node_id != me => {
+                let message = format!("ask broker {node_id} itself; this is broker {me}");
+                Err(Refusal::new(ErrorCode::InvalidRequest, message))
+            }
+            _ => Ok(image),
+        }
     }
 }

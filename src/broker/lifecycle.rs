@@ -242,6 +242,7 @@ impl Lifecycle {
             rack: self.rack.clone(),
             features: supported_features(),
         };
+        self.publication.statics.advertise(&mut registration.features);
         if let Some(quotas) = &self.metrics.quotas {
             partition_limit::advertise(&mut registration.features, quotas.partitions_max);
         }

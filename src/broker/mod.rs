@@ -27,6 +27,7 @@ pub(crate) mod disk_watch;
 mod events;
 mod isolation;
 mod lifecycle;
+mod live_settings;
 mod log_reporter;
 mod metrics;
 mod offline;
@@ -55,13 +56,13 @@ mod ticks;
 mod transactions;
 mod visibility;
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
+use tokio::sync::watch;
 
 pub use config::BrokerConfig;
 pub use control_plane::{ControlPlane, Unanswered};
@@ -113,7 +114,7 @@ pub struct Broker {
     coordinators: Arc<Coordinators>,
     marker_demands: Demands,
     internal_topics: InternalTopicsConfig,
-    static_configs: BTreeMap<String, String>,
+    live_settings: watch::Receiver<live_settings::LiveSettings>,
     metrics: Metrics,
     leader_streams: Arc<LeaderStreams>,
     data: Handle,

@@ -8,17 +8,25 @@ use arc_swap::ArcSwap;
 use tokio::sync::watch;
 
 use crate::metadata::MetadataImage;
+use crate::metadata::config::StaticConfig;
 use crate::types::MetadataIndex;
 
 #[derive(Debug)]
 pub(super) struct Publication {
     image: ArcSwap<MetadataImage>,
     applied: watch::Sender<MetadataIndex>,
+    /// Shown in the registration and in config descriptions.
+    pub(super) statics: StaticConfig,
 }
 
 impl Publication {
+    #[cfg(test)]
     pub(super) fn new() -> Self {
-        Self { image: ArcSwap::default(), applied: watch::channel(0).0 }
+        Self::with_statics(StaticConfig::default())
+    }
+
+    pub(super) fn with_statics(statics: StaticConfig) -> Self {
+        Self { image: ArcSwap::default(), applied: watch::channel(0).0, statics }
     }
 
     pub(super) fn image(&self) -> Arc<MetadataImage> {

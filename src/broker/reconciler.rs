@@ -22,6 +22,7 @@ use super::deferred::Deferred;
 use super::departures::Departures;
 use super::disk_watch;
 use super::lifecycle::Signals;
+use super::live_settings::SettingsFollower;
 use super::metrics::Metrics;
 use super::offline::Offline;
 use super::partition::{Partition, PartitionEvents};
@@ -67,6 +68,7 @@ pub(super) struct Reconciler {
     pub(super) puts_off_repair: bool,
     pub(super) salvages: Salvages,
     pub(super) deferred: Deferred,
+    pub(super) settings: SettingsFollower,
 }
 
 /// Until the next attempt to repair it, or to write a record of [`Lives`].
@@ -105,6 +107,8 @@ impl Reconciler {
         let started = time::now();
         let mut delta = MetadataDelta::between(&self.followed, &image);
         self.deferred.exchange(&mut delta, &image, &self.registry);
+        self.settings.follow(&image);
+        self.settings.report_overruled(&image, &self.publication.statics);
         self.follow_brokers(&delta.brokers);
         self.remove(&delta.partitions);
         let held: Vec<Held<'_>> =

@@ -16,6 +16,7 @@ use super::departures::Departures;
 use super::events::Events;
 use super::isolation::Isolation;
 use super::lifecycle::{Lifecycle, Phase, Signals};
+use super::live_settings::{SettingsFollower, static_config};
 use super::log_reporter::LogReporter;
 use super::offline::{Offline, OfflineReporter};
 use super::previous_life::{Lives, kept_page_cache};
@@ -61,7 +62,9 @@ impl Broker {
         let (logs, recovered) = open_logs(&config, &identity, &registry, &news).await?;
         let offline = Arc::new(Offline::new(logs.clone(), news));
         let lives = Arc::new(Lives::new(logs.online(), config.durability));
-        let publication = Arc::new(Publication::new());
+        let publication = Arc::new(Publication::with_statics(static_config(&config)));
+        let settings = SettingsFollower::new(identity.node_id, &config, logs.clone());
+        let live_settings = settings.subscribe();
         config.metrics.observe_compaction(&logs);
         config.metrics.observe(identity.node_id, publication.clone(), logs.clone());
         let (isr_changes, ticks) = (Arc::<IsrChanges>::default(), Arc::<Ticks>::default());
@@ -142,6 +145,7 @@ impl Broker {
             puts_off_repair: false,
             salvages: Salvages::default(),
             deferred: Default::default(),
+            settings,
         };
         let sender = AlterPartitionSender {
             control: control.clone(),
@@ -182,7 +186,7 @@ impl Broker {
             coordinators,
             marker_demands: Demands::default(),
             internal_topics: config.internal_topics,
-            static_configs: config.static_configs,
+            live_settings,
             leader_streams: Arc::new(leader_streams),
             departures,
             isolation,

@@ -4,20 +4,17 @@ use std::collections::BTreeMap;
 
 use imbl::OrdMap;
 
-use super::brokers::unregistered;
+use super::brokers::{provisional_index, unregistered};
 use super::sweep::Sweep;
 use super::{ConfigChange, ConfigOperation, ControllerReply, Decision, RECORDS_MAX, Refusal};
 use crate::metadata::config::{
-    ConfigDef, ConfigKind, cluster_def, group_def, list_items, topic_def, validate_cluster,
-    validate_group, validate_topic,
+    ConfigDef, ConfigKind, ELECTION_KEYS, InvalidConfig, check_scope, cluster_def, group_def,
+    list_items, topic_def, validate_topic,
 };
-use crate::metadata::{MetadataImage, MetadataRecord, RECOVERY_TIMEOUT, TopicImage};
+use crate::metadata::{MetadataImage, MetadataRecord, TopicImage};
 use crate::protocol::ErrorCode;
 use crate::types::ConfigResource;
-
-/// Decide about elections.
-const OF_ALL_BROKERS: [&str; 3] =
-    ["min.insync.replicas", "unclean.leader.election.enable", RECOVERY_TIMEOUT];
+use crate::types::settings::{self, Kind};
 
 pub(super) fn alter(
     image: &MetadataImage,
@@ -61,7 +58,8 @@ fn alter_resource(
     let current = image.configs.get(resource).unwrap_or(&nothing);
     let mut wanted: BTreeMap<&str, Option<String>> = BTreeMap::new();
     for (key, operation) in &change.operations {
-        let value = altered(resource, key, operation, current.get(key).map(String::as_str))?;
+        let value = altered(image, resource, key, operation, current.get(key).map(String::as_str))
+            .map_err(|invalid| Refusal::new(ErrorCode::InvalidConfig, invalid.0))?;
         if wanted.insert(key, value).is_some() {
             return Err(Refusal::new(
                 ErrorCode::InvalidRequest,
@@ -69,6 +67,10 @@ fn alter_resource(
             ));
         }
     }
+    check_order(
+        |key| wanted.contains_key(key),
+        |key| wanted.get(key).map_or(current.get(key), Option::as_ref),
+    )?;
     let made = wanted.into_iter().filter(|(key, value)| current.get(*key) != value.as_ref());
     Ok(made
         .map(|(key, value)| MetadataRecord::Config {
@@ -90,7 +92,7 @@ fn check_resource(image: &MetadataImage, resource: &ConfigResource) -> Result<()
         }
         ConfigResource::Group(name) if name.is_empty() => Err(Refusal::new(
             ErrorCode::InvalidRequest,
-            "a group has a name; defaults of all groups are configs of brokers",
+            "the group name must not be empty; group defaults are broker settings",
         )),
         _ => Ok(()),
     }
@@ -98,65 +100,99 @@ fn check_resource(image: &MetadataImage, resource: &ConfigResource) -> Result<()
 
 /// The new value of a key, `None` for "not set".
 fn altered(
+    image: &MetadataImage,
     resource: &ConfigResource,
     key: &str,
     operation: &ConfigOperation,
     current: Option<&str>,
-) -> Result<Option<String>, Refusal> {
-    if OF_ALL_BROKERS.contains(&key) && matches!(resource, ConfigResource::Broker(_)) {
-        let message = format!("{key} decides about elections, so all brokers have the same");
-        return Err(Refusal::new(ErrorCode::InvalidConfig, message));
-    }
-    let (def, validate): (_, fn(&str, &str) -> _) = match resource {
-        ConfigResource::Topic(_) => (topic_def(key), validate_topic),
-        ConfigResource::Broker(_) | ConfigResource::Cluster => (cluster_def(key), validate_cluster),
-        ConfigResource::Group(_) => (group_def(key), validate_group),
+) -> Result<Option<String>, InvalidConfig> {
+    check_scope(resource, key)?;
+    let (def, setting) = match resource {
+        ConfigResource::Topic(_) => (topic_def(key), None),
+        ConfigResource::Group(_) => (group_def(key), None),
+        ConfigResource::Broker(_) | ConfigResource::Cluster => {
+            (cluster_def(key), settings::find_for_key(key))
+        }
     };
-    let valid = |value: &str| {
-        validate(key, value)
-            .map(Some)
-            .map_err(|error| Refusal::new(ErrorCode::InvalidConfig, error.to_string()))
+    let valid = |value: &str| match resource {
+        ConfigResource::Topic(_) => validate_topic(key, value).map(Some),
+        ConfigResource::Group(_) => image.validate_group(key, value).map(Some),
+        ConfigResource::Broker(_) | ConfigResource::Cluster => {
+            image.validate_broker(resource, key, value).map(Some)
+        }
+    };
+    let list = || match (def, setting) {
+        (Some(def @ ConfigDef { kind: ConfigKind::List(_) | ConfigKind::Replicas, .. }), _) => {
+            Ok(current.or_else(|| inherited(image, def)).unwrap_or(def.default))
+        }
+        (None, Some(setting)) if setting.kind == Kind::List => {
+            Ok(current.or(setting.default).unwrap_or_default())
+        }
+        _ => Err(InvalidConfig(format!("cannot append to or subtract from {key}: not a list"))),
     };
     match operation {
         ConfigOperation::Set(value) => valid(value),
-        ConfigOperation::Delete => match def {
-            Some(_) => Ok(None),
-            // The sentence about an unknown key.
-            None => valid(""),
-        },
-        ConfigOperation::Append(items) => {
-            let before = list(key, def, current)?;
-            valid(&[before, items].map(str::trim).join(","))
+        ConfigOperation::Delete if def.is_some() || setting.is_some() || current.is_some() => {
+            Ok(None)
         }
+        // The sentence about an unknown key.
+        ConfigOperation::Delete => valid(""),
+        ConfigOperation::Append(items) => valid(&[list()?, items].map(str::trim).join(",")),
         ConfigOperation::Subtract(items) => {
-            let before = list(key, def, current)?;
             let kept =
-                list_items(before).filter(|item| list_items(items).all(|gone| gone != *item));
+                list_items(list()?).filter(|item| list_items(items).all(|gone| gone != *item));
             valid(&kept.collect::<Vec<_>>().join(","))
         }
     }
 }
 
-fn list<'a>(
-    key: &str,
-    def: Option<&'static ConfigDef>,
-    current: Option<&'a str>,
-) -> Result<&'a str, Refusal> {
-    match def {
-        Some(ConfigDef { kind: ConfigKind::List(_) | ConfigKind::Replicas, default, .. }) => {
-            Ok(current.unwrap_or(default))
+/// The brokers' default of a list. Starting from the built-in one would add `delete` to an inherited `compact`.
+fn inherited<'a>(image: &'a MetadataImage, def: &ConfigDef) -> Option<&'a str> {
+    let name = def.cluster_name?;
+    let dynamic = image.configs.get(&ConfigResource::Cluster).and_then(|configs| configs.get(name));
+    let of_file = || image.brokers.keys().find_map(|node| image.static_default(name, *node));
+    dynamic.map(String::as_str).or_else(of_file)
+}
+
+/// Refuses the configs of a topic or group that contradict each other, if one of them is being changed.
+pub(super) fn check_order<'a>(
+    is_changed: impl Fn(&str) -> bool,
+    value: impl Fn(&str) -> Option<&'a String>,
+) -> Result<(), Refusal> {
+    let number = |key| value(key)?.parse::<i64>().ok();
+    for (lower, upper) in [
+        ("min.compaction.lag.ms", "max.compaction.lag.ms"),
+        ("consumer.heartbeat.interval.ms", "consumer.session.timeout.ms"),
+    ] {
+        if let (Some(low), Some(high)) = (number(lower), number(upper))
+            && low > high
+            && (is_changed(lower) || is_changed(upper))
+        {
+            let message = format!("{lower} ({low}) must not be greater than {upper} ({high})");
+            return Err(Refusal::new(ErrorCode::InvalidConfig, message));
         }
-        _ => Err(Refusal::new(
-            ErrorCode::InvalidConfig,
-            format!("{key} is no list, so nothing can be appended to it or subtracted from it"),
-        )),
     }
+    Ok(())
+}
+
+/// A broker that registers or is unregistered can change the static defaults that elections depend on.
+pub(super) fn follow_static_defaults(
+    image: &MetadataImage,
+    mut decision: Decision,
+) -> Result<Decision, Refusal> {
+    let mut after = image.clone();
+    after
+        .replay_records(provisional_index(image), &decision.records)
+        .map_err(|error| Refusal::new(ErrorCode::UnknownServerError, error.to_string()))?;
+    decision.records.extend(follow_elections(image, &after));
+    Ok(decision)
 }
 
 /// The minimum ISR decides who is an eligible leader, and the switch for unclean elections whether anybody else may lead:
 /// what follows is in the same batch.
 fn follow_elections(image: &MetadataImage, after: &MetadataImage) -> Vec<MetadataRecord> {
-    if image.configs.ptr_eq(&after.configs) {
+    let is_unchanged = |key| image.agreed_default(key) == after.agreed_default(key);
+    if image.configs.ptr_eq(&after.configs) && ELECTION_KEYS.into_iter().all(is_unchanged) {
         return Vec::new();
     }
     let concerned = |topic: &&std::sync::Arc<TopicImage>| {

@@ -26,6 +26,8 @@ mod preferred;
 mod producer_ids;
 mod reassignment;
 mod request;
+#[cfg(test)]
+mod static_defaults_test;
 mod sweep;
 #[cfg(test)]
 mod test_support;
@@ -187,7 +189,9 @@ fn decide_call(
     request: &ControllerRequest,
 ) -> Result<Decision, Refusal> {
     match request {
-        ControllerRequest::RegisterBroker(request) => brokers::register(image, context, request),
+        ControllerRequest::RegisterBroker(request) => {
+            configs::follow_static_defaults(image, brokers::register(image, context, request)?)
+        }
         ControllerRequest::Heartbeat(request) => {
             let (reply, next) = heartbeat_reply(image, context.liveness, request)?;
             let records = match next {
@@ -214,7 +218,9 @@ fn decide_call(
             formats::finalize(image, *level, *validate_only)
         }
         ControllerRequest::Drain { node_id } => brokers::drain(image, *node_id),
-        ControllerRequest::UnregisterBroker { node_id } => brokers::unregister(image, *node_id),
+        ControllerRequest::UnregisterBroker { node_id } => {
+            configs::follow_static_defaults(image, brokers::unregister(image, *node_id)?)
+        }
         ControllerRequest::ElectLeaders { partitions } => {
             Ok(preferred::elect(image, partitions.as_deref()))
         }

@@ -273,6 +273,7 @@ fn check_configs(configs: &[(String, Option<String>)]) -> Result<BTreeMap<&str, 
             return refuse(ErrorCode::InvalidConfig, format!("config {key} appears twice"));
         }
     }
+    super::configs::check_order(|_| true, |key| checked.get(key))?;
     Ok(checked)
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use imbl::ordmap::DiffItem;
 
+use super::config::MIN_ISR;
 use super::{BrokerImage, MetadataImage, PartitionImage, TopicImage};
 use crate::types::{ConfigResource, NodeId, TopicId, TopicIdPartition};
 
@@ -77,6 +78,9 @@ impl MetadataDelta {
 
     fn push_reconfigured(&mut self, old: &MetadataImage, new: &MetadataImage) {
         let survives = |id: &TopicId| old.topics.contains_key(id);
+        if !self.brokers.is_empty() && old.agreed_default(MIN_ISR) != new.agreed_default(MIN_ISR) {
+            self.topics_reconfigured.extend(new.topics.keys().copied().filter(survives));
+        }
         for change in old.configs.diff(&new.configs) {
             let resource = match change {
                 DiffItem::Add(resource, _) | DiffItem::Remove(resource, _) => resource,

@@ -24,7 +24,8 @@ impl MetadataImage {
     pub(crate) fn recovery_timeout(&self) -> Duration {
         let configs = self.configs.get(&ConfigResource::Cluster);
         let value = configs.and_then(|configs| configs.get(RECOVERY_TIMEOUT));
-        let value = value.map_or(RECOVERY_TIMEOUT_DEFAULT, String::as_str);
+        let value = value.map(String::as_str).or_else(|| self.agreed_default(RECOVERY_TIMEOUT));
+        let value = value.unwrap_or(RECOVERY_TIMEOUT_DEFAULT);
         value.parse().map_or(Duration::MAX, Duration::from_millis)
     }
 }

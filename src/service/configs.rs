@@ -1,9 +1,15 @@
 //! Operations on the configs of topics, brokers and groups.
 
-use super::{AclOperation, RequestContext, Resource, Service};
-use crate::controller::Refusal;
+use super::{AclOperation, BrokerService, RequestContext, Service};
+use crate::controller::{ConfigChange, ConfigOperation, CreatedTopic, Refusal};
+use crate::metadata::config::{
+    ConfigEntry, ConfigSource, InvalidConfig, MIN_ISR, MinIsr, cluster_def, needs_restart,
+    read_only, validate_topic,
+};
+use crate::net::ConnectionLimits;
+use crate::protocol::ErrorCode;
 use crate::protocol::native::ConfigView;
-use crate::types::ConfigResource;
+use crate::types::{ConfigResource, settings};
 
 impl Service {
     /// Every config of a resource with its effective value.
@@ -16,6 +22,73 @@ impl Service {
         self.node.describe_configs(resource)
     }
 
+    /// Extends a change so that it deletes every dynamic config that it does not name.
+    pub(crate) fn replacement(
+        &self,
+        context: &RequestContext,
+        mut change: ConfigChange,
+    ) -> Result<ConfigChange, Refusal> {
+        self.authorize_config(context, AclOperation::AlterConfigs, &change.resource)?;
+        let image = self.node.image();
+        let mut unnamed = image.configs.get(&change.resource).cloned().unwrap_or_default();
+        for (key, _) in &change.operations {
+            unnamed.remove(key);
+        }
+        change
+            .operations
+            .extend(unnamed.into_iter().map(|(key, _)| (key, ConfigOperation::Delete)));
+        Ok(change)
+    }
+
+    /// Authorizes a change, and makes the checks that need this node's static configuration.
+    pub(super) fn admit_config_change(
+        &self,
+        context: &RequestContext,
+        change: &mut ConfigChange,
+    ) -> Result<(), Refusal> {
+        self.authorize_config(context, AclOperation::AlterConfigs, &change.resource)?;
+        if matches!(change.resource, ConfigResource::Topic(_) | ConfigResource::Group(_))
+            || change.operations.iter().all(|(key, _)| cluster_def(key).is_some())
+        {
+            return Ok(());
+        }
+        let this_node = ConfigResource::Broker(self.node.quorum_status().node_id);
+        let in_force = self.node.describe_configs(&this_node)?;
+        if change.resource == this_node {
+            change.operations.retain(|(key, operation)| !is_restated(&in_force, key, operation));
+        }
+        self.check_broker_change(change, &in_force)
+            .map_err(|invalid| Refusal::new(ErrorCode::InvalidConfig, invalid.0))
+    }
+
+    /// The controller validates values too, but one of an older release calls every new key unknown.
+    fn check_broker_change(
+        &self,
+        change: &ConfigChange,
+        in_force: &[ConfigView],
+    ) -> Result<(), InvalidConfig> {
+        let image = self.node.image();
+        for (key, operation) in &change.operations {
+            if let ConfigOperation::Set(value) = operation {
+                if find(in_force, key).is_some_and(|config| config.read_only) {
+                    return Err(read_only(key));
+                }
+                image.validate_broker(&change.resource, key, value)?;
+            }
+        }
+        // Connection limits depend on each other, so they are checked as they will be after the change.
+        let after = |key: &str| match change.operations.iter().find(|(name, _)| name == key) {
+            Some((_, ConfigOperation::Set(value))) => Some(value.as_str()),
+            Some(_) => None,
+            None => {
+                let dynamic = image.configs.get(&change.resource).and_then(|it| it.get(key));
+                let inherited = find(in_force, key).filter(|config| config.source != "broker");
+                dynamic.or_else(|| inherited?.value.as_ref()).map(String::as_str)
+            }
+        };
+        ConnectionLimits::parse(&[], after).map(drop).map_err(InvalidConfig)
+    }
+
     pub(super) fn authorize_config(
         &self,
         context: &RequestContext,
@@ -23,5 +96,59 @@ impl Service {
         resource: &ConfigResource,
     ) -> Result<(), Refusal> {
         self.authorize(context, operation, resource.into())
+    }
+}
+
+fn find<'a>(configs: &'a [ConfigView], key: &str) -> Option<&'a ConfigView> {
+    configs.iter().find(|config| config.name == key)
+}
+
+/// Whether the operation gives a setting that needs a restart the value it has. Scripts do this to reload a key store.
+fn is_restated(in_force: &[ConfigView], key: &str, operation: &ConfigOperation) -> bool {
+    let ConfigOperation::Set(value) = operation else { return false };
+    let unprefixed = || find(in_force, settings::split_listener_prefix(key)?.1);
+    let current = || find(in_force, key).or_else(unprefixed)?.value.as_deref();
+    needs_restart(key) && current() == Some(value.trim())
+}
+
+impl BrokerService {
+    /// As [`Service::describe_configs`], with types and synonyms.
+    pub(crate) fn config_entries(
+        &self,
+        context: &RequestContext,
+        resource: &ConfigResource,
+    ) -> Result<Vec<ConfigEntry>, Refusal> {
+        self.authorize_config(context, AclOperation::DescribeConfigs, resource)?;
+        self.broker.config_entries(resource)
+    }
+
+    /// The configs of a topic that the controller has accepted. It may have been only validated.
+    pub(crate) fn new_topic_configs<'a>(
+        &self,
+        context: &RequestContext,
+        topic: &CreatedTopic,
+        own: impl Fn(&str) -> Option<&'a str>,
+    ) -> Result<Vec<ConfigEntry>, Refusal> {
+        let (broker, resource) = (&self.broker, ConfigResource::Topic(topic.name.as_str().into()));
+        self.authorize_config(context, AclOperation::DescribeConfigs, &resource)?;
+        let mut entries =
+            broker.image().config_entries(&resource, broker.node_id(), broker.static_config());
+        for entry in &mut entries {
+            if let Some(value) = own(&entry.name) {
+                entry.value = validate_topic(&entry.name, value).ok();
+                entry.source = ConfigSource::Topic;
+            } else if entry.name == MIN_ISR && entry.source == ConfigSource::Default {
+                let replicas = topic.replication_factor.unsigned_abs().into();
+                entry.value = Some(MinIsr(None).of(replicas).to_string());
+            }
+        }
+        Ok(entries)
+    }
+
+    /// Partition count and replication factor of an auto-created topic: this broker's if set, else -1 for the controller's.
+    pub(crate) fn auto_create_defaults(&self) -> (i32, i16) {
+        let set = |key| self.broker.static_config().explicit(key).unwrap_or_default();
+        let factor = set("default.replication.factor").parse().ok().filter(|factor| *factor > 0);
+        (set("num.partitions").parse().unwrap_or(-1), factor.unwrap_or(-1))
     }
 }

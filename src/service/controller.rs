@@ -5,7 +5,7 @@
 use std::mem;
 use std::time::Duration;
 
-use super::AclOperation::{Alter, AlterConfigs, Create, Delete, Describe};
+use super::AclOperation::{Alter, Create, Delete, Describe};
 use super::denied::Denied;
 use super::{RequestContext, Resource, Service};
 use crate::controller::{
@@ -91,9 +91,9 @@ impl Service {
                     self.authorize(context, Alter, Resource::Topic(&it.name))
                 }))
             }
-            ControllerRequest::AlterConfigs { changes, .. } => Ok(Denied::remove(changes, |it| {
-                self.authorize(context, AlterConfigs, (&it.resource).into())
-            })),
+            ControllerRequest::AlterConfigs { changes, .. } => {
+                Ok(Denied::remove(changes, |it| self.admit_config_change(context, it)))
+            }
             ControllerRequest::Drain { .. }
             | ControllerRequest::FinalizeFormat { .. }
             | ControllerRequest::UnregisterBroker { .. }

@@ -12,10 +12,10 @@ impl<E> Denied<E> {
     /// Removes the items that fail `check`.
     pub(super) fn remove<T>(
         items: &mut Vec<T>,
-        mut check: impl FnMut(&T) -> Result<(), E>,
+        mut check: impl FnMut(&mut T) -> Result<(), E>,
     ) -> Self {
         let (mut denied, mut position) = (Vec::new(), 0);
-        items.retain(|item| {
+        items.retain_mut(|item| {
             let checked = check(item).map_err(|error| denied.push((position, error)));
             position += 1;
             checked.is_ok()

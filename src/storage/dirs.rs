@@ -280,6 +280,17 @@ impl LogDirs {
         self.inner.mover.set_rate(bytes_per_second_max);
     }
 
+    /// The rate applies at once, the memory from the next pass.
+    pub(crate) fn set_compaction_limits(&self, memory_max: usize, bytes_per_second_max: u64) {
+        self.inner.compaction.set_limits(memory_max, bytes_per_second_max);
+    }
+
+    pub(crate) fn set_producer_expiration(&self, expiration_ms: i64) {
+        for opened in &self.inner.dirs {
+            opened.dir.producer_expiration_ms.store(expiration_ms, Ordering::Relaxed);
+        }
+    }
+
     fn find_online(&self, path: &Path) -> Result<&Arc<LogDir>, MoveRefusal> {
         let is_it = |dir: &LogDir| {
             dir.path == path || std::path::absolute(&dir.path).is_ok_and(|it| it == path)

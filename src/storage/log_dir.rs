@@ -10,7 +10,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -83,7 +83,7 @@ pub(super) struct LogDir {
     high_watermarks_moved: AtomicBool,
     opened_at: Instant,
     retention_check_interval: Duration,
-    pub(super) producer_expiration_ms: i64,
+    pub(super) producer_expiration_ms: AtomicI64,
 }
 
 /// Of one directory.
@@ -212,7 +212,7 @@ impl LogDir {
             high_watermarks_moved: AtomicBool::new(false),
             opened_at: now(),
             retention_check_interval: config.retention_check_interval,
-            producer_expiration_ms: config.producer_expiration_ms,
+            producer_expiration_ms: config.producer_expiration_ms.into(),
         }
     }
 

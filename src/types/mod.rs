@@ -5,6 +5,7 @@
 
 mod epoch;
 mod ids;
+pub(crate) mod java_double;
 pub(crate) mod listener;
 #[cfg(feature = "mutants")]
 pub mod mutants;

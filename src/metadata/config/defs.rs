@@ -15,7 +15,7 @@ pub struct ConfigDef {
     pub default: &'static str,
     /// Its name on brokers, by which the default of all topics is set. `None`: only topics have it.
     pub cluster_name: Option<&'static str>,
-    /// Otherwise it accepts only its default.
+    /// Otherwise it belongs to a feature that cannot be turned on, and has no effect.
     pub implemented: bool,
     pub doc: &'static str,
 }
@@ -96,12 +96,12 @@ pub(super) fn cluster_defs() -> impl Iterator<Item = &'static ConfigDef> {
 const BROKER_DEFS: &[ConfigDef] = &[
     config("follower.replication.throttled.rate", Long { min: 0 }, "9223372036854775807")
         .on_brokers("follower.replication.throttled.rate")
-        .doc("Bytes a second that throttled replicas of the broker get while they catch up."),
+        .doc("Maximum bytes per second that throttled follower replicas on the broker receive."),
     config("leader.replication.throttled.rate", Long { min: 0 }, "9223372036854775807")
         .on_brokers("leader.replication.throttled.rate")
-        .doc("Bytes a second that the broker sends of throttled replicas to those that catch up."),
+        .doc("Maximum bytes per second that throttled leader replicas on the broker send."),
     config(MOVE_RATE, Long { min: 1 }, "9223372036854775807").on_brokers(MOVE_RATE).doc(
-        "Most bytes in a second that the broker copies to move replicas between its log \
+        "Maximum bytes per second that the broker copies to move replicas between its log \
              directories.",
     ),
     config(RECOVERY_TIMEOUT, Long { min: -1 }, RECOVERY_TIMEOUT_DEFAULT)
@@ -124,10 +124,10 @@ pub fn group_def(name: &str) -> Option<&'static ConfigDef> {
 const GROUP_DEFS: &[ConfigDef] = &[
     config("consumer.heartbeat.interval.ms", Int { min: 5_000, max: 15_000 }, "5000")
         .on_brokers("group.consumer.heartbeat.interval.ms")
-        .doc("How often members of the consumer protocol are told to send heartbeats."),
+        .doc("Heartbeat interval of members that use the consumer protocol."),
     config("consumer.session.timeout.ms", Int { min: 45_000, max: 60_000 }, "45000")
         .on_brokers("group.consumer.session.timeout.ms")
-        .doc("How long a member of the consumer protocol may be silent."),
+        .doc("Session timeout of members that use the consumer protocol."),
 ];
 
 /// By a name that it has on brokers.
@@ -168,7 +168,7 @@ const TOPIC_DEFS: &[ConfigDef] = &[
         "producer",
     )
     .on_brokers("compression.type")
-    .doc("How batches are stored; `producer` keeps them as they came."),
+    .doc("How batches are stored; `producer` keeps the producer's codec."),
     config("compression.zstd.level", Int { min: -131_072, max: 22 }, "3")
         .on_brokers("compression.zstd.level")
         .doc("Level at which the broker compresses with zstd."),
@@ -188,24 +188,24 @@ const TOPIC_DEFS: &[ConfigDef] = &[
         .on_brokers("log.flush.interval.messages")
         .doc(
             "Records after which the log is flushed. With `log.durability` fsync they are flushed \
-             before they count anyway.",
+             before they are committed.",
         ),
     config("flush.ms", Long { min: 0 }, "9223372036854775807")
         .on_brokers("log.flush.interval.ms")
         .doc(
             "Time after which records are flushed. With `log.durability` fsync they are flushed \
-             before they count anyway.",
+             before they are committed.",
         ),
     config("follower.replication.throttled.replicas", Replicas, "").doc(
-        "Replicas, as partition:broker or `*`, that get no more than \
-             `follower.replication.throttled.rate` of theirs while they catch up.",
+        "Replicas, as partition:broker or `*`, that are limited to \
+             `follower.replication.throttled.rate` while they catch up.",
     ),
     config("index.interval.bytes", Int { min: 0, max: i32::MAX }, "4096")
         .on_brokers("log.index.interval.bytes")
         .doc("Bytes of log between two entries of the offset index."),
     config("leader.replication.throttled.replicas", Replicas, "").doc(
-        "Replicas, as partition:broker or `*`, that send no more than \
-             `leader.replication.throttled.rate` of theirs to those that catch up.",
+        "Replicas, as partition:broker or `*`, that are limited to \
+             `leader.replication.throttled.rate` towards followers that catch up.",
     ),
     config("local.retention.bytes", Long { min: -2 }, "-2")
         .on_brokers("log.local.retention.bytes")
@@ -248,13 +248,12 @@ const TOPIC_DEFS: &[ConfigDef] = &[
     config("min.insync.replicas", Int { min: 1, max: i32::MAX }, "1")
         .on_brokers("min.insync.replicas")
         .doc(
-            "In-sync replicas that a write with acks=all needs. Where it is not set: 2 of three \
-             replicas or more, else 1.",
+            "In-sync replicas that a write with acks=all needs. Default: 2 for a replication \
+             factor of 3 or more, otherwise 1.",
         ),
-    config("preallocate", Boolean, "false").on_brokers("log.preallocate").doc(
-        "Whether the file of a new segment is as long as segment.bytes allows until the \
-             segment ends.",
-    ),
+    config("preallocate", Boolean, "false")
+        .on_brokers("log.preallocate")
+        .doc("Whether to preallocate the file of a new segment."),
     config("remote.copy.lag.bytes", Long { min: -1 }, "-1")
         .on_brokers("log.remote.copy.lag.bytes")
         .not_implemented()
@@ -293,8 +292,8 @@ const TOPIC_DEFS: &[ConfigDef] = &[
     config("unclean.leader.election.enable", Boolean, "false")
         .on_brokers("unclean.leader.election.enable")
         .doc(
-            "Whether a replica that lacks acknowledged records leads, and they are lost, as soon \
-             as no other can.",
+            "Whether an out-of-sync replica may become leader when no eligible one is available. \
+             Acknowledged records can be lost.",
         ),
 ];
 

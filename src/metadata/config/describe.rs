@@ -1,6 +1,7 @@
 //! Configs as DescribeConfigs shows them: every key, where its value comes from, and what else could have decided it.
 
 use super::defs::{ConfigDef, cluster_defs, group_defs, topic_defs};
+use super::static_defaults::{ELECTION_KEYS, MIN_ISR, is_inherited};
 use crate::metadata::MetadataImage;
 use crate::types::{ConfigResource, NodeId};
 
@@ -74,7 +75,12 @@ impl MetadataImage {
                 }
                 let of_cluster = set(&ConfigResource::Cluster, name);
                 push(name, ConfigSource::DynamicDefaultBroker, of_cluster);
-                push(name, ConfigSource::StaticBroker, of_node(name));
+                let of_file = match ELECTION_KEYS.contains(&name) {
+                    true => self.agreed_default(name).map(str::to_owned),
+                    false => of_node(name),
+                };
+                let applies = |value: &String| topic.is_none_or(|it| is_inherited(it, def, value));
+                push(name, ConfigSource::StaticBroker, of_file.filter(applies));
                 push(name, ConfigSource::Default, Some(default.clone()));
             }
             let name = match topic {
@@ -105,6 +111,9 @@ impl MetadataImage {
             Some(topic) if def.name == "min.insync.replicas" => {
                 let count = topic.partitions.first().map_or(0, |first| first.settled_count());
                 super::MinIsr(None).of(count).to_string()
+            }
+            None if def.name == MIN_ISR => {
+                super::MinIsr(None).of(self.automatic_factor()).to_string()
             }
             _ => def.default.to_owned(),
         }

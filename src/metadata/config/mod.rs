@@ -1,7 +1,7 @@
 //! Dynamic configs: what exists, what a value may be, and what holds for a topic.
 //!
-//! All of Kafka's topic configs are known. Those that nothing implements yet accept only their default, so that no
-//! setting is a fake success (design D13). A topic config's default for the cluster has the name that Kafka gives it on
+//! All of Kafka's topic configs are known. Those of unsupported features are stored without effect, as in Kafka
+//! with the feature turned off. A topic config's default for the cluster has the name that Kafka gives it on
 //! brokers (`log.segment.bytes`); it is set on [`ConfigResource::Cluster`], or on [`ConfigResource::Broker`] for what one
 //! broker holds.
 //!
@@ -10,6 +10,10 @@
 
 mod defs;
 mod describe;
+mod dynamic;
+mod entry;
+mod static_config;
+mod static_defaults;
 mod throttle;
 mod topic;
 mod value;
@@ -22,4 +26,10 @@ pub use throttle::{MOVE_RATE, THROTTLED_RATES, THROTTLED_REPLICAS, ThrottledRepl
 pub use topic::{CleanupPolicy, Durability, MinIsr, TimestampType, TopicConfig};
 pub use value::{InvalidConfig, validate_cluster, validate_group, validate_topic};
 
+pub(crate) use dynamic::{
+    CLEANER_MEMORY, CLEANER_RATE, PRODUCER_EXPIRATION, check_scope, needs_restart, read_only,
+};
+pub(crate) use entry::{ConfigEntry, Synonym};
+pub(crate) use static_config::StaticConfig;
+pub(crate) use static_defaults::{ELECTION_KEYS, MIN_ISR};
 pub(crate) use value::list_items;

@@ -53,7 +53,7 @@ impl MetadataImage {
     pub fn throttled_rate(&self, key: &str, broker: NodeId) -> Option<u64> {
         let of = |resource| self.configs.get(&resource)?.get(key);
         let set = of(ConfigResource::Broker(broker)).or_else(|| of(ConfigResource::Cluster));
-        set?.parse().ok()
+        set.map(String::as_str).or_else(|| self.static_default(key, broker))?.parse().ok()
     }
 }
 

@@ -5,7 +5,8 @@ use std::sync::{Arc, LazyLock};
 
 use imbl::OrdMap;
 
-use super::defs::topic_defs;
+use super::defs::{topic_def, topic_defs};
+use super::static_defaults::{MIN_ISR, UNCLEAN_ELECTION, is_inherited};
 use super::throttle::ThrottledReplicas;
 use super::value::list_items;
 use crate::metadata::MetadataImage;
@@ -270,13 +271,17 @@ impl FromStr for Durability {
 
 impl MetadataImage {
     /// What holds for a topic on a broker: its own configs, then the broker's dynamic defaults, then those of all
-    /// brokers, then the built-in ones. Also answers for topics that do not exist. Not for hot paths: keep the result
+    /// brokers, then static and built-in ones. Also answers for topics that do not exist. Not for hot paths: keep the result
     /// until a delta names the topic.
     pub fn topic_config(&self, topic: &str, node_id: NodeId) -> Arc<TopicConfig> {
         let of_topic = self.topic_configs(topic);
         let of_broker = self.configs.get(&ConfigResource::Broker(node_id));
         let of_cluster = self.configs.get(&ConfigResource::Cluster);
-        if of_topic.is_none() && of_broker.is_none() && of_cluster.is_none() {
+        if of_topic.is_none()
+            && of_broker.is_none()
+            && of_cluster.is_none()
+            && !self.has_static_defaults()
+        {
             return BUILT_IN.clone();
         }
         let mut config = TopicConfig::default();
@@ -286,7 +291,11 @@ impl MetadataImage {
                 let name = def.cluster_name?;
                 of_broker.and_then(|it| it.get(name)).or_else(|| of_cluster?.get(name))
             };
-            if let Some(value) = own.or_else(default) {
+            let of_file = || {
+                let value = self.static_default(def.cluster_name?, node_id)?;
+                is_inherited(topic, def, value).then_some(value)
+            };
+            if let Some(value) = own.or_else(default).map(String::as_str).or_else(of_file) {
                 config.set(def.name, value);
             }
         }
@@ -295,18 +304,21 @@ impl MetadataImage {
 
     /// `min.insync.replicas` of a topic, without making all of its config.
     pub fn min_isr(&self, topic: &str) -> MinIsr {
-        const KEY: &str = "min.insync.replicas";
-        let own = self.topic_configs(topic).and_then(|configs| configs.get(KEY));
-        let default = || self.configs.get(&ConfigResource::Cluster)?.get(KEY);
-        MinIsr(own.or_else(default).and_then(|value| value.parse().ok()))
+        MinIsr(self.election_config(topic, MIN_ISR).and_then(|value| value.parse().ok()))
     }
 
     /// Whether a replica that lost records may lead the topic's partitions when no other can.
     pub fn allows_unclean_election(&self, topic: &str) -> bool {
-        const KEY: &str = "unclean.leader.election.enable";
-        let own = self.topic_configs(topic).and_then(|configs| configs.get(KEY));
-        let default = || self.configs.get(&ConfigResource::Cluster)?.get(KEY);
-        own.or_else(default).is_some_and(|value| value == "true")
+        self.election_config(topic, UNCLEAN_ELECTION) == Some("true")
+    }
+
+    fn election_config(&self, topic: &str, key: &str) -> Option<&str> {
+        let own = self.topic_configs(topic).and_then(|configs| configs.get(key));
+        let dynamic = own.or_else(|| self.configs.get(&ConfigResource::Cluster)?.get(key));
+        dynamic.map(String::as_str).or_else(|| {
+            let value = self.agreed_default(key)?;
+            is_inherited(topic, topic_def(key)?, value).then_some(value)
+        })
     }
 
     /// What was set for the topic itself.

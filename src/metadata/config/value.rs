@@ -5,8 +5,9 @@ use super::defs::{
     topic_def, topic_defs,
 };
 use super::throttle::ThrottledReplicas;
+use crate::metadata::MetadataImage;
 use crate::protocol::kafka::STRING_SIZE_MAX;
-use crate::types::nearest;
+use crate::types::{java_double, nearest, settings};
 
 /// Why a config was refused: a sentence for the one who set it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -27,13 +28,16 @@ pub fn validate_topic(key: &str, value: &str) -> Result<String, InvalidConfig> {
 /// The canonical spelling of a value for all brokers: the default of topics that do not set their own.
 pub fn validate_cluster(key: &str, value: &str) -> Result<String, InvalidConfig> {
     if let Some(def) = cluster_def(key) {
-        return validate(def, key, value);
+        let is_unlimited =
+            key == "log.retention.ms" && value.trim().parse().is_ok_and(|ms: i64| ms < 0);
+        return validate(def, key, if is_unlimited { "-1" } else { value });
     }
-    let meant = topic_def(key)
-        .and_then(|def| def.cluster_name)
-        .or_else(|| in_milliseconds(key))
-        .or_else(|| nearest(key, cluster_defs().filter_map(|def| def.cluster_name)));
-    Err(unknown("cluster", key, meant))
+    let of_kafka = settings::all().iter().map(|setting| setting.name).filter(|name| *name != key);
+    let meant =
+        topic_def(key).and_then(|def| def.cluster_name).or_else(|| in_milliseconds(key)).or_else(
+            || nearest(key, cluster_defs().filter_map(|def| def.cluster_name).chain(of_kafka)),
+        );
+    Err(unknown("broker", key, meant))
 }
 
 /// The canonical spelling of a value for a group.
@@ -41,6 +45,20 @@ pub fn validate_group(key: &str, value: &str) -> Result<String, InvalidConfig> {
     match group_def(key) {
         Some(def) => validate(def, key, value),
         None => Err(unknown("group", key, nearest(key, group_defs().iter().map(|def| def.name)))),
+    }
+}
+
+impl MetadataImage {
+    /// As [`validate_group`], within the bounds that the brokers are configured with.
+    pub(crate) fn validate_group(&self, key: &str, value: &str) -> Result<String, InvalidConfig> {
+        let Some(def @ ConfigDef { kind: ConfigKind::Int { min, max }, .. }) = group_def(key)
+        else {
+            return validate_group(key, value);
+        };
+        let (lowest, highest) = self.group_bounds(key);
+        let kind =
+            ConfigKind::Int { min: lowest.unwrap_or(*min).max(1), max: highest.unwrap_or(*max) };
+        validate(&ConfigDef { kind, ..*def }, key, value)
     }
 }
 
@@ -69,13 +87,12 @@ fn validate(def: &ConfigDef, key: &str, value: &str) -> Result<String, InvalidCo
             "a value of {size} bytes is too long for {key}: Kafka's protocol takes {STRING_SIZE_MAX}"
         )));
     }
-    if !def.implemented && canonical != def.default {
-        return Err(InvalidConfig(format!(
-            "{key} is not implemented yet, so it can only be its default, {:?}",
-            def.default
-        )));
-    }
-    Ok(canonical)
+    let reason = match (def.name, canonical.as_str()) {
+        ("compression.gzip.level", "0") => "it takes a whole number from 1 to 9, or -1",
+        ("remote.storage.enable", "true") => "tiered storage is not implemented",
+        _ => return Ok(canonical),
+    };
+    Err(InvalidConfig(format!("{value:?} is not valid for {key}: {reason}")))
 }
 
 fn canonical(kind: ConfigKind, value: &str) -> Option<String> {
@@ -92,7 +109,7 @@ fn canonical(kind: ConfigKind, value: &str) -> Option<String> {
             let number: i64 = value.parse().ok()?;
             (number >= min).then(|| number.to_string())
         }
-        ConfigKind::Ratio => ratio(value),
+        ConfigKind::Ratio => java_double::plain_ratio(value),
         ConfigKind::Choice(choices) => choices.contains(&value).then(|| value.to_owned()),
         ConfigKind::List(choices) => {
             let mut items: Vec<&str> = Vec::new();
@@ -110,22 +127,6 @@ fn canonical(kind: ConfigKind, value: &str) -> Option<String> {
             ThrottledReplicas::parse(value)?;
             canonical(ConfigKind::List(&[]), value)
         }
-    }
-}
-
-/// A decimal number from 0 to 1, without floating point.
-fn ratio(value: &str) -> Option<String> {
-    let (whole, fraction) = value.split_once('.').unwrap_or((value, ""));
-    let digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-    if !digits(whole) || !digits(fraction) || whole.len() + fraction.len() == 0 {
-        return None;
-    }
-    let whole: u32 = if whole.is_empty() { 0 } else { whole.parse().ok()? };
-    match (whole, fraction.trim_end_matches('0')) {
-        (0, "") => Some("0".to_owned()),
-        (0, fraction) => Some(format!("0.{fraction}")),
-        (1, "") => Some("1".to_owned()),
-        _ => None,
     }
 }
 
@@ -153,6 +154,7 @@ mod tests {
             ("segment.bytes", " 1048576 ", "1048576"),
             ("unclean.leader.election.enable", "FALSE", "false"),
             ("min.cleanable.dirty.ratio", ".50", "0.5"),
+            ("min.cleanable.dirty.ratio", "1.0E-4", "0.0001"),
             ("cleanup.policy", " delete,delete", "delete"),
         ] {
             assert_eq!(validate_topic(key, value), Ok(stored.to_owned()));
@@ -166,6 +168,7 @@ mod tests {
             ("segment.bytes", "abc"),
             ("segment.bytes", "2147483648"),
             ("segment.ms", "0"),
+            ("compression.gzip.level", "0"),
             ("min.insync.replicas", "0"),
             ("message.timestamp.type", "createtime"),
             ("min.cleanable.dirty.ratio", "1.5"),
@@ -179,10 +182,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_implemented_takes_only_its_default() {
+    fn configs_of_unsupported_features_are_stored_but_cannot_turn_them_on() {
         assert!(refused("remote.storage.enable", "true").contains("not implemented"));
-        assert!(refused("remote.copy.lag.ms", "1000").contains("its default, \"0\""));
-        assert_eq!(validate_topic("remote.copy.lag.ms", "0"), Ok("0".to_owned()));
+        let inert = topic_defs().iter().filter(|def| !def.implemented);
+        for def in inert.filter(|def| def.name != "remote.storage.enable") {
+            let value = if def.kind == ConfigKind::Boolean { "true" } else { "3600000" };
+            assert_eq!(validate_topic(def.name, value), Ok(value.to_owned()));
+        }
     }
 
     #[test]

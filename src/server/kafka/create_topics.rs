@@ -11,7 +11,7 @@ use crate::protocol::kafka::{
     CreatableTopic, CreateTopicsRequest, CreateTopicsResponse, CreatedTopic, CreatedTopicConfig,
     Text,
 };
-use crate::types::{ConfigResource, NodeId, Uuid, random};
+use crate::types::{NodeId, Uuid, random};
 
 /// From here on, the response shows the configs.
 const CONFIGS_FROM: i16 = 5;
@@ -37,7 +37,7 @@ pub(super) async fn handle(
     let topics = asked
         .into_iter()
         .zip(filled_in(checked, results))
-        .map(|(asked, result)| created(&call, asked.name, result, validate_only));
+        .map(|(asked, result)| created(&call, &asked, result, validate_only));
     CreateTopicsResponse { topics: topics.collect(), ..Default::default() }.into()
 }
 
@@ -87,15 +87,16 @@ fn check(
 
 fn created(
     call: &Call,
-    name: Text,
+    asked: &CreatableTopic,
     result: Result<controller::CreatedTopic, Refusal>,
     validate_only: bool,
 ) -> CreatedTopic {
+    let name = asked.name.clone();
     match result {
         Ok(topic) => {
             let topic_id = if validate_only { Uuid::ZERO } else { topic.topic_id };
             let created = CreatedTopic { name, topic_id, ..Default::default() };
-            match (call.version >= CONFIGS_FROM).then(|| configs(call, &topic.name)).transpose() {
+            match (call.version >= CONFIGS_FROM).then(|| configs(call, asked, &topic)).transpose() {
                 Ok(configs) => CreatedTopic {
                     num_partitions: topic.partition_count,
                     replication_factor: topic.replication_factor,
@@ -112,17 +113,19 @@ fn created(
     }
 }
 
-/// All configs of the topic. None after a mere validation: there is nothing to describe.
-fn configs(call: &Call, topic: &str) -> Result<Vec<CreatedTopicConfig>, ErrorCode> {
-    let resource = ConfigResource::Topic(topic.into());
-    let views = match call.service().describe_configs(&call.context, &resource) {
-        Err(Refusal { code: code @ ErrorCode::TopicAuthorizationFailed, .. }) => return Err(code),
-        views => views.unwrap_or_default(),
-    };
+/// The effective configs of the topic, also after a mere validation.
+fn configs(
+    call: &Call,
+    asked: &CreatableTopic,
+    topic: &controller::CreatedTopic,
+) -> Result<Vec<CreatedTopicConfig>, ErrorCode> {
+    let own = |key: &str| asked.configs.iter().find(|it| *it.name == *key)?.value.as_deref();
+    let views =
+        call.service().new_topic_configs(&call.context, topic, own).map_err(|it| it.code)?;
     let configs = views.into_iter().map(|view| CreatedTopicConfig {
-        config_source: describe_configs::source(&view.source),
+        config_source: describe_configs::source(view.source),
         name: view.name.into(),
-        value: view.value.map(Text::from),
+        value: describe_configs::value(view.kind, view.value),
         read_only: view.read_only,
         is_sensitive: false,
     });

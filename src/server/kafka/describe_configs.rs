@@ -4,56 +4,51 @@ use std::collections::HashSet;
 
 use super::dispatch::{Call, Reply};
 use super::refusal::outcome_of;
-use crate::controller::Refusal;
-use crate::metadata::config::{self, ConfigKind, ConfigSource};
+use crate::controller::{Refusal, check_topic_name};
+use crate::metadata::config::{ConfigEntry, ConfigSource, Synonym};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     ConfigSynonym, DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
     DescribeConfigsResult, DescribedConfig, RESOURCE_BROKER, RESOURCE_GROUP, RESOURCE_TOPIC, Text,
 };
-use crate::protocol::native::ConfigView;
-use crate::types::{ConfigResource, NodeId};
-
-/// Where a value comes from, as Kafka numbers it.
-mod source_number {
-    pub(super) const TOPIC: i8 = 1;
-    pub(super) const DYNAMIC_BROKER: i8 = 2;
-    pub(super) const DYNAMIC_DEFAULT_BROKER: i8 = 3;
-    pub(super) const STATIC_BROKER: i8 = 4;
-    pub(super) const DEFAULT: i8 = 5;
-    pub(super) const GROUP: i8 = 8;
-}
+use crate::types::settings::Kind;
+use crate::types::{ConfigResource, NodeId, java_double};
 
 pub(super) async fn handle(
     call: Call,
     request: DescribeConfigsRequest,
 ) -> Reply<DescribeConfigsResponse> {
-    let broker = &call.front.broker;
     // A resource that is named twice is described once, so that a small request has no huge answer.
     let mut seen = HashSet::new();
     let resources = request.resources.iter();
     let resources = resources.filter(|r| seen.insert((r.resource_type, r.resource_name.as_str())));
-    let synonyms_of = |resource: &ConfigResource| match request.include_synonyms {
-        true => broker.dynamic_configs(resource),
-        false => Ok(Vec::new()),
-    };
     let results = resources.map(|asked| {
-        let described = resource(asked.resource_type, &asked.resource_name)
-            .and_then(|it| Ok((broker.describe_configs(&it)?, synonyms_of(&it)?)));
         let mut result = DescribeConfigsResult {
             resource_type: asked.resource_type,
             resource_name: asked.resource_name.clone(),
             ..Default::default()
         };
-        match described {
-            Ok((views, dynamic)) => {
-                result.configs = configs(views, &dynamic, asked, &request);
-            }
+        match entries(&call, asked) {
+            Ok(entries) => result.configs = configs(entries, asked, &request),
             Err(refusal) => (result.error_code, result.error_message) = outcome_of(&refusal),
         }
         result
     });
     DescribeConfigsResponse { results: results.collect(), ..Default::default() }.into()
+}
+
+fn entries(call: &Call, asked: &DescribeConfigsResource) -> Result<Vec<ConfigEntry>, Refusal> {
+    let resource = resource(asked.resource_type, &asked.resource_name)?;
+    if let ConfigResource::Topic(name) = &resource {
+        check_topic_name(name)?;
+    }
+    let mut entries = call.service().config_entries(&call.context, &resource)?;
+    if resource == ConfigResource::Cluster {
+        // Kafka lists only what is set. Tools send this list back with AlterConfigs.
+        entries.retain(|entry| entry.source == ConfigSource::DynamicDefaultBroker);
+        entries.iter_mut().for_each(|entry| entry.synonyms.truncate(1));
+    }
+    Ok(entries)
 }
 
 /// What a request means by a type and a name.
@@ -64,82 +59,74 @@ pub(super) fn resource(kind: i8, name: &str) -> Result<ConfigResource, Refusal> 
         RESOURCE_BROKER if name.is_empty() => Ok(ConfigResource::Cluster),
         RESOURCE_BROKER => match name.parse() {
             Ok(id) => Ok(ConfigResource::Broker(NodeId(id))),
-            Err(_) => refuse(format!("{name:?} is no id of a broker")),
+            Err(_) => refuse(format!("{name:?} is not a broker id")),
         },
+        RESOURCE_GROUP if name.is_empty() => refuse("the group name must not be empty".to_owned()),
         RESOURCE_GROUP => Ok(ConfigResource::Group(name.into())),
         _ => refuse(format!(
-            "resources of type {kind} have no configs here: 2 is topic, 4 broker, 32 group"
+            "unsupported resource type {kind}; use 2 (topic), 4 (broker) or 32 (group)"
         )),
     }
 }
 
 fn configs(
-    views: Vec<ConfigView>,
-    dynamic: &[config::DescribedConfig],
+    entries: Vec<ConfigEntry>,
     asked: &DescribeConfigsResource,
     request: &DescribeConfigsRequest,
 ) -> Vec<DescribedConfig> {
-    let wanted = views.into_iter().filter(|view| match &asked.configuration_keys {
-        Some(keys) if !keys.is_empty() => keys.iter().any(|key| **key == *view.name),
-        _ => true,
-    });
-    let described = wanted.map(|view| {
-        let of_view = dynamic.iter().find(|config| config.name == view.name);
+    let keys: HashSet<&str> = asked.configuration_keys.iter().flatten().map(Text::as_str).collect();
+    let wanted = entries.into_iter().filter(|it| keys.is_empty() || keys.contains(&*it.name));
+    let described = wanted.map(|entry| {
+        let synonyms = entry.synonyms.into_iter().filter(|_| request.include_synonyms);
+        let synonym = |synonym: Synonym| ConfigSynonym {
+            name: synonym.name.into(),
+            value: value(entry.kind, synonym.value),
+            source: source(synonym.source),
+        };
         DescribedConfig {
-            config_source: source(&view.source),
-            config_type: kind(&view.name),
-            synonyms: of_view.map(synonyms).unwrap_or_default(),
-            read_only: view.read_only,
-            documentation: request.include_documentation.then(|| view.documentation.into()),
-            name: view.name.into(),
-            value: view.value.map(Text::from),
-            is_sensitive: false,
+            config_source: source(entry.source),
+            config_type: kind(entry.kind),
+            synonyms: synonyms.map(synonym).collect(),
+            read_only: entry.read_only,
+            documentation: request.include_documentation.then(|| entry.documentation.into()),
+            name: entry.name.into(),
+            value: value(entry.kind, entry.value),
+            is_sensitive: entry.kind == Kind::Password,
         }
     });
     described.collect()
 }
 
-/// Every level that decides a config, most specific first.
-fn synonyms(config: &config::DescribedConfig) -> Vec<ConfigSynonym> {
-    let synonyms = config.synonyms.iter().map(|synonym| ConfigSynonym {
-        name: synonym.name.into(),
-        value: Some(synonym.value.clone().into()),
-        source: match synonym.source {
-            ConfigSource::Topic => source_number::TOPIC,
-            ConfigSource::Group => source_number::GROUP,
-            ConfigSource::DynamicBroker => source_number::DYNAMIC_BROKER,
-            ConfigSource::DynamicDefaultBroker => source_number::DYNAMIC_DEFAULT_BROKER,
-            ConfigSource::StaticBroker => source_number::STATIC_BROKER,
-            ConfigSource::Default => source_number::DEFAULT,
-        },
-    });
-    synonyms.collect()
+/// A value as Kafka prints it.
+pub(super) fn value(kind: Kind, value: Option<String>) -> Option<Text> {
+    let double = value.as_deref().filter(|_| kind == Kind::Double).and_then(java_double::print);
+    double.or(value).map(Text::from)
 }
 
-/// The number of a source in [`ConfigView`]'s words.
-pub(super) fn source(word: &str) -> i8 {
-    match word {
-        "topic" => source_number::TOPIC,
-        "group" => source_number::GROUP,
-        "broker" => source_number::DYNAMIC_BROKER,
-        "cluster" => source_number::DYNAMIC_DEFAULT_BROKER,
-        "static" => source_number::STATIC_BROKER,
-        _ => source_number::DEFAULT,
+/// Kafka's number of a source.
+pub(super) fn source(source: ConfigSource) -> i8 {
+    match source {
+        ConfigSource::Topic => 1,
+        ConfigSource::DynamicBroker => 2,
+        ConfigSource::DynamicDefaultBroker => 3,
+        ConfigSource::StaticBroker => 4,
+        ConfigSource::Default => 5,
+        ConfigSource::Group => 8,
     }
 }
 
-/// The type of a config's values, as Kafka numbers types. What is no default of topics is shown as a string.
-fn kind(name: &str) -> i8 {
-    let def = config::topic_def(name)
-        .or_else(|| config::cluster_def(name))
-        .or_else(|| config::group_def(name));
-    match def.map(|def| def.kind) {
-        Some(ConfigKind::Boolean) => 1,
-        Some(ConfigKind::Choice(_)) | None => 2,
-        Some(ConfigKind::Int { .. }) => 3,
-        Some(ConfigKind::Long { .. }) => 5,
-        Some(ConfigKind::Ratio) => 6,
-        Some(ConfigKind::List(_) | ConfigKind::Replicas) => 7,
+/// Kafka's number of a type.
+fn kind(kind: Kind) -> i8 {
+    match kind {
+        Kind::Boolean => 1,
+        Kind::String => 2,
+        Kind::Int => 3,
+        Kind::Short => 4,
+        Kind::Long => 5,
+        Kind::Double => 6,
+        Kind::List => 7,
+        Kind::Class => 8,
+        Kind::Password => 9,
     }
 }
 
@@ -163,23 +150,30 @@ mod tests {
 
     #[test]
     fn who_names_no_configs_wants_all() {
-        let view = |name: &str| ConfigView {
+        let view = |name: &str| ConfigEntry {
             name: name.to_owned(),
             value: None,
-            source: "default".to_owned(),
+            source: ConfigSource::Default,
+            kind: Kind::String,
+            synonyms: Vec::new(),
             read_only: false,
             documentation: String::new(),
         };
         for (keys, count) in [(None, 2), (Some(vec![]), 2), (Some(vec!["a".into()]), 1)] {
             let asked = DescribeConfigsResource { configuration_keys: keys, ..Default::default() };
             let views = vec![view("a"), view("b")];
-            let described = configs(views, &[], &asked, &DescribeConfigsRequest::default());
+            let described = configs(views, &asked, &DescribeConfigsRequest::default());
             assert_eq!(described.len(), count, "{asked:?}");
         }
     }
 
     #[test]
     fn types_are_kafkas() {
+        let image = crate::metadata::test_support::image_with_topic("a", 1);
+        let entries = [ConfigResource::Topic("a".into()), ConfigResource::Broker(NodeId(1))]
+            .map(|resource| image.config_entries(&resource, NodeId(1), &Default::default()))
+            .concat();
+        let kind = |name| kind(entries.iter().find(|entry| entry.name == name).unwrap().kind);
         for (name, number) in [
             ("cleanup.policy", 7),
             ("segment.bytes", 3),
@@ -187,7 +181,7 @@ mod tests {
             ("min.cleanable.dirty.ratio", 6),
             ("preallocate", 1),
             ("compression.type", 2),
-            ("listeners", 2),
+            ("listeners", 7),
         ] {
             assert_eq!(kind(name), number, "{name}");
         }

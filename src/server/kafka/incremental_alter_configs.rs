@@ -4,6 +4,7 @@ use super::describe_configs::resource;
 use super::dispatch::{Call, Reply};
 use super::refusal::{each, filled_in, outcome, results_of};
 use crate::controller::{ConfigChange, ConfigOperation, ControllerRequest, Refusal};
+use crate::metadata::config::MIN_ISR;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     AlterConfigsResource, AlterConfigsResult, AlterableConfig, IncrementalAlterConfigsRequest,
@@ -33,7 +34,14 @@ pub(super) async fn alter(
 ) -> Vec<AlterConfigsResult> {
     let (mut resources, mut checked) = (Vec::new(), Vec::new());
     for (resource_type, resource_name, change) in asked {
-        resources.push((resource_type, resource_name));
+        // For brokers Kafka reports INVALID_REQUEST, except for the minimum ISR of a single broker.
+        let mut operations = change.iter().flat_map(|change| &change.operations);
+        let is_exception = !resource_name.is_empty() && operations.any(|(key, _)| key == MIN_ISR);
+        let invalid = match resource_type == RESOURCE_BROKER && !is_exception {
+            true => ErrorCode::InvalidRequest,
+            false => ErrorCode::InvalidConfig,
+        };
+        resources.push((resource_type, resource_name, invalid));
         checked.push(change);
     }
     let changes: Vec<_> =
@@ -42,14 +50,13 @@ pub(super) async fn alter(
     let mut results = Vec::new();
     if count > 0 {
         let alter = ControllerRequest::AlterConfigs { changes, validate_only };
-        results = each(results_of!(call.front.admin(alter, TIMEOUT_MS).await, AlterConfigs), count);
+        results = each(results_of!(call.submit(alter, TIMEOUT_MS).await, AlterConfigs), count);
     }
     let results = resources.into_iter().zip(filled_in(checked, results));
-    let results = results.map(|((resource_type, resource_name), result)| {
+    let results = results.map(|((resource_type, resource_name, invalid), result)| {
         let (error_code, error_message) = outcome(result.map_err(|mut refusal| {
-            // Of brokers, Kafka calls a bad value a bad request.
-            if resource_type == RESOURCE_BROKER && refusal.code == ErrorCode::InvalidConfig {
-                refusal.code = ErrorCode::InvalidRequest;
+            if refusal.code == ErrorCode::InvalidConfig {
+                refusal.code = invalid;
             }
             refusal
         }));

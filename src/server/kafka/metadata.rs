@@ -96,11 +96,12 @@ fn missing_names(image: &MetadataView<'_>, asked: &[MetadataRequestTopic]) -> Ve
 
 /// Creates topics with the cluster's defaults. Returns those that were refused, and why.
 async fn create(call: &Call, names: Vec<Text>) -> Vec<(Text, Refusal)> {
+    let (partition_count, replication_factor) = call.service().auto_create_defaults();
     let topics = names.iter().map(|name| CreatableTopic {
         name: name.to_string(),
         topic_id: random::uuid(),
-        partition_count: -1,
-        replication_factor: -1,
+        partition_count,
+        replication_factor,
         assignments: Default::default(),
         configs: Vec::new(),
     });

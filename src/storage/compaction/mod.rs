@@ -33,7 +33,7 @@ mod swap_test;
 pub(super) mod testing;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 
@@ -66,7 +66,9 @@ impl Default for CompactionConfig {
 
 /// What the cleaner thread shares with the logs.
 pub(super) struct Compaction {
-    config: CompactionConfig,
+    enabled: bool,
+    memory_max: AtomicUsize,
+    bytes_per_second_max: AtomicU64,
     pub(super) news: Queue<News>,
     read_bytes: AtomicU64,
     written_bytes: AtomicU64,
@@ -110,7 +112,9 @@ pub struct CompactionFigures {
 impl Compaction {
     pub(super) fn new(config: CompactionConfig) -> Self {
         Self {
-            config,
+            enabled: config.enabled,
+            memory_max: config.memory_max.into(),
+            bytes_per_second_max: config.bytes_per_second_max.into(),
             news: Queue::default(),
             read_bytes: AtomicU64::new(0),
             written_bytes: AtomicU64::new(0),
@@ -119,12 +123,18 @@ impl Compaction {
     }
 
     pub(super) fn is_enabled(&self) -> bool {
-        self.config.enabled
+        self.enabled
+    }
+
+    /// Wakes a pass that is waiting under the previous rate.
+    pub(super) fn set_limits(&self, memory_max: usize, bytes_per_second_max: u64) {
+        self.memory_max.store(memory_max, Ordering::Relaxed);
+        self.news.add(|_| self.bytes_per_second_max.store(bytes_per_second_max, Ordering::Relaxed));
     }
 
     /// Bytes of the offset map.
     fn map_bytes_max(&self) -> usize {
-        self.config.memory_max.saturating_sub(BUFFERS_SIZE)
+        self.memory_max.load(Ordering::Relaxed).saturating_sub(BUFFERS_SIZE)
     }
 
     pub(super) fn figures(&self) -> CompactionFigures {

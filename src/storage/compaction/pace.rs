@@ -33,10 +33,15 @@ impl<'c> Pace<'c> {
     }
 
     fn spend(&mut self, bytes: usize) -> bool {
-        let cost = bytes as f64 / self.shared.config.bytes_per_second_max.max(1) as f64;
+        let rate = self.shared.bytes_per_second_max.load(Ordering::Relaxed);
+        let cost = bytes as f64 / rate.max(1) as f64;
         self.paid_until = self.paid_until.max(now()) + Duration::from_secs_f64(cost);
         let mut news = self.shared.news.work.lock();
         while !news.stopping && self.paid_until > now() + WAIT_MIN {
+            if self.shared.bytes_per_second_max.load(Ordering::Relaxed) != rate {
+                self.paid_until = now();
+                break;
+            }
             self.shared.news.wake.wait_until(&mut news, self.paid_until);
         }
         !news.stopping

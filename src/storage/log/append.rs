@@ -247,7 +247,8 @@ impl PartitionLog {
         let mut has_aborted = false;
         writer.changed = true;
         let steady_ms = steady_ms();
-        writer.producers.expire(steady_ms, self.dir().producer_expiration_ms);
+        let expiration_ms = self.dir().producer_expiration_ms.load(Ordering::Relaxed);
+        writer.producers.expire(steady_ms, expiration_ms);
         let mut epochs = self.epochs.lock();
         for batch in batches(run).map_while(std::result::Result::ok) {
             let header = &batch.header;

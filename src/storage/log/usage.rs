@@ -17,7 +17,8 @@ impl PartitionLog {
     /// Expires idle producers and counts the others. `None` while a write is in progress.
     pub(crate) fn try_count_producers(&self) -> Option<usize> {
         let mut writer = self.writer.try_lock()?;
-        writer.producers.expire(steady_ms(), self.dir.load().producer_expiration_ms);
+        let expiration_ms = self.dir.load().producer_expiration_ms.load(Ordering::Relaxed);
+        writer.producers.expire(steady_ms(), expiration_ms);
         Some(writer.producers.count())
     }
 

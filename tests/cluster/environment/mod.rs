@@ -1,9 +1,12 @@
 //! Nodes in ordinary but unfriendly environments: resource limits, signals, crowded ports and a hung disk.
 
 mod admin_port;
+mod config_calls;
 mod connections;
+mod dynamic_configs;
 mod hung_disk;
 mod quotas;
 mod server;
 mod signals;
+mod static_configs;
 mod wire;

@@ -1,0 +1,153 @@
+//! Which broker settings can be changed at run time, and to which values.
+//!
+//! Invariant: a secret is never accepted, so none reaches the metadata log.
+
+use super::static_defaults::ELECTION_KEYS;
+use super::{InvalidConfig, cluster_def, in_milliseconds, validate_cluster};
+use crate::metadata::MetadataImage;
+use crate::protocol::kafka::STRING_SIZE_MAX;
+use crate::types::settings::{self, Kind, Setting, Support, Update, Verdict};
+use crate::types::{ConfigResource, java_double};
+
+pub(crate) const CLEANER_MEMORY: &str = "log.cleaner.dedupe.buffer.size";
+pub(crate) const CLEANER_RATE: &str = "log.cleaner.io.max.bytes.per.second";
+pub(crate) const PRODUCER_EXPIRATION: &str = "producer.id.expiration.ms";
+
+/// The settings that a running broker follows, besides those of [`cluster_def`].
+const LIVE: [&str; 7] = [
+    CLEANER_MEMORY,
+    CLEANER_RATE,
+    PRODUCER_EXPIRATION,
+    "max.connection.creation.rate",
+    "max.connections",
+    "max.connections.per.ip",
+    "max.connections.per.ip.overrides",
+];
+
+/// The longest key, listener prefix included.
+const KEY_SIZE_MAX: usize = 512;
+
+/// Whether Kafka changes the setting at run time and Kontiki reads it only at start.
+pub(crate) fn needs_restart(key: &str) -> bool {
+    settings::find_for_key(key).is_some_and(|setting| {
+        setting.update != Update::ReadOnly
+            && setting.support == Support::Honoured
+            && !LIVE.contains(&setting.name)
+            && cluster_def(key).is_none()
+    })
+}
+
+/// Begins with Kafka's words, which tools match on.
+pub(crate) fn read_only(key: &str) -> InvalidConfig {
+    let advice = match in_milliseconds(key) {
+        Some(name) => format!("Set {name} instead"),
+        None if key.contains("ssl.") => "Key and trust stores are reloaded when their files \
+            change; for other TLS changes, edit the node's configuration file and restart it"
+            .to_owned(),
+        None => "It is read at start: edit the node's configuration file and restart it".to_owned(),
+    };
+    InvalidConfig(format!("Cannot update these configs dynamically: [{key}]. {advice}"))
+}
+
+/// Refuses a per-broker value of a setting that elections depend on.
+pub(crate) fn check_scope(resource: &ConfigResource, key: &str) -> Result<(), InvalidConfig> {
+    if ELECTION_KEYS.contains(&key) && matches!(resource, ConfigResource::Broker(_)) {
+        return Err(InvalidConfig(format!(
+            "{key} cannot be set for one broker, because leader elections depend on it; \
+             set it for the cluster with `kontiki broker config --set {key}=VALUE`"
+        )));
+    }
+    Ok(())
+}
+
+impl MetadataImage {
+    /// The canonical spelling of a dynamic value for one broker or for the cluster.
+    pub(crate) fn validate_broker(
+        &self,
+        resource: &ConfigResource,
+        key: &str,
+        value: &str,
+    ) -> Result<String, InvalidConfig> {
+        let setting = settings::find_for_key(key).filter(|_| cluster_def(key).is_none());
+        let Some(setting) = setting else { return validate_cluster(key, value) };
+        if setting.update == Update::ReadOnly || needs_restart(key) || settings::is_secret(key) {
+            return Err(read_only(key));
+        }
+        if setting.update == Update::PerBroker && *resource == ConfigResource::Cluster {
+            return Err(InvalidConfig(format!(
+                "{key} cannot be set for the cluster; name a broker: \
+                 `kontiki broker config ID --set {key}=VALUE`"
+            )));
+        }
+        if key.len() > KEY_SIZE_MAX || value.len() > STRING_SIZE_MAX {
+            return Err(InvalidConfig(format!("the key or value of {} is too long", setting.name)));
+        }
+        let canonical = canonical(setting, key, value).map_err(|reason| {
+            InvalidConfig(format!("{value:?} is not valid for {key}: {reason}"))
+        })?;
+        // Such a node would ignore the value and, as the active controller, refuse to delete it.
+        match self.brokers.iter().find(|(_, node)| *node.registration.format_levels().end() < 2) {
+            Some((id, _)) => Err(InvalidConfig(format!(
+                "{key} cannot be changed at run time while node {id} runs an older release; \
+                 upgrade that node first"
+            ))),
+            None => Ok(canonical),
+        }
+    }
+}
+
+fn canonical(setting: &Setting, key: &str, value: &str) -> Result<String, String> {
+    let value = setting.kind.canonical(value)?;
+    if let Verdict::Refused(reason) = setting.verdict(&value) {
+        return Err(reason.to_owned());
+    }
+    if key != key.to_ascii_lowercase() {
+        return Err("the listener name in the key must be in lower case".to_owned());
+    }
+    let lowest = match key {
+        CLEANER_MEMORY => 1 << 20,
+        // With no connections allowed, the change could not be undone.
+        "max.connections" | CLEANER_RATE | PRODUCER_EXPIRATION => 1,
+        _ => ["thread", "fetchers", ".rate"].iter().any(|it| setting.name.contains(it)).into(),
+    };
+    let is_number = matches!(setting.kind, Kind::Short | Kind::Int | Kind::Long | Kind::Double);
+    if is_number && (value.starts_with('-') || java_double::whole(&value) < Some(lowest)) {
+        return Err(format!("it must be at least {lowest}"));
+    }
+    Ok(value)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::test_support::image_with_brokers;
+    use crate::types::NodeId;
+
+    const BROKER: ConfigResource = ConfigResource::Broker(NodeId(1));
+
+    #[test]
+    fn every_dynamic_setting_of_kafka_takes_its_default_or_is_known_to_need_a_restart() {
+        let mut refused = Vec::new();
+        for setting in settings::all() {
+            let Some(default) = setting.default else { continue };
+            let result = MetadataImage::default().validate_broker(&BROKER, setting.name, default);
+            if setting.update == Update::ReadOnly {
+                assert_eq!(result, Err(read_only(setting.name)));
+            } else if result.is_err() && !setting.name.starts_with("ssl.") {
+                refused.push(setting.name);
+            }
+        }
+        assert_eq!(
+            refused,
+            ["config.providers", "listener.security.protocol.map", "listeners", "num.io.threads"]
+        );
+    }
+
+    #[test]
+    fn new_keys_wait_until_no_node_runs_an_older_release() {
+        let image = image_with_brokers(1);
+        let refused = image.validate_broker(&BROKER, "max.connections", "5").unwrap_err();
+        assert!(refused.0.contains("node 1 runs an older release"), "{refused}");
+        assert_eq!(image.validate_broker(&BROKER, "log.retention.ms", "-5"), Ok("-1".to_owned()));
+    }
+}

@@ -1,0 +1,126 @@
+//! Broker settings that are changed at run time.
+
+use kontiki::protocol::ErrorCode;
+use kontiki::protocol::kafka::*;
+use kontiki::types::time;
+
+use super::config_calls::{BROKER, CLUSTER, TOPIC, record};
+use super::server::Server;
+use super::wire::batch;
+use crate::harness::eventually;
+
+fn counter(server: &Server, name: &str) -> u64 {
+    let metrics = server.get("/metrics").expect("served");
+    let line = metrics.lines().find(|line| !line.starts_with('#') && line.contains(name));
+    line.and_then(|line| line.rsplit(' ').next()?.parse().ok()).expect(name)
+}
+
+#[tokio::test]
+async fn producer_expiration_applies_at_once_survives_a_restart_and_reverts() {
+    let mut server = Server::start("", "").await;
+    server.create_topic("t", 1).await;
+    // Whether the broker recognises a retry of this producer.
+    let deduplicates = async |server: &Server, id, expected: bool| {
+        let send = || server.kafka().produce("t", 0, &batch(Some((id, 0)))).offset();
+        let accepted = || async { send().map_err(|code| format!("{code:?}")) };
+        let first = eventually("a write", accepted).await;
+        let expiry = time::wall_ms() + 5;
+        eventually("a retry", || async {
+            let is_late = time::wall_ms() > expiry;
+            let is_duplicate = accepted().await? == first;
+            (is_late && is_duplicate == expected).then_some(()).ok_or_else(String::new)
+        })
+        .await;
+    };
+    deduplicates(&server, 1, true).await;
+    server.kafka().alter(CLUSTER, "producer.id.expiration.ms=1").expect("accepted");
+    deduplicates(&server, 2, false).await;
+    server.restart("").await;
+    deduplicates(&server, 3, false).await;
+    server.kafka().alter(BROKER, "producer.id.expiration.ms=3600000").expect("accepted");
+    deduplicates(&server, 4, true).await;
+    for resource in [BROKER, CLUSTER] {
+        server.kafka().alter(resource, "producer.id.expiration.ms").expect("accepted");
+    }
+    deduplicates(&server, 5, true).await;
+}
+
+#[tokio::test]
+async fn the_cleaner_rate_changes_in_the_middle_of_a_pass() {
+    let server = Server::start("", "log.cleanup.policy=compact log.segment.bytes=1048576").await;
+    server.create_topic("t", 1).await;
+    let mut kafka = server.kafka();
+    let limits = "log.cleaner.io.max.bytes.per.second=1e1 log.cleaner.dedupe.buffer.size=67108864";
+    kafka.alter(BROKER, limits).expect("accepted");
+    for offset in 0..6 {
+        assert_eq!(kafka.produce("t", 0, &record(time::wall_ms(), 400_000)).offset(), Ok(offset));
+    }
+    let counts = |name| (counter(&server, name) > 0).then_some(()).ok_or_else(String::new);
+    eventually("a pass starts", || async { counts("compaction_read") }).await;
+    // At this rate it would take a day.
+    assert_eq!(counter(&server, "compaction_passes"), 0);
+    kafka.alter(BROKER, "log.cleaner.io.max.bytes.per.second").expect("accepted");
+    eventually("the pass ends", || async { counts("compaction_passes") }).await;
+}
+
+#[tokio::test]
+async fn every_described_value_is_accepted_and_a_replacement_deletes_the_rest() {
+    let server = Server::start("", "").await;
+    server.create_topic("t", 1).await;
+    let mut kafka = server.kafka();
+    for (resource, source, kept) in [(TOPIC, 1, "retention.ms"), (BROKER, 2, "background.threads")]
+    {
+        let is_for_cluster =
+            |name: &str| name == "min.insync.replicas" || name.starts_with("unclean.");
+        let configs = kafka.describe(resource).into_values();
+        let configs = configs.filter(|it| !it.read_only && !is_for_cluster(&it.name));
+        let all: Vec<_> =
+            configs.filter_map(|it| Some(format!("{}={}", it.name, it.value?))).collect();
+        assert_eq!(kafka.alter(resource, &all.join(" ")), Ok(()));
+
+        let configs = vec![CreatableConfig { name: kept.into(), value: Some("12".into()) }];
+        let resources = vec![ReplacedConfigs {
+            resource_type: resource.0,
+            resource_name: resource.1.into(),
+            configs,
+        }];
+        let mut request = AlterConfigsRequest { resources, validate_only: false };
+        assert_eq!(kafka.call(2, &request).responses[0].error_code, 0);
+        let left = kafka.describe(resource).into_iter().filter(|it| it.1.config_source == source);
+        assert_eq!(left.map(|(name, _)| name).collect::<Vec<_>>(), [kept]);
+        request.resources[0].configs[0].value = None;
+        assert_eq!(
+            kafka.call(2, &request).responses[0].error_code,
+            ErrorCode::InvalidRequest.code()
+        );
+    }
+}
+
+#[tokio::test]
+async fn refusals_have_kafkas_code_say_why_and_change_nothing() {
+    use ErrorCode::{InvalidConfig, InvalidRequest};
+    let server = Server::start("", "").await;
+    server.create_topic("t", 1).await;
+    let mut kafka = server.kafka();
+    let before = kafka.describe(BROKER);
+    for (resource, change, code, reason) in [
+        (CLUSTER, "auto.create.topics.enable=true", InvalidRequest, "dynamically: [auto.create"),
+        (BROKER, "max.connections=50 data.dir=x", InvalidRequest, "dynamically: [data.dir]"),
+        (BROKER, "log.retention.hours=1", InvalidRequest, "Set log.retention.ms"),
+        (BROKER, "num.io.threads=999", InvalidRequest, "restart"),
+        (BROKER, "max.conections=5", InvalidRequest, "did you mean \"max.connections\""),
+        (BROKER, "max.connections=0", InvalidRequest, "at least 1"),
+        (BROKER, "max.connections.per.ip=0", InvalidRequest, "overrides"),
+        (CLUSTER, "max.connections.per.ip.overrides=x", InvalidRequest, "HOST:COUNT"),
+        (BROKER, "num.network.threads=many", InvalidRequest, "integer"),
+        (BROKER, "listener.name.a.ssl.key.password=hunter2", InvalidRequest, "restart"),
+        (BROKER, "sasl.jaas.config=hunter2", InvalidRequest, "restart"),
+        (BROKER, "min.insync.replicas=1", InvalidConfig, "kontiki broker config --set"),
+        (TOPIC, "min.compaction.lag.ms=9 max.compaction.lag.ms=5", InvalidConfig, "greater"),
+    ] {
+        let (found, message) = kafka.alter(resource, change).expect_err(change);
+        assert_eq!(found, code, "{change}");
+        assert!(message.contains(reason) && !message.contains("hunter2"), "{message}");
+    }
+    assert_eq!(kafka.describe(BROKER), before);
+}
