@@ -1,6 +1,6 @@
 # Needs Rust (see rust-version in Cargo.toml) and a C compiler, nothing else. ARGS goes to the command that a target runs.
 
-.PHONY: run test lint upgrade-test test-disk power-loss kill-rounds damage quiet-run check fix raft-test cluster chaos failover kafka-power-loss bench bench-groups bench-storage bench-compaction fuzz fuzz-target doc clean crash start-time sim drill compat exactly-once
+.PHONY: run test lint upgrade-test test-disk test-namespaces power-loss kill-rounds damage quiet-run check fix raft-test cluster chaos failover kafka-power-loss bench bench-groups bench-storage bench-compaction fuzz fuzz-target doc clean crash start-time sim drill compat exactly-once
 
 # Three nodes on localhost, in the foreground. Ctrl-C stops them. `make run ARGS="--ephemeral"`.
 run:
@@ -33,6 +33,10 @@ drill:
 # e2fsprogs; fails where this machine cannot do that.
 test-disk:
 	cargo test --locked --test disk -- --test-threads 2 $(ARGS)
+
+# Three controllers and three brokers, with inside and outside clients in separate network namespaces. Needs root and iproute2.
+test-namespaces:
+	cargo test --locked --test namespaces -- --nocapture $(ARGS)
 
 # Power loss of all three nodes at once, under load, ROUNDS times, on the release build.
 ROUNDS ?= 50

@@ -9,6 +9,7 @@ mod classify;
 mod directories;
 mod environment;
 mod keys;
+mod listeners;
 mod properties;
 mod providers;
 mod ranges;
@@ -41,6 +42,7 @@ use self::keys::*;
 use self::ranges::INT_MAX;
 
 pub use self::keys::{KEYS, Key};
+pub(crate) use self::listeners::{NamedListener, Topology};
 pub(crate) use self::review::{Review, Status};
 pub(crate) use self::sources::{Sources, read_properties};
 
@@ -54,8 +56,9 @@ pub struct Config {
     pub accepts_lost_dirs: bool,
     /// `None`: what suits the file system.
     pub log_dirs_min_free: Option<u64>,
-    /// Peer listeners of the initial voters.
+    /// Peer listeners of the initial voters. Empty if only bootstrap servers are set.
     pub voters: Vec<(NodeId, HostPort)>,
+    /// The first client listener.
     pub client: Listener,
     pub peer: Listener,
     /// Where connections to other nodes come from.
@@ -141,11 +144,6 @@ impl Config {
                 set.entry(key.to_owned()).or_insert_with(|| value.to_owned());
             }
         }
-        if !set.contains_key(PEER_LISTENER)
-            && let Some(address) = own_voter(&set)
-        {
-            set.insert(PEER_LISTENER.to_owned(), address);
-        }
         if !explicit.contains_key(SESSION_TIMEOUT) {
             ranges::fit_session_to_heartbeat(&mut set);
         }
@@ -161,13 +159,6 @@ impl Config {
     }
 }
 
-/// What the others are told of this node's peer listener.
-fn own_voter(set: &BTreeMap<String, String>) -> Option<String> {
-    let own = set.get(NODE_ID)?;
-    let mut voters = list_items(set.get(VOTERS)?).filter_map(|voter| voter.split_once('@'));
-    voters.find(|(id, _)| id == own).map(|(_, address)| address.to_owned())
-}
-
 /// Takes values out of what was set, and collects what is wrong with them.
 struct Reader<'a> {
     set: BTreeMap<&'a str, &'a str>,
@@ -177,11 +168,7 @@ struct Reader<'a> {
 impl<'a> Reader<'a> {
     fn config(&mut self) -> Config {
         let node_id = NodeId(self.number(NODE_ID, 0..=i64::from(i32::MAX)));
-        let peer = self.listener(PEER_LISTENER, ADVERTISED_PEER_LISTENER);
-        let mut voters = self.voters();
-        if voters.is_empty() {
-            voters.push((node_id, peer.advertised.clone()));
-        }
+        let topology = self.topology(node_id);
         let (data_dir, log_dirs) = self.directories(node_id);
         let durability = self.text(DURABILITY);
         if !["fsync", "page-cache"].contains(&durability) {
@@ -222,14 +209,14 @@ impl<'a> Reader<'a> {
                 .filter(|text| !text.is_empty())
                 .map(|_| self.parsed(LOG_DIRS_MIN_FREE, 0)),
             data_dir,
-            voters,
-            client: self.listener(LISTENERS, ADVERTISED_LISTENERS),
-            peer,
+            voters: topology.quorum.voters.clone(),
+            client: topology.client().addresses.clone(),
+            peer: topology.peer().addresses.clone(),
             peer_source: match self.text(PEER_SOURCE) {
                 "" => None,
                 _ => Some(self.parsed(PEER_SOURCE, IpAddr::from([127, 0, 0, 1]))),
             },
-            admin: self.listener(ADMIN_LISTENER, ADVERTISED_ADMIN_LISTENER),
+            admin: topology.admin.clone(),
             rack: Some(self.text(RACK).to_owned()).filter(|rack| !rack.is_empty()),
             nearest_replicas: selector == RACK_SELECTOR,
             auto_create_topics: self.parsed(AUTO_CREATE, false),
@@ -273,10 +260,14 @@ impl<'a> Reader<'a> {
             connection_idle_max: self.connection_idle_max(),
             fetch_bytes_max: self.number(FETCH_BYTES, 1024..=i64::from(i32::MAX)),
             fetch_sessions_max: self.clamped(FETCH_SESSIONS, 0, 0..=1_000_000),
-            controlled_shutdown_timeout: self.duration(CONTROLLED_SHUTDOWN_TIMEOUT),
+            controlled_shutdown_timeout: match self.parsed(CONTROLLED_SHUTDOWN, true) {
+                true => self.duration(CONTROLLED_SHUTDOWN_TIMEOUT),
+                false => Duration::ZERO,
+            },
             texts: KEYS
                 .iter()
                 .map(|key| (key.name.to_owned(), self.text(key.name).to_owned()))
+                .chain(topology.derived_texts())
                 .collect(),
         }
     }
@@ -370,55 +361,6 @@ impl<'a> Reader<'a> {
     fn duration(&mut self, name: &str) -> Duration {
         Duration::from_millis(self.clamped(name, 1, 1..=INT_MAX))
     }
-
-    fn listener(&mut self, bind: &str, advertised: &str) -> Listener {
-        let (bind_name, bind) = (bind, self.address(bind));
-        let advertised =
-            if self.set.contains_key(advertised) { self.address(advertised) } else { bind.clone() };
-        if !is_loopback(&bind.host) && !self.parsed(ALLOW_UNAUTHENTICATED, false) {
-            self.problems.push(format!(
-                "{bind_name}={bind}: nothing authenticates who connects, so listeners stay on loopback; \
-                 set {ALLOW_UNAUTHENTICATED}=true if the network keeps strangers out"
-            ));
-        }
-        if ["0.0.0.0", "::"].contains(&advertised.host.as_str()) {
-            self.problems.push(format!(
-                "{bind_name}={bind}: others cannot connect to {advertised}; set what to tell them (advertised.*)"
-            ));
-        }
-        Listener { bind, advertised }
-    }
-
-    fn address(&mut self, name: &str) -> HostPort {
-        let text = self.text(name);
-        HostPort::from_str(text.trim_start_matches("PLAINTEXT://")).unwrap_or_else(|error| {
-            self.problems.push(format!("{name}={text}: {error}"));
-            HostPort { host: "127.0.0.1".to_owned(), port: 0 }
-        })
-    }
-
-    fn voters(&mut self) -> Vec<(NodeId, HostPort)> {
-        let text = self.text(VOTERS);
-        let mut voters = Vec::new();
-        for voter in list_items(text) {
-            let parsed = voter.split_once('@').and_then(|(id, address)| {
-                let id = id.parse().ok().filter(|id| *id >= 0)?;
-                Some((NodeId(id), address.parse().ok()?))
-            });
-            match parsed {
-                Some((id, _)) if voters.iter().any(|(other, _)| *other == id) => {
-                    self.problems.push(format!("{VOTERS}: node {id} stands there twice"));
-                }
-                Some(voter) => voters.push(voter),
-                None => self.problems.push(format!("{VOTERS}: {voter:?} is not ID@HOST:PORT")),
-            }
-        }
-        voters
-    }
-}
-
-fn is_loopback(host: &str) -> bool {
-    host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
 #[cfg(test)]

@@ -5,6 +5,8 @@
 //!         -> cluster formed or joined -> logs recovered, broker started -> clients served
 //! stop:   broker (leaderships move, logs close) -> quorum (leadership moves) -> clients, peers, admin
 //! ```
+//! A dedicated controller has started once it is in a cluster: it runs no broker and serves no clients.
+//!
 //! Two runtimes (design D10): *control* has one thread for Raft, heartbeats and peer probes and never waits
 //! for a data disk; *data* has the connections of clients and the replica streams and does file I/O inline.
 //! The admin port has two more threads (`control_thread`).
@@ -14,9 +16,12 @@
 #[cfg(test)]
 mod admin_test;
 mod control_thread;
+mod controller;
 mod descriptors;
 mod parts;
 mod ports;
+mod quorum_metrics;
+mod registration;
 mod repair;
 #[cfg(test)]
 mod restart_test;
@@ -24,6 +29,7 @@ mod signals;
 mod start;
 #[cfg(test)]
 pub(crate) mod testing;
+mod wiring;
 
 use std::io;
 use std::sync::Arc;
@@ -37,6 +43,7 @@ use parts::Parts;
 pub(crate) use signals::{Runner, StopSignals};
 
 use crate::config::Config;
+use crate::types::roles::Roles;
 use crate::types::{Endpoints, HostPort, time};
 use crate::{admin, broker, quorum};
 
@@ -62,6 +69,7 @@ pub struct Node {
     parts: Arc<Parts>,
     stop: watch::Sender<bool>,
     endpoints: Endpoints,
+    roles: Roles,
 }
 
 /// Runs a node until SIGTERM, SIGINT or SIGHUP, which may come during its start, or until it cannot go on.
@@ -89,7 +97,11 @@ impl Node {
         const INTERVAL: Duration = Duration::from_millis(5);
         let deadline = time::now() + within;
         loop {
-            match admin::Node::readiness(&*self.parts) {
+            let readiness = match self.roles {
+                Roles::Controller => self.parts.quorum.readiness(),
+                Roles::Broker | Roles::Combined => admin::Node::readiness(&*self.parts),
+            };
+            match readiness {
                 Err(reason) if time::now() >= deadline => return Err(reason),
                 Err(_) => std::thread::sleep(INTERVAL),
                 Ok(()) => return Ok(()),
@@ -140,7 +152,7 @@ mod tests {
     use std::sync::OnceLock;
 
     use super::ports::{Listeners, Port};
-    use super::start::quorum_config;
+    use super::wiring::quorum_config;
     use super::*;
     use crate::net::{Identity, Limits, Peers};
     use crate::protocol::ErrorCode;

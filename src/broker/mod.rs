@@ -76,6 +76,7 @@ pub use purgatory::{FetchWaiter, ProduceResult, ProduceWaiter};
 pub(crate) use quotas::Quotas;
 pub use start::Error;
 pub use transactions::{Enlisting, TransactionProtocol};
+pub(crate) use visibility::wait_until_visible;
 
 use self::departures::Departures;
 use self::isolation::Isolation;

@@ -20,7 +20,6 @@ pub(super) struct Publication {
 }
 
 impl Publication {
-    #[cfg(test)]
     pub(super) fn new() -> Self {
         Self::with_statics(StaticConfig::default())
     }

@@ -113,6 +113,21 @@ impl Visibility {
     }
 }
 
+/// As [`Visibility::wait_everywhere`], for a node without a broker.
+pub(crate) async fn wait_until_visible(
+    peers: Peers,
+    mut images: watch::Receiver<Arc<MetadataImage>>,
+    reply: &ControllerReply,
+) {
+    let Some(index) = reply_index(reply) else { return };
+    let deadline = Instant::now() + VISIBLE_WAIT_MAX;
+    let _ = timeout_at(deadline, images.wait_for(|image| image.index >= index)).await;
+    let publication = Arc::new(Publication::new());
+    publication.set_applied(index);
+    let visibility = Visibility { node_id: NodeId::NONE, peers, publication };
+    visibility.wait_everywhere(images, index, deadline).await;
+}
+
 /// Where the result of an admin request is in the metadata log.
 pub(super) fn reply_index(reply: &ControllerReply) -> Option<MetadataIndex> {
     match reply {

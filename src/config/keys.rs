@@ -33,11 +33,28 @@ keys! {
         "Free bytes in a log directory below which clients cannot write there; default: 268435456, at most 5 % of the disk.";
     VOTERS "controller.quorum.voters" = "",
         "Initial voters of the metadata quorum as ID@HOST:PORT of their peer listeners, separated by commas; a node that is not listed joins as a learner. Default: this node alone.";
-    LISTENERS "listeners" = "127.0.0.1:9092", "Where clients connect, HOST:PORT.";
+    BOOTSTRAP_SERVERS "controller.quorum.bootstrap.servers" = "",
+        "Controllers as HOST:PORT, separated by commas; used if controller.quorum.voters is unset. In a new cluster they are the initial voters.";
+    AUTO_JOIN "controller.quorum.auto.join.enable" = "false",
+        "A controller that joins an existing cluster makes itself a voter.";
+    CLUSTER_ID "cluster.id" = "",
+        "Id of a new cluster; the node refuses to start in any other. Default: a random id.";
+    ROLES "process.roles" = "broker,controller",
+        "broker: holds partitions and serves clients. controller: may vote in the metadata quorum.";
+    LISTENERS "listeners" = "127.0.0.1:9092",
+        "Addresses to listen on, as NAME://HOST:PORT separated by commas, or one HOST:PORT. An empty host is every interface.";
     ADVERTISED_LISTENERS "advertised.listeners" = "",
-        "What clients are told to connect to; default: listeners.";
+        "Address of each listener that clients are told to connect to. Default: listeners.";
+    PROTOCOL_MAP "listener.security.protocol.map" = "",
+        "Security protocol of each listener that is not named after one, as NAME:PROTOCOL separated by commas.";
+    CONTROLLER_LISTENERS "controller.listener.names" = "",
+        "Listeners on which a controller accepts other nodes; the first is advertised.";
+    INTER_BROKER_LISTENER "inter.broker.listener.name" = "",
+        "Client listener on which a broker-only node accepts other nodes. Default: the one named by security.inter.broker.protocol, or the only one.";
+    INTER_BROKER_PROTOCOL "security.inter.broker.protocol" = "PLAINTEXT",
+        "Selects the listener with this name as the inter-broker listener.";
     PEER_LISTENER "peer.listener" = "127.0.0.1:9192",
-        "Where other nodes connect, HOST:PORT. Of a node that stands in controller.quorum.voters, the default is its address there.";
+        "Where other nodes connect, HOST:PORT. If unset, the controller listener, the inter-broker listener of a broker-only node, or the node's address in controller.quorum.voters replaces the default.";
     ADVERTISED_PEER_LISTENER "advertised.peer.listener" = "",
         "What other nodes are told to connect to; default: peer.listener.";
     PEER_SOURCE "peer.source.address" = "",
@@ -147,6 +164,8 @@ keys! {
         "Maximum number of partitions in one DescribeTopicPartitions response.";
     FETCH_SESSIONS "max.incremental.fetch.session.cache.slots" = "1000",
         "Maximum number of incremental fetch sessions.";
+    CONTROLLED_SHUTDOWN "controlled.shutdown.enable" = "true",
+        "A stopping broker waits until its partitions have other leaders.";
     CONTROLLED_SHUTDOWN_TIMEOUT "controlled.shutdown.timeout.ms" = "10000",
         "How long a stopping broker waits for its leaderships to move.";
 }

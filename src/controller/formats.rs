@@ -15,6 +15,11 @@ use crate::types::NodeId;
 /// ignore it.
 const FORMING: i16 = 0;
 
+/// Whether the cluster is new and has not taken its first format level yet.
+pub(crate) fn is_forming(image: &MetadataImage) -> bool {
+    image.features.get(FORMAT_FEATURE) == Some(&FORMING)
+}
+
 impl ControllerRequest {
     /// The format level that the cluster must have finalised before this request is sent or decided.
     pub(crate) fn format_level(&self) -> i16 {

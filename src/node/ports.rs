@@ -1,51 +1,105 @@
 //! Binds the ports of a node.
 
 use std::io;
-use std::net::{TcpListener, ToSocketAddrs};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs};
 
 use socket2::{Domain, SockRef, Socket, Type};
+use tracing::warn;
 
 use super::Error;
-use crate::config::{Config, Listener};
+use crate::config::{Config, Listener, NamedListener, Topology};
 use crate::types::{Endpoints, HostPort};
 
-/// Bound before anything else, so that a port where somebody listens is reported before anything is touched. Whoever else
-/// has only bound the clients port as well, as a node that starts does, is met when this one listens there.
+const ADMIN_KEY: &str = "admin.listener";
+
+pub(super) type Listening = (NamedListener, TcpListener);
+
+/// Bound before anything else, so that a port in use is reported before any file is touched.
 pub(super) struct Listeners {
-    /// Refuses connections until clients are served, so that they ask another broker meanwhile.
-    pub(super) client: Port,
-    pub(super) peer: TcpListener,
+    /// Its client and peer listeners advertise the real port where the configured one is 0.
+    pub(super) topology: Topology,
+    /// Refuse connections until the broker has started, so that clients ask another broker meanwhile.
+    pub(super) client: Ports,
+    /// The inter-broker listener, if other nodes use it.
+    pub(super) shared: Option<Listening>,
+    pub(super) peer: Vec<Listening>,
     pub(super) admin: TcpListener,
 }
 
 impl Listeners {
     pub(super) fn bind(config: &Config) -> Result<Self, Error> {
+        let mut topology = config.topology().map_err(io::Error::other)?;
+        let Ports(clients) = Ports::bind(&mut topology.clients)?;
+        let (shared, client) = clients.into_iter().partition(|(it, _)| topology.is_shared(it));
         Ok(Self {
-            client: Port::bind("listeners", &config.client)?,
-            peer: Port::bind("peer.listener", &config.peer)?.listen()?,
-            admin: Port::bind("admin.listener", &config.admin)?.listen()?,
+            client: Ports(client),
+            shared: Ports(shared).listen()?.pop(),
+            peer: Ports::bind(&mut topology.peers)?.listen()?,
+            admin: listen_for_admin(&topology)?,
+            topology,
         })
     }
 
-    /// What others are told: as configured, with the real port where the configured one is 0.
+    /// The advertised addresses.
     pub(super) fn endpoints(&self, config: &Config) -> Endpoints {
-        let with_port = |listener: &Listener, socket: SockRef<'_>| {
-            let mut address = listener.advertised.clone();
-            if address.port == 0 {
-                let bound = socket.local_addr().ok().and_then(|bound| bound.as_socket());
-                address.port = bound.map_or(0, |bound| bound.port());
-            }
-            address
-        };
+        let mut admin = config.admin.advertised.clone();
+        if admin.port == 0 || self.topology.admin_may_move {
+            admin.port = port_of(&SockRef::from(&self.admin));
+        }
         Endpoints {
-            client: with_port(&config.client, SockRef::from(&self.client.socket)),
-            peer: with_port(&config.peer, SockRef::from(&self.peer)),
-            admin: with_port(&config.admin, SockRef::from(&self.admin)),
+            client: self.topology.client().addresses.advertised.clone(),
+            peer: self.topology.peer().addresses.advertised.clone(),
+            admin,
         }
     }
 }
 
-/// A port where nobody listens yet: whoever connects is refused. Others may bind it too; the first that listens has it.
+/// Kafka's files have no admin listener, so several nodes on one host would all want the default port.
+fn listen_for_admin(topology: &Topology) -> Result<TcpListener, Error> {
+    let listen = |listener| Port::bind(ADMIN_KEY, listener)?.listen();
+    let Topology { admin, quorum, clients, .. } = topology;
+    if !topology.admin_may_move {
+        return listen(admin);
+    }
+    // Another node may start later. Its client port is usually next to its controller port.
+    let mut controllers = quorum.voters.iter().map(|(_, at)| at).chain(&quorum.bootstrap_servers);
+    let is_reserved = controllers.any(|at| at.port.abs_diff(admin.bind.port) <= 1)
+        || clients.iter().any(|it| it.addresses.bind.port == admin.bind.port);
+    if !is_reserved && let Ok(listener) = listen(admin) {
+        return Ok(listener);
+    }
+    let any_port = Listener { bind: HostPort { port: 0, ..admin.bind.clone() }, ..admin.clone() };
+    let listener = listen(&any_port)?;
+    warn!(
+        default = %admin.bind,
+        address = %listener.local_addr()?,
+        "the default admin port is taken; serving admin HTTP on a free port (set {ADMIN_KEY} for a fixed one)"
+    );
+    Ok(listener)
+}
+
+pub(super) struct Ports(Vec<(NamedListener, Port)>);
+
+impl Ports {
+    /// Fills in each advertised port that is 0.
+    fn bind(listeners: &mut [NamedListener]) -> Result<Self, Error> {
+        let mut ports = Vec::new();
+        for listener in listeners {
+            let port = Port::bind(listener.key, &listener.addresses)?;
+            if listener.addresses.advertised.port == 0 {
+                listener.addresses.advertised.port = port_of(&port.socket);
+            }
+            ports.push((listener.clone(), port));
+        }
+        Ok(Self(ports))
+    }
+
+    pub(super) fn listen(self) -> Result<Vec<Listening>, Error> {
+        self.0.into_iter().map(|(listener, port)| Ok((listener, port.listen()?))).collect()
+    }
+}
+
+/// A bound port that still refuses connections. Other processes may bind it too; the first that listens has it.
 #[derive(Debug)]
 pub(super) struct Port {
     key: &'static str,
@@ -64,8 +118,8 @@ impl Port {
     }
 
     /// From now on connections wait to be accepted.
-    pub(super) fn listen(self) -> Result<TcpListener, Error> {
-        /// Connections that may wait: after a failure, everybody comes at once.
+    fn listen(self) -> Result<TcpListener, Error> {
+        /// Connections that may wait: after a failure, all clients reconnect at once.
         const BACKLOG: i32 = 1024;
         let Self { key, address, socket } = self;
         match socket.listen(BACKLOG) {
@@ -75,17 +129,51 @@ impl Port {
     }
 }
 
+fn port_of(socket: &Socket) -> u16 {
+    socket.local_addr().ok().and_then(|bound| bound.as_socket()).map_or(0, |bound| bound.port())
+}
+
+/// Binds the first address of the host that is available. An empty host is every interface, with IPv6 if the machine has it.
 fn bind(address: &HostPort) -> io::Result<Socket> {
+    let HostPort { host, port } = address;
+    let candidates: Vec<SocketAddr> = match host.as_str() {
+        "" => vec![(Ipv6Addr::UNSPECIFIED, *port).into(), (Ipv4Addr::UNSPECIFIED, *port).into()],
+        host => (host, *port).to_socket_addrs()?.collect(),
+    };
     let mut bound = Err(io::ErrorKind::AddrNotAvailable.into());
-    for address in (address.host.as_str(), address.port).to_socket_addrs()? {
-        let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
-        // The kernel gives a free port to two that allow this, as long as neither listens.
-        socket.set_reuse_address(address.port() != 0)?;
-        socket.set_nonblocking(true)?;
-        bound = socket.bind(&address.into()).map(|()| socket);
+    for candidate in candidates {
+        bound =
+            Socket::new(Domain::for_address(candidate), Type::STREAM, None).and_then(|socket| {
+                if host.is_empty() && candidate.is_ipv6() {
+                    socket.set_only_v6(false)?;
+                }
+                // The kernel gives a free port to two that allow this, as long as neither listens.
+                socket.set_reuse_address(*port != 0)?;
+                socket.set_nonblocking(true)?;
+                socket.bind(&candidate.into()).map(|()| socket)
+            });
         if bound.is_ok() {
             break;
         }
     }
     bound
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_taken_admin_port_is_replaced_only_if_it_is_the_default() {
+        let holder = TcpListener::bind("127.0.0.1:0").unwrap();
+        let taken = holder.local_addr().unwrap();
+        let config = Config::load(None, &[("broker.id".to_owned(), "1".to_owned())]).unwrap();
+        let mut topology = config.topology().unwrap();
+        topology.admin.bind.port = taken.port();
+        let moved = listen_for_admin(&topology).unwrap().local_addr().unwrap();
+        assert!(moved.ip().is_loopback() && moved != taken);
+
+        topology.admin_may_move = false;
+        assert!(matches!(listen_for_admin(&topology), Err(Error::Listen { key: ADMIN_KEY, .. })));
+    }
 }

@@ -4,6 +4,7 @@ use std::pin::pin;
 
 use tokio::runtime::Builder;
 
+use super::wiring::plan;
 use super::{Error, Node};
 use crate::config::Config;
 use crate::net::{Limits, Peers};
@@ -19,16 +20,20 @@ impl Node {
         if let Some(warning) = config.check_directories().map_err(std::io::Error::other)? {
             tracing::warn!("{warning}");
         }
+        let topology = config.topology().map_err(std::io::Error::other)?;
+        topology.notes.iter().for_each(|note| tracing::warn!("{note}"));
         let mut cancelled = pin!(cancelled);
         let damage = match Self::start_once(config.clone(), &mut cancelled) {
             Err(Error::Quorum(quorum::Error::Directory(error))) if is_repairable(&error) => error,
             started => return started,
         };
+        let mut seeds = plan(&config, &topology).seeds();
+        seeds.retain(|(_, address)| *address != config.peer.advertised);
         let node = DamagedNode {
             path: &config.data_dir.join("meta"),
             node_id: config.node_id,
             peer: &config.peer.advertised,
-            seeds: &config.voters,
+            seeds: &seeds,
         };
         let connect = |identity| Peers::from_address(identity, Limits::DEFAULT, config.peer_source);
         let runtime = Builder::new_current_thread().enable_all().build()?;

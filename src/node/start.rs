@@ -1,29 +1,51 @@
 //! Starts the parts of a node in order.
 
 use std::io;
+use std::net::TcpListener;
 use std::sync::{Arc, OnceLock};
 
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
 use tracing::info;
 
 use super::control_thread::ControlThread;
+use super::controller::DedicatedController;
 use super::descriptors::Connections;
 use super::parts::Parts;
-use super::ports::Listeners;
+use super::ports::{Listeners, Listening, Ports};
+use super::quorum_metrics::QuorumMetrics;
+use super::registration::WithListeners;
+use super::wiring::{plan, quorum_config, server_config};
 use super::{Error, Node, RUNTIME_STOP_MAX};
-use crate::admin;
 use crate::broker::disk_watch::DiskWatch;
 use crate::broker::{Broker, BrokerConfig};
-use crate::config::Config;
-use crate::net::{Acceptor, Connector, Identity, Limits, Peers, serve_peers};
-use crate::quorum::{self, MetaDirectory, Quorum, QuorumConfig, Timing};
-use crate::server::{self, ServerConfig};
+use crate::config::{Config, Topology};
+use crate::metadata::MetadataImage;
+use crate::net::{Acceptor, Connector, Identity, Limits, PeerServer, Peers};
+use crate::quorum::{self, MetaDirectory, Quorum};
+use crate::server::{self, ClientServer};
 use crate::service::cluster::BrokerAccess;
-use crate::service::{Policy, Service};
-use crate::storage::RecoveryProgress;
+use crate::service::{BrokerService, Policy, Service};
 use crate::types::Endpoints;
-use crate::{broker, telemetry};
+use crate::types::roles::Roles;
+use crate::{admin, broker, telemetry};
+
+/// What the steps of a start share. They run in the context of the control runtime.
+struct Start<'a> {
+    config: &'a Config,
+    topology: Topology,
+    endpoints: Endpoints,
+    identity: Arc<Identity>,
+    peers: Peers,
+    clients: Arc<ClientServer>,
+    policy: Policy,
+    connections: Connections,
+    metrics: broker::Metrics,
+    server_metrics: server::Metrics,
+    control: &'a ControlThread,
+    data: Handle,
+    stopped: watch::Receiver<bool>,
+}
 
 impl Node {
     /// One attempt of [`Node::start_unless`].
@@ -34,132 +56,209 @@ impl Node {
         let sizing = config.sizing().map_err(io::Error::other)?;
         let connections = Connections::of_process(config.connections_max);
         let listeners = Listeners::bind(&config)?;
-        let endpoints = listeners.endpoints(&config);
-        let directory = MetaDirectory::open_or_format(config.data_dir.join("meta"), config.node_id)
+        let (endpoints, roles) = (listeners.endpoints(&config), listeners.topology.roles);
+        let directory = MetaDirectory::open_or_format(config.metadata_dir(), config.node_id)
             .map_err(quorum::Error::from)?;
         let identity = Arc::new(Identity::new(
             config.node_id,
             directory.directory_id(),
             directory.cluster_id(),
         ));
+        let data_threads = if roles == Roles::Controller { 1 } else { sizing.data_threads };
+        let clients =
+            listeners.topology.clients.iter().map(|it| it.addresses.advertised.to_string());
         info!(
             node_id = %config.node_id,
             directory_id = %identity.directory_id,
-            clients = %endpoints.client,
+            %roles,
+            clients = %clients.collect::<Vec<_>>().join(","),
             peers = %endpoints.peer,
             admin = %endpoints.admin,
             memory_bytes = sizing.memory_bytes,
-            data_threads = sizing.data_threads,
+            data_threads,
             max_partitions = sizing.quotas.partitions_max,
             "starting"
         );
         let control = ControlThread::start()?;
-        let disk_watch = (config.log_dirs.len() > 1).then(|| DiskWatch::new(sizing.data_threads));
-        let data = data_runtime(sizing.data_threads, disk_watch.clone())?;
+        let disk_watch = (config.log_dirs.len() > 1).then(|| DiskWatch::new(data_threads));
+        let data = data_runtime(data_threads, disk_watch.clone())?;
         let (stop, stopped) = watch::channel(false);
         let server_metrics = server::Metrics::default();
-        let quorum_config = quorum_config(&config, directory, &endpoints);
+        let server_config = server_config(&config, &endpoints, connections, server_metrics.clone());
         let started = control.handle().block_on(async {
-            let peers = Peers::from_address(identity.clone(), Limits::DEFAULT, config.peer_source);
-            let quorum = Quorum::open(quorum_config, identity.clone(), peers.clone()).await?;
-            let metadata_at_start = quorum.image();
-            let recovery = Arc::<RecoveryProgress>::default();
-            let parts = Arc::new(Parts {
-                quorum: quorum.clone(),
-                recovery: recovery.clone(),
-                broker: OnceLock::new(),
-            });
-            tokio::spawn(serve_peers(
-                tokio::net::TcpListener::from_std(listeners.peer)?,
-                identity.clone(),
-                parts.clone(),
-                Limits { connections_max: connections.peers, ..Limits::DEFAULT },
-                stopped.clone(),
-            ));
-            let metrics = broker::Metrics::with_quotas(sizing.quotas);
-            let mut registry = telemetry::registry();
-            metrics.register(&mut registry);
-            server_metrics.register(&mut registry);
-            let front = admin::Front {
-                service: Service::new(parts.clone(), Policy::default()),
-                registry: Arc::new(registry),
-                brokers: Some(BrokerAccess::new(Connector::of_client(), Default::default())),
-                host: Some(endpoints.admin.host.as_str().into()),
-                api_runtime: Some(control.admin_api().clone()),
+            let start = Start {
+                config: &config,
+                topology: listeners.topology,
+                endpoints: endpoints.clone(),
+                peers: Peers::from_address(identity.clone(), Limits::DEFAULT, config.peer_source),
+                identity,
+                clients: ClientServer::new(server_config, stopped.clone()),
+                policy: Policy {
+                    delete_topic_enable: config.delete_topic_enable(),
+                    ..Policy::default()
+                },
+                connections,
+                metrics: broker::Metrics::with_quotas(sizing.quotas),
+                server_metrics,
+                control: &control,
+                data: data.handle().clone(),
+                stopped,
             };
-            {
-                let _entered = control.admin().enter();
-                let acceptor =
-                    Acceptor::new("ADMIN", tokio::net::TcpListener::from_std(listeners.admin)?);
-                tokio::spawn(admin::serve_at_most(
-                    connections.admin,
-                    acceptor,
-                    front,
-                    stopped.clone(),
-                ));
-            }
+            let parts = start.open_quorum(directory).await?;
+            let metadata_at_start = parts.quorum.image();
+            start.serve_peers(&parts, listeners.peer, listeners.shared)?;
+            start.serve_admin(&parts, listeners.admin)?;
             tokio::select! {
                 biased; // A node that is told to stop opens no logs.
                 _ = cancelled => {
-                    quorum.shut_down().await;
+                    parts.quorum.shut_down().await;
                     return Ok(None);
                 }
-                joined = quorum.form_or_join(&config.voters) => joined?,
+                joined = parts.quorum.enter(&config.voters) => joined?,
             }
-            let broker_config = BrokerConfig {
-                endpoints: endpoints.clone(),
-                rack: config.rack.clone(),
-                log_dirs: config.log_dirs.clone(),
-                metadata_at_start,
-                accepts_lost_dirs: config.accepts_lost_dirs,
-                log_dirs_min_free: config.log_dirs_min_free,
-                durability: config.durability,
-                recovery,
-                retention_check_interval: config.retention_check_interval,
-                producer_expiration_ms: config.producer_expiration_ms,
-                compaction: config.compaction.clone(),
-                groups: config.groups.clone(),
-                transactions: config.transactions.clone(),
-                internal_topics: config.internal_topics.clone(),
-                static_configs: config.texts.clone(),
-                heartbeat_interval: config.heartbeat_interval,
-                session_timeout: config.session_timeout,
-                controlled_shutdown_max: config.controlled_shutdown_timeout,
-                replica_lag_max: config.replica_lag_time_max,
-                control: control.handle().clone(),
-                data: data.handle().clone(),
-                metrics,
-            };
-            let broker = Broker::start(broker_config, identity, Arc::new(quorum), peers).await?;
-            Ok::<_, Error>(Some((parts, broker)))
+            if roles != Roles::Controller {
+                let broker = start.start_broker(&parts, metadata_at_start).await?;
+                if let Some(watch) = disk_watch {
+                    tokio::spawn(watch.run(Arc::downgrade(&broker)));
+                }
+                if let Err(error) = start.serve_clients(&parts, &broker, listeners.client) {
+                    broker.shut_down().await;
+                    parts.quorum.shut_down().await;
+                    return Err(error);
+                }
+            }
+            Ok(Some(parts))
         })?;
-        let Some((parts, broker)) = started else {
+        let Some(parts) = started else {
             control.stop(RUNTIME_STOP_MAX);
             return Ok(None);
         };
-        if let Some(watch) = disk_watch {
-            control.handle().spawn(watch.run(Arc::downgrade(&broker)));
+        Ok(Some(Self { control: Some(control), data: Some(data), parts, stop, endpoints, roles }))
+    }
+}
+
+impl Start<'_> {
+    async fn open_quorum(&self, directory: MetaDirectory) -> Result<Arc<Parts>, Error> {
+        let config = quorum_config(self.config, directory, &self.endpoints);
+        let quorum = Quorum::open(config, self.identity.clone(), self.peers.clone()).await?;
+        if self.topology.quorum.needs_discovery
+            && let Err(error) = quorum.set_plan(plan(self.config, &self.topology))
+        {
+            quorum.halt().await;
+            return Err(error.into());
         }
-        let listening = listeners.client.listen().and_then(|listener| {
-            let listener = data.block_on(async { tokio::net::TcpListener::from_std(listener) });
-            listener.map_err(Error::from)
-        });
-        let listener = match listening {
-            Ok(listener) => listener,
-            Err(error) => {
-                control.handle().block_on(async {
-                    broker.shut_down().await;
-                    parts.quorum.shut_down().await;
-                });
-                return Err(error);
-            }
+        Ok(Arc::new(Parts { quorum, recovery: Arc::default(), broker: OnceLock::new() }))
+    }
+
+    fn serve_peers(
+        &self,
+        parts: &Arc<Parts>,
+        own: Vec<Listening>,
+        shared: Option<Listening>,
+    ) -> io::Result<()> {
+        let limits = Limits { connections_max: self.connections.peers, ..Limits::DEFAULT };
+        let server =
+            PeerServer::new(self.identity.clone(), parts.clone(), limits, self.stopped.clone());
+        for listener in own {
+            tokio::spawn(server.clone().serve(acceptor(listener, self.control.handle())?));
+        }
+        if let Some(listener) = shared {
+            self.data
+                .spawn(self.clients.clone().serve(acceptor(listener, &self.data)?, Some(server)));
+        }
+        Ok(())
+    }
+
+    fn serve_admin(&self, parts: &Arc<Parts>, listener: TcpListener) -> io::Result<()> {
+        let mut registry = telemetry::registry();
+        registry.register_collector(Box::new(QuorumMetrics(parts.quorum.clone())));
+        let node: Arc<dyn admin::Node> = if self.topology.roles == Roles::Controller {
+            Arc::new(DedicatedController {
+                node_id: self.config.node_id,
+                quorum: parts.quorum.clone(),
+                peers: self.peers.clone(),
+                settings: self.config.texts.clone(),
+            })
+        } else {
+            self.metrics.register(&mut registry);
+            self.server_metrics.register(&mut registry);
+            parts.clone()
         };
+        let inter_broker = self.topology.inter_broker.0.clone();
+        let front = admin::Front {
+            service: Service::new(node, self.policy.clone()),
+            registry: Arc::new(registry),
+            brokers: Some(BrokerAccess::new(Connector::of_client(), inter_broker)),
+            host: Some(self.endpoints.admin.host.as_str().into()),
+            api_runtime: Some(self.control.admin_api().clone()),
+        };
+        let _entered = self.control.admin().enter();
+        let acceptor = Acceptor::new("ADMIN", tokio::net::TcpListener::from_std(listener)?);
+        tokio::spawn(admin::serve_at_most(
+            self.connections.admin,
+            acceptor,
+            front,
+            self.stopped.clone(),
+        ));
+        Ok(())
+    }
+
+    async fn start_broker(
+        &self,
+        parts: &Parts,
+        metadata_at_start: Arc<MetadataImage>,
+    ) -> Result<Arc<Broker>, broker::Error> {
+        let config = self.config;
+        let broker_config = BrokerConfig {
+            endpoints: self.endpoints.clone(),
+            rack: config.rack.clone(),
+            log_dirs: config.log_dirs.clone(),
+            metadata_at_start,
+            accepts_lost_dirs: config.accepts_lost_dirs,
+            log_dirs_min_free: config.log_dirs_min_free,
+            durability: config.durability,
+            recovery: parts.recovery.clone(),
+            retention_check_interval: config.retention_check_interval,
+            producer_expiration_ms: config.producer_expiration_ms,
+            compaction: config.compaction.clone(),
+            groups: config.groups.clone(),
+            transactions: config.transactions.clone(),
+            internal_topics: config.internal_topics.clone(),
+            static_configs: config.texts.clone(),
+            heartbeat_interval: config.heartbeat_interval,
+            session_timeout: config.session_timeout,
+            controlled_shutdown_max: config.controlled_shutdown_timeout,
+            replica_lag_max: config.replica_lag_time_max,
+            control: self.control.handle().clone(),
+            data: self.data.clone(),
+            metrics: self.metrics.clone(),
+        };
+        let clients = self.topology.clients.iter();
+        let advertised =
+            clients.map(|it| (it.name.clone(), it.addresses.advertised.clone())).collect();
+        let quorum = Arc::new(WithListeners { quorum: parts.quorum.clone(), advertised });
+        Broker::start(broker_config, self.identity.clone(), quorum, self.peers.clone()).await
+    }
+
+    fn serve_clients(
+        &self,
+        parts: &Parts,
+        broker: &Arc<Broker>,
+        ports: Ports,
+    ) -> Result<(), Error> {
+        self.clients.open(BrokerService::new(broker.clone(), self.policy.clone()));
+        for listener in ports.listen()? {
+            self.data.spawn(self.clients.clone().serve(acceptor(listener, &self.data)?, None));
+        }
         // Only now: `/readyz` sends clients here from then on.
         parts.broker.set(broker.clone()).expect("set once, here");
-        let server_config = server_config(&config, &endpoints, connections, server_metrics);
-        data.spawn(server::serve_clients(listener, broker, server_config, stopped));
-        Ok(Some(Self { control: Some(control), data: Some(data), parts, stop, endpoints }))
+        Ok(())
     }
+}
+
+fn acceptor((listener, socket): Listening, runtime: &Handle) -> io::Result<Acceptor> {
+    let _entered = runtime.enter();
+    Ok(Acceptor::new(listener.name.as_str(), tokio::net::TcpListener::from_std(socket)?))
 }
 
 fn data_runtime(threads: usize, disk_watch: Option<Arc<DiskWatch>>) -> io::Result<Runtime> {
@@ -169,44 +268,4 @@ fn data_runtime(threads: usize, disk_watch: Option<Arc<DiskWatch>>) -> io::Resul
         builder.worker_threads(threads + 1).on_thread_start(move || watch.enrol_thread());
     }
     builder.build()
-}
-
-pub(super) fn quorum_config(
-    config: &Config,
-    directory: MetaDirectory,
-    endpoints: &Endpoints,
-) -> QuorumConfig {
-    QuorumConfig {
-        timing: Timing {
-            heartbeat: config.raft_heartbeat,
-            election_min: config.election_timeout,
-            election_max: 2 * config.election_timeout,
-        },
-        broker_session: config.session_timeout,
-        partition_count: config.partition_count,
-        replication_factor: config.replication_factor,
-        balance: config.balance,
-        ..QuorumConfig::new(directory, endpoints.peer.clone())
-    }
-}
-
-fn server_config(
-    config: &Config,
-    endpoints: &Endpoints,
-    connections: Connections,
-    metrics: server::Metrics,
-) -> ServerConfig {
-    ServerConfig {
-        admin: endpoints.admin.clone(),
-        request_size_max: config.request_size_max,
-        memory: server::SharedMemory::new(config.requests_size_max),
-        reply_memory: server::SharedMemory::new(config.requests_size_max),
-        connections_max: connections.clients,
-        idle_max: config.connection_idle_max,
-        fetch_size_max: config.fetch_bytes_max,
-        fetch_sessions_max: config.fetch_sessions_max,
-        nearest_replicas: config.nearest_replicas,
-        auto_create_topics: config.auto_create_topics,
-        metrics,
-    }
 }

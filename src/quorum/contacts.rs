@@ -9,8 +9,9 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use super::introduction::Profile;
 use crate::protocol::native::NodeHello;
-use crate::types::{IncarnationId, NodeId, time};
+use crate::types::{HostPort, IncarnationId, NodeId, time};
 
 /// Processes without a connection are forgotten after this much silence.
 const RETENTION: Duration = Duration::from_secs(60);
@@ -19,6 +20,8 @@ const RETENTION: Duration = Duration::from_secs(60);
 pub(super) struct Contacts {
     /// A process that is silent for this long no longer counts as alive.
     pub(super) silence_max: Duration,
+    /// What this process tells the others about itself.
+    pub(super) own_profile: Mutex<Profile>,
     known: Mutex<BTreeMap<(NodeId, IncarnationId), Contact>>,
 }
 
@@ -31,11 +34,13 @@ struct Contact {
     /// The last message that was accepted.
     heard: Option<Instant>,
     first_refused: Option<Instant>,
+    profile: Option<Profile>,
 }
 
 impl Contacts {
-    pub(super) fn new(broker_session: Duration) -> Self {
-        Self { silence_max: 2 * broker_session, known: Mutex::default() }
+    pub(super) fn new(broker_session: Duration, peer: HostPort) -> Self {
+        let own_profile = Mutex::new(Profile::new(peer));
+        Self { silence_max: 2 * broker_session, own_profile, known: Mutex::default() }
     }
 
     fn with<T>(&self, node: &NodeHello, change: impl FnOnce(&mut Contact) -> T) -> T {
@@ -52,6 +57,7 @@ impl Contacts {
             is_closed: false,
             heard: None,
             first_refused: None,
+            profile: None,
         }))
     }
 
@@ -73,6 +79,23 @@ impl Contacts {
 
     pub(super) fn on_message(&self, node: &NodeHello) {
         self.with(node, |contact| contact.heard = Some(time::now()));
+    }
+
+    pub(super) fn on_introduced(&self, node: &NodeHello, profile: Profile) {
+        self.with(node, |contact| contact.profile = Some(profile));
+    }
+
+    /// The connected processes that have introduced themselves.
+    pub(super) fn profiles(&self) -> Vec<(NodeId, Profile)> {
+        let known = self.known.lock();
+        let connected = known.iter().filter(|(_, contact)| contact.connections > 0);
+        connected.filter_map(|((id, _), contact)| Some((*id, contact.profile.clone()?))).collect()
+    }
+
+    /// Whether a live process with this node id has sent a message recently.
+    pub(super) fn is_heard(&self, node_id: NodeId) -> bool {
+        let known = self.known.lock();
+        known.iter().any(|((id, _), it)| *id == node_id && self.live_silence(it).is_some())
     }
 
     pub(super) fn was_accepted(&self, node: &NodeHello) -> bool {

@@ -23,7 +23,6 @@ use tracing::{debug, error, info};
 use super::Timing;
 use super::contacts::Contacts;
 use super::evidence::{Patience, log_elections};
-use super::formats::log_readers;
 use super::network::Members;
 use super::propose::{TurnEnd, confirm, propose};
 use super::raft::Raft;
@@ -413,7 +412,7 @@ impl ControllerLoop {
             liveness: &self.liveness,
             defaults,
         };
-        let mut turn = Turn::begin(&image, context).with_members(log_readers(&self.tools.raft));
+        let mut turn = Turn::begin(&image, context).with_members(self.members_to_register());
         let mut answers: Vec<_> = self
             .refused
             .drain(..)

@@ -67,7 +67,7 @@ pub(super) fn log_elections(image: &MetadataImage, batch: &MetadataBatch) {
     let partitions = elections.count();
     if partitions > 0 {
         let causes: Vec<&str> = batch.causes.iter().map(|cause| cause.request.as_str()).collect();
-        info!(partitions, because = causes.join("; "), "other leaders are elected");
+        info!(partitions, because = causes.join("; "), "electing partition leaders");
     }
 }
 
@@ -82,7 +82,7 @@ impl ControllerLoop {
             self.liveness.on_stall(self.now());
         }
         if is_stalled && !was_stalled {
-            warn!("this controller was not served in time; nobody's silence counts meanwhile");
+            warn!("controller stalled; session expiry suspended");
         }
         self.make_way(is_stalled && was_stalled && !late, now);
         if !self.is_active() {
@@ -91,6 +91,7 @@ impl ControllerLoop {
         let effects = self.liveness.on_tick(&self.image(), self.now());
         self.execute(effects);
         self.tend_voters();
+        self.finish_forming();
         if let Some(interval) = self.tools.balance
             && now >= self.next_balance
         {
@@ -106,7 +107,7 @@ impl ControllerLoop {
         let is_all = partitions.len() < MOVES_MAX;
         self.next_balance = now + if is_all { interval } else { interval.min(MOVES_PAUSE) };
         if !partitions.is_empty() {
-            info!(partitions = partitions.len(), "leadership goes back to first replicas");
+            info!(partitions = partitions.len(), "electing preferred leaders");
             self.enqueue(DecisionRequest::ElectPreferred { partitions }, None);
         }
     }
@@ -131,7 +132,7 @@ impl ControllerLoop {
                 return;
             }
             mark!("a leader without a majority makes way");
-            warn!("no majority is heard: this node makes way for another leader");
+            warn!("lost contact with the quorum; stepping down");
             raft.runtime_config().heartbeat(false);
             self.last_sign = Some(now);
             self.patience.on_made_way(now);
@@ -196,7 +197,7 @@ impl ControllerLoop {
         let (true, Some(rank)) = (is_leader, rank.and_then(|rank| u32::try_from(rank).ok())) else {
             return;
         };
-        info!(%dead, "the process of the active controller is gone: this node stands for election");
+        info!(%dead, "active controller is down; starting an election");
         let Timing { heartbeat, election_max, .. } = self.tools.timing;
         let raft = self.tools.raft.clone();
         tasks::spawn(async move {
@@ -218,6 +219,12 @@ impl ControllerLoop {
         let image = self.image();
         let address =
             image.broker(node_id).map(|broker| broker.registration.endpoints.peer.clone());
+        // A dedicated controller has no registration.
+        let address = address.or_else(|| {
+            let members = self.server.borrow_watched().membership_config.clone();
+            let mut voters = members.voter_ids().filter_map(|id| members.get_node(&id));
+            voters.find(|voter| voter.node_id == node_id).map(|voter| voter.peer.clone())
+        });
         let transport = self.tools.transport.clone();
         let within = self.tools.timing.probe_timeout();
         async move {

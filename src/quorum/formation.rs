@@ -41,6 +41,7 @@ impl Inner {
     ) -> Result<(), Error> {
         let seeds = self.checked_seeds(seeds)?;
         *self.seeds.lock() = seeds.clone();
+        self.contacts.own_profile.lock().founders = seeds.keys().copied().collect();
         self.gate.on_seeds();
         let registered = self.images.borrow().broker(self.identity.node_id).cloned();
         let has_moved = registered.is_some_and(|it| it.registration.endpoints.peer != self.peer);
@@ -134,7 +135,7 @@ impl Inner {
     }
 
     /// One round of asking everybody. Writes the cluster down if one is found or may be decided.
-    async fn form(&self, seeds: &BTreeMap<NodeId, HostPort>) -> Result<(), Error> {
+    pub(super) async fn form(&self, seeds: &BTreeMap<NodeId, HostPort>) -> Result<(), Error> {
         let me = self.identity.node_id;
         let others = seeds.iter().filter(|(node_id, _)| **node_id != me);
         let mut voters = vec![FormedVoter {
@@ -169,12 +170,16 @@ impl Inner {
                 path.display()
             )));
         }
-        let cluster = FormedCluster { cluster_id: random::uuid(), voters };
+        let configured = self.plan.get().and_then(|plan| plan.cluster_id);
+        let cluster = FormedCluster { cluster_id: configured.unwrap_or_else(random::uuid), voters };
         info!(cluster_id = %cluster.cluster_id, "forming a cluster");
         self.adopt(&cluster)
     }
 
-    fn adopt(&self, cluster: &FormedCluster) -> Result<(), Error> {
+    pub(super) fn adopt(&self, cluster: &FormedCluster) -> Result<(), Error> {
+        if let Some(plan) = self.plan.get() {
+            plan.check_cluster_id("the quorum", cluster.cluster_id)?;
+        }
         // On disk first: from then on this node answers for that cluster.
         self.config.directory.set_cluster(cluster)?;
         self.identity.set_cluster_id(cluster.cluster_id);
@@ -213,7 +218,7 @@ impl Inner {
     }
 
     /// Most failures pass: the other node is starting. Some need an operator.
-    fn is_final(&self, address: &HostPort, error: net::Error) -> Result<(), Error> {
+    pub(super) fn is_final(&self, address: &HostPort, error: net::Error) -> Result<(), Error> {
         match error {
             net::Error::Refused { refused: Refused::OtherCluster { theirs }, .. } => {
                 Err(Error::Formation(format!(
@@ -364,7 +369,11 @@ impl Inner {
         }
         if !is_answered {
             let asked: Vec<String> = asked.iter().map(ToString::to_string).collect();
-            tell(told, format!("no member answers at {}", asked.join(", ")));
+            let reason = match asked.is_empty() {
+                true => "no active controller has been elected yet".to_owned(),
+                false => format!("no quorum member is reachable at {}", asked.join(", ")),
+            };
+            tell(told, reason);
         }
         Ok(false)
     }
@@ -390,7 +399,7 @@ async fn confirm(node: Weak<Inner>, cluster: FormedCluster, seeds: BTreeMap<Node
 /// Says why this node still waits, unless that was said last.
 fn tell(told: &mut Option<String>, reason: String) {
     if told.as_ref() != Some(&reason) {
-        info!(reason, "the quorum has not confirmed this node at this address yet; asking again");
+        info!(reason, "quorum membership not confirmed yet; retrying");
         *told = Some(reason);
     }
 }

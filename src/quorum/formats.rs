@@ -9,19 +9,21 @@ use openraft::async_runtime::WatchReceiver;
 use tracing::{info, warn};
 
 use super::Inner;
+use super::controller_loop::ControllerLoop;
 use super::directory::require_format_level;
 use super::raft::Raft;
-use crate::controller::formats::check_finalize;
-use crate::controller::{ControllerRequest, Refusal};
-use crate::metadata::MetadataImage;
+use crate::controller::formats::{check_finalize, is_forming};
+use crate::controller::{ControllerCall, ControllerRequest, DecisionRequest, Refusal};
+use crate::metadata::{FORMAT_LEVEL_MAX, MetadataImage};
 use crate::protocol::ErrorCode;
+use crate::types::roles::Roles;
 use crate::types::{NodeId, RaftNodeId, tasks};
 
 /// A decommissioned node stays a learner, so a learner counts only while it answers the leader.
 const LEARNER_SILENCE_MAX: Duration = Duration::from_secs(10);
 
 /// The nodes that read the metadata log, as the leader sees them: all voters and the live learners.
-pub(super) fn log_readers(raft: &Raft) -> BTreeSet<NodeId> {
+fn log_readers(raft: &Raft) -> BTreeSet<NodeId> {
     let members = raft.server_metrics().borrow_watched().membership_config.clone();
     let metrics = raft.data_metrics();
     let metrics = metrics.borrow_watched();
@@ -31,6 +33,36 @@ pub(super) fn log_readers(raft: &Raft) -> BTreeSet<NodeId> {
             || acked.is_some_and(|acked| acked.elapsed() < LEARNER_SILENCE_MAX)
     };
     members.nodes().filter(|(id, _)| reads(**id)).map(|(_, member)| member.node_id).collect()
+}
+
+impl ControllerLoop {
+    /// The running dedicated controllers that support every level that this release can finalise.
+    fn up_to_date_controllers(&self) -> BTreeSet<NodeId> {
+        let contacts = &self.tools.contacts;
+        let mut profiles = contacts.profiles();
+        profiles.push((self.tools.identity.node_id, contacts.own_profile.lock().clone()));
+        profiles.retain(|(_, it)| {
+            it.roles == Roles::Controller && it.format_level_max >= FORMAT_LEVEL_MAX
+        });
+        profiles.into_iter().map(|(node_id, _)| node_id).collect()
+    }
+
+    /// The readers of the log that hold back a format level until a broker registration shows their support.
+    pub(super) fn members_to_register(&self) -> BTreeSet<NodeId> {
+        &log_readers(&self.tools.raft) - &self.up_to_date_controllers()
+    }
+
+    /// A new cluster takes its level with the last registration. This covers a dedicated controller that comes later.
+    pub(super) fn finish_forming(&mut self) {
+        let (image, level) = (self.image(), FORMAT_LEVEL_MAX);
+        if is_forming(&image)
+            && !self.up_to_date_controllers().is_empty()
+            && check_finalize(&image, &self.members_to_register(), level).is_ok()
+        {
+            let request = ControllerRequest::FinalizeFormat { level, validate_only: false };
+            self.enqueue(DecisionRequest::Call(ControllerCall::new("controller", request)), None);
+        }
+    }
 }
 
 /// The answer to a request that the active controller could not decode, and therefore did not apply.

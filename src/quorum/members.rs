@@ -12,10 +12,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use openraft::async_runtime::WatchReceiver;
+use openraft::errors::{ClientWriteError, RaftError};
 use openraft::metrics::RaftDataMetrics;
 use openraft::type_config::alias::StoredMembershipOf;
 use openraft::{ChangeMembers, Instant as _, Membership, ReadPolicy};
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
 use super::Inner;
 use super::controller_loop::{Answer, Answering, ControllerLoop, Unanswered};
@@ -80,23 +81,28 @@ impl Inner {
                 former_learners.insert(*id);
             }
         }
-        let not_ready = |error: &dyn std::fmt::Display| WireError::NotReady(error.to_string());
+        let not_ready = |reason: &str| WireError::NotReady(reason.to_owned());
         // One successor at a time.
         if !former_learners.is_empty() {
             let removed = Change::RemoveNodes(former_learners);
-            self.raft.change_membership(removed, true).await.map_err(|error| not_ready(&error))?;
+            self.raft
+                .change_membership(removed, true)
+                .await
+                .map_err(|error| not_ready(why_unchanged(&error)))?;
         }
         let changed = match known.get_node(&raft_node_id) {
             Some(present) if *present == member => {
                 // A leader that is cut off has members that it added in vain, and some that others have replaced.
                 if committed.get_node(&raft_node_id) != Some(&member) {
-                    return Err(not_ready(&"that it is a member is not agreed on yet"));
+                    return Err(not_ready("the membership change is not committed yet"));
                 }
                 let confirmed = self.raft.ensure_linearizable(ReadPolicy::LeaseRead).await;
-                return confirmed.map(|_| JoinReply::Joined).map_err(|error| not_ready(&error));
+                return confirmed.map(|_| JoinReply::Joined).map_err(|_| {
+                    not_ready("the active controller has not heard from a majority yet")
+                });
             }
             Some(_) => {
-                info!(node_id = %member.node_id, peer = %member.peer, "a member has moved");
+                info!(node_id = %member.node_id, peer = %member.peer, "quorum member changed its address");
                 let mut nodes = BTreeMap::new();
                 for (id, (old, peer)) in self.gate.state().relocations {
                     if let Some(listed) = known.get_node(&id).filter(|listed| listed.peer == old) {
@@ -107,14 +113,14 @@ impl Inner {
                 self.raft.change_membership(ChangeMembers::SetNodes(nodes), true).await
             }
             None => {
-                info!(node_id = %member.node_id, peer = %member.peer, "a node joins");
+                info!(node_id = %member.node_id, peer = %member.peer, "adding a learner to the quorum");
                 self.raft.add_learner(raft_node_id, member, false).await
             }
         };
         match changed {
             Ok(_) => Ok(JoinReply::Joined),
             // Another change is under way, or leadership moved: the node asks again.
-            Err(error) => Err(not_ready(&error)),
+            Err(error) => Err(not_ready(why_unchanged(&error))),
         }
     }
 
@@ -203,9 +209,9 @@ impl ControllerLoop {
     fn finish_change(&mut self, voters: BTreeSet<RaftNodeId>) {
         let (raft, under_way) = (self.tools.raft.clone(), self.begin_change());
         tasks::spawn(async move {
-            info!(?voters, "a change of the quorum was left half way, and is finished");
+            info!(voters = node_ids(&raft, &voters), "completing an interrupted change of voters");
             if let Err(reason) = set_voters(&raft, voters).await {
-                warn!(reason, "the change was not finished; it is tried again");
+                warn!(reason, "change of voters failed; retrying");
             }
             drop(under_way);
         });
@@ -213,15 +219,16 @@ impl ControllerLoop {
 
     fn replace_lost_voters(&mut self) {
         let Some((present, voters)) = self.voters_without_lost() else { return };
+        let may_vote = self.check_may_vote(&Vec::from_iter(&voters - &present.voters));
         let (raft, under_way) = (self.tools.raft.clone(), self.begin_change());
         tasks::spawn(async move {
-            info!(?voters, "a voter that lost its disk is to be replaced");
-            let replaced = match present.check_majorities(&voters).await {
+            info!(voters = node_ids(&raft, &voters), "replacing a voter that lost its disk");
+            let replaced = match may_vote.await.and(present.check_majorities(&voters).await) {
                 Ok(()) => set_voters(&raft, voters).await,
                 Err(reason) => Err(reason),
             };
             if let Err(reason) = replaced {
-                warn!(reason, "the voter was not replaced; it is tried again");
+                warn!(reason, "voter replacement failed; retrying");
             }
             drop(under_way);
         });
@@ -241,7 +248,7 @@ impl ControllerLoop {
             let former = quorum.voters.iter().find(|voter| {
                 quorum.members.get_node(voter).is_some_and(|m| m.node_id == learner.node_id)
             });
-            Some((*id, *former?))
+            Some((*id, *former?)).filter(|_| !self.is_known_broker_only(learner.node_id))
         });
         let next = successors.into_iter().find_map(|(new, old)| {
             let mut next = quorum.voters.clone();
@@ -270,9 +277,16 @@ impl ControllerLoop {
                 return;
             }
         };
+        let may_vote = self.check_may_vote(&match &change {
+            Planned::Voters(voters) => Vec::from_iter(voters - &present.voters),
+            Planned::Nothing | Planned::Leader(_) => Vec::new(),
+        });
         let (raft, under_way) = (self.tools.raft.clone(), self.begin_change());
         tasks::spawn(async move {
-            let answer = carry_out(&raft, &present, change).await;
+            let answer = match may_vote.await {
+                Ok(()) => carry_out(&raft, &present, change).await,
+                Err(reason) => Ok(Err(Refusal::new(ErrorCode::InvalidRequest, reason))),
+            };
             // Whoever hears it may ask for the next change at once.
             drop(under_way);
             let _ = answering.send(answer);
@@ -365,7 +379,27 @@ async fn set_voters(raft: &Raft, voters: BTreeSet<RaftNodeId>) -> Result<(), Str
     let members = raft.server_metrics().borrow_watched().membership_config.clone();
     let keeps = keeps_former(members.membership(), &voters);
     let changed = raft.change_membership(Change::ReplaceAllVoters(voters), keeps).await;
-    changed.map(|_| ()).map_err(|error| error.to_string())
+    changed.map(|_| ()).map_err(|error| why_unchanged(&error).to_owned())
+}
+
+/// Raft's own messages name disk ids, which mean nothing to an operator.
+fn why_unchanged(error: &RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> &'static str {
+    debug!(%error, "membership change failed");
+    match error {
+        RaftError::Fatal(_) => "the controller is shutting down",
+        RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => {
+            "the active controller changed or lost its majority"
+        }
+        RaftError::APIError(_) => "another membership change is in progress",
+    }
+}
+
+/// The node ids of these disks, for the log.
+fn node_ids(raft: &Raft, disks: &BTreeSet<RaftNodeId>) -> String {
+    let members = raft.server_metrics().borrow_watched().membership_config.clone();
+    let ids: BTreeSet<_> =
+        disks.iter().filter_map(|id| Some(members.get_node(id)?.node_id)).collect();
+    ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
 async fn carry_out(raft: &Raft, present: &Present, change: Planned) -> Answer {
@@ -380,7 +414,7 @@ async fn carry_out(raft: &Raft, present: &Present, change: Planned) -> Answer {
     let done = match change {
         Planned::Nothing => Ok(()),
         Planned::Voters(voters) => {
-            info!(?voters, "the voters of the quorum change");
+            info!(voters = node_ids(raft, &voters), "changing the voters of the quorum");
             set_voters(raft, voters).await
         }
         Planned::Leader(id) => {

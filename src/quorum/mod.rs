@@ -24,6 +24,7 @@ mod database;
 #[doc(hidden)]
 pub mod database;
 pub mod directory;
+mod discovery;
 mod engine;
 mod evidence;
 mod formation;
@@ -31,6 +32,7 @@ mod formats;
 #[cfg(test)]
 mod golden_test;
 mod holder;
+mod introduction;
 mod log_size;
 #[doc(hidden)]
 pub mod log_store;
@@ -47,6 +49,7 @@ pub mod raft;
 pub mod recover;
 pub(crate) mod repair;
 mod reserve;
+mod roles;
 mod route;
 #[cfg_attr(feature = "simulation", path = "simulated/runtime.rs")]
 mod runtime;
@@ -90,6 +93,7 @@ pub use config::{QuorumConfig, Timing};
 #[cfg(not(feature = "simulation"))]
 pub(crate) use database::panics::allow_restart;
 pub use directory::MetaDirectory;
+pub(crate) use discovery::Plan;
 
 /// Why the quorum did not do what it was asked.
 #[derive(Debug, thiserror::Error)]
@@ -127,6 +131,8 @@ struct Inner {
     images: watch::Receiver<Arc<MetadataImage>>,
     /// The initial nodes, once this node was told of them.
     seeds: Mutex<BTreeMap<NodeId, HostPort>>,
+    /// Unset on a node that is configured with nothing but a list of voters.
+    plan: OnceLock<Plan>,
     silent: Mutex<Silent>,
     moved: Moved,
     stopping: watch::Sender<bool>,
@@ -177,7 +183,7 @@ impl Quorum {
             identity.set_cluster_id(cluster_id);
         }
         let gate = Arc::new(Gate::new(cluster_id.is_none() && stores.is_unused()));
-        let contacts = Arc::new(Contacts::new(config.broker_session));
+        let contacts = Arc::new(Contacts::new(config.broker_session, config.peer.clone()));
         let (moved, images) = (Moved::default(), ImageSender::default());
         let wiring = Wiring {
             config: &config,
@@ -198,6 +204,7 @@ impl Quorum {
             contacts,
             images: images.subscribe(),
             seeds: Mutex::default(),
+            plan: OnceLock::new(),
             silent: Mutex::default(),
             moved,
             stopping: watch::Sender::new(false),
@@ -256,7 +263,16 @@ impl Quorum {
             inner.check_sender(from.as_ref()).await?;
         }
         match frame.kind {
+            Kind::Form if introduction::is_introduction(&frame) => {
+                inner.on_introduction(from, &frame)
+            }
             Kind::Form if !frame.payload.is_empty() => inner.on_survey(from, &frame).await,
+            Kind::Form if inner.is_broker_only() && inner.identity.cluster_id().is_none() => {
+                Err(WireError::Failed(format!(
+                    "node {} has process.roles=broker; remove it from controller.quorum.voters",
+                    inner.identity.node_id
+                )))
+            }
             Kind::Form => {
                 let request: FormRequest = frame.body().map_err(malformed)?;
                 Ok(Reply::new(&inner.on_form(&request)?))
@@ -346,7 +362,7 @@ impl Quorum {
             }
         };
         if timeout(TRANSFER_TIMEOUT, handed_over).await.is_err() {
-            debug!("nobody took over in time");
+            debug!("controller handover timed out");
         }
     }
 }

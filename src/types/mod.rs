@@ -14,6 +14,7 @@ pub(crate) mod probes;
 pub(crate) mod quota;
 pub mod random;
 mod resource;
+pub(crate) mod roles;
 pub(crate) mod settings;
 #[cfg(feature = "simulation")]
 pub mod simulation;

@@ -26,6 +26,7 @@ mod growth;
 mod identity;
 #[cfg(target_os = "linux")]
 mod limits;
+mod listeners;
 mod log_paths;
 mod lost_files;
 #[cfg(target_os = "linux")]

@@ -193,7 +193,12 @@ impl Inner {
             peer: self.peer.clone(),
             decided: None,
         };
-        ask(&self.transport, address, &asker, query, 2 * self.config.timing.election_max).await
+        let within = 2 * self.config.timing.election_max;
+        let found = ask(&self.transport, address, &asker, query, within).await;
+        if matches!(found, Found::Peer(_)) && !Box::pin(self.shares_founders(address)).await {
+            return Found::Silent;
+        }
+        found
     }
 
     /// Asks all addresses at once. Ends early when a leader lists this disk at this address.

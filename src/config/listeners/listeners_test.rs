@@ -1,0 +1,168 @@
+//! Listener and role settings as operators write them, with their mistakes.
+
+use super::*;
+
+const COMBINED: &str = "process.roles=broker,controller;controller.listener.names=C;\
+    controller.quorum.voters=1@127.0.0.1:2;listeners=A://127.0.0.1:1,C://127.0.0.1:2;\
+    inter.broker.listener.name=A;listener.security.protocol.map=A:PLAINTEXT,B:PLAINTEXT,C:PLAINTEXT";
+const OPEN: &str = "allow.unauthenticated.listeners=true";
+
+/// Settings are separated by semicolons, and later ones win.
+fn config(settings: &str) -> Result<Config, String> {
+    let pairs =
+        ["node.id=1"].into_iter().chain(settings.split(';')).filter_map(|it| it.split_once('='));
+    let pairs: Vec<_> = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+    Config::load(None, &pairs).map_err(|problems| problems.to_string())
+}
+
+fn load(settings: &str) -> Topology {
+    config(settings).unwrap().topology().unwrap()
+}
+
+fn shown(listener: &NamedListener) -> String {
+    format!("{} {} {}", listener.name, listener.addresses.bind, listener.addresses.advertised)
+}
+
+#[test]
+fn each_listener_has_its_own_advertised_address() {
+    let topology = load(&format!(
+        "{COMBINED};{OPEN};listeners= c://:2 , a://[::]:1,B://:3,;\
+         advertised.listeners=A://[2001:db8::1]:11,b://:13,C://localhost:2"
+    ));
+    let machine = address::machine_name().unwrap();
+    let clients: Vec<_> = topology.clients.iter().map(shown).collect();
+    assert_eq!(clients, ["A [::]:1 [2001:db8::1]:11".to_owned(), format!("B :3 {machine}:13")]);
+    assert_eq!(shown(topology.peer()), "C :2 127.0.0.1:2");
+    assert!(topology.admin_may_move && !topology.is_shared(topology.client()));
+}
+
+#[test]
+fn a_broker_only_node_takes_peers_on_its_inter_broker_listener() {
+    let broker =
+        format!("{COMBINED};node.id=2;process.roles=broker;listeners=B://[::1]:3,A://127.0.0.1:3");
+    let topology = load(&broker);
+    assert_eq!(shown(topology.peer()), "A 127.0.0.1:3 127.0.0.1:3");
+    assert!(!topology.is_shared(topology.client()));
+    let topology = load(&format!("{broker};peer.listener=127.0.0.1:4"));
+    assert_eq!(topology.peer().addresses.advertised.port, 4);
+    assert!(!topology.clients.iter().any(|listener| topology.is_shared(listener)));
+}
+
+#[test]
+fn bare_addresses_and_defaults_keep_their_meaning() {
+    for (settings, client) in [
+        ("", "127.0.0.1:9092 127.0.0.1:9092"),
+        (OPEN, "127.0.0.1:9092 127.0.0.1:9092"),
+        ("listeners=::1:5", "[::1]:5 [::1]:5"),
+        ("advertised.listeners=PLAINTEXT://my_host.:5", "127.0.0.1:9092 my_host.:5"),
+        ("listeners=PLAINTEXT://localhost:0;advertised.listeners=a:0", "localhost:0 a:0"),
+    ] {
+        let topology = load(settings);
+        assert_eq!(shown(topology.client()), format!("PLAINTEXT {client}"));
+        assert!(!topology.admin_may_move && !topology.quorum.needs_discovery);
+    }
+    let old_kafka = load(&format!("{OPEN};broker.id=1;port=5;advertised.host.name=a"));
+    assert_eq!(shown(old_kafka.client()), "PLAINTEXT :5 a:5");
+}
+
+#[test]
+fn fields_that_a_program_changes_take_precedence() {
+    let mut config = config("").unwrap();
+    (config.client.bind.port, config.peer.bind.port) = (5, 6);
+    let topology = config.topology().unwrap();
+    assert_eq!(
+        (&topology.client().addresses, &topology.peer().addresses),
+        (&config.client, &config.peer)
+    );
+}
+
+#[test]
+fn what_cannot_be_a_host_is_never_advertised() {
+    let addresses = [
+        "a",
+        "a:",
+        "a:-1",
+        "a:65536",
+        "a b:1",
+        "a:1 b:2",
+        "a:1,b:2",
+        "a:1:2",
+        "\"a:1\"",
+        "a\\:1",
+        "$HOST:1",
+        "<host>:1",
+        "a/b:1",
+        "me@a:1",
+        "a..b:1",
+        "[::1:1",
+        "[::1]",
+        "10.0.0.256:1",
+        "0.0.0.0:1",
+        "0:1",
+        "[::]:1",
+        "[0:0:0:0:0:0:0:0]:1",
+        "PLAINTEXT:/a:1",
+        "PLAINTEXT:a:1",
+        "://a:1",
+        "SSL://a:1",
+        "A://a:1,B://a:2",
+    ];
+    for key in [ADVERTISED_LISTENERS, ADVERTISED_PEER_LISTENER, ADVERTISED_ADMIN_LISTENER] {
+        for address in addresses {
+            let problems = config(&format!("{key}={address}")).expect_err(address);
+            assert!(problems.contains(key), "{address}: {problems}");
+        }
+    }
+}
+
+#[test]
+fn contradictions_are_refused_with_the_setting_to_change() {
+    for (change, expected) in [
+        ("listeners=A://:1,C://:2", OPEN),
+        ("listeners=A://[::1]:1,B://192.0.2.1:3,C://[::1]:2", OPEN),
+        ("listeners=A://[::1]:1,a://[::1]:3", "two listeners are named A"),
+        ("listeners=A://[::1]:2,C://[::1]:2", "both use port 2"),
+        ("listeners=A://[::1]:1", "controller.listener.names names C"),
+        ("listeners=C://[::1]:2", "no listener for clients"),
+        ("listeners=A://[::1]:1,C://[::1]:2,D://[::1]:3", "D has no security protocol"),
+        ("listener.security.protocol.map=A:SASL_SSL,C:PLAINTEXT", "SASL_SSL"),
+        ("listener.security.protocol.map=A:PLAINTEXT,C:SASL_PLAINTEXT", "SASL_PLAINTEXT"),
+        ("listener.security.protocol.map=A:TLS,C:PLAINTEXT", "\"TLS\" is not"),
+        ("advertised.listeners=B://a:1", "no such listener"),
+        ("inter.broker.listener.name=C", "to one of: A"),
+        ("security.inter.broker.protocol=PLAINTEXT", "set only one"),
+        ("controller.listener.names=", "name that listener in controller.listener.names"),
+        ("controller.quorum.bootstrap.servers=1@a:1", "is not HOST:PORT"),
+        ("process.roles=controler", "must be broker, controller or both"),
+        ("process.roles=controller", "serves no clients"),
+        ("process.roles=broker", "has no controller listener"),
+        ("process.roles=broker", "only controllers vote"),
+        ("process.roles=broker;controller.quorum.voters=", "the controllers' addresses"),
+        ("node.id=2", "node 2 is not in controller.quorum.voters"),
+    ] {
+        let problems = config(&format!("{COMBINED};{change}")).expect_err(change);
+        assert!(problems.contains(expected), "{change}: {problems}");
+    }
+}
+
+#[test]
+fn likely_mistakes_are_warned_about() {
+    assert_eq!(load(COMBINED).notes, [""; 0]);
+    for (settings, expected) in [
+        ("zookeeper.connect=a:2181", "separate single-node cluster"),
+        ("controller.quorum.voters=2@a:1", "127.0.0.1:9092 to clients"),
+        ("controller.quorum.voters=2@a:1", "127.0.0.1:9192 to other nodes"),
+        ("cluster.id=MkU3OEVBNTcwNTJENDM2Qk", "clients see MkU3OEVBNTcwNTJENDM2Qg"),
+    ] {
+        let notes = load(settings).notes.join("\n");
+        assert!(notes.contains(expected), "{settings}: {notes}");
+    }
+}
+
+#[test]
+fn the_machine_name_is_qualified_by_the_hosts_file() {
+    let hosts =
+        "127.0.0.1 localhost k-0\n# 192.0.2.1 k-0.old k-0\n192.0.2.2\tk-0.brokers.svc\tk-0\n";
+    assert_eq!(address::qualified("k-0", hosts), "k-0.brokers.svc");
+    assert_eq!(address::qualified("k", hosts), "k");
+}

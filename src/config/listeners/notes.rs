@@ -1,0 +1,62 @@
+//! Warnings about listener and quorum settings that are valid but probably not intended.
+
+use super::address::is_loopback;
+use super::{Topology, ZOOKEEPER};
+use crate::config::Reader;
+use crate::config::keys::*;
+use crate::types::roles::Roles;
+
+/// Kafka reads these from a controller's file too.
+const BROKER_DEFAULTS: [&str; 2] = ["min.insync.replicas", "unclean.leader.election.enable"];
+
+impl Reader<'_> {
+    pub(super) fn topology_notes(&self, topology: &Topology) -> Vec<String> {
+        let mut notes = Vec::new();
+        let quorum = &topology.quorum;
+        let has_quorum = self.given(VOTERS).or(self.given(BOOTSTRAP_SERVERS)).is_some();
+        if !has_quorum && self.given(ZOOKEEPER).is_some() {
+            notes.push(format!(
+                "ZooKeeper is not used and {VOTERS} is not set: this node is a separate single-node cluster, \
+                 and will not find other brokers with the same {ZOOKEEPER}. For one cluster, set \
+                 {VOTERS}=ID@HOST:PORT,... on every broker before its first start"
+            ));
+        } else if !has_quorum && self.given(ROLES).is_some() {
+            notes.push(format!(
+                "neither {VOTERS} nor {BOOTSTRAP_SERVERS} is set: this node is the only voter of its own cluster"
+            ));
+        }
+        let voters = quorum.voters.iter().map(|(_, address)| address);
+        let mut controllers = voters.chain(&quorum.bootstrap_servers);
+        if let Some(remote) = controllers.find(|address| !is_loopback(&address.host)) {
+            let peer = &topology.peer().addresses.advertised;
+            if is_loopback(&peer.host) {
+                notes.push(format!(
+                    "this node advertises the loopback address {peer} to other nodes, but a controller is at \
+                     {remote}; nodes on other machines cannot reach it"
+                ));
+            }
+            if let Some(first) = topology.clients.first()
+                && topology.clients.iter().all(|it| is_loopback(&it.addresses.advertised.host))
+            {
+                notes.push(format!(
+                    "this broker advertises the loopback address {} to clients; for clients on other machines, \
+                     set {LISTENERS} (--listen) or {ADVERTISED_LISTENERS}",
+                    first.addresses.advertised
+                ));
+            }
+        }
+        if let Some((text, id)) = self.given(CLUSTER_ID).zip(quorum.cluster_id)
+            && id.to_string() != text
+        {
+            notes.push(format!("{CLUSTER_ID}={text} is not a canonical id; clients see {id}"));
+        }
+        if topology.roles == Roles::Controller {
+            for key in BROKER_DEFAULTS.into_iter().filter(|key| self.given(key).is_some()) {
+                notes.push(format!(
+                    "{key} has no effect on a dedicated controller; set it on the brokers"
+                ));
+            }
+        }
+        notes
+    }
+}

@@ -1,0 +1,102 @@
+//! The security protocol of each listener, and the rule that unauthenticated listeners stay on loopback.
+
+use std::collections::BTreeMap;
+
+use super::address::is_loopback;
+use super::{NamedListener, Topology};
+use crate::config::Reader;
+use crate::config::keys::*;
+use crate::metadata::config::list_items;
+use crate::types::listener::{ListenerName, SecurityProtocol};
+
+pub(super) type Protocols = BTreeMap<ListenerName, SecurityProtocol>;
+
+impl Reader<'_> {
+    pub(super) fn protocols<'n>(
+        &mut self,
+        controller_names: &[ListenerName],
+        bound: impl Iterator<Item = &'n ListenerName>,
+    ) -> Protocols {
+        let Some(text) = self.given(PROTOCOL_MAP) else {
+            // As in Kafka, controller listeners default to PLAINTEXT only where no listener is secured.
+            let is_plain = bound.cloned().chain(controller_names.iter().cloned()).all(|name| {
+                matches!(name.as_str().parse(), Ok(SecurityProtocol::Plaintext) | Err(_))
+            });
+            let names = controller_names.iter().filter(|_| is_plain);
+            return names.map(|name| (name.clone(), SecurityProtocol::Plaintext)).collect();
+        };
+        let mut protocols = Protocols::new();
+        for item in list_items(text) {
+            let pair = item.split_once(':').ok_or_else(|| format!("{item:?} is not NAME:PROTOCOL"));
+            let added = pair.and_then(|(name, protocol)| {
+                let protocol: SecurityProtocol = protocol.trim().parse()?;
+                match protocols.insert(ListenerName::new(name.trim()), protocol) {
+                    Some(other) if other != protocol => Err(format!("{name} has two protocols")),
+                    _ => Ok(()),
+                }
+            });
+            self.problems.extend(added.err().map(|reason| format!("{PROTOCOL_MAP}: {reason}")));
+        }
+        protocols
+    }
+
+    /// A listener that is named after a protocol needs no entry in the map.
+    pub(super) fn protocol(
+        &mut self,
+        protocols: &mut Protocols,
+        name: &ListenerName,
+    ) -> SecurityProtocol {
+        *protocols.entry(name.clone()).or_insert_with(|| {
+            name.as_str().parse().unwrap_or_else(|_| {
+                self.problems.push(format!(
+                    "listener {name} has no security protocol; add it to {PROTOCOL_MAP}, for example as {name}:PLAINTEXT"
+                ));
+                SecurityProtocol::Plaintext
+            })
+        })
+    }
+
+    pub(super) fn check_security(&mut self, topology: &Topology) {
+        let listeners = || topology.clients.iter().chain(&topology.peers);
+        let mut in_use: Protocols = listeners().map(|it| (it.name.clone(), it.protocol)).collect();
+        in_use.extend(topology.controller.iter().chain([&topology.inter_broker]).cloned());
+        for (name, protocol) in in_use {
+            if !is_supported(protocol) {
+                self.problems.push(format!(
+                    "listener {name} uses the security protocol {}, which is not supported; \
+                     remove it from {LISTENERS}, or change it in {PROTOCOL_MAP}",
+                    protocol.name()
+                ));
+            }
+        }
+        let mut open: Vec<_> = listeners()
+            .filter(|it| !is_loopback(&it.addresses.bind.host) && !self.authenticates(it))
+            .map(|NamedListener { key, name, addresses, .. }| match *key {
+                LISTENERS => format!("{name}://{}", addresses.bind),
+                _ => format!("{key}={}", addresses.bind),
+            })
+            .collect();
+        if !is_loopback(&topology.admin.bind.host) {
+            open.push(format!("{ADMIN_LISTENER}={}", topology.admin.bind));
+        }
+        if !open.is_empty() && !self.parsed(ALLOW_UNAUTHENTICATED, false) {
+            self.problems.push(format!(
+                "listeners beyond loopback would accept unauthenticated connections ({}); \
+                 set {ALLOW_UNAUTHENTICATED}=true if the network is trusted",
+                open.join(", ")
+            ));
+        }
+    }
+
+    fn authenticates(&self, listener: &NamedListener) -> bool {
+        let name = listener.name.as_str().to_ascii_lowercase();
+        let own = self.given(&format!("listener.name.{name}.ssl.client.auth"));
+        let client_auth = own.or(self.given("ssl.client.auth"));
+        listener.protocol == SecurityProtocol::Ssl
+            && client_auth.is_some_and(|it| it.eq_ignore_ascii_case("required"))
+    }
+}
+
+fn is_supported(protocol: SecurityProtocol) -> bool {
+    protocol == SecurityProtocol::Plaintext
+}

@@ -1,0 +1,76 @@
+//! What the admin port serves on a dedicated controller, which runs no broker.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
+use crate::metadata::MetadataImage;
+use crate::metadata::config::{ConfigEntry, StaticConfig};
+use crate::net::{BoxFuture, Peers};
+use crate::protocol::ErrorCode;
+use crate::protocol::native::{ConfigView, QuorumStatus};
+use crate::quorum::Quorum;
+use crate::types::{ConfigResource, NodeId};
+use crate::{admin, broker};
+
+#[derive(Debug)]
+pub(super) struct DedicatedController {
+    pub(super) node_id: NodeId,
+    pub(super) quorum: Quorum,
+    pub(super) peers: Peers,
+    pub(super) settings: BTreeMap<String, String>,
+}
+
+impl admin::Node for DedicatedController {
+    fn image(&self) -> Arc<MetadataImage> {
+        self.quorum.image()
+    }
+
+    fn quorum_status(&self) -> QuorumStatus {
+        self.quorum.status()
+    }
+
+    fn readiness(&self) -> Result<(), String> {
+        self.quorum.readiness()
+    }
+
+    fn describe_configs(&self, resource: &ConfigResource) -> Result<Vec<ConfigView>, Refusal> {
+        let image = self.quorum.image();
+        match resource {
+            ConfigResource::Topic(name) if image.topic(name).is_none() => {
+                let message = format!("topic {name} does not exist");
+                Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, message))
+            }
+            ConfigResource::Broker(node_id) if *node_id != self.node_id => {
+                let message =
+                    format!("ask broker {node_id} itself; this is controller {}", self.node_id);
+                Err(Refusal::new(ErrorCode::InvalidRequest, message))
+            }
+            _ => {
+                let entries = image.config_entries(
+                    resource,
+                    self.node_id,
+                    &StaticConfig::new(&self.settings),
+                );
+                Ok(entries.into_iter().map(ConfigEntry::into_view).collect())
+            }
+        }
+    }
+
+    fn admin<'a>(
+        &'a self,
+        principal: &'a str,
+        request: ControllerRequest,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<ControllerReply, Refusal>> {
+        Box::pin(async move {
+            let submitted =
+                self.quorum.submit(ControllerCall::new(principal, request), timeout).await;
+            let reply = submitted
+                .map_err(|error| Refusal::new(ErrorCode::RequestTimedOut, error.to_string()))??;
+            broker::wait_until_visible(self.peers.clone(), self.quorum.images(), &reply).await;
+            Ok(reply)
+        })
+    }
+}

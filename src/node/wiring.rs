@@ -1,0 +1,60 @@
+//! Derives the configuration of the quorum and of the client server from that of the node.
+
+use super::descriptors::Connections;
+use crate::config::{Config, Topology};
+use crate::quorum::{MetaDirectory, Plan, QuorumConfig, Timing};
+use crate::server::{self, ServerConfig};
+use crate::storage::origin::find_owner;
+use crate::types::Endpoints;
+
+pub(super) fn plan(config: &Config, topology: &Topology) -> Plan {
+    let quorum = topology.quorum.clone();
+    Plan {
+        roles: topology.roles,
+        voters: quorum.voters,
+        bootstrap_servers: quorum.bootstrap_servers,
+        cluster_id: quorum.cluster_id,
+        auto_join: quorum.auto_join,
+        has_logs: config.log_dirs.iter().any(|dir| find_owner(dir).is_some()),
+    }
+}
+
+pub(super) fn quorum_config(
+    config: &Config,
+    directory: MetaDirectory,
+    endpoints: &Endpoints,
+) -> QuorumConfig {
+    QuorumConfig {
+        timing: Timing {
+            heartbeat: config.raft_heartbeat,
+            election_min: config.election_timeout,
+            election_max: 2 * config.election_timeout,
+        },
+        broker_session: config.session_timeout,
+        partition_count: config.partition_count,
+        replication_factor: config.replication_factor,
+        balance: config.balance,
+        ..QuorumConfig::new(directory, endpoints.peer.clone())
+    }
+}
+
+pub(super) fn server_config(
+    config: &Config,
+    endpoints: &Endpoints,
+    connections: Connections,
+    metrics: server::Metrics,
+) -> ServerConfig {
+    ServerConfig {
+        admin: endpoints.admin.clone(),
+        request_size_max: config.request_size_max,
+        memory: server::SharedMemory::new(config.requests_size_max),
+        reply_memory: server::SharedMemory::new(config.requests_size_max),
+        connections_max: connections.clients,
+        idle_max: config.connection_idle_max,
+        fetch_size_max: config.fetch_bytes_max,
+        fetch_sessions_max: config.fetch_sessions_max,
+        nearest_replicas: config.nearest_replicas,
+        auto_create_topics: config.auto_create_topics,
+        metrics,
+    }
+}

@@ -1,0 +1,7 @@
+//! Named listeners, roles and bootstrap servers, on loopback. `tests/namespaces` separates the networks.
+
+mod bootstrap;
+mod deployment;
+mod endpoints;
+mod roles;
+mod two_sides;
