@@ -16,7 +16,7 @@ use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
-use self::text::{TextReader, is_text, parse_encoding, strip_byte_order_mark};
+use self::text::{TextReader, is_blank, is_text, parse_encoding, strip_byte_order_mark};
 use super::configs::parse_pair;
 use super::connect::Connect;
 use super::error::Failure;
@@ -36,7 +36,7 @@ const OUTCOMES_MAX: usize = 1 << 17;
 /// Write one record per line from standard input or a file
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  echo hello | kontiki produce greetings\n  kontiki produce orders --file orders.csv --key-separator ,\n  yes tick | kontiki produce clock --rate 10 --header source=cli\n\nLF, CRLF and CR each end a line, as in Kafka's console producer. Byte order marks are\nremoved and UTF-16 is converted to UTF-8. Use --raw for binary data.\n\nKeys are hashed with murmur2, as in the Java client. kcat and other librdkafka clients\nchoose the same partitions only with partitioner=murmur2_random."
+    after_help = "Examples:\n  echo hello | kontiki produce greetings\n  kontiki produce orders --file orders.csv --key-separator ,\n  yes tick | kontiki produce clock --rate 10 --header source=cli\n\nLF, CRLF and CR each end a line, as in Kafka's console producer. Byte order marks are\nremoved and UTF-16 is converted to UTF-8. Use --raw for binary data. Lines are not parsed\nas CSV or JSON: quotes stay, and a header row is a record.\n\nKeys are hashed with murmur2, as in the Java client. kcat and other librdkafka clients\nchoose the same partitions only with partitioner=murmur2_random."
 )]
 pub(super) struct ProduceArgs {
     #[command(flatten)]
@@ -52,6 +52,9 @@ pub(super) struct ProduceArgs {
     /// Split at LF only and keep every other byte, including CR and byte order marks
     #[arg(long, conflicts_with = "encoding")]
     raw: bool,
+    /// Ignore lines that are empty or contain only white space
+    #[arg(long)]
+    skip_blank_lines: bool,
     /// Split each line into key and value at the first occurrence of this text; a line without it is an error
     #[arg(long, value_name = "TEXT")]
     key_separator: Option<String>,
@@ -153,7 +156,7 @@ async fn send_all(
 ) -> Result<(), Failure> {
     let input = if args.raw { input } else { Box::new(TextReader::new(input, args.encoding)) };
     let mut reads = read_lines(input);
-    let mut warn_of_binary = !args.raw && args.encoding.is_none();
+    let mut warnings = Warnings { binary: !args.raw && args.encoding.is_none(), blank: !args.raw };
     let mut pace = args.rate.map(|rate| Pace::new(rate, Instant::now()));
     let mut line = 0_u64;
     loop {
@@ -166,20 +169,17 @@ async fn send_all(
         let lines = lines
             .map_err(|error| Failure::refused(format!("cannot read line {}: {error}", line + 1)))?;
         for mut text in lines {
-            if let Some(pace) = &mut pace {
-                sleep_until(pace.next(Instant::now())).await;
-            }
             line += 1;
             if !args.raw {
                 strip_byte_order_mark(&mut text);
             }
-            if warn_of_binary && !is_text(&text) {
-                warn_of_binary = false;
-                say(format_args!(
-                    "warning: line {line} is not UTF-8 text and is sent unconverted; pass --encoding \
-                     (e.g. windows-1252, UTF-16LE) for text, or --raw for binary data"
-                ));
+            if args.skip_blank_lines && is_blank(&text) {
+                continue;
             }
+            if let Some(pace) = &mut pace {
+                sleep_until(pace.next(Instant::now())).await;
+            }
+            warnings.check(line, &text);
             let size = text.len() as u64 + 1;
             let record = record(args, text).ok_or_else(|| {
                 let separator = args.key_separator.as_deref().unwrap_or_default();
@@ -191,6 +191,30 @@ async fn send_all(
             if outcomes.send(Pending { line, size, delivery }).await.is_err() {
                 return Ok(());
             }
+        }
+    }
+}
+
+/// The warnings that may still be printed. Each appears once.
+struct Warnings {
+    binary: bool,
+    blank: bool,
+}
+
+impl Warnings {
+    fn check(&mut self, line: u64, text: &[u8]) {
+        if self.binary && !is_text(text) {
+            self.binary = false;
+            say(format_args!(
+                "warning: line {line} is not UTF-8 text and is sent unconverted; pass --encoding \
+                 (e.g. windows-1252, UTF-16LE) for text, or --raw for binary data"
+            ));
+        }
+        if self.blank && is_blank(text) {
+            self.blank = false;
+            say(format_args!(
+                "warning: line {line} is blank; it counts as a record without --skip-blank-lines"
+            ));
         }
     }
 }

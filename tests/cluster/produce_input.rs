@@ -8,7 +8,9 @@ use super::harness::{Cluster, kontiki};
 async fn text_is_converted_unless_it_is_raw() {
     /// Input, flags, values followed by line feeds, exit code, and part of the message.
     type Case = (&'static [u8], &'static [&'static str], &'static [u8], i32, &'static str);
-    let cases: [Case; 8] = [
+    let cases: [Case; 10] = [
+        (b"a\n\nb\n", &[], b"a\n\nb\n", 0, "line 2 is blank"),
+        (b"k,a\r\n \r\n\r\n", &["--skip-blank-lines", "--key-separator=,"], b"a\n", 0, ""),
         (b"first\r\nsecond\r\n", &[], b"first\nsecond\n", 0, ""),
         (b"\xff\xfea\0\r\0\n\0b\0\r\0\n\0", &[], b"a\nb\n", 0, ""),
         (b"\xef\xbb\xbfa\n\xef\xbb\xbfb\n", &[], b"a\nb\n", 0, ""),

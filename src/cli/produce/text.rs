@@ -26,6 +26,10 @@ pub(super) fn strip_byte_order_mark(line: &mut Bytes) {
     }
 }
 
+pub(super) fn is_blank(line: &[u8]) -> bool {
+    line.iter().all(u8::is_ascii_whitespace)
+}
+
 pub(super) fn is_text(line: &[u8]) -> bool {
     str::from_utf8(line).is_ok() && !line.contains(&0)
 }
