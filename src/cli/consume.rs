@@ -1,7 +1,7 @@
 //! `kontiki consume`: records become lines, byte for byte.
 
 use std::collections::BTreeMap;
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, IsTerminal, Write};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -11,6 +11,7 @@ use serde_json::{Map, Value, json};
 
 use super::connect::Connect;
 use super::error::Failure;
+use super::escape::{escape_json, escape_lines};
 use super::moment::From;
 use super::output::Output;
 use crate::client::{ConsumedRecord, ConsumerConfig, FetchedChunk, OffsetQuery, StartAt};
@@ -19,7 +20,7 @@ use crate::types::Offset;
 /// Print records: one value per line, or all fields as JSON
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  kontiki consume greetings --until-end\n  kontiki consume orders --from 10m --key-separator ' '\n  kontiki consume orders --from latest --count 1 --output json"
+    after_help = "Examples:\n  kontiki consume greetings --until-end\n  kontiki consume orders --from 10m --key-separator ' '\n  kontiki consume orders --from latest --count 1 --output json\n\nControl characters are escaped on a terminal. A pipe or file receives the exact bytes."
 )]
 pub(super) struct ConsumeArgs {
     #[command(flatten)]
@@ -77,7 +78,7 @@ pub(super) async fn run(args: ConsumeArgs) -> Result<(), Failure> {
     let mut unread: BTreeMap<i32, Offset> =
         unread.map(|(partition, place)| (partition, place.end)).collect();
     let mut printer = Printer {
-        out: BufWriter::with_capacity(1 << 18, io::stdout().lock()),
+        out: BufWriter::with_capacity(1 << 18, stdout(args.connect.output)),
         output: args.connect.output,
         key_separator: args.key_separator,
         left: args.count.unwrap_or(u64::MAX),
@@ -94,6 +95,33 @@ pub(super) async fn run(args: ConsumeArgs) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+fn stdout(output: Output) -> Box<dyn Write> {
+    let out = io::stdout().lock();
+    if out.is_terminal() { Box::new(Terminal { out, output }) } else { Box::new(out) }
+}
+
+/// Escapes control characters other than tab and line feed. No write may end inside a character.
+struct Terminal<W> {
+    out: W,
+    output: Output,
+}
+
+impl<W: Write> Write for Terminal<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let text = String::from_utf8_lossy(bytes);
+        let escaped = match self.output {
+            Output::Table => text.split('\t').map(escape_lines).collect::<Vec<_>>().join("\t"),
+            Output::Json => text.split('\n').map(escape_json).collect::<Vec<_>>().join("\n"),
+        };
+        self.out.write_all(escaped.as_bytes())?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.out.flush()
+    }
 }
 
 struct Printer<W: Write> {
@@ -190,6 +218,17 @@ mod tests {
         assert_eq!(printed(Output::Table, None, 10, 100), b"a\xff\r\nb\nc\n");
         assert_eq!(printed(Output::Table, Some("="), 10, 9), b"k=a\xff\r\nk=b\n");
         assert_eq!(printed(Output::Table, None, 1, 100), b"a\xff\r\n");
+    }
+
+    #[test]
+    fn a_terminal_receives_no_escape_sequences() {
+        let shown = |output, text: &str| {
+            let mut terminal = Terminal { out: Vec::new(), output };
+            terminal.write_all(text.as_bytes()).unwrap();
+            String::from_utf8(terminal.out).unwrap()
+        };
+        assert_eq!(shown(Output::Table, "é\t\x1b[31m\r\n"), "é\t\\u{1b}[31m\\r\n");
+        assert_eq!(shown(Output::Json, "\"\u{9b}\"\n"), "\"\\u009b\"\n");
     }
 
     #[test]
