@@ -20,6 +20,8 @@ mod texts;
 mod variables;
 
 #[cfg(test)]
+mod reference_test;
+#[cfg(test)]
 mod review_test;
 
 use std::collections::BTreeMap;
@@ -248,7 +250,7 @@ impl<'a> Reader<'a> {
                     TRANSACTIONS_SEGMENT,
                 ),
             },
-            heartbeat_interval,
+            heartbeat_interval: self.limit_heartbeat(heartbeat_interval),
             session_timeout,
             raft_heartbeat,
             election_timeout,

@@ -108,12 +108,13 @@ impl Broker {
         };
         let departures = Arc::<Departures>::default();
         let markers = Arc::<Markers>::default();
+        let commit_timeout_ms = config.static_configs.get("offsets.commit.timeout.ms");
         let coordinators = Arc::new(Coordinators::new(
             identity.node_id,
             data.clone(),
             registry.clone(),
             publication.clone(),
-            config.groups,
+            (config.groups, commit_timeout_ms.and_then(|text| text.parse().ok())),
             (config.transactions, markers.clone()),
             metrics.quotas.clone(),
         ));

@@ -10,9 +10,9 @@ use serde_json::json;
 
 use super::connect::Connect;
 use super::error::Failure;
+use super::fsck::default_log_dirs;
 use super::output::{nodes, table};
 use crate::quorum::clone::{ClonePlan, NewPeers};
-use crate::storage::origin::default_log_dir;
 use crate::types::{HostPort, NodeId, random};
 
 const HELP: &str = "Examples:
@@ -80,14 +80,14 @@ pub(super) async fn run(connect: &Connect, args: &CloneArgs) -> Result<(), Failu
 }
 
 async fn prepare(dir: &Path, log_dirs: &[PathBuf], peers: &NewPeers) -> Result<ClonePlan, String> {
-    let default = [default_log_dir(dir)];
-    if log_dirs.is_empty() && default[0].is_symlink() {
+    let default = default_log_dirs(dir);
+    if log_dirs.is_empty() && default.iter().any(|dir| dir.is_symlink()) {
         return Err(format!(
             "{} is a symbolic link and may lead to the original; name the copy's log directory with --log-dirs",
             default[0].display()
         ));
     }
-    let log_dirs = if log_dirs.is_empty() { &default } else { log_dirs };
+    let log_dirs = if log_dirs.is_empty() { &default[..] } else { log_dirs };
     let scratch = std::env::temp_dir().join(format!("kontiki-clone-{}", random::uuid()));
     let made = DirBuilder::new().mode(0o700).create(&scratch);
     made.map_err(|error| format!("cannot create {}: {error}", scratch.display()))?;

@@ -31,7 +31,7 @@ pub(super) struct FsckArgs {
     /// The directory that contains the node's `meta`: `data.dir`, `metadata.log.dir` or one of `log.dirs`
     #[arg(value_name = "DIR")]
     dir: PathBuf,
-    /// A directory of the node's `log.dirs`; may be repeated [default: DIR/logs]
+    /// A directory of the node's `log.dirs`; may be repeated [default: DIR if it is a log directory, else DIR/logs]
     #[arg(long = "log-dir", value_name = "DIR")]
     log_dirs: Vec<PathBuf>,
     /// Apply the proposed repairs
@@ -49,7 +49,7 @@ impl FsckArgs {
     /// Those that were named are there.
     fn log_dirs(&self) -> Result<Vec<PathBuf>, Failure> {
         if self.log_dirs.is_empty() {
-            return Ok(vec![origin::default_log_dir(&self.dir)]);
+            return Ok(default_log_dirs(&self.dir));
         }
         match self.log_dirs.iter().find(|dir| !dir.is_dir()) {
             Some(missing) => {
@@ -58,6 +58,13 @@ impl FsckArgs {
             None => Ok(self.log_dirs.clone()),
         }
     }
+}
+
+/// The log directory of the node whose metadata is in `home`. A dedicated controller has none.
+pub(super) fn default_log_dirs(home: &Path) -> Vec<PathBuf> {
+    let dir = origin::default_log_dir(home);
+    let is_expected = dir.exists() || !peek::is_controller_only(&home.join(origin::META));
+    Vec::from_iter(is_expected.then_some(dir))
 }
 
 pub(super) fn run(args: &FsckArgs) -> Result<(), Failure> {

@@ -7,13 +7,14 @@
 
 use std::path::{Path, PathBuf};
 
-use super::keys::{ACCEPT_LOST_DIRS, DATA_DIR, LOG_DIRS, METADATA_DIR};
+use super::keys::{ACCEPT_LOST_DIRS, CLUSTER_ID, DATA_DIR, LOG_DIRS, METADATA_DIR};
 use super::{Config, Reader};
 use crate::metadata::config::list_items;
 use crate::quorum::peek;
 use crate::storage::Owner;
 use crate::storage::origin::{META, find_owner, refuse_kafka};
 use crate::types::NodeId;
+use crate::types::roles::Roles;
 
 const DEFAULT_HOME: &str = "kontiki-data";
 
@@ -70,7 +71,7 @@ impl Config {
     pub(crate) fn check_directories(&self) -> Result<Option<String>, String> {
         let is_new = !has_metadata(&self.data_dir);
         // With cluster.id, Kafka's directories may carry this node's ids.
-        let ours = metadata_owner(&self.data_dir).filter(|_| !self.is_set("cluster.id"));
+        let ours = metadata_owner(&self.data_dir).filter(|_| !self.is_set(CLUSTER_ID));
         for dir in self.log_dirs.iter().chain(is_new.then_some(&self.data_dir)) {
             refuse_kafka(dir, ours)?;
         }
@@ -138,7 +139,16 @@ impl Config {
             ));
         }
         let cluster = identity.and_then(|(_, cluster_id)| cluster_id);
-        for dir in &self.log_dirs {
+        let topology = self.topology().map_err(|problems| problems.to_string())?;
+        if let Some((found, configured)) = cluster.zip(topology.quorum.cluster_id)
+            && found != configured
+        {
+            let meta = meta.display();
+            return Err(format!(
+                "{CLUSTER_ID} is {configured}, but {meta} belongs to cluster {found}"
+            ));
+        }
+        for dir in self.log_dirs.iter().filter(|_| topology.roles != Roles::Controller) {
             if let Some(Owner { cluster_id, node_id }) = find_owner(dir)
                 && (node_id != self.node_id || cluster.is_some_and(|ours| ours != cluster_id))
             {

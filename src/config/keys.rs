@@ -78,7 +78,7 @@ keys! {
     PROFILE "network.profile" = "lan",
         "lan: timeouts for nodes in one data centre; wan: heartbeats, sessions, elections and lag have defaults that are three to six times as long. The same on all nodes.";
     HEARTBEAT_INTERVAL "broker.heartbeat.interval.ms" = "100",
-        "Interval between a broker's heartbeats to the active controller.";
+        "Interval between a broker's heartbeats to the active controller. A broker-only node uses at most 250 (wan: 1000), because it does not know the controllers' session timeout.";
     SESSION_TIMEOUT "broker.session.timeout.ms" = "700",
         "The controller fences a broker after this long without a heartbeat. A default shorter than two heartbeat intervals becomes 4.5 intervals.";
     RETENTION_CHECK "log.retention.check.interval.ms" = "300000",
@@ -112,6 +112,8 @@ keys! {
         "How long the committed offsets of an empty group are kept.";
     OFFSETS_RETENTION_CHECK "offsets.retention.check.interval.ms" = "600000",
         "Interval between checks for expired offsets.";
+    COMMIT_TIMEOUT "offsets.commit.timeout.ms" = "5000",
+        "How long an offset commit, or any other write of the group coordinator, waits for replication.";
     OFFSET_METADATA "offset.metadata.max.bytes" = "4096", "Maximum size of the metadata of a committed offset.";
     SESSION_MIN "group.min.session.timeout.ms" = "6000",
         "Minimum session timeout that a member of a classic group may request.";

@@ -28,6 +28,13 @@ impl Reader<'_> {
         self.duration(CONNECTIONS_IDLE)
     }
 
+    /// The controllers' session timeout decides, and a broker-only node has a different file. In Kafka its heartbeat
+    /// may be 2 seconds with nothing set on the controllers; here that would get it fenced again and again.
+    pub(super) fn limit_heartbeat(&self, interval: Duration) -> Duration {
+        let limit = Duration::from_millis(if self.text(PROFILE) == "wan" { 1000 } else { 250 });
+        if self.text(ROLES) == "broker" { interval.min(limit) } else { interval }
+    }
+
     /// At -1 Kafka still bounds its queue, by a count of requests. Kontiki keeps its default budget.
     pub(super) fn requests_size_max(&mut self) -> usize {
         if self.text(REQUESTS_SIZE).parse::<i64>().is_ok_and(|bytes| bytes <= 0) {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::mem::discriminant;
 
 use super::classify::{classify, is_known, suggestion};
-use super::keys::{LOG_DIRS, NODE_ID};
+use super::keys::{LOG_DIRS, NODE_ID, VOTERS};
 use super::providers::Providers;
 use super::sources::{self, Entry, Origin, Sources};
 use super::{Config, Problems, variables};
@@ -113,6 +113,10 @@ impl Review {
         let mut set = self.accept(entries);
         self.compare_ids(&mut set);
         self.apply_aliases(&mut set);
+        // Without voters, the listener settings give a stronger warning.
+        if set.contains_key("zookeeper.connect") && set.contains_key(VOTERS) {
+            self.warnings.push(format!("ZooKeeper is not used; nodes find each other by {VOTERS}"));
+        }
         let loaded = Config::from_set(set.clone());
         let mut others = loaded.as_ref().err().map(|found| found.0.clone()).unwrap_or_default();
         others.retain(|problem| !self.attribute(problem, &set));

@@ -139,6 +139,11 @@ fn a_default_session_follows_a_slow_heartbeat() {
     let session = |text| load(text).session_timeout.as_millis();
     assert_eq!(session("broker.heartbeat.interval.ms=2000"), 9000);
     assert_eq!(session("broker.heartbeat.interval.ms=350"), 700);
+    let broker = load(
+        "process.roles=broker\ncontroller.listener.names=C\ncontroller.quorum.voters=2@localhost:1
+        listeners=PLAINTEXT://localhost:2\nbroker.heartbeat.interval.ms=2000",
+    );
+    assert!(2 * broker.heartbeat_interval < load("").session_timeout);
     let both = "broker.heartbeat.interval.ms=2000\nbroker.session.timeout.ms=700";
     assert!(refusal(both).contains("twice"));
 }

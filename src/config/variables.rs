@@ -8,7 +8,7 @@ use std::path::Path;
 use strsim::osa_distance;
 
 use super::classify::{is_known, known_names};
-use super::keys::{ADVERTISED_LISTENERS, LISTENERS, VOTERS};
+use super::keys::{ADVERTISED_LISTENERS, CLUSTER_ID, LISTENERS, VOTERS};
 use super::properties;
 use super::sources::{Entry, Origin};
 use crate::metadata::config::list_items;
@@ -17,7 +17,6 @@ use crate::types::settings::{is_match, others};
 const KAFKA: &str = "KAFKA_";
 const BITNAMI: &str = "KAFKA_CFG_";
 const KONTIKI: &str = "KONTIKI_";
-const CLUSTER_ID: &str = "cluster.id";
 
 /// Where the Apache and Confluent images look for key stores and password files.
 const SECRETS: &str = "/etc/kafka/secrets";

@@ -59,6 +59,7 @@ impl Node {
         let (endpoints, roles) = (listeners.endpoints(&config), listeners.topology.roles);
         let directory = MetaDirectory::open_or_format(config.metadata_dir(), config.node_id)
             .map_err(quorum::Error::from)?;
+        directory.mark_controller_only(roles == Roles::Controller)?;
         let identity = Arc::new(Identity::new(
             config.node_id,
             directory.directory_id(),

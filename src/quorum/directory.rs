@@ -146,6 +146,11 @@ impl MetaDirectory {
         Ok(Self { path, stored: Mutex::new(stored), _lock: lock })
     }
 
+    pub(crate) fn mark_controller_only(&self, is_controller_only: bool) -> io::Result<()> {
+        let marker = Marker::ControllerOnly;
+        if is_controller_only { marker.set(&self.path) } else { marker.clear(&self.path) }
+    }
+
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -241,6 +246,7 @@ fn format(path: &Path, node_id: NodeId) -> Result<Stored, Error> {
     }
     let stored = Stored { node_id, directory_id: random::uuid(), cluster: None };
     write(path, &stored)?;
+    tracing::info!(path = %path.display(), "no metadata found; created a new node identity");
     Ok(stored)
 }
 

@@ -14,6 +14,8 @@ pub(super) enum Marker {
     Diverged,
     /// `kontiki cluster clone` was interrupted.
     Cloning,
+    /// The node last ran as a dedicated controller, so offline tools expect no log directory.
+    ControllerOnly,
 }
 
 impl Marker {
@@ -22,6 +24,7 @@ impl Marker {
             Self::Copy => "copy-detected",
             Self::Diverged => "diverged",
             Self::Cloning => "clone-unfinished",
+            Self::ControllerOnly => "controller-only",
         }
     }
 

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use super::directory::{IDENTITY_FILE, LOG_DIRECTORY, read_identity};
+use super::marker::Marker;
 use super::set_aside;
 use crate::types::{ClusterId, NodeId};
 
@@ -11,6 +12,10 @@ pub(crate) fn was_used(path: &Path) -> bool {
     path.join(IDENTITY_FILE).exists()
         || path.join(LOG_DIRECTORY).join("db").exists()
         || set_aside::exists(path)
+}
+
+pub(crate) fn is_controller_only(path: &Path) -> bool {
+    Marker::ControllerOnly.is_set(path)
 }
 
 /// The node, and its cluster once it has joined one. `None` if the identity file is missing or unreadable.

@@ -25,6 +25,8 @@ impl Dev {
     fn start_with(arguments: &[&str], stderr: Stdio) -> Self {
         let mut command = kontiki();
         command.args(["dev", "--output", "json"]).args(arguments).stderr(stderr);
+        // Either would stop a node that read it.
+        command.env("KAFKA_AUTHORIZER_CLASS_NAME", "a").env("KONTIKI_NUM_PARTITIONS", "many");
         let mut child = command.stdout(Stdio::piped()).spawn().expect("the built binary starts");
         let mut line = String::new();
         let stdout = child.stdout.as_mut().expect("piped");

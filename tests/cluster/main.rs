@@ -39,6 +39,7 @@ mod produce_input;
 mod readme;
 mod recovery;
 mod restart;
+mod settings;
 mod stale_disk;
 mod tools;
 mod topics;

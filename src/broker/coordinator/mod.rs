@@ -20,7 +20,7 @@ use std::ops::RangeInclusive;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{self, Poll};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::RwLock;
 use tokio::runtime::Handle;
@@ -29,7 +29,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 pub(super) use self::internal_topics::keep_replicated;
 pub use self::internal_topics::{InternalTopicConfig, InternalTopicsConfig};
 use self::operation::Operation;
-use self::shard::Shard;
+use self::shard::{COMMIT_TIMEOUT, Shard};
 use super::publication::Publication;
 use super::quotas::Quotas;
 use super::registry::Registry;
@@ -61,7 +61,7 @@ impl Coordinators {
         data: Handle,
         registry: Arc<Registry>,
         publication: Arc<Publication>,
-        groups: Arc<GroupConfig>,
+        (groups, commit_timeout_ms): (Arc<GroupConfig>, Option<u64>),
         (transactions, markers): (Arc<TransactionConfig>, Arc<Markers>),
         quotas: Option<Quotas>,
     ) -> Self {
@@ -81,10 +81,11 @@ impl Coordinators {
             }
             shard
         };
-        let groups =
+        let mut groups =
             Shards::new(InternalTopic::ConsumerOffsets, surroundings.clone(), make, |effect| {
                 match effect.what {}
             });
+        groups.commit_timeout = commit_timeout_ms.map_or(COMMIT_TIMEOUT, Duration::from_millis);
         let make = move || {
             let mut shard = TransactionShard::new(transactions.clone());
             if let Some(ids) = &ids {
@@ -132,6 +133,7 @@ pub(super) struct DueEffect<E> {
 pub struct Shards<M: StateMachine> {
     topic: InternalTopic,
     surroundings: Arc<Surroundings>,
+    commit_timeout: Duration,
     make: Arc<dyn Fn() -> M + Send + Sync>,
     on_effect: Arc<dyn Fn(DueEffect<M::Effect>) + Send + Sync>,
     led: RwLock<BTreeMap<i32, Led<M>>>,
@@ -181,6 +183,7 @@ impl<M: StateMachine> Shards<M> {
         Self {
             topic,
             surroundings,
+            commit_timeout: COMMIT_TIMEOUT,
             make: Arc::new(make),
             on_effect: Arc::new(on_effect),
             led: RwLock::default(),
@@ -329,6 +332,7 @@ impl<M: StateMachine> Shards<M> {
         let (stop, stopped) = oneshot::channel();
         let (epoch, known_epoch) = watch::channel(epoch);
         let shard = Shard {
+            commit_timeout: self.commit_timeout,
             partition,
             epoch: known_epoch,
             surroundings: self.surroundings.clone(),

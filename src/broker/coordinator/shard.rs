@@ -43,8 +43,8 @@ const BATCH_SIZE: usize = 256 << 10;
 const RECORD_OVERHEAD: usize = 100;
 /// Appends that are not committed yet. Then no more operations are taken.
 const IN_FLIGHT_MAX: usize = 32;
-/// `offsets.commit.timeout.ms`: an append that is not committed by then has failed, as far as is known.
-const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Default of `offsets.commit.timeout.ms`: an append that is not committed by then has failed, as far as is known.
+pub(super) const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A shard that could not write looks this often whether it can.
 const RETRY: Duration = Duration::from_millis(500);
 
@@ -52,6 +52,7 @@ pub(super) struct Shard<M: StateMachine> {
     pub(super) partition: Arc<Partition>,
     pub(super) epoch: watch::Receiver<LeaderEpoch>,
     pub(super) surroundings: Arc<Surroundings>,
+    pub(super) commit_timeout: Duration,
     pub(super) make: Arc<dyn Fn() -> M + Send + Sync>,
     pub(super) on_effect: Arc<dyn Fn(DueEffect<M::Effect>) + Send + Sync>,
     /// Changes when topics or partitions have come or gone.
@@ -271,7 +272,7 @@ impl<'a, M: StateMachine> Serving<'a, M> {
         &mut self,
         queue: &mut mpsc::Receiver<Operation<M>>,
     ) -> Result<std::convert::Infallible, PartitionError> {
-        let deadline = time::now() + COMMIT_TIMEOUT;
+        let deadline = time::now() + self.shard.commit_timeout;
         let loaded = self.shard.partition.commit_under(&self.shard.epochs(), deadline);
         self.await_commit(loaded)?;
         self.decide(|machine, context| machine.on_loaded(context))?;
@@ -447,7 +448,7 @@ impl<'a, M: StateMachine> Serving<'a, M> {
             refuse(reply, code);
             return Ok(());
         }
-        let deadline = time::now() + COMMIT_TIMEOUT;
+        let deadline = time::now() + self.shard.commit_timeout;
         let epochs = self.shard.epochs();
         let written = self.shard.partition.write_marker_under(&epochs, marker, deadline);
         if let Some(code) = refusal_of_producer(&written) {
@@ -494,7 +495,8 @@ impl<'a, M: StateMachine> Serving<'a, M> {
         batch: BatchBuilder,
         guard: Option<VerificationGuard>,
     ) -> ProduceOutcome {
-        let (bytes, deadline) = (BytesMut::from(&batch.build()[..]), time::now() + COMMIT_TIMEOUT);
+        let (bytes, deadline) =
+            (BytesMut::from(&batch.build()[..]), time::now() + self.shard.commit_timeout);
         let admission = Admission { by_coordinator: true, guard };
         self.shard.partition.append_under(&self.shard.epochs(), bytes, deadline, admission)
     }

@@ -65,7 +65,8 @@ impl Connection {
 
     /// Asks the supervisor, and waits until it has done what it was asked.
     pub(in crate::cli) async fn ask(&mut self, request: &Request) -> Result<Reply, Failure> {
-        let gone = |error| Failure::unreachable(format!("`kontiki dev` went away: {error}"));
+        let gone =
+            |error| Failure::unreachable(format!("lost the connection to `kontiki dev`: {error}"));
         self.send(request).await.map_err(gone)?;
         self.receive().await.map_err(gone)
     }
@@ -103,7 +104,7 @@ fn socket_directory() -> io::Result<PathBuf> {
     };
     DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
     if fs::symlink_metadata(&directory)?.uid() != uid {
-        let refused = format!("{} belongs to somebody else", directory.display());
+        let refused = format!("{} belongs to another user", directory.display());
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, refused));
     }
     Ok(directory)

@@ -24,7 +24,7 @@ use super::error::Failure;
 use super::lifeline;
 use super::output::{Output, columns};
 
-/// Run a cluster on this machine, and break it
+/// Run a local cluster, and kill or pause its nodes
 #[derive(Debug, Args)]
 #[command(
     args_conflicts_with_subcommands = true,
@@ -33,10 +33,10 @@ use super::output::{Output, columns};
 pub(super) struct DevArgs {
     #[command(subcommand)]
     command: Option<DevCommand>,
-    /// How many nodes [default: as many as the directory has, else 3]
+    /// Number of nodes [default: as in the data directory, else 3]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: Option<u16>,
-    /// Where everything is kept; the same directory again goes on where it ended. Commands such as `kill` act on the
+    /// Data directory; an existing one resumes its cluster. Commands such as `kill` act on the
     /// cluster that runs in it, and on no other [default: kontiki-data]
     #[arg(long, global = true, value_name = "DIR")]
     data: Option<PathBuf>,
@@ -47,45 +47,45 @@ pub(super) struct DevArgs {
     /// [default: as last time, else 9091]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=65_000))]
     base_port: Option<u16>,
-    /// A config of every node; may be repeated
+    /// A setting for every node; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_pair)]
     set: Vec<(String, String)>,
-    /// Let somebody stand between the nodes: they look for each other at addresses where none of them listens
+    /// Advertise separate peer addresses, so that a proxy can relay traffic between nodes
     #[arg(long, hide = true)]
     peers_apart: bool,
     /// Stop when standard input ends
     #[arg(long, hide = true)]
     exit_with_parent: bool,
-    /// For people, or for programs
+    /// Output format
     #[arg(long, global = true, value_enum, default_value_t = Output::Table)]
     output: Output,
 }
 
 #[derive(Debug, Clone, Copy, Subcommand)]
 enum DevCommand {
-    /// What runs
+    /// Show the state of each node
     #[command(after_help = "Example:\n  kontiki dev status --output json")]
     Status,
     /// Kill a node as a crash would (SIGKILL)
     #[command(after_help = "Example:\n  kontiki dev kill 2")]
     Kill { id: i32 },
-    /// Freeze a node (SIGSTOP): it is there, and silent
+    /// Pause a node (SIGSTOP); its connections stay open
     #[command(after_help = "Example:\n  kontiki dev pause 2")]
     Pause { id: i32 },
-    /// Let a frozen node go on (SIGCONT)
+    /// Resume a paused node (SIGCONT)
     #[command(after_help = "Example:\n  kontiki dev resume 2")]
     Resume { id: i32 },
     /// Start a node that was stopped, was killed or died
     #[command(after_help = "Example:\n  kontiki dev start 2")]
     Start { id: i32 },
-    /// Stop a node in good order (SIGTERM)
+    /// Stop a node with a controlled shutdown (SIGTERM)
     #[command(after_help = "Example:\n  kontiki dev stop 2")]
     Stop { id: i32 },
-    /// Let a node's wall clock be wrong
+    /// Skew a node's wall clock
     #[command(after_help = "Example:\n  kontiki dev clock 2 3600")]
     Clock {
         id: i32,
-        /// Ahead of this machine's clock, or behind it; 0 is right
+        /// Offset from this machine's clock, positive or negative; 0 removes the skew
         #[arg(value_name = "SECONDS", allow_negative_numbers = true)]
         shift_s: i64,
     },

@@ -1,0 +1,6 @@
+//! Nodes started from the files and variables of a Kafka deployment.
+
+mod check;
+mod directories;
+pub(crate) mod machine;
+pub(crate) mod samples;
