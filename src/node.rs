@@ -18,6 +18,7 @@ mod admin_test;
 mod control_thread;
 mod controller;
 mod descriptors;
+mod forwarded;
 mod parts;
 mod ports;
 mod quorum_metrics;

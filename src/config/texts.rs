@@ -59,6 +59,11 @@ impl Config {
     pub(crate) fn delete_topic_enable(&self) -> bool {
         self.read(|reader| reader.parsed(DELETE_TOPICS, true)) == Ok(true)
     }
+
+    /// `max.request.partition.size.limit`, which was validated when the configuration was loaded.
+    pub(crate) fn partitions_per_page_max(&self) -> usize {
+        self.read(|reader| reader.number(PARTITIONS_PER_RESPONSE, 1..=INT_MAX)).unwrap_or(1)
+    }
 }
 
 impl fmt::Debug for Config {

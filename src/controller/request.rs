@@ -25,11 +25,6 @@ impl Refusal {
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self { code, message: message.into() }
     }
-
-    pub(crate) fn topic_deletion_disabled() -> Self {
-        let message = "topic deletion is disabled by delete.topic.enable=false";
-        Self::new(ErrorCode::TopicDeletionDisabled, message)
-    }
 }
 
 pub(super) fn refuse<T>(code: ErrorCode, message: impl Into<String>) -> Result<T, Refusal> {

@@ -11,6 +11,7 @@ use tracing::info;
 use super::control_thread::ControlThread;
 use super::controller::DedicatedController;
 use super::descriptors::Connections;
+use super::forwarded::WithPolicy;
 use super::parts::Parts;
 use super::ports::{Listeners, Listening, Ports};
 use super::quorum_metrics::QuorumMetrics;
@@ -96,6 +97,7 @@ impl Node {
                 clients: ClientServer::new(server_config, stopped.clone()),
                 policy: Policy {
                     delete_topic_enable: config.delete_topic_enable(),
+                    partitions_per_page_max: config.partitions_per_page_max(),
                     ..Policy::default()
                 },
                 connections,
@@ -158,8 +160,8 @@ impl Start<'_> {
         shared: Option<Listening>,
     ) -> io::Result<()> {
         let limits = Limits { connections_max: self.connections.peers, ..Limits::DEFAULT };
-        let server =
-            PeerServer::new(self.identity.clone(), parts.clone(), limits, self.stopped.clone());
+        let service = Arc::new(WithPolicy { parts: parts.clone(), policy: self.policy.clone() });
+        let server = PeerServer::new(self.identity.clone(), service, limits, self.stopped.clone());
         for listener in own {
             tokio::spawn(server.clone().serve(acceptor(listener, self.control.handle())?));
         }

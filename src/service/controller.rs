@@ -7,12 +7,29 @@ use std::time::Duration;
 
 use super::AclOperation::{Alter, Create, Delete, Describe};
 use super::denied::Denied;
-use super::{RequestContext, Resource, Service};
+use super::{Policy, RequestContext, Resource, Service};
 use crate::controller::{
     ControllerCall, ControllerReply, ControllerRequest, Refusal, TopicSelector,
 };
 use crate::protocol::ErrorCode;
+use crate::protocol::native::{Frame, Kind};
 use crate::types::{MetadataIndex, random};
+
+impl Policy {
+    /// Checks a frame from another node. Kafka reads `delete.topic.enable` on the controller, so brokers may not have it.
+    pub(crate) fn refuse_forwarded(&self, frame: &Frame) -> Option<Refusal> {
+        if self.delete_topic_enable || frame.kind != Kind::Controller {
+            return None;
+        }
+        let call: ControllerCall = frame.body().ok()?;
+        matches!(call.request, ControllerRequest::DeleteTopics { .. }).then(deletion_disabled)
+    }
+}
+
+fn deletion_disabled() -> Refusal {
+    let message = "topic deletion is disabled by delete.topic.enable=false";
+    Refusal::new(ErrorCode::TopicDeletionDisabled, message)
+}
 
 impl Service {
     /// Has the active controller decide, and waits until every live broker serves the result. Denied items have their
@@ -79,7 +96,7 @@ impl Service {
             }
             ControllerRequest::DeleteTopics { topics } => {
                 if !self.policy.delete_topic_enable {
-                    return Err(Refusal::topic_deletion_disabled());
+                    return Err(deletion_disabled());
                 }
                 if self.allows(context, Delete, Resource::Cluster) {
                     return Ok(Denied::none());
