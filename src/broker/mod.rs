@@ -1,6 +1,6 @@
 //! A broker: the partitions of this node, what moves them, and what clients may do with them.
 //!
-//! [`Broker`] is the facade that the front ends (`server`, `admin`) call. Below it: the registry of partitions, the
+//! [`Broker`] is the facade that `service` calls. Below it: the registry of partitions, the
 //! reconciler that makes them match the metadata image, the replica streams that move records between brokers, the
 //! sender of ISR changes, and the lifecycle that registers this node and keeps it alive in the eyes of the controller.
 //!
@@ -50,7 +50,7 @@ mod stream_leader;
 #[cfg(test)]
 mod stream_leader_test;
 #[cfg(test)]
-mod testing;
+pub(crate) mod testing;
 mod throttle;
 mod ticks;
 mod transactions;

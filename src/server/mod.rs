@@ -1,10 +1,12 @@
 //! The clients port: Kafka's protocol for everyone, Kontiki's own for Rust programs.
 //!
-//! Front ends are thin: they turn frames into calls of [`Broker`] and its answers into frames. One task serves one
+//! Front ends are thin: they turn frames into calls of `service` and its answers into frames. One task serves one
 //! connection, from parsing to append to reply; nothing is spawned or queued per request.
 //!
 //! Invariant: nothing here knows files, replicas or the quorum.
 
+#[cfg(test)]
+mod authorization_test;
 mod kafka;
 mod listener;
 mod memory;

@@ -40,7 +40,6 @@ pub use self::node::Node;
 pub(crate) use self::offsets::{OffsetTransaction, failed_offset_fetch};
 pub(crate) use self::records::TransactionalWrite;
 pub(crate) use self::transactions::Enlistment;
-pub(crate) use self::visible_image::VisibleImage;
 use crate::broker::Broker;
 use crate::net::Identity;
 
@@ -100,11 +99,6 @@ impl BrokerService {
     /// How this node introduces itself in a handshake.
     pub(crate) fn identity(&self) -> &Identity {
         self.broker.identity()
-    }
-
-    /// For handlers that do not use the service yet.
-    pub(crate) fn broker(&self) -> &Arc<Broker> {
-        &self.broker
     }
 }
 

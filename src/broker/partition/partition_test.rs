@@ -1,5 +1,6 @@
 //! Partitions of two or three brokers on real logs; the test carries the messages between them.
 
+mod own_sync_test;
 mod trim_test;
 
 use std::collections::BTreeMap;

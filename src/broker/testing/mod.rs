@@ -4,5 +4,6 @@ mod memory_controller;
 mod nodes;
 mod scripted_control;
 
-pub(super) use nodes::{Nodes, batch, rack, until};
+pub(crate) use nodes::{Nodes, batch};
+pub(super) use nodes::{rack, until};
 pub(super) use scripted_control::{Answer, ScriptedControl};

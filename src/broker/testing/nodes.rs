@@ -37,7 +37,7 @@ pub(in crate::broker) fn rack(node_id: NodeId) -> String {
     format!("rack-{node_id}")
 }
 
-pub(in crate::broker) struct Nodes {
+pub(crate) struct Nodes {
     pub(in crate::broker) controller: Arc<MemoryController>,
     nodes: BTreeMap<NodeId, TestNode>,
     durability: Durability,
@@ -88,7 +88,7 @@ impl PeerService for Service {
 
 impl Nodes {
     /// Brokers 1 to `count`, all unfenced.
-    pub(in crate::broker) async fn start(count: i32, durability: Durability) -> Self {
+    pub(crate) async fn start(count: i32, durability: Durability) -> Self {
         let controller = MemoryController::new();
         let mut nodes = Self {
             controller,
@@ -186,7 +186,7 @@ impl Nodes {
         }
     }
 
-    pub(in crate::broker) fn broker(&self, node_id: NodeId) -> &Arc<Broker> {
+    pub(crate) fn broker(&self, node_id: NodeId) -> &Arc<Broker> {
         &self.nodes[&node_id].broker
     }
 
@@ -212,7 +212,7 @@ impl Nodes {
     }
 
     /// Through the admin path of one broker; so all of them serve it when this returns.
-    pub(in crate::broker) async fn create_topic(
+    pub(crate) async fn create_topic(
         &self,
         via: NodeId,
         name: &str,
@@ -321,7 +321,7 @@ fn runtime() -> Runtime {
 }
 
 /// One batch of one record.
-pub(in crate::broker) fn batch(value: &str) -> BytesMut {
+pub(crate) fn batch(value: &str) -> BytesMut {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.push(time::wall_ms(), None, Some(value.as_bytes()), &[]);
     builder.build().as_slice().into()

@@ -95,7 +95,7 @@ impl Service for Dispatcher {
                         metrics.requests_unreadable.inc();
                         let name = api.name();
                         Started::Close(format!(
-                            "{client} sent an unreadable {name} version {version}: {error}"
+                            "{client} sent a malformed {name} version {version}: {error}"
                         ))
                     }
                 }
@@ -146,13 +146,11 @@ impl fmt::Display for ClientName {
 fn route(frame: BytesMut) -> Result<Route, String> {
     let mut body = Reader::new(frame);
     let header = RequestHeader::read(&mut body)
-        .map_err(|error| format!("the header of a request is unreadable: {error}"))?;
+        .map_err(|error| format!("invalid request header: {error}"))?;
     let RequestHeader { api_key, api_version: version, correlation_id, client_id } = header;
     let client = ClientName(client_id);
     let Some(api) = Api::from_key(api_key) else {
-        return Err(format!(
-            "{client} sent API key {api_key}, version {version}; it is not served"
-        ));
+        return Err(format!("{client} sent unsupported API key {api_key}, version {version}"));
     };
     if api.advertised().contains(&version) {
         Ok(Route::Serve { api, version, correlation_id, client, body })
@@ -160,7 +158,7 @@ fn route(frame: BytesMut) -> Result<Route, String> {
         Ok(Route::TellVersions { correlation_id })
     } else {
         let (name, served) = (api.name(), api.advertised());
-        Err(format!("{client} sent {name} version {version}; {served:?} are served"))
+        Err(format!("{client} sent {name} version {version}; supported versions are {served:?}"))
     }
 }
 

@@ -61,6 +61,8 @@ mod view;
 mod write_txn_markers;
 
 #[cfg(test)]
+mod compatibility_test;
+#[cfg(test)]
 mod connection_test;
 
 use std::net::SocketAddr;
@@ -75,13 +77,8 @@ use self::dispatch::Dispatcher;
 use self::fetch_sessions::FetchSessions;
 use self::frames::Frames;
 use super::ServerConfig;
-use crate::broker::Broker;
-use crate::controller::{ControllerReply, ControllerRequest, Refusal};
 use crate::net::Stream;
 use crate::service::{BrokerService, RequestContext};
-
-/// Who does what Kafka clients ask, until clients authenticate.
-const PRINCIPAL: &str = "User:ANONYMOUS";
 
 /// An admin request gets so much time at least. Clients that want no result give it none (librdkafka then takes
 /// REQUEST_TIMED_OUT for success), but want it done.
@@ -90,7 +87,6 @@ const ADMIN_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 /// What every connection shares.
 #[derive(Debug)]
 pub(super) struct Front {
-    broker: Arc<Broker>,
     service: Arc<BrokerService>,
     config: Arc<ServerConfig>,
     fetch_sessions: FetchSessions,
@@ -99,21 +95,11 @@ pub(super) struct Front {
 impl Front {
     pub(super) fn new(service: Arc<BrokerService>, config: Arc<ServerConfig>) -> Arc<Self> {
         let fetch_sessions = FetchSessions::new(config.fetch_sessions_max);
-        Arc::new(Self { broker: service.broker().clone(), service, config, fetch_sessions })
+        Arc::new(Self { service, config, fetch_sessions })
     }
 
     pub(super) fn service(&self) -> &Arc<BrokerService> {
         &self.service
-    }
-
-    /// Has the controller decide, and waits until every live broker serves the result.
-    async fn admin(
-        &self,
-        request: ControllerRequest,
-        timeout_ms: i32,
-    ) -> Result<ControllerReply, Refusal> {
-        let timeout = timeout(timeout_ms).max(ADMIN_TIMEOUT_MIN);
-        self.broker.admin(PRINCIPAL, request, timeout).await
     }
 }
 

@@ -124,7 +124,7 @@ fn draft(call: &Call, request: ProduceRequest) -> (Draft, Vec<(TopicIdPartition,
 fn refusal_of_all(version: i16, request: &ProduceRequest) -> Option<(ErrorCode, &'static str)> {
     if !Api::Produce.served().contains(&version) {
         // Listed only so that old librdkafka compresses (`api_table!`).
-        Some((ErrorCode::UnsupportedVersion, "Produce is served from version 3 on"))
+        Some((ErrorCode::UnsupportedVersion, "Produce requires version 3 or later"))
     } else if !(-1..=1).contains(&request.acks) {
         Some((ErrorCode::InvalidRequiredAcks, "acks must be -1, 0 or 1"))
     } else {

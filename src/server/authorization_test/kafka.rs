@@ -1,0 +1,221 @@
+//! The permissions of each Kafka API. Both matches are exhaustive, so a new API does not compile without a rule.
+
+use super::*;
+use crate::protocol::kafka::{Api, RESOURCE_BROKER, RESOURCE_GROUP, RESOURCE_TOPIC, Records, Text};
+use crate::service::AclOperation::*;
+
+#[tokio::test]
+async fn every_api_needs_exactly_kafkas_permissions_in_every_version() {
+    let fixture = Fixture::start().await;
+    fixture.load_coordinators().await;
+    for &api in Api::ALL {
+        for version in api.served() {
+            let needed = permissions(api, version);
+            for missing in needed {
+                fixture.grant_except(needed, missing);
+                let mut seen = ask(&fixture, api, version).await;
+                seen.retain(|code| *code != 0);
+                seen.dedup();
+                let has_code = api != Api::DescribeLogDirs || version >= 3;
+                let expected = Vec::from_iter(has_code.then_some(denial(missing.1)));
+                assert_eq!(seen, expected, "{api:?} v{version} without {missing:?}");
+            }
+            fixture.grant(needed);
+            let seen = ask(&fixture, api, version).await;
+            let is_denied = seen.iter().any(|code| [29, 30, 31, 53].contains(code));
+            assert!(!seen.is_empty() && !is_denied, "{api:?} v{version}: {seen:?}");
+        }
+    }
+    let callers = Vec::from_iter(fixture.grants.callers.lock().clone());
+    assert_eq!(callers, ["User:ANONYMOUS OUTSIDE 127.0.0.1 tester"]);
+}
+
+/// What the request of [`ask`] needs.
+fn permissions(api: Api, version: i16) -> &'static [Permission] {
+    match api {
+        // Listings are filtered instead.
+        Api::ApiVersions | Api::DescribeCluster | Api::ListGroups | Api::ListTransactions => &[],
+        Api::AddPartitionsToTxn if version >= 4 => &[(ClusterAction, CLUSTER)],
+        Api::Produce | Api::AddPartitionsToTxn => &[(Write, TRANSACTION), (Write, TOPIC)],
+        Api::Fetch | Api::DescribeProducers => &[(Read, TOPIC)],
+        Api::ListOffsets
+        | Api::Metadata
+        | Api::OffsetForLeaderEpoch
+        | Api::DescribeTopicPartitions => &[(Describe, TOPIC)],
+        Api::OffsetCommit => &[(Read, GROUP), (Read, TOPIC)],
+        Api::OffsetFetch if version < 2 => &[(Describe, GROUP), (Describe, TOPIC)],
+        Api::OffsetFetch
+        | Api::FindCoordinator
+        | Api::DescribeGroups
+        | Api::ConsumerGroupDescribe => &[(Describe, GROUP)],
+        Api::JoinGroup | Api::Heartbeat | Api::LeaveGroup | Api::SyncGroup => &[(Read, GROUP)],
+        Api::ConsumerGroupHeartbeat => &[(Read, GROUP), (Describe, TOPIC)],
+        Api::DeleteGroups | Api::OffsetDelete => &[(Delete, GROUP)],
+        Api::CreateTopics => &[(Create, TOPIC)],
+        Api::DeleteTopics if version < 6 => &[(Describe, TOPIC), (Delete, TOPIC)],
+        Api::DeleteTopics | Api::DeleteRecords => &[(Delete, TOPIC)],
+        Api::CreatePartitions => &[(Alter, TOPIC)],
+        Api::InitProducerId | Api::EndTxn => &[(Write, TRANSACTION)],
+        Api::AddOffsetsToTxn => &[(Write, TRANSACTION), (Read, GROUP)],
+        Api::TxnOffsetCommit => &[(Write, TRANSACTION), (Read, GROUP), (Read, TOPIC)],
+        Api::DescribeTransactions => &[(Describe, TRANSACTION)],
+        Api::DescribeConfigs => {
+            &[(DescribeConfigs, TOPIC), (DescribeConfigs, CLUSTER), (DescribeConfigs, GROUP)]
+        }
+        Api::AlterConfigs | Api::IncrementalAlterConfigs => {
+            &[(AlterConfigs, TOPIC), (AlterConfigs, CLUSTER), (AlterConfigs, GROUP)]
+        }
+        Api::DescribeAcls
+        | Api::DescribeLogDirs
+        | Api::ListPartitionReassignments
+        | Api::DescribeQuorum => &[(Describe, CLUSTER)],
+        Api::WriteTxnMarkers
+        | Api::CreateAcls
+        | Api::DeleteAcls
+        | Api::AlterReplicaLogDirs
+        | Api::ElectLeaders
+        | Api::AlterPartitionReassignments
+        | Api::UpdateFeatures
+        | Api::UnregisterBroker => &[(Alter, CLUSTER)],
+    }
+}
+
+fn one<T: Default>() -> Vec<T> {
+    vec![T::default()]
+}
+
+/// Sends a request about topic `t`, group `g` and transactional id `x`, and returns the codes of the response.
+async fn ask(fixture: &Fixture, api: Api, version: i16) -> Vec<i16> {
+    macro_rules! send {
+        ($($fields:tt)*) => { codes(fixture.kafka(version, &message!($($fields)*)).await) };
+    }
+    let id = fixture.topic("t").await;
+    let [t, g, x] = ["t", "g", "x"].map(|name| move || Text::from(name));
+    let named = || vec![message!(NamedPartitions, name: t(), partitions: one())];
+    let indexes = || vec![message!(TopicIndexes, name: t(), partition_indexes: one())];
+    macro_rules! resources {
+        ($type:ident) => {
+            [(RESOURCE_TOPIC, t()), (RESOURCE_BROKER, "1".into()), (RESOURCE_GROUP, g())]
+                .map(|(kind, name)| message!($type, resource_type: kind, resource_name: name))
+                .to_vec()
+        };
+    }
+    match api {
+        Api::Produce => {
+            let data = message!(ProducePartition, records: Records::Bytes(transactional_batch()));
+            let topic = message!(ProduceTopic, name: t(), topic_id: id, partition_data: vec![data]);
+            send!(ProduceRequest, acks: 1, transactional_id: Some(x()), topic_data: vec![topic])
+        }
+        Api::Fetch => {
+            let topic = message!(FetchTopic, topic: t(), topic_id: id, partitions: one());
+            send!(FetchRequest, topics: vec![topic])
+        }
+        Api::ListOffsets => {
+            let topic = message!(ListOffsetsTopic, name: t(), partitions: one());
+            send!(ListOffsetsRequest, topics: vec![topic])
+        }
+        Api::Metadata => {
+            let topic = message!(MetadataRequestTopic, name: Some(t()), topic_id: id);
+            send!(MetadataRequest, topics: Some(vec![topic]))
+        }
+        Api::OffsetCommit => {
+            let topic = message!(OffsetCommitTopic, name: t(), topic_id: id, partitions: one());
+            send!(OffsetCommitRequest, group_id: g(), topics: vec![topic])
+        }
+        Api::OffsetFetch => {
+            let groups = vec![message!(OffsetFetchGroup, group_id: g())];
+            let topics = (version < 2).then(indexes);
+            send!(OffsetFetchRequest, group_id: g(), topics: topics, groups: groups)
+        }
+        Api::FindCoordinator => {
+            send!(FindCoordinatorRequest, key: g(), coordinator_keys: vec![g()])
+        }
+        Api::JoinGroup => send!(JoinGroupRequest, group_id: g()),
+        Api::Heartbeat => send!(HeartbeatRequest, group_id: g()),
+        Api::LeaveGroup => send!(LeaveGroupRequest, group_id: g()),
+        Api::SyncGroup => send!(SyncGroupRequest, group_id: g()),
+        Api::DescribeGroups => send!(DescribeGroupsRequest, groups: vec![g()]),
+        Api::ListGroups => send!(ListGroupsRequest),
+        Api::ApiVersions => send!(ApiVersionsRequest),
+        Api::CreateTopics => {
+            send!(CreateTopicsRequest, topics: vec![message!(CreatableTopic, name: t())])
+        }
+        Api::DeleteTopics => {
+            let topic = message!(DeleteTopicState, topic_id: id);
+            send!(DeleteTopicsRequest, topic_names: vec![t()], topics: vec![topic])
+        }
+        Api::DeleteRecords => {
+            let topic = message!(DeleteRecordsTopic, name: t(), partitions: one());
+            send!(DeleteRecordsRequest, topics: vec![topic])
+        }
+        Api::InitProducerId => send!(InitProducerIdRequest, transactional_id: Some(x())),
+        Api::OffsetForLeaderEpoch => {
+            let topic = message!(OffsetForLeaderTopic, topic: t(), partitions: one());
+            send!(OffsetForLeaderEpochRequest, topics: vec![topic])
+        }
+        Api::AddPartitionsToTxn => send!(
+            AddPartitionsToTxnRequest,
+            transactions: vec![message!(AddPartitionsToTxnTransaction, topics: named())],
+            v3_and_below_transactional_id: x(),
+            v3_and_below_topics: named(),
+        ),
+        Api::AddOffsetsToTxn => send!(AddOffsetsToTxnRequest, transactional_id: x(), group_id: g()),
+        Api::EndTxn => send!(EndTxnRequest, transactional_id: x()),
+        Api::WriteTxnMarkers => {
+            let marker = message!(WritableTxnMarker, topics: indexes());
+            send!(WriteTxnMarkersRequest, markers: vec![marker])
+        }
+        Api::TxnOffsetCommit => {
+            let topic =
+                message!(TxnOffsetCommitRequestTopic, name: t(), topic_id: id, partitions: one());
+            send!(TxnOffsetCommitRequest, transactional_id: x(), group_id: g(), topics: vec![topic])
+        }
+        Api::DescribeAcls => send!(DescribeAclsRequest),
+        Api::CreateAcls => send!(CreateAclsRequest, creations: one()),
+        Api::DeleteAcls => send!(DeleteAclsRequest, filters: one()),
+        Api::DescribeConfigs => {
+            send!(DescribeConfigsRequest, resources: resources!(DescribeConfigsResource))
+        }
+        Api::AlterConfigs => send!(AlterConfigsRequest, resources: resources!(ReplacedConfigs)),
+        Api::IncrementalAlterConfigs => {
+            send!(IncrementalAlterConfigsRequest, resources: resources!(AlterConfigsResource))
+        }
+        Api::AlterReplicaLogDirs => {
+            let dir = message!(AlterReplicaLogDir, topics: named());
+            send!(AlterReplicaLogDirsRequest, dirs: vec![dir])
+        }
+        Api::DescribeLogDirs => send!(DescribeLogDirsRequest),
+        Api::CreatePartitions => {
+            send!(CreatePartitionsRequest, topics: vec![message!(CreatePartitionsTopic, name: t())])
+        }
+        Api::DeleteGroups => send!(DeleteGroupsRequest, groups_names: vec![g()]),
+        Api::ElectLeaders => {
+            let topic = message!(TopicPartitions, topic: t(), partitions: vec![0, 9]);
+            send!(ElectLeadersRequest, topic_partitions: Some(vec![topic]))
+        }
+        Api::AlterPartitionReassignments => {
+            let topic = message!(ReassignedTopic, name: t(), partitions: one());
+            send!(AlterPartitionReassignmentsRequest, topics: vec![topic])
+        }
+        Api::ListPartitionReassignments => send!(ListPartitionReassignmentsRequest),
+        Api::OffsetDelete => send!(OffsetDeleteRequest, group_id: g()),
+        Api::DescribeQuorum => send!(DescribeQuorumRequest),
+        Api::UpdateFeatures => send!(UpdateFeaturesRequest, feature_updates: one()),
+        Api::DescribeCluster => send!(DescribeClusterRequest),
+        Api::DescribeProducers => send!(DescribeProducersRequest, topics: indexes()),
+        Api::UnregisterBroker => send!(UnregisterBrokerRequest, broker_id: 9),
+        Api::DescribeTransactions => {
+            send!(DescribeTransactionsRequest, transactional_ids: vec![x()])
+        }
+        Api::ListTransactions => send!(ListTransactionsRequest),
+        Api::ConsumerGroupHeartbeat => {
+            let topics = Some(vec![t()]);
+            send!(ConsumerGroupHeartbeatRequest, group_id: g(), subscribed_topic_names: topics)
+        }
+        Api::ConsumerGroupDescribe => send!(ConsumerGroupDescribeRequest, group_ids: vec![g()]),
+        Api::DescribeTopicPartitions => {
+            let topic = message!(DescribeTopicPartitionsRequestTopic, name: t());
+            send!(DescribeTopicPartitionsRequest, topics: vec![topic])
+        }
+    }
+}
