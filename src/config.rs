@@ -6,6 +6,7 @@
 //! names the nearest known key for an unknown one.
 
 mod classify;
+mod connections;
 mod directories;
 mod environment;
 mod keys;
@@ -17,6 +18,7 @@ mod review;
 mod sizing;
 mod sources;
 mod texts;
+mod tls;
 mod variables;
 
 #[cfg(test)]
@@ -47,6 +49,7 @@ pub use self::keys::{KEYS, Key};
 pub(crate) use self::listeners::{NamedListener, Topology};
 pub(crate) use self::review::{Review, Status};
 pub(crate) use self::sources::{Sources, read_properties};
+pub(crate) use self::tls::NodeTls;
 
 /// The settings of one process, complete and valid.
 #[derive(Clone)]
@@ -157,7 +160,14 @@ impl Config {
         reader.check_texts();
         // Only validated here; see `Config::sizing`.
         reader.sizing();
-        if reader.problems.is_empty() { Ok(config) } else { Err(Problems(reader.problems)) }
+        if !reader.problems.is_empty() {
+            return Err(Problems(reader.problems));
+        }
+        // These depend on valid listeners.
+        let topology = config.topology()?;
+        let mut problems = config.tls(&topology).err().map_or_else(Vec::new, |problems| problems.0);
+        problems.extend(config.connection_limits(&topology, &BTreeMap::new()).err());
+        if problems.is_empty() { Ok(config) } else { Err(Problems(problems)) }
     }
 }
 

@@ -19,6 +19,7 @@ mod control_thread;
 mod controller;
 mod descriptors;
 mod forwarded;
+mod limits;
 mod parts;
 mod ports;
 mod quorum_metrics;
@@ -26,6 +27,7 @@ mod registration;
 mod repair;
 #[cfg(test)]
 mod restart_test;
+mod routes;
 mod signals;
 mod start;
 #[cfg(test)]

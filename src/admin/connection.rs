@@ -94,7 +94,7 @@ impl Connection {
     async fn run(self, incoming: net::Incoming, mut shutdown: watch::Receiver<bool>) {
         let Self { api, routes, place } = self;
         let established = tokio::select! {
-            established = timeout(HEAD_TIMEOUT, incoming.establish_off_thread()) => established,
+            established = timeout(HEAD_TIMEOUT, incoming.establish()) => established,
             () = place.evicted() => return,
             () = stopped(&mut shutdown) => return,
         };

@@ -58,7 +58,9 @@ pub(super) fn run(args: &ConfigArgs) -> Result<(), Failure> {
 
 /// What a node finds out after it has loaded its settings.
 fn check_start(config: &Config, warnings: &mut Vec<String>) -> Result<(), String> {
-    warnings.extend(config.topology().map_err(|problems| problems.to_string())?.notes);
+    let topology = config.topology().map_err(|problems| problems.to_string())?;
+    warnings.extend(config.tls(&topology).map_err(|problems| problems.to_string())?.notes);
+    warnings.extend(topology.notes);
     warnings.extend(config.check_directories()?);
     config.check_owners()
 }

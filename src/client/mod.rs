@@ -47,6 +47,7 @@ mod producer;
 mod retry;
 #[cfg(test)]
 mod scripted_test;
+mod security;
 mod tools;
 mod transactions;
 mod upgrade;
@@ -62,6 +63,7 @@ pub use groups::{GroupMember, GroupView};
 pub use member::Member;
 pub use metadata::ClusterView;
 pub use producer::{Delivered, Delivery, Producer, Record};
+pub use security::{InvalidSecurity, Security};
 pub use transactions::TransactionalProducer;
 
 pub use crate::protocol::native::{OffsetQuery, ReadReplicaRequest, ReplicaRange};

@@ -59,7 +59,7 @@ keys! {
         "What other nodes are told to connect to; default: peer.listener.";
     PEER_SOURCE "peer.source.address" = "",
         "Address of this machine from which other nodes are connected to; default: the system chooses.";
-    ADMIN_LISTENER "admin.listener" = "127.0.0.1:9292", "Where the admin HTTP port listens, HOST:PORT.";
+    ADMIN_LISTENER "admin.listener" = "127.0.0.1:9292", "Where the admin HTTP port listens: HOST:PORT, or `https://HOST:PORT` for TLS.";
     ADVERTISED_ADMIN_LISTENER "advertised.admin.listener" = "",
         "What people are told to open; default: admin.listener.";
     ALLOW_UNAUTHENTICATED "allow.unauthenticated.listeners" = "false",

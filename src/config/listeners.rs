@@ -190,7 +190,10 @@ impl<'a> Reader<'a> {
 
     fn single_address(&mut self, key: &str) -> HostPort {
         let text = self.text(key);
-        address::parse(text.trim().trim_start_matches("PLAINTEXT://")).unwrap_or_else(|reason| {
+        let is_admin = [ADMIN_LISTENER, ADVERTISED_ADMIN_LISTENER].contains(&key);
+        let secured = super::tls::strip_https(text).filter(|_| is_admin);
+        let bare = secured.unwrap_or_else(|| text.trim().trim_start_matches("PLAINTEXT://"));
+        address::parse(bare).unwrap_or_else(|reason| {
             self.problems.push(format!("{key}={text}: {reason}"));
             address::placeholder()
         })

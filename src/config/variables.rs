@@ -34,6 +34,7 @@ const NOT_SETTINGS: &[&str] = &[
     "KAFKA_PORT",
     "KONTIKI_PORT",
     "KONTIKI_BOOTSTRAP",
+    "KONTIKI_COMMAND_CONFIG",
     "KONTIKI_*BIN",
     "*_SERVICE_HOST",
     "*_SERVICE_PORT*",

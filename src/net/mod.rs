@@ -21,7 +21,6 @@ mod places;
 mod resolver;
 mod stream;
 mod timeouts;
-#[allow(dead_code, unused_imports, reason = "no listener is configured with it yet")]
 pub(crate) mod tls;
 
 pub(crate) use acceptor::{Acceptor, Caller, Incoming};

@@ -239,7 +239,7 @@ impl Peers {
             // Callers retry quietly, but a wrong protocol or certificate needs an operator.
             let is_mismatch = source.kind() == io::ErrorKind::InvalidData;
             if identity.is_some() && is_mismatch && handshake_warnings.is_due() {
-                warn!(%address, error = %source, "handshake with another node failed");
+                warn!(%address, error = %source, "handshake with another node failed; see \"Connections between nodes\" in docs/security.md");
             }
             Error::Connect { address: address.clone(), source }
         };

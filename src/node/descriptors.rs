@@ -35,6 +35,12 @@ impl Connections {
         connections
     }
 
+    /// The highest value that `max.connections` can take at run time.
+    pub(super) fn clients_ceiling() -> usize {
+        let limit = getrlimit(Resource::Nofile).current.and_then(|limit| limit.try_into().ok());
+        Self::within(limit.unwrap_or(usize::MAX), usize::MAX).clients
+    }
+
     fn within(descriptors: usize, clients_max: usize) -> Self {
         let admin = (descriptors / 32).clamp(4, admin::CONNECTIONS_MAX);
         let peers = (descriptors / 16).clamp(12, Limits::DEFAULT.connections_max);

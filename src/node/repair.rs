@@ -4,10 +4,11 @@ use std::pin::pin;
 
 use tokio::runtime::Builder;
 
+use super::routes::PeerRoutes;
 use super::wiring::plan;
 use super::{Error, Node};
 use crate::config::Config;
-use crate::net::{Limits, Peers};
+use crate::net::tls::watch_stores;
 use crate::quorum;
 use crate::quorum::repair::{DamagedNode, is_repairable};
 
@@ -21,9 +22,11 @@ impl Node {
             tracing::warn!("{warning}");
         }
         let topology = config.topology().map_err(std::io::Error::other)?;
-        topology.notes.iter().for_each(|note| tracing::warn!("{note}"));
+        let tls = config.tls(&topology).map_err(std::io::Error::other)?;
+        watch_stores(tls.all())?;
+        topology.notes.iter().chain(&tls.notes).for_each(|note| tracing::warn!("{note}"));
         let mut cancelled = pin!(cancelled);
-        let damage = match Self::start_once(config.clone(), &mut cancelled) {
+        let damage = match Self::start_once(config.clone(), &tls, &mut cancelled) {
             Err(Error::Quorum(quorum::Error::Directory(error))) if is_repairable(&error) => error,
             started => return started,
         };
@@ -35,7 +38,7 @@ impl Node {
             peer: &config.peer.advertised,
             seeds: &seeds,
         };
-        let connect = |identity| Peers::from_address(identity, Limits::DEFAULT, config.peer_source);
+        let connect = |identity| PeerRoutes::new(&tls, &topology).peers(identity, &config);
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let repaired = runtime.block_on(async {
             tokio::select! {
@@ -47,6 +50,6 @@ impl Node {
         runtime.shutdown_background();
         let Some(repaired) = repaired else { return Ok(None) };
         repaired.map_err(quorum::Error::from)?;
-        Self::start_once(config, cancelled)
+        Self::start_once(config, &tls, cancelled)
     }
 }

@@ -12,15 +12,17 @@ use super::control_thread::ControlThread;
 use super::controller::DedicatedController;
 use super::descriptors::Connections;
 use super::forwarded::WithPolicy;
+use super::limits::LimitsFollower;
 use super::parts::Parts;
 use super::ports::{Listeners, Listening, Ports};
 use super::quorum_metrics::QuorumMetrics;
 use super::registration::WithListeners;
+use super::routes::PeerRoutes;
 use super::wiring::{plan, quorum_config, server_config};
 use super::{Error, Node, RUNTIME_STOP_MAX};
 use crate::broker::disk_watch::DiskWatch;
 use crate::broker::{Broker, BrokerConfig};
-use crate::config::{Config, Topology};
+use crate::config::{Config, NodeTls, Topology};
 use crate::metadata::MetadataImage;
 use crate::net::{Acceptor, Connector, Identity, Limits, PeerServer, Peers};
 use crate::quorum::{self, MetaDirectory, Quorum};
@@ -35,6 +37,7 @@ use crate::{admin, broker, telemetry};
 struct Start<'a> {
     config: &'a Config,
     topology: Topology,
+    tls: &'a NodeTls,
     endpoints: Endpoints,
     identity: Arc<Identity>,
     peers: Peers,
@@ -52,6 +55,7 @@ impl Node {
     /// One attempt of [`Node::start_unless`].
     pub(super) fn start_once(
         config: Config,
+        tls: &NodeTls,
         cancelled: impl Future,
     ) -> Result<Option<Self>, Error> {
         let sizing = config.sizing().map_err(io::Error::other)?;
@@ -87,12 +91,14 @@ impl Node {
         let (stop, stopped) = watch::channel(false);
         let server_metrics = server::Metrics::default();
         let server_config = server_config(&config, &endpoints, connections, server_metrics.clone());
+        let routes = PeerRoutes::new(tls, &listeners.topology);
         let started = control.handle().block_on(async {
             let start = Start {
                 config: &config,
                 topology: listeners.topology,
+                tls,
                 endpoints: endpoints.clone(),
-                peers: Peers::from_address(identity.clone(), Limits::DEFAULT, config.peer_source),
+                peers: routes.peers(identity.clone(), &config),
                 identity,
                 clients: ClientServer::new(server_config, stopped.clone()),
                 policy: Policy {
@@ -108,8 +114,9 @@ impl Node {
                 stopped,
             };
             let parts = start.open_quorum(directory).await?;
+            routes.follow(&parts.quorum);
             let metadata_at_start = parts.quorum.image();
-            start.serve_peers(&parts, listeners.peer, listeners.shared)?;
+            let peer_server = start.serve_peers(&parts, listeners.peer, listeners.shared)?;
             start.serve_admin(&parts, listeners.admin)?;
             tokio::select! {
                 biased; // A node that is told to stop opens no logs.
@@ -124,7 +131,10 @@ impl Node {
                 if let Some(watch) = disk_watch {
                     tokio::spawn(watch.run(Arc::downgrade(&broker)));
                 }
-                if let Err(error) = start.serve_clients(&parts, &broker, listeners.client) {
+                start.limits_follower().start(&broker).await;
+                if let Err(error) =
+                    start.serve_clients(&parts, &broker, listeners.client, &peer_server)
+                {
                     broker.shut_down().await;
                     parts.quorum.shut_down().await;
                     return Err(error);
@@ -158,22 +168,25 @@ impl Start<'_> {
         parts: &Arc<Parts>,
         own: Vec<Listening>,
         shared: Option<Listening>,
-    ) -> io::Result<()> {
+    ) -> io::Result<PeerServer> {
         let limits = Limits { connections_max: self.connections.peers, ..Limits::DEFAULT };
         let service = Arc::new(WithPolicy { parts: parts.clone(), policy: self.policy.clone() });
         let server = PeerServer::new(self.identity.clone(), service, limits, self.stopped.clone());
         for listener in own {
-            tokio::spawn(server.clone().serve(acceptor(listener, self.control.handle())?));
+            tokio::spawn(server.clone().serve(self.acceptor(listener, self.control.handle())?));
         }
         if let Some(listener) = shared {
-            self.data
-                .spawn(self.clients.clone().serve(acceptor(listener, &self.data)?, Some(server)));
+            let acceptor = self.acceptor(listener, &self.data)?;
+            self.data.spawn(self.clients.clone().serve(acceptor, Some(server.clone())));
         }
-        Ok(())
+        Ok(server)
     }
 
     fn serve_admin(&self, parts: &Arc<Parts>, listener: TcpListener) -> io::Result<()> {
         let mut registry = telemetry::registry();
+        if self.tls.all().next().is_some() {
+            self.tls.metrics.register(&mut registry);
+        }
         registry.register_collector(Box::new(QuorumMetrics(parts.quorum.clone())));
         let node: Arc<dyn admin::Node> = if self.topology.roles == Roles::Controller {
             Arc::new(DedicatedController {
@@ -188,10 +201,11 @@ impl Start<'_> {
             parts.clone()
         };
         let inter_broker = self.topology.inter_broker.0.clone();
+        let connector = Connector::of_client().with_tls(self.tls.to_brokers.clone());
         let front = admin::Front {
             service: Service::new(node, self.policy.clone()),
             registry: Arc::new(registry),
-            brokers: Some(BrokerAccess::new(Connector::of_client(), inter_broker)),
+            brokers: Some(BrokerAccess::new(connector, inter_broker)),
             host: Some(self.endpoints.admin.host.as_str().into()),
             api_runtime: Some(self.control.admin_api().clone()),
         };
@@ -199,7 +213,7 @@ impl Start<'_> {
         let acceptor = Acceptor::new("ADMIN", tokio::net::TcpListener::from_std(listener)?);
         tokio::spawn(admin::serve_at_most(
             self.connections.admin,
-            acceptor,
+            acceptor.with_tls(self.tls.admin.clone()),
             front,
             self.stopped.clone(),
         ));
@@ -248,20 +262,35 @@ impl Start<'_> {
         parts: &Parts,
         broker: &Arc<Broker>,
         ports: Ports,
+        peer_server: &PeerServer,
     ) -> Result<(), Error> {
         self.clients.open(BrokerService::new(broker.clone(), self.policy.clone()));
         for listener in ports.listen()? {
-            self.data.spawn(self.clients.clone().serve(acceptor(listener, &self.data)?, None));
+            let replicates =
+                self.tls.diverts_replication() && listener.0.name == self.topology.inter_broker.0;
+            let peers = replicates.then(|| peer_server.replication_only());
+            self.data
+                .spawn(self.clients.clone().serve(self.acceptor(listener, &self.data)?, peers));
         }
         // Only now: `/readyz` sends clients here from then on.
         parts.broker.set(broker.clone()).expect("set once, here");
         Ok(())
     }
-}
 
-fn acceptor((listener, socket): Listening, runtime: &Handle) -> io::Result<Acceptor> {
-    let _entered = runtime.enter();
-    Ok(Acceptor::new(listener.name.as_str(), tokio::net::TcpListener::from_std(socket)?))
+    fn limits_follower(&self) -> Arc<LimitsFollower> {
+        Arc::new(LimitsFollower {
+            config: self.config.clone(),
+            topology: self.topology.clone(),
+            descriptors: Connections::clients_ceiling(),
+            admission: self.clients.admission(),
+        })
+    }
+
+    fn acceptor(&self, (listener, socket): Listening, runtime: &Handle) -> io::Result<Acceptor> {
+        let _entered = runtime.enter();
+        let socket = tokio::net::TcpListener::from_std(socket)?;
+        Ok(Acceptor::new(listener.name.as_str(), socket).with_tls(self.tls.of(&listener.name)))
+    }
 }
 
 fn data_runtime(threads: usize, disk_watch: Option<Arc<DiskWatch>>) -> io::Result<Runtime> {

@@ -43,6 +43,7 @@ mod member_names;
 mod members;
 mod network;
 pub(crate) mod peek;
+mod peer_directory;
 mod propose;
 #[doc(hidden)]
 pub mod raft;
@@ -94,6 +95,7 @@ pub use config::{QuorumConfig, Timing};
 pub(crate) use database::panics::allow_restart;
 pub use directory::MetaDirectory;
 pub(crate) use discovery::Plan;
+pub(crate) use peer_directory::PeerDirectory;
 
 /// Why the quorum did not do what it was asked.
 #[derive(Debug, thiserror::Error)]

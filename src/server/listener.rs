@@ -139,7 +139,7 @@ impl ClientServer {
     fn report_refusal(&self, peer: SocketAddr, limit: &str) {
         self.config.metrics.connections_refused.inc();
         if self.refusal_warnings.is_due() {
-            warn!(%peer, "refused a client connection: {limit} reached");
+            warn!(%peer, "refused a client's connection: {limit} reached");
         }
     }
 

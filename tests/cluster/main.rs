@@ -41,5 +41,6 @@ mod recovery;
 mod restart;
 mod settings;
 mod stale_disk;
+mod tls;
 mod tools;
 mod topics;

@@ -6,7 +6,9 @@ use super::address::is_loopback;
 use super::{NamedListener, Topology};
 use crate::config::Reader;
 use crate::config::keys::*;
+use crate::config::tls::{ADMIN, strip_https};
 use crate::metadata::config::list_items;
+use crate::net::tls::{Settings, Usage};
 use crate::types::listener::{ListenerName, SecurityProtocol};
 
 pub(super) type Protocols = BTreeMap<ListenerName, SecurityProtocol>;
@@ -76,27 +78,31 @@ impl Reader<'_> {
                 _ => format!("{key}={}", addresses.bind),
             })
             .collect();
-        if !is_loopback(&topology.admin.bind.host) {
+        let admin_authenticates =
+            strip_https(self.text(ADMIN_LISTENER)).is_some() && self.requires_certificate(ADMIN);
+        if !is_loopback(&topology.admin.bind.host) && !admin_authenticates {
             open.push(format!("{ADMIN_LISTENER}={}", topology.admin.bind));
         }
         if !open.is_empty() && !self.parsed(ALLOW_UNAUTHENTICATED, false) {
             self.problems.push(format!(
                 "listeners beyond loopback would accept unauthenticated connections ({}); \
-                 set {ALLOW_UNAUTHENTICATED}=true if the network is trusted",
+                 set {ALLOW_UNAUTHENTICATED}=true if the network is trusted, or use SSL with ssl.client.auth=required",
                 open.join(", ")
             ));
         }
     }
 
     fn authenticates(&self, listener: &NamedListener) -> bool {
-        let name = listener.name.as_str().to_ascii_lowercase();
-        let own = self.given(&format!("listener.name.{name}.ssl.client.auth"));
-        let client_auth = own.or(self.given("ssl.client.auth"));
         listener.protocol == SecurityProtocol::Ssl
-            && client_auth.is_some_and(|it| it.eq_ignore_ascii_case("required"))
+            && self.requires_certificate(listener.name.as_str())
+    }
+
+    fn requires_certificate(&self, listener: &str) -> bool {
+        Settings::of_listener(listener, Usage::Accept, |key| self.set.get(key).copied())
+            .requires_client_certificate()
     }
 }
 
 fn is_supported(protocol: SecurityProtocol) -> bool {
-    protocol == SecurityProtocol::Plaintext
+    matches!(protocol, SecurityProtocol::Plaintext | SecurityProtocol::Ssl)
 }

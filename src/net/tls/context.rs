@@ -117,7 +117,7 @@ fn load_verifier(
     let mut verifier =
         Verifier::new(trusted, provider).map_err(|_| problem("contains an invalid certificate"))?;
     verifier.verifies_host_names = verifies_host_names;
-    verifier.requires_client_certificate = client_auth == Some("required");
+    verifier.requires_client_certificate = settings.requires_client_certificate();
     Ok(Some(Arc::new(verifier)))
 }
 

@@ -8,10 +8,14 @@
 //! `Debug` output contains a password or a key.
 
 mod algorithms;
+#[cfg(test)]
+mod authority_test;
 mod certificate;
 mod context;
 mod failure;
 mod handshake;
+#[cfg(test)]
+mod handshake_test;
 mod metrics;
 mod pem;
 mod principal;
@@ -31,7 +35,7 @@ pub(super) use self::handshake::off_thread;
 pub(crate) use self::metrics::Metrics;
 pub(crate) use self::reload::watch_stores;
 pub(crate) use self::session::Session;
-pub(crate) use self::settings::{Settings, Usage};
+pub(crate) use self::settings::{Settings, Usage, asks_for_tls};
 use super::LogLimit;
 
 /// The TLS state of one listener or client. New connections use the stores that were loaded last.

@@ -46,6 +46,20 @@ const KEYS: &[&str] = &[
     ALLOW_SAN_CHANGES,
 ];
 
+const STORES: &[&str] = &[
+    KEYSTORE_LOCATION,
+    KEYSTORE_KEY,
+    KEYSTORE_CHAIN,
+    TRUSTSTORE_LOCATION,
+    TRUSTSTORE_CERTIFICATES,
+];
+
+/// Whether this setting shows that its author expects TLS.
+pub(crate) fn asks_for_tls(key: &str, value: &str) -> bool {
+    let authenticates = key == CLIENT_AUTH && !value.eq_ignore_ascii_case("none");
+    !value.is_empty() && (authenticates || STORES.contains(&key))
+}
+
 /// Which side of a handshake the settings are for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Usage {
@@ -98,6 +112,14 @@ impl Settings {
             }
         }
         Ok(Self { name: "client".to_owned(), usage: Usage::Dial, values })
+    }
+
+    pub(crate) fn has_stores(&self) -> bool {
+        STORES.iter().any(|key| self.get(key).is_some())
+    }
+
+    pub(crate) fn requires_client_certificate(&self) -> bool {
+        self.get(CLIENT_AUTH).is_some_and(|mode| mode.eq_ignore_ascii_case("required"))
     }
 
     /// An empty value counts as unset.

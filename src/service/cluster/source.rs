@@ -51,7 +51,13 @@ impl BrokerAccess {
         let bootstrap: Vec<_> = (service.node.image().brokers.values())
             .filter(|broker| !broker.fenced)
             .map(|broker| &broker.registration)
-            .map(|it| it.endpoint(&self.listener).unwrap_or_else(|| it.endpoints.client.clone()))
+            .map(|it| {
+                // A controller may not know the listener's name, but a broker-only node's peer address is that listener.
+                let mut addresses = it.listeners().into_iter().map(|(_, address)| address);
+                let shared = addresses.find(|address| *address == it.endpoints.peer);
+                let found = shared.or_else(|| it.endpoint(&self.listener));
+                found.unwrap_or_else(|| it.endpoints.client.clone())
+            })
             .collect();
         if bootstrap.is_empty() {
             return Err(unavailable("no broker is available; see /v1/health"));

@@ -1,0 +1,46 @@
+//! Tells which listener of which node a peer address is, so that it can be dialled with the right protocol.
+
+use std::sync::{Arc, Weak};
+
+use openraft::async_runtime::WatchReceiver;
+
+use super::{Inner, Quorum};
+use crate::types::HostPort;
+use crate::types::listener::ListenerName;
+use crate::types::roles::Roles;
+
+/// Does not keep the quorum alive: the quorum's own connections hold it.
+#[derive(Debug)]
+pub(crate) struct PeerDirectory(Weak<Inner>);
+
+impl Quorum {
+    pub(crate) fn peer_directory(&self) -> PeerDirectory {
+        PeerDirectory(Arc::downgrade(&self.inner))
+    }
+}
+
+impl PeerDirectory {
+    /// Whether the address is known as the inter-broker listener of a broker-only node. A voter's address never is.
+    pub(crate) fn is_broker_only(&self, peer: &HostPort) -> bool {
+        let Some(node) = self.0.upgrade() else { return false };
+        let members = node.raft.server_metrics().borrow_watched().membership_config.clone();
+        if members.voter_ids().filter_map(|id| members.get_node(&id)).any(|it| it.peer == *peer) {
+            return false;
+        }
+        // A broker is dialled before it registers, but after it has introduced itself.
+        if let Some((_, profile)) = node.contacts.profiles().iter().find(|(_, it)| it.peer == *peer)
+        {
+            return profile.roles == Roles::Broker;
+        }
+        let image = node.images.borrow().clone();
+        let mut listeners = image.brokers.values().flat_map(|it| it.registration.listeners());
+        listeners.any(|(_, address)| address == *peer)
+    }
+
+    /// The address of `listener` on the broker with this peer address.
+    pub(crate) fn endpoint(&self, peer: &HostPort, listener: &ListenerName) -> Option<HostPort> {
+        let image = self.0.upgrade()?.images.borrow().clone();
+        let at_peer = image.brokers.values().filter(|it| it.registration.endpoints.peer == *peer);
+        at_peer.min_by_key(|it| it.fenced)?.registration.endpoint(listener)
+    }
+}

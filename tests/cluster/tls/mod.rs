@@ -1,0 +1,8 @@
+//! TLS on client, controller, inter-broker and admin listeners, and clients at the wrong port.
+
+#[path = "../../../src/net/tls/authority_test.rs"]
+mod authority;
+mod clients;
+mod peers;
+mod site;
+mod strimzi;
