@@ -49,7 +49,8 @@ fn siblings_do_not_import_in_circles(layers: &Layers, files: &[File]) -> Finding
             }
         }
     }
-    let server_side = ["storage", "quorum", "replication", "broker", "server", "admin", "node"];
+    let server_side =
+        ["storage", "quorum", "replication", "broker", "service", "server", "admin", "node"];
     for import in imports.get("client").into_iter().flatten() {
         if server_side.contains(&import.as_str()) {
             findings.push(format!("`client` imports `{import}`: a client knows only the protocol"));
@@ -109,6 +110,28 @@ fn banned_calls(path: &str, text: &str) -> Findings {
         }
     }
     findings
+}
+
+/// Request handlers reach the node only through `service`, which authorizes.
+fn front_ends(path: &str, text: &str) -> Findings {
+    const WORDS: &[&str] = &["Broker", "MetadataImage", ".image()", ".admin(", ".forward("];
+    let is_front_end = path.starts_with("src/server/") || path.starts_with("src/admin/");
+    // `serve_clients` takes a broker, and wraps it in the service.
+    if !is_front_end || is_test(path) || path == "src/server/mod.rs" {
+        return Vec::new();
+    }
+    let code = production(text);
+    // Enum variants are named Broker too; the type needs a path.
+    let has_broker = crate_imports(&code).iter().any(|(_, module)| module == "broker");
+    let code = code.replace("ConfigResource::Broker", "");
+    let found = |word: &'static str| {
+        lines_with_word(&code, word).map(move |line| format!("{line}: `{word}`: use `service`"))
+    };
+    WORDS
+        .iter()
+        .filter(|word| has_broker || **word != "Broker")
+        .flat_map(|word| found(word))
+        .collect()
 }
 
 /// Decisions are functions of their arguments (ARCHITECTURE.md, INV-PURE-1).
@@ -261,6 +284,11 @@ fn calls_stand_where_they_belong() {
 }
 
 #[test]
+fn handlers_go_through_the_service() {
+    check(&rust_files(&["src"]), front_ends);
+}
+
+#[test]
 fn decisions_are_pure() {
     check(&rust_files(&["src"]), pure_layers);
 }
@@ -337,6 +365,11 @@ fn self_test_file_rules() {
     assert_eq!(banned_calls("src/broker/a.rs", "#[cfg(test)]\nmod tests { println!(); }").len(), 0);
     assert_eq!(banned_calls("src/broker/a_test.rs", "fn f() { println!() }").len(), 0);
     assert_eq!(banned_calls("src/cli/a.rs", "fn f() { eprintln!(\"x\") }").len(), 1);
+
+    assert_eq!(front_ends("src/server/a.rs", "use crate::broker::Broker;").len(), 1);
+    assert_eq!(front_ends("src/admin/a.rs", "let a: &MetadataImage = node.image();").len(), 2);
+    assert_eq!(front_ends("src/server/a.rs", "ConfigResource::Broker(id)").len(), 0);
+    assert_eq!(front_ends("src/service/a.rs", "use crate::broker::Broker;").len(), 0);
 
     assert_eq!(pure_layers("src/controller/a.rs", "use std::collections::HashMap;").len(), 1);
     assert_eq!(pure_layers("src/controller/a.rs", "let x: f64 = y;").len(), 1);

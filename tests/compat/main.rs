@@ -1,4 +1,6 @@
 //! What Kafka's clients rely on, over the wire against a node in this process. Real clients: `make compat`.
 
+mod admin_answers;
 mod field_reports;
+mod missing_listener;
 mod wire;

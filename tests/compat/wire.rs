@@ -11,6 +11,7 @@ use kontiki::node::Node;
 use kontiki::protocol::kafka::{
     CreatableConfig, CreatableTopic, CreateTopicsRequest, Request, decode_response, encode_request,
 };
+use kontiki::types::Endpoints;
 
 /// No answer takes longer, even on a busy machine.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
@@ -24,9 +25,21 @@ pub(crate) struct Server {
 
 impl Server {
     pub(crate) fn start() -> Self {
+        Self::start_with(&[])
+    }
+
+    /// Node 2 of this node's cluster.
+    pub(crate) fn add_node(&self, overrides: &[(&str, &str)]) -> Self {
+        let voters = format!("1@{}", self.endpoints().peer);
+        Self::start_with(
+            &[&[("node.id", "2"), ("controller.quorum.voters", &*voters)], overrides].concat(),
+        )
+    }
+
+    pub(crate) fn start_with(overrides: &[(&str, &str)]) -> Self {
         let data = tempfile::tempdir().expect("a directory");
         let local = |key: &str| (key.to_owned(), "127.0.0.1:0".to_owned());
-        let settings = [
+        let mut settings = vec![
             ("node.id".to_owned(), "1".to_owned()),
             ("data.dir".to_owned(), data.path().display().to_string()),
             ("log.durability".to_owned(), "page-cache".to_owned()),
@@ -34,17 +47,20 @@ impl Server {
             local("peer.listener"),
             local("admin.listener"),
         ];
+        settings.retain(|(key, _)| overrides.iter().all(|(other, _)| key != other));
+        settings.extend(overrides.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())));
         let config = Config::load(None, &settings).expect("valid");
         let node = Node::start(config).expect("it starts");
         node.wait_until_ready(DEADLINE).expect("ready");
         Self { node: Some(node), data }
     }
 
+    pub(crate) fn endpoints(&self) -> &Endpoints {
+        self.node.as_ref().expect("until it is dropped").endpoints()
+    }
+
     pub(crate) fn connect(&self) -> Connection {
-        let address = &self.node.as_ref().expect("until it is dropped").endpoints().client;
-        let stream = TcpStream::connect((address.host.as_str(), address.port)).expect("it listens");
-        stream.set_read_timeout(Some(DEADLINE)).expect("a timeout above zero");
-        Connection { stream, sent: 0 }
+        Connection::to(&self.endpoints().client.to_string())
     }
 
     /// With one partition.
@@ -90,6 +106,12 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
+    pub(crate) fn to(address: &str) -> Self {
+        let stream = TcpStream::connect(address).expect("it listens");
+        stream.set_read_timeout(Some(DEADLINE)).expect("a timeout above zero");
+        Self { stream, sent: 0 }
+    }
+
     pub(crate) fn call<Q: Request>(&mut self, version: i16, request: &Q) -> Q::Response {
         self.send(version, request);
         self.receive::<Q>(version)
