@@ -20,6 +20,7 @@ mod controller;
 mod descriptors;
 mod forwarded;
 mod limits;
+mod min_isr_seed;
 mod parts;
 mod ports;
 mod quorum_metrics;

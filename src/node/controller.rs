@@ -48,11 +48,16 @@ impl admin::Node for DedicatedController {
                 Err(Refusal::new(ErrorCode::InvalidRequest, message))
             }
             _ => {
-                let entries = image.config_entries(
-                    resource,
-                    self.node_id,
-                    &StaticConfig::new(&self.settings),
-                );
+                // The defaults of topics are in the brokers' files.
+                let broker = match resource {
+                    ConfigResource::Broker(_) => None,
+                    _ => image.brokers.values().min_by_key(|broker| broker.fenced),
+                };
+                let (node_id, statics) = match broker.map(|broker| &broker.registration) {
+                    Some(broker) => (broker.node_id, broker.static_config()),
+                    None => (self.node_id, StaticConfig::new(&self.settings)),
+                };
+                let entries = image.config_entries(resource, node_id, &statics);
                 Ok(entries.into_iter().map(ConfigEntry::into_view).collect())
             }
         }

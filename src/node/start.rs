@@ -126,7 +126,9 @@ impl Node {
                 }
                 joined = parts.quorum.enter(&config.voters) => joined?,
             }
-            if roles != Roles::Controller {
+            if roles == Roles::Controller {
+                super::min_isr_seed::spawn(&config, &parts.quorum);
+            } else {
                 let broker = start.start_broker(&parts, metadata_at_start).await?;
                 if let Some(watch) = disk_watch {
                     tokio::spawn(watch.run(Arc::downgrade(&broker)));

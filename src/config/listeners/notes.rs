@@ -6,8 +6,9 @@ use crate::config::Reader;
 use crate::config::keys::*;
 use crate::types::roles::Roles;
 
-/// Kafka reads these from a controller's file too.
-const BROKER_DEFAULTS: [&str; 2] = ["min.insync.replicas", "unclean.leader.election.enable"];
+/// Election settings that the controller takes from the brokers.
+const BROKER_DEFAULTS: [&str; 2] =
+    ["unclean.leader.election.enable", "unclean.recovery.timeout.ms"];
 
 impl Reader<'_> {
     pub(super) fn topology_notes(&self, topology: &Topology) -> Vec<String> {
@@ -51,6 +52,9 @@ impl Reader<'_> {
             notes.push(format!("{CLUSTER_ID}={text} is not a canonical id; clients see {id}"));
         }
         if topology.roles == Roles::Controller {
+            if self.given("min.insync.replicas") == Some("1") {
+                notes.push("min.insync.replicas=1 applies only if every broker sets it".to_owned());
+            }
             for key in BROKER_DEFAULTS.into_iter().filter(|key| self.given(key).is_some()) {
                 notes.push(format!(
                     "{key} has no effect on a dedicated controller; set it on the brokers"

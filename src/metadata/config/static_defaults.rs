@@ -36,10 +36,8 @@ const GROUP_BOUNDS: [(&str, [&str; 2]); 2] = [
 impl StaticConfig {
     /// Adds the topic defaults and group bounds to the features of a registration.
     pub(crate) fn advertise(&self, features: &mut BTreeMap<String, (i16, i16)>) {
-        // Storage is given `log.durability` directly: it needs it before the registration.
         let names = cluster_defs().filter_map(|def| def.cluster_name);
         let defaults = names
-            .filter(|name| *name != "log.durability")
             .filter_map(|name| Some((name, validate_cluster(name, self.explicit(name)?).ok()?)));
         let bounds = GROUP_BOUNDS.into_iter().flat_map(|(_, names)| names);
         let bounds = bounds.filter_map(|name| Some((name, self.explicit(name)?.to_owned())));
@@ -55,7 +53,13 @@ impl RegisterBrokerRecord {
         entries.map_while(|(entry, _)| entry.strip_prefix(PREFIX)?.split_once('='))
     }
 
-    pub(super) fn static_default(&self, name: &str) -> Option<&str> {
+    /// The advertised part of the broker's static configuration.
+    pub(crate) fn static_config(&self) -> StaticConfig {
+        let pairs = self.static_defaults().map(|(key, value)| (key.to_owned(), value.to_owned()));
+        StaticConfig::new(&pairs.collect())
+    }
+
+    fn static_default(&self, name: &str) -> Option<&str> {
         self.static_defaults().find(|(key, _)| *key == name).map(|(_, value)| value)
     }
 }

@@ -292,7 +292,9 @@ impl MetadataImage {
                 of_broker.and_then(|it| it.get(name)).or_else(|| of_cluster?.get(name))
             };
             let of_file = || {
-                let value = self.static_default(def.cluster_name?, node_id)?;
+                // Storage has the static durability already: recovery needs it before the registration.
+                let name = def.cluster_name.filter(|name| *name != "log.durability")?;
+                let value = self.static_default(name, node_id)?;
                 is_inherited(topic, def, value).then_some(value)
             };
             if let Some(value) = own.or_else(default).map(String::as_str).or_else(of_file) {

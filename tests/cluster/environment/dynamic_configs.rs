@@ -1,5 +1,7 @@
 //! Broker settings that are changed at run time.
 
+use std::io::{Read, Write};
+
 use kontiki::protocol::ErrorCode;
 use kontiki::protocol::kafka::*;
 use kontiki::types::time;
@@ -123,4 +125,31 @@ async fn refusals_have_kafkas_code_say_why_and_change_nothing() {
         assert!(message.contains(reason) && !message.contains("hunter2"), "{message}");
     }
     assert_eq!(kafka.describe(BROKER), before);
+}
+
+#[tokio::test]
+async fn connection_limits_apply_to_new_connections_and_revert() {
+    let server = Server::start("", "").await;
+    let mut kafka = server.kafka();
+    let admits = async |expected: bool, what: &str| {
+        // ApiVersions, version 0.
+        let request = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 255, 255];
+        eventually(what, || async {
+            let mut stream = server.kafka().0;
+            let answer = stream.write_all(&request).and_then(|()| stream.read_exact(&mut [0; 4]));
+            (answer.is_ok() == expected).then_some(()).ok_or(format!("{answer:?}"))
+        })
+        .await;
+    };
+    for (resource, key, value) in [
+        (BROKER, "max.connections", "1"),
+        (CLUSTER, "max.connections.per.ip", "1"),
+        (BROKER, "max.connections.per.ip.overrides", "127.0.0.1:1"),
+        (CLUSTER, "listener.name.plaintext.max.connections", "1"),
+    ] {
+        kafka.alter(resource, &format!("{key}={value}")).expect("accepted");
+        admits(false, key).await;
+        kafka.alter(resource, key).expect("accepted");
+        admits(true, key).await;
+    }
 }

@@ -1,6 +1,7 @@
 //! Named listeners, roles and bootstrap servers, on loopback. `tests/namespaces` separates the networks.
 
 mod bootstrap;
+mod controller_defaults;
 mod deployment;
 mod endpoints;
 mod roles;

@@ -1,0 +1,61 @@
+//! `min.insync.replicas` in the file of a dedicated controller.
+//!
+//! Kafka stores the controller's value as the dynamic cluster default, so its operators may have set it only there.
+//! Kontiki does the same, unless that would override a broker's file or weaken the built-in default.
+
+use std::time::Duration;
+
+use tracing::{debug, info};
+
+use crate::config::Config;
+use crate::controller::{
+    ConfigChange, ConfigOperation, ControllerCall, ControllerReply, ControllerRequest,
+};
+use crate::metadata::config::MIN_ISR;
+use crate::quorum::Quorum;
+use crate::types::{ConfigResource, MetadataIndex};
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY: Duration = Duration::from_millis(200);
+
+/// Starts a task on the current runtime. It ends once the cluster has a value.
+pub(super) fn spawn(config: &Config, quorum: &Quorum) {
+    if let Some(count @ 2..) = config.texts.get(MIN_ISR).and_then(|it| it.parse::<u32>().ok()) {
+        tokio::spawn(seed(quorum.clone(), count));
+    }
+}
+
+async fn seed(quorum: Quorum, count: u32) {
+    let mut images = quorum.images();
+    loop {
+        // The dry run returns the controller's index: an older image may lack a value that an operator has set.
+        if let Some(index) = submit(&quorum, count, true).await {
+            let current = images.wait_for(|it| it.index >= index && !it.brokers.is_empty());
+            let Ok(image) = current.await.map(|image| image.clone()) else { return };
+            let dynamic = image.configs.get(&ConfigResource::Cluster);
+            if dynamic.is_some_and(|it| it.contains_key(MIN_ISR))
+                || image.agreed_default(MIN_ISR).is_some()
+            {
+                return;
+            }
+            if submit(&quorum, count, false).await.is_some() {
+                info!(count, "stored min.insync.replicas as the dynamic cluster default");
+                return;
+            }
+        }
+        tokio::time::sleep(RETRY).await;
+    }
+}
+
+async fn submit(quorum: &Quorum, count: u32, validate_only: bool) -> Option<MetadataIndex> {
+    let operations = vec![(MIN_ISR.to_owned(), ConfigOperation::Set(count.to_string()))];
+    let changes = vec![ConfigChange { resource: ConfigResource::Cluster, operations }];
+    let request = ControllerRequest::AlterConfigs { changes, validate_only };
+    match quorum.submit(ControllerCall::new("controller", request), TIMEOUT).await {
+        Ok(Ok(ControllerReply::AlterConfigs { index, .. })) => Some(index),
+        outcome => {
+            debug!(?outcome, "cannot store min.insync.replicas yet");
+            None
+        }
+    }
+}
