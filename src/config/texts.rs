@@ -38,6 +38,15 @@ impl Config {
         settings::explicit(&self.texts)
     }
 
+    /// `texts` for config descriptions: with the directory that holds the metadata, however it was chosen.
+    pub(crate) fn described_texts(&self) -> BTreeMap<String, String> {
+        let home = std::path::absolute(&self.data_dir).unwrap_or_else(|_| self.data_dir.clone());
+        let derived = ["data.dir", "metadata.log.dir"].into_iter().filter(|key| !self.is_set(key));
+        let mut texts = self.texts.clone();
+        texts.extend(derived.map(|key| (key.to_owned(), home.display().to_string())));
+        texts
+    }
+
     /// Everything that may be shown: all of [`KEYS`] and the other keys that were set, without secrets.
     pub(crate) fn effective(&self) -> BTreeMap<String, String> {
         let is_shown = |key: &str| key != EXPLICIT && !is_secret(key);

@@ -195,7 +195,7 @@ impl Start<'_> {
                 node_id: self.config.node_id,
                 quorum: parts.quorum.clone(),
                 peers: self.peers.clone(),
-                settings: self.config.texts.clone(),
+                settings: self.config.described_texts(),
             })
         } else {
             self.metrics.register(&mut registry);
@@ -243,7 +243,7 @@ impl Start<'_> {
             groups: config.groups.clone(),
             transactions: config.transactions.clone(),
             internal_topics: config.internal_topics.clone(),
-            static_configs: config.texts.clone(),
+            static_configs: config.described_texts(),
             heartbeat_interval: config.heartbeat_interval,
             session_timeout: config.session_timeout,
             controlled_shutdown_max: config.controlled_shutdown_timeout,

@@ -135,6 +135,7 @@ async fn descriptions_have_effective_values_and_no_secrets() {
         assert_eq!(it.is_sensitive, it.config_type == 9);
     }
     assert!(configs["log.dirs"].value.as_ref().is_some_and(|dirs| dirs.ends_with("/data/logs")));
+    assert!(configs["metadata.log.dir"].value.as_ref().is_some_and(|dir| dir.ends_with("/data")));
     let admin = server.client().await.admin();
     let native =
         admin.describe_configs(ConfigResource::Broker(NodeId(1))).await.expect("described");
