@@ -9,6 +9,7 @@ use clap::Args;
 use serde_json::{Map, Value, json};
 
 use super::super::error::Failure;
+use super::super::escape::escape_json;
 use super::super::output::Output;
 use crate::record::{Batch, BatchHeader, Compression, DECOMPRESSED_SIZE_MAX, Record, records};
 use crate::storage::Error;
@@ -141,7 +142,7 @@ impl<W: Write> Printer<W> {
                 let fields = [file].into_iter().chain(shown);
                 let object: Map<String, Value> =
                     fields.map(|(name, value)| (name.to_owned(), value)).collect();
-                writeln!(self.out, "{}", Value::Object(object))
+                writeln!(self.out, "{}", escape_json(&Value::Object(object).to_string()))
             }
             Output::Table => {
                 let said = shown.iter().filter(|(_, value)| !value.is_null() && *value != false);
@@ -151,7 +152,7 @@ impl<W: Write> Printer<W> {
                         value => format!("{name}={value}"),
                     })
                     .collect();
-                writeln!(self.out, "{indent}{}", words.join(" "))
+                writeln!(self.out, "{indent}{}", escape_json(&words.join(" ")))
             }
         }
     }

@@ -4,5 +4,6 @@ mod bootstrap;
 mod controller_defaults;
 mod deployment;
 mod endpoints;
+mod health;
 mod roles;
 mod two_sides;
