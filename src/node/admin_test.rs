@@ -1,7 +1,8 @@
-//! The threads of the admin port, in a real node.
+//! The admin port's threads and operations, in a real node.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
+use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
@@ -9,6 +10,9 @@ use tokio::runtime::{Handle, Runtime};
 
 use super::{Node, testing};
 use crate::client::{Client, NewTopic};
+use crate::net::Connector;
+use crate::service::cluster::{BrokerAccess, ClusterService};
+use crate::service::{AclOperation, Authorizer, Policy, RequestContext, Resource, Service};
 
 /// Occupies the runtime's thread, as a handler that blocks would, until the result is dropped.
 fn block(runtime: &Handle) -> SyncSender<()> {
@@ -57,5 +61,52 @@ fn a_blocked_v1_handler_stops_neither_raft_nor_probes() {
     drop((blocked_api, blocked_listener));
     let topics = response(pending);
     assert!(topics.contains("first") && topics.contains("second"), "{topics}");
+    node.shut_down();
+}
+
+/// Allows everything on resources named `public`, and nothing else.
+#[derive(Debug)]
+struct OnlyPublic;
+
+impl Authorizer for OnlyPublic {
+    fn allows(&self, _: &RequestContext, _: AclOperation, resource: Resource<'_>) -> bool {
+        matches!(
+            resource,
+            Resource::Topic("public")
+                | Resource::Group("public")
+                | Resource::TransactionalId("public")
+        )
+    }
+}
+
+#[test]
+fn results_fetched_with_the_nodes_identity_are_filtered_for_the_caller() {
+    let (data, address) = (tempfile::tempdir().unwrap(), testing::free_address());
+    let node = testing::start(data.path(), &address);
+    let policy = Policy { authorizer: Some(Arc::new(OnlyPublic)), ..Policy::default() };
+    let access = BrokerAccess::new(Connector::of_client(), Default::default());
+    let service = ClusterService::local(Service::new(node.parts.clone(), policy), Some(access));
+    Runtime::new().unwrap().block_on(async {
+        let client = Client::connect(&[address]).await.unwrap();
+        let (admin, context) = (client.admin(), &RequestContext::for_test());
+        for name in ["public", "secret"] {
+            admin.create_topic(NewTopic::new(name)).await.unwrap();
+            client.transactional(name, Duration::from_secs(60)).await.unwrap();
+            for group in ["public", "secret"] {
+                admin.reset_group_offsets(group, name, &[(0, 0)].into()).await.unwrap();
+            }
+        }
+        // These wait until every coordinator has loaded.
+        assert_eq!(admin.list_groups().await.unwrap().len(), 2);
+        assert_eq!(admin.list_transactions().await.unwrap().len(), 2);
+        for view in [
+            format!("{:?}", service.list_topics(context).await.unwrap()),
+            format!("{:?}", service.list_groups(context).await.unwrap()),
+            format!("{:?}", service.list_transactions(context).await.unwrap()),
+            format!("{:?}", service.describe_group(context, "public").await.unwrap().offsets),
+        ] {
+            assert!(view.contains("public") && !view.contains("secret"), "{view}");
+        }
+    });
     node.shut_down();
 }

@@ -124,7 +124,9 @@ impl Service {
     pub(crate) fn is_cluster_host(&self, name: &str) -> bool {
         let matches = |host: &str| host.eq_ignore_ascii_case(name);
         let (image, quorum) = (self.node.image(), self.node.quorum_status());
-        quorum.voters.iter().chain(&quorum.learners).any(|member| matches(&member.peer.host))
+        let mut members = quorum.voters.iter().chain(&quorum.learners);
+        let is_formed = image.index > 0;
+        (is_formed && members.any(|member| matches(&member.peer.host)))
             || image.brokers.values().map(|broker| &broker.registration).any(|broker| {
                 matches(&broker.endpoints.admin.host)
                     || broker.listeners().iter().any(|(_, address)| matches(&address.host))
