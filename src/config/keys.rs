@@ -139,7 +139,7 @@ keys! {
     IMBALANCE_INTERVAL "leader.imbalance.check.interval.seconds" = "30",
         "Interval between preferred leader checks. A broker must have been up for two intervals.";
     REPLICA_LAG_TIME "replica.lag.time.max.ms" = "10000",
-        "A replica that has not caught up for this long leaves the ISR.";
+        "A replica that has not caught up for this long leaves the ISR. One that is behind and does not respond leaves it sooner.";
     REQUEST_SIZE "socket.request.max.bytes" = "104857600", "Maximum size of a client request.";
     REQUESTS_SIZE "queued.max.request.bytes" = "268435456",
         "Total memory for client requests larger than 16 KiB; kept between 1 MiB and 4 GiB. -1 selects the default.";

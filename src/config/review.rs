@@ -121,7 +121,13 @@ impl Review {
         let mut others = loaded.as_ref().err().map(|found| found.0.clone()).unwrap_or_default();
         others.retain(|problem| !self.attribute(problem, &set));
         let refused = self.rows.iter().filter(|row| row.status == Status::Refused);
-        let problems: Vec<String> = refused.map(Row::problem).chain(others).collect();
+        let problems: Vec<String> = refused.map(Row::problem).chain(others.clone()).collect();
+        // A sentence that starts with a key is printed as it is, and shown in that row too.
+        for problem in others {
+            if let Some(at) = problem.split(' ').next().and_then(|key| self.position(key)) {
+                self.rows[at].mark(Status::Refused, problem);
+            }
+        }
         if problems.is_empty() { loaded } else { Err(Problems(problems)) }
     }
 

@@ -146,6 +146,7 @@ fn a_default_session_follows_a_slow_heartbeat() {
     assert!(2 * broker.heartbeat_interval < load("").session_timeout);
     let both = "broker.heartbeat.interval.ms=2000\nbroker.session.timeout.ms=700";
     assert!(refusal(both).contains("twice"));
+    assert_eq!(review(both, "", "node.id=1").0.rows[1].status, Status::Refused);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Nodes in ordinary but unfriendly environments: resource limits, signals, crowded ports and a hung disk.
 
 mod admin_port;
+mod commit_timeout;
 mod config_calls;
 mod connections;
 mod dynamic_configs;
