@@ -34,7 +34,7 @@ impl RequestBody {
             return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, detail).and_close());
         }
         serde_json::from_slice(&self.bytes)
-            .map_err(|error| Problem::bad_request(format!("the body: {error}")))
+            .map_err(|error| Problem::bad_request(format!("invalid request body: {error}")))
     }
 
     /// Refuses anything but an empty body, or the empty object that some tools send instead.

@@ -167,7 +167,7 @@ impl Body for TrackedBody {
 
 /// As hyper would write it, for a connection that never gets to hyper.
 fn too_many(connections_max: usize) -> String {
-    let detail = format!("{connections_max} connections are open already");
+    let detail = format!("too many connections (limit {connections_max})");
     let body = format!(
         r#"{{"type":"about:blank","title":"Service Unavailable","status":503,"detail":"{detail}"}}"#
     );

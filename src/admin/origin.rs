@@ -21,7 +21,7 @@ pub(super) fn check(headers: &HeaderMap, is_known: impl Fn(&str) -> bool) -> Res
     if let Some(origin) = text(ORIGIN) {
         let authority = origin.split_once("://").map_or(origin, |(_, authority)| authority);
         if Some(authority) != host {
-            let detail = format!("pages of {origin} may not use this port");
+            let detail = format!("cross-origin requests from {origin} are not allowed");
             return Err(Problem::new(StatusCode::FORBIDDEN, detail).and_close());
         }
     }

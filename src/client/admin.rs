@@ -181,7 +181,7 @@ impl Admin {
                 return Ok(topic);
             }
             if !retry.pause().await {
-                let cause = "no node that was asked knows it yet".to_owned();
+                let cause = "the change is not visible on any queried broker yet".to_owned();
                 return Err(Error::Deadline { what: "the topic", within, cause });
             }
         }
@@ -414,7 +414,7 @@ impl Admin {
         let mut is_there = false;
         loop {
             let tried = self.cluster.candidates();
-            let mut last_cause = "no node to ask".to_owned();
+            let mut last_cause = "no broker is available".to_owned();
             for address in &tried {
                 let left = deadline.saturating_duration_since(Instant::now()).min(ANSWER_MAX);
                 let asked = self.cluster.peers.call::<_, Result<ControllerReply, Refusal>>(
@@ -467,12 +467,12 @@ pub(super) struct Answer {
 }
 
 pub(super) fn unexpected() -> Error {
-    Error::Protocol("the reply to another request".to_owned())
+    Error::Protocol("the response does not match the request".to_owned())
 }
 
 pub(super) fn only<T>(mut results: Vec<T>) -> Result<T, Error> {
     match (results.pop(), results.pop()) {
         (Some(result), None) => Ok(result),
-        _ => Err(Error::Protocol("not one result for one item".to_owned())),
+        _ => Err(Error::Protocol("expected one result per item".to_owned())),
     }
 }

@@ -56,14 +56,14 @@ keys! {
     PEER_LISTENER "peer.listener" = "127.0.0.1:9192",
         "Where other nodes connect, HOST:PORT. If unset, the controller listener, the inter-broker listener of a broker-only node, or the node's address in controller.quorum.voters replaces the default.";
     ADVERTISED_PEER_LISTENER "advertised.peer.listener" = "",
-        "What other nodes are told to connect to; default: peer.listener.";
+        "Peer address published to other nodes; default: peer.listener.";
     PEER_SOURCE "peer.source.address" = "",
-        "Address of this machine from which other nodes are connected to; default: the system chooses.";
+        "Source address of connections to other nodes; default: chosen by the system.";
     ADMIN_LISTENER "admin.listener" = "127.0.0.1:9292", "Where the admin HTTP port listens: HOST:PORT, or `https://HOST:PORT` for TLS.";
     ADVERTISED_ADMIN_LISTENER "advertised.admin.listener" = "",
-        "What people are told to open; default: admin.listener.";
+        "Published address of the admin HTTP port; default: admin.listener.";
     ALLOW_UNAUTHENTICATED "allow.unauthenticated.listeners" = "false",
-        "Allows listeners on other addresses than loopback, although nothing authenticates who connects.";
+        "Allow listeners beyond loopback that do not authenticate their clients.";
     RACK "broker.rack" = "", "Rack of this node: replicas of a partition are spread over racks.";
     REPLICA_SELECTOR "replica.selector.class" = "",
         "org.apache.kafka.common.replica.RackAwareReplicaSelector: consumers that name a rack (client.rack) read from a replica there. Default: from the leader.";

@@ -55,8 +55,7 @@ pub(super) fn register(
         return Err(Refusal::new(
             ErrorCode::DuplicateBrokerRegistration,
             format!(
-                "another process is registered as node {node_id} and was heard of a moment ago; \
-                 node ids are unique in a cluster"
+                "another process is registered as node {node_id} and is still sending heartbeats; node ids are unique in a cluster"
             ),
         ));
     }
@@ -121,7 +120,7 @@ fn check_registration(
     let invalid = |reason: String| Err(Refusal::new(ErrorCode::InvalidRegistration, reason));
     let node_id = registration.node_id;
     if node_id.0 < 0 {
-        return invalid(format!("{node_id} is no node id: they are not negative"));
+        return invalid(format!("invalid node id {node_id}: it must not be negative"));
     }
     let directories = &registration.directory_ids;
     if directories.is_empty() {
@@ -175,8 +174,7 @@ fn check_directories(
         return Ok(());
     }
     let sentence = format!(
-        "node {} had log directory {}, and comes with a new, empty one instead: if a disk is not mounted, mount it and \
-         start again; if it is lost, start with log.dirs.accept.lost=true, and replicas are fetched anew",
+        "node {} had log directory {}, and now has a new, empty one instead: if a disk is not mounted, mount it and start again; if it is lost, start with log.dirs.accept.lost=true to fetch its replicas again",
         new.node_id, missing[0]
     );
     Err(Refusal::new(ErrorCode::InvalidRegistration, sentence))

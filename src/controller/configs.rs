@@ -37,7 +37,7 @@ pub(super) fn alter(
     if records.len() > RECORDS_MAX {
         return Err(Refusal::new(
             ErrorCode::PolicyViolation,
-            format!("the request would make more than {RECORDS_MAX} records; split it"),
+            format!("the request would create more than {RECORDS_MAX} metadata records; split it"),
         ));
     }
     records.extend(follow_elections(image, &after));

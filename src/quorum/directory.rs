@@ -48,8 +48,7 @@ pub enum Error {
     )]
     OtherNode { path: PathBuf, found: NodeId, wanted: NodeId },
     #[error(
-        "{path} holds {found:?} but no identity file, so it was not made by Kontiki or lost a part; give this node an \
-         empty directory, or restore the missing file"
+        "{path} holds {found:?} but no identity file, so it is incomplete or was not made by Kontiki; give this node an empty directory, or restore the missing file"
     )]
     Foreign { path: PathBuf, found: String },
     #[error(

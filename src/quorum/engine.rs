@@ -149,7 +149,7 @@ impl Engine {
     pub(super) async fn stop_engine(&self) {
         self.stop.send_replace(true);
         if let Err(error) = self.raft.shutdown().await {
-            debug!(%error, "Raft had stopped");
+            debug!(%error, "Raft had already stopped");
         }
         let running = std::mem::take(&mut *self.running.lock());
         for task in running {

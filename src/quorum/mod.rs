@@ -281,7 +281,7 @@ impl Quorum {
             }
             // Only who has written down its cluster takes part in it.
             _ if inner.config.directory.cluster_id().is_none() => {
-                Err(WireError::NotReady("it belongs to no cluster yet".to_owned()))
+                Err(WireError::NotReady("it has not joined a cluster yet".to_owned()))
             }
             Kind::Join => {
                 let request: JoinRequest = frame.body().map_err(malformed)?;

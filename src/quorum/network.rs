@@ -225,7 +225,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         // openraft tries again and again, and an image is dear to encode for nobody.
         let present = self.factory.transport.probe(&self.address(), PRESENCE_TIMEOUT).await;
         if !matches!(present, ProbeOutcome::Alive(_)) {
-            return Err(Unreachable::from_string("nobody answers there").into());
+            return Err(Unreachable::from_string("the peer does not respond").into());
         }
         let image = snapshot.snapshot.clone();
         let encoded = tasks::spawn_blocking(move || image.to_snapshot()).await;
@@ -243,7 +243,10 @@ impl RaftNetworkV2<TypeConfig> for Network {
                 match reply {
                     Some(response) => return Ok(response),
                     None if rest.is_empty() => {
-                        return Err(NetworkError::from_string("no answer to the last chunk").into());
+                        return Err(NetworkError::from_string(
+                            "no response to the last snapshot chunk",
+                        )
+                        .into());
                     }
                     None => {}
                 }
@@ -343,7 +346,10 @@ impl RaftService {
         let addressed: Addressed<T> =
             frame.body().map_err(|error| WireError::Malformed(error.to_string()))?;
         if addressed.to != self.me {
-            let reason = format!("disk {:016x} is not here, but {:016x}", addressed.to, self.me);
+            let reason = format!(
+                "the request is for Raft member {:016x}, but this is {:016x}",
+                addressed.to, self.me
+            );
             return Err(WireError::Failed(reason));
         }
         Ok(addressed.message)
@@ -370,7 +376,7 @@ impl RaftService {
                 && (!payload.is_empty() || end == size)
         };
         let Some(mut partial) = incoming.take().filter(fits) else {
-            return Err(WireError::Failed("this chunk does not follow the last one".to_owned()));
+            return Err(WireError::Failed("snapshot chunk out of order".to_owned()));
         };
         partial.bytes.extend_from_slice(payload);
         if partial.bytes.len() as u64 == size {

@@ -50,13 +50,14 @@ pub async fn recover(path: &Path, dry_run: bool) -> Result<Survivor, Error> {
     let members = match last_membership(&mut store).await.map_err(io_error)? {
         Some(members) => members,
         None => {
-            let (meta, _) = snapshots.latest().ok_or_else(|| refuse("it knows no members"))?;
+            let (meta, _) =
+                snapshots.latest().ok_or_else(|| refuse("it has no quorum membership"))?;
             meta.last_membership.membership().clone()
         }
     };
     let me = directory.directory_id().raft_node_id();
     if members.get_node(&me).is_none() {
-        return Err(refuse("this disk is no member of the cluster"));
+        return Err(refuse("this disk is not a member of the cluster"));
     }
     let voters: BTreeSet<RaftNodeId> = members.voter_ids().collect();
     let names = |votes: bool| {

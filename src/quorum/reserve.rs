@@ -30,7 +30,7 @@ pub(super) fn release(directory: &Path) -> io::Result<bool> {
     match fs::remove_file(directory.join(FILE)) {
         Ok(()) => {
             let path = directory.display();
-            warn!(%path, "the disk is full: starting with the space that was kept for this");
+            warn!(%path, "metadata disk is full; starting on reserved space");
             Ok(true)
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
@@ -46,7 +46,7 @@ pub(super) async fn keep(directory: PathBuf) {
             Ok(Ok(true)) => return,
             Ok(Ok(false)) => {}
             Ok(Err(error)) => {
-                info!(%error, "no space can be kept for a start on a full disk");
+                info!(%error, "cannot reserve space on the metadata disk");
                 return;
             }
             Err(_) => return,

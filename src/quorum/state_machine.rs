@@ -33,7 +33,7 @@ impl Fault {
     /// Says why, and ends the process with code 70.
     pub fn exit() -> Self {
         Self::new(|reason| {
-            tracing::error!("this node stops: {reason}");
+            tracing::error!("stopping after a fatal error: {reason}");
             std::process::exit(70);
         })
     }

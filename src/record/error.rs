@@ -7,15 +7,15 @@ use crate::protocol::ErrorCode;
 pub enum Refusal {
     #[error("corrupt batch: {0}")]
     Corrupt(&'static str),
-    #[error("the batch is cut short")]
+    #[error("truncated batch")]
     CutShort,
     #[error("checksum mismatch: {stored:08x} stored, {computed:08x} computed")]
     Checksum { stored: u32, computed: u32 },
-    #[error("record format {0} is not served, only 2")]
+    #[error("unsupported record format {0}; only 2 is supported")]
     Magic(i8),
     #[error("{size} bytes are over max.message.bytes={limit}")]
     TooLarge { size: u64, limit: u64 },
-    #[error("{size} bytes are over {}, the most that any topic takes", super::STORED_SIZE_MAX)]
+    #[error("{size} bytes are over the hard limit of {}", super::STORED_SIZE_MAX)]
     Huge { size: usize },
     #[error("invalid batch: {0}")]
     Invalid(&'static str),

@@ -47,6 +47,6 @@ pub fn end_marker(batch: &Batch<'_>) -> Result<Option<EndMarker>, Refusal> {
     };
     // A version, then the epoch.
     let epoch = record.value.and_then(|value| value.get(2..)?.first_chunk().copied());
-    let epoch = epoch.ok_or(Refusal::Corrupt("a marker without the epoch of its coordinator"))?;
+    let epoch = epoch.ok_or(Refusal::Corrupt("transaction marker without a coordinator epoch"))?;
     Ok(Some(EndMarker { commits, coordinator_epoch: i32::from_be_bytes(epoch) }))
 }

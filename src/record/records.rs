@@ -31,7 +31,7 @@ pub fn records<'a>(batch: &Batch<'a>, size_max: usize) -> Result<Records<'a>, Re
     Ok(Records { body, header: batch.header })
 }
 
-const CUT_SHORT: Refusal = Refusal::Corrupt("record cut short");
+const CUT_SHORT: Refusal = Refusal::Corrupt("truncated record");
 
 impl Records<'_> {
     /// In order; ends at the first malformed one, with the reason.

@@ -97,7 +97,7 @@ fn check_header(header: &BatchHeader, by_coordinator: bool) -> Result<(), Refusa
         return Err(Refusal::Invalid("a transaction without producer id"));
     }
     if header.has_unknown_attributes() {
-        return Err(Refusal::Invalid("attributes that clients do not set"));
+        return Err(Refusal::Invalid("reserved attribute bits are set"));
     }
     if header.is_log_append_time() {
         return Err(Refusal::TimestampType);
@@ -151,7 +151,7 @@ impl Findings {
         visited?;
         findings.is_java_only = is_java_only;
         if header.codec() == Compression::Lz4 as u8 && !is_ended(batch.body()) {
-            return Err(Refusal::Invalid("an lz4 frame without its end"));
+            return Err(Refusal::Invalid("truncated lz4 frame"));
         }
         match errors.is_empty() {
             true => Ok(findings),
@@ -183,7 +183,7 @@ impl ProduceRules {
     fn reason(&self, timestamp_ms: TimestampMs, is_timestamp_bad: bool) -> String {
         if is_timestamp_bad {
             let (min, max) = self.timestamps().into_inner();
-            format!("timestamp {timestamp_ms} is outside of {min}..={max}")
+            format!("timestamp {timestamp_ms} is out of range ({min} to {max})")
         } else {
             "a compacted topic needs keys".to_owned()
         }

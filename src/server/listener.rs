@@ -225,9 +225,7 @@ impl Drop for Counted<'_> {
 /// Tells a browser where to go.
 async fn refuse_http(mut stream: Stream, config: &ServerConfig) {
     let admin = &config.admin;
-    let body = format!(
-        "This is the port of Kafka clients. The web page and the HTTP API are on http://{admin}/\n"
-    );
+    let body = format!("This is the port of Kafka clients. The HTTP API is on http://{admin}/\n");
     let size = body.len();
     let response = format!(
         "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\n\

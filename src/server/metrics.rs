@@ -39,7 +39,7 @@ impl Metrics {
     /// Adds all of them to the registry of the process.
     pub fn register(&self, registry: &mut Registry) {
         let registry = registry.sub_registry_with_prefix("kontiki_clients");
-        registry.register("connections", "Open connections of clients", self.connections.clone());
+        registry.register("connections", "Open client connections", self.connections.clone());
         registry.register(
             "connections_refused",
             "Connections over max.connections",
@@ -47,13 +47,13 @@ impl Metrics {
         );
         registry.register(
             "kafka_requests_unreadable",
-            "Requests that ended their connection",
+            "Unknown, unsupported or malformed requests that closed their connection",
             self.requests_unreadable.clone(),
         );
-        registry.register("kafka_requests", "Requests of Kafka clients", self.requests.clone());
+        registry.register("kafka_requests", "Kafka requests received", self.requests.clone());
         registry.register_with_unit(
             "kafka_request",
-            "Size of requests of Kafka clients",
+            "Bytes of Kafka requests received",
             Unit::Bytes,
             self.request_bytes.clone(),
         );

@@ -112,11 +112,11 @@ fn socket_directory() -> io::Result<PathBuf> {
 
 /// Listens for other commands. Takes over the socket of a supervisor that is gone.
 pub(super) async fn listen(base_port: u16) -> Result<(UnixListener, PathBuf), Failure> {
-    let cannot = |error| Failure::refused(format!("cannot listen for other commands: {error}"));
+    let cannot = |error| Failure::refused(format!("cannot open the control socket: {error}"));
     let path = socket_path(base_port).map_err(cannot)?;
     if UnixStream::connect(&path).await.is_ok() {
         return Err(Failure::refused(format!(
-            "`kontiki dev` runs with base port {base_port} already; --base-port chooses another"
+            "`kontiki dev` is already running with base port {base_port}; choose another with --base-port"
         )));
     }
     let _ = fs::remove_file(&path);
@@ -143,7 +143,7 @@ pub(in crate::cli) async fn find(data: Option<&Path>) -> Result<Connection, Fail
     Err(Failure::unreachable(match &others[..] {
         [] => format!("no cluster runs in {data}; `kontiki dev --data {data}` starts one"),
         others => format!(
-            "no cluster runs in {data}; --data names another one, of those that run:\n  {}",
+            "no cluster runs in {data}; select a running one with --data:\n  {}",
             others.join("\n  ")
         ),
     }))

@@ -194,7 +194,7 @@ impl Supervisor {
         let Some(asked) = request.id else { return Ok(None) };
         let position = self.children.iter().position(|child| i32::from(child.id) == asked);
         let index = position.ok_or_else(|| {
-            format!("there is no node {asked}: they are 1 to {}", self.layout.nodes)
+            format!("there is no node {asked}; the ids are 1 to {}", self.layout.nodes)
         })?;
         let child = &mut self.children[index];
         let (id, state) = (child.id, child.state);
@@ -314,7 +314,7 @@ impl Supervisor {
             }
             is_late = true;
             for child in self.children.iter_mut().filter(|child| child.is_alive()) {
-                say(format_args!("node {} does not stop: killed", child.id));
+                say(format_args!("node {} did not stop in time and was killed", child.id));
                 child.kill();
             }
         }

@@ -92,6 +92,8 @@ fn table(rows: &[String]) -> String {
 
 fn prose(text: Option<&StyledStr>) -> String {
     let text = text.map(ToString::to_string).unwrap_or_default();
+    // clap drops the full stop of a summary line, so paragraphs need one between them.
+    let text = text.replace(".\n\n", "\n\n").replace("\n\n", ". ");
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 

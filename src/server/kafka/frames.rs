@@ -27,7 +27,7 @@ const GROW_SIZE: usize = 2 << 20;
 pub(super) enum FrameError {
     #[error("a request of {size} bytes is over socket.request.max.bytes={limit}")]
     TooLarge { size: i32, limit: usize },
-    #[error("{0} is no length of a request")]
+    #[error("invalid request size {0}")]
     Negative(i32),
 }
 

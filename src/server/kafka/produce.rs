@@ -96,7 +96,7 @@ fn draft(call: &Call, request: ProduceRequest) -> (Draft, Vec<(TopicIdPartition,
                 (None, Err(code @ ErrorCode::TopicAuthorizationFailed)) => {
                     Err((*code, "topic authorization failed"))
                 }
-                (None, Err(code)) => Err((*code, "there is no such topic")),
+                (None, Err(code)) => Err((*code, "the topic does not exist")),
                 (None, Ok(topic)) => batch(call.version, has_id, partition).map(|batch| {
                     let id = TopicIdPartition { topic_id: topic.topic_id, partition: index };
                     draft.rows.push((id, draft.topics.len(), responses.len()));

@@ -65,8 +65,7 @@ impl ClusterService {
 
     /// `None` if an active controller confirms its leadership; metadata read afterwards is then current. Needs no permission.
     pub(crate) async fn staleness_warning(&self, context: &RequestContext) -> Option<String> {
-        const STALE: &str =
-            "no active controller answers: what is shown may be old, and no change is possible";
+        const STALE: &str = "no active controller answers: the metadata shown may be old, and no change is possible";
         (!self.source.is_current(context).await).then(|| STALE.to_owned())
     }
 

@@ -134,7 +134,7 @@ fn losses(
             losses.push(format!("node {node} is longer, or newer: up to {past} offsets are lost"));
         } else if state.end_offset > end {
             losses.push(format!(
-                "node {node} has offsets {end} to {} of an older leadership: they go",
+                "node {node} has offsets {end} to {} of an older leader epoch: they will be truncated",
                 state.end_offset - 1
             ));
         }
@@ -143,9 +143,9 @@ fn losses(
     let away: Vec<NodeId> = absent.iter().copied().filter(|node| complete.contains(node)).collect();
     losses.push(match away[..] {
         [] if absent.is_empty() => "every replica is there: nothing else can be lost".to_owned(),
-        [] => format!("what only {} had from offset {end} on is lost", nodes(absent)),
+        [] => format!("records from offset {end} on that only {} had are lost", nodes(absent)),
         _ => format!(
-            "{} had everything: what was acknowledged from offset {end} on is lost, also when it comes back",
+            "{} had everything: acknowledged records from offset {end} on are lost, even if it returns",
             nodes(&away)
         ),
     });
