@@ -180,7 +180,7 @@ impl Lifecycle {
                     self.isolation.on_unregistered();
                     warn!(
                         %broker_epoch,
-                        "the controller does not know this registration any more; registering again"
+                        "broker registration is no longer valid; registering again"
                     );
                 }
             }
@@ -300,7 +300,7 @@ impl Lifecycle {
                 }
             }
             if self.signals.is_stopping() && stopping.gives_up(now, self.controlled_shutdown_max) {
-                warn!(last_answer = ?heard, "stopping without the controller's consent");
+                warn!(last_answer = ?heard, "controlled shutdown not confirmed");
                 return Ended::Stopped;
             }
             let next = if self.signals.is_stopping() {

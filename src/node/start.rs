@@ -115,34 +115,38 @@ impl Node {
             };
             let parts = start.open_quorum(directory).await?;
             routes.follow(&parts.quorum);
-            let metadata_at_start = parts.quorum.image();
-            let peer_server = start.serve_peers(&parts, listeners.peer, listeners.shared)?;
-            start.serve_admin(&parts, listeners.admin)?;
-            tokio::select! {
-                biased; // A node that is told to stop opens no logs.
-                _ = cancelled => {
-                    parts.quorum.shut_down().await;
-                    return Ok(None);
+            let serving = async {
+                let metadata_at_start = parts.quorum.image();
+                let peer_server = start.serve_peers(&parts, listeners.peer, listeners.shared)?;
+                start.serve_admin(&parts, listeners.admin)?;
+                tokio::select! {
+                    biased; // A node that is told to stop opens no logs.
+                    _ = cancelled => return Ok(false),
+                    joined = parts.quorum.enter(&config.voters) => joined?,
                 }
-                joined = parts.quorum.enter(&config.voters) => joined?,
+                if roles == Roles::Controller {
+                    super::min_isr_seed::spawn(&config, &parts.quorum);
+                } else {
+                    let broker = start.start_broker(&parts, metadata_at_start).await?;
+                    if let Some(watch) = disk_watch {
+                        tokio::spawn(watch.run(Arc::downgrade(&broker)));
+                    }
+                    start.limits_follower().start(&broker).await;
+                    if let Err(error) =
+                        start.serve_clients(&parts, &broker, listeners.client, &peer_server)
+                    {
+                        broker.shut_down().await;
+                        return Err(error);
+                    }
+                }
+                Ok(true)
+            };
+            let is_serving = serving.await;
+            // A quorum that is dropped while it runs ends the process before the error is shown.
+            if !matches!(is_serving, Ok(true)) {
+                parts.quorum.shut_down().await;
             }
-            if roles == Roles::Controller {
-                super::min_isr_seed::spawn(&config, &parts.quorum);
-            } else {
-                let broker = start.start_broker(&parts, metadata_at_start).await?;
-                if let Some(watch) = disk_watch {
-                    tokio::spawn(watch.run(Arc::downgrade(&broker)));
-                }
-                start.limits_follower().start(&broker).await;
-                if let Err(error) =
-                    start.serve_clients(&parts, &broker, listeners.client, &peer_server)
-                {
-                    broker.shut_down().await;
-                    parts.quorum.shut_down().await;
-                    return Err(error);
-                }
-            }
-            Ok(Some(parts))
+            is_serving.map(|is_serving| is_serving.then_some(parts))
         })?;
         let Some(parts) = started else {
             control.stop(RUNTIME_STOP_MAX);

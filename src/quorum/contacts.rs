@@ -92,10 +92,10 @@ impl Contacts {
         connected.filter_map(|((id, _), contact)| Some((*id, contact.profile.clone()?))).collect()
     }
 
-    /// Whether a live process with this node id has sent a message recently.
-    pub(super) fn is_heard(&self, node_id: NodeId) -> bool {
+    /// The nodes that have recently sent a Raft message or a controller request, as only members of a cluster do.
+    pub(super) fn heard(&self) -> Vec<NodeId> {
         let known = self.known.lock();
-        known.iter().any(|((id, _), it)| *id == node_id && self.live_silence(it).is_some())
+        known.iter().filter_map(|((id, _), it)| self.live_silence(it).map(|_| *id)).collect()
     }
 
     pub(super) fn was_accepted(&self, node: &NodeHello) -> bool {

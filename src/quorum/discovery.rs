@@ -178,6 +178,11 @@ impl Inner {
             return Ok(());
         }
         info!(cluster_id = %cluster.cluster_id, %address, "found a cluster to join");
+        if !configured.contains(address) {
+            warn!(
+                "no listed controller has this cluster's metadata; if a majority of the voters is lost, see `kontiki quorum recover --help`"
+            );
+        }
         self.adopt(cluster)
     }
 
@@ -218,6 +223,11 @@ impl Inner {
                  answers; start the other nodes, or restore the metadata directory"
                     .to_owned(),
             );
+        }
+        if let Some(node_id) = self.contacts.heard().first() {
+            return Err(format!(
+                "node {node_id} expects a member of its cluster at this address; list that cluster's controllers"
+            ));
         }
         for (node_id, caller) in self.contacts.profiles() {
             if !caller.founders.is_empty() && !matches!(round.get(&caller.peer), Some(Ok(_))) {

@@ -208,7 +208,7 @@ impl Inner {
         );
         match asked.await {
             Ok(reply) if reply.node_id != node_id => Err(Error::Formation(format!(
-                "the list of peers says that node {node_id} is at {address}, but node {} answers there; correct the \
+                "controller.quorum.voters (--peers) says that node {node_id} is at {address}, but node {} answers there; correct the \
                  list",
                 reply.node_id
             ))),

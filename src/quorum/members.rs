@@ -113,8 +113,9 @@ impl Inner {
                 self.raft.change_membership(ChangeMembers::SetNodes(nodes), true).await
             }
             None => {
-                info!(node_id = %member.node_id, peer = %member.peer, "adding a learner to the quorum");
-                self.raft.add_learner(raft_node_id, member, false).await
+                let Member { node_id, peer } = member.clone();
+                let added = self.raft.add_learner(raft_node_id, member, false).await;
+                added.inspect(|_| info!(%node_id, %peer, "added a learner to the quorum"))
             }
         };
         match changed {
@@ -485,7 +486,7 @@ impl Present {
     /// Whoever is to lead has to be there: the leader that gives way decides nothing more, until somebody else is elected.
     async fn check_answers(&self, id: RaftNodeId) -> Result<(), String> {
         let Some(Member { node_id, peer }) = self.members.get_node(&id) else {
-            return Err("the node is no member any more".to_owned());
+            return Err("the node is no longer a quorum member".to_owned());
         };
         match self.transport.probe(peer, PROBE_TIMEOUT).await {
             ProbeOutcome::Alive(_) => Ok(()),

@@ -59,7 +59,7 @@ impl Quorum {
                 self.status().voters.len() == 1
                     || acked.is_some_and(|acked| acked.elapsed() < inner.contacts.silence_max)
             }
-            Some((_, leader)) => inner.contacts.is_heard(leader.node_id),
+            Some((_, leader)) => inner.contacts.heard().contains(&leader.node_id),
         };
         match (is_in_contact, inner.gate.is_confirmed()) {
             (true, true) => Ok(()),

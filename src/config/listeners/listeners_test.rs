@@ -61,6 +61,8 @@ fn bare_addresses_and_defaults_keep_their_meaning() {
         assert_eq!(shown(topology.client()), format!("PLAINTEXT {client}"));
         assert!(!topology.admin_may_move && !topology.quorum.needs_discovery);
     }
+    let local = load("broker.id=1;listeners=PLAINTEXT://localhost:5");
+    assert_eq!(shown(local.client()), "PLAINTEXT 127.0.0.1:5 localhost:5");
     let old_kafka = load(&format!("{OPEN};broker.id=1;port=5;advertised.host.name=a"));
     assert_eq!(shown(old_kafka.client()), "PLAINTEXT :5 a:5");
 }

@@ -45,12 +45,17 @@ impl Reader<'_> {
             }
             let address = as_voter.or(find(&advertised, name)).cloned().unwrap_or(derived);
             let advertised = self.reachable(ADVERTISED_LISTENERS, address);
+            let mut bind = bind.clone();
+            // Java prefers IPv4, where the system's resolver may put ::1 first.
+            if bind.host == "localhost" && self.is_kafka_style() {
+                "127.0.0.1".clone_into(&mut bind.host);
+            }
             let list = if is_controller { &mut controllers } else { &mut clients };
             list.push(NamedListener {
                 key: LISTENERS,
                 name: name.clone(),
                 protocol: self.protocol(&mut protocols, name),
-                addresses: Listener { bind: bind.clone(), advertised },
+                addresses: Listener { bind, advertised },
             });
         }
         // Releases without named listeners send their clients to the first.

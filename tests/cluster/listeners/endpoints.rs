@@ -5,11 +5,12 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use kontiki::net::{Limits, Peers, ProbeOutcome};
+use kontiki::net::{Identity, Limits, Peers, ProbeOutcome};
 use kontiki::protocol::kafka::{
     DescribeClusterRequest, FindCoordinatorRequest, MetadataRequest, Request, decode_response,
     encode_request,
 };
+use kontiki::types::{NodeId, random};
 
 use super::deployment::{Deployment, Listener};
 use crate::harness::{DEADLINE, eventually};
@@ -39,7 +40,8 @@ async fn responses_name_the_listener_that_was_asked_and_no_controller() {
 
     // Peers are served before the broker has a cluster.
     nodes.node(2).start();
-    let peers = Peers::of_client(Limits::DEFAULT);
+    let identity = Identity::new(NodeId(9), random::uuid(), None);
+    let peers = Peers::from_address(identity.into(), Limits::DEFAULT, None);
     let probe = async |address: &str| match peers
         .probe(&address.parse().expect("an address"), Duration::from_secs(2))
         .await

@@ -29,6 +29,7 @@ async fn three_controllers_and_three_brokers_serve_two_listeners_through_kills()
     })
     .await;
     assert_eq!(nodes.view(1, "/v1/cluster", |_| true).await["brokers"]["registered"], 3);
+    nodes.view(1, "/v1/groups/outside", |it| it.to_string().contains("outside")).await;
     assert!(nodes.get(1, "/metrics").expect("served").contains("kontiki_quorum_voters 3"));
 
     for id in [2, 3] {
