@@ -267,7 +267,7 @@ impl ControllerLoop {
         let is_changing =
             self.is_changing_members() || unfinished_change(present.members.membership()).is_some();
         let planned = match is_changing {
-            true => Err("another change of the quorum is under way; try again".to_owned()),
+            true => Err("another quorum change is in progress; try again".to_owned()),
             false => present.plan(request),
         };
         let change = match planned {
@@ -321,7 +321,7 @@ impl Present {
                 }
                 if !voters.contains(&self.me) {
                     return Err(format!(
-                        "node {node_id} is the active controller; `kontiki quorum transfer` moves that first"
+                        "node {node_id} is the active controller; run `kontiki quorum transfer` first"
                     ));
                 }
                 Ok(Planned::Voters(voters))
@@ -333,7 +333,7 @@ impl Present {
                 }
                 if !self.voters.contains(&id) {
                     return Err(format!(
-                        "node {node_id} does not vote; `kontiki quorum add` changes that"
+                        "node {node_id} does not vote; promote it with `kontiki quorum add`"
                     ));
                 }
                 if !self.is_heard(id) {
@@ -341,7 +341,7 @@ impl Present {
                 }
                 Ok(Planned::Leader(id))
             }
-            _ => Err("no change of the quorum".to_owned()),
+            _ => Err("not a quorum change request".to_owned()),
         }
     }
 
