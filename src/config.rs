@@ -15,6 +15,7 @@ mod properties;
 mod providers;
 mod ranges;
 mod review;
+mod saved;
 mod sizing;
 mod sources;
 mod texts;
@@ -48,6 +49,7 @@ use self::ranges::INT_MAX;
 pub use self::keys::{KEYS, Key};
 pub(crate) use self::listeners::{NamedListener, Topology};
 pub(crate) use self::review::{Review, Status};
+pub(crate) use self::saved::SAVED_SETTINGS;
 pub(crate) use self::sources::{Sources, read_properties};
 pub(crate) use self::tls::NodeTls;
 

@@ -24,6 +24,7 @@ mod min_isr_seed;
 mod parts;
 mod ports;
 mod quorum_metrics;
+mod reconfigure;
 mod registration;
 mod repair;
 #[cfg(test)]

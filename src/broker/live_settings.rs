@@ -12,6 +12,7 @@ use crate::metadata::config::{
     CLEANER_MEMORY, CLEANER_RATE, ELECTION_KEYS, PRODUCER_EXPIRATION, StaticConfig,
 };
 use crate::storage::{CompactionConfig, LogDirs};
+use crate::types::settings::is_secret;
 use crate::types::{NodeId, java_double};
 
 /// The dynamic settings in force on this broker. A key that is absent has its static value.
@@ -88,7 +89,8 @@ impl SettingsFollower {
         );
         let expiration = settings.get(PRODUCER_EXPIRATION).and_then(|value| value.parse().ok());
         self.logs.set_producer_expiration(expiration.unwrap_or(self.static_producer_expiration_ms));
-        info!(?settings, "dynamic broker settings applied");
+        let shown: BTreeMap<_, _> = settings.iter().filter(|(key, _)| !is_secret(key)).collect();
+        info!(settings = ?shown, "dynamic broker settings changed");
         self.live.send_replace(Arc::new(settings));
     }
 

@@ -16,12 +16,14 @@ use crate::controller::{
     CreatableTopic, CreatedTopic, MorePartitions, Reassignment, Refusal, TopicSelector,
 };
 use crate::metadata::Explanation;
+use crate::metadata::config::IO_THREADS;
 use crate::net;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{
     ConfigView, DescribeConfigsRequest, ExplainRequest, Kind, ListedOffset, OffsetQuery,
     QuorumStatus, QuorumStatusRequest, TopicView, WireError,
 };
+use crate::types::settings::is_listener_store;
 use crate::types::{ConfigResource, HostPort, NodeId, Offset, TopicId, TopicIdPartition, random};
 
 /// How long a node may take over one request: it answers once every live broker serves the result.
@@ -277,9 +279,19 @@ impl Admin {
         operations: Vec<(String, ConfigOperation)>,
         validate_only: bool,
     ) -> Result<(), Error> {
+        // Only the broker concerned has the files and the current values to check these against.
+        let is_local = |key: &str| key == IO_THREADS || is_listener_store(key);
+        let mut through = None;
+        if let ConfigResource::Broker(id) = resource
+            && operations.iter().any(|(key, _)| is_local(key))
+        {
+            let mut brokers = self.cluster.fetch(Some(Vec::new())).await?.brokers.into_iter();
+            through =
+                brokers.find(|it| it.node_id == id && !it.fenced).map(|it| it.endpoints.client);
+        }
         let changes = vec![ConfigChange { resource, operations }];
-        let answer =
-            self.submit(ControllerRequest::AlterConfigs { changes, validate_only }).await?;
+        let request = ControllerRequest::AlterConfigs { changes, validate_only };
+        let answer = self.submit_through(through, request).await?;
         let ControllerReply::AlterConfigs { results, .. } = answer.reply else {
             return Err(unexpected());
         };
@@ -404,6 +416,15 @@ impl Admin {
 
     /// Asks one node after the other until one has an answer from the active controller.
     pub(super) async fn submit(&self, request: ControllerRequest) -> Result<Answer, Error> {
+        self.submit_through(None, request).await
+    }
+
+    /// As [`Admin::submit`], asking only `node` if there is one.
+    async fn submit_through(
+        &self,
+        node: Option<HostPort>,
+        request: ControllerRequest,
+    ) -> Result<Answer, Error> {
         // Who asks, the node that takes the call knows better than we do.
         let once = request.must_happen_once().then(random::uuid);
         let call = ControllerCall { once, ..ControllerCall::new("", request) };
@@ -413,7 +434,7 @@ impl Admin {
         let mut is_uncertain = false;
         let mut is_there = false;
         loop {
-            let tried = self.cluster.candidates();
+            let tried = node.clone().map_or_else(|| self.cluster.candidates(), |it| vec![it]);
             let mut last_cause = "no broker is available".to_owned();
             for address in &tried {
                 let left = deadline.saturating_duration_since(Instant::now()).min(ANSWER_MAX);

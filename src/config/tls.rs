@@ -49,7 +49,7 @@ impl NodeTls {
 }
 
 impl Config {
-    /// Reads the key stores and trust stores.
+    /// Reads the key stores and trust stores: those that were set at run time, or else the static ones.
     pub(crate) fn tls(&self, topology: &Topology) -> Result<NodeTls, Problems> {
         let set = self.explicit();
         let brokers = broker_listener(&set, topology);
@@ -66,9 +66,20 @@ impl Config {
             }
         }
         let (mut tls, mut problems) = (NodeTls::default(), unknown_listeners(&set, topology));
+        // A dedicated controller follows no dynamic settings, although it may have been a broker.
+        let is_broker = topology.roles != Roles::Controller;
+        let saved = if is_broker { self.saved_settings()? } else { BTreeMap::new() };
         let mut load = |name: &str, usage| {
-            let loaded = Tls::load(settings(&set, name, usage), tls.metrics.clone());
-            loaded.map_err(|problem| problems.push(format!("{problem} (listener {name})"))).ok()
+            let loaded =
+                Tls::load_rotated(settings(&set, name, usage), &saved, tls.metrics.clone());
+            let advice = match saved.keys().any(|key| key.starts_with(&listener_prefix(name))) {
+                true => format!(
+                    "; its stores were set at run time: repair them, or delete {} to start with the static ones",
+                    self.saved_settings_path().display()
+                ),
+                false => String::new(),
+            };
+            loaded.map_err(|it| problems.push(format!("{it} (listener {name}){advice}"))).ok()
         };
         for (name, usage) in usages {
             tls.listeners.extend(load(name.as_str(), usage).map(|it| (name.clone(), it)));

@@ -47,3 +47,26 @@ impl LimitsFollower {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::time;
+
+    #[tokio::test]
+    async fn a_dynamic_creation_rate_delays_connections_until_it_is_deleted() {
+        const RATE: &str = "max.connection.creation.rate";
+        for key in [RATE.to_owned(), format!("listener.name.plaintext.{RATE}")] {
+            let config = Config::load(None, &[("node.id".to_owned(), "1".to_owned())]).unwrap();
+            let (topology, admission) = (config.topology().unwrap(), Arc::default());
+            let follower = LimitsFollower { config, topology, descriptors: 10, admission };
+            let now = time::now();
+            let admit = || follower.admission.admit(&"PLAINTEXT".into(), [127, 0, 0, 1].into());
+            let waits_ms = || [(); 4].map(|()| admit().unwrap().charge(now).as_millis());
+            follower.apply(&[(key, "2".to_owned())].into()).await;
+            assert_eq!(waits_ms(), [0, 0, 500, 1000]);
+            follower.apply(&BTreeMap::new()).await;
+            assert_eq!(waits_ms(), [0; 4]);
+        }
+    }
+}

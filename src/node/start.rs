@@ -16,6 +16,7 @@ use super::limits::LimitsFollower;
 use super::parts::Parts;
 use super::ports::{Listeners, Listening, Ports};
 use super::quorum_metrics::QuorumMetrics;
+use super::reconfigure::Reconfigurer;
 use super::registration::WithListeners;
 use super::routes::PeerRoutes;
 use super::wiring::{plan, quorum_config, server_config};
@@ -70,7 +71,9 @@ impl Node {
             directory.directory_id(),
             directory.cluster_id(),
         ));
-        let data_threads = if roles == Roles::Controller { 1 } else { sizing.data_threads };
+        let reconfigurer = Reconfigurer::new(&config, tls, sizing.data_threads)?;
+        let data_threads =
+            if roles == Roles::Controller { 1 } else { reconfigurer.running_threads };
         let clients =
             listeners.topology.clients.iter().map(|it| it.addresses.advertised.to_string());
         info!(
@@ -104,6 +107,7 @@ impl Node {
                 policy: Policy {
                     delete_topic_enable: config.delete_topic_enable(),
                     partitions_per_page_max: config.partitions_per_page_max(),
+                    tls: tls.all().cloned().collect(),
                     ..Policy::default()
                 },
                 connections,
@@ -132,6 +136,7 @@ impl Node {
                         tokio::spawn(watch.run(Arc::downgrade(&broker)));
                     }
                     start.limits_follower().start(&broker).await;
+                    tokio::spawn(reconfigurer.run(Arc::downgrade(&broker)));
                     if let Err(error) =
                         start.serve_clients(&parts, &broker, listeners.client, &peer_server)
                     {

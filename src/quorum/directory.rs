@@ -280,7 +280,7 @@ fn temporary(name: &str) -> String {
 }
 
 /// Replaces a file as a whole: after a crash there is the old one or the new one.
-pub(super) fn write_durably(directory: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
+pub(crate) fn write_durably(directory: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     let unfinished = directory.join(temporary(name));
     let mut file = File::create(&unfinished)?;
     file.write_all(bytes)?;

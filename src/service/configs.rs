@@ -3,8 +3,8 @@
 use super::{AclOperation, BrokerService, RequestContext, Service};
 use crate::controller::{ConfigChange, ConfigOperation, CreatedTopic, Refusal};
 use crate::metadata::config::{
-    ConfigEntry, ConfigSource, InvalidConfig, MIN_ISR, MinIsr, cluster_def, needs_restart,
-    read_only, validate_topic,
+    ConfigEntry, ConfigSource, IO_THREADS, InvalidConfig, MIN_ISR, MinIsr, cluster_def,
+    needs_restart, read_only, validate_topic,
 };
 use crate::net::ConnectionLimits;
 use crate::protocol::ErrorCode;
@@ -56,8 +56,11 @@ impl Service {
         let in_force = self.node.describe_configs(&this_node)?;
         if change.resource == this_node {
             change.operations.retain(|(key, operation)| !is_restated(&in_force, key, operation));
+            self.drop_restated_passwords(change);
         }
         self.check_broker_change(change, &in_force)
+            .and_then(|()| check_thread_step(change, &this_node, &in_force))
+            .and_then(|()| self.check_stores(change))
             .map_err(|invalid| Refusal::new(ErrorCode::InvalidConfig, invalid.0))
     }
 
@@ -103,7 +106,35 @@ fn find<'a>(configs: &'a [ConfigView], key: &str) -> Option<&'a ConfigView> {
     configs.iter().find(|config| config.name == key)
 }
 
-/// Whether the operation gives a setting that needs a restart the value it has. Scripts do this to reload a key store.
+/// Kafka's rule, with the words that tools match on: one change may at most halve or double this broker's value.
+fn check_thread_step(
+    change: &ConfigChange,
+    this_node: &ConfigResource,
+    in_force: &[ConfigView],
+) -> Result<(), InvalidConfig> {
+    let applies = |config: &&ConfigView| match &change.resource {
+        ConfigResource::Cluster => config.source != "broker",
+        resource => resource == this_node,
+    };
+    let number = |text: &str| text.trim().parse::<u64>().ok();
+    let current =
+        find(in_force, IO_THREADS).filter(applies).and_then(|it| number(it.value.as_ref()?));
+    let wanted = change.operations.iter().find_map(|(key, operation)| match operation {
+        ConfigOperation::Set(value) if key == IO_THREADS => number(value),
+        _ => None,
+    });
+    let (Some(current), Some(wanted)) = (current, wanted) else { return Ok(()) };
+    if (current / 2..=current * 2).contains(&wanted) {
+        return Ok(());
+    }
+    let rule = if wanted < current { "be at least half" } else { "not be greater than double" };
+    Err(InvalidConfig(format!(
+        "{IO_THREADS}={wanted}: value should {rule} the current value {current}; \
+         change it in steps, then restart the broker"
+    )))
+}
+
+/// Whether the operation gives a setting that needs a restart the value it has.
 fn is_restated(in_force: &[ConfigView], key: &str, operation: &ConfigOperation) -> bool {
     let ConfigOperation::Set(value) = operation else { return false };
     let unprefixed = || find(in_force, settings::split_listener_prefix(key)?.1);

@@ -25,6 +25,7 @@ mod offsets;
 mod records;
 mod replicas;
 mod status;
+mod tls_stores;
 mod transactions;
 mod visible_image;
 
@@ -42,6 +43,7 @@ pub(crate) use self::records::TransactionalWrite;
 pub(crate) use self::transactions::Enlistment;
 use crate::broker::Broker;
 use crate::net::Identity;
+use crate::net::tls::Tls;
 
 /// The rules that a node applies to requests from every front end.
 #[derive(Debug, Clone)]
@@ -52,11 +54,18 @@ pub(crate) struct Policy {
     pub(crate) delete_topic_enable: bool,
     /// `max.request.partition.size.limit`
     pub(crate) partitions_per_page_max: usize,
+    /// This node's SSL listeners, which must be able to load the stores that a request names.
+    pub(crate) tls: Arc<[Arc<Tls>]>,
 }
 
 impl Default for Policy {
     fn default() -> Self {
-        Self { authorizer: None, delete_topic_enable: true, partitions_per_page_max: 2000 }
+        Self {
+            authorizer: None,
+            delete_topic_enable: true,
+            partitions_per_page_max: 2000,
+            tls: Arc::default(),
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Which broker settings can be changed at run time, and to which values.
 //!
-//! Invariant: a secret is never accepted, so none reaches the metadata log.
+//! Invariant: a secret is never accepted, so none reaches the metadata log. Trusted certificates are public,
+//! although Kafka describes them as sensitive.
 
 use super::static_defaults::ELECTION_KEYS;
 use super::{InvalidConfig, cluster_def, in_milliseconds, validate_cluster};
@@ -12,6 +13,9 @@ use crate::types::{ConfigResource, java_double};
 pub(crate) const CLEANER_MEMORY: &str = "log.cleaner.dedupe.buffer.size";
 pub(crate) const CLEANER_RATE: &str = "log.cleaner.io.max.bytes.per.second";
 pub(crate) const PRODUCER_EXPIRATION: &str = "producer.id.expiration.ms";
+/// Accepted at run time and used at the next start, because a runtime cannot be resized.
+pub(crate) const IO_THREADS: &str = "num.io.threads";
+pub(crate) const IO_THREADS_MAX: usize = 1024;
 
 /// The settings that a running broker follows, besides those of [`cluster_def`].
 const LIVE: [&str; 7] = [
@@ -27,12 +31,14 @@ const LIVE: [&str; 7] = [
 /// The longest key, listener prefix included.
 const KEY_SIZE_MAX: usize = 512;
 
-/// Whether Kafka changes the setting at run time and Kontiki reads it only at start.
+/// Whether Kafka changes the setting at run time and Kontiki takes only a static value.
 pub(crate) fn needs_restart(key: &str) -> bool {
     settings::find_for_key(key).is_some_and(|setting| {
         setting.update != Update::ReadOnly
             && setting.support == Support::Honoured
             && !LIVE.contains(&setting.name)
+            && key != IO_THREADS
+            && !settings::is_listener_store(key)
             && cluster_def(key).is_none()
     })
 }
@@ -41,8 +47,11 @@ pub(crate) fn needs_restart(key: &str) -> bool {
 pub(crate) fn read_only(key: &str) -> InvalidConfig {
     let advice = match in_milliseconds(key) {
         Some(name) => format!("Set {name} instead"),
-        None if key.contains("ssl.") => "Key and trust stores are reloaded when their files \
-            change; for other TLS changes, edit the node's configuration file and restart it"
+        None if settings::is_listener_store(&format!("listener.name.NAME.{key}")) => {
+            format!("Set listener.name.NAME.{key} for one broker instead")
+        }
+        None if key.contains("ssl.") && settings::is_secret(key) => "The metadata log does not protect \
+            secrets: use a store file with the current password, or edit the node's configuration file and restart it"
             .to_owned(),
         None => "It is read at start: edit the node's configuration file and restart it".to_owned(),
     };
@@ -70,7 +79,14 @@ impl MetadataImage {
     ) -> Result<String, InvalidConfig> {
         let setting = settings::find_for_key(key).filter(|_| cluster_def(key).is_none());
         let Some(setting) = setting else { return validate_cluster(key, value) };
-        if setting.update == Update::ReadOnly || needs_restart(key) || settings::is_secret(key) {
+        let is_store = settings::is_listener_store(key);
+        if is_store && value.contains("PRIVATE KEY") {
+            return Err(InvalidConfig(format!(
+                "{key} must not contain a private key: the metadata log does not protect secrets"
+            )));
+        }
+        let is_secret = settings::is_secret(key) && !is_store;
+        if setting.update == Update::ReadOnly || needs_restart(key) || is_secret {
             return Err(read_only(key));
         }
         if setting.update == Update::PerBroker && *resource == ConfigResource::Cluster {
@@ -114,6 +130,9 @@ fn canonical(setting: &Setting, key: &str, value: &str) -> Result<String, String
     if is_number && (value.starts_with('-') || java_double::whole(&value) < Some(lowest)) {
         return Err(format!("it must be at least {lowest}"));
     }
+    if key == IO_THREADS && value.parse().is_ok_and(|count: usize| count > IO_THREADS_MAX) {
+        return Err(format!("it must be at most {IO_THREADS_MAX}"));
+    }
     Ok(value)
 }
 
@@ -137,10 +156,7 @@ mod tests {
                 refused.push(setting.name);
             }
         }
-        assert_eq!(
-            refused,
-            ["config.providers", "listener.security.protocol.map", "listeners", "num.io.threads"]
-        );
+        assert_eq!(refused, ["config.providers", "listener.security.protocol.map", "listeners"]);
     }
 
     #[test]

@@ -111,6 +111,7 @@ impl MetadataImage {
             },
             read_only: setting.is_none_or(|setting| setting.update == Update::ReadOnly),
             documentation: match setting.map(|setting| (setting.support, setting.note)) {
+                _ if name == super::IO_THREADS => "A change applies at the next start.".to_owned(),
                 Some((Support::NoEffect, note)) => format!("No effect: {note}."),
                 Some((Support::Only(_), note)) => format!("Restricted: {note}."),
                 Some((Support::Honoured, _)) | None => String::new(),

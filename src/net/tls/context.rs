@@ -26,6 +26,7 @@ pub(super) struct Context {
     /// `None` for a listener that is not dialled and verifies no clients.
     pub(super) client: Option<Arc<ClientConfig>>,
     pub(super) key: Option<Arc<CertifiedKey>>,
+    pub(super) verifier: Option<Arc<Verifier>>,
     /// The earliest expiry in the chain, in Unix seconds.
     pub(super) expires_at: Option<i64>,
     pub(super) rules: MappingRules,
@@ -49,7 +50,8 @@ impl Context {
         }
         let of_clients = client_auth.and(verifier.clone());
         let server = key.clone().map(|key| server_config(&algorithms, key, of_clients));
-        let client = verifier.map(|verifier| client_config(&algorithms, key.clone(), verifier));
+        let client =
+            verifier.clone().map(|verifier| client_config(&algorithms, key.clone(), verifier));
         let unusable = |error: Error| settings.problem(CIPHER_SUITES, error);
         let chain = key.iter().flat_map(|key| &key.cert).filter_map(|der| parse(der).ok());
         Ok(Self {
@@ -57,6 +59,7 @@ impl Context {
             client: client.transpose().map_err(unusable)?,
             expires_at: chain.map(|it| it.validity().not_after.timestamp()).min(),
             key,
+            verifier,
             rules,
             fingerprint,
             notes: algorithms.notes,

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! settings -> stores (PEM, PKCS#12, JKS) -> context (rustls, verifier) -> handshake -> session
-//!               ^ reload watches their files
+//!               ^ reload watches their files, and rotation replaces them
 //! ```
 //! Invariant: an invalid setting or store is an error that names the key. It never results in plaintext, and no error or
 //! `Debug` output contains a password or a key.
@@ -20,15 +20,18 @@ mod metrics;
 mod pem;
 mod principal;
 mod reload;
+mod rotation;
 mod session;
 mod settings;
 mod stores;
 mod verifier;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 
 use self::context::Context;
 pub(super) use self::handshake::off_thread;
@@ -40,17 +43,37 @@ use super::LogLimit;
 
 /// The TLS state of one listener or client. New connections use the stores that were loaded last.
 pub(crate) struct Tls {
+    /// The static settings.
     settings: Settings,
+    /// Locked while stores are loaded, so that an earlier load cannot replace a later one.
+    wanted: Mutex<Wanted>,
     context: ArcSwap<Context>,
     metrics: Metrics,
     warnings: LogLimit,
 }
 
+/// The settings with the dynamic stores applied.
+struct Wanted {
+    settings: Settings,
+    is_loaded: bool,
+}
+
 impl Tls {
     /// Reads and checks the stores. Blocks.
     pub(crate) fn load(settings: Settings, metrics: Metrics) -> Result<Arc<Self>, String> {
-        let context = ArcSwap::from_pointee(Context::load(&settings)?);
-        let tls = Self { settings, context, metrics, warnings: LogLimit::default() };
+        Self::load_rotated(settings, &BTreeMap::new(), metrics)
+    }
+
+    /// As [`Tls::load`], with the stores that the broker's dynamic settings name. The replaced ones are not read.
+    pub(crate) fn load_rotated(
+        settings: Settings,
+        dynamic: &BTreeMap<String, String>,
+        metrics: Metrics,
+    ) -> Result<Arc<Self>, String> {
+        let rotated = settings.with_stores(dynamic);
+        let context = ArcSwap::from_pointee(Context::load(&rotated)?);
+        let wanted = Mutex::new(Wanted { settings: rotated, is_loaded: true });
+        let tls = Self { settings, wanted, context, metrics, warnings: LogLimit::default() };
         tls.report_loaded();
         Ok(Arc::new(tls))
     }

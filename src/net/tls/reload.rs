@@ -9,11 +9,11 @@ use std::time::Duration;
 use tracing::{info, warn};
 use x509_parser::prelude::GeneralName;
 
-use super::Tls;
 use super::certificate::{alternative_names, distinguished_name, parse};
 use super::context::Context;
 use super::settings::{ALLOW_DN_CHANGES, ALLOW_SAN_CHANGES, Settings};
 use super::stores::{self, Fingerprint};
+use super::{Tls, Wanted};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -43,11 +43,12 @@ pub(super) struct Watch {
 impl Watch {
     /// A failed load is repeated at every poll, because a certificate may become valid.
     pub(super) fn poll(&mut self, tls: &Tls) {
-        let (settings, current) = (&tls.settings, tls.context.load_full());
+        let Wanted { settings, is_loaded } = &mut *tls.wanted.lock();
+        let current = tls.context.load_full();
         let found = stores::fingerprint(settings);
         // A PEM file that is still being written can be valid but incomplete.
         let is_stable = self.seen.replace(found) == Some(found);
-        if !is_stable || (found == current.fingerprint && self.failure.is_none()) {
+        if !is_stable || (found == current.fingerprint && *is_loaded && self.failure.is_none()) {
             return;
         }
         let loaded = Context::load(settings)
@@ -56,10 +57,8 @@ impl Watch {
             _ if stores::fingerprint(settings) != found => {}
             Ok(next) => {
                 self.failure = None;
-                tls.context.store(Arc::new(next));
-                tls.report_loaded();
-                tls.metric(|all| &all.reloads).inc();
-                info!(listener = %settings.name, "reloaded TLS stores");
+                *is_loaded = true;
+                tls.install(next);
             }
             Err(error) => {
                 if self.failure.as_ref() != Some(&error) {
@@ -72,8 +71,17 @@ impl Watch {
     }
 }
 
+impl Tls {
+    pub(super) fn install(&self, next: Context) {
+        self.context.store(Arc::new(next));
+        self.report_loaded();
+        self.metric(|all| &all.reloads).inc();
+        info!(listener = %self.settings.name, "reloaded TLS stores");
+    }
+}
+
 /// As in Kafka, a new certificate keeps the subject and all alternative names unless a setting allows otherwise.
-fn check_names(settings: &Settings, old: &Context, new: &Context) -> Result<(), String> {
+pub(super) fn check_names(settings: &Settings, old: &Context, new: &Context) -> Result<(), String> {
     let leaves = [old, new].map(|context| parse(context.key.as_ref()?.cert.first()?).ok());
     let [Some(old), Some(new)] = &leaves else { return Ok(()) };
     let refuse = |change: String, key: &str| {

@@ -5,6 +5,7 @@ use std::fmt::Display;
 
 use crate::net::listener_prefix;
 use crate::types::nearest;
+use crate::types::settings::is_listener_store;
 
 pub(super) const KEYSTORE_TYPE: &str = "ssl.keystore.type";
 pub(super) const KEYSTORE_LOCATION: &str = "ssl.keystore.location";
@@ -70,6 +71,7 @@ pub(crate) enum Usage {
 }
 
 /// Holds secrets, so it has no `Debug`.
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Settings {
     pub(super) name: String,
     pub(super) usage: Usage,
@@ -112,6 +114,15 @@ impl Settings {
             }
         }
         Ok(Self { name: "client".to_owned(), usage: Usage::Dial, values })
+    }
+
+    /// These settings, overridden by the stores that `dynamic` names for this listener.
+    pub(super) fn with_stores(&self, dynamic: &BTreeMap<String, String>) -> Self {
+        let store =
+            |key: &str| dynamic.get(key).filter(|_| is_listener_store(key)).map(String::as_str);
+        let mut merged = self.clone();
+        merged.values.extend(Self::of_listener(&self.name, self.usage, store).values);
+        merged
     }
 
     pub(crate) fn has_stores(&self) -> bool {

@@ -1,12 +1,14 @@
 //! Topics: creation, listing, description, more partitions and deletion.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde::Serialize;
+use tokio::time::{sleep, timeout};
 
 use super::quorum::has_separate_roles;
 use super::{ClusterService, Error, Result};
-use crate::client::{ClusterView, NewTopic};
+use crate::client::{Admin, ClusterView, NewTopic};
 use crate::controller::{CreatedTopic, DEFAULT_REPLICATION_FACTOR};
 use crate::protocol::ErrorCode;
 use crate::service::inventory::PartitionView;
@@ -112,8 +114,10 @@ impl ClusterService {
         if is_placed_by_default
             && let Ok(view) = admin.refresh().await
             && let Ok(quorum) = admin.quorum_status().await
+            && fewer_replicas(&view, &quorum.voter_ids(), &created).is_some()
         {
-            warning = fewer_replicas(&view, &quorum.voter_ids(), &created);
+            let voters = voting_brokers(admin, quorum.voter_ids()).await;
+            warning = fewer_replicas(&view, &voters, &created);
         }
         let layout = Layout {
             topic_id: (!dry_run).then(|| created.topic_id.to_string()),
@@ -210,6 +214,25 @@ impl ClusterService {
             changed: !dry_run,
         })
     }
+}
+
+/// The voters that are brokers. Clients are not told roles, but a combined node of a new cluster registers within
+/// moments, and a dedicated controller never does.
+async fn voting_brokers(admin: &Admin, voters: Vec<NodeId>) -> Vec<NodeId> {
+    const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(1);
+    let mut brokers: Vec<NodeId> = Vec::new();
+    let all_registered = async {
+        while let Ok(view) = admin.refresh().await {
+            brokers = voters.iter().copied().filter(|id| view.brokers.contains_key(id)).collect();
+            if brokers == voters {
+                break;
+            }
+            sleep(REGISTRATION_TIMEOUT / 10).await;
+        }
+    };
+    // With a dedicated controller, the timeout is the expected end.
+    let _ = timeout(REGISTRATION_TIMEOUT, all_registered).await;
+    brokers
 }
 
 /// Warns if stopped or not yet registered brokers lowered the default replication factor.

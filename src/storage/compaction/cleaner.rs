@@ -27,6 +27,8 @@ struct Tracked {
     horizon_ms: Option<TimestampMs>,
     /// When a pass found it unreadable: the configs, and how often it had been cut by then.
     uncleanable: Option<(Arc<TopicConfig>, u64)>,
+    /// The size limit of the map in its last pass. With a larger one, an uncleanable log is tried again.
+    map_bytes_max: usize,
     dirty_ppm: u32,
     oldest_dirty_ms: Option<TimestampMs>,
 }
@@ -43,7 +45,7 @@ pub(in super::super) fn run(shared: &Compaction) {
         for log in logs {
             cleaner.on_news(&log);
         }
-        let chosen = cleaner.choose(wall_ms());
+        let chosen = cleaner.choose(wall_ms(), shared.map_bytes_max());
         cleaner.report(shared);
         if let Some((log, dirt)) = chosen {
             cleaner.clean(shared, &log, &dirt, wall_ms());
@@ -81,7 +83,11 @@ impl Cleaner {
     }
 
     /// Looks at every log whose time has come. Gives the one that needs cleaning most; the others stay due.
-    fn choose(&mut self, now_ms: TimestampMs) -> Option<(Arc<PartitionLog>, Dirt)> {
+    fn choose(
+        &mut self,
+        now_ms: TimestampMs,
+        map_bytes_max: usize,
+    ) -> Option<(Arc<PartitionLog>, Dirt)> {
         let mut chosen: Option<(Arc<PartitionLog>, Dirt)> = None;
         self.tracked.retain(|_, tracked| {
             let Some(log) = tracked.log.upgrade() else {
@@ -91,7 +97,7 @@ impl Cleaner {
                 return true;
             }
             if let Some((config, cuts)) = &tracked.uncleanable {
-                if Arc::ptr_eq(config, &log.config()) && *cuts == log.cuts() {
+                if Arc::ptr_eq(config, &log.config()) && *cuts == log.cuts() && map_bytes_max <= tracked.map_bytes_max {
                     tracked.look_ms = None;
                     return true;
                 }
@@ -137,10 +143,12 @@ impl Cleaner {
         now_ms: TimestampMs,
     ) {
         let mut pace = Pace::new(shared);
-        let done = clean(log, dirt, now_ms, shared.map_bytes_max(), &mut pace);
+        let map_bytes_max = shared.map_bytes_max();
+        let done = clean(log, dirt, now_ms, map_bytes_max, &mut pace);
         let Some(tracked) = self.tracked.get_mut(log.name()) else {
             return;
         };
+        tracked.map_bytes_max = map_bytes_max;
         match done {
             Ok(done) => {
                 tracing::debug!(log = %log.name(), range = ?dirt.range, ?done, "compacted");

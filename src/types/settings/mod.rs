@@ -115,6 +115,18 @@ pub(crate) fn split_listener_prefix(key: &str) -> Option<(&str, &str)> {
     key.strip_prefix("listener.name.")?.split_once('.')
 }
 
+/// Whether the key selects a listener's key store or trust store, and can be changed at run time.
+pub(crate) fn is_listener_store(key: &str) -> bool {
+    const NAMES: [&str; 5] = [
+        "ssl.keystore.location",
+        "ssl.keystore.type",
+        "ssl.truststore.certificates",
+        "ssl.truststore.location",
+        "ssl.truststore.type",
+    ];
+    split_listener_prefix(key).is_some_and(|(_, name)| NAMES.contains(&name))
+}
+
 /// Whether the value of this key must never be shown.
 pub(crate) fn is_secret(key: &str) -> bool {
     const WORDS: [&str; 5] = ["password", "secret", "jaas", "credential", ".key"];

@@ -4,6 +4,7 @@ use std::io::{Read, Write};
 
 use kontiki::protocol::ErrorCode;
 use kontiki::protocol::kafka::*;
+use kontiki::record::{BatchBuilder, Compression};
 use kontiki::types::time;
 
 use super::config_calls::{BROKER, CLUSTER, TOPIC, record};
@@ -152,4 +153,49 @@ async fn connection_limits_apply_to_new_connections_and_revert() {
         kafka.alter(resource, key).expect("accepted");
         admits(true, key).await;
     }
+}
+
+#[tokio::test]
+async fn the_thread_count_is_validated_announced_and_used_at_the_next_start() {
+    const WARNING: &str = "num.io.threads takes effect at the next start";
+    let mut server = Server::start("", "num.io.threads=4").await;
+    for (value, reason) in [(0, "at least 1"), (1, "half"), (9, "double"), (1025, "at most")] {
+        let refused = server.kafka().alter(CLUSTER, &format!("num.io.threads={value}"));
+        assert!(refused.expect_err(reason).1.contains(reason), "{value}");
+    }
+    for (change, threads) in [("num.io.threads=8", 8), ("num.io.threads", 4)] {
+        assert!(!server.log().contains(WARNING));
+        server.kafka().alter(CLUSTER, change).expect("accepted");
+        server.logs(WARNING).await;
+        server.restart("").await;
+        server.logs(&format!("data_threads={threads}")).await;
+    }
+}
+
+#[tokio::test]
+async fn the_cleaner_memory_decides_whether_the_keys_of_a_batch_fit() {
+    let settings = "log.cleanup.policy=compact message.max.bytes=8000000 log.roll.ms=1";
+    let server = Server::start("", settings).await;
+    server.create_topic("t", 1).await;
+    let mut kafka = server.kafka();
+    kafka.alter(BROKER, "log.cleaner.dedupe.buffer.size=16777216").expect("accepted");
+    // 16 MiB hold about 377,000 keys.
+    let (mut keys, now_ms) = (BatchBuilder::new(Compression::None), time::wall_ms());
+    for key in 0..380_000_u32 {
+        keys.push(now_ms, Some(&key.to_be_bytes()), Some(b""), &[]);
+    }
+    assert_eq!(kafka.produce("t", 0, &keys.build()).offset(), Ok(0));
+    // The cleaner looks at a log when a segment is rolled.
+    let rolls_until = async |metric: &str| {
+        eventually(metric, || async {
+            let written = server.kafka().produce("t", 0, &record(time::wall_ms(), 1)).offset();
+            (counter(&server, metric) > 0).then_some(()).ok_or(format!("{written:?}"))
+        })
+        .await;
+    };
+    rolls_until("uncleanable").await;
+    server.logs("the keys do not fit").await;
+    assert_eq!(counter(&server, "compaction_passes"), 0);
+    kafka.alter(BROKER, "log.cleaner.dedupe.buffer.size=33554432").expect("accepted");
+    rolls_until("compaction_passes").await;
 }

@@ -4,5 +4,6 @@
 mod authority;
 mod clients;
 mod peers;
+mod rotation;
 mod site;
 mod strimzi;

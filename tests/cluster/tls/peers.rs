@@ -108,3 +108,14 @@ async fn a_node_with_another_ca_stays_out_until_the_others_have_rotated() {
     site.in_sync(&client).await;
     verify(&client, 3).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dedicated_voters_beside_a_combined_one_are_not_missing_brokers() {
+    let mut site = Site::prepare(&[COMBINED, "controller", "controller"], "SSL", "SSL");
+    site.start().await;
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_kontiki"));
+    command.args(["topic", "create", "t", "--bootstrap", &site.address(0, Port::External)]);
+    command.arg("--command-config").arg(site.path("client.properties"));
+    let output = command.output().expect("it runs");
+    assert!(output.status.success() && !format!("{output:?}").contains("away"), "{output:?}");
+}

@@ -1,0 +1,105 @@
+//! Follows the dynamic TLS stores and thread count, and saves them for the next start.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use std::{fs, io};
+
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+use tracing::warn;
+
+use crate::broker::Broker;
+use crate::config::{Config, NodeTls, SAVED_SETTINGS};
+use crate::metadata::config::{IO_THREADS, IO_THREADS_MAX};
+use crate::net::tls::Tls;
+use crate::quorum::directory::write_durably;
+use crate::types::settings::is_listener_store;
+
+const CATCH_UP_POLL: Duration = Duration::from_millis(20);
+const SAVE_RETRY: Duration = Duration::from_secs(10);
+
+type Dynamic = BTreeMap<String, String>;
+
+/// The dynamic `num.io.threads`, if it is set.
+fn dynamic_threads(dynamic: &Dynamic) -> Option<usize> {
+    dynamic.get(IO_THREADS)?.parse().ok().filter(|count| (1..=IO_THREADS_MAX).contains(count))
+}
+
+#[derive(Debug)]
+pub(super) struct Reconfigurer {
+    tls: Vec<Arc<Tls>>,
+    metadata_dir: PathBuf,
+    /// The contents of the saved copy.
+    saved: Dynamic,
+    static_threads: usize,
+    pub(super) running_threads: usize,
+}
+
+impl Reconfigurer {
+    pub(super) fn new(config: &Config, tls: &NodeTls, static_threads: usize) -> io::Result<Self> {
+        let saved = config.saved_settings().map_err(io::Error::other)?;
+        Ok(Self {
+            tls: tls.all().cloned().collect(),
+            metadata_dir: config.metadata_dir(),
+            running_threads: dynamic_threads(&saved).unwrap_or(static_threads),
+            static_threads,
+            saved,
+        })
+    }
+
+    /// Runs until the broker stops.
+    pub(super) async fn run(mut self, broker: Weak<Broker>) {
+        // While metadata is replayed, it can name earlier stores, which other nodes no longer accept.
+        let mut settings = loop {
+            match broker.upgrade() {
+                Some(broker) if broker.readiness().is_ok() => break broker.live_settings(),
+                Some(_) => {}
+                None => return,
+            }
+            sleep(CATCH_UP_POLL).await;
+        };
+        loop {
+            let mut wanted = Dynamic::clone(&settings.borrow_and_update());
+            wanted.retain(|key, _| key == IO_THREADS || is_listener_store(key));
+            let apply = move || (self.apply(wanted), self);
+            let Ok((is_saved, this)) = spawn_blocking(apply).await else { return };
+            self = this;
+            let changed = match is_saved {
+                true => settings.changed().await,
+                false => timeout(SAVE_RETRY, settings.changed()).await.unwrap_or(Ok(())),
+            };
+            if changed.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Returns whether the saved copy is current. Blocks.
+    fn apply(&mut self, wanted: Dynamic) -> bool {
+        let saved = if wanted == self.saved { Ok(()) } else { self.save(&wanted) };
+        self.tls.iter().for_each(|tls| tls.rotate(&wanted));
+        let configured = dynamic_threads(&wanted).unwrap_or(self.static_threads);
+        let running = self.running_threads;
+        if configured != running && wanted.get(IO_THREADS) != self.saved.get(IO_THREADS) {
+            warn!(running, configured, "{IO_THREADS} takes effect at the next start of this node");
+        }
+        match &saved {
+            Ok(()) => self.saved = wanted,
+            Err(error) => {
+                warn!(%error, "cannot save dynamic settings for the next start; retrying")
+            }
+        }
+        saved.is_ok()
+    }
+
+    fn save(&self, settings: &Dynamic) -> io::Result<()> {
+        // Written even if empty, so that the removal need not be durable.
+        write_durably(&self.metadata_dir, SAVED_SETTINGS, &serde_json::to_vec_pretty(settings)?)?;
+        if settings.is_empty() {
+            fs::remove_file(self.metadata_dir.join(SAVED_SETTINGS))?;
+        }
+        Ok(())
+    }
+}
