@@ -20,6 +20,7 @@ mod controller;
 mod descriptors;
 mod forwarded;
 mod limits;
+mod listener_check;
 mod min_isr_seed;
 mod parts;
 mod ports;

@@ -9,6 +9,7 @@
 
 mod body;
 mod call;
+mod configs;
 mod connection;
 mod front;
 mod handle;

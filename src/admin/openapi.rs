@@ -26,6 +26,7 @@ fn operation(route: &Route) -> Value {
     let (status, description) = match route.operation {
         Operation::CreateTopic => ("201", "Created; 200 where it was only validated"),
         Operation::DeleteTopic => ("204", "Deleted"),
+        Operation::AlterBrokers | Operation::AlterBroker => ("204", "Changed, or validated"),
         _ => ("200", "Success"),
     };
     let mut responses = json!({ "default": problem_response() });
@@ -48,6 +49,7 @@ fn operation(route: &Route) -> Value {
     let body = match route.operation {
         Operation::CreateTopic => Some("CreateTopic"),
         Operation::AlterTopic => Some("AlterTopic"),
+        Operation::AlterBrokers | Operation::AlterBroker => Some("AlterBroker"),
         _ => None,
     };
     if let Some(schema) = body {
@@ -98,6 +100,7 @@ fn schemas() -> Value {
                 "validate_only": { "type": "boolean" },
             },
         },
+        "AlterBroker": { "$ref": "#/components/schemas/AlterTopic" },
         "AlterTopic": {
             "type": "object",
             "required": ["configs"],

@@ -34,7 +34,9 @@ async fn a_denied_caller_gets_nothing_from_any_route() {
             | Operation::OpenApi
             | Operation::Topics => ("", 200),
             Operation::CreateTopic => (r#"{"name": "new"}"#, 403),
-            Operation::AlterTopic => (r#"{"configs": {"segment.ms": null}}"#, 403),
+            Operation::AlterTopic | Operation::AlterBrokers | Operation::AlterBroker => {
+                (r#"{"configs": {"segment.ms": null}}"#, 403)
+            }
             _ => ("", 403),
         };
         let parameters =

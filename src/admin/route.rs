@@ -5,7 +5,7 @@ use matchit::Router;
 
 use super::call::{Answer, Call, json};
 use super::problem::Problem;
-use super::{health, openapi, topics};
+use super::{configs, health, openapi, topics};
 use crate::net::BoxFuture;
 use crate::types::nearest;
 
@@ -57,6 +57,10 @@ routes! {
         |call| json(&call.node.brokers_view(&call.context)?),
     GET "/v1/brokers/{id}" Broker "One broker"
         |call| json(&call.node.broker_view(&call.context, &call.name)?),
+    PATCH "/v1/brokers" AlterBrokers "Changes the dynamic defaults of all brokers; null deletes one"
+        |call| configs::alter_brokers(&call, None).await?,
+    PATCH "/v1/brokers/{id}" AlterBroker "Changes the dynamic configs of one broker; null deletes one"
+        |call| configs::alter_brokers(&call, Some(&call.name)).await?,
     POST "/v1/brokers/{id}/drain" DrainBroker "Moves leaders off the broker and removes it from ISRs until it restarts"
         |call| {
             call.body.require_empty()?;
@@ -69,7 +73,7 @@ routes! {
     GET "/v1/topics/{name}" Topic "One topic with its partitions and effective configs"
         |call| json(&call.node.topic_view(&call.context, &call.name)?),
     PATCH "/v1/topics/{name}" AlterTopic "Changes configs; null resets one to its default"
-        |call| topics::alter(call).await?,
+        |call| configs::alter_topic(call).await?,
     DELETE "/v1/topics/{name}" DeleteTopic "Deletes a topic; when this returns, no live broker serves it"
         |call| topics::delete(call).await?,
     GET "/v1/topics/{name}/partitions" Partitions "The partitions of a topic"

@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use super::call::{Answer, Call, json};
 use super::problem::Problem;
-use crate::controller::{ConfigOperation, CreatableTopic};
+use crate::controller::CreatableTopic;
 use crate::protocol::ErrorCode;
 use crate::types::{NodeId, TopicId};
 
@@ -27,15 +27,6 @@ struct CreateTopicBody {
     #[serde(default)]
     configs: BTreeMap<String, String>,
     /// Checks everything and creates nothing.
-    #[serde(default)]
-    validate_only: bool,
-}
-
-/// The body of a change of configs. Null goes back to the default.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct AlterTopicBody {
-    configs: BTreeMap<String, Option<String>>,
     #[serde(default)]
     validate_only: bool,
 }
@@ -68,17 +59,6 @@ pub(super) async fn create(call: Call) -> Answer {
         }
     }
     Ok(response)
-}
-
-pub(super) async fn alter(call: Call) -> Answer {
-    let AlterTopicBody { configs, validate_only } = call.body.json()?;
-    if configs.is_empty() {
-        return Err(Problem::bad_request("`configs` is empty: there is nothing to change"));
-    }
-    let operations = (configs.into_iter())
-        .map(|(key, value)| (key, value.map_or(ConfigOperation::Delete, ConfigOperation::Set)))
-        .collect();
-    Ok(json(&call.node.alter_topic(&call.context, &call.name, operations, validate_only).await?))
 }
 
 pub(super) async fn delete(call: Call) -> Answer {

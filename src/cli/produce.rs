@@ -1,5 +1,6 @@
 //! `kontiki produce`: lines become records.
 
+mod missing;
 mod text;
 
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
+use self::missing::Missing;
 use self::text::{TextReader, is_blank, is_text, parse_encoding, strip_byte_order_mark};
 use super::configs::parse_pair;
 use super::connect::Connect;
@@ -106,10 +108,13 @@ pub(super) async fn run(args: ProduceArgs) -> Result<(), Failure> {
     let (outcomes, to_see) = mpsc::channel(OUTCOMES_MAX);
     let noun = if size.is_some() { "bytes" } else { "records" };
     let seen = tokio::spawn(see(to_see, Progress::start(size, noun), size.is_some()));
-    let sent = send_all(&args, &producer, input, &outcomes).await;
+    let mut unsent = None;
+    let sent = send_all(&args, &producer, input, &outcomes, &mut unsent).await;
     drop(outcomes);
     producer.flush().await;
-    let summary = seen.await.map_err(|error| Failure::refused(error.to_string()))?;
+    let mut summary = seen.await.map_err(|error| Failure::refused(error.to_string()))?;
+    summary.missing.first_unsent_line = unsent;
+    summary.missing.sentences().into_iter().for_each(say);
     summary.report(&args)?;
     sent?;
     match summary.first_error {
@@ -148,11 +153,13 @@ struct Pending {
     delivery: Delivery,
 }
 
+/// Leaves the first line that was not sent in `unsent`, or `None` if the input ended.
 async fn send_all(
     args: &ProduceArgs,
     producer: &Producer,
     input: Box<dyn Read + Send>,
     outcomes: &mpsc::Sender<Pending>,
+    unsent: &mut Option<u64>,
 ) -> Result<(), Failure> {
     let input = if args.raw { input } else { Box::new(TextReader::new(input, args.encoding)) };
     let mut reads = read_lines(input);
@@ -160,16 +167,22 @@ async fn send_all(
     let mut pace = args.rate.map(|rate| Pace::new(rate, Instant::now()));
     let mut line = 0_u64;
     loop {
+        *unsent = Some(line + 1);
         let lines = tokio::select! {
+            biased; // If the input has ended, no line is unsent.
             lines = reads.recv() => lines,
             // A record has failed; the summary says why. The next line may never come.
-            () = outcomes.closed() => None,
+            () = outcomes.closed() => return Ok(()),
         };
-        let Some(lines) = lines else { return Ok(()) };
+        let Some(lines) = lines else {
+            *unsent = None;
+            return Ok(());
+        };
         let lines = lines
             .map_err(|error| Failure::refused(format!("cannot read line {}: {error}", line + 1)))?;
         for mut text in lines {
             line += 1;
+            *unsent = Some(line);
             if !args.raw {
                 strip_byte_order_mark(&mut text);
             }
@@ -187,10 +200,9 @@ async fn send_all(
                     "line {line} has no key: separator {separator:?} not found"
                 ))
             })?;
-            let delivery = producer.send(record).await?;
-            if outcomes.send(Pending { line, size, delivery }).await.is_err() {
-                return Ok(());
-            }
+            // Reserved first, so that every record that is sent is also counted.
+            let Ok(place) = outcomes.reserve().await else { return Ok(()) };
+            place.send(Pending { line, size, delivery: producer.send(record).await? });
         }
     }
 }
@@ -316,11 +328,12 @@ struct Summary {
     bytes: u64,
     elapsed: Duration,
     first_error: Option<Error>,
+    missing: Missing,
     /// First and last offset by partition.
     offsets: BTreeMap<i32, (Offset, Offset)>,
 }
 
-/// Looks at the outcomes, in the order of the lines, until all are in or one is bad.
+/// Looks at the outcomes, in the order of the lines, until all are in. A failure stops further sending.
 async fn see(mut pending: mpsc::Receiver<Pending>, progress: Progress, by_bytes: bool) -> Summary {
     let mut summary = Summary::default();
     while let Some(Pending { line, size, delivery }) = pending.recv().await {
@@ -333,11 +346,9 @@ async fn see(mut pending: mpsc::Receiver<Pending>, progress: Progress, by_bytes:
                 progress.advance(if by_bytes { size } else { 1 });
             }
             Err(error) => {
-                // It was sent, and nobody has said what became of it.
-                let was = if error.is_unreachable() { "may have been" } else { "was not" };
-                say(format_args!("line {line} {was} written"));
-                summary.first_error = Some(error);
-                break;
+                pending.close();
+                summary.missing.add(line, &error);
+                summary.first_error.get_or_insert(error);
             }
         }
     }
@@ -358,11 +369,18 @@ impl Summary {
             "bytes": self.bytes,
             "seconds": self.elapsed.as_secs_f64(),
             "partitions": partitions,
+            "failed_lines": self.missing.failed_lines,
+            "uncertain_lines": self.missing.uncertain_lines,
+            "first_unsent_line": self.missing.first_unsent_line,
         });
         args.connect.output.print(&json, || {
             let records = usize::try_from(self.records).unwrap_or(usize::MAX);
             let seconds = self.elapsed.as_secs_f64();
-            format!("{} written to {} in {seconds:.2} s", count(records, "record"), args.topic)
+            let verb = match args.acks {
+                AcksArg::None => "sent without acknowledgement",
+                AcksArg::All | AcksArg::Leader => "written",
+            };
+            format!("{} {verb} to {} in {seconds:.2} s", count(records, "record"), args.topic)
         })
     }
 }

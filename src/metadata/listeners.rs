@@ -2,16 +2,47 @@
 //!
 //! A broker lists them in the feature map of its registration, as keys of the form `listener:NAME://host:port`. Releases
 //! without named listeners store and replicate those entries unread, so they work at every format level.
+//! `protocol:NAME=PROTOCOL` and `inter-broker:NAME` tell other nodes how to dial the broker.
 
 use super::RegisterBrokerRecord;
 use crate::types::HostPort;
-use crate::types::listener::ListenerName;
+use crate::types::listener::{ListenerName, SecurityProtocol};
 
 const PREFIX: &str = "listener:";
+const PROTOCOL: &str = "protocol:";
+const INTER_BROKER: &str = "inter-broker:";
 
 impl RegisterBrokerRecord {
     pub(crate) fn advertise(&mut self, listener: &ListenerName, address: &HostPort) {
         self.features.insert(format!("{PREFIX}{listener}://{address}"), (0, 0));
+    }
+
+    pub(crate) fn advertise_protocol(
+        &mut self,
+        listener: &ListenerName,
+        protocol: SecurityProtocol,
+    ) {
+        self.features.insert(format!("{PROTOCOL}{listener}={}", protocol.name()), (0, 0));
+    }
+
+    pub(crate) fn advertise_inter_broker(&mut self, listener: &ListenerName) {
+        self.features.insert(format!("{INTER_BROKER}{listener}"), (0, 0));
+    }
+
+    /// `None` if the registration does not say.
+    pub(crate) fn protocol(&self, listener: &ListenerName) -> Option<SecurityProtocol> {
+        let prefix = format!("{PROTOCOL}{listener}=");
+        self.features.keys().find_map(|key| key.strip_prefix(&prefix))?.parse().ok()
+    }
+
+    /// `None` if the registration does not say. A release without named listeners has no TLS.
+    pub(crate) fn inter_broker(&self) -> Option<(ListenerName, SecurityProtocol)> {
+        if self.named_listeners().next().is_none() {
+            return Some((ListenerName::default(), SecurityProtocol::Plaintext));
+        }
+        let name = self.features.keys().find_map(|key| key.strip_prefix(INTER_BROKER))?;
+        let name = ListenerName::new(name);
+        self.protocol(&name).map(|protocol| (name, protocol))
     }
 
     /// Where clients of `listener` reach this broker. `None` if it has no such listener.

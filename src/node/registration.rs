@@ -6,19 +6,18 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use crate::broker::{ControlPlane, Unanswered};
+use crate::config::Topology;
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
 use crate::metadata::MetadataImage;
 use crate::net::BoxFuture;
 use crate::protocol::native::QuorumStatus;
 use crate::quorum::Quorum;
-use crate::types::HostPort;
-use crate::types::listener::ListenerName;
 
 /// The quorum as the broker uses it.
 #[derive(Debug)]
 pub(super) struct WithListeners {
     pub(super) quorum: Quorum,
-    pub(super) advertised: Vec<(ListenerName, HostPort)>,
+    pub(super) topology: Topology,
 }
 
 impl ControlPlane for WithListeners {
@@ -32,9 +31,12 @@ impl ControlPlane for WithListeners {
         within: Duration,
     ) -> BoxFuture<'static, Result<Result<ControllerReply, Refusal>, Unanswered>> {
         if let ControllerRequest::RegisterBroker(request) = &mut call.request {
-            for (name, address) in &self.advertised {
-                request.registration.advertise(name, address);
+            let registration = &mut request.registration;
+            for listener in &self.topology.clients {
+                registration.advertise(&listener.name, &listener.addresses.advertised);
+                registration.advertise_protocol(&listener.name, listener.protocol);
             }
+            registration.advertise_inter_broker(&self.topology.inter_broker.0);
         }
         ControlPlane::submit(&self.quorum, call, within)
     }

@@ -119,6 +119,7 @@ impl Node {
             };
             let parts = start.open_quorum(directory).await?;
             routes.follow(&parts.quorum);
+            tokio::spawn(super::listener_check::run(parts.quorum.images()));
             let serving = async {
                 let metadata_at_start = parts.quorum.image();
                 let peer_server = start.serve_peers(&parts, listeners.peer, listeners.shared)?;
@@ -261,10 +262,8 @@ impl Start<'_> {
             data: self.data.clone(),
             metrics: self.metrics.clone(),
         };
-        let clients = self.topology.clients.iter();
-        let advertised =
-            clients.map(|it| (it.name.clone(), it.addresses.advertised.clone())).collect();
-        let quorum = Arc::new(WithListeners { quorum: parts.quorum.clone(), advertised });
+        let topology = self.topology.clone();
+        let quorum = Arc::new(WithListeners { quorum: parts.quorum.clone(), topology });
         Broker::start(broker_config, self.identity.clone(), quorum, self.peers.clone()).await
     }
 

@@ -5,8 +5,8 @@ use std::sync::{Arc, Weak};
 use openraft::async_runtime::WatchReceiver;
 
 use super::{Inner, Quorum};
+use crate::metadata::MetadataImage;
 use crate::types::HostPort;
-use crate::types::listener::ListenerName;
 use crate::types::roles::Roles;
 
 /// Does not keep the quorum alive: the quorum's own connections hold it.
@@ -37,10 +37,7 @@ impl PeerDirectory {
         listeners.any(|(_, address)| address == *peer)
     }
 
-    /// The address of `listener` on the broker with this peer address.
-    pub(crate) fn endpoint(&self, peer: &HostPort, listener: &ListenerName) -> Option<HostPort> {
-        let image = self.0.upgrade()?.images.borrow().clone();
-        let at_peer = image.brokers.values().filter(|it| it.registration.endpoints.peer == *peer);
-        at_peer.min_by_key(|it| it.fenced)?.registration.endpoint(listener)
+    pub(crate) fn image(&self) -> Option<Arc<MetadataImage>> {
+        Some(self.0.upgrade()?.images.borrow().clone())
     }
 }

@@ -8,7 +8,12 @@ use super::harness::{Cluster, kontiki};
 async fn text_is_converted_unless_it_is_raw() {
     /// Input, flags, values followed by line feeds, exit code, and part of the message.
     type Case = (&'static [u8], &'static [&'static str], &'static [u8], i32, &'static str);
-    let cases: [Case; 10] = [
+    let cases: [Case; 15] = [
+        (b"\x1f\x8b\x08\0\n", &[], b"", 1, "gzip-compressed"),
+        (b"\x1f\x8b\x08\0\n", &["--raw"], b"\x1f\x8b\x08\0\n", 0, ""),
+        (b"PK\x03\x04\n", &[], b"", 1, "is zip-compressed"),
+        (b"\x28\xb5\x2f\xfd\n", &[], b"", 1, "zstd-compressed"),
+        (b"k,a\nb\nk,c\n", &["--key-separator=,"], b"a\n", 1, "nothing from line 2 on"),
         (b"a\n\nb\n", &[], b"a\n\nb\n", 0, "line 2 is blank"),
         (b"k,a\r\n \r\n\r\n", &["--skip-blank-lines", "--key-separator=,"], b"a\n", 0, ""),
         (b"first\r\nsecond\r\n", &[], b"first\nsecond\n", 0, ""),
@@ -40,6 +45,36 @@ async fn text_is_converted_unless_it_is_raw() {
         let consumed = command("consume").arg("--until-end").output().unwrap();
         assert!(consumed.status.success(), "{consumed:?}");
         assert_eq!(consumed.stdout, values, "{topic}");
+    }
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_summary_accounts_for_every_line_after_a_refused_one() {
+    let cluster = Cluster::start().await;
+    let bootstrap = cluster.bootstrap().join(",");
+    let file = cluster.directory().join("input");
+    for last in [343_u64, 200_000] {
+        let topic = format!("lines-{last}");
+        cluster.create_topic(&topic, 1).await;
+        let text =
+            |line: u64| line.to_string().repeat(if line == 4 { 2_000_000 } else { 1 }) + "\n";
+        fs::write(&file, (1..=last).map(text).collect::<String>()).unwrap();
+        let run = |words: &[&str]| {
+            kontiki().args(words).args(["--bootstrap", &bootstrap]).output().unwrap()
+        };
+        let produced = run(&["produce", &topic, "--output=json", "-f", file.to_str().unwrap()]);
+        assert_eq!(produced.status.code(), Some(1));
+        assert!(String::from_utf8_lossy(&produced.stderr).contains("line 4 was not written"));
+        let summary: serde_json::Value = serde_json::from_slice(&produced.stdout).unwrap();
+        let end = summary["first_unsent_line"].as_u64().unwrap_or(last + 1);
+        assert_eq!(summary["failed_lines"], serde_json::json!([[4, 4]]));
+        assert_eq!(summary["records"], end - 2);
+        let expected: String = (1..end).filter(|line| *line != 4).map(text).collect();
+        assert!(
+            run(&["consume", &topic, "--until-end"]).stdout == expected.as_bytes(),
+            "{summary}"
+        );
     }
     cluster.finish();
 }

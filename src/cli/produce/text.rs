@@ -143,6 +143,11 @@ fn detect(
     prefix: &[u8],
     named: Option<&'static Encoding>,
 ) -> io::Result<(Option<&'static Encoding>, usize)> {
+    if let Some((format, command)) = compression(prefix) {
+        return Err(invalid(&format!(
+            "the input is {format}-compressed; pipe in the output of `{command} FILE`"
+        )));
+    }
     if let [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] = prefix {
         return Err(invalid("the input is UTF-32; convert it with `iconv -f UTF-32 -t UTF-8`"));
     }
@@ -157,6 +162,21 @@ fn detect(
     };
     let problem = "the input looks like UTF-16 without a byte order mark";
     Err(invalid(&format!("{problem}; pass --encoding {guess}")))
+}
+
+/// The format with this magic number, and a command that decompresses it.
+fn compression(prefix: &[u8]) -> Option<(&'static str, &'static str)> {
+    match prefix {
+        [0x1f, 0x8b, 8, ..] => Some(("gzip", "gzip -dc")),
+        [b'P', b'K', 3, 4, ..] => Some(("zip", "unzip -p")),
+        [0x28, 0xb5, 0x2f, 0xfd, ..] => Some(("zstd", "zstd -dc")),
+        [0xfd, b'7', b'z', b'X', ..] => Some(("xz", "xz -dc")),
+        [4, 0x22, 0x4d, 0x18, ..] => Some(("lz4", "lz4 -dc")),
+        [b'B', b'Z', b'h', _, rest @ ..] if rest.starts_with(b"1AY&SY") => {
+            Some(("bzip2", "bzip2 -dc"))
+        }
+        _ => None,
+    }
 }
 
 fn invalid(problem: &str) -> io::Error {

@@ -107,7 +107,12 @@ fn load_verifier(
     let problem = |reason: &str| settings.problem(stores::trust_source(settings), reason);
     let verifies_host_names = settings.verifies_host_names()?;
     let trusted = match (stores::trusted(settings)?, client_auth) {
-        (_, None) if settings.usage == Usage::Accept => return Ok(None),
+        // With a trust store, any listener can be dialled: another broker may make it the inter-broker listener.
+        (trusted, None)
+            if settings.usage == Usage::Accept && trusted.as_ref().is_none_or(Vec::is_empty) =>
+        {
+            return Ok(None);
+        }
         (Some(trusted), _) if trusted.is_empty() => return Err(problem("contains no certificate")),
         (Some(trusted), _) => trusted,
         // With the system's CAs, any publicly issued certificate would authenticate.

@@ -64,7 +64,10 @@ impl Tls {
         host: String,
     ) -> io::Result<Session> {
         let config = self.context.load().client.clone();
-        let config = config.ok_or_else(|| io::Error::other("no trust store"))?;
+        let config = config.ok_or_else(|| {
+            let reason = format!("listener {} needs ssl.truststore.location", self.settings.name);
+            io::Error::new(io::ErrorKind::InvalidData, reason)
+        })?;
         let name = ServerName::try_from(host).map_err(io::Error::other)?;
         match timeout(HANDSHAKE_TIMEOUT, TlsConnector::from(config).connect(name, socket)).await {
             Ok(Ok(stream)) => Ok(Session::new(stream.into())),

@@ -1,5 +1,6 @@
 //! Cluster health: the quorum, partitions, brokers and log directories.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::Serialize;
@@ -61,7 +62,9 @@ impl ClusterService {
         }
         let unresponsive = unresponsive(&view, &status, index);
         let is_known = stale.is_none() && is_from_leader(&status);
-        let controllers = dedicated(&view, &status).map(|voter| DedicatedController {
+        let unlisted = unlisted_brokers(&view);
+        let controllers = dedicated(&view, &status).filter(|it| !unlisted.contains(&it.node_id));
+        let controllers = controllers.map(|voter| DedicatedController {
             id: voter.node_id,
             state: match (unresponsive.contains(&voter.node_id), is_known) {
                 (true, _) => "unresponsive",
@@ -71,7 +74,11 @@ impl ClusterService {
             peer: voter.peer.to_string(),
         });
         let no_broker = view.brokers.is_empty().then(|| "no broker is registered".to_owned());
-        let problems = problems(&view, &status, &unresponsive);
+        let problems = listener_problems(&view, &unlisted).into_iter().chain(problems(
+            &view,
+            &status,
+            &unresponsive,
+        ));
         let problems: Vec<String> = stale.into_iter().chain(no_broker).chain(problems).collect();
         Ok(Health {
             cluster_id: view.cluster_id.map(|id| id.to_string()),
@@ -108,6 +115,29 @@ fn unresponsive(view: &ClusterView, status: &QuorumStatus, index: u64) -> Vec<No
         })
         .map(|voter| voter.node_id)
         .collect()
+}
+
+/// Brokers that host replicas, but are left out of the metadata of the caller's listener.
+fn unlisted_brokers(view: &ClusterView) -> BTreeSet<NodeId> {
+    let partitions = view.topics.values().flat_map(|topic| &topic.partitions);
+    let replicas = partitions.flat_map(|partition| &partition.replicas).copied();
+    replicas.filter(|id| !view.brokers.contains_key(id)).collect()
+}
+
+fn listener_problems(view: &ClusterView, unlisted: &BTreeSet<NodeId>) -> Vec<String> {
+    let mut owners = BTreeMap::<_, Vec<_>>::new();
+    for broker in view.brokers.values().filter(|broker| !broker.fenced) {
+        let address = broker.endpoints.client.to_string().to_lowercase();
+        owners.entry(address).or_default().push(broker.node_id.to_string());
+    }
+    let shared = owners.iter().filter(|(_, ids)| ids.len() > 1).map(|(address, ids)| {
+        let ids = ids.join(", ");
+        format!("brokers {ids} advertise the same address {address}: correct advertised.listeners")
+    });
+    let unlisted = unlisted.iter().map(|id| {
+        format!("broker {id} hosts replicas, but lacks the listener of this connection or is unregistered")
+    });
+    shared.chain(unlisted).collect()
 }
 
 fn problems(view: &ClusterView, quorum: &QuorumStatus, unresponsive: &[NodeId]) -> Vec<String> {
@@ -155,7 +185,6 @@ fn problems(view: &ClusterView, quorum: &QuorumStatus, unresponsive: &[NodeId]) 
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
     use std::sync::Arc;
 
     use super::*;

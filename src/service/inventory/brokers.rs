@@ -5,13 +5,16 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::CHANGE_TIMEOUT;
+use super::topic_changes::{only, unexpected_reply};
 use super::topics::is_under_replicated;
-use crate::controller::{ControllerRequest, Refusal};
+use crate::controller::{
+    ConfigChange, ConfigOperation, ControllerReply, ControllerRequest, Refusal,
+};
 use crate::metadata::{BrokerImage, MetadataImage};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{QuorumMember, QuorumStatus};
 use crate::service::{AclOperation, RequestContext, Resource, Service};
-use crate::types::NodeId;
+use crate::types::{ConfigResource, NodeId};
 
 #[derive(Debug, Serialize)]
 pub(crate) struct ClusterView {
@@ -118,6 +121,28 @@ impl Service {
         let node_id = NodeId(self.broker_view(context, id)?.node_id);
         self.submit(context, ControllerRequest::Drain { node_id }, CHANGE_TIMEOUT).await?;
         self.broker_view(context, id)
+    }
+
+    /// Changes the dynamic configs of one broker, or without `id` the defaults of all. Uses no client connection, so it
+    /// can undo a connection limit that refuses every client.
+    pub(crate) async fn alter_brokers(
+        &self,
+        context: &RequestContext,
+        id: Option<&str>,
+        operations: Vec<(String, ConfigOperation)>,
+        validate_only: bool,
+    ) -> Result<(), Refusal> {
+        self.authorize(context, AclOperation::AlterConfigs, Resource::Cluster)?;
+        let resource = match id {
+            Some(id) => ConfigResource::Broker(find_broker(&self.node.image(), id)?),
+            None => ConfigResource::Cluster,
+        };
+        let changes = vec![ConfigChange { resource, operations }];
+        let request = ControllerRequest::AlterConfigs { changes, validate_only };
+        match self.submit(context, request, CHANGE_TIMEOUT).await? {
+            ControllerReply::AlterConfigs { results, .. } => only(results),
+            _ => Err(unexpected_reply()),
+        }
     }
 
     /// Whether a broker or controller advertises this host name. Needs no permission: it is checked before authentication.

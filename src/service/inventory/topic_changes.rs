@@ -85,11 +85,11 @@ impl Service {
     }
 }
 
-fn only<T>(results: Vec<Result<T, Refusal>>) -> Result<T, Refusal> {
+pub(super) fn only<T>(results: Vec<Result<T, Refusal>>) -> Result<T, Refusal> {
     results.into_iter().next().ok_or_else(unexpected_reply)?
 }
 
 /// The active controller may run another version, so this is an error and not a broken invariant.
-fn unexpected_reply() -> Refusal {
+pub(super) fn unexpected_reply() -> Refusal {
     Refusal::new(ErrorCode::UnknownServerError, "unexpected reply from the active controller")
 }

@@ -3,6 +3,7 @@
 #[path = "../../../src/net/tls/authority_test.rs"]
 mod authority;
 mod clients;
+mod listener_changes;
 mod peers;
 mod rotation;
 mod site;
