@@ -106,6 +106,21 @@ impl Offline {
         self.logs.ids()
     }
 
+    /// Compares the log directories with those of this broker's last registration in `image`.
+    pub(super) fn warn_of_removed_directories(&self, image: &MetadataImage, me: NodeId) {
+        let Some(broker) = image.broker(me) else { return };
+        let (present, unread) = self.directory_ids();
+        let missing = broker.registration.directory_ids.iter().filter(|id| !present.contains(id));
+        let directories = missing.count().saturating_sub(unread);
+        if directories > 0 {
+            tracing::warn!(
+                directories,
+                "log directories were removed from log.dirs or emptied: partitions that had their only replica \
+                 there are offline (`kontiki cluster status`); if this is a mistake, restore them and restart"
+            );
+        }
+    }
+
     /// For heartbeats.
     pub(super) fn disk_stall_ms(&self) -> u32 {
         u32::try_from(self.logs.stall().as_millis()).unwrap_or(u32::MAX)

@@ -61,6 +61,7 @@ impl Broker {
         let news = Arc::new(watch::Sender::new(()));
         let (logs, recovered) = open_logs(&config, &identity, &registry, &news).await?;
         let offline = Arc::new(Offline::new(logs.clone(), news));
+        offline.warn_of_removed_directories(&config.metadata_at_start, identity.node_id);
         let lives = Arc::new(Lives::new(logs.online(), config.durability));
         let publication = Arc::new(Publication::with_statics(static_config(&config)));
         let settings = SettingsFollower::new(identity.node_id, &config, logs.clone());

@@ -34,6 +34,15 @@ impl Reader<'_> {
         let logs = root.join("logs");
         (stated.unwrap_or(root), vec![logs])
     }
+
+    /// Whether this node has formed or joined a cluster before.
+    pub(super) fn has_cluster(&self, node_id: NodeId) -> bool {
+        metadata_owner(&self.directories(node_id).0).is_some()
+    }
+}
+
+pub(super) fn names_directory(value: &str) -> bool {
+    list_items(value).next().is_some()
 }
 
 fn has_metadata(home: &Path) -> bool {
@@ -79,6 +88,7 @@ impl Config {
         let meta = self.metadata_dir();
         let here = meta.display();
         if let Some(home) = self.find_other_home(logs.map(|(_, owner)| owner)) {
+            let is_default = home == Path::new(DEFAULT_HOME);
             let (there, home) = (home.join(META).display().to_string(), home.display());
             if is_new {
                 return Err(format!(
@@ -87,9 +97,16 @@ impl Config {
                 ));
             }
             if !self.is_set(METADATA_DIR) && !self.is_set(DATA_DIR) {
+                let condition = match is_default {
+                    true => {
+                        "the first release was the last to run on these log directories".to_owned()
+                    }
+                    false => format!("{there} was the last in use with these log directories"),
+                };
                 return Err(format!(
-                    "both {here} and {there} hold metadata; set {METADATA_DIR} to the parent of the one that this \
-                     node used last"
+                    "both {here} and {there} hold metadata. If {condition}, set {METADATA_DIR}={home}; \
+                     otherwise set {METADATA_DIR}={}",
+                    self.data_dir.display()
                 ));
             }
         }
@@ -117,11 +134,36 @@ impl Config {
     fn find_other_home(&self, logs: Option<Owner>) -> Option<&Path> {
         let default = Some(Path::new(DEFAULT_HOME));
         let default = default.filter(|home| logs.is_some() && metadata_owner(home) == logs);
+        // A start without log.dirs leaves a complete second node there, with the same ids.
+        let default =
+            default.filter(|home| !(has_metadata(&self.data_dir) && self.has_other_logs(home)));
         let is_displaced = self.is_set(DATA_DIR) && self.is_set(METADATA_DIR);
         let data_dir = self.texts.get(DATA_DIR).filter(|_| is_displaced).map(Path::new);
         let own = self.metadata_dir().canonicalize().ok();
         let mut homes = self.log_dirs.iter().map(PathBuf::as_path).chain(data_dir).chain(default);
         homes.find(|home| has_metadata(home) && home.join(META).canonicalize().ok() != own)
+    }
+
+    /// Whether `home` has a log directory that this configuration does not use.
+    fn has_other_logs(&self, home: &Path) -> bool {
+        let Ok(logs) = home.join("logs").canonicalize() else { return false };
+        let mut used = self.log_dirs.iter().filter_map(|dir| dir.canonicalize().ok());
+        find_owner(&logs).is_some() && !used.any(|dir| dir == logs)
+    }
+
+    /// A warning if no setting names a directory.
+    pub(super) fn default_directory_warning(&self) -> Option<String> {
+        let set = self.explicit();
+        let is_given = |key: &str| set.get(key).is_some_and(|value| names_directory(value));
+        if [LOG_DIRS, DATA_DIR, METADATA_DIR].into_iter().any(is_given) {
+            return None;
+        }
+        let home = std::env::current_dir().unwrap_or_default().join(&self.data_dir);
+        Some(format!(
+            "no data directory is configured: using {}, which a start from another working directory will not \
+             find; set {DATA_DIR} to that path to keep it, or {LOG_DIRS} if this node's data is elsewhere",
+            home.display()
+        ))
     }
 
     /// The refusals that a start meets when it opens its directories, found without opening them.

@@ -156,7 +156,7 @@ impl<'a> Reader<'a> {
         };
         self.check_ports(&topology);
         self.check_security(&topology);
-        topology.notes = self.topology_notes(&topology);
+        topology.notes = self.topology_notes(node_id, &topology);
         topology
     }
 

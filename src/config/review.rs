@@ -6,7 +6,10 @@ use std::collections::BTreeMap;
 use std::mem::discriminant;
 
 use super::classify::{classify, is_known, suggestion};
-use super::keys::{LOG_DIRS, NODE_ID, VOTERS};
+use super::directories::names_directory;
+use super::keys::{
+    ADVERTISED_LISTENERS, DATA_DIR, LISTENERS, LOG_DIRS, METADATA_DIR, NODE_ID, VOTERS,
+};
 use super::providers::Providers;
 use super::sources::{self, Entry, Origin, Sources};
 use super::{Config, Problems, variables};
@@ -74,7 +77,19 @@ impl Review {
     pub(crate) fn of(sources: Sources<'_>) -> (Self, Result<Config, Problems>) {
         let mut review = Self::default();
         let entries = review.gather(sources).map_err(|problem| Problems(vec![problem]));
-        let config = entries.and_then(|entries| review.load(&entries));
+        let mut config = entries.and_then(|entries| review.load(&entries));
+        match &mut config {
+            Ok(config) => review.warnings.extend(config.default_directory_warning()),
+            Err(Problems(problems)) if sources.file.is_none() => {
+                let missing = format!("{NODE_ID} must be set");
+                if let Some(problem) = problems.iter_mut().find(|it| **it == missing) {
+                    problem.push_str(
+                        ", and no config file was given; name a properties file, or use --node-id",
+                    );
+                }
+            }
+            Err(_) => {}
+        }
         (review, config)
     }
 
@@ -112,7 +127,9 @@ impl Review {
     fn load(&mut self, entries: &[Entry]) -> Result<Config, Problems> {
         let mut set = self.accept(entries);
         self.compare_ids(&mut set);
+        self.check_emptied_directories(&mut set);
         self.apply_aliases(&mut set);
+        self.mark_replaced_addresses(&set);
         // Without voters, the listener settings give a stronger warning.
         if set.contains_key("zookeeper.connect") && set.contains_key(VOTERS) {
             self.warnings.push(format!("ZooKeeper is not used; nodes find each other by {VOTERS}"));
@@ -197,6 +214,51 @@ impl Review {
             _ => return,
         }
         set.remove(BROKER_ID);
+    }
+
+    /// An empty value that replaces a directory is usually an unset variable in a script.
+    fn check_emptied_directories(&mut self, set: &mut BTreeMap<String, String>) {
+        for key in [LOG_DIRS, DATA_DIR, METADATA_DIR, "log.dir"] {
+            let Some(at) = self.position(key).filter(|_| !names_directory(&set[key])) else {
+                continue;
+            };
+            let earlier =
+                self.rows[..at].iter().rfind(|it| it.key == key && names_directory(&it.value));
+            let Some(Row { value, origin, .. }) = earlier else { continue };
+            let note = format!(
+                "the empty value replaces {value} ({origin}), so data there may not be found; name a directory, \
+                 or remove one of the two settings"
+            );
+            // The first release accepted these two.
+            if [LOG_DIRS, DATA_DIR].contains(&key) {
+                self.warnings.push(format!("{key}: {note} ({})", self.rows[at].origin));
+            } else {
+                self.rows[at].mark(Status::Refused, note);
+                set.remove(key);
+            }
+        }
+    }
+
+    /// Marks the host and port settings of Kafka before 3.0 that the listener settings leave unused.
+    fn mark_replaced_addresses(&mut self, set: &BTreeMap<String, String>) {
+        const PAIRS: [(&str, &str); 2] =
+            [("host.name", "advertised.host.name"), ("port", "advertised.port")];
+        let is_given = |key: &str| set.get(key).is_some_and(|value| !value.is_empty());
+        let has_list = is_given(ADVERTISED_LISTENERS);
+        let advertises_pair = !has_list && PAIRS.iter().any(|(_, advertised)| is_given(advertised));
+        for (bound, advertised) in PAIRS {
+            if let Some(at) = self.position(advertised).filter(|_| has_list) {
+                self.rows[at].mark(Status::Overridden, format!("by {ADVERTISED_LISTENERS}"));
+            }
+            let Some(at) = self.position(bound).filter(|_| set.contains_key(LISTENERS)) else {
+                continue;
+            };
+            if advertises_pair && !is_given(advertised) {
+                self.rows[at].mark(Status::Honoured, format!("only as {advertised}"));
+            } else {
+                self.rows[at].mark(Status::Overridden, format!("by {LISTENERS}"));
+            }
+        }
     }
 
     fn apply_aliases(&mut self, set: &mut BTreeMap<String, String>) {

@@ -18,9 +18,10 @@ use tracing::{info, warn};
 
 use super::engine::spawn_until;
 use super::introduction::Introduced;
+use super::recover::RECOVERY_ADVICE;
 use super::{Error, Inner, Quorum};
 use crate::net;
-use crate::protocol::native::FormedCluster;
+use crate::protocol::native::{FormedCluster, Refused};
 use crate::types::roles::Roles;
 use crate::types::{ClusterId, HostPort, NodeId, tasks, time};
 
@@ -179,9 +180,7 @@ impl Inner {
         }
         info!(cluster_id = %cluster.cluster_id, %address, "found a cluster to join");
         if !configured.contains(address) {
-            warn!(
-                "no listed controller has this cluster's metadata; if a majority of the voters is lost, see `kontiki quorum recover --help`"
-            );
+            warn!("no listed controller has this cluster's metadata; {RECOVERY_ADVICE}");
         }
         self.adopt(cluster)
     }
@@ -286,7 +285,8 @@ impl Inner {
 fn namesake_error(address: &HostPort) -> Error {
     Error::Formation(format!(
         "the node at {address} formed another cluster with the same cluster.id, probably after losing its data \
-         directory; restore that directory, or empty it and start that node after the others"
+         directory; if most voters are intact, empty that directory and start that node after them. Otherwise \
+         {RECOVERY_ADVICE}"
     ))
 }
 
@@ -299,6 +299,7 @@ async fn has_several_hosts(address: &HostPort) -> bool {
 }
 
 async fn keep_introducing(node: Weak<Inner>, plan: Plan) {
+    let mut reported = BTreeSet::new();
     while let Some(node) = node.upgrade() {
         let members = node.raft.server_metrics().borrow_watched().membership_config.clone();
         let mut addresses = plan.addresses();
@@ -308,6 +309,18 @@ async fn keep_introducing(node: Weak<Inner>, plan: Plan) {
             addresses.extend(voters.map(|voter| voter.peer.clone()));
         }
         let round = node.introduce_to_all(addresses).await;
+        for (address, answer) in &round {
+            if let Err(net::Error::Refused { refused: Refused::OtherCluster { theirs }, .. }) =
+                answer
+                && reported.insert(address.clone())
+            {
+                warn!(
+                    %address,
+                    cluster_id = %theirs,
+                    "a controller belongs to another cluster; check its address. If it was wiped, {RECOVERY_ADVICE}"
+                );
+            }
+        }
         let seeds = plan.identified_seeds(&round);
         node.seeds.lock().extend(seeds.into_iter().filter(|(node_id, _)| node_id.0 >= 0));
         drop(node);

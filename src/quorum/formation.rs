@@ -16,10 +16,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
-use tracing::{debug, info};
+use tracing::{debug, info, warn};
 
 use super::engine::spawn_until;
 use super::raft::Member;
+use super::recover::RECOVERY_ADVICE;
 use super::{Error, Inner, set_aside};
 use crate::metadata::MetadataImage;
 use crate::net;
@@ -27,12 +28,14 @@ use crate::protocol::native::{
     FormReply, FormRequest, FormedCluster, FormedVoter, JoinReply, JoinRequest, Kind, Refused,
     WireError,
 };
-use crate::types::{HostPort, NodeId, random, tasks};
+use crate::types::{HostPort, NodeId, random, tasks, time};
 
 const RETRY: Duration = Duration::from_millis(15);
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Between two questions of a member whether it still is one.
 const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
+/// Shorter waits to join are not reported.
+const QUIET_JOIN: Duration = Duration::from_secs(10);
 
 impl Inner {
     pub(super) async fn form_or_join(
@@ -63,6 +66,9 @@ impl Inner {
             self.initialize(&cluster).await?;
         }
         let mut told = None;
+        // Admission explains why a restarted node waits, but a new disk skips it.
+        let is_new_disk = self.gate.is_confirmed();
+        let (started, mut is_reported) = (time::now(), false);
         loop {
             match self.membership_of_me() {
                 Some(member) if member.peer == self.peer => break,
@@ -71,10 +77,21 @@ impl Inner {
                 // Nobody may lead at the moment, and whoever does later would look for this node elsewhere.
                 Some(_) | None => {
                     self.gate.wait_for(|gate| gate.may_join).await;
-                    self.join(&cluster, &seeds, &mut told).await?;
+                    let has_joined = self.join(&cluster, &seeds, &mut told).await?;
+                    if is_new_disk
+                        && !has_joined
+                        && !is_reported
+                        && time::now() - started > QUIET_JOIN
+                    {
+                        is_reported = true;
+                        self.report_stalled_join();
+                    }
                 }
             }
             tasks::sleep(RETRY).await;
+        }
+        if is_reported {
+            self.gate.update(|gate| gate.obstacle = None);
         }
         self.gate.update(|gate| gate.relocations.clear());
         let confirming = confirm(Arc::downgrade(self), cluster, seeds);
@@ -83,6 +100,15 @@ impl Inner {
             self.outlast_former_addresses().await;
         }
         Ok(())
+    }
+
+    fn report_stalled_join(&self) {
+        let reason = format!(
+            "this node is starting: no active controller has admitted it; check `kontiki quorum status` and start \
+             any stopped voters. If voters were wiped, {RECOVERY_ADVICE}"
+        );
+        warn!(reason, "cannot join the quorum yet");
+        self.gate.update(|gate| gate.obstacle = Some(reason));
     }
 
     /// Waits until brokers that are registered at addresses they have left are fenced. Until then, this node would send
@@ -223,7 +249,8 @@ impl Inner {
             net::Error::Refused { refused: Refused::OtherCluster { theirs }, .. } => {
                 Err(Error::Formation(format!(
                     "the node at {address} belongs to cluster {theirs}, this one to another; correct the list of \
-                     peers, or give this node an empty data directory"
+                     peers, or give this node an empty data directory to join that cluster. If that node was wiped \
+                     instead, keep this node's data: {RECOVERY_ADVICE}"
                 )))
             }
             net::Error::Refused { refused: Refused::DuplicateNodeId(node_id), .. } => {

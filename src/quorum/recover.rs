@@ -33,6 +33,10 @@ pub struct Survivor {
     pub learners: Vec<NodeId>,
 }
 
+/// Ends the messages about voters that have lost their metadata.
+pub(super) const RECOVERY_ADVICE: &str = "restore the voters' directories, or if a majority is lost for good, run \
+    `kontiki quorum recover` on a node that still has its metadata (steps in docs/recovery.md)";
+
 /// Says what there is, and unless it is a `dry_run` makes the node the only voter.
 pub async fn recover(path: &Path, dry_run: bool) -> Result<Survivor, Error> {
     let refuse = |reason: &str| Error::damaged(path, reason);

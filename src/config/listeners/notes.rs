@@ -4,6 +4,7 @@ use super::address::is_loopback;
 use super::{Topology, ZOOKEEPER};
 use crate::config::Reader;
 use crate::config::keys::*;
+use crate::types::NodeId;
 use crate::types::roles::Roles;
 
 /// Election settings that the controller takes from the brokers.
@@ -11,11 +12,18 @@ const BROKER_DEFAULTS: [&str; 2] =
     ["unclean.leader.election.enable", "unclean.recovery.timeout.ms"];
 
 impl Reader<'_> {
-    pub(super) fn topology_notes(&self, topology: &Topology) -> Vec<String> {
+    pub(super) fn topology_notes(&self, node_id: NodeId, topology: &Topology) -> Vec<String> {
         let mut notes = Vec::new();
         let quorum = &topology.quorum;
         let has_quorum = self.given(VOTERS).or(self.given(BOOTSTRAP_SERVERS)).is_some();
-        if !has_quorum && self.given(ZOOKEEPER).is_some() {
+        let expects_quorum = self.given(ZOOKEEPER).or(self.given(ROLES)).is_some();
+        if !has_quorum && expects_quorum && self.has_cluster(node_id) {
+            let zookeeper = self.given(ZOOKEEPER).map_or("", |_| "ZooKeeper is not used, and ");
+            notes.push(format!(
+                "{zookeeper}neither {VOTERS} nor {BOOTSTRAP_SERVERS} is set: this node keeps the voters in its \
+                 stored metadata (`kontiki quorum status`); on an empty disk it may form a separate cluster"
+            ));
+        } else if !has_quorum && self.given(ZOOKEEPER).is_some() {
             notes.push(format!(
                 "ZooKeeper is not used and {VOTERS} is not set: this node is a separate single-node cluster, \
                  and will not find other brokers with the same {ZOOKEEPER}. For one cluster, set \

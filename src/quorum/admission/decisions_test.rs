@@ -147,3 +147,18 @@ fn a_cluster_that_moves_gives_up_the_addresses_of_absent_members_too() {
     assert_eq!(scene.verdict(AT_ONCE), Verdict::Admitted);
     assert_eq!(address::relocations(&scene.view(AT_ONCE))[&3], (address(3), address(13)));
 }
+
+#[test]
+fn only_voters_that_answer_from_new_disks_count_as_a_lost_majority() {
+    let mut scene = Scene::new([1, 2, 3]);
+    for port in [2_u16, 3] {
+        assert_eq!(scene.view(AT_ONCE).wiped_majority(), None);
+        let peer = Peer {
+            node_id: NodeId(port.into()),
+            disk: (port + 10).into(),
+            report: Report::default(),
+        };
+        scene.round.insert(address(port), Found::Peer(Box::new(peer)));
+    }
+    assert_eq!(scene.view(AT_ONCE).wiped_majority(), Some(vec![NodeId(2), NodeId(3)]));
+}

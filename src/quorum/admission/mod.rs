@@ -36,6 +36,7 @@ use self::voting::{GRACE, Voting, VotingCheck};
 use super::engine::ImageSender;
 use super::marker::Marker;
 use super::raft::Vote;
+use super::recover::RECOVERY_ADVICE;
 use super::{Error, Inner, directory};
 use crate::net::ProbeOutcome;
 use crate::types::{HostPort, NodeId, RaftNodeId, tasks, time};
@@ -234,6 +235,20 @@ impl Admission {
         }
     }
 
+    /// Logs and returns the reason if no election can succeed without an operator.
+    fn report_wiped_majority(&mut self, view: &View<'_>) -> Option<String> {
+        let wiped = view.wiped_majority().filter(|_| time::now() - self.started > QUIET_START)?;
+        let reason = format!(
+            "no active controller: voters {} started without their metadata, which leaves no majority; {RECOVERY_ADVICE}",
+            list(&wiped)
+        );
+        if self.logged != reason {
+            self.logged.clone_from(&reason);
+            error!(reason, "the metadata quorum has lost its majority");
+        }
+        Some(reason)
+    }
+
     async fn apply(&mut self, node: &Inner, view: &View<'_>, voting: Voting) -> io::Result<()> {
         let (votes, floor, obstacle) = match voting {
             Voting::Abstains => (false, None, None),
@@ -251,6 +266,7 @@ impl Admission {
                 (self.pass_forgotten_terms(node, view, &absent).await?, floor, None)
             }
         };
+        let obstacle = self.report_wiped_majority(view).or(obstacle);
         node.gate.update(|state| {
             (state.votes, state.vote_floor, state.obstacle) = (votes, floor, obstacle);
         });

@@ -55,6 +55,21 @@ impl View<'_> {
         voters.intersection(&present).count() > voters.len() / 2
     }
 
+    /// The voters that run on another disk than their seat names, if the rest are too few to elect a leader.
+    pub(super) fn wiped_majority(&self) -> Option<Vec<NodeId>> {
+        let running =
+            || self.peers().map(|it| (it.node_id, it.disk)).chain([(self.node_id, self.disk)]);
+        let voters = || self.seats().iter().filter(|(_, seat)| seat.is_voter);
+        let wiped = voters().filter(|(disk, seat)| {
+            running().any(|(node_id, _)| node_id == seat.node_id)
+                && running().all(|(_, found)| found != **disk)
+        });
+        let mut wiped: Vec<_> = wiped.map(|(_, seat)| seat.node_id).collect();
+        wiped.sort_unstable();
+        let is_stuck = !wiped.is_empty() && 2 * wiped.len() >= voters().count();
+        (is_stuck && self.leader().is_none()).then_some(wiped)
+    }
+
     /// Whether any member runs at its listed address.
     pub(super) fn cluster_runs(&self) -> bool {
         self.peers().any(|peer| !peer.report.is_moving && peer.report.last.is_some())

@@ -63,3 +63,18 @@ async fn a_configured_cluster_id_is_used_and_does_not_merge_two_clusters() {
     nodes.logs(2, "another cluster with the same cluster.id").await;
     assert!(!nodes.node(2).log().contains("diverged"));
 }
+
+#[tokio::test]
+async fn a_wiped_sole_controller_names_the_recovery() {
+    let mut nodes = Deployment::new(None);
+    nodes.configure(1, "controller", &[1]).start();
+    nodes.configure(2, "broker", &[1]).start();
+    nodes.ready(&[1, 2]).await;
+    nodes.wipe(1);
+    nodes.node(1).start();
+    nodes.logs(1, "cannot join the quorum yet").await;
+    nodes.node(2).kill();
+    nodes.node(2).start();
+    nodes.logs(2, "voters 1 started without their metadata").await;
+    assert!(nodes.get(1, "/readyz").unwrap_err().contains("`kontiki quorum recover`"));
+}

@@ -3,4 +3,5 @@
 mod check;
 mod directories;
 pub(crate) mod machine;
+mod mistakes;
 pub(crate) mod samples;
