@@ -202,6 +202,20 @@ impl Admission {
                     view.address
                 ))
             }
+            // The original may be starting or paused there. A member that cannot dial itself is called by its peers.
+            Some(ProbeOutcome::Unknown(_))
+                if view.seats().get(&view.disk).is_some_and(|seat| seat.peer == *view.address)
+                    && view
+                        .seats()
+                        .iter()
+                        .any(|(disk, seat)| seat.is_voter && *disk != view.disk)
+                    && !node.gate.state().was_reached =>
+            {
+                Verdict::Waits(format!(
+                    "the advertised peer address {} does not answer, and no other node has connected",
+                    view.address
+                ))
+            }
             _ => self.address.decide(view, time::now()),
         };
         if self.address.is_known_copy && !was_known_copy {

@@ -148,3 +148,19 @@ async fn one_node_moves_and_its_old_disk_cannot_come_back() {
     ledger.check(&live).await;
     new.finish();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_finds_an_original_that_was_silent_at_first() {
+    let (mut live, mut copy, ledger) = with_copy().await;
+    start_nodes(&mut live, &[1, 2, 3]).await;
+    copy.node(1).set(PEERS, &peers(&mut live));
+    copy.node(1).set("advertised.peer.listener", live.node(1).setting("peer.listener"));
+    live.kill(1);
+    let silent = std::net::TcpListener::bind(("127.0.0.1", live.peer_port(1))).expect("bound");
+    copy.launch(1);
+    is_held_back(&copy, 1, "no other node has connected").await;
+    drop(silent);
+    live.restart(1).await;
+    is_held_back(&copy, 1, "is running at").await;
+    is_unharmed(live, &ledger).await;
+}
