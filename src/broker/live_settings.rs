@@ -8,9 +8,7 @@ use tracing::{info, warn};
 
 use super::{Broker, BrokerConfig};
 use crate::metadata::MetadataImage;
-use crate::metadata::config::{
-    CLEANER_MEMORY, CLEANER_RATE, ELECTION_KEYS, PRODUCER_EXPIRATION, StaticConfig,
-};
+use crate::metadata::config::{CLEANER_MEMORY, CLEANER_RATE, PRODUCER_EXPIRATION, StaticConfig};
 use crate::storage::{CompactionConfig, LogDirs};
 use crate::types::settings::is_secret;
 use crate::types::{NodeId, java_double};
@@ -94,13 +92,10 @@ impl SettingsFollower {
         self.live.send_replace(Arc::new(settings));
     }
 
-    /// Warns once when a static election setting of this node is not the one in force.
+    /// Warns once when a static election or retention setting of this node is not the one in force.
     pub(super) fn report_overruled(&mut self, image: &MetadataImage, statics: &StaticConfig) {
-        let is_overruled = |key: &&str| {
-            statics.explicit(key).is_some_and(|own| image.agreed_default(key) != Some(own))
-                && !self.live.borrow().contains_key(*key)
-        };
-        let overruled: Vec<_> = ELECTION_KEYS.into_iter().filter(is_overruled).collect();
+        let mut overruled = image.overruled_defaults(self.node_id);
+        overruled.retain(|key| !self.live.borrow().contains_key(*key));
         for key in overruled.iter().filter(|key| !self.overruled.contains(key)) {
             warn!(
                 setting = key,

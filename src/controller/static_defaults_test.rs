@@ -74,12 +74,34 @@ fn eligible_leaders_are_dropped_in_the_batch_that_lowers_the_minimum_isr() {
 
 #[test]
 fn log_defaults_belong_to_one_incarnation_of_one_broker() {
-    let mut world = cluster(&["log.retention.ms=-1", ""]);
+    let mut world = cluster(&["log.roll.ms=5", ""]);
     assert_eq!(world.image.format_level(), 1);
-    assert_eq!(world.image.topic_config("a", NodeId(1)).retention_ms, -1);
+    assert_eq!(world.image.topic_config("a", NodeId(1)).segment_ms, 5);
     assert_eq!(*world.image.topic_config("a", NodeId(2)), TopicConfig::default());
     restart(&mut world, 1, 1, "");
     assert_eq!(*world.image.topic_config("a", NodeId(1)), TopicConfig::default());
+}
+
+#[test]
+fn one_file_cannot_delete_records_that_the_others_keep() {
+    let config = |files: &[&str], node| cluster(files).image.topic_config("a", NodeId(node));
+    for (mistaken, others, in_force) in [
+        ("log.retention.ms=168", "", ""),
+        ("", "log.retention.ms=-1", "log.retention.ms=-1"),
+        ("log.retention.bytes=1", "log.retention.bytes=9", "log.retention.bytes=9"),
+        ("log.retention.bytes=1", "", ""),
+        ("log.cleaner.delete.retention.ms=0", "", ""),
+        ("", "log.cleaner.min.compaction.lag.ms=9", "log.cleaner.min.compaction.lag.ms=9"),
+        ("log.cleanup.policy=compact,delete", "", ""),
+    ] {
+        let files = [mistaken, others, others];
+        assert_eq!(config(&files, 1), config(&[in_force], 1), "{files:?}");
+        assert_eq!(config(&files, 2), config(&[in_force], 1), "{files:?}");
+        let overruled = [1, 2].map(|it| cluster(&files).image.overruled_defaults(NodeId(it)).len());
+        assert_eq!(overruled, [1, 0], "{files:?}");
+    }
+    let policy = config(&["", "log.cleanup.policy=compact"], 1).cleanup_policy;
+    assert!(!policy.compact && !policy.delete);
 }
 
 #[test]

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use imbl::ordmap::DiffItem;
 
-use super::config::MIN_ISR;
 use super::{BrokerImage, MetadataImage, PartitionImage, TopicImage};
 use crate::types::{ConfigResource, NodeId, TopicId, TopicIdPartition};
 
@@ -78,7 +77,7 @@ impl MetadataDelta {
 
     fn push_reconfigured(&mut self, old: &MetadataImage, new: &MetadataImage) {
         let survives = |id: &TopicId| old.topics.contains_key(id);
-        if !self.brokers.is_empty() && old.agreed_default(MIN_ISR) != new.agreed_default(MIN_ISR) {
+        if !self.brokers.is_empty() && !old.has_same_agreed_defaults(new) {
             self.topics_reconfigured.extend(new.topics.keys().copied().filter(survives));
         }
         for change in old.configs.diff(&new.configs) {

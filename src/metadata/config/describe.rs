@@ -1,7 +1,7 @@
 //! Configs as DescribeConfigs shows them: every key, where its value comes from, and what else could have decided it.
 
 use super::defs::{ConfigDef, cluster_defs, group_defs, topic_defs};
-use super::static_defaults::{ELECTION_KEYS, MIN_ISR, is_inherited};
+use super::static_defaults::{ELECTION_KEYS, MIN_ISR, RETENTION_KEYS, is_inherited};
 use crate::metadata::MetadataImage;
 use crate::types::{ConfigResource, NodeId};
 
@@ -75,7 +75,10 @@ impl MetadataImage {
                 }
                 let of_cluster = set(&ConfigResource::Cluster, name);
                 push(name, ConfigSource::DynamicDefaultBroker, of_cluster);
-                let of_file = match ELECTION_KEYS.contains(&name) {
+                let is_agreed = ELECTION_KEYS.contains(&name)
+                    || (RETENTION_KEYS.contains(&name)
+                        && self.static_values(name).next().is_some());
+                let of_file = match is_agreed {
                     true => self.agreed_default(name).map(str::to_owned),
                     false => of_node(name),
                 };

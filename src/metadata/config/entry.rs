@@ -80,7 +80,13 @@ impl MetadataImage {
     pub(crate) fn dynamic_settings(&self, node_id: NodeId) -> BTreeMap<String, String> {
         let levels = [ConfigResource::Cluster, ConfigResource::Broker(node_id)];
         let mut settings = BTreeMap::new();
-        settings.extend(levels.iter().filter_map(|it| self.configs.get(it)).cloned().flatten());
+        settings.extend(
+            levels
+                .iter()
+                .filter_map(|it| self.configs.get(it))
+                .flatten()
+                .map(|(key, value)| (key.clone(), value.clone())),
+        );
         settings
     }
 

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use super::defs::{ConfigDef, cluster_defs};
-use super::{StaticConfig, validate_cluster};
+use super::{StaticConfig, list_items, validate_cluster};
 use crate::metadata::{InternalTopic, MetadataImage, RECOVERY_TIMEOUT, RegisterBrokerRecord};
 use crate::types::NodeId;
 
@@ -20,6 +20,16 @@ pub(crate) const MIN_ISR: &str = "min.insync.replicas";
 pub(super) const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 /// Elections depend on these, so they cannot differ between brokers.
 pub(crate) const ELECTION_KEYS: [&str; 3] = [MIN_ISR, UNCLEAN_ELECTION, RECOVERY_TIMEOUT];
+
+const CLEANUP_POLICY: &str = "log.cleanup.policy";
+/// These delete records, and a leader passes its deletions on. One mistaken file must not empty every replica.
+pub(super) const RETENTION_KEYS: [&str; 5] = [
+    "log.retention.ms",
+    "log.retention.bytes",
+    "log.cleaner.delete.retention.ms",
+    "log.cleaner.min.compaction.lag.ms",
+    CLEANUP_POLICY,
+];
 
 /// A group config, and the settings that are its lower and upper bound.
 const GROUP_BOUNDS: [(&str, [&str; 2]); 2] = [
@@ -65,7 +75,7 @@ impl RegisterBrokerRecord {
 }
 
 impl MetadataImage {
-    fn static_values(&self, name: &str) -> impl Iterator<Item = &str> {
+    pub(super) fn static_values(&self, name: &str) -> impl Iterator<Item = &str> {
         self.brokers.values().filter_map(move |node| node.registration.static_default(name))
     }
 
@@ -75,21 +85,61 @@ impl MetadataImage {
 
     /// The static value of a broker setting that is in force on a node.
     pub(crate) fn static_default(&self, name: &str, node_id: NodeId) -> Option<&str> {
-        match ELECTION_KEYS.contains(&name) {
+        match ELECTION_KEYS.contains(&name) || RETENTION_KEYS.contains(&name) {
             true => self.agreed_default(name),
             false => self.broker(node_id)?.registration.static_default(name),
         }
     }
 
-    /// The safest value that any broker has for one of [`ELECTION_KEYS`]. A value less safe than the built-in default
-    /// applies only if every broker sets the key.
+    /// The safest value that any broker has for one of [`ELECTION_KEYS`] or [`RETENTION_KEYS`]. A value less safe than
+    /// the built-in default applies only if every broker sets the key.
     ///
     /// Fenced brokers count, so that a failure never changes the rules.
     pub(crate) fn agreed_default(&self, name: &str) -> Option<&str> {
+        if name == CLEANUP_POLICY {
+            return self.agreed_cleanup_policy();
+        }
         let safest = self.static_values(name).max_by_key(|value| safety(value))?;
         let built_in = if name == MIN_ISR { "2" } else { super::cluster_def(name)?.default };
         let is_set_on_all = || self.static_values(name).count() == self.brokers.len();
         (safety(safest) >= safety(built_in) || is_set_on_all()).then_some(safest)
+    }
+
+    /// The policies that every broker has.
+    fn agreed_cleanup_policy(&self) -> Option<&str> {
+        let all_have = |policy: &str| {
+            self.brokers.values().all(|node| {
+                let own = node.registration.static_default(CLEANUP_POLICY).unwrap_or("delete");
+                list_items(own).any(|item| item == policy)
+            })
+        };
+        let any = self.static_values(CLEANUP_POLICY).next()?;
+        Some(match (all_have("compact"), all_have("delete")) {
+            (true, true) => any,
+            (true, false) => "compact",
+            (false, true) => "delete",
+            (false, false) => "",
+        })
+    }
+
+    /// Whether the registrations of other brokers give topics the same configs in both images.
+    pub(crate) fn has_same_agreed_defaults(&self, other: &Self) -> bool {
+        let mut keys = RETENTION_KEYS.into_iter().chain([MIN_ISR]);
+        keys.all(|key| self.agreed_default(key) == other.agreed_default(key))
+    }
+
+    /// The keys for which other brokers' files overrule that of this one.
+    pub(crate) fn overruled_defaults(&self, node_id: NodeId) -> Vec<&'static str> {
+        let Some(broker) = self.broker(node_id) else { return Vec::new() };
+        let is_overruled = |key: &&str| match broker.registration.static_default(key) {
+            Some(own) => self.agreed_default(key) != Some(own),
+            None => {
+                let built_in = super::cluster_def(key).map(|def| def.default);
+                RETENTION_KEYS.contains(key)
+                    && self.agreed_default(key).is_some_and(|it| Some(it) != built_in)
+            }
+        };
+        ELECTION_KEYS.into_iter().chain(RETENTION_KEYS).filter(is_overruled).collect()
     }
 
     /// The widest bounds that any node sets for a group config.
@@ -103,7 +153,8 @@ impl MetadataImage {
 /// Orders the values of an election or retention setting: a higher one risks fewer records.
 fn safety(value: &str) -> i64 {
     match value {
-        "false" | "-1" => i64::MAX,
+        "false" => i64::MAX,
+        unlimited if unlimited.starts_with('-') => i64::MAX,
         number => number.parse().unwrap_or(0),
     }
 }

@@ -81,6 +81,35 @@ async fn long_retention_holds_through_a_restart_until_it_is_shortened() {
 }
 
 #[tokio::test]
+async fn shorter_retention_applies_only_once_every_broker_has_it() {
+    let mut servers = Server::three("log.retention.check.interval.ms=1");
+    servers[0].set("log.retention.ms=168");
+    for server in &mut servers {
+        server.launch("");
+    }
+    for server in &servers {
+        server.ready().await;
+    }
+    let hour_old = record(time::wall_ms() - 3_600_000, 10);
+    let witness = NewTopic::new("witness").config("retention.ms", "1000");
+    for (name, topic) in [("t", NewTopic::new("t")), ("witness", witness)] {
+        let topic = NewTopic { assignments: [(0, vec![NodeId(1)])].into(), ..topic };
+        servers[0].client().await.admin().create_topic(topic).await.expect("created");
+        assert_eq!(servers[0].kafka().produce(name, 0, &hour_old).offset(), Ok(0));
+    }
+    expires(&servers[0], "witness").await;
+    assert_eq!(start_offset(&servers[0], "t"), 0);
+    let described = servers[0].kafka().describe(TOPIC);
+    assert_eq!(described["retention.ms"].value.as_deref(), Some("604800000"));
+    assert!(servers[0].log().contains("nodes disagree on a setting"));
+    for server in &mut servers[1..] {
+        server.set("log.retention.ms=168");
+        server.restart("").await;
+    }
+    expires(&servers[0], "t").await;
+}
+
+#[tokio::test]
 async fn the_highest_minimum_isr_of_any_broker_applies_while_that_broker_is_down() {
     let mut servers = Server::three("auto.create.topics.enable=true");
     servers[2].set("min.insync.replicas=3");
