@@ -7,7 +7,7 @@
 //! ```
 //! A dedicated controller has started once it is in a cluster: it runs no broker and serves no clients.
 //!
-//! Two runtimes (design D10): *control* has one thread for Raft, heartbeats and peer probes and never waits
+//! Two runtimes: *control* has one thread for Raft, heartbeats and peer probes and never waits
 //! for a data disk; *data* has the connections of clients and the replica streams and does file I/O inline.
 //! The admin port has two more threads (`control_thread`).
 //!
