@@ -16,6 +16,7 @@ pub mod coordinator;
 pub mod replication;
 
 pub mod net;
+mod security;
 pub mod storage;
 
 pub mod quorum;
