@@ -186,6 +186,11 @@ async fn what_was_reported_durable_survives_power_loss() {
             append(&mut log, durable.clone()).await;
             wanted.extend(durable);
         }
+        // An append that finds a full tree node syncs twice, and no power loss undoes the first sync. Rewriting
+        // the last entry splits such nodes now; `quorum::database` tests power loss during a split.
+        for _ in 0..2 {
+            append(&mut log, wanted.last().cloned()).await;
+        }
         let synced = database_file(directory.path());
         append(&mut log, batch(&mut dice)).await;
         let later = database_file(directory.path());

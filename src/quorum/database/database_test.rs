@@ -139,6 +139,28 @@ fn many_batches_between_two_syncs_survive_power_loss() {
 }
 
 #[test]
+fn a_node_split_before_an_append_survives_power_loss() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = || fs::read(directory.path().join("db")).unwrap();
+    let (database, tree) = open(directory.path());
+    database.write_out(|| Ok(())).unwrap();
+    let (mut synced, mut random, mut syncs) = (file(), Seeded(1), 0);
+    for index in 0..60_u64 {
+        let before = content(&tree);
+        tree.insert(&index.to_be_bytes(), vec![1; 4000]).unwrap();
+        let states = [Some(before), Some(content(&tree))];
+        let sync = || {
+            let written = file();
+            assert!(states.contains(&recovered(&torn(&synced, &written, &mut random))), "{index}");
+            (synced, syncs) = (written, syncs + 1);
+            Ok(())
+        };
+        database.write_out(sync).unwrap();
+    }
+    assert!(syncs > 60, "no split had a sync of its own");
+}
+
+#[test]
 fn a_file_of_mostly_dead_space_is_compacted_at_start() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path();
