@@ -16,6 +16,7 @@ use tracing::warn;
 
 use super::certificate::{distinguished_name, parse};
 use super::failure::explain;
+use super::read_ahead::ReadAhead;
 use super::settings::MAPPING_RULES;
 use super::{Session, Tls};
 use crate::net::mismatch::{explain_close, is_close};
@@ -33,12 +34,12 @@ impl Tls {
     ) -> io::Result<(Session, Option<Arc<str>>)> {
         let context = self.context.load_full();
         let config = context.server.clone().ok_or_else(|| io::Error::other("no key store"))?;
-        let handshake = TlsAcceptor::from(config).accept(socket).into_fallible();
+        let handshake = TlsAcceptor::from(config).accept(ReadAhead::new(socket)).into_fallible();
         let stream = match timeout(HANDSHAKE_TIMEOUT, handshake).await {
             Ok(Ok(stream)) => stream,
             // Health checks connect and leave.
             Ok(Err((error, _))) if is_close(&error) => return Err(error),
-            Ok(Err((error, socket))) => {
+            Ok(Err((error, ReadAhead { socket, .. }))) => {
                 let error = self.report_failure(explain(error), from);
                 let _ = timeout(LINGER, drain(socket)).await;
                 return Err(error);
@@ -69,6 +70,7 @@ impl Tls {
             io::Error::new(io::ErrorKind::InvalidData, reason)
         })?;
         let name = ServerName::try_from(host).map_err(io::Error::other)?;
+        let socket = ReadAhead::new(socket);
         match timeout(HANDSHAKE_TIMEOUT, TlsConnector::from(config).connect(name, socket)).await {
             Ok(Ok(stream)) => Ok(Session::new(stream.into())),
             Ok(Err(error)) => {

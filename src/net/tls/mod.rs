@@ -19,6 +19,7 @@ mod handshake_test;
 mod metrics;
 mod pem;
 mod principal;
+mod read_ahead;
 mod reload;
 mod rotation;
 mod session;

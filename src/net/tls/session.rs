@@ -14,19 +14,27 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
 use super::failure::explain;
+use super::read_ahead::ReadAhead;
+
+/// Ciphertext that may wait for the socket. A message up to this size takes one system call.
+const WRITE_SIZE_MAX: usize = 256 << 10;
 
 /// The lock is held for one poll at a time.
 #[derive(Clone)]
-pub(crate) struct Session(Arc<Mutex<TlsStream<TcpStream>>>);
+pub(crate) struct Session(Arc<Mutex<TlsStream<ReadAhead>>>);
 
 impl Session {
-    pub(super) fn new(stream: TlsStream<TcpStream>) -> Self {
+    pub(super) fn new(mut stream: TlsStream<ReadAhead>) -> Self {
+        match &mut stream {
+            TlsStream::Client(stream) => stream.get_mut().1.set_buffer_limit(Some(WRITE_SIZE_MAX)),
+            TlsStream::Server(stream) => stream.get_mut().1.set_buffer_limit(Some(WRITE_SIZE_MAX)),
+        }
         Self(Arc::new(Mutex::new(stream)))
     }
 
     pub(in crate::net) fn with<T>(
         &self,
-        poll: impl FnOnce(Pin<&mut TlsStream<TcpStream>>) -> T,
+        poll: impl FnOnce(Pin<&mut TlsStream<ReadAhead>>) -> T,
     ) -> T {
         poll(Pin::new(&mut *self.0.lock()))
     }
@@ -51,13 +59,13 @@ impl Session {
     }
 
     pub(in crate::net) fn duplicate_socket(&self) -> io::Result<Socket> {
-        SockRef::from(self.0.lock().get_ref().0).try_clone()
+        SockRef::from(&self.0.lock().get_ref().0.socket).try_clone()
     }
 
     /// Registers the socket with the current runtime.
     pub(in crate::net) fn rehome(&self) -> io::Result<()> {
         let socket = TcpStream::from_std(self.duplicate_socket()?.into())?;
-        *self.0.lock().get_mut().0 = socket;
+        self.0.lock().get_mut().0.socket = socket;
         Ok(())
     }
 }
