@@ -5,6 +5,7 @@
 //! variables (only for `kontiki server`), the properties file, the defaults. Loading reports all problems at once, and
 //! names the nearest known key for an unknown one.
 
+mod authorizer;
 mod classify;
 mod connections;
 mod directories;

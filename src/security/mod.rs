@@ -1,1 +1,3 @@
 //! Authentication, authorization and quota mechanisms.
+
+pub(crate) mod acl;

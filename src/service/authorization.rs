@@ -24,6 +24,9 @@ pub(crate) enum AclOperation {
     DescribeConfigs = 10,
     AlterConfigs = 11,
     IdempotentWrite = 12,
+    CreateTokens = 13,
+    DescribeTokens = 14,
+    TwoPhaseCommit = 15,
 }
 
 /// The object of an operation. It need not exist.
@@ -35,6 +38,10 @@ pub(crate) enum Resource<'a> {
     AnyTopic,
     Group(&'a str),
     TransactionalId(&'a str),
+    /// By token id.
+    DelegationToken(&'a str),
+    /// The owner of delegation tokens, as `User:name`.
+    User(&'a str),
 }
 
 impl Resource<'_> {
@@ -45,6 +52,7 @@ impl Resource<'_> {
             Self::Topic(_) | Self::AnyTopic => ErrorCode::TopicAuthorizationFailed,
             Self::Group(_) => ErrorCode::GroupAuthorizationFailed,
             Self::TransactionalId(_) => ErrorCode::TransactionalIdAuthorizationFailed,
+            Self::DelegationToken(_) | Self::User(_) => ErrorCode::from_code(65),
         }
     }
 
@@ -55,6 +63,8 @@ impl Resource<'_> {
             Self::Topic(_) | Self::AnyTopic => "topic",
             Self::Group(_) => "group",
             Self::TransactionalId(_) => "transactional id",
+            Self::DelegationToken(_) => "delegation token",
+            Self::User(_) => "user",
         }
     }
 
@@ -74,8 +84,10 @@ impl Resource<'_> {
             Self::Topic(_) | Self::AnyTopic => {
                 &[Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs]
             }
-            Self::Group(_) => &[Read, Delete, Describe],
-            Self::TransactionalId(_) => &[Write, Describe],
+            Self::Group(_) => &[Read, Delete, Describe, DescribeConfigs, AlterConfigs],
+            Self::TransactionalId(_) => &[Write, Describe, TwoPhaseCommit],
+            Self::DelegationToken(_) => &[Describe],
+            Self::User(_) => &[CreateTokens, DescribeTokens],
         }
     }
 }
@@ -89,11 +101,16 @@ pub(crate) trait Authorizer: fmt::Debug + Send + Sync {
         operation: AclOperation,
         resource: Resource<'_>,
     ) -> bool;
+
+    /// Whether `super.users` names the caller.
+    fn is_super_user(&self, _context: &RequestContext) -> bool {
+        false
+    }
 }
 
 impl Policy {
     /// Whether the operation is allowed. Call it directly only where a denial is no error, as in a listing.
-    pub(super) fn allows(
+    pub(crate) fn allows(
         &self,
         context: &RequestContext,
         operation: AclOperation,
@@ -150,8 +167,12 @@ impl Policy {
     }
 
     /// Whether nothing can be denied, so that work which only prepares a decision can be skipped.
-    pub(super) fn allows_all(&self) -> bool {
+    pub(crate) fn allows_all(&self) -> bool {
         self.authorizer.is_none()
+    }
+
+    pub(crate) fn is_super_user(&self, context: &RequestContext) -> bool {
+        self.authorizer.as_ref().is_some_and(|it| it.is_super_user(context))
     }
 }
 

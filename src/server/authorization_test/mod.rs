@@ -177,6 +177,7 @@ fn denial(resource: Resource<'_>) -> i16 {
         Resource::Group(_) => 30,
         Resource::Cluster => 31,
         Resource::TransactionalId(_) => 53,
+        Resource::DelegationToken(_) | Resource::User(_) => 65,
     }
 }
 

@@ -1,0 +1,5 @@
+//! ACL matching with the semantics of Kafka's StandardAuthorizer.
+
+mod settings;
+
+pub(crate) use self::settings::AclSettings;
