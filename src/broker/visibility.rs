@@ -137,6 +137,7 @@ pub(super) fn reply_index(reply: &ControllerReply) -> Option<MetadataIndex> {
         | ControllerReply::CreatePartitions { index, .. }
         | ControllerReply::Drain { index }
         | ControllerReply::FinalizeFormat { index }
+        | ControllerReply::Security { index, .. }
         | ControllerReply::UnregisterBroker { index }
         | ControllerReply::ElectLeaders { index, .. }
         | ControllerReply::Reassign { index, .. } => Some(*index),

@@ -48,6 +48,7 @@ mod retry;
 #[cfg(test)]
 mod scripted_test;
 mod security;
+mod security_admin;
 mod tools;
 mod transactions;
 mod upgrade;

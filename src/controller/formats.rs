@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use super::request::refuse;
 use super::{ControllerReply, ControllerRequest, Decision, DecisionRequest, Refusal};
+use crate::metadata::security::SECURITY_LEVEL;
 use crate::metadata::{
     FORMAT_FEATURE, FORMAT_LEVEL_MAX, MetadataImage, MetadataRecord, RegisterBrokerRecord,
 };
@@ -45,6 +46,7 @@ impl ControllerRequest {
             // The way out of level 1. A level-1 controller rejects it as malformed.
             Self::FinalizeFormat { .. } => 1,
             Self::ReportLogs(_) => 2,
+            Self::Security(_) => SECURITY_LEVEL,
         }
     }
 }

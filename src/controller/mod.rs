@@ -26,6 +26,7 @@ mod preferred;
 mod producer_ids;
 mod reassignment;
 mod request;
+mod security;
 #[cfg(test)]
 mod static_defaults_test;
 mod sweep;
@@ -41,6 +42,7 @@ pub use heartbeat::heartbeat_reply;
 pub use liveness::{Liveness, LivenessConfig, LivenessEffect, ProbeVerdict};
 pub use preferred::misplaced;
 pub use request::*;
+pub use security::{NewToken, QuotaChange, SecurityReply, SecurityRequest, UserChange, UserSeed};
 pub use topics::{DEFAULT_REPLICATION_FACTOR, check_topic_name};
 pub use turn::{PendingReply, Turn};
 
@@ -160,13 +162,13 @@ fn decide_once(
     context: &DecisionContext<'_>,
     call: &ControllerCall,
 ) -> Result<Decision, Refusal> {
-    let Some(id) = call.once else { return decide_call(image, context, &call.request) };
+    let Some(id) = call.once else { return decide_call(image, context, call) };
     if let Some((_, reply)) = image.answers.iter().find(|(known, _)| *known == id) {
         mark!("a change comes twice");
         let reply = stored_reply(reply, ANSWER_SIZE_MAX as u64)?;
         return Ok(Decision { records: Vec::new(), reply });
     }
-    let decided = decide_call(image, context, &call.request);
+    let decided = decide_call(image, context, call);
     let mut decision = decided.unwrap_or_else(Decision::refused);
     let reply = codec::encode(&decision.reply);
     if reply.len() > ANSWER_SIZE_MAX {
@@ -186,9 +188,9 @@ fn stored_reply<T: DeserializeOwned>(reply: &[u8], size_max: u64) -> Result<T, R
 fn decide_call(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
-    request: &ControllerRequest,
+    call: &ControllerCall,
 ) -> Result<Decision, Refusal> {
-    match request {
+    match &call.request {
         ControllerRequest::RegisterBroker(request) => {
             configs::follow_static_defaults(image, brokers::register(image, context, request)?)
         }
@@ -239,5 +241,8 @@ fn decide_call(
             comparison::on_report(image, &context.liveness.log_reports, request)
         }
         ControllerRequest::ReportOffline(request) => offline::report(image, request),
+        ControllerRequest::Security(request) => {
+            security::decide(image, context.now_ms, &call.principal, request)
+        }
     }
 }

@@ -116,6 +116,8 @@ pub enum ControllerRequest {
     },
     /// Answered with [`ControllerReply::Done`].
     ReportLogs(super::ReportLogsRequest),
+    /// Changes need format level 3.
+    Security(super::SecurityRequest),
 }
 
 impl ControllerRequest {
@@ -132,6 +134,7 @@ impl ControllerRequest {
             | Self::CreatePartitions { validate_only, .. }
             | Self::FinalizeFormat { validate_only, .. }
             | Self::AlterConfigs { validate_only, .. } => *validate_only,
+            Self::Security(request) => request.is_validate_only(),
             _ => false,
         }
     }
@@ -148,7 +151,7 @@ impl ControllerRequest {
                 | Self::UnregisterBroker { .. }
                 | Self::ElectUnclean { .. }
                 | Self::Reassign { .. }
-        );
+        ) || matches!(self, Self::Security(request) if !request.is_describe());
         is_change && !self.is_validate_only()
     }
 }
@@ -203,6 +206,10 @@ pub enum ControllerReply {
     },
     Quorum(QuorumStatus),
     FinalizeFormat {
+        index: MetadataIndex,
+    },
+    Security {
+        reply: super::SecurityReply,
         index: MetadataIndex,
     },
 }

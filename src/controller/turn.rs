@@ -67,6 +67,7 @@ impl PendingReply {
                 | ControllerReply::CreatePartitions { index, .. }
                 | ControllerReply::Drain { index }
                 | ControllerReply::FinalizeFormat { index }
+                | ControllerReply::Security { index, .. }
                 | ControllerReply::UnregisterBroker { index }
                 | ControllerReply::ElectLeaders { index, .. }
                 | ControllerReply::Reassign { index, .. },
@@ -179,6 +180,7 @@ fn large_size(record: &MetadataRecord) -> usize {
         MetadataRecord::Answer { reply, .. } => reply.len(),
         MetadataRecord::BrokerSequence { reply, .. } => reply.len(),
         MetadataRecord::Config { value, .. } => value.as_ref().map_or(0, String::len),
+        MetadataRecord::Security(record) => crate::codec::encode(record).len(),
         _ => 0,
     }
 }
@@ -261,6 +263,7 @@ fn describe(request: &ControllerRequest) -> String {
         ControllerRequest::Reassign { partitions } => {
             format!("reassign {} partitions", partitions.len())
         }
+        ControllerRequest::Security(request) => request.summary(),
         ControllerRequest::ReportLogs(_) => "elect by comparing logs".to_owned(),
         ControllerRequest::ReportOffline(request) => format!(
             "broker {} cannot serve {} replicas; directories {:?}",

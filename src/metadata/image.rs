@@ -1,19 +1,21 @@
 //! The immutable state that the metadata log makes. `replay` is its only mutator.
 
 use std::collections::VecDeque;
+use std::fmt;
 use std::sync::Arc;
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::record::{OfflineImage, PartitionImage, RegisterBrokerRecord};
+use super::security::{serialize_configs, without_tables};
 use crate::types::{
     BrokerEpoch, ConfigResource, LeaderEpoch, MetadataIndex, NodeId, TimestampMs, TopicId,
     TopicIdPartition, Uuid,
 };
 
 /// Everything the cluster agrees on, after the entry at `index`.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct MetadataImage {
     /// Last entry of the metadata log that was applied, whatever it held.
     pub index: MetadataIndex,
@@ -25,6 +27,8 @@ pub struct MetadataImage {
     pub brokers: OrdMap<NodeId, Arc<BrokerImage>>,
     pub topics: OrdMap<TopicId, Arc<TopicImage>>,
     pub topic_ids: OrdMap<Arc<str>, TopicId>,
+    /// On a node this also holds the security metadata, under names that no topic can have.
+    #[serde(serialize_with = "serialize_configs")]
     pub configs: OrdMap<ConfigResource, OrdMap<String, String>>,
     pub features: OrdMap<String, i16>,
     pub next_producer_id: i64,
@@ -109,6 +113,30 @@ impl MetadataImage {
     /// Whether the replica may lead, or be in sync, as far as its broker is concerned.
     pub fn can_serve(&self, id: NodeId, partition: TopicIdPartition) -> bool {
         self.is_active(id) && self.is_online(id, partition)
+    }
+}
+
+impl fmt::Debug for MetadataImage {
+    /// Leaves out the security metadata.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("MetadataImage")
+            .field("index", &self.index)
+            .field("batch_index", &self.batch_index)
+            .field("batch_count", &self.batch_count)
+            .field("time_ms", &self.time_ms)
+            .field("brokers", &self.brokers)
+            .field("topics", &self.topics)
+            .field("topic_ids", &self.topic_ids)
+            .field("configs", &without_tables(&self.configs))
+            .field("features", &self.features)
+            .field("next_producer_id", &self.next_producer_id)
+            .field("sequences", &self.sequences)
+            .field("digest", &self.digest)
+            .field("offline", &self.offline)
+            .field("unclean", &self.unclean)
+            .field("absences", &self.absences)
+            .field("answers", &self.answers)
+            .finish()
     }
 }
 

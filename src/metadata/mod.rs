@@ -20,6 +20,7 @@ pub(crate) mod partition_limit;
 mod record;
 mod recovery;
 mod replay;
+pub mod security;
 mod snapshot;
 #[cfg(test)]
 pub(crate) mod test_support;

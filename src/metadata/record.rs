@@ -89,6 +89,8 @@ pub enum MetadataRecord {
         id: Uuid,
         reply: Arc<[u8]>,
     },
+    /// Needs format level 3.
+    Security(super::security::SecurityRecord),
 }
 
 /// What a broker cannot serve although it is alive.

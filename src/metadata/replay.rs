@@ -194,6 +194,10 @@ impl MetadataImage {
                 }
                 Ok(())
             }
+            MetadataRecord::Security(record) => {
+                self.replay_security(record);
+                Ok(())
+            }
             MetadataRecord::Answer { id, reply } => {
                 let answers = Arc::make_mut(&mut self.answers);
                 answers.truncate(ANSWERS_MAX - 1);

@@ -8,14 +8,18 @@ use crate::codec::{self, Envelope};
 
 /// 1 GiB is far above the image of a million partitions. Version 1 ends before `offline`, version 2 before `unclean` and
 /// `absences`, version 3 before `answers`. Format level 1 writes version 4. Level 2 writes the same layout as
-/// version 5, which level-1 binaries refuse.
+/// version 5, which level-1 binaries refuse. Level 3 writes it as version 6, with the security tables among the configs.
 const SNAPSHOT: Envelope =
-    Envelope { what: "metadata snapshot", magic: *b"KTsn", version: 5, size_max: 1 << 30 };
+    Envelope { what: "metadata snapshot", magic: *b"KTsn", version: 6, size_max: 1 << 30 };
 
 impl MetadataImage {
     /// The bytes of a snapshot.
     pub fn to_snapshot(&self) -> Vec<u8> {
-        let version = if self.format_level() == 1 { 4 } else { SNAPSHOT.version };
+        let version = match self.format_level() {
+            1 => 4,
+            2 => 5,
+            _ => SNAPSHOT.version,
+        };
         Envelope { version, ..SNAPSHOT }.seal(&ImageV1::freeze(self))
     }
 

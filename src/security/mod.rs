@@ -1,3 +1,4 @@
 //! Authentication, authorization and quota mechanisms.
 
 pub(crate) mod acl;
+pub(crate) mod tokens;

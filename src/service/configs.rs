@@ -29,7 +29,7 @@ impl Service {
         mut change: ConfigChange,
     ) -> Result<ConfigChange, Refusal> {
         self.authorize_config(context, AclOperation::AlterConfigs, &change.resource)?;
-        let image = self.node.image();
+        let image = self.node.image().without_security();
         let mut unnamed = image.configs.get(&change.resource).cloned().unwrap_or_default();
         for (key, _) in &change.operations {
             unnamed.remove(key);

@@ -31,6 +31,11 @@ fn deletion_disabled() -> Refusal {
     Refusal::new(ErrorCode::TopicDeletionDisabled, message)
 }
 
+pub(super) fn for_nodes_only() -> Refusal {
+    let message = "only nodes may send this request, on the controller listener";
+    Refusal::new(ErrorCode::InvalidRequest, message)
+}
+
 impl Service {
     /// Has the active controller decide, and waits until every live broker serves the result. Denied items have their
     /// errors among the results. REQUEST_TIMED_OUT means that the request may have been applied.
@@ -50,6 +55,9 @@ impl Service {
         mut call: ControllerCall,
         timeout: Duration,
     ) -> Result<ControllerReply, Refusal> {
+        if let Some(described) = self.describe_security(context, &call.request) {
+            return described;
+        }
         context.principal().as_str().clone_into(&mut call.principal);
         let denied = self.admit(context, &mut call.request)?;
         let mut reply = match reply_without_items(&call.request, self.node.image().index) {
@@ -121,16 +129,16 @@ impl Service {
             | ControllerRequest::RemoveVoter { .. }
             | ControllerRequest::TransferController { .. } => on_cluster(Alter),
             ControllerRequest::DescribeQuorum => on_cluster(Describe),
+            ControllerRequest::Security(request) => {
+                self.admit_security(context, request).map(|()| Denied::none())
+            }
             // No permission makes a client a node.
             ControllerRequest::RegisterBroker(_)
             | ControllerRequest::Heartbeat(_)
             | ControllerRequest::AlterPartition(_)
             | ControllerRequest::ReportOffline(_)
             | ControllerRequest::ReportLogs(_)
-            | ControllerRequest::AllocateProducerIds { .. } => {
-                let message = "only nodes may send this request, on the controller listener";
-                Err(Refusal::new(ErrorCode::InvalidRequest, message))
-            }
+            | ControllerRequest::AllocateProducerIds { .. } => Err(for_nodes_only()),
         }
     }
 

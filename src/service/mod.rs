@@ -24,6 +24,7 @@ mod node;
 mod offsets;
 mod records;
 mod replicas;
+mod security;
 mod status;
 mod tls_stores;
 mod transactions;

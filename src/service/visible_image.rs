@@ -11,7 +11,7 @@ use crate::types::{ConfigResource, TopicIdPartition};
 /// Partition health depends on this config, so it is visible without DescribeConfigs.
 const MIN_ISR: &str = "min.insync.replicas";
 
-/// An image without the topics and configs that the caller may not describe.
+/// An image without the security metadata, and without the topics and configs that the caller may not describe.
 #[derive(Debug, Clone)]
 pub(crate) struct VisibleImage(Arc<MetadataImage>);
 
@@ -26,7 +26,7 @@ impl Deref for VisibleImage {
 impl Service {
     /// With an authorizer this costs one decision per topic, so it is not for the data path.
     pub(crate) fn visible_image(&self, context: &RequestContext) -> VisibleImage {
-        let full = self.node.image();
+        let full = Arc::new(self.node.image().without_security());
         if self.policy.allows_all() {
             return VisibleImage(full);
         }

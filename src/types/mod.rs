@@ -12,6 +12,7 @@ pub mod mutants;
 mod nearest;
 pub(crate) mod probes;
 pub(crate) mod quota;
+pub(crate) mod quota_value;
 pub mod random;
 mod resource;
 pub(crate) mod roles;

@@ -11,6 +11,18 @@ use serde::de::{self, DeserializeOwned, DeserializeSeed, Deserializer, Visitor};
 type Name = &'static str;
 type Names = &'static [Name];
 
+/// Enums that are enumerated only as roots, because their combinations would make thousands of samples.
+const ENUMERATED_ALONE: Names = &[
+    "ResourceType",
+    "PatternType",
+    "PatternFilter",
+    "AclOperation",
+    "AclPermission",
+    "QuotaName",
+    "QuotaKey",
+    "ScramMechanism",
+];
+
 pub(crate) struct Sample<T> {
     /// The root's name, followed by the variants that were chosen instead of an enum's first.
     pub(crate) label: String,
@@ -174,6 +186,8 @@ impl<'de> Deserializer<'de> for &mut Sampler {
         // Error codes are enumerated once, as a root, and not again in each message.
         let is_nested_code = name == "ErrorCode" && !self.text.is_empty();
         let variants: Names = if is_nested_code { &["NotController"] } else { variants };
+        let is_nested = ENUMERATED_ALONE.contains(&name) && !self.text.is_empty();
+        let variants = if is_nested { &variants[..1] } else { variants };
         let chosen = self.choices.iter().find(|(position, _)| *position == self.enums.len());
         let variant = chosen.map_or(variants[0], |(_, variant)| *variant);
         self.enums.push((type_name::<V::Value>(), variants));

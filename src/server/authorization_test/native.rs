@@ -130,7 +130,7 @@ async fn no_controller_request_passes_without_a_permission() {
     for sample in samples::<ControllerCall>("call") {
         let reply: Decided = fixture.native(Kind::Controller, sample.value, &[]).await.unwrap();
         let reply = format!("{reply:?}");
-        let refusals = ["AuthorizationFailed", "only nodes", "UnknownTopicId"];
+        let refusals = ["AuthorizationFailed", "only nodes", "UnknownTopicId", "RequestNotAllowed"];
         assert!(refusals.iter().any(|it| reply.contains(it)), "{}: {reply}", sample.label);
     }
     // The controller stores its answer to each call with an idempotency key, which all samples have.

@@ -1,0 +1,101 @@
+//! Creating, renewing and expiring delegation tokens. The node that receives a request has applied its settings to it.
+
+use super::{NewToken, Outcome, RECORDS_MAX, Refusal, SecurityReply, refuse};
+use crate::codec;
+use crate::metadata::MetadataImage;
+use crate::metadata::security::{DelegationToken, SecretBytes, SecurityRecord};
+use crate::protocol::ErrorCode;
+use crate::types::TimestampMs;
+
+/// Every authenticated user may create tokens. With these two bounds, one user cannot fill the table.
+const TOKEN_SIZE_MAX: usize = 4096;
+const TOKENS_PER_REQUESTER_MAX: usize = 5000;
+
+pub(super) fn create(
+    image: &MetadataImage,
+    now_ms: TimestampMs,
+    requester: &str,
+    new: &NewToken,
+) -> Result<Outcome, Refusal> {
+    if !new.renewers.iter().chain(&new.owner).all(|it| it.starts_with("User:")) {
+        let message = "the owner and the renewers of a token must have the form User:NAME";
+        return refuse(ErrorCode::InvalidPrincipalType, message);
+    }
+    let max_ms = now_ms.saturating_add(new.max_lifetime_ms);
+    let token = DelegationToken {
+        token_id: new.token_id.clone(),
+        owner: new.owner.as_deref().unwrap_or(requester).to_owned(),
+        requester: requester.to_owned(),
+        renewers: new.renewers.clone(),
+        issue_ms: now_ms,
+        expiry_ms: now_ms.saturating_add(new.period_ms).min(max_ms),
+        max_ms,
+    };
+    if codec::encode(&token).len() > TOKEN_SIZE_MAX {
+        let message = format!("the token exceeds {TOKEN_SIZE_MAX} bytes; name fewer renewers");
+        return refuse(ErrorCode::InvalidRequest, message);
+    }
+    let stored = image.delegation_tokens();
+    if stored.get(&token.token_id).is_some() {
+        return refuse(ErrorCode::InvalidRequest, "a token with this id exists");
+    }
+    let requested = || stored.iter().filter(|(_, it)| it.requester == requester).count();
+    if stored.len() >= TOKENS_PER_REQUESTER_MAX && requested() >= TOKENS_PER_REQUESTER_MAX {
+        let message =
+            format!("the caller has {TOKENS_PER_REQUESTER_MAX} tokens; expire unused ones");
+        return refuse(ErrorCode::PolicyViolation, message);
+    }
+    let reply = SecurityReply::Tokens(vec![(token.clone(), SecretBytes::default())]);
+    Ok((vec![SecurityRecord::Token(token)], reply))
+}
+
+pub(super) fn renew(
+    image: &MetadataImage,
+    now_ms: TimestampMs,
+    principal: &str,
+    token_id: &str,
+    period_ms: i64,
+) -> Result<Outcome, Refusal> {
+    let mut token = renewable(image, principal, token_id)?;
+    if token.is_expired(now_ms) {
+        return refuse(
+            ErrorCode::DelegationTokenExpired,
+            "the token has expired; create a new one",
+        );
+    }
+    token.expiry_ms = now_ms.saturating_add(period_ms).min(token.max_ms);
+    let reply = SecurityReply::Expiry(token.expiry_ms);
+    Ok((vec![SecurityRecord::Token(token)], reply))
+}
+
+pub(super) fn expire(
+    image: &MetadataImage,
+    now_ms: TimestampMs,
+    principal: &str,
+    token_id: &str,
+    period_ms: i64,
+) -> Result<Outcome, Refusal> {
+    if period_ms >= 0 {
+        return renew(image, now_ms, principal, token_id, period_ms);
+    }
+    let token_id = renewable(image, principal, token_id)?.token_id;
+    Ok((vec![SecurityRecord::RemoveToken { token_id }], SecurityReply::Expiry(now_ms)))
+}
+
+pub(super) fn remove_expired(image: &MetadataImage, now_ms: TimestampMs) -> Outcome {
+    let tokens = image.delegation_tokens();
+    let expired = tokens.iter().filter(|(_, token)| token.is_expired(now_ms)).take(RECORDS_MAX);
+    let records = expired.map(|(token_id, _)| SecurityRecord::RemoveToken { token_id });
+    (records.collect(), SecurityReply::Altered(Vec::new()))
+}
+
+fn renewable(image: &MetadataImage, principal: &str, id: &str) -> Result<DelegationToken, Refusal> {
+    match image.delegation_token(id) {
+        Some(token) if token.involves(principal) => Ok(token),
+        Some(_) => refuse(
+            ErrorCode::DelegationTokenOwnerMismatch,
+            "only the owner, the requester and the renewers of a token may renew or expire it",
+        ),
+        None => refuse(ErrorCode::DelegationTokenNotFound, "the token does not exist"),
+    }
+}

@@ -1,0 +1,30 @@
+//! Delegation tokens. A token's password is derived from its id and the nodes' secret key, and is never stored.
+
+use serde::{Deserialize, Serialize};
+
+use crate::types::TimestampMs;
+
+/// Principals have the form `User:name`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DelegationToken {
+    pub token_id: String,
+    /// The principal of connections that log in with the token.
+    pub owner: String,
+    pub requester: String,
+    pub renewers: Vec<String>,
+    pub issue_ms: TimestampMs,
+    pub expiry_ms: TimestampMs,
+    /// No renewal moves the expiry past this time.
+    pub max_ms: TimestampMs,
+}
+
+impl DelegationToken {
+    pub fn is_expired(&self, now_ms: TimestampMs) -> bool {
+        self.expiry_ms.min(self.max_ms) < now_ms
+    }
+
+    /// Whether the principal is the owner, the requester or a renewer.
+    pub fn involves(&self, principal: &str) -> bool {
+        [&self.owner, &self.requester].into_iter().chain(&self.renewers).any(|it| it == principal)
+    }
+}

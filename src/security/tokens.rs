@@ -1,0 +1,60 @@
+//! The `delegation.token.*` settings, and the HMACs and logins that follow from the secret key.
+
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use ring::hmac;
+
+use crate::metadata::MetadataImage;
+use crate::metadata::security::{DelegationToken, ScramCredential, ScramMechanism, SecretBytes};
+use crate::types::TimestampMs;
+
+#[derive(Debug, Clone)]
+pub(crate) struct TokenSettings {
+    /// `None` disables tokens.
+    pub(crate) secret_key: Option<SecretBytes>,
+    pub(crate) max_lifetime_ms: i64,
+    /// How long a token is valid after its creation or a renewal.
+    pub(crate) period_ms: i64,
+    /// How often expired tokens are removed.
+    pub(crate) sweep_interval: Duration,
+}
+
+impl Default for TokenSettings {
+    fn default() -> Self {
+        const DAY_MS: i64 = 24 * 60 * 60 * 1000;
+        Self {
+            secret_key: None,
+            max_lifetime_ms: 7 * DAY_MS,
+            period_ms: DAY_MS,
+            sweep_interval: Duration::from_secs(60 * 60),
+        }
+    }
+}
+
+impl TokenSettings {
+    /// The HMAC of a token, or `None` if tokens are disabled. Its Base64 form is the token's password.
+    pub(crate) fn hmac(&self, token_id: &str) -> Option<SecretBytes> {
+        let key = hmac::Key::new(hmac::HMAC_SHA512, self.secret_key.as_ref()?.expose());
+        Some(SecretBytes::new(hmac::sign(&key, token_id.as_bytes()).as_ref()))
+    }
+
+    /// The credential that a login with an unexpired token must match. Hashes a password, which takes milliseconds.
+    pub(crate) fn login(
+        &self,
+        image: &MetadataImage,
+        token_id: &str,
+        mechanism: ScramMechanism,
+        now_ms: TimestampMs,
+    ) -> Option<(ScramCredential, DelegationToken)> {
+        let token = image.delegation_token(token_id).filter(|it| !it.is_expired(now_ms))?;
+        let password = BASE64.encode(self.hmac(token_id)?.expose());
+        // The id is random and unique, as a salt must be.
+        let (salt, iterations) = (token_id.as_bytes(), ScramCredential::DEFAULT_ITERATIONS);
+        Some((
+            ScramCredential::from_password(mechanism, password.as_bytes(), salt, iterations),
+            token,
+        ))
+    }
+}
