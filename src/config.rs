@@ -170,6 +170,7 @@ impl Config {
         let topology = config.topology()?;
         let mut problems = config.tls(&topology).err().map_or_else(Vec::new, |problems| problems.0);
         problems.extend(config.connection_limits(&topology, &BTreeMap::new()).err());
+        problems.extend(config.authorizer().err().into_iter().flat_map(|found| found.0));
         if problems.is_empty() { Ok(config) } else { Err(Problems(problems)) }
     }
 }

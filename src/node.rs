@@ -15,6 +15,7 @@
 
 #[cfg(test)]
 mod admin_test;
+mod authorizer;
 mod control_thread;
 mod controller;
 mod descriptors;

@@ -2,6 +2,7 @@
 
 use clap::{Args, Subcommand};
 
+use super::acl::explain::{self as access, AccessArgs};
 use super::connect::Connect;
 use super::error::Failure;
 use super::output::{escape, table, warn};
@@ -9,7 +10,7 @@ use super::session::Session;
 use crate::metadata::{Explanation, PartitionState};
 use crate::types::{TimestampMs, time};
 
-/// Diagnose a partition and suggest safe next steps
+/// Diagnose a partition or an access decision, and suggest safe next steps
 #[derive(Debug, Args)]
 pub(super) struct ExplainArgs {
     #[command(flatten)]
@@ -28,10 +29,18 @@ enum ExplainCommand {
         /// Partition number
         partition: i32,
     },
+    /// Show the rule that allows or denies an operation, and how to grant it; exit code 10 if denied
+    #[command(
+        after_help = "Examples:\n  kontiki explain access alice write topic:orders\n  kontiki explain access bob alter cluster --host 10.0.0.7"
+    )]
+    Access(AccessArgs),
 }
 
 pub(super) async fn run(args: ExplainArgs) -> Result<(), Failure> {
-    let ExplainCommand::Partition { topic, partition } = &args.command;
+    let (topic, partition) = match &args.command {
+        ExplainCommand::Partition { topic, partition } => (topic, partition),
+        ExplainCommand::Access(asked) => return access::run(&args.connect, asked).await,
+    };
     let Session { service, context, output } = &Session::open(&args.connect).await?;
     let diagnosis = service.explain_partition(context, topic, *partition).await?;
     warn(&diagnosis.warning);

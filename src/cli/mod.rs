@@ -5,6 +5,7 @@
 //! output, everything else to standard error. All but `server`, `dev`, `check` and what looks into files (`log`,
 //! `fsck`) are clients like any other.
 
+mod acl;
 mod broker;
 mod chaos;
 mod check;
@@ -72,6 +73,7 @@ enum Command {
     Broker(broker::BrokerArgs),
     Quorum(quorum::QuorumArgs),
     Cluster(cluster::ClusterArgs),
+    Acl(acl::AclArgs),
     Explain(explain::ExplainArgs),
     Chaos(chaos::ChaosArgs),
     Check(check::CheckArgs),
@@ -97,6 +99,7 @@ pub fn run() -> ExitCode {
         Command::Broker(args) => block_on(broker::run(args)),
         Command::Quorum(args) => block_on(quorum::run(args)),
         Command::Cluster(args) => block_on(cluster::run(args)),
+        Command::Acl(args) => block_on(acl::run(args)),
         Command::Explain(args) => block_on(explain::run(args)),
         Command::Chaos(args) => block_on(chaos::run(args)),
         Command::Check(args) => check::run(&args),

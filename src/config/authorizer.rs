@@ -10,3 +10,57 @@ impl Config {
             .map_err(|problem| Problems(vec![problem]))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn load(class: &str, key: &str, value: &str) -> Result<Option<AclSettings>, String> {
+        crate::security::acl::settings::fuzz(value.as_bytes());
+        let set = [("node.id", "1"), ("authorizer.class.name", class), (key, value)];
+        let config = Config::load(None, &set.map(|(key, value)| (key.into(), value.into())));
+        config.map(|it| it.authorizer().unwrap()).map_err(|problems| problems.to_string())
+    }
+
+    const STANDARD: &str = AclSettings::STANDARD_CLASS;
+    const OPEN: &str = "allow.everyone.if.no.acl.found";
+
+    #[test]
+    fn kafkas_classes_and_spellings_are_accepted() {
+        for class in [STANDARD, "kafka.security.authorizer.AclAuthorizer "] {
+            let settings =
+                load(class, "super.users", "User:a; User:CN=b,O=C D ;").unwrap().unwrap();
+            assert!(!settings.allow_if_no_acl && settings.warnings().is_empty());
+            assert_eq!(Vec::from_iter(settings.super_users), ["User:CN=b,O=C D", "User:a"]);
+        }
+        assert!(load(STANDARD, OPEN, "TRUE ").unwrap().unwrap().allow_if_no_acl);
+        assert_eq!(load("", OPEN, "true"), Ok(None));
+    }
+
+    #[test]
+    fn wrong_or_incomplete_settings_stop_the_start_by_name() {
+        for (class, key, value, reason) in [
+            ("", "authorizer.class.name", "com.example.Ranger", "plugins"),
+            ("", "super.users", "User:a", "no authorizer"),
+            ("", OPEN, "false", "no authorizer"),
+            (STANDARD, OPEN, "yes", "true"),
+            (STANDARD, "super.users", "User:a,User:b", "semicolons"),
+            (STANDARD, "super.users", "User:CN=a,O=b, User:b", "semicolons"),
+            (STANDARD, "super.users", "admin", "User:NAME"),
+            (STANDARD, "super.users", "user:admin", "User:NAME"),
+            (STANDARD, "super.users", "\"User:admin\"", "User:NAME"),
+            (STANDARD, "super.users", "10.0.0.0/8", "User:NAME"),
+        ] {
+            let problem = load(class, key, value).unwrap_err();
+            assert!(problem.starts_with(key) && problem.contains(reason), "{problem}");
+        }
+    }
+
+    #[test]
+    fn doubtful_super_users_get_a_warning() {
+        for users in ["", "User:a,b", "User:CN=a, O=b", "User:*", "Group:a", "User:ANONYMOUS"] {
+            let settings = load(STANDARD, "super.users", users).unwrap().unwrap();
+            assert_eq!(settings.warnings().len(), 1, "{users}");
+        }
+    }
+}

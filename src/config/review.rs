@@ -90,6 +90,9 @@ impl Review {
             }
             Err(_) => {}
         }
+        if let Ok(Ok(Some(authorizer))) = config.as_ref().map(Config::authorizer) {
+            review.warnings.extend(authorizer.warnings());
+        }
         (review, config)
     }
 

@@ -1,4 +1,4 @@
-//! Adds a node's named listeners to each registration of its broker.
+//! Adds a node's named listeners and authorizer settings to each registration of its broker.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +18,8 @@ use crate::quorum::Quorum;
 pub(super) struct WithListeners {
     pub(super) quorum: Quorum,
     pub(super) topology: Topology,
+    /// The fingerprint of the authorizer's settings.
+    pub(super) authorizer: Option<String>,
 }
 
 impl ControlPlane for WithListeners {
@@ -37,6 +39,7 @@ impl ControlPlane for WithListeners {
                 registration.advertise_protocol(&listener.name, listener.protocol);
             }
             registration.advertise_inter_broker(&self.topology.inter_broker.0);
+            registration.features.extend(self.authorizer.clone().map(|it| (it, (0, 0))));
         }
         ControlPlane::submit(&self.quorum, call, within)
     }

@@ -29,7 +29,7 @@ use crate::net::{Acceptor, Connector, Identity, Limits, PeerServer, Peers};
 use crate::quorum::{self, MetaDirectory, Quorum};
 use crate::server::{self, ClientServer};
 use crate::service::cluster::BrokerAccess;
-use crate::service::{BrokerService, Policy, Service};
+use crate::service::{BrokerService, Policy, Service, StandardAuthorizer};
 use crate::types::Endpoints;
 use crate::types::roles::Roles;
 use crate::{admin, broker, telemetry};
@@ -60,6 +60,8 @@ impl Node {
         cancelled: impl Future,
     ) -> Result<Option<Self>, Error> {
         let sizing = config.sizing().map_err(io::Error::other)?;
+        let authorizer =
+            config.authorizer().map_err(io::Error::other)?.map(StandardAuthorizer::new);
         let connections = Connections::of_process(config.connections_max);
         let listeners = Listeners::bind(&config)?;
         let (endpoints, roles) = (listeners.endpoints(&config), listeners.topology.roles);
@@ -105,6 +107,7 @@ impl Node {
                 identity,
                 clients: ClientServer::new(server_config, stopped.clone()),
                 policy: Policy {
+                    authorizer: authorizer.clone().map(|it| it as _),
                     delete_topic_enable: config.delete_topic_enable(),
                     partitions_per_page_max: config.partitions_per_page_max(),
                     tls: tls.all().cloned().collect(),
@@ -129,6 +132,7 @@ impl Node {
                     _ = cancelled => return Ok(false),
                     joined = parts.quorum.enter(&config.voters) => joined?,
                 }
+                tokio::spawn(super::authorizer::run(authorizer, parts.quorum.clone()));
                 if roles == Roles::Controller {
                     super::min_isr_seed::spawn(&config, &parts.quorum);
                 } else {
@@ -263,7 +267,8 @@ impl Start<'_> {
             metrics: self.metrics.clone(),
         };
         let topology = self.topology.clone();
-        let quorum = Arc::new(WithListeners { quorum: parts.quorum.clone(), topology });
+        let authorizer = config.authorizer().ok().flatten().map(|it| it.fingerprint());
+        let quorum = Arc::new(WithListeners { quorum: parts.quorum.clone(), topology, authorizer });
         Broker::start(broker_config, self.identity.clone(), quorum, self.peers.clone()).await
     }
 

@@ -8,26 +8,11 @@ use tracing::debug;
 
 use super::{Policy, RequestContext, Service};
 use crate::controller::Refusal;
+pub(crate) use crate::metadata::security::AclOperation;
+use crate::metadata::security::{AclBinding, ResourceType};
 use crate::protocol::ErrorCode;
+use crate::security::acl::operations_of;
 use crate::types::ConfigResource;
-
-/// Kafka's ACL operations, with their numbers on the wire.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum AclOperation {
-    Read = 3,
-    Write = 4,
-    Create = 5,
-    Delete = 6,
-    Alter = 7,
-    Describe = 8,
-    ClusterAction = 9,
-    DescribeConfigs = 10,
-    AlterConfigs = 11,
-    IdempotentWrite = 12,
-    CreateTokens = 13,
-    DescribeTokens = 14,
-    TwoPhaseCommit = 15,
-}
 
 /// The object of an operation. It need not exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,7 +29,7 @@ pub(crate) enum Resource<'a> {
     User(&'a str),
 }
 
-impl Resource<'_> {
+impl<'a> Resource<'a> {
     /// The error code of a denial.
     pub(super) fn denial_code(self) -> ErrorCode {
         match self {
@@ -52,7 +37,9 @@ impl Resource<'_> {
             Self::Topic(_) | Self::AnyTopic => ErrorCode::TopicAuthorizationFailed,
             Self::Group(_) => ErrorCode::GroupAuthorizationFailed,
             Self::TransactionalId(_) => ErrorCode::TransactionalIdAuthorizationFailed,
-            Self::DelegationToken(_) | Self::User(_) => ErrorCode::from_code(65),
+            Self::DelegationToken(_) | Self::User(_) => {
+                ErrorCode::DelegationTokenAuthorizationFailed
+            }
         }
     }
 
@@ -68,26 +55,16 @@ impl Resource<'_> {
         }
     }
 
-    /// The operations that apply to this type of resource.
-    fn operations(self) -> &'static [AclOperation] {
-        use AclOperation::*;
+    /// As ACLs name it. [`Resource::AnyTopic`] has no name.
+    pub(crate) fn type_and_name(self) -> (ResourceType, Option<&'a str>) {
         match self {
-            Self::Cluster => &[
-                Create,
-                Alter,
-                Describe,
-                ClusterAction,
-                DescribeConfigs,
-                AlterConfigs,
-                IdempotentWrite,
-            ],
-            Self::Topic(_) | Self::AnyTopic => {
-                &[Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs]
-            }
-            Self::Group(_) => &[Read, Delete, Describe, DescribeConfigs, AlterConfigs],
-            Self::TransactionalId(_) => &[Write, Describe, TwoPhaseCommit],
-            Self::DelegationToken(_) => &[Describe],
-            Self::User(_) => &[CreateTokens, DescribeTokens],
+            Self::Cluster => (ResourceType::Cluster, Some(AclBinding::CLUSTER_NAME)),
+            Self::Topic(name) => (ResourceType::Topic, Some(name)),
+            Self::AnyTopic => (ResourceType::Topic, None),
+            Self::Group(name) => (ResourceType::Group, Some(name)),
+            Self::TransactionalId(id) => (ResourceType::TransactionalId, Some(id)),
+            Self::DelegationToken(id) => (ResourceType::DelegationToken, Some(id)),
+            Self::User(name) => (ResourceType::User, Some(name)),
         }
     }
 }
@@ -105,6 +82,11 @@ pub(crate) trait Authorizer: fmt::Debug + Send + Sync {
     /// Whether `super.users` names the caller.
     fn is_super_user(&self, _context: &RequestContext) -> bool {
         false
+    }
+
+    /// False while the rules for this caller are not loaded.
+    fn is_ready_for(&self, _context: &RequestContext) -> bool {
+        true
     }
 }
 
@@ -161,8 +143,8 @@ impl Policy {
         context: &RequestContext,
         resource: Resource<'_>,
     ) -> i32 {
-        let allowed =
-            resource.operations().iter().filter(|it| self.allows(context, **it, resource));
+        let operations = operations_of(resource.type_and_name().0);
+        let allowed = operations.iter().filter(|it| self.allows(context, **it, resource));
         allowed.fold(0, |bits, operation| bits | (1 << *operation as i32))
     }
 

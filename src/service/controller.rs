@@ -66,6 +66,9 @@ impl Service {
         };
         match &mut reply {
             ControllerReply::CreateTopics { results, .. } => {
+                for refusal in results.iter_mut().filter_map(|it| it.as_mut().err()) {
+                    self.hide_colliding_topic(context, refusal);
+                }
                 *results = denied.merge(mem::take(results))
             }
             ControllerReply::DeleteTopics { results, .. } => {
@@ -139,6 +142,16 @@ impl Service {
             | ControllerRequest::ReportOffline(_)
             | ControllerRequest::ReportLogs(_)
             | ControllerRequest::AllocateProducerIds { .. } => Err(for_nodes_only()),
+        }
+    }
+
+    /// The controller names the topic that a new name collides with, and does not know the caller's permissions.
+    fn hide_colliding_topic(&self, context: &RequestContext, refusal: &mut Refusal) {
+        if let Some((name, rest)) = refusal.message.split_once(" collides with existing topic ")
+            && let Some((other, reason)) = rest.split_once(':')
+            && !self.allows(context, Describe, Resource::Topic(other))
+        {
+            refusal.message = format!("{name} collides with another name:{reason}");
         }
     }
 

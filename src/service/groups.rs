@@ -9,6 +9,7 @@ use super::{BrokerService, RequestContext, Resource};
 use crate::broker::{Pending, Shards};
 use crate::controller::Refusal;
 use crate::coordinator::Changes;
+use crate::coordinator::group::consumer::RegexScope;
 use crate::coordinator::group::{Caller, GroupShard, Late};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
@@ -100,10 +101,16 @@ impl BrokerService {
             self.authorize(context, Describe, Resource::Topic(topic))?;
         }
         let (shards, member) = (&self.broker.coordinators().groups, member(context, version));
-        let answer = shards
-            .run(&group, move |shard, turn| shard.consumer_heartbeat(&request, &member, turn));
+        let viewer = (!self.policy.allows_all()).then(|| (self.policy.clone(), context.clone()));
+        let answer = shards.run(&group, move |shard, turn| {
+            let Some((policy, context)) = viewer else {
+                return shard.consumer_heartbeat(&request, &member, turn);
+            };
+            let is_visible = |name: &str| policy.allows(&context, Describe, Resource::Topic(name));
+            shard.scoped_consumer_heartbeat(&request, &member, RegexScope::Own(&is_visible), turn)
+        });
         let mut response = answer.await.map_err(refusal)??;
-        // The coordinator matches a regular expression against all topics.
+        // Members with the same regular expression share its topics, even if their principals differ.
         if let Some(assignment) = &mut response.assignment.0 {
             let view = self.view(context);
             assignment.topic_partitions.retain(|assigned| {

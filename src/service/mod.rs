@@ -8,7 +8,6 @@
 //!
 //! Invariant: neither the broker nor the unfiltered metadata image leaves this module.
 
-mod acls;
 mod authorization;
 pub(crate) mod cluster;
 mod configs;
@@ -25,6 +24,7 @@ mod offsets;
 mod records;
 mod replicas;
 mod security;
+mod standard_authorizer;
 mod status;
 mod tls_stores;
 mod transactions;
@@ -41,6 +41,7 @@ pub(crate) use self::metadata_view::MetadataView;
 pub use self::node::Node;
 pub(crate) use self::offsets::{OffsetTransaction, failed_offset_fetch};
 pub(crate) use self::records::TransactionalWrite;
+pub(crate) use self::standard_authorizer::StandardAuthorizer;
 pub(crate) use self::transactions::Enlistment;
 use crate::broker::Broker;
 use crate::net::Identity;

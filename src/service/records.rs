@@ -102,9 +102,10 @@ impl BrokerService {
     ) -> Denied<PartitionError> {
         let transaction =
             self.authorize_transactional_batches(context, id, batches.iter().map(|it| &it.1));
+        let mut check = self.partition_check(context, Write);
         Denied::remove(batches, |(partition, _)| {
             transaction.map_err(|code| partition_error(code, code.name()))?;
-            self.authorize_partition(context, Write, *partition)
+            check(*partition)
         })
     }
 
@@ -114,14 +115,45 @@ impl BrokerService {
         context: &RequestContext,
         mut query: FetchQuery,
     ) -> Vec<Result<FetchedSlice, PartitionError>> {
-        let denied = Denied::remove(&mut query.entries, |it| {
-            self.authorize_partition(context, Read, it.partition)
-        });
+        let mut check = self.partition_check(context, Read);
+        let denied = Denied::remove(&mut query.entries, |it| check(it.partition));
         if !denied.is_empty() {
             query.wait = Duration::ZERO;
         }
         let is_reachable = |broker: &BrokerImage| broker_address(context, broker).is_some();
-        denied.merge(self.broker.fetch_for(&query, &is_reachable).await)
+        let mut results = self.broker.fetch_for(&query, &is_reachable).await;
+        // The client chooses how long a fetch waits, so the permission may have been revoked meanwhile.
+        let mut check = self.partition_check(context, Read);
+        for (entry, result) in query.entries.iter().zip(&mut results) {
+            if result.is_ok()
+                && let Err(denial) = check(entry.partition)
+            {
+                *result = Err(denial);
+            }
+        }
+        denied.merge(results)
+    }
+
+    /// Kafka requires ClusterAction of a fetch that claims to come from a replica.
+    pub(crate) fn authorize_follower(&self, context: &RequestContext) -> Result<(), ErrorCode> {
+        let allowed = self.policy.require(context, ClusterAction, Resource::Cluster);
+        allowed.map_err(|_| ErrorCode::TopicAuthorizationFailed)
+    }
+
+    /// [`BrokerService::authorize_partition`] with one decision for consecutive partitions of an allowed topic.
+    fn partition_check(
+        &self,
+        context: &RequestContext,
+        operation: AclOperation,
+    ) -> impl FnMut(TopicIdPartition) -> Result<(), PartitionError> {
+        let mut allowed = None;
+        move |id| {
+            if allowed != Some(id.topic_id) {
+                self.authorize_partition(context, operation, id)?;
+                allowed = Some(id.topic_id);
+            }
+            Ok(())
+        }
     }
 
     pub(crate) fn list_offset(

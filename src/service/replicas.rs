@@ -14,6 +14,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::native::{
     ImportRequest, PartitionError, Produced, ReadReplicaRequest, ReplicaRange, ReplicaState,
 };
+use crate::record::{self, Batch};
 use crate::storage::DescribedDir;
 use crate::storage::inspect::ProducerEntry;
 use crate::types::TopicIdPartition;
@@ -67,6 +68,13 @@ impl BrokerService {
         let ImportRequest { partition, expected_end, timeout_ms } = request;
         self.authorize_partition(context, Write, partition)?;
         self.authorize_partition(context, Alter, partition)?;
+        // Such batches could join or end the transaction of any producer.
+        let is_transactional =
+            |it: Batch<'_>| it.header.is_transactional() || it.header.is_control();
+        if record::batches(&batches).map_while(Result::ok).any(is_transactional) {
+            self.authorize(context, self.marker_permission(context), Resource::Cluster)
+                .map_err(|it| partition_error(it.code, it.message))?;
+        }
         let timeout = Duration::from_millis(timeout_ms.into());
         self.broker.import(partition, batches, expected_end, timeout).await
     }

@@ -136,7 +136,7 @@ impl BrokerService {
     }
 
     /// Either permission on the cluster is enough.
-    fn marker_permission(&self, context: &RequestContext) -> AclOperation {
+    pub(super) fn marker_permission(&self, context: &RequestContext) -> AclOperation {
         if self.allows(context, Alter, Resource::Cluster) { Alter } else { ClusterAction }
     }
 

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use super::classic::{Caller, Classic, KNOWN_ID_FROM, Turn, new_member_id};
-use super::consumer::{Client, ConsumerGroup, Decision, Told, check_heartbeat};
+use super::consumer::{Client, ConsumerGroup, Decision, RegexScope, Told, check_heartbeat};
 use super::record::group_record;
 use super::{Group, GroupShard};
 use crate::controller::Refusal;
@@ -31,9 +31,20 @@ impl GroupShard {
         caller: &Caller,
         context: &Context<'_>,
     ) -> (Changes<Self>, Result<ConsumerGroupHeartbeatResponse, Refusal>) {
+        self.scoped_consumer_heartbeat(request, caller, RegexScope::All, context)
+    }
+
+    /// As [`GroupShard::consumer_heartbeat`], resolving only the regular expressions in `scope`.
+    pub(crate) fn scoped_consumer_heartbeat(
+        &mut self,
+        request: &ConsumerGroupHeartbeatRequest,
+        caller: &Caller,
+        scope: RegexScope<'_>,
+        context: &Context<'_>,
+    ) -> (Changes<Self>, Result<ConsumerGroupHeartbeatResponse, Refusal>) {
         let config = self.config.clone();
         let mut turn = Turn::new(&request.group_id, &config, context);
-        let reply = self.try_consumer_heartbeat(request, caller, &mut turn);
+        let reply = self.try_consumer_heartbeat(request, caller, scope, &mut turn);
         (turn.changes, reply)
     }
 
@@ -41,6 +52,7 @@ impl GroupShard {
         &mut self,
         request: &ConsumerGroupHeartbeatRequest,
         caller: &Caller,
+        scope: RegexScope<'_>,
         turn: &mut Turn<'_>,
     ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
         let context = turn.context;
@@ -60,10 +72,11 @@ impl GroupShard {
             None if request.member_epoch > 0 => (ConsumerGroup::default(), None),
             None => return Err(self.not_a(&name, "consumer")),
         };
-        let decision = group.heartbeat(
+        let is_resolved = self.consumer.has_resolved(&name, &request.member_id, context);
+        let decision = group.scoped_heartbeat(
             request,
             Client { id: &caller.client_id, host: &caller.client_host },
-            !self.consumer.has_seen(&name, context),
+            (!is_resolved || !self.consumer.has_seen(&name, context), scope),
             || Seeded(context.seed).uuid().to_string().into(),
             context,
             &settings,
@@ -78,6 +91,7 @@ impl GroupShard {
         }
         if request.member_epoch >= 0 {
             self.consumer.on_seen(&name, context);
+            self.consumer.on_resolved(&name, &decision.after, &request.member_id, context);
         }
         Ok(self.take(&name, decision, turn).0)
     }

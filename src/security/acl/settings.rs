@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use xxhash_rust::xxh3::xxh3_64;
+
 const CLASS: &str = "authorizer.class.name";
 const SUPER_USERS: &str = "super.users";
 const ALLOW_IF_NO_ACL: &str = "allow.everyone.if.no.acl.found";
@@ -21,6 +23,7 @@ pub(crate) struct AclSettings {
 
 impl AclSettings {
     pub(crate) const KEYS: [&str; 3] = [CLASS, SUPER_USERS, ALLOW_IF_NO_ACL];
+    pub(crate) const FINGERPRINT_PREFIX: &str = "authorizer:";
     pub(crate) const STANDARD_CLASS: &str =
         "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
@@ -52,6 +55,13 @@ impl AclSettings {
 
     pub(crate) fn is_super_user(&self, principal: &str) -> bool {
         self.super_users.contains(principal)
+    }
+
+    /// Equal on nodes that decide alike. Brokers list it among the features of their registration.
+    pub(crate) fn fingerprint(&self) -> String {
+        let users = Vec::from_iter(self.super_users.iter().cloned()).join(";");
+        let (prefix, users) = (Self::FINGERPRINT_PREFIX, xxh3_64(users.as_bytes()));
+        format!("{prefix}{},{users:x}", self.allow_if_no_acl)
     }
 
     /// Valid settings that are probably mistakes.
@@ -95,4 +105,19 @@ fn super_users(text: &str) -> Result<BTreeSet<String>, String> {
         Ok(user.to_owned())
     };
     text.split(';').map(str::trim).filter(|user| !user.is_empty()).map(check).collect()
+}
+
+/// Accepted super users read back unchanged, and an address is in the host that it spells.
+#[cfg(any(test, fuzzing))]
+pub(crate) fn fuzz(data: &[u8]) {
+    let text = String::from_utf8_lossy(data);
+    if let Ok(users) = super_users(&text) {
+        let written = Vec::from_iter(users.iter().cloned()).join(";");
+        assert_eq!(super_users(&written), Ok(users));
+    }
+    let host = super::Host::parse(&text);
+    if let Ok(range) = text.parse::<ipnet::IpNet>() {
+        let host = host.expect("the controller accepts this range");
+        assert_eq!(host.mask.network_of(Some(range.network())), Some(host.network));
+    }
 }

@@ -107,6 +107,8 @@ async fn a_pattern_subscription_reveals_no_denied_topic() {
     let assigned = fixture.kafka(1, &join).await.assignment.0.unwrap().topic_partitions;
     assert_eq!(Vec::from_iter(assigned.iter().map(|it| it.topic_id)), [fixture.topic("t").await]);
     let describe = message!(ConsumerGroupDescribeRequest, group_ids: vec!["g".into()]);
+    assert_eq!(codes(fixture.kafka(1, &describe).await), [0]);
+    fixture.grant(&[(Describe, GROUP)]);
     assert_eq!(codes(fixture.kafka(1, &describe).await), [29]);
 }
 

@@ -1,16 +1,18 @@
-//! CreateAcls: refused, as nothing would heed them.
+//! CreateAcls: the valid bindings of a request take effect together.
 
+use super::acl_fields::binding;
 use super::dispatch::{Call, Reply};
-use super::refusal::outcome_of;
+use super::refusal::{each, filled_in, outcome};
 use crate::protocol::kafka::{AclCreationResult, CreateAclsRequest, CreateAclsResponse};
-use crate::service::AclOperation::Alter;
 
 pub(super) async fn handle(call: Call, request: CreateAclsRequest) -> Reply<CreateAclsResponse> {
-    let refusal = call.service().refuse_acls(&call.context, Alter);
-    let refuse = |_| {
-        let (error_code, error_message) = outcome_of(&refusal);
+    let checked: Vec<_> = request.creations.iter().map(binding).collect();
+    let valid = checked.iter().flatten().cloned().collect();
+    let results = call.service().create_acls(&call.context, valid).await;
+    let results = results.map(|results| filled_in(checked, results).collect());
+    let results = each(results, request.creations.len()).into_iter().map(|result| {
+        let (error_code, error_message) = outcome(result);
         AclCreationResult { error_code, error_message }
-    };
-    let results = request.creations.iter().map(refuse).collect();
-    CreateAclsResponse { results, ..Default::default() }.into()
+    });
+    CreateAclsResponse { results: results.collect(), ..Default::default() }.into()
 }

@@ -35,6 +35,9 @@ pub(super) async fn handle(call: Call, mut request: FetchRequest) -> Reply<Fetch
         id => id,
     };
     if replica >= 0 {
+        if let Err(code) = call.service().authorize_follower(&call.context) {
+            return all_failed(request.topics, code).into();
+        }
         return Reply::Close(format!(
             "follower fetch from Apache Kafka broker {replica} is not supported"
         ));
@@ -152,6 +155,14 @@ fn entry(partition: TopicIdPartition, asked: &FetchPartition) -> broker::FetchPa
         fetch_offset: asked.fetch_offset,
         bytes_max: usize::try_from(asked.partition_max_bytes).unwrap_or(0),
     }
+}
+
+fn all_failed(asked: Vec<FetchTopic>, code: ErrorCode) -> FetchResponse {
+    let responses = asked.into_iter().map(|FetchTopic { topic, topic_id, partitions }| {
+        let partitions = partitions.iter().map(|it| failed(it.partition, code)).collect();
+        FetchTopicResponse { topic, topic_id, partitions }
+    });
+    FetchResponse { responses: responses.collect(), ..Default::default() }
 }
 
 fn failed(partition_index: i32, code: ErrorCode) -> FetchPartitionResponse {

@@ -3,6 +3,7 @@
 //! A handler takes the decoded request and returns the response; `dispatch` decodes and encodes around it. What
 //! several handlers need (who leads, refusals as error codes, default answers) is in `view` and `refusal`.
 
+mod acl_fields;
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
 mod alter_configs;

@@ -6,6 +6,8 @@
 //! Invariant: every operation authorizes its caller or filters its result. Inside a node that is the only check of the
 //! caller, because brokers see the node's identity. In the CLI the policy is open and the brokers check each request.
 
+pub(crate) mod access;
+pub(crate) mod acls;
 pub(crate) mod brokers;
 pub(crate) mod compare;
 mod configs;

@@ -15,6 +15,8 @@ pub struct ConsumerGroups {
     groups: BTreeMap<Arc<str>, ConsumerGroup>,
     /// Which image each group has seen last. Not there: none.
     seen: BTreeMap<Arc<str>, MetadataIndex>,
+    /// By group: the image with which a member last resolved each regular expression.
+    resolved: BTreeMap<Arc<str>, BTreeMap<Arc<str>, MetadataIndex>>,
     timers: BTreeMap<TimerKey, Running>,
     queue: BTreeSet<(TimestampMs, TimerKey)>,
 }
@@ -51,6 +53,7 @@ impl ConsumerGroups {
         if *group == ConsumerGroup::default() {
             self.groups.remove(&name);
             self.seen.remove(&name);
+            self.resolved.remove(&name);
         }
         Ok(())
     }
@@ -89,6 +92,27 @@ impl ConsumerGroups {
 
     pub fn on_seen(&mut self, name: &Arc<str>, context: &Context<'_>) {
         self.seen.insert(name.clone(), context.image.batch_index);
+    }
+
+    /// Whether the member's regular expression, if it has one, was resolved with this image.
+    pub(crate) fn has_resolved(&self, name: &str, member: &str, context: &Context<'_>) -> bool {
+        self.find(name).and_then(|group| group.regex_of(member)).is_none_or(|regex| {
+            self.resolved.get(name).and_then(|it| it.get(regex)) == Some(&context.image.batch_index)
+        })
+    }
+
+    pub(crate) fn on_resolved(
+        &mut self,
+        name: &Arc<str>,
+        group: &ConsumerGroup,
+        member: &str,
+        context: &Context<'_>,
+    ) {
+        let Some(regex) = group.regex_of(member) else { return };
+        let resolved = self.resolved.entry(name.clone()).or_default();
+        if resolved.insert(regex.clone(), context.image.batch_index).is_none() {
+            resolved.retain(|regex, _| group.regexes_named.contains_key(regex));
+        }
     }
 
     /// No time-out of the group runs any more.

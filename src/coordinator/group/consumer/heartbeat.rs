@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::member::parts;
-use super::subscription::compile;
+use super::subscription::{RegexScope, compile};
 use super::{
     Assignor, ConsumerGroup, ConsumerRecord, ConsumerSettings, Current, Decision, MemberState,
     Partitions, Plan, Subscription, Timer,
@@ -108,6 +108,20 @@ impl ConsumerGroup {
         context: &Context<'_>,
         settings: &ConsumerSettings,
     ) -> Result<Decision<ConsumerGroupHeartbeatResponse>, Refusal> {
+        let refresh = (image_changed, RegexScope::All);
+        self.scoped_heartbeat(request, client, refresh, fresh_id, context, settings)
+    }
+
+    /// As [`ConsumerGroup::heartbeat`], resolving only the regular expressions in `scope`.
+    pub(crate) fn scoped_heartbeat(
+        &self,
+        request: &ConsumerGroupHeartbeatRequest,
+        client: Client<'_>,
+        (image_changed, scope): (bool, RegexScope<'_>),
+        fresh_id: impl FnOnce() -> Arc<str>,
+        context: &Context<'_>,
+        settings: &ConsumerSettings,
+    ) -> Result<Decision<ConsumerGroupHeartbeatResponse>, Refusal> {
         let mut plan = Plan::new(&request.group_id, self, context, settings);
         if request.member_epoch < 0 {
             plan.leave(request)?;
@@ -128,6 +142,9 @@ impl ConsumerGroup {
         let before = plan.group.members.get(&id).cloned();
         let next = subscription(before.as_deref(), request, client);
         let resubscribed = plan.subscribe(&id, next);
+        if resubscribed || image_changed {
+            plan.resolve_regexes(&id, scope);
+        }
         plan.refresh(resubscribed, image_changed);
         let (current, changed) = plan.reconcile(&id, owned.as_ref());
         let session_timeout_ms = settings.session_timeout_ms;
@@ -208,7 +225,7 @@ impl Plan<'_> {
     /// Takes up what members and topics are now, and makes targets of it.
     pub(super) fn refresh(&mut self, resubscribed: bool, image_changed: bool) {
         if resubscribed || image_changed {
-            self.resolve_regexes();
+            self.forget_regexes();
             self.advance_epoch(resubscribed);
         }
         self.make_targets();

@@ -42,6 +42,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 
 pub(super) use classic::{CONSUMER_PROTOCOL, Told, read_subscription};
+pub(crate) use subscription::RegexScope;
 
 pub use assignor::{Assignment, Assignor, Subscriber, Subscribers};
 pub use groups::ConsumerGroups;

@@ -18,6 +18,15 @@ use crate::types::TopicId;
 /// Most bytes of a compiled regular expression.
 const REGEX_SIZE_MAX: usize = 1 << 20;
 
+/// The regular expressions that a member's request resolves.
+#[derive(Clone, Copy)]
+pub(crate) enum RegexScope<'a> {
+    /// Those of all members, over all topics.
+    All,
+    /// Only the member's own, over the topics that its principal may describe.
+    Own(&'a dyn Fn(&str) -> bool),
+}
+
 /// A regular expression in RE2's syntax, made to match whole names.
 pub(super) fn compile(pattern: &str) -> Result<Regex, Refusal> {
     let build = |pattern: &str| RegexBuilder::new(pattern).size_limit(REGEX_SIZE_MAX).build();
@@ -50,6 +59,10 @@ impl ConsumerGroup {
         };
         // Of equals the last is taken, which is the first that is configured.
         settings.assignors.iter().rev().copied().max_by_key(votes).unwrap_or(Assignor::Uniform)
+    }
+
+    pub(super) fn regex_of(&self, member: &str) -> Option<&Arc<str>> {
+        self.members.get(member)?.regex.as_ref()
     }
 
     /// Names of topics that exist and that a member subscribes to.
@@ -86,13 +99,20 @@ impl Plan<'_> {
         }
     }
 
-    /// Matches all regular expressions of members with the topics there are.
-    pub(super) fn resolve_regexes(&mut self) {
+    /// Matches the regular expressions in `scope` with the topics there are.
+    pub(super) fn resolve_regexes(&mut self, member: &str, scope: RegexScope<'_>) {
         self.forget_regexes();
         let image = self.context.image;
-        for pattern in self.group.regexes_named.keys().cloned().collect::<Vec<_>>() {
+        let (patterns, is_visible): (Vec<_>, &dyn Fn(&str) -> bool) = match scope {
+            RegexScope::All => (self.group.regexes_named.keys().cloned().collect(), &|_| true),
+            RegexScope::Own(filter) => {
+                (Vec::from_iter(self.group.regex_of(member).cloned()), filter)
+            }
+        };
+        for pattern in patterns {
             // Members are let in only with valid ones; of what an earlier release let in, nothing matches.
-            let matches = |name: &&Arc<str>, regex: &Regex| regex.is_match(name);
+            let matches =
+                |name: &&Arc<str>, regex: &Regex| regex.is_match(name) && is_visible(name);
             let topics: Vec<Arc<str>> = match compile(&pattern) {
                 Ok(regex) => {
                     image.topic_ids.keys().filter(|it| matches(it, &regex)).cloned().collect()

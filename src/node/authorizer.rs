@@ -1,0 +1,78 @@
+//! Activates the authorizer once the metadata is current, and warns about nodes that enforce different rules.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+use crate::controller::{ControllerCall, ControllerReply, ControllerRequest};
+use crate::metadata::MetadataImage;
+use crate::quorum::Quorum;
+use crate::security::acl::AclSettings;
+use crate::service::StandardAuthorizer;
+use crate::types::NodeId;
+use crate::types::text::nodes;
+
+const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(1);
+const RETRY: Duration = Duration::from_millis(50);
+/// Bounds the cost of comparisons while metadata changes often.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Ends with the quorum.
+pub(super) async fn run(authorizer: Option<Arc<StandardAuthorizer>>, quorum: Quorum) {
+    let (mut images, node_id) = (quorum.images(), quorum.status().node_id);
+    if let Some(authorizer) = &authorizer {
+        let index = loop {
+            let call = ControllerCall::new("", ControllerRequest::nothing());
+            match quorum.submit(call, CONTROLLER_TIMEOUT).await {
+                Ok(Ok(ControllerReply::AlterConfigs { index, .. })) => break index,
+                _ => sleep(RETRY).await,
+            }
+        };
+        if images.wait_for(|image| image.index >= index).await.is_err() {
+            return;
+        }
+        authorizer.follow(images.clone());
+        info!(acls = quorum.image().acls().len(), "ACLs loaded");
+    }
+    drop(quorum);
+    let mut logged = None;
+    images.mark_changed();
+    while images.changed().await.is_ok() {
+        sleep(CHECK_INTERVAL).await;
+        let image = images.borrow_and_update().clone();
+        let found = conflict(&image, node_id, authorizer.as_ref().map(|it| it.settings()));
+        match &found {
+            _ if found == logged => {}
+            Some(conflict) => warn!("{conflict}"),
+            None => info!("the authorizer settings of the live brokers are consistent again"),
+        }
+        logged = found;
+    }
+}
+
+fn conflict(image: &MetadataImage, me: NodeId, own: Option<&AclSettings>) -> Option<String> {
+    if own.is_none() && !image.acls().is_empty() {
+        return Some(format!(
+            "the cluster has ACLs, but this node does not enforce them; set authorizer.class.name={}",
+            AclSettings::STANDARD_CLASS
+        ));
+    }
+    let own = own.map(AclSettings::fingerprint);
+    let live = image.brokers.values().filter(|it| !it.fenced).map(|it| &it.registration);
+    let different = live.filter(|it| {
+        let theirs =
+            it.features.keys().find(|key| key.starts_with(AclSettings::FINGERPRINT_PREFIX));
+        it.node_id != me && theirs != own.as_ref()
+    });
+    let ids: Vec<_> = different.map(|it| it.node_id).collect();
+    (!ids.is_empty()).then(|| {
+        format!(
+            "authorizer settings differ from those of broker {}, so access depends on the node that a \
+             client reaches; set the same {} on all nodes",
+            nodes(&ids),
+            AclSettings::KEYS.join(", ")
+        )
+    })
+}

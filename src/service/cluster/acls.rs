@@ -1,0 +1,178 @@
+//! Listing, adding and removing ACLs.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+
+use super::{ClusterService, Result};
+use crate::metadata::security::{AclBinding, AclFilter, AclPermission, PatternType, ResourceType};
+use crate::security::acl::{Access, AclIndex, AclSettings, Decision};
+use crate::service::{AclOperation, RequestContext, Resource};
+
+/// The most ACLs that the controller removes in one request.
+const REMOVALS_MAX: usize = 10_000;
+
+#[derive(Debug, Serialize)]
+pub(crate) struct AclChange {
+    /// What was added or removed, or would be in a dry run.
+    pub(crate) acls: Vec<AclBinding>,
+    pub(crate) changed: bool,
+    /// The removal leaves a resource without ACLs, which `allow.everyone.if.no.acl.found` opens to every client.
+    #[serde(skip)]
+    pub(crate) opens_resources: bool,
+    #[serde(skip)]
+    pub(crate) warnings: BTreeSet<String>,
+}
+
+impl ClusterService {
+    /// The ACLs that match any of the filters, sorted.
+    pub(crate) async fn list_acls(
+        &self,
+        context: &RequestContext,
+        filters: &[AclFilter],
+    ) -> Result<Vec<AclBinding>> {
+        let admin = self.admin_for(context, AclOperation::Describe, Resource::Cluster).await?;
+        let mut acls = admin.describe_acls(AclFilter::ANY).await?;
+        acls.retain(|acl| filters.iter().any(|filter| filter.matches(acl)));
+        acls.sort();
+        Ok(acls)
+    }
+
+    /// The result leaves out the ACLs that already existed.
+    pub(crate) async fn add_acls(
+        &self,
+        context: &RequestContext,
+        wanted: BTreeSet<AclBinding>,
+        dry_run: bool,
+    ) -> Result<AclChange> {
+        let admin = self.admin_for(context, AclOperation::Alter, Resource::Cluster).await?;
+        let existing = BTreeSet::from_iter(self.list_acls(context, &[AclFilter::ANY]).await?);
+        let acls: Vec<_> = wanted.difference(&existing).cloned().collect();
+        let (index, settings) =
+            (AclIndex::from_iter(existing), self.widest_settings(context).await);
+        let warnings = wanted.iter().filter_map(|acl| match (decide(&index, &settings, acl), acl.permission) {
+            (Decision::Denied(deny), AclPermission::Allow) => Some(format!("an existing ACL takes precedence: {}", sentence(deny))),
+            (Decision::SuperUser, AclPermission::Deny) => Some(super_user(acl)),
+            _ if is_open(&index, &settings, acl) => Some(format!(
+                "this is the first ACL of {}; clients that relied on allow.everyone.if.no.acl.found lose access",
+                pattern(acl)
+            )),
+            _ => None,
+        });
+        let warnings = warnings.collect();
+        if !dry_run {
+            // All are sent, because the listing may have been stale.
+            let results = admin.create_acls(wanted.into_iter().collect()).await?;
+            results.into_iter().collect::<Result<(), _>>()?;
+        }
+        Ok(AclChange {
+            changed: !dry_run && !acls.is_empty(),
+            acls,
+            opens_resources: false,
+            warnings,
+        })
+    }
+
+    /// What removing the matching ACLs would do. Changes nothing.
+    pub(crate) async fn plan_acl_removal(
+        &self,
+        context: &RequestContext,
+        filters: &[AclFilter],
+    ) -> Result<AclChange> {
+        let all = self.list_acls(context, &[AclFilter::ANY]).await?;
+        let (acls, kept): (Vec<_>, Vec<_>) =
+            all.into_iter().partition(|acl| filters.iter().any(|filter| filter.matches(acl)));
+        let (index, settings) = (AclIndex::from_iter(kept), self.widest_settings(context).await);
+        let warnings =
+            acls.iter().filter_map(|acl| match (decide(&index, &settings, acl), acl.permission) {
+                _ if is_open(&index, &settings, acl) => Some(format!(
+                    "without an ACL, allow.everyone.if.no.acl.found opens {} to every client",
+                    pattern(acl)
+                )),
+                (Decision::Allowed(other), AclPermission::Allow) => Some(format!(
+                    "{} keeps {:?} through another ACL: {}",
+                    acl.principal,
+                    acl.operation,
+                    sentence(other)
+                )),
+                (Decision::SuperUser, AclPermission::Allow) => Some(super_user(acl)),
+                _ => None,
+            });
+        let warnings = warnings.collect();
+        let opens_resources = acls.iter().any(|acl| is_open(&index, &settings, acl));
+        Ok(AclChange { acls, changed: false, opens_resources, warnings })
+    }
+
+    /// Removes exactly the ACLs of the plan, and none that was added since.
+    pub(crate) async fn remove_acls(
+        &self,
+        context: &RequestContext,
+        plan: AclChange,
+    ) -> Result<AclChange> {
+        let admin = self.admin_for(context, AclOperation::Alter, Resource::Cluster).await?;
+        for acls in plan.acls.chunks(REMOVALS_MAX) {
+            for result in admin.delete_acls(acls.iter().cloned().map(Into::into).collect()).await? {
+                result?;
+            }
+        }
+        Ok(AclChange { changed: !plan.acls.is_empty(), ..plan })
+    }
+
+    /// What any broker allows without ACLs. Only for warnings, so it is empty if the caller may not read configs.
+    async fn widest_settings(&self, context: &RequestContext) -> AclSettings {
+        let mut widest = AclSettings::default();
+        let brokers = self.authorizer_settings(context).await.unwrap_or_default();
+        for settings in brokers.into_values().flatten().flatten() {
+            widest.allow_if_no_acl |= settings.allow_if_no_acl;
+            widest.super_users.extend(settings.super_users);
+        }
+        widest
+    }
+}
+
+/// The decision on the access that the ACL describes.
+fn decide<'a>(index: &'a AclIndex, settings: &AclSettings, acl: &AclBinding) -> Decision<'a> {
+    let AclBinding { operation, resource_type, .. } = *acl;
+    let access = Access {
+        principal: &acl.principal,
+        address: acl.host.parse().ok(),
+        operation,
+        resource_type,
+    };
+    index.decide(settings, access, &sample_name(acl))
+}
+
+fn is_open(index: &AclIndex, settings: &AclSettings, acl: &AclBinding) -> bool {
+    settings.allow_if_no_acl && !index.protects(acl.resource_type, &sample_name(acl))
+}
+
+/// A name that the ACL covers, and that no narrower pattern does.
+fn sample_name(acl: &AclBinding) -> String {
+    match acl.pattern_type {
+        PatternType::Literal => acl.resource_name.clone(),
+        PatternType::Prefixed => format!("{}\0", acl.resource_name),
+    }
+}
+
+fn super_user(acl: &AclBinding) -> String {
+    format!("{} is in super.users, so ACLs do not restrict it", acl.principal)
+}
+
+/// As in `topic prefix "orders-"`.
+pub(crate) fn pattern(acl: &AclBinding) -> String {
+    let (kind, name) =
+        (acl.resource_type.name().to_lowercase().replace('_', " "), &acl.resource_name);
+    match acl.pattern_type {
+        _ if acl.resource_type == ResourceType::Cluster => "the cluster".to_owned(),
+        PatternType::Literal if name == AclBinding::WILDCARD => format!("every {kind}"),
+        PatternType::Literal => format!("{kind} {name:?}"),
+        PatternType::Prefixed => format!("{kind} prefix {name:?}"),
+    }
+}
+
+/// As in `Allow User:alice Read on topic "orders" from 10.0.0.0/8`.
+pub(crate) fn sentence(acl: &AclBinding) -> String {
+    let AclBinding { permission, principal, operation, host, .. } = acl;
+    let from = if host == AclBinding::WILDCARD { String::new() } else { format!(" from {host}") };
+    format!("{permission:?} {principal} {operation:?} on {}{from}", pattern(acl))
+}
