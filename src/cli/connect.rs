@@ -20,7 +20,7 @@ pub(super) struct Connect {
     #[arg(long, global = true, value_name = "HOST:PORT", help_heading = "Connection")]
     bootstrap: Option<String>,
 
-    /// Kafka client properties file with security.protocol and ssl.* settings
+    /// Kafka client properties file with security.protocol, ssl.* and sasl.* settings
     /// [env: KONTIKI_COMMAND_CONFIG]
     #[arg(long, global = true, value_name = "FILE", help_heading = "Connection")]
     command_config: Option<PathBuf>,
@@ -62,7 +62,7 @@ impl Connect {
 }
 
 /// Returns the file's security settings and its `bootstrap.servers`.
-fn read_command_config(path: &Path) -> Result<(Security, Option<String>), String> {
+pub(super) fn read_command_config(path: &Path) -> Result<(Security, Option<String>), String> {
     let mut properties = read_properties(path).map_err(|problems| problems.to_string())?;
     let security = Security::from_properties(&properties).map_err(|error| error.to_string())?;
     let servers = properties.remove(BOOTSTRAP_SERVERS);
@@ -80,5 +80,7 @@ fn read_command_config(path: &Path) -> Result<(Security, Option<String>), String
         ));
     }
     // Kafka's clients ignore a scheme.
-    Ok((security, servers.map(|it| it.replace("SSL://", "").replace("PLAINTEXT://", ""))))
+    let schemes = ["SASL_SSL://", "SASL_PLAINTEXT://", "SSL://", "PLAINTEXT://"];
+    let bare = |list| schemes.iter().fold(list, |list: String, scheme| list.replace(scheme, ""));
+    Ok((security, servers.map(bare)))
 }

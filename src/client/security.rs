@@ -41,6 +41,10 @@ impl Security {
         load(&properties.collect()).map(|tls| Self { tls }).map_err(InvalidSecurity)
     }
 
+    pub(crate) fn connector(&self) -> Connector {
+        Connector::of_client().with_tls(self.tls.clone())
+    }
+
     /// Whether this key had an effect on these settings.
     pub(crate) fn uses(&self, key: &str) -> bool {
         key == PROTOCOL || (self.tls.is_some() && key.starts_with("ssl."))
@@ -77,7 +81,7 @@ fn load(properties: &BTreeMap<String, String>) -> Result<Option<Arc<Tls>>, Strin
 impl Client {
     /// As [`Client::connect_with`], with `security` on every connection.
     pub async fn connect_secured(config: ClientConfig, security: &Security) -> Result<Self, Error> {
-        let client = Self::over(config, Connector::of_client().with_tls(security.tls.clone()));
+        let client = Self::over(config, security.connector());
         client.cluster.refresh(&client.cluster.view()).await?;
         Ok(client)
     }

@@ -18,6 +18,8 @@ use super::{Stream, end_when_silent};
 /// Pauses after a failed `accept`, which mostly means that descriptors ran out.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_millis(400);
+/// The type of the first TLS record.
+const TLS_HANDSHAKE: u8 = 22;
 
 /// A listening socket with its name and security protocol.
 #[derive(Debug)]
@@ -25,6 +27,7 @@ pub(crate) struct Acceptor {
     name: Arc<str>,
     listener: TcpListener,
     tls: Option<Arc<Tls>>,
+    is_tls_optional: bool,
 }
 
 /// An accepted connection before its handshake.
@@ -33,6 +36,7 @@ pub(crate) struct Incoming {
     socket: TcpStream,
     caller: Caller,
     tls: Option<Arc<Tls>>,
+    is_tls_optional: bool,
 }
 
 /// The other end of an accepted connection.
@@ -46,11 +50,16 @@ pub(crate) struct Caller {
 
 impl Acceptor {
     pub(crate) fn new(name: &str, listener: TcpListener) -> Self {
-        Self { name: name.into(), listener, tls: None }
+        Self { name: name.into(), listener, tls: None, is_tls_optional: false }
     }
 
     pub(crate) fn with_tls(self, tls: Option<Arc<Tls>>) -> Self {
         Self { tls, ..self }
+    }
+
+    /// Lets each caller choose between TLS and plaintext with its first byte.
+    pub(crate) fn with_optional_tls(self, is_tls_optional: bool) -> Self {
+        Self { is_tls_optional, ..self }
     }
 
     pub(crate) fn name(&self) -> &Arc<str> {
@@ -70,7 +79,12 @@ impl Acceptor {
         // A dual-stack socket reports IPv4 clients as mapped IPv6 addresses.
         let address = SocketAddr::new(address.ip().to_canonical(), address.port());
         let caller = Caller { listener: self.name.clone(), address, user: None };
-        Some(Incoming { socket, caller, tls: self.tls.clone() })
+        Some(Incoming {
+            socket,
+            caller,
+            tls: self.tls.clone(),
+            is_tls_optional: self.is_tls_optional,
+        })
     }
 
     async fn next_socket(&self) -> (TcpStream, SocketAddr) {
@@ -107,7 +121,11 @@ impl Incoming {
     /// connect long before they write. The caller limits the wait for that byte.
     pub(crate) async fn establish(mut self) -> io::Result<(Stream, Caller)> {
         let Some(tls) = self.tls.take() else { return Ok((self.socket.into(), self.caller)) };
-        self.first_byte().await;
+        let mut first = [0];
+        self.socket.peek(&mut first).await?;
+        if self.is_tls_optional && first != [TLS_HANDSHAKE] {
+            return Ok((self.socket.into(), self.caller));
+        }
         // Boxed, so that plaintext connections do not carry the handshake's state.
         let (session, user) = Box::pin(tls.accept(self.socket, self.caller.address)).await?;
         Ok((Stream::Tls(session), Caller { user, ..self.caller }))

@@ -11,9 +11,10 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 
 use super::Stream;
+use super::login::Credentials;
 use super::resolver::Resolver;
 use super::timeouts::Timeouts;
-use super::tls::{self, Tls};
+use super::tls::{self, Presented, Tls};
 use crate::protocol::native::Purpose;
 use crate::types::HostPort;
 
@@ -31,21 +32,30 @@ pub(crate) struct Connector {
 /// Chooses the listener to dial, because the listeners of one cluster may differ in protocol and stores.
 pub(crate) trait Routes: Debug + Send + Sync {
     fn route(&self, to: &HostPort, purpose: Purpose) -> io::Result<Route>;
+
+    /// Judges the server's certificate after the TLS handshake, before anything is sent.
+    fn check_server(&self, _route: &Route, _presented: &Presented) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 #[derive(Debug)]
 pub(crate) struct Route {
     pub(crate) address: HostPort,
+    pub(crate) dial: Dial,
+}
+
+/// The stores and credentials for a security protocol. The default is plaintext.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Dial {
     pub(crate) tls: Option<Arc<Tls>>,
+    pub(crate) login: Option<Arc<dyn Credentials>>,
 }
 
 /// The same protocol for every address.
-#[derive(Debug)]
-struct Direct(Option<Arc<Tls>>);
-
-impl Routes for Direct {
+impl Routes for Dial {
     fn route(&self, to: &HostPort, _: Purpose) -> io::Result<Route> {
-        Ok(Route { address: to.clone(), tls: self.0.clone() })
+        Ok(Route { address: to.clone(), dial: self.clone() })
     }
 }
 
@@ -55,7 +65,7 @@ impl Connector {
             source: None,
             resolver: Arc::default(),
             timeouts: Arc::new(Mutex::new(Timeouts::CLIENT)),
-            routes: Arc::new(Direct(None)),
+            routes: Arc::new(Dial::default()),
             is_node: false,
         }
     }
@@ -67,7 +77,7 @@ impl Connector {
     }
 
     pub(crate) fn with_tls(self, tls: Option<Arc<Tls>>) -> Self {
-        self.with_routes(Arc::new(Direct(tls)))
+        self.with_routes(Arc::new(Dial { tls, login: None }))
     }
 
     pub(crate) fn with_routes(self, routes: Arc<dyn Routes>) -> Self {
@@ -82,15 +92,28 @@ impl Connector {
         self.resolver.resolve_ahead(&address.host);
     }
 
-    /// Connects on the caller's runtime. Cancel safe.
+    /// Connects on the caller's runtime, without a SASL login. Cancel safe.
     pub(crate) async fn connect(&self, to: &HostPort, purpose: Purpose) -> io::Result<Stream> {
-        let Route { address, tls } = self.routes.route(to, purpose)?;
-        let socket = self.open_socket(&address).await?;
+        Ok(self.open(to, purpose).await?.0)
+    }
+
+    /// Also returns the route, whose login the caller must run in its own protocol.
+    pub(crate) async fn open(
+        &self,
+        to: &HostPort,
+        purpose: Purpose,
+    ) -> io::Result<(Stream, Route)> {
+        let route = self.routes.route(to, purpose)?;
+        let socket = self.open_socket(&route.address).await?;
         socket.set_nodelay(true)?;
-        let Some(tls) = tls else { return Ok(socket.into()) };
-        let handshake = Box::pin(async move { tls.connect(socket, address.host).await });
-        let session = if self.is_node { tls::off_thread(handshake).await } else { handshake.await };
-        session.map(Stream::Tls)
+        let Some(tls) = route.dial.tls.clone() else { return Ok((socket.into(), route)) };
+        let host = route.address.host.clone();
+        let handshake = Box::pin(async move { tls.connect(socket, host).await });
+        let session =
+            if self.is_node { tls::off_thread(handshake).await } else { handshake.await }?;
+        let presented = session.presented().ok_or(io::ErrorKind::InvalidData)?;
+        self.routes.check_server(&route, &presented)?;
+        Ok((Stream::Tls(session), route))
     }
 
     /// Tries the host's addresses in order; with a source address, only those of its family.

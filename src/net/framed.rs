@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 
 use super::stream::{ReadHalf, Stream, WriteHalf};
 use crate::codec;
-use crate::protocol::native::{FRAME_HEADER_SIZE, Frame, FrameHeader};
+use crate::protocol::native::{FRAME_HEADER_SIZE, Frame, FrameHeader, Kind};
 
 /// Takes a connected socket apart into its two directions.
 pub fn split(stream: TcpStream, frame_size_max: usize) -> (FrameReader, FrameWriter) {
@@ -101,6 +101,11 @@ impl FrameReader {
         Ok(self.read_header().await?.as_ref().map(frame_size))
     }
 
+    /// The kind of the next frame, which stays unread.
+    pub(super) async fn next_kind(&mut self) -> io::Result<Kind> {
+        Ok(self.read_header().await?.ok_or(io::ErrorKind::UnexpectedEof)?.kind)
+    }
+
     /// The header stays in the buffer.
     async fn read_header(&mut self) -> io::Result<Option<FrameHeader>> {
         while self.buffer.len() < FRAME_HEADER_SIZE {
@@ -156,7 +161,6 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::protocol::native::Kind;
 
     #[tokio::test]
     async fn the_room_of_a_large_frame_is_given_back() {

@@ -1,12 +1,14 @@
 //! The listening side of the peers port.
 
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;
@@ -14,6 +16,8 @@ use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tracing::{debug, warn};
 
+use super::login::{self, LOGIN_FRAME_SIZE_MAX, NO_SASL, NODES_ONLY};
+use super::tls::Presented;
 use super::{
     Acceptor, FrameReader, FrameWriter, Identity, Limits, LogLimit, Place, Places, Stream,
 };
@@ -62,6 +66,22 @@ pub trait PeerService: Send + Sync + 'static {
     );
 }
 
+/// Decides whether a connection to one listener comes from a node.
+pub(crate) trait PeerGate: Send + Sync {
+    /// Runs before the hello, whatever the connection's purpose. Serves the SASL login, and sends any refusal.
+    fn check<'a>(&'a self, applicant: Applicant<'a>) -> BoxFuture<'a, io::Result<()>>;
+}
+
+/// A connection whose first frame has begun to arrive.
+pub(crate) struct Applicant<'a> {
+    pub(crate) address: SocketAddr,
+    pub(crate) has_tls: bool,
+    pub(crate) has_sasl: bool,
+    pub(crate) certificate: Option<Presented>,
+    pub(crate) reader: &'a mut FrameReader,
+    pub(crate) writer: &'a mut FrameWriter,
+}
+
 /// Serves the peers port until `shutdown` turns true; then its connections end too.
 pub async fn serve_peers(
     listener: TcpListener,
@@ -81,7 +101,11 @@ pub(crate) struct PeerServer {
     service: Arc<dyn PeerService>,
     limits: Limits,
     served: &'static [Purpose],
+    /// `None` takes every caller for a node.
+    gate: Option<Arc<dyn PeerGate>>,
     connections: Arc<Places>,
+    /// Where nodes have connected from. A flood from other hosts cannot evict their handshakes.
+    node_hosts: Arc<Mutex<BTreeSet<IpAddr>>>,
     warnings: Arc<LogLimit>,
     runtime: Handle,
     shutdown: watch::Receiver<bool>,
@@ -101,6 +125,8 @@ impl PeerServer {
             limits,
             served: &[Purpose::Control, Purpose::Probe, Purpose::Replica],
             connections: Places::new(limits.connections_max),
+            gate: None,
+            node_hosts: Arc::default(),
             warnings: Arc::default(),
             runtime: Handle::current(),
             shutdown,
@@ -110,6 +136,11 @@ impl PeerServer {
     /// The same server for a listener that carries replication but not the quorum's traffic.
     pub(crate) fn replication_only(&self) -> Self {
         Self { served: &[Purpose::Replica], ..self.clone() }
+    }
+
+    /// The same server for a listener with this gate.
+    pub(crate) fn behind(&self, gate: Option<Arc<dyn PeerGate>>) -> Self {
+        Self { gate, ..self.clone() }
     }
 
     /// Serves a listener that only nodes use, until shutdown.
@@ -129,22 +160,55 @@ impl PeerServer {
         if place.is_none() && self.warnings.is_due() {
             warn!(%address, limit = self.limits.connections_max, "too many peer connections");
         }
-        place
+        place.inspect(|place| {
+            if self.node_hosts.lock().contains(&address.ip()) {
+                place.favour();
+            }
+        })
+    }
+
+    fn remember_host(&self, host: IpAddr) {
+        let mut hosts = self.node_hosts.lock();
+        if hosts.insert(host) && hosts.len() > Limits::DEFAULT.connections_max {
+            *hosts = [host].into();
+        }
+    }
+
+    /// Authenticates the caller and exchanges hellos.
+    async fn greet(
+        &self,
+        (reader, writer): (&mut FrameReader, &mut FrameWriter),
+        address: SocketAddr,
+        (has_tls, certificate): (bool, Option<Presented>),
+    ) -> io::Result<Option<Hello>> {
+        if let Some(gate) = &self.gate {
+            reader.limit_frames(LOGIN_FRAME_SIZE_MAX);
+            let kind =
+                tokio::time::timeout(self.limits.hello_timeout, reader.next_kind()).await??;
+            let has_sasl = kind == Kind::Sasl;
+            gate.check(Applicant { address, has_tls, has_sasl, certificate, reader, writer })
+                .await?;
+        }
+        accept_hello(reader, writer, &self.identity, self.served, self.limits).await
     }
 
     /// Whether a connection to a client listener comes from a node. `first` holds its first four bytes, and receives
-    /// any more that are read. No valid Kafka request begins with the header of a hello.
+    /// any more that are read. No valid Kafka request begins with the header of a hello or a login.
     pub(crate) async fn recognise(stream: &mut Stream, first: &mut Vec<u8>) -> io::Result<bool> {
         let size = first.first_chunk().map_or(0, |size| u32::from_be_bytes(*size) as usize);
-        if !(FRAME_HEADER_SIZE..HELLO_SIZE_MAX).contains(&size) {
+        if !(FRAME_HEADER_SIZE..LOGIN_FRAME_SIZE_MAX).contains(&size) {
             return Ok(false);
         }
         first.resize(FRAME_HEADER_SIZE, 0);
         stream.read_exact(&mut first[4..]).await?;
         let header =
-            first.first_chunk().and_then(|it| FrameHeader::decode(it, HELLO_SIZE_MAX).ok());
-        Ok(header
-            .is_some_and(|it| (it.kind, it.request_id, it.payload_size) == (Kind::Hello, 0, 0)))
+            first.first_chunk().and_then(|it| FrameHeader::decode(it, LOGIN_FRAME_SIZE_MAX).ok());
+        Ok(header.is_some_and(|it| {
+            matches!(
+                (it.kind, it.request_id, it.payload_size),
+                (Kind::Hello, 0, 0) | (Kind::Sasl, 0, _)
+            )
+        }))
     }
 
     /// Takes over a connection that [`PeerServer::recognise`] has read `first` from.
@@ -163,7 +227,7 @@ impl PeerServer {
         self.runtime.spawn(async move {
             let serving = async {
                 let stream = tokio::time::timeout(server.limits.hello_timeout, stream).await??;
-                serve_connection(stream, &first, &place, &server).await
+                serve_connection(stream, &first, address, &place, &server).await
             };
             tokio::select! {
                 _ = shutdown.wait_for(|stop| *stop) => {}
@@ -196,6 +260,9 @@ pub async fn accept_hello(
         .map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??
         .ok_or(io::ErrorKind::UnexpectedEof)?;
     reader.limit_frames(limits.frame_size_max);
+    if frame.kind == Kind::Sasl {
+        return Err(login::refuse(writer, WireError::Failed(NO_SASL.to_owned())).await);
+    }
     if frame.kind != Kind::Hello {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "the first frame is not a hello"));
     }
@@ -225,26 +292,38 @@ fn report_refusal(hello: &Hello, refused: &Refused) {
 async fn serve_connection(
     stream: Stream,
     first: &[u8],
+    address: SocketAddr,
     place: &Place,
     server: &PeerServer,
 ) -> io::Result<()> {
     let (identity, service, limits) = (&server.identity, server.service.clone(), server.limits);
+    let tls = match &stream {
+        Stream::Plain(_) => (false, None),
+        Stream::Tls(session) => (true, session.presented()),
+    };
     let (mut reader, mut writer) = stream.into_frames(limits.frame_size_max);
     reader.buffered().extend_from_slice(first);
-    let hello = accept_hello(&mut reader, &mut writer, identity, server.served, limits).await;
+    let hello = server.greet((&mut reader, &mut writer), address, tls).await;
     if hello.is_err() {
         if reader.buffered().starts_with(&CLIENT_PREFACE) {
+            if server.gate.is_some() {
+                // A hello would reveal the ids of the cluster and the node.
+                return Err(
+                    login::refuse(&mut writer, WireError::Failed(NODES_ONLY.to_owned())).await
+                );
+            }
             let reply = identity.hello_reply(Some(Refused::Purpose(Purpose::Client)));
             writer.write_frame(&Frame::new(Kind::Hello, 0, &reply)).await?;
         } else if reader.buffered().starts_with(&[22, 3]) && server.warnings.is_due() {
             warn!(
-                "TLS handshake on a PLAINTEXT controller listener; compare listener.security.protocol.map on all nodes"
+                "TLS handshake on a controller listener without TLS; compare listener.security.protocol.map on all nodes"
             );
         }
     }
     let Some(hello) = hello? else { return Ok(()) };
     if hello.node.is_some() {
         place.set_busy();
+        server.remember_host(address.ip());
     }
     match (hello.purpose, hello.node) {
         (Purpose::Replica, Some(node)) => {

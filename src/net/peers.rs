@@ -17,14 +17,17 @@ use tokio::net::TcpSocket;
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::warn;
 
 use super::identity::SOFTWARE;
+use super::login;
 use super::mismatch::{explain_close, foreign_answer};
 #[cfg(test)]
 use super::split;
-use super::{BoxFuture, Connector, Error, FrameReader, FrameWriter, Identity, Limits, LogLimit};
+use super::{
+    BoxFuture, Connector, Error, FrameReader, FrameWriter, Identity, Limits, LogLimit, Route,
+};
 use crate::protocol::native::{
     CLIENT_PREFACE, Frame, Hello, HelloReply, Kind, Purpose, WhoAmI, WhoAmIReply, WireError,
 };
@@ -45,6 +48,14 @@ pub struct Peers {
 pub trait Dialect: Debug + Send + Sync {
     /// Connects. The line is gone when its receiver ends; it must end when its sender is dropped.
     fn open<'a>(&'a self, address: &'a HostPort) -> BoxFuture<'a, Result<Line, Error>>;
+
+    /// As [`Dialect::open`], with the time after which the server ends the line's SASL session.
+    fn open_session<'a>(
+        &'a self,
+        address: &'a HostPort,
+    ) -> BoxFuture<'a, Result<(Line, Option<Duration>), Error>> {
+        Box::pin(async move { Ok((self.open(address).await?, None)) })
+    }
 }
 
 /// Requests there, replies back.
@@ -78,6 +89,9 @@ struct Connection {
     to_write: mpsc::Sender<Frame>,
     waiting: Arc<Waiting>,
     next_request_id: AtomicU64,
+    last_produce_id: AtomicU64,
+    /// From then on new calls take a new connection, because the SASL session is about to expire.
+    renew_at: Option<Instant>,
 }
 
 /// Callers by request id; `None` once the connection is gone.
@@ -90,6 +104,8 @@ pub struct PendingReply {
     reply: oneshot::Receiver<Frame>,
     waiting: Arc<Waiting>,
     request_id: u64,
+    /// Keeps a connection open that was replaced meanwhile.
+    _connection: Option<mpsc::Sender<Frame>>,
 }
 
 /// What a liveness probe found (replication.md 2.12 L2).
@@ -234,19 +250,28 @@ impl Peers {
         address: &HostPort,
         purpose: Purpose,
     ) -> Result<(FrameReader, FrameWriter, HelloReply), Error> {
+        Ok(self.open_session(address, purpose).await?.0)
+    }
+
+    /// Also returns the lifetime of the SASL session.
+    async fn open_session(
+        &self,
+        address: &HostPort,
+        purpose: Purpose,
+    ) -> Result<((FrameReader, FrameWriter, HelloReply), Option<Duration>), Error> {
         let Shared { identity, connector, limits, handshake_warnings, .. } = &*self.shared;
         let connect_error = |source: io::Error| {
             // Callers retry quietly, but a wrong protocol or certificate needs an operator.
             let is_mismatch = source.kind() == io::ErrorKind::InvalidData;
             if identity.is_some() && is_mismatch && handshake_warnings.is_due() {
-                warn!(%address, error = %source, "handshake with another node failed; see \"Connections between nodes\" in docs/security.md");
+                warn!(%address, error = %source, "handshake with another node failed; see docs/node-authentication.md");
             }
             Error::Connect { address: address.clone(), source }
         };
-        let stream = connector.connect(address, purpose).await.map_err(connect_error)?;
+        let (stream, route) = connector.open(address, purpose).await.map_err(connect_error)?;
         let (mut reader, mut writer) = stream.into_frames(limits.frame_size_max);
-        let answered = self.say_hello(&mut reader, &mut writer, purpose).await;
-        let frame = answered.map_err(|error| {
+        let answered = self.say_hello(&mut reader, &mut writer, &route, purpose).await;
+        let (frame, lifetime) = answered.map_err(|error| {
             let causes = match identity {
                 Some(_) => "the node may be stopping, or this is not its controller listener",
                 None => "the broker may be starting or at a connection limit, or it is not Kontiki",
@@ -257,27 +282,33 @@ impl Peers {
         let reply: HelloReply = frame.body()?;
         match reply.refused {
             Some(refused) => Err(Error::Refused { address: address.clone(), refused }),
-            None => Ok((reader, writer, reply)),
+            None => Ok(((reader, writer, reply), lifetime)),
         }
     }
 
-    /// Sends the hello and returns the frame that answers it.
+    /// Logs in and sends the hello. Returns the frame that answers it, and the session's lifetime.
     async fn say_hello(
         &self,
         reader: &mut FrameReader,
         writer: &mut FrameWriter,
+        route: &Route,
         purpose: Purpose,
-    ) -> io::Result<Frame> {
-        let (preface, hello): (&[u8], _) = match &self.shared.identity {
+    ) -> io::Result<(Frame, Option<Duration>)> {
+        let (mut preface, hello): (&[u8], _) = match &self.shared.identity {
             Some(identity) => (&[], identity.hello(purpose)),
             None => {
                 let software = SOFTWARE.to_owned();
                 (&CLIENT_PREFACE, Hello { cluster_id: None, node: None, purpose, software })
             }
         };
+        let mut lifetime = None;
+        if let Some(credentials) = route.dial.login.as_deref() {
+            let (preface, host) = (std::mem::take(&mut preface), &route.address.host);
+            lifetime = login::log_in((reader, writer), preface, credentials, host).await?;
+        }
         writer.write_parts(preface, &Frame::new(Kind::Hello, 0, &hello).encode_head()).await?;
-        let frame = timeout(self.shared.limits.hello_timeout, reader.read_frame()).await??;
-        frame.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+        let frame = timeout(self.shared.limits.hello_timeout, login::read_answer(reader)).await??;
+        Ok((frame, lifetime))
     }
 
     async fn connection(&self, to: &HostPort) -> Result<Arc<Connection>, Error> {
@@ -292,6 +323,10 @@ impl Peers {
         // On the connection's own runtime, so that its socket is polled there whoever called.
         let (peers, address) = (self.clone(), to.clone());
         let opened = self.shared.runtime.spawn(async move {
+            let expiring = peer.connection.lock().take();
+            if let Some(expiring) = expiring {
+                expiring.finish_writes().await;
+            }
             let connection = peers.open(&address).await?;
             *peer.connection.lock() = Some(connection.clone());
             drop(opening);
@@ -303,15 +338,16 @@ impl Peers {
     async fn open(&self, address: &HostPort) -> Result<Arc<Connection>, Error> {
         let Shared { identity, dialect, limits, .. } = &*self.shared;
         if let Some(dialect) = dialect {
-            let line = timeout(limits.hello_timeout, dialect.open(address)).await;
-            return Ok(Connection::of_line(line.unwrap_or_else(|_| Err(too_late(address)))?));
+            let line = timeout(limits.hello_timeout, dialect.open_session(address)).await;
+            let (line, lifetime) = line.unwrap_or_else(|_| Err(too_late(address)))?;
+            return Ok(Connection::of_line(line, lifetime));
         }
         let purpose = match identity {
             Some(_) => Purpose::Control,
             None => Purpose::Client,
         };
-        let (reader, writer, _) = self.open_stream(address, purpose).await?;
-        Ok(Connection::start(reader, writer, limits.calls_max))
+        let ((reader, writer, _), lifetime) = self.open_session(address, purpose).await?;
+        Ok(Connection::start(reader, writer, limits.calls_max, lifetime))
     }
 }
 
@@ -321,13 +357,39 @@ fn too_late(address: &HostPort) -> Error {
 
 impl Peer {
     fn live_connection(&self) -> Option<Arc<Connection>> {
-        self.connection.lock().clone().filter(|connection| connection.waiting.lock().is_some())
+        let open = self.connection.lock().clone().filter(|it| it.waiting.lock().is_some());
+        open.filter(|it| it.renew_at.is_none_or(|at| Instant::now() < at))
     }
 }
 
 impl Connection {
+    fn new(
+        to_write: mpsc::Sender<Frame>,
+        waiting: Arc<Waiting>,
+        lifetime: Option<Duration>,
+    ) -> Arc<Self> {
+        let (next_request_id, last_produce_id) = (AtomicU64::new(1), AtomicU64::new(0));
+        let renew_at = login::renewal_time(lifetime);
+        Arc::new(Self { to_write, waiting, next_request_id, last_produce_id, renew_at })
+    }
+
+    /// Waits briefly for the answer to the last produce request, so that the next connection does not overtake it.
+    async fn finish_writes(&self) {
+        let deadline = Instant::now() + Duration::from_secs(1);
+        let last = self.last_produce_id.load(Ordering::Relaxed);
+        let is_pending = || self.waiting.lock().as_ref().is_some_and(|it| it.contains_key(&last));
+        while is_pending() && Instant::now() < deadline {
+            sleep(Duration::from_millis(1)).await;
+        }
+    }
+
     /// Starts the reading and the writing task on the current runtime.
-    fn start(mut reader: FrameReader, mut writer: FrameWriter, calls_max: usize) -> Arc<Self> {
+    fn start(
+        mut reader: FrameReader,
+        mut writer: FrameWriter,
+        calls_max: usize,
+        lifetime: Option<Duration>,
+    ) -> Arc<Self> {
         let (to_write, mut queue) = mpsc::channel::<Frame>(calls_max);
         let waiting: Arc<Waiting> = Arc::new(Mutex::new(Some(HashMap::new())));
         let write = async move {
@@ -352,10 +414,10 @@ impl Connection {
             // Drops every waiter: their outcome is unknown. No new call can enter.
             ended.lock().take();
         });
-        Arc::new(Self { to_write, waiting, next_request_id: AtomicU64::new(1) })
+        Self::new(to_write, waiting, lifetime)
     }
 
-    fn of_line((to_write, mut replies): Line) -> Arc<Self> {
+    fn of_line((to_write, mut replies): Line, lifetime: Option<Duration>) -> Arc<Self> {
         let waiting: Arc<Waiting> = Arc::new(Mutex::new(Some(HashMap::new())));
         let ended = waiting.clone();
         tokio::spawn(async move {
@@ -364,7 +426,7 @@ impl Connection {
             }
             ended.lock().take();
         });
-        Arc::new(Self { to_write, waiting, next_request_id: AtomicU64::new(1) })
+        Self::new(to_write, waiting, lifetime)
     }
 
     fn send<Q: Serialize>(
@@ -380,7 +442,12 @@ impl Connection {
             Some(waiting) => waiting.insert(request_id, sender),
             None => return Err(Error::Lost("closed".to_owned())),
         };
-        let pending = PendingReply { reply, waiting: self.waiting.clone(), request_id };
+        if kind == Kind::ClientProduce {
+            self.last_produce_id.store(request_id, Ordering::Relaxed);
+        }
+        let _connection = self.renew_at.map(|_| self.to_write.clone());
+        let pending =
+            PendingReply { reply, waiting: self.waiting.clone(), request_id, _connection };
         self.to_write.try_send(frame).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => Error::Busy,
             mpsc::error::TrySendError::Closed(_) => Error::Lost("closed".to_owned()),

@@ -70,6 +70,16 @@ impl Place {
         idle.insert(rank, self.eviction.clone());
     }
 
+    /// Idle, but evicted only after all connections that are not favoured.
+    pub(super) fn favour(&self) {
+        const FAVOURED: u64 = 1 << 63;
+        let mut idle = self.places.idle.lock();
+        let rank = self.rank.fetch_or(FAVOURED, Ordering::Relaxed);
+        if let Some(eviction) = idle.remove(&rank) {
+            idle.insert(rank | FAVOURED, eviction);
+        }
+    }
+
     pub(crate) fn set_busy(&self) {
         self.places.idle.lock().remove(&self.rank.load(Ordering::Relaxed));
     }
@@ -90,6 +100,15 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_favoured_connection_outlasts_newer_ones() {
+        let places = Places::new(2);
+        let (first, second) = (places.admit().await.unwrap(), places.admit().await.unwrap());
+        first.favour();
+        let _third = tokio::join!(places.admit(), async move { second.evicted().await });
+        assert_eq!(first.evicted().now_or_never(), None);
+    }
 
     #[tokio::test]
     async fn the_longest_idle_connection_is_evicted_and_busy_ones_never() {

@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock};
 
 use crate::config::{Config, NodeTls, Topology};
 use crate::net::tls::Tls;
-use crate::net::{Connector, Identity, Limits, Peers, Route, Routes};
+use crate::net::{Connector, Dial, Identity, Limits, Peers, Route, Routes};
 use crate::protocol::native::Purpose;
 use crate::quorum::{PeerDirectory, Quorum};
 use crate::types::listener::{ListenerName, SecurityProtocol};
@@ -68,11 +68,11 @@ impl PeerRoutes {
             &at_peer.min_by_key(|it| it.fenced).ok_or(io::ErrorKind::NotFound)?.registration;
         let (name, protocol) = leader.inter_broker().unwrap_or_else(|| self.inter_broker.clone());
         if protocol == SecurityProtocol::Plaintext {
-            return Ok(Route { address: to.clone(), tls: None });
+            return Ok(Route { address: to.clone(), dial: Dial::default() });
         }
         let address = leader.endpoint(&name);
         let address = address.ok_or_else(|| self.mismatch(&format!("has no listener {name}")))?;
-        Ok(Route { address, tls: Some(self.stores(&name)?) })
+        Ok(Route { address, dial: Dial { tls: Some(self.stores(&name)?), login: None } })
     }
 
     /// The TLS for the inter-broker listener of a broker-only node.
@@ -117,6 +117,6 @@ impl Routes for PeerRoutes {
         let is_broker_only = !self.configured_controllers.contains(to)
             && self.directory.get().is_some_and(|it| it.is_broker_only(to));
         let tls = if is_broker_only { self.broker_tls(to)? } else { self.to_controllers.clone() };
-        Ok(Route { address: to.clone(), tls })
+        Ok(Route { address: to.clone(), dial: Dial { tls, login: None } })
     }
 }

@@ -124,7 +124,7 @@ impl Verifier {
         Err(CertificateError::UnknownIssuer.into())
     }
 
-    fn verify_name(
+    pub(super) fn verify_name(
         &self,
         der: &CertificateDer<'_>,
         issuers: &[CertificateDer<'_>],

@@ -76,6 +76,9 @@ kinds! {
     ClientReadReplica = 81,
     /// [`super::DescribeReplicaRequest`], answered by a result with [`super::ReplicaState`].
     ClientDescribeReplica = 82,
+
+    /// One round of a SASL login, before the hello. A Kafka request has its version here, which is never this high.
+    Sasl = 256,
 }
 
 /// One frame, taken from the wire or made for it.

@@ -1,0 +1,49 @@
+//! The verified certificate of the other side, for decisions about which connections come from nodes.
+
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
+
+use super::certificate::{distinguished_name, parse};
+use super::settings::CLIENT_AUTH;
+use super::{Session, Tls};
+
+/// A certificate chain that a handshake has verified, leaf first.
+#[derive(Debug)]
+pub(crate) struct Presented(Vec<CertificateDer<'static>>);
+
+impl Session {
+    pub(in crate::net) fn presented(&self) -> Option<Presented> {
+        self.with(|tls| (*tls).get_ref().1.peer_certificates().map(|it| Presented(it.to_vec())))
+    }
+}
+
+impl Tls {
+    /// Whether `ssl.client.auth` is `required` or `requested`.
+    pub(crate) fn asks_for_certificates(&self) -> bool {
+        self.settings.get(CLIENT_AUTH).is_some_and(|mode| !mode.eq_ignore_ascii_case("none"))
+    }
+
+    pub(crate) fn verifies_host_names(&self) -> bool {
+        self.settings.verifies_host_names().unwrap_or(true)
+    }
+
+    /// The chain in the key store.
+    pub(crate) fn own_certificate(&self) -> Option<Presented> {
+        self.context.load().key.as_ref().map(|key| Presented(key.cert.clone()))
+    }
+
+    /// The subject after `ssl.principal.mapping.rules`.
+    pub(crate) fn user_of(&self, presented: &Presented) -> Option<String> {
+        let subject = distinguished_name(&parse(presented.0.first()?).ok()?);
+        self.context.load().rules.apply(&subject)
+    }
+
+    /// Whether the certificate is valid for `host`, even if host name verification is off.
+    pub(crate) fn is_valid_for(&self, presented: &Presented, host: &str) -> bool {
+        match (&self.context.load().verifier, &presented.0[..], ServerName::try_from(host)) {
+            (Some(verifier), [leaf, issuers @ ..], Ok(name)) => {
+                verifier.verify_name(leaf, issuers, &name).is_ok()
+            }
+            _ => false,
+        }
+    }
+}
