@@ -2,12 +2,12 @@
 //!
 //! Invariant: a setting that promises protection either takes effect or stops the start.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
 use super::keys::*;
-use super::{Config, Problems, Topology, read_properties};
+use super::{Config, NamedListener, Problems, Topology, read_properties};
 use crate::client::{InvalidSecurity, Security};
 use crate::metadata::config::list_items;
 use crate::net::listener_prefix;
@@ -17,6 +17,8 @@ use crate::types::roles::Roles;
 
 /// The name of the admin listener in `listener.name.admin.` settings.
 pub(super) const ADMIN: &str = "ADMIN";
+
+const CLIENT_AUTH: &str = "ssl.client.auth";
 
 type Explicit = BTreeMap<String, String>;
 
@@ -55,12 +57,12 @@ impl Config {
         let brokers = broker_listener(&set, topology);
         let mut usages = BTreeMap::new();
         for listener in topology.clients.iter().chain(&topology.peers) {
-            if listener.protocol == SecurityProtocol::Ssl {
+            if matches!(listener.protocol, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl) {
                 usages.insert(&listener.name, Usage::Accept);
             }
         }
         for (name, protocol) in topology.controller.iter().chain(brokers) {
-            if *protocol == SecurityProtocol::Ssl {
+            if matches!(protocol, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl) {
                 let is_served = usages.get(name).is_some_and(|usage| *usage != Usage::Dial);
                 usages.insert(name, if is_served { Usage::Both } else { Usage::Dial });
             }
@@ -69,9 +71,13 @@ impl Config {
         // A dedicated controller follows no dynamic settings, although it may have been a broker.
         let is_broker = topology.roles != Roles::Controller;
         let saved = if is_broker { self.saved_settings()? } else { BTreeMap::new() };
+        let with_sasl = sasl_ssl_listeners(topology);
+        let mut sasl_set = set.clone();
+        // As in Kafka, only the setting with the listener's prefix applies to SASL_SSL (KIP-684).
+        let client_auth = sasl_set.remove(CLIENT_AUTH).filter(|it| asks_for_tls(CLIENT_AUTH, it));
         let mut load = |name: &str, usage| {
-            let loaded =
-                Tls::load_rotated(settings(&set, name, usage), &saved, tls.metrics.clone());
+            let set = if with_sasl.contains(name) { &sasl_set } else { &set };
+            let loaded = Tls::load_rotated(settings(set, name, usage), &saved, tls.metrics.clone());
             let advice = match saved.keys().any(|key| key.starts_with(&listener_prefix(name))) {
                 true => format!(
                     "; its stores were set at run time: repair them, or delete {} to start with the static ones",
@@ -90,6 +96,14 @@ impl Config {
         tls.to_controllers = topology.controller.as_ref().and_then(|(name, _)| tls.of(name));
         tls.to_brokers = brokers.and_then(|(name, _)| tls.of(name));
         tls.notes = notes(&tls, topology);
+        for name in with_sasl.iter().filter(|_| client_auth.is_some()) {
+            let key = listener_prefix(name) + CLIENT_AUTH;
+            if !set.contains_key(&key) {
+                tls.notes.push(format!(
+                    "{CLIENT_AUTH} does not apply to the SASL_SSL listener {name}; {key} does"
+                ));
+            }
+        }
         if problems.is_empty() {
             problems = contradictions(&set, &tls, topology);
         }
@@ -111,13 +125,21 @@ pub(super) fn strip_https(address: &str) -> Option<&str> {
     ["https", "ssl"].iter().any(|it| it.eq_ignore_ascii_case(scheme)).then_some(rest)
 }
 
+fn sasl_ssl_listeners(topology: &Topology) -> BTreeSet<&str> {
+    let served = topology.clients.iter().chain(&topology.peers);
+    served
+        .filter(|it| it.protocol == SecurityProtocol::SaslSsl)
+        .map(|it| it.name.as_str())
+        .collect()
+}
+
 fn settings(set: &Explicit, listener: &str, usage: Usage) -> Settings {
     Settings::of_listener(listener, usage, |key| set.get(key).map(String::as_str))
 }
 
 /// The listener whose settings are used to dial brokers. Kafka's dedicated controllers never dial brokers, so their files
 /// may not describe the inter-broker listener. The controller listener stands in then.
-fn broker_listener<'a>(
+pub(super) fn broker_listener<'a>(
     set: &Explicit,
     topology: &'a Topology,
 ) -> Option<&'a (ListenerName, SecurityProtocol)> {
@@ -163,9 +185,10 @@ fn contradictions(set: &Explicit, tls: &NodeTls, topology: &Topology) -> Vec<Str
     if tls.all().next().is_none() && topology.roles != Roles::Controller {
         refuse("", &format!("no listener uses SSL; add one to {LISTENERS}"));
     }
-    for name in topology.clients.iter().chain(&topology.peers).map(|it| &it.name) {
+    for NamedListener { name, protocol, .. } in topology.clients.iter().chain(&topology.peers) {
         if tls.of(name).is_none() && name.as_str() != ADMIN {
-            let reason = format!("the listener is PLAINTEXT; set {name}:SSL in {PROTOCOL_MAP}");
+            let (plain, secured) = (protocol.name(), protocol.name().replace("PLAINTEXT", "SSL"));
+            let reason = format!("the listener is {plain}; set {name}:{secured} in {PROTOCOL_MAP}");
             refuse(&listener_prefix(name.as_str()), &reason);
         }
     }

@@ -60,17 +60,6 @@ impl Reader<'_> {
 
     pub(super) fn check_security(&mut self, topology: &Topology) {
         let listeners = || topology.clients.iter().chain(&topology.peers);
-        let mut in_use: Protocols = listeners().map(|it| (it.name.clone(), it.protocol)).collect();
-        in_use.extend(topology.controller.iter().chain([&topology.inter_broker]).cloned());
-        for (name, protocol) in in_use {
-            if !is_supported(protocol) {
-                self.problems.push(format!(
-                    "listener {name} uses the security protocol {}, which is not supported; \
-                     remove it from {LISTENERS}, or change it in {PROTOCOL_MAP}",
-                    protocol.name()
-                ));
-            }
-        }
         let mut open: Vec<_> = listeners()
             .filter(|it| !is_loopback(&it.addresses.bind.host) && !self.authenticates(it))
             .map(|NamedListener { key, name, addresses, .. }| match *key {
@@ -86,23 +75,22 @@ impl Reader<'_> {
         if !open.is_empty() && !self.parsed(ALLOW_UNAUTHENTICATED, false) {
             self.problems.push(format!(
                 "listeners beyond loopback would accept unauthenticated connections ({}); \
-                 set {ALLOW_UNAUTHENTICATED}=true if the network is trusted, or use SSL with ssl.client.auth=required",
+                 set {ALLOW_UNAUTHENTICATED}=true if the network is trusted, or use SASL, or SSL with ssl.client.auth=required",
                 open.join(", ")
             ));
         }
     }
 
     fn authenticates(&self, listener: &NamedListener) -> bool {
-        listener.protocol == SecurityProtocol::Ssl
-            && self.requires_certificate(listener.name.as_str())
+        match listener.protocol {
+            SecurityProtocol::Plaintext => false,
+            SecurityProtocol::Ssl => self.requires_certificate(listener.name.as_str()),
+            SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl => true,
+        }
     }
 
     fn requires_certificate(&self, listener: &str) -> bool {
         Settings::of_listener(listener, Usage::Accept, |key| self.set.get(key).copied())
             .requires_client_certificate()
     }
-}
-
-fn is_supported(protocol: SecurityProtocol) -> bool {
-    matches!(protocol, SecurityProtocol::Plaintext | SecurityProtocol::Ssl)
 }
