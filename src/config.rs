@@ -16,6 +16,7 @@ mod properties;
 mod providers;
 mod ranges;
 mod review;
+mod sasl;
 mod saved;
 mod sizing;
 mod sources;
@@ -50,6 +51,7 @@ use self::ranges::INT_MAX;
 pub use self::keys::{KEYS, Key};
 pub(crate) use self::listeners::{NamedListener, Topology};
 pub(crate) use self::review::{Review, Status};
+pub(crate) use self::sasl::NodeSasl;
 pub(crate) use self::saved::SAVED_SETTINGS;
 pub(crate) use self::sources::{Sources, read_properties};
 pub(crate) use self::tls::NodeTls;
@@ -169,6 +171,7 @@ impl Config {
         // These depend on valid listeners.
         let topology = config.topology()?;
         let mut problems = config.tls(&topology).err().map_or_else(Vec::new, |problems| problems.0);
+        problems.extend(config.sasl(&topology).err().into_iter().flat_map(|problems| problems.0));
         problems.extend(config.connection_limits(&topology, &BTreeMap::new()).err());
         problems.extend(config.authorizer().err().into_iter().flat_map(|found| found.0));
         if problems.is_empty() { Ok(config) } else { Err(Problems(problems)) }

@@ -60,6 +60,7 @@ pub(super) fn run(args: &ConfigArgs) -> Result<(), Failure> {
 fn check_start(config: &Config, warnings: &mut Vec<String>) -> Result<(), String> {
     let topology = config.topology().map_err(|problems| problems.to_string())?;
     warnings.extend(config.tls(&topology).map_err(|problems| problems.to_string())?.notes);
+    warnings.extend(config.sasl(&topology).map_err(|problems| problems.to_string())?.notes);
     warnings.extend(topology.notes);
     warnings.extend(config.check_directories()?);
     config.check_owners()

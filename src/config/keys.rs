@@ -64,6 +64,10 @@ keys! {
         "Published address of the admin HTTP port; default: admin.listener.";
     ALLOW_UNAUTHENTICATED "allow.unauthenticated.listeners" = "false",
         "Allow listeners beyond loopback that do not authenticate their clients.";
+    LOGIN_CONFIG "java.security.auth.login.config" = "",
+        "JAAS file with a KafkaServer section. Default: the -D option of this name in KAFKA_OPTS.";
+    LOGIN_TIMEOUT "sasl.server.login.timeout.ms" = "30000",
+        "A connection to a SASL listener is closed if its login takes longer.";
     RACK "broker.rack" = "", "Rack of this node: replicas of a partition are spread over racks.";
     REPLICA_SELECTOR "replica.selector.class" = "",
         "org.apache.kafka.common.replica.RackAwareReplicaSelector: consumers that name a rack (client.rack) read from a replica there. Default: from the leader.";

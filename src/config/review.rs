@@ -8,12 +8,13 @@ use std::mem::discriminant;
 use super::classify::{classify, is_known, suggestion};
 use super::directories::names_directory;
 use super::keys::{
-    ADVERTISED_LISTENERS, DATA_DIR, LISTENERS, LOG_DIRS, METADATA_DIR, NODE_ID, VOTERS,
+    ADVERTISED_LISTENERS, DATA_DIR, LISTENERS, LOG_DIRS, LOGIN_CONFIG, LOGIN_TIMEOUT, METADATA_DIR,
+    NODE_ID, VOTERS,
 };
 use super::providers::Providers;
 use super::sources::{self, Entry, Origin, Sources};
 use super::{Config, Problems, variables};
-use crate::types::settings::is_secret;
+use crate::types::settings::{find_for_key, is_secret};
 
 const HIDDEN: &str = "[hidden]";
 const BROKER_ID: &str = "broker.id";
@@ -138,6 +139,9 @@ impl Review {
             self.warnings.push(format!("ZooKeeper is not used; nodes find each other by {VOTERS}"));
         }
         let loaded = Config::from_set(set.clone());
+        if loaded.as_ref().is_ok_and(|config| !config.uses_sasl()) {
+            self.mark_unused_sasl();
+        }
         let mut others = loaded.as_ref().err().map(|found| found.0.clone()).unwrap_or_default();
         others.retain(|problem| !self.attribute(problem, &set));
         let refused = self.rows.iter().filter(|row| row.status == Status::Refused);
@@ -260,6 +264,15 @@ impl Review {
                 self.rows[at].mark(Status::Honoured, format!("only as {advertised}"));
             } else {
                 self.rows[at].mark(Status::Overridden, format!("by {LISTENERS}"));
+            }
+        }
+    }
+
+    fn mark_unused_sasl(&mut self) {
+        for row in self.rows.iter_mut().filter(|row| row.status == Status::Honoured) {
+            let is_own = [LOGIN_CONFIG, LOGIN_TIMEOUT].contains(&row.key.as_str());
+            if is_own || find_for_key(&row.key).is_some_and(|setting| setting.is_sasl()) {
+                row.mark(Status::NoEffect, "no listener uses SASL");
             }
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::keys::{COMMIT_TIMEOUT, DELETE_TOPICS, KEYS, PARTITIONS_PER_RESPONSE};
+use super::keys::{COMMIT_TIMEOUT, DELETE_TOPICS, KEYS, LOGIN_TIMEOUT, PARTITIONS_PER_RESPONSE};
 use super::ranges::INT_MAX;
 use super::{Config, Problems, Reader};
 use crate::types::settings::{self, EXPLICIT, is_secret};
@@ -13,6 +13,7 @@ impl Reader<'_> {
     pub(super) fn check_texts(&mut self) {
         const TRANSACTIONS_MIN_ISR: &str = "transaction.state.log.min.isr";
         self.parsed(DELETE_TOPICS, true);
+        self.number::<i32>(LOGIN_TIMEOUT, 1..=INT_MAX);
         self.number::<i32>(PARTITIONS_PER_RESPONSE, 1..=INT_MAX);
         self.number::<i32>(COMMIT_TIMEOUT, 1..=INT_MAX);
         if self.set.contains_key(TRANSACTIONS_MIN_ISR) {

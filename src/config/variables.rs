@@ -8,10 +8,11 @@ use std::path::Path;
 use strsim::osa_distance;
 
 use super::classify::{is_known, known_names};
-use super::keys::{ADVERTISED_LISTENERS, CLUSTER_ID, LISTENERS, VOTERS};
+use super::keys::{ADVERTISED_LISTENERS, CLUSTER_ID, LISTENERS, LOGIN_CONFIG, VOTERS};
 use super::properties;
 use super::sources::{Entry, Origin};
 use crate::metadata::config::list_items;
+use crate::security::sasl::find_java_property;
 use crate::types::settings::{is_match, others};
 
 const KAFKA: &str = "KAFKA_";
@@ -83,6 +84,7 @@ pub(super) fn append(
         warnings.push(format!("environment variables that name no setting are ignored: {names}"));
     }
     entries.extend(cluster_id(variables, &found));
+    entries.extend(jaas_file(variables));
     entries.extend(found);
     entries.extend(implied_listeners(entries));
     Ok(())
@@ -139,6 +141,12 @@ fn of_image(name: &str, value: &str) -> Result<Option<(String, String)>, String>
         _ => return Ok(None),
     };
     Ok(Some((key.to_owned(), value)))
+}
+
+fn jaas_file(variables: &[(String, String)]) -> Option<Entry> {
+    let variable = |name: &str| Some(variables.iter().find(|it| it.0 == name)?.1.clone());
+    let (name, value) = find_java_property(LOGIN_CONFIG, variable)?;
+    Some(Entry { key: LOGIN_CONFIG.to_owned(), value, origin: Origin::Variable(name.to_owned()) })
 }
 
 /// Other software uses `CLUSTER_ID` too, so it counts only beside the variables of a Kafka image.

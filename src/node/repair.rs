@@ -23,10 +23,16 @@ impl Node {
         }
         let topology = config.topology().map_err(std::io::Error::other)?;
         let tls = config.tls(&topology).map_err(std::io::Error::other)?;
+        let sasl = config.sasl(&topology).map_err(std::io::Error::other)?;
         watch_stores(tls.all())?;
-        topology.notes.iter().chain(&tls.notes).for_each(|note| tracing::warn!("{note}"));
+        topology
+            .notes
+            .iter()
+            .chain(&tls.notes)
+            .chain(&sasl.notes)
+            .for_each(|note| tracing::warn!("{note}"));
         let mut cancelled = pin!(cancelled);
-        let damage = match Self::start_once(config.clone(), &tls, &mut cancelled) {
+        let damage = match Self::start_once(config.clone(), &tls, &sasl, &mut cancelled) {
             Err(Error::Quorum(quorum::Error::Directory(error))) if is_repairable(&error) => error,
             started => return started,
         };
@@ -50,6 +56,6 @@ impl Node {
         runtime.shutdown_background();
         let Some(repaired) = repaired else { return Ok(None) };
         repaired.map_err(quorum::Error::from)?;
-        Self::start_once(config, &tls, cancelled)
+        Self::start_once(config, &tls, &sasl, cancelled)
     }
 }

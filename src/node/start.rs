@@ -23,7 +23,7 @@ use super::wiring::{plan, quorum_config, server_config};
 use super::{Error, Node, RUNTIME_STOP_MAX};
 use crate::broker::disk_watch::DiskWatch;
 use crate::broker::{Broker, BrokerConfig};
-use crate::config::{Config, NodeTls, Topology};
+use crate::config::{Config, NodeSasl, NodeTls, Topology};
 use crate::metadata::MetadataImage;
 use crate::net::{Acceptor, Connector, Identity, Limits, PeerServer, Peers};
 use crate::quorum::{self, MetaDirectory, Quorum};
@@ -39,6 +39,7 @@ struct Start<'a> {
     config: &'a Config,
     topology: Topology,
     tls: &'a NodeTls,
+    sasl: &'a NodeSasl,
     endpoints: Endpoints,
     identity: Arc<Identity>,
     peers: Peers,
@@ -57,6 +58,7 @@ impl Node {
     pub(super) fn start_once(
         config: Config,
         tls: &NodeTls,
+        sasl: &NodeSasl,
         cancelled: impl Future,
     ) -> Result<Option<Self>, Error> {
         let sizing = config.sizing().map_err(io::Error::other)?;
@@ -102,6 +104,7 @@ impl Node {
                 config: &config,
                 topology: listeners.topology,
                 tls,
+                sasl,
                 endpoints: endpoints.clone(),
                 peers: routes.peers(identity.clone(), &config),
                 identity,
@@ -120,6 +123,7 @@ impl Node {
                 data: data.handle().clone(),
                 stopped,
             };
+            start.clients.set_authenticators(sasl.listeners());
             let parts = start.open_quorum(directory).await?;
             routes.follow(&parts.quorum);
             tokio::spawn(super::listener_check::run(parts.quorum.images()));
@@ -202,6 +206,9 @@ impl Start<'_> {
         let mut registry = telemetry::registry();
         if self.tls.all().next().is_some() {
             self.tls.metrics.register(&mut registry);
+        }
+        if self.sasl.all().next().is_some() {
+            self.sasl.shared.metrics.register(&mut registry);
         }
         registry.register_collector(Box::new(QuorumMetrics(parts.quorum.clone())));
         let node: Arc<dyn admin::Node> = if self.topology.roles == Roles::Controller {

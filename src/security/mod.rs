@@ -1,4 +1,5 @@
 //! Authentication, authorization and quota mechanisms.
 
 pub(crate) mod acl;
+pub(crate) mod sasl;
 pub(crate) mod tokens;

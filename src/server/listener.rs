@@ -1,5 +1,6 @@
 //! Accepts connections, tells protocols apart by their first four bytes, and hands each connection to its own task.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -17,7 +18,8 @@ use crate::net::{
     Acceptor, Admission, Admitted, Caller, ConnectionLimits, Incoming, LogLimit, PeerServer, Place,
     Stream,
 };
-use crate::service::{BrokerService, Principal, RequestContext};
+use crate::security::sasl::{Authenticator, NativeLogin};
+use crate::service::{Authentication, BrokerService, Principal, RequestContext};
 use crate::types::listener::ListenerName;
 use crate::types::time;
 
@@ -32,6 +34,7 @@ const PROBATION: Duration = Duration::from_secs(5);
 pub(crate) struct ClientServer {
     config: Arc<ServerConfig>,
     front: OnceLock<Arc<kafka::Front>>,
+    authenticators: OnceLock<BTreeMap<ListenerName, Arc<Authenticator>>>,
     admission: Arc<Admission>,
     refusal_warnings: LogLimit,
     shutdown: watch::Receiver<bool>,
@@ -49,13 +52,29 @@ impl ClientServer {
     pub(crate) fn new(config: ServerConfig, shutdown: watch::Receiver<bool>) -> Arc<Self> {
         let admission = Arc::<Admission>::default();
         admission.set_limits(ConnectionLimits::at_most(config.connections_max));
-        let (front, refusal_warnings) = Default::default();
-        Arc::new(Self { config: Arc::new(config), front, admission, refusal_warnings, shutdown })
+        let (front, authenticators, refusal_warnings) = Default::default();
+        Arc::new(Self {
+            config: Arc::new(config),
+            front,
+            authenticators,
+            admission,
+            refusal_warnings,
+            shutdown,
+        })
     }
 
     /// Starts to serve clients. Until then their connections are closed.
     pub(crate) fn open(&self, service: Arc<BrokerService>) {
         self.front.get_or_init(|| kafka::Front::new(service, self.config.clone()));
+    }
+
+    /// Requires SASL on these listeners. Must be called before [`Self::open`].
+    pub(crate) fn set_authenticators(&self, all: BTreeMap<ListenerName, Arc<Authenticator>>) {
+        self.authenticators.get_or_init(|| all);
+    }
+
+    fn authenticator(&self, listener: &str) -> Option<Arc<Authenticator>> {
+        self.authenticators.get()?.get(&ListenerName::new(listener)).cloned()
     }
 
     pub(crate) fn admission(&self) -> Arc<Admission> {
@@ -65,6 +84,8 @@ impl ClientServer {
     /// Serves one listener until shutdown. With `peers`, other nodes use it too, and client limits do not apply to them.
     pub(crate) async fn serve(self: Arc<Self>, acceptor: Acceptor, peers: Option<PeerServer>) {
         let mut shutdown = self.shutdown.clone();
+        let login_deadline = self.authenticator(acceptor.name()).map(|it| it.limits().deadline);
+        let silence_max = login_deadline.unwrap_or(self.config.idle_max);
         while let Some(incoming) = acceptor.accept(&mut shutdown).await {
             let address = incoming.address();
             match (self.admission.admit(acceptor.name(), address.ip()), peers.clone()) {
@@ -72,7 +93,12 @@ impl ClientServer {
                     if peers.is_none() {
                         throttle(&admitted).await;
                     }
-                    tokio::spawn(self.clone().serve_admitted(incoming, admitted, peers));
+                    tokio::spawn(self.clone().serve_admitted(
+                        incoming,
+                        admitted,
+                        peers,
+                        silence_max,
+                    ));
                 }
                 (Err(limit), Some(peers)) => match peers.admit(address).await {
                     Some(place) => {
@@ -90,12 +116,13 @@ impl ClientServer {
         incoming: Incoming,
         admitted: Admitted,
         peers: Option<PeerServer>,
+        silence_max: Duration,
     ) {
         let (peer, mut shutdown) = (incoming.address(), self.shutdown.clone());
         let opened = tokio::select! {
             _ = shutdown.wait_for(|stop| *stop) => return,
             opened = Opened::read(incoming, peers.is_some()) => opened,
-            () = patience(self.config.idle_max, OPENING_TIMEOUT, || admitted.is_crowded()) => {
+            () = patience(silence_max, OPENING_TIMEOUT, || admitted.is_crowded()) => {
                 return debug!(%peer, "closed a connection that sent no request");
             }
         };
@@ -150,15 +177,25 @@ impl ClientServer {
             return debug!(%peer, %listener, "closed a client connection: the broker is starting");
         };
         let _counted = Counted::new(&config.metrics.connections);
-        let principal = caller.user.as_deref().map_or_else(Principal::anonymous, Principal::user);
+        // With SASL, a certificate only admits the connection. The login names the principal.
+        let sasl = self.authenticator(listener);
+        let certified = caller.user.as_deref().filter(|_| sasl.is_none());
+        let principal = certified.map_or_else(Principal::anonymous, Principal::user);
         debug!(%peer, %listener, principal = principal.as_str(), "client connected");
-        let context = RequestContext::new(principal, ListenerName::new(listener), peer.ip());
+        let mut context = RequestContext::new(principal, ListenerName::new(listener), peer.ip());
+        if certified.is_some() {
+            context = context.authenticated_by(Authentication::Certificate);
+        }
         let prefix = *first.first_chunk().expect("four bytes were read");
         match Opening::of(prefix, config.request_size_max) {
             Opening::Native => {
-                native::serve(stream, context, front.service().clone(), config, shutdown).await
+                let login = sasl.map(|it| NativeLogin::new(it, peer));
+                native::serve(stream, context, login, front.service().clone(), config, shutdown)
+                    .await
             }
-            Opening::Kafka => kafka::serve(stream, peer, context, &first, front, shutdown).await,
+            Opening::Kafka => {
+                kafka::serve(stream, peer, context, sasl, &first, front, shutdown).await
+            }
             Opening::Http => {
                 info!(%peer, %listener, "HTTP request on a client listener; HTTP is on {}", config.admin);
                 refuse_http(stream, config).await;

@@ -23,6 +23,7 @@ use super::memory::{Share, SharedMemory};
 use super::{HALF_CLOSE_WAIT, ServerConfig};
 use crate::broker::{FetchPartition, FetchQuery, FetchedSlice, disk_watch};
 use crate::controller::{ControllerCall, Refusal};
+use crate::net::login::accept_login;
 use crate::net::{FrameReader, Limits, Reply, Stream, accept_hello};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{
@@ -32,6 +33,7 @@ use crate::protocol::native::{
     OffsetQuery, PartitionError, ProduceReply, ProduceRequest, Produced, Purpose,
     QuorumStatusRequest, WireError,
 };
+use crate::security::sasl::NativeLogin;
 use crate::service::{BrokerService, RequestContext};
 use crate::types::{LeaderEpoch, TopicIdPartition};
 
@@ -52,24 +54,31 @@ const STALL_MAX: Duration = Duration::from_secs(60);
 pub(super) async fn serve(
     stream: Stream,
     context: RequestContext,
+    login: Option<NativeLogin>,
     operations: Arc<BrokerService>,
     config: &ServerConfig,
     shutdown: watch::Receiver<bool>,
 ) {
-    if let Err(error) = serve_calls(stream, context, operations, config, shutdown).await {
+    if let Err(error) = serve_calls(stream, context, login, operations, config, shutdown).await {
         debug!(%error, "a native connection ended");
     }
 }
 
 async fn serve_calls(
     stream: Stream,
-    context: RequestContext,
+    mut context: RequestContext,
+    mut login: Option<NativeLogin>,
     operations: Arc<BrokerService>,
     config: &ServerConfig,
     mut shutdown: watch::Receiver<bool>,
 ) -> io::Result<()> {
     let limits = Limits { frame_size_max: config.request_size_max, ..Limits::DEFAULT };
     let (mut reader, mut writer) = stream.into_frames(limits.frame_size_max);
+    if let Some(login) = &mut login {
+        accept_login(&mut reader, &mut writer, login).await?;
+        let identity = login.authenticated().ok_or(io::ErrorKind::PermissionDenied)?;
+        context = RequestContext::of_login(identity, context.listener().clone(), context.address());
+    }
     let served = [Purpose::Client];
     let hello =
         accept_hello(&mut reader, &mut writer, operations.identity(), &served, limits).await?;
@@ -110,6 +119,10 @@ async fn serve_calls(
             frame = frames.try_next(), if calls.len() < limits.calls_max => frame,
         };
         match frame {
+            // Native clients renew a session by moving to a new connection.
+            Ok(Some(_)) if login.as_ref().is_some_and(NativeLogin::note_expiry) => {
+                break LAST_ANSWERS;
+            }
             Ok(Some((frame, share))) => service.start(frame, share, &mut calls),
             Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => return Err(error),
             // The client may have closed only its sending side.

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use crate::protocol::kafka::Text;
+use crate::security::sasl::{Authenticated, Mechanism};
 use crate::types::listener::ListenerName;
 
 /// An identity in Kafka's form, `User:name`.
@@ -25,6 +26,16 @@ impl Principal {
     }
 }
 
+/// How a connection got its principal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Authentication {
+    None,
+    Certificate,
+    Sasl(Mechanism),
+    /// A delegation token, over this SCRAM mechanism.
+    Token(Mechanism),
+}
+
 /// The origin of a request. Created once per connection; a copy for a request allocates nothing.
 #[derive(Debug, Clone)]
 pub(crate) struct RequestContext {
@@ -32,8 +43,9 @@ pub(crate) struct RequestContext {
     client_id: Option<Text>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Connection {
+    authentication: Authentication,
     principal: Principal,
     listener: ListenerName,
     address: IpAddr,
@@ -41,7 +53,26 @@ struct Connection {
 
 impl RequestContext {
     pub(crate) fn new(principal: Principal, listener: ListenerName, address: IpAddr) -> Self {
-        Self { connection: Arc::new(Connection { principal, listener, address }), client_id: None }
+        let connection =
+            Connection { authentication: Authentication::None, principal, listener, address };
+        Self { connection: Arc::new(connection), client_id: None }
+    }
+
+    pub(crate) fn of_login(login: &Authenticated, listener: ListenerName, address: IpAddr) -> Self {
+        let authentication = match login.token_id {
+            Some(_) => Authentication::Token(login.mechanism),
+            None => Authentication::Sasl(login.mechanism),
+        };
+        Self::new(Principal::user(&login.user), listener, address).authenticated_by(authentication)
+    }
+
+    pub(crate) fn authenticated_by(mut self, authentication: Authentication) -> Self {
+        Arc::make_mut(&mut self.connection).authentication = authentication;
+        self
+    }
+
+    pub(crate) fn authentication(&self) -> Authentication {
+        self.connection.authentication
     }
 
     /// An anonymous client on loopback and the default listener.

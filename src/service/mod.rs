@@ -35,7 +35,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 pub(crate) use self::authorization::{AclOperation, Authorizer, Resource};
-pub(crate) use self::context::{Principal, RequestContext};
+pub(crate) use self::context::{Authentication, Principal, RequestContext};
 pub(crate) use self::groups::GroupAnswer;
 pub(crate) use self::metadata_view::MetadataView;
 pub use self::node::Node;

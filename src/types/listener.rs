@@ -41,6 +41,14 @@ pub(crate) enum SecurityProtocol {
 }
 
 impl SecurityProtocol {
+    pub(crate) fn has_tls(self) -> bool {
+        matches!(self, Self::Ssl | Self::SaslSsl)
+    }
+
+    pub(crate) fn has_sasl(self) -> bool {
+        matches!(self, Self::SaslPlaintext | Self::SaslSsl)
+    }
+
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Plaintext => "PLAINTEXT",

@@ -21,6 +21,7 @@ pub(crate) mod settings;
 pub mod simulation;
 pub mod tasks;
 pub(crate) mod text;
+pub(crate) mod text_file;
 pub mod time;
 
 pub use epoch::{BrokerEpoch, LeaderEpoch, PartitionEpoch};

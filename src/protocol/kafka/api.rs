@@ -32,6 +32,7 @@ macro_rules! api_table {
             14 SyncGroup                  0..=5  from 0  flexible 4  SyncGroupRequest => SyncGroupResponse, sync_group;
             15 DescribeGroups             0..=6  from 0  flexible 5  DescribeGroupsRequest => DescribeGroupsResponse, describe_groups;
             16 ListGroups                 0..=5  from 0  flexible 3  ListGroupsRequest => ListGroupsResponse, list_groups;
+            17 SaslHandshake              0..=1  from 0  flexible 99 SaslHandshakeRequest => SaslHandshakeResponse, sasl_handshake;
             18 ApiVersions                0..=5  from 0  flexible 3  ApiVersionsRequest => ApiVersionsResponse, api_versions;
             19 CreateTopics               2..=7  from 2  flexible 5  CreateTopicsRequest => CreateTopicsResponse, create_topics;
             20 DeleteTopics               1..=6  from 1  flexible 4  DeleteTopicsRequest => DeleteTopicsResponse, delete_topics;
@@ -50,6 +51,7 @@ macro_rules! api_table {
             33 AlterConfigs               0..=2  from 0  flexible 2  AlterConfigsRequest => AlterConfigsResponse, alter_configs;
             34 AlterReplicaLogDirs        1..=2  from 1  flexible 2  AlterReplicaLogDirsRequest => AlterReplicaLogDirsResponse, alter_replica_log_dirs;
             35 DescribeLogDirs            1..=5  from 1  flexible 2  DescribeLogDirsRequest => DescribeLogDirsResponse, describe_log_dirs;
+            36 SaslAuthenticate           0..=2  from 0  flexible 2  SaslAuthenticateRequest => SaslAuthenticateResponse, sasl_authenticate;
             37 CreatePartitions           0..=3  from 0  flexible 2  CreatePartitionsRequest => CreatePartitionsResponse, create_partitions;
             42 DeleteGroups               0..=3  from 0  flexible 2  DeleteGroupsRequest => DeleteGroupsResponse, delete_groups;
             43 ElectLeaders               0..=2  from 0  flexible 2  ElectLeadersRequest => ElectLeadersResponse, elect_leaders;

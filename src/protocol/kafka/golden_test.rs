@@ -31,6 +31,8 @@ macro_rules! for_each_message {
         $check! { ListGroups: ListGroupsRequest 0, ListGroupsResponse 0 }
         $check! { DeleteGroups: DeleteGroupsRequest 0, DeleteGroupsResponse 0 }
         $check! { OffsetDelete: OffsetDeleteRequest 0, OffsetDeleteResponse 0 }
+        $check! { SaslHandshake: SaslHandshakeRequest 0, SaslHandshakeResponse 0 }
+        $check! { SaslAuthenticate: SaslAuthenticateRequest 0, SaslAuthenticateResponse 0 }
         $check! { ApiVersions: ApiVersionsRequest 0, ApiVersionsResponse 0 }
         $check! { CreateTopics: CreateTopicsRequest 2, CreateTopicsResponse 2 }
         $check! { DeleteTopics: DeleteTopicsRequest 1, DeleteTopicsResponse 6 }

@@ -33,6 +33,7 @@ async fn every_api_needs_exactly_kafkas_permissions_in_every_version() {
 /// What the request of [`ask`] needs.
 fn permissions(api: Api, version: i16) -> &'static [Permission] {
     match api {
+        Api::SaslHandshake | Api::SaslAuthenticate => &[],
         // Listings are filtered instead.
         Api::ApiVersions | Api::DescribeCluster | Api::ListGroups | Api::ListTransactions => &[],
         Api::AddPartitionsToTxn if version >= 4 => &[(ClusterAction, CLUSTER)],
@@ -101,6 +102,8 @@ async fn ask(fixture: &Fixture, api: Api, version: i16) -> Vec<i16> {
         };
     }
     match api {
+        Api::SaslHandshake => send!(SaslHandshakeRequest),
+        Api::SaslAuthenticate => send!(SaslAuthenticateRequest),
         Api::Produce => {
             let data = message!(ProducePartition, records: Records::Bytes(transactional_batch()));
             let topic = message!(ProduceTopic, name: t(), topic_id: id, partition_data: vec![data]);

@@ -64,6 +64,8 @@ pub(super) enum Started {
 
 pub(super) enum Answer {
     Response(Response),
+    /// The connection ends after this response, for this reason.
+    Last(Response, &'static str),
     /// A request that wants no response.
     Silence,
     /// From here on it is as one that was started beside others.
@@ -287,6 +289,10 @@ impl<S: Service> Connection<S> {
     async fn answer(&mut self, answer: Answer) -> Result<(), Ended> {
         match answer {
             Answer::Response(response) => Ok(self.output.push(&mut self.stream, response).await?),
+            Answer::Last(response, reason) => {
+                self.output.push(&mut self.stream, response).await?;
+                Err(Ended::Refused(reason.to_owned()))
+            }
             Answer::Silence => Ok(()),
             Answer::Later(work) => {
                 self.pending.push_front(work);

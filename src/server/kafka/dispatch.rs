@@ -249,7 +249,7 @@ where
     Ok(handled.started(move |reply| encode::<Q>(version, correlation_id, reply)))
 }
 
-fn encode<Q: Request<Response: 'static>>(
+pub(super) fn encode<Q: Request<Response: 'static>>(
     version: i16,
     correlation_id: i32,
     reply: impl Into<Reply<Q::Response>>,
@@ -294,7 +294,7 @@ mod tests {
             assert!(refused.contains(api.name()) && refused.contains("\"me\""), "{refused}");
             assert!(route(frame(api.key(), -1)).is_err());
         }
-        for key in [-1, 4, 17, 999] {
+        for key in [-1, 4, 5, 999] {
             assert!(route(frame(key, 0)).is_err(), "{key}");
         }
         assert!(route(BytesMut::from(&[0, 3, 0][..])).is_err());

@@ -45,6 +45,7 @@ mod list_groups;
 mod list_offsets;
 mod list_partition_reassignments;
 mod list_transactions;
+mod login;
 mod metadata;
 mod offset_commit;
 mod offset_delete;
@@ -53,6 +54,9 @@ mod offset_for_leader_epoch;
 mod output;
 mod produce;
 mod refusal;
+mod sasl_authenticate;
+mod sasl_handshake;
+mod session;
 mod sync_group;
 mod transactions;
 mod txn_offset_commit;
@@ -77,13 +81,18 @@ use self::connection::{Connection, Ended};
 use self::dispatch::Dispatcher;
 use self::fetch_sessions::FetchSessions;
 use self::frames::Frames;
-use super::ServerConfig;
+use self::session::{Guarded, Session};
+use super::{ServerConfig, SharedMemory};
 use crate::net::Stream;
+use crate::security::sasl::Authenticator;
 use crate::service::{BrokerService, RequestContext};
 
 /// An admin request gets so much time at least. Clients that want no result give it none (librdkafka then takes
 /// REQUEST_TIMED_OUT for success), but want it done.
 const ADMIN_TIMEOUT_MIN: Duration = Duration::from_secs(5);
+
+/// For large frames of connections that have not logged in, such as Kerberos tickets.
+const LOGIN_MEMORY: usize = 64 << 20;
 
 /// What every connection shares.
 #[derive(Debug)]
@@ -91,12 +100,18 @@ pub(super) struct Front {
     service: Arc<BrokerService>,
     config: Arc<ServerConfig>,
     fetch_sessions: FetchSessions,
+    login_memory: SharedMemory,
 }
 
 impl Front {
     pub(super) fn new(service: Arc<BrokerService>, config: Arc<ServerConfig>) -> Arc<Self> {
         let fetch_sessions = FetchSessions::new(config.fetch_sessions_max);
-        Arc::new(Self { service, config, fetch_sessions })
+        Arc::new(Self {
+            service,
+            config,
+            fetch_sessions,
+            login_memory: SharedMemory::new(LOGIN_MEMORY),
+        })
     }
 
     pub(super) fn service(&self) -> &Arc<BrokerService> {
@@ -115,16 +130,30 @@ fn admin_timeout(ms: i32) -> Duration {
 
 /// Serves one connection whose first bytes were read already, until it ends or `shutdown` turns true.
 pub(super) async fn serve(
-    stream: Stream,
+    mut stream: Stream,
     peer: SocketAddr,
-    context: RequestContext,
-    first: &[u8],
+    mut context: RequestContext,
+    authenticator: Option<Arc<Authenticator>>,
+    mut first: &[u8],
     front: Arc<Front>,
-    shutdown: watch::Receiver<bool>,
+    mut shutdown: watch::Receiver<bool>,
 ) {
+    let mut session = authenticator.map(|it| Session::new(front.clone(), it, peer));
+    if let Some(session) = &mut session {
+        // Boxed, so that other connections do not carry the login's state.
+        let login = Box::pin(login::log_in(&mut stream, first, session, &context, &front));
+        let result = tokio::select! {
+            _ = shutdown.wait_for(|stop| *stop) => return,
+            result = login => result,
+        };
+        match result {
+            Ok(authenticated) => (context, first) = (authenticated, &[][..]),
+            Err(ended) => return debug!(%peer, "a connection ended before its login: {ended}"),
+        }
+    }
     let frames = Frames::new(front.config.request_size_max, front.config.memory.clone(), first);
     let idle_max = front.config.idle_max;
-    let dispatcher = Dispatcher::new(front, context);
+    let dispatcher = Guarded::new(Dispatcher::new(front, context), session);
     let connection = Connection::new(stream, frames, dispatcher, idle_max, shutdown);
     match connection.run().await {
         ended @ (Ended::Refused(_) | Ended::Frame(_) | Ended::Output(_)) => {

@@ -64,6 +64,23 @@ impl Setting {
         }
     }
 
+    /// Whether it applies only to listeners with SASL.
+    pub(crate) fn is_sasl(&self) -> bool {
+        self.name.starts_with("sasl.")
+            || ["connections.max.reauth.ms", "connection.failed.authentication.delay.ms"]
+                .contains(&self.name)
+    }
+
+    /// Whether `listener.name.LISTENER.MECHANISM.` may stand before it.
+    fn is_per_mechanism(&self) -> bool {
+        const PER_LISTENER: [&str; 3] = [
+            "sasl.enabled.mechanisms",
+            "sasl.server.max.receive.size",
+            "connection.failed.authentication.delay.ms",
+        ];
+        self.is_sasl() && !PER_LISTENER.contains(&self.name)
+    }
+
     fn matches(&self, pattern: &str, value: &str) -> bool {
         let items = |list: &str| list.split(',').map(str::to_lowercase).collect::<BTreeSet<_>>();
         match (pattern.strip_prefix(">="), self.kind) {
@@ -102,12 +119,21 @@ pub(crate) fn find_for_key(key: &str) -> Option<&'static Setting> {
         return find(key).or_else(|| others().iter().find(|other| is_match(other.name, key)));
     };
     // SASL settings have the mechanism as a second prefix.
-    let of_mechanism = || find(name.split_once('.')?.1).filter(|it| it.note.starts_with("SASL"));
+    let of_mechanism = || find(strip_mechanism_prefix(name)?).filter(|it| it.is_per_mechanism());
     find(name).or_else(of_mechanism).filter(|setting| {
         setting.support != Support::Honoured
             || name.starts_with("ssl.")
+            || (setting.is_sasl() && !setting.name.starts_with("sasl.mechanism."))
             || ["max.connections", "max.connection.creation.rate"].contains(&name)
     })
+}
+
+pub(crate) const MECHANISM_PREFIXES: [&str; 5] =
+    ["plain.", "scram-sha-256.", "scram-sha-512.", "oauthbearer.", "gssapi."];
+
+/// The setting in `MECHANISM.SETTING`.
+pub(crate) fn strip_mechanism_prefix(name: &str) -> Option<&str> {
+    MECHANISM_PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix))
 }
 
 /// The listener and the setting in `listener.name.LISTENER.SETTING`.

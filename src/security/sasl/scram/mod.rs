@@ -1,0 +1,12 @@
+//! SCRAM-SHA-256 and SCRAM-SHA-512 (RFC 5802, RFC 7677). As in Kafka, there is no channel binding and no SASLprep.
+
+mod client;
+mod keys;
+mod messages;
+mod server;
+
+pub(super) use client::ScramClient;
+pub(crate) use keys::{ITERATIONS_MIN, ScramCredential, random_salt, salted_password};
+#[cfg(any(test, fuzzing))]
+pub(crate) use messages::fuzz;
+pub(super) use server::ScramServer;

@@ -1,0 +1,194 @@
+//! The server's side of SCRAM, for stored users, delegation tokens and the node's own user.
+//!
+//! Invariant: an unknown user gets a challenge like any other, and fails at the same step as a wrong password.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use parking_lot::Mutex;
+
+use super::keys::{KeyCache, client_proof, derive_salt, nonce};
+use super::messages::{ClientFinal, ClientFirst, NO_BINDING};
+use super::{ITERATIONS_MIN, ScramCredential, salted_password};
+use crate::net::BoxFuture;
+use crate::security::sasl::{
+    Authenticated, Decoy, Failure, Mechanism, ServerExchange, ServerMechanism, Shared, Step,
+    Workers,
+};
+use crate::types::{random, time};
+
+pub(crate) struct ScramServer {
+    mechanism: Mechanism,
+    shared: Shared,
+    /// Passwords by user. Valid without metadata, which nodes cannot have before they have logged in to each other.
+    pub(in crate::security::sasl) own: Mutex<BTreeMap<Arc<str>, Arc<str>>>,
+    /// Used until there is metadata.
+    decoy: Decoy,
+    keys: KeyCache,
+}
+
+/// What a proof for one name is checked against. An unknown name has neither a stored credential nor a password.
+struct Account {
+    name: String,
+    identity: Authenticated,
+    salt: Vec<u8>,
+    iterations: u32,
+    stored: Option<ScramCredential>,
+    password: Option<Arc<str>>,
+}
+
+impl ScramServer {
+    pub(crate) fn new(mechanism: Mechanism, shared: Shared) -> Self {
+        let decoy = Decoy { seed: random::uuid().0, iterations: ITERATIONS_MIN };
+        Self { mechanism, shared, own: Mutex::default(), decoy, keys: KeyCache::default() }
+    }
+
+    /// Checks a password that was sent in the clear. An unknown user costs as much as a known one.
+    pub(crate) async fn verify(
+        &self,
+        user: &str,
+        password: &str,
+        workers: &Workers,
+    ) -> Result<Authenticated, Failure> {
+        let account = self.account(user, false)?;
+        let (mechanism, password) = (self.mechanism, password.to_owned());
+        let (salt, iterations) = (account.salt.clone(), account.iterations);
+        let salted = workers.run(move || salted_password(mechanism, &password, &salt, iterations));
+        let proof = client_proof(mechanism, &salted.await?, "");
+        self.check_proof(&account, "", &proof, workers).await?;
+        Ok(account.identity)
+    }
+
+    fn account(&self, name: &str, is_token: bool) -> Result<Account, Failure> {
+        let (mechanism, source) = (self.mechanism, self.shared.credentials());
+        let decoy = source.as_ref().ok().and_then(|source| source.decoy(mechanism));
+        let mut identity = Authenticated::new(name, mechanism);
+        let (stored, password) = if is_token {
+            identity.token_id = Some(name.into());
+            let token = source?.token(name)?;
+            if let Some(token) = &token {
+                identity.user = token.owner.as_str().into();
+                identity.expires_ms = Some(token.expires_ms);
+            }
+            (None, token.map(|token| token.password.into()))
+        } else {
+            let stored = source.and_then(|source| source.scram(name, mechanism));
+            match self.own.lock().get(name) {
+                Some(own) => (stored.unwrap_or_default(), Some(own.clone())),
+                None => (stored?, None),
+            }
+        };
+        let Decoy { seed, iterations } = decoy.unwrap_or_else(|| self.decoy.clone());
+        // If both kinds of login had one decoy, different salts would show that a user exists.
+        let salt = derive_salt(mechanism, &seed, &format!("{is_token},{name}")).into_bytes();
+        let (salt, iterations) =
+            stored.as_ref().map_or((salt, iterations), |it| (it.salt.clone(), it.iterations));
+        Ok(Account { name: name.to_owned(), identity, salt, iterations, stored, password })
+    }
+
+    /// Returns the server's signature.
+    async fn check_proof(
+        &self,
+        account: &Account,
+        transcript: &str,
+        proof: &[u8],
+        workers: &Workers,
+    ) -> Result<Vec<u8>, Failure> {
+        let (mechanism, Account { salt, iterations, identity, .. }) = (self.mechanism, account);
+        let mut valid = Vec::from_iter(account.stored.clone());
+        if let Some(password) = &account.password {
+            let salted =
+                self.keys.salted(workers, mechanism, password, (salt, *iterations)).await?;
+            valid.push(ScramCredential::from_salted(mechanism, &salted, salt, *iterations));
+        }
+        let is_expired = identity.expires_ms.is_some_and(|at| at <= time::wall_ms());
+        let reason = match valid.iter().find(|it| it.accepts(mechanism, transcript, proof)) {
+            Some(_) if is_expired => "the delegation token has expired",
+            Some(credential) => return Ok(credential.server_signature(mechanism, transcript)),
+            None if !valid.is_empty() => "wrong password",
+            None if identity.token_id.is_some() => "unknown delegation token",
+            None => "the user has no credential for this mechanism; see `kontiki user list`",
+        };
+        Err(Failure::denied(reason))
+    }
+}
+
+impl ServerMechanism for ScramServer {
+    fn start(self: Arc<Self>, workers: Workers) -> Box<dyn ServerExchange> {
+        Box::new(Exchange { server: self, workers, challenged: None })
+    }
+}
+
+struct Exchange {
+    server: Arc<ScramServer>,
+    workers: Workers,
+    challenged: Option<Challenged>,
+}
+
+struct Challenged {
+    account: Account,
+    binding: String,
+    client_nonce: String,
+    /// The client's nonce followed by the server's.
+    nonce: String,
+    transcript: String,
+}
+
+impl Exchange {
+    fn challenge(&mut self, message: &[u8]) -> Result<Step, Failure> {
+        let first = ClientFirst::parse(message).ok_or_else(malformed)?;
+        let account = match &first.authorization_id {
+            Some(id) if *id != first.user => {
+                Err(Failure::disclosed("the authorization id differs from the user name"))
+            }
+            _ => self.server.account(&first.user, first.is_token),
+        };
+        let account = account.map_err(|failure| failure.with_user(&first.user))?;
+        let nonce = format!("{}{}", first.nonce, nonce());
+        let challenge =
+            format!("r={nonce},s={},i={}", STANDARD.encode(&account.salt), account.iterations);
+        self.challenged = Some(Challenged {
+            account,
+            binding: STANDARD.encode(first.header),
+            client_nonce: first.nonce.to_owned(),
+            nonce,
+            transcript: format!("{},{challenge}", first.bare),
+        });
+        Ok(Step::Challenge(challenge.into_bytes()))
+    }
+
+    async fn finish(&self, sent: &Challenged, message: &[u8]) -> Result<Step, Failure> {
+        let last = ClientFinal::parse(message).ok_or_else(malformed)?;
+        // librdkafka before 2.6.1 repeats its own nonce in front.
+        let prefix = last.nonce.strip_suffix(&sent.nonce);
+        if !prefix.is_some_and(|prefix| prefix.is_empty() || prefix == sent.client_nonce) {
+            return Err(Failure::denied("the nonce differs from that of the challenge"));
+        }
+        // Kafka's clients may leave the authorization id out here.
+        if last.binding != sent.binding && last.binding != NO_BINDING {
+            return Err(Failure::denied("the channel binding differs from the first message"));
+        }
+        let transcript = format!("{},{}", sent.transcript, last.without_proof);
+        let checked =
+            self.server.check_proof(&sent.account, &transcript, &last.proof, &self.workers);
+        let reply = format!("v={}", STANDARD.encode(checked.await?));
+        Ok(Step::Done(reply.into_bytes(), sent.account.identity.clone()))
+    }
+}
+
+impl ServerExchange for Exchange {
+    fn step<'a>(&'a mut self, message: &'a [u8]) -> BoxFuture<'a, Result<Step, Failure>> {
+        Box::pin(async move {
+            let Some(sent) = self.challenged.take() else { return self.challenge(message) };
+            self.finish(&sent, message)
+                .await
+                .map_err(|failure| failure.with_user(&sent.account.name))
+        })
+    }
+}
+
+fn malformed() -> Failure {
+    Failure::denied("malformed SCRAM message")
+}

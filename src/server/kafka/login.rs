@@ -1,0 +1,98 @@
+//! A connection on a SASL listener until it has logged in.
+//!
+//! Frames are read one at a time and never ahead, so requests that follow the login are still in the socket afterwards.
+//!
+//! Invariant: such a connection takes none of the memory for requests, and reaches no handler but that of ApiVersions.
+
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use tokio::io::AsyncReadExt;
+use tokio::time::timeout;
+
+use super::Front;
+use super::connection::{Answer, Ended, Service, Started};
+use super::dispatch::Dispatcher;
+use super::output::Output;
+use super::session::{Session, api_of};
+use crate::net::Stream;
+use crate::protocol::kafka::Api;
+use crate::service::RequestContext;
+
+/// Clients repeat ApiVersions to find a version that is served.
+const API_VERSIONS_MAX: usize = 8;
+
+/// `first` is the length of the first frame. Returns the context of the authenticated connection.
+pub(super) async fn log_in(
+    stream: &mut Stream,
+    first: &[u8],
+    session: &mut Session,
+    anonymous: &RequestContext,
+    front: &Arc<Front>,
+) -> Result<RequestContext, Ended> {
+    let deadline = session.authenticator.limits().deadline;
+    let result = timeout(deadline, exchange(stream, first, session, anonymous, front)).await;
+    result.unwrap_or_else(|_| {
+        let ms = deadline.as_millis();
+        Err(abort(session, format!("no login within sasl.server.login.timeout.ms={ms}")))
+    })
+}
+
+async fn exchange(
+    stream: &mut Stream,
+    mut first: &[u8],
+    session: &mut Session,
+    anonymous: &RequestContext,
+    front: &Arc<Front>,
+) -> Result<RequestContext, Ended> {
+    let limits = session.authenticator.limits();
+    let (mut output, limit) = (Output::new(limits.deadline), limits.message_size_max);
+    let (mut size, mut versions_left) = (first.read_u32().await? as usize, API_VERSIONS_MAX);
+    loop {
+        if size > limit {
+            let reason =
+                format!("a request of {size} bytes is over sasl.server.max.receive.size={limit}");
+            return Err(abort(session, reason));
+        }
+        let share = front.login_memory.take(size).await;
+        let mut frame = BytesMut::zeroed(size);
+        stream.read_exact(&mut frame).await?;
+        let asks_versions = session.is_idle() && api_of(&frame) == Some(Api::ApiVersions);
+        let answer = if asks_versions && versions_left > 0 {
+            versions_left -= 1;
+            match Dispatcher::new(front.clone(), anonymous.clone()).start(frame) {
+                Started::Alone(work) => work.await,
+                _ => return Err(abort(session, "malformed ApiVersions".to_owned())),
+            }
+        } else {
+            session.answer(frame).await
+        };
+        drop(share);
+        let (response, end) = match answer {
+            Answer::Response(response) => (Some(response), None),
+            Answer::Last(response, reason) => (Some(response), Some(reason.to_owned())),
+            Answer::Close(reason) => (None, Some(reason)),
+            Answer::Silence | Answer::Later(_) => (None, None),
+        };
+        if let Some(response) = response {
+            output.push(stream, response).await?;
+            output.flush(stream).await?;
+        }
+        if let Some(reason) = end {
+            return Err(Ended::Refused(reason));
+        }
+        if let Some(identity) = &session.identity {
+            return Ok(RequestContext::of_login(
+                identity,
+                anonymous.listener().clone(),
+                anonymous.address(),
+            ));
+        }
+        size = stream.read_u32().await? as usize;
+    }
+}
+
+fn abort(session: &Session, reason: String) -> Ended {
+    session.authenticator.record_abort(session.from, &reason);
+    Ended::Refused(reason)
+}

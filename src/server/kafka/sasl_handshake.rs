@@ -1,0 +1,10 @@
+//! SaslHandshake where no login is possible: the listener has no SASL, or the session never expires.
+
+use super::dispatch::{Call, Reply};
+use crate::protocol::ErrorCode;
+use crate::protocol::kafka::{SaslHandshakeRequest, SaslHandshakeResponse};
+
+pub(super) async fn handle(_: Call, _: SaslHandshakeRequest) -> Reply<SaslHandshakeResponse> {
+    let error_code = ErrorCode::IllegalSaslState.code();
+    SaslHandshakeResponse { error_code, mechanisms: Vec::new() }.into()
+}
