@@ -5,6 +5,7 @@
 //! variables (only for `kontiki server`), the properties file, the defaults. Loading reports all problems at once, and
 //! names the nearest known key for an unknown one.
 
+mod audit;
 mod authorizer;
 mod classify;
 mod connections;
@@ -174,6 +175,7 @@ impl Config {
         problems.extend(config.sasl(&topology).err().into_iter().flat_map(|problems| problems.0));
         problems.extend(config.connection_limits(&topology, &BTreeMap::new()).err());
         problems.extend(config.authorizer().err().into_iter().flat_map(|found| found.0));
+        problems.extend(config.audit(&topology).err().into_iter().flat_map(|it| it.0));
         if problems.is_empty() { Ok(config) } else { Err(Problems(problems)) }
     }
 }

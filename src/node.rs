@@ -50,6 +50,7 @@ use parts::Parts;
 pub(crate) use signals::{Runner, StopSignals};
 
 use crate::config::Config;
+use crate::security::audit::Audit;
 use crate::types::roles::Roles;
 use crate::types::{Endpoints, HostPort, time};
 use crate::{admin, broker, quorum};
@@ -77,6 +78,7 @@ pub struct Node {
     stop: watch::Sender<bool>,
     endpoints: Endpoints,
     roles: Roles,
+    audit: Audit,
 }
 
 /// Runs a node until SIGTERM, SIGINT or SIGHUP, which may come during its start, or until it cannot go on.
@@ -135,6 +137,7 @@ impl Node {
         if let Some(control) = control {
             control.stop(RUNTIME_STOP_MAX);
         }
+        self.audit.flush();
     }
 }
 

@@ -13,13 +13,20 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::{Registry, Unit};
 use tracing_subscriber::EnvFilter;
 
+use crate::security::audit::LOG_TARGET;
+
 /// What is logged when `RUST_LOG` says nothing. The quorum's libraries report each peer that they cannot reach as an
 /// error of their own; what matters of that, `quorum` says itself.
 const DEFAULT_FILTER: &str = "info,openraft=off,sled=warn,hyper=warn";
 
 /// Starts logging for the whole process. A second call changes nothing.
 pub fn init_logging() {
-    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| DEFAULT_FILTER.into());
+    let mut filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| DEFAULT_FILTER.into());
+    // A quieter log must not turn the audit trail off by accident.
+    let audit = format!("{LOG_TARGET}=");
+    if !filter.to_string().split(',').any(|directive| directive.starts_with(&audit)) {
+        filter = filter.add_directive((audit + "info").parse().expect("a valid directive"));
+    }
     let _ = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_ansi(std::io::stderr().is_terminal())

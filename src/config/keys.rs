@@ -68,6 +68,11 @@ keys! {
         "JAAS file with a KafkaServer section. Default: the -D option of this name in KAFKA_OPTS.";
     LOGIN_TIMEOUT "sasl.server.login.timeout.ms" = "30000",
         "A connection to a SASL listener is closed if its login takes longer.";
+    AUDIT "audit.enable" = "",
+        "Record logins, denials and admin changes. Default: true with an authorizer, SASL, client certificates or audit.log.file.";
+    AUDIT_FILE "audit.log.file" = "", "File for audit events; default: the log.";
+    AUDIT_FILE_SIZE "audit.log.max.bytes" = "104857600", "Size at which audit.log.file is rotated; 0 disables rotation.";
+    AUDIT_FILES "audit.log.max.files" = "10", "Number of rotated audit files to keep.";
     RACK "broker.rack" = "", "Rack of this node: replicas of a partition are spread over racks.";
     REPLICA_SELECTOR "replica.selector.class" = "",
         "org.apache.kafka.common.replica.RackAwareReplicaSelector: consumers that name a rack (client.rack) read from a replica there. Default: from the leader.";

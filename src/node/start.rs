@@ -27,6 +27,7 @@ use crate::config::{Config, NodeSasl, NodeTls, Topology};
 use crate::metadata::MetadataImage;
 use crate::net::{Acceptor, Connector, Identity, Limits, PeerServer, Peers};
 use crate::quorum::{self, MetaDirectory, Quorum};
+use crate::security::audit::Audit;
 use crate::server::{self, ClientServer};
 use crate::service::cluster::BrokerAccess;
 use crate::service::{BrokerService, Policy, Service, StandardAuthorizer};
@@ -92,6 +93,8 @@ impl Node {
             max_partitions = sizing.quotas.partitions_max,
             "starting"
         );
+        let audit = config.audit(&listeners.topology).map_err(io::Error::other)?;
+        let audit = Audit::start(config.node_id, audit)?;
         let control = ControlThread::start()?;
         let disk_watch = (config.log_dirs.len() > 1).then(|| DiskWatch::new(data_threads));
         let data = data_runtime(data_threads, disk_watch.clone())?;
@@ -112,6 +115,7 @@ impl Node {
                 policy: Policy {
                     authorizer: authorizer.clone().map(|it| it as _),
                     delete_topic_enable: config.delete_topic_enable(),
+                    audit: audit.clone(),
                     partitions_per_page_max: config.partitions_per_page_max(),
                     tls: tls.all().cloned().collect(),
                     ..Policy::default()
@@ -166,7 +170,15 @@ impl Node {
             control.stop(RUNTIME_STOP_MAX);
             return Ok(None);
         };
-        Ok(Some(Self { control: Some(control), data: Some(data), parts, stop, endpoints, roles }))
+        Ok(Some(Self {
+            control: Some(control),
+            data: Some(data),
+            parts,
+            stop,
+            endpoints,
+            roles,
+            audit,
+        }))
     }
 }
 
@@ -211,6 +223,7 @@ impl Start<'_> {
             self.sasl.shared.metrics.register(&mut registry);
         }
         registry.register_collector(Box::new(QuorumMetrics(parts.quorum.clone())));
+        self.policy.audit.register(&mut registry);
         let node: Arc<dyn admin::Node> = if self.topology.roles == Roles::Controller {
             Arc::new(DedicatedController {
                 node_id: self.config.node_id,

@@ -1,5 +1,6 @@
 //! Authentication, authorization and quota mechanisms.
 
 pub(crate) mod acl;
+pub(crate) mod audit;
 pub(crate) mod sasl;
 pub(crate) mod tokens;

@@ -119,6 +119,7 @@ impl Policy {
             ?resource,
             "authorization denied"
         );
+        self.audit_denial(context, operation, resource);
         Err(resource.denial_code())
     }
 

@@ -59,10 +59,11 @@ impl Service {
             return described;
         }
         context.principal().as_str().clone_into(&mut call.principal);
-        let denied = self.admit(context, &mut call.request)?;
+        let mut trail = self.trail(context, || self.changes_of(&call.request));
+        let denied = trail.admitted(self.admit(context, &mut call.request))?;
         let mut reply = match reply_without_items(&call.request, self.node.image().index) {
             Some(reply) if !denied.is_empty() => reply,
-            _ => self.node.forward(call, timeout).await?,
+            _ => trail.decided(self.node.forward(call, timeout).await)?,
         };
         match &mut reply {
             ControllerReply::CreateTopics { results, .. } => {

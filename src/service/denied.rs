@@ -23,6 +23,10 @@ impl<E> Denied<E> {
         Self(denied)
     }
 
+    pub(super) fn items(&self) -> &[(usize, E)] {
+        &self.0
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

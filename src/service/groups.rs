@@ -3,6 +3,7 @@
 //! An operation that returns a future without being `async` is queued at the coordinator before it returns.
 
 use futures_util::future::{Either, Ready, ready};
+use serde_json::json;
 
 use super::AclOperation::{self, Delete, Describe, Read};
 use super::{BrokerService, RequestContext, Resource};
@@ -17,6 +18,7 @@ use crate::protocol::kafka::{
     DescribedGroup, HeartbeatRequest, JoinGroupRequest, LeavingMember, ListGroupsRequest,
     ListedGroup, SyncGroupRequest, Text,
 };
+use crate::security::audit::Change;
 
 /// The answer of a group's coordinator, or the denial. It does not keep the request in memory.
 pub(crate) type GroupAnswer<R> = Either<Pending<R>, Ready<Result<R, ErrorCode>>>;
@@ -78,15 +80,26 @@ impl BrokerService {
         })
     }
 
-    pub(crate) fn leave_group(
+    pub(crate) async fn leave_group(
         &self,
         context: &RequestContext,
         id: Text,
         members: Vec<LeavingMember>,
-    ) -> GroupAnswer<Vec<Result<(), ErrorCode>>> {
-        self.on_group(context, Read, id.clone(), |shards, group| {
+    ) -> Result<Vec<Result<(), ErrorCode>>, ErrorCode> {
+        // A member that leaves by itself gives its member id.
+        let is_removal = members.iter().any(|it| it.member_id.is_empty());
+        let mut trail = self.trail(context, || {
+            members.iter().filter(|_| is_removal).map(|it| {
+                let details = json!({ "instance_id": it.group_instance_id.as_deref() });
+                Change::new("RemoveStaticMember", "Group", &id).with(details).routine()
+            })
+        });
+        let answer = self.on_group(context, Read, id.clone(), |shards, group| {
             shards.run(group, move |shard, turn| shard.leave(&id, &members, turn))
-        })
+        });
+        let results = answer.await.inspect_err(|code| trail.finish(Some(*code)))?;
+        trail.finish_each(results.iter().map(|it| it.err()));
+        Ok(results)
     }
 
     pub(crate) async fn consumer_group_heartbeat(
@@ -175,14 +188,23 @@ impl BrokerService {
         answers
     }
 
-    pub(crate) fn delete_group(
-        &self,
-        context: &RequestContext,
+    pub(crate) fn delete_group<'a>(
+        &'a self,
+        context: &'a RequestContext,
         id: Text,
-    ) -> GroupAnswer<Result<(), ErrorCode>> {
-        self.on_group(context, Delete, id.clone(), |shards, group| {
+    ) -> impl Future<Output = Result<Result<(), ErrorCode>, ErrorCode>> {
+        let mut trail = self.trail(context, || [Change::new("DeleteGroup", "Group", &id)]);
+        let answer = self.on_group(context, Delete, id.clone(), |shards, group| {
             shards.run(group, move |shard, _| shard.delete(&id))
-        })
+        });
+        if matches!(answer, Either::Right(_)) {
+            trail.finish(Some(ErrorCode::GroupAuthorizationFailed));
+        }
+        async move {
+            let answer = answer.await;
+            trail.finish(answer.flatten().err());
+            answer
+        }
     }
 }
 

@@ -8,6 +8,7 @@
 //!
 //! Invariant: neither the broker nor the unfiltered metadata image leaves this module.
 
+mod audit;
 mod authorization;
 pub(crate) mod cluster;
 mod configs;
@@ -46,12 +47,14 @@ pub(crate) use self::transactions::Enlistment;
 use crate::broker::Broker;
 use crate::net::Identity;
 use crate::net::tls::Tls;
+use crate::security::audit::Audit;
 
 /// The rules that a node applies to requests from every front end.
 #[derive(Debug, Clone)]
 pub(crate) struct Policy {
     /// `None` allows everything.
     pub(crate) authorizer: Option<Arc<dyn Authorizer>>,
+    pub(crate) audit: Audit,
     /// `delete.topic.enable`
     pub(crate) delete_topic_enable: bool,
     /// `max.request.partition.size.limit`
@@ -64,6 +67,7 @@ impl Default for Policy {
     fn default() -> Self {
         Self {
             authorizer: None,
+            audit: Audit::default(),
             delete_topic_enable: true,
             partitions_per_page_max: 2000,
             tls: Arc::default(),

@@ -3,6 +3,8 @@
 use std::convert::identity;
 use std::sync::Arc;
 
+use serde_json::json;
+
 use super::AclOperation::{self, Delete, Describe, Read, Write};
 use super::denied::Denied;
 use super::{BrokerService, RequestContext, Resource};
@@ -15,6 +17,7 @@ use crate::protocol::kafka::{
     OffsetFetchPartitionResponse, OffsetFetchTopics, OffsetFetchTopicsResponse, PartitionCode,
     Text, TopicCodes,
 };
+use crate::security::audit::Change;
 use crate::types::{TopicId, Uuid};
 
 /// The transaction that a commit of offsets is part of.
@@ -37,11 +40,25 @@ impl BrokerService {
         let admitted = (transaction.as_ref())
             .map_or(Ok(()), |it| require(Write, Resource::TransactionalId(&it.id)))
             .and_then(|()| require(Read, Resource::Group(&request.group_id)));
+        let is_from_outside = transaction.is_none() && request.generation_id_or_member_epoch < 0;
+        let mut trail = self.trail(context, || {
+            request.topics.iter().filter(|_| is_from_outside).map(|it| {
+                let topic = if it.topic_id.is_zero() {
+                    it.name.to_string()
+                } else {
+                    self.topic_label(it.topic_id)
+                };
+                Change::new("AlterOffsets", "Group", &request.group_id)
+                    .with(json!({ "topic": topic }))
+                    .routine()
+            })
+        });
         let denied = Denied::remove(&mut request.topics, |topic| {
             admitted
                 .and_then(|()| self.authorize_offsets(context, Read, &topic.name, topic.topic_id))
                 .map_err(|code| failed_commit(topic, code))
         });
+        trail.refuse(&denied, |row| overall(&row.partitions));
         if admitted.is_err() || (request.topics.is_empty() && !denied.is_empty()) {
             return denied.merge_with(Vec::new(), identity);
         }
@@ -49,6 +66,7 @@ impl BrokerService {
             Ok(response) => response.topics,
             Err(code) => request.topics.iter().map(|topic| failed_commit(topic, code)).collect(),
         };
+        trail.finish_each(rows.iter().map(|row| Some(overall(&row.partitions))));
         denied.merge_with(rows, identity)
     }
 
@@ -107,6 +125,14 @@ impl BrokerService {
         context: &RequestContext,
         mut request: OffsetDeleteRequest,
     ) -> Result<OffsetDeleteResponse, ErrorCode> {
+        let mut trail = self.trail(context, || {
+            request.topics.iter().map(|it| {
+                let partitions: Vec<_> =
+                    it.partitions.iter().map(|it| it.partition_index).collect();
+                Change::new("DeleteOffsets", "Group", &request.group_id)
+                    .with(json!({ "topic": it.name.as_str(), "partitions": partitions }))
+            })
+        });
         let mut denied = Denied::none();
         let answer = self.on_group(context, Delete, request.group_id.clone(), |shards, group| {
             denied = Denied::remove(&mut request.topics, |topic| {
@@ -117,9 +143,13 @@ impl BrokerService {
             });
             shards.run(group, move |shard, turn| shard.delete_offsets(&request, turn))
         });
-        let mut response = answer.await?;
+        trail.refuse(&denied, |row| overall(&row.partitions));
+        let mut response = answer.await.inspect_err(|code| trail.finish(Some(*code)))?;
         if response.error_code == 0 {
+            trail.finish_each(response.topics.iter().map(|row| Some(overall(&row.partitions))));
             response.topics = denied.merge_with(response.topics, identity);
+        } else {
+            trail.finish(Some(ErrorCode::from_code(response.error_code)));
         }
         Ok(response)
     }
@@ -140,6 +170,12 @@ impl BrokerService {
             self.view(context).topic_by_id(operation, id).map(drop)
         }
     }
+}
+
+/// The result of a topic for the audit trail: no error if any partition was changed.
+fn overall(partitions: &[PartitionCode]) -> ErrorCode {
+    let best = partitions.iter().map(|it| it.error_code).min_by_key(|code| *code != 0);
+    best.map_or(ErrorCode::InvalidRequest, ErrorCode::from_code)
 }
 
 fn failed(partitions: impl Iterator<Item = i32>, code: ErrorCode) -> Vec<PartitionCode> {

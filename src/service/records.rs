@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use futures_util::FutureExt;
+use serde_json::json;
 
 use super::AclOperation::{self, ClusterAction, Delete, Describe, Read, Write};
 use super::denied::Denied;
@@ -197,6 +198,11 @@ impl BrokerService {
         mut entries: Vec<(TopicIdPartition, Offset)>,
         timeout: Duration,
     ) -> Vec<TrimResult> {
+        let mut trail = self.trail(context, || {
+            entries.iter().map(|(id, offset)| {
+                self.partition_change("DeleteRecords", *id, json!({ "offset": offset }))
+            })
+        });
         let image = self.broker.image();
         let denied = Denied::remove(&mut entries, |(id, _)| {
             self.authorize_partition(context, Delete, *id)?;
@@ -208,7 +214,10 @@ impl BrokerService {
                 None => Ok(()),
             }
         });
-        denied.merge(self.broker.delete_records(entries, timeout).await)
+        trail.refuse(&denied, |error| error.code);
+        let results = self.broker.delete_records(entries, timeout).await;
+        trail.finish_each(results.iter().map(|it| it.as_ref().err().map(|error| error.code)));
+        denied.merge(results)
     }
 
     /// Requires a permission on the topic of a partition. An id without a name cannot be authorized, and is refused.

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use serde_json::json;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::AclOperation::{Alter, Describe, Read, Write};
@@ -15,6 +16,7 @@ use crate::protocol::native::{
     ImportRequest, PartitionError, Produced, ReadReplicaRequest, ReplicaRange, ReplicaState,
 };
 use crate::record::{self, Batch};
+use crate::security::audit::Change;
 use crate::storage::DescribedDir;
 use crate::storage::inspect::ProducerEntry;
 use crate::types::TopicIdPartition;
@@ -36,8 +38,13 @@ impl BrokerService {
         partition: i32,
         path: &Path,
     ) -> Result<(), Refusal> {
-        self.authorize(context, Alter, Resource::Cluster)?;
-        self.broker.move_replica(topic, partition, path)
+        let moved = self
+            .authorize(context, Alter, Resource::Cluster)
+            .and_then(|()| self.broker.move_replica(topic, partition, path));
+        let details = || json!({ "partition": partition, "directory": path.to_string_lossy() });
+        self.trail(context, || [Change::new("MoveLogDir", "Topic", topic).with(details())])
+            .finish(moved.as_ref().err().map(|refusal| refusal.code));
+        moved
     }
 
     pub(crate) fn describe_producers(
@@ -66,17 +73,23 @@ impl BrokerService {
         batches: BytesMut,
     ) -> Result<Produced, PartitionError> {
         let ImportRequest { partition, expected_end, timeout_ms } = request;
-        self.authorize_partition(context, Write, partition)?;
-        self.authorize_partition(context, Alter, partition)?;
+        let mut trail = self
+            .trail(context, || [self.partition_change("Import", partition, json!({})).routine()]);
+        self.authorize_partition(context, Write, partition)
+            .and_then(|()| self.authorize_partition(context, Alter, partition))
+            .inspect_err(|error| trail.finish(Some(error.code)))?;
         // Such batches could join or end the transaction of any producer.
         let is_transactional =
             |it: Batch<'_>| it.header.is_transactional() || it.header.is_control();
         if record::batches(&batches).map_while(Result::ok).any(is_transactional) {
             self.authorize(context, self.marker_permission(context), Resource::Cluster)
+                .inspect_err(|it| trail.finish(Some(it.code)))
                 .map_err(|it| partition_error(it.code, it.message))?;
         }
         let timeout = Duration::from_millis(timeout_ms.into());
-        self.broker.import(partition, batches, expected_end, timeout).await
+        let imported = self.broker.import(partition, batches, expected_end, timeout).await;
+        trail.finish(imported.as_ref().err().map(|error| error.code));
+        imported
     }
 
     /// Reads the local replica, leader or not. Crosses segment ends, because replicas roll at different offsets.

@@ -2,14 +2,17 @@
 
 use std::sync::Arc;
 
+use serde_json::json;
+
 use super::AclOperation::{self, Alter, ClusterAction, Describe, IdempotentWrite, Read, Write};
 use super::{BrokerService, MetadataView, RequestContext, Resource};
 use crate::controller::Refusal;
-use crate::coordinator::transaction::{EPOCH_BUMP_FROM, Transaction, Transactions};
+use crate::coordinator::transaction::{EPOCH_BUMP_FROM, State, Transaction, Transactions};
 use crate::coordinator::{InternalTopic, Producer};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::ListedTransaction;
 use crate::protocol::native::Marker;
+use crate::security::audit::Change;
 use crate::types::TopicPartition;
 
 /// The three forms of AddPartitionsToTxn.
@@ -41,7 +44,20 @@ impl BrokerService {
         expected: Option<Producer>,
     ) -> Result<Producer, ErrorCode> {
         self.policy.require(context, Write, Resource::TransactionalId(id))?;
-        self.broker.init_transactional_producer(id.into(), timeout_ms, expected).await
+        let is_open = |all: &Transactions, id: &str| {
+            all.find(id).is_some_and(|it| it.state == State::Ongoing)
+        };
+        let aborts = self.policy.audit.is_on()
+            && expected.is_none()
+            && self.broker.look(id.into(), is_open).await == Ok(true);
+        let mut trail = self.trail(context, || {
+            aborts.then(|| Change::new("AbortTransaction", "TransactionalId", id).routine())
+        });
+        let producer =
+            self.broker.init_transactional_producer(id.into(), timeout_ms, expected).await;
+        // CONCURRENT_TRANSACTIONS means that the abort has begun.
+        trail.finish(producer.err().filter(|code| *code != ErrorCode::ConcurrentTransactions));
+        producer
     }
 
     /// Adds all partitions or none, with one code for each. `Err` means that the caller may not ask at all.
@@ -129,10 +145,22 @@ impl BrokerService {
         context: &RequestContext,
         markers: Vec<Marker>,
     ) -> Vec<ErrorCode> {
-        match self.policy.require(context, self.marker_permission(context), Resource::Cluster) {
+        let mut trail = self.trail(context, || {
+            markers.iter().map(|it| {
+                let details = json!({ "producer_id": it.producer_id, "commit": it.commit });
+                self.partition_change("WriteTxnMarker", it.partition, details)
+            })
+        });
+        let codes = match self.policy.require(
+            context,
+            self.marker_permission(context),
+            Resource::Cluster,
+        ) {
             Ok(()) => self.broker.write_markers(markers).await,
             Err(code) => vec![code; markers.len()],
-        }
+        };
+        trail.finish_each(codes.iter().copied().map(Some));
+        codes
     }
 
     /// Either permission on the cluster is enough.

@@ -1,0 +1,74 @@
+//! Whether audit events are recorded, and where.
+
+use super::keys::*;
+use super::{Config, Problems, Topology};
+use crate::security::audit::{Destination, FileSettings};
+use crate::types::listener::SecurityProtocol::{SaslPlaintext, SaslSsl};
+
+const FILE_SIZE_MIN: u64 = 64 << 10;
+
+impl Config {
+    pub(crate) fn audit(&self, topology: &Topology) -> Result<Destination, Problems> {
+        self.read(|reader| {
+            let path = reader.text(AUDIT_FILE);
+            let is_on = match reader.text(AUDIT).to_ascii_lowercase().as_str() {
+                "" => !path.is_empty() || self.identifies_callers(topology),
+                "true" => true,
+                "false" => false,
+                other => {
+                    reader.problems.push(format!("{AUDIT}={other}: expected true or false"));
+                    true
+                }
+            };
+            let size_max: u64 = reader.number(AUDIT_FILE_SIZE, 0..=i64::MAX);
+            if (1..FILE_SIZE_MIN).contains(&size_max) {
+                reader.problems.push(format!(
+                    "{AUDIT_FILE_SIZE}={size_max}: must be at least {FILE_SIZE_MIN}, or 0 for no rotation"
+                ));
+            }
+            let rotated_max = reader.number(AUDIT_FILES, 1..=1000);
+            let size_max = Some(size_max).filter(|size| *size > 0);
+            match (is_on, path) {
+                (false, _) => Destination::Off,
+                (true, "") => Destination::Log,
+                (true, _) => Destination::File(FileSettings { path: path.into(), size_max, rotated_max }),
+            }
+        })
+    }
+
+    fn identifies_callers(&self, topology: &Topology) -> bool {
+        const KEYS: [&str; 3] = [
+            "authorizer.class.name",
+            "ssl.client.auth",
+            "listener.name.admin.sasl.enabled.mechanisms",
+        ];
+        let mut listeners = topology.clients.iter().chain(&topology.peers);
+        listeners.any(|it| matches!(it.protocol, SaslPlaintext | SaslSsl))
+            || self.explicit().iter().any(|(key, value)| {
+                KEYS.iter().any(|name| key.ends_with(name))
+                    && !value.is_empty()
+                    && !value.eq_ignore_ascii_case("none")
+            })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn destination(key: &str, value: &str) -> Result<Destination, Problems> {
+        let set = [(NODE_ID, "1"), (key, value)].map(|(k, v)| (k.to_owned(), v.to_owned()));
+        let config = Config::load(None, &set)?;
+        config.audit(&config.topology()?)
+    }
+
+    #[test]
+    fn audit_is_off_until_a_setting_asks_for_it() {
+        assert_eq!(destination("ssl.client.auth", "none"), Ok(Destination::Off));
+        assert_eq!(destination(AUDIT, "TRUE"), Ok(Destination::Log));
+        assert!(matches!(destination(AUDIT_FILE, "audit.log"), Ok(Destination::File(_))));
+        for (key, value) in [(AUDIT, "yes"), (AUDIT_FILE_SIZE, "100"), (AUDIT_FILES, "0")] {
+            assert!(destination(key, value).unwrap_err().to_string().contains(key));
+        }
+    }
+}

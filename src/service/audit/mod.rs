@@ -1,0 +1,135 @@
+//! Turns denials and admin requests into audit events, on the node that authorizes them.
+
+mod controller;
+mod security;
+
+use std::{iter, mem};
+
+use serde_json::Value;
+
+use super::denied::Denied;
+use super::{AclOperation, Policy, RequestContext, Resource, Service};
+use crate::protocol::ErrorCode;
+use crate::security::audit::{Actor, Audit, Change, Outcome};
+use crate::types::{TopicId, TopicIdPartition};
+
+/// The name of the cluster resource in ACLs.
+const CLUSTER: &str = "kafka-cluster";
+
+impl RequestContext {
+    pub(crate) fn actor(&self) -> Actor<'_> {
+        Actor {
+            principal: self.principal().as_str(),
+            address: self.address(),
+            listener: self.listener().as_str(),
+            client_id: self.client_id().map(|id| id.as_str()),
+        }
+    }
+}
+
+impl Policy {
+    pub(super) fn audit_denial(
+        &self,
+        context: &RequestContext,
+        operation: AclOperation,
+        resource: Resource<'_>,
+    ) {
+        let (resource_type, name) = match resource {
+            Resource::Cluster => ("Cluster", CLUSTER),
+            Resource::Topic(name) => ("Topic", name),
+            Resource::AnyTopic => ("Topic", "*"),
+            Resource::Group(name) => ("Group", name),
+            Resource::TransactionalId(name) => ("TransactionalId", name),
+            Resource::DelegationToken(id) => ("DelegationToken", id),
+            Resource::User(name) => ("User", name),
+        };
+        self.audit.denial(context.actor(), &format!("{operation:?}"), resource_type, name);
+    }
+}
+
+/// The changes of a request that have no outcome yet. If the request is cancelled, they are recorded as unknown.
+pub(super) struct Trail<'a> {
+    audit: &'a Audit,
+    context: &'a RequestContext,
+    changes: Vec<Change>,
+}
+
+impl Service {
+    /// Calls `changes` only if audit is on.
+    pub(super) fn trail<'a, I: IntoIterator<Item = Change>>(
+        &'a self,
+        context: &'a RequestContext,
+        changes: impl FnOnce() -> I,
+    ) -> Trail<'a> {
+        let audit = &self.policy.audit;
+        let changes = if audit.is_on() { changes().into_iter().collect() } else { Vec::new() };
+        Trail { audit, context, changes }
+    }
+
+    pub(super) fn partition_change(
+        &self,
+        operation: &'static str,
+        id: TopicIdPartition,
+        mut details: Value,
+    ) -> Change {
+        details["partition"] = id.partition.into();
+        Change::new(operation, "Topic", &self.topic_label(id.topic_id)).with(details)
+    }
+
+    /// The topic's name, or its id if it is unknown.
+    pub(super) fn topic_label(&self, id: TopicId) -> String {
+        self.node.image().topic_by_id(id).map_or_else(|| id.to_string(), |it| it.name.to_string())
+    }
+}
+
+impl Trail<'_> {
+    /// Records the items that were removed from the request. The others keep their order.
+    pub(super) fn refuse<E>(&mut self, denied: &Denied<E>, code: impl Fn(&E) -> ErrorCode) {
+        let mut denied = denied.items().iter().peekable();
+        for (position, change) in mem::take(&mut self.changes).into_iter().enumerate() {
+            match denied.next_if(|(at, _)| *at == position) {
+                Some((_, error)) => self.record(change, Some(code(error))),
+                None => self.changes.push(change),
+            }
+        }
+    }
+
+    /// Records all remaining changes with one result.
+    pub(super) fn finish(&mut self, error: Option<ErrorCode>) {
+        self.finish_each(iter::repeat(error));
+    }
+
+    /// Records the remaining changes with one result each.
+    pub(super) fn finish_each(&mut self, errors: impl IntoIterator<Item = Option<ErrorCode>>) {
+        let mut errors = errors.into_iter();
+        for change in mem::take(&mut self.changes) {
+            match errors.next() {
+                Some(error) => self.record(change, error),
+                None => self.audit.change(self.context.actor(), change, Outcome::Unknown, None),
+            }
+        }
+    }
+
+    fn record(&self, change: Change, error: Option<ErrorCode>) {
+        let error = error.filter(|code| *code != ErrorCode::None);
+        let outcome = match error {
+            None => Outcome::Success,
+            Some(
+                ErrorCode::RequestTimedOut
+                | ErrorCode::NetworkException
+                | ErrorCode::NotEnoughReplicasAfterAppend
+                // Coordinators report a write that timed out in this way.
+                | ErrorCode::CoordinatorNotAvailable,
+            ) => Outcome::Unknown,
+            Some(code) if code.name().ends_with("AUTHORIZATION_FAILED") => Outcome::Denied,
+            Some(_) => Outcome::Failure,
+        };
+        self.audit.change(self.context.actor(), change, outcome, error.map(ErrorCode::name));
+    }
+}
+
+impl Drop for Trail<'_> {
+    fn drop(&mut self) {
+        self.finish_each([]);
+    }
+}
