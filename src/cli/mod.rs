@@ -85,6 +85,7 @@ enum Command {
 
 /// Parses the command line of this process, does what it says, and returns the code to exit with.
 pub fn run() -> ExitCode {
+    crate::security::sasl::gssapi::export_krb5_config();
     let cli = Cli::parse();
     let done = match cli.command {
         Command::Server(args) => server::run(args),

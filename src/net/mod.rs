@@ -11,6 +11,7 @@
 mod acceptor;
 mod admission;
 mod connector;
+pub(crate) mod fetch;
 mod framed;
 mod identity;
 mod listener;

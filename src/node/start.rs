@@ -127,6 +127,7 @@ impl Node {
                 data: data.handle().clone(),
                 stopped,
             };
+            sasl.all().for_each(|authenticator| authenticator.activate());
             start.clients.set_authenticators(sasl.listeners());
             let parts = start.open_quorum(directory).await?;
             routes.follow(&parts.quorum);

@@ -37,6 +37,7 @@ KDC_CONFIG = """\
         database_name = {directory}/principal
         key_stash_file = {directory}/stash
         supported_enctypes = {enctypes}
+        max_renewable_life = 1d
     }}
 [logging]
     default = FILE:{directory}/kdc.log

@@ -167,6 +167,11 @@ impl Authenticator {
         }
     }
 
+    /// Starts the background work of its mechanisms, which a check of the settings must not do.
+    pub(crate) fn activate(&self) {
+        self.enabled.iter().for_each(|it| it.server.as_dyn().activate(&self.shared.metrics.keys));
+    }
+
     pub(crate) fn mechanisms(&self) -> Vec<Mechanism> {
         self.enabled.iter().map(|it| it.mechanism).collect()
     }

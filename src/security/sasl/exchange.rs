@@ -5,6 +5,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use super::Workers;
+use super::oauth::KeyMetrics;
 use crate::net::BoxFuture;
 use crate::types::TimestampMs;
 
@@ -131,6 +132,9 @@ pub(crate) enum Step {
 pub(crate) trait ServerMechanism: Send + Sync {
     fn start(self: Arc<Self>, workers: Workers) -> Box<dyn ServerExchange>;
 
+    /// Starts background work when the node starts.
+    fn activate(&self, _metrics: &KeyMetrics) {}
+
     /// Checks a bearer token outside an exchange, for HTTP.
     fn verify_bearer(
         self: Arc<Self>,
@@ -145,6 +149,11 @@ pub(crate) trait ServerMechanism: Send + Sync {
 pub(crate) trait ServerExchange: Send {
     /// Not called again after an error or [`Step::Done`].
     fn step<'a>(&'a mut self, message: &'a [u8]) -> BoxFuture<'a, Result<Step, Failure>>;
+
+    /// Takes a refusal that was sent as a challenge and that the client has not answered.
+    fn pending_failure(&mut self) -> Option<Failure> {
+        None
+    }
 }
 
 /// A client's credentials for one mechanism, shared by its connections.

@@ -42,8 +42,9 @@ impl Login {
     }
 
     /// Makes this a re-authentication, which must keep the principal and the kind of credential.
-    pub(crate) fn renewing(self, previous: &Authenticated) -> Self {
-        Self { previous: Some(previous.clone()), ..self }
+    pub(crate) fn renewing(mut self, previous: &Authenticated) -> Self {
+        self.previous = Some(previous.clone());
+        self
     }
 
     /// Records the outcome. A failure is returned after the listener's delay, and always has a message for the client.
@@ -91,6 +92,17 @@ impl Login {
             (Step::Done(..), None) => {}
         }
         Ok(step)
+    }
+}
+
+impl Drop for Login {
+    /// Some OAUTHBEARER clients disconnect instead of acknowledging a refusal.
+    fn drop(&mut self) {
+        if let Some(failure) = self.exchange.pending_failure() {
+            let (mechanism, is_renewal) = (Some(self.mechanism), self.previous.is_some());
+            self.authenticator
+                .record(Attempt { from: self.from, mechanism, is_renewal }, Err(&failure));
+        }
     }
 }
 

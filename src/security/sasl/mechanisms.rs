@@ -5,7 +5,9 @@ use std::sync::Arc;
 use super::client::Password;
 use super::plain::PlainServer;
 use super::scram::ScramServer;
-use super::{ClientLogin, Mechanism, ServerMechanism, Settings, Shared};
+use super::{
+    ClientLogin, Mechanism, ServerMechanism, Settings, Shared, client_keys, gssapi, oauth,
+};
 
 /// The password mechanisms keep their types, because they also check the passwords of HTTP requests.
 pub(super) enum Server {
@@ -36,21 +38,21 @@ pub(super) fn server(settings: &Settings, shared: &Shared) -> Result<Server, Str
             settings.jaas()?;
             Ok(Server::Scram(Arc::new(ScramServer::new(mechanism, shared.clone()))))
         }
-        // Ok(Server::External(oauth::server(settings)?))
-        other => {
-            Err(settings.problem(super::ENABLED_MECHANISMS, format!("{other} is not supported")))
-        }
+        Mechanism::OAuthBearer => oauth::server(settings).map(Server::External),
+        Mechanism::Gssapi => gssapi::server(settings).map(Server::External),
     }
 }
 
 pub(super) fn client(settings: &Settings) -> Result<ClientLogin, String> {
+    client_keys::check(settings)?;
+    let external = |client| ClientLogin::of_mechanism(settings.mechanism(), client);
     match settings.mechanism() {
         mechanism @ (Mechanism::Plain | Mechanism::ScramSha256 | Mechanism::ScramSha512) => {
             check_password_classes(settings)?;
             ClientLogin::of_password(mechanism, Password::from_settings(settings)?)
         }
-        // Ok(ClientLogin::of_mechanism(Mechanism::OAuthBearer, oauth::client(settings)?))
-        other => Err(format!("sasl.mechanism: {other} is not supported")),
+        Mechanism::OAuthBearer => oauth::client(settings).map(external),
+        Mechanism::Gssapi => gssapi::client(settings).map(external),
     }
 }
 

@@ -4,6 +4,8 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
 
+use super::oauth::KeyMetrics;
+
 type Counters<const LABELS: usize> = Family<[(&'static str, String); LABELS], Counter>;
 
 /// Cheap to clone: all clones count together.
@@ -12,11 +14,13 @@ pub(crate) struct Metrics {
     logins: Counters<3>,
     reauthentications: Counters<3>,
     expired: Counters<1>,
+    pub(super) keys: KeyMetrics,
 }
 
 impl Metrics {
     pub(crate) fn register(&self, registry: &mut Registry) {
-        let Self { logins, reauthentications, expired } = self.clone();
+        let Self { logins, reauthentications, expired, keys } = self.clone();
+        keys.register(registry);
         let registry = registry.sub_registry_with_prefix("kontiki_sasl");
         registry.register("logins", "Logins of clients and nodes", logins);
         registry.register("reauthentications", "Logins that renew a session", reauthentications);

@@ -7,15 +7,19 @@
 
 mod authenticator;
 mod client;
+mod client_keys;
 mod credentials;
 mod exchange;
+pub(crate) mod gssapi;
 pub(crate) mod jaas;
 mod java_options;
 mod login;
 mod mechanisms;
 mod metrics;
 mod native;
+pub(crate) mod oauth;
 pub(crate) mod plain;
+mod renewal;
 pub(crate) mod scram;
 mod settings;
 mod workers;

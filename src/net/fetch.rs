@@ -1,0 +1,67 @@
+//! One blocking HTTP request to an external service, bounded in time and size. Redirects are never followed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::client::conn::http1;
+use hyper::{Request, StatusCode};
+use hyper_util::rt::TokioIo;
+use tokio::net::TcpStream;
+use tokio::runtime::Builder;
+use tokio::time::timeout;
+
+use super::Stream;
+use super::tls::Tls;
+use crate::types::HostPort;
+
+pub(crate) const BODY_SIZE_MAX: usize = 1 << 20;
+
+#[derive(Debug)]
+pub(crate) struct Fetch {
+    pub(crate) address: HostPort,
+    pub(crate) tls: Option<Arc<Tls>>,
+    /// Includes name resolution and the TLS handshake.
+    pub(crate) connect_timeout: Duration,
+    /// For the whole response.
+    pub(crate) read_timeout: Duration,
+}
+
+impl Fetch {
+    /// Must not be called on a runtime's thread.
+    pub(crate) fn send(&self, request: Request<Bytes>) -> Result<(StatusCode, Bytes), String> {
+        let runtime = Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.map_err(|error| error.to_string())?;
+        let response = runtime.block_on(async {
+            let stream = timeout(self.connect_timeout, Box::pin(self.connect())).await;
+            let stream = stream.map_err(|_| "cannot connect: timed out")?;
+            let stream = stream.map_err(|error| format!("cannot connect: {error}"))?;
+            let response = timeout(self.read_timeout, exchange(stream, request)).await;
+            response.map_err(|_| "the response timed out")?
+        });
+        // A name look-up cannot be cancelled.
+        runtime.shutdown_background();
+        response
+    }
+
+    async fn connect(&self) -> std::io::Result<Stream> {
+        let socket = TcpStream::connect((self.address.host.as_str(), self.address.port)).await?;
+        match &self.tls {
+            Some(tls) => tls.connect(socket, self.address.host.clone()).await.map(Stream::Tls),
+            None => Ok(socket.into()),
+        }
+    }
+}
+
+async fn exchange(stream: Stream, request: Request<Bytes>) -> Result<(StatusCode, Bytes), String> {
+    let failed = |error: hyper::Error| format!("HTTP request failed: {error}");
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(failed)?;
+    tokio::spawn(connection);
+    let response = sender.send_request(request.map(Full::new)).await.map_err(failed)?;
+    let status = response.status();
+    match Limited::new(response.into_body(), BODY_SIZE_MAX).collect().await {
+        Ok(body) => Ok((status, body.to_bytes())),
+        Err(error) => Err(format!("cannot read the response: {error}")),
+    }
+}

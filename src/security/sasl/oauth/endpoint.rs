@@ -1,0 +1,207 @@
+//! The configured URL of a JWKS or a token endpoint.
+//!
+//! Invariant: a `file:` URL works only if the process's environment allows it, so that a properties file alone cannot
+//! make a client send a local file to a server.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::header::{ACCEPT, HOST, USER_AGENT};
+use hyper::http::request::Builder;
+use hyper::{StatusCode, Uri};
+
+use crate::net::fetch::{BODY_SIZE_MAX, Fetch};
+use crate::net::tls::{self, Tls};
+use crate::security::sasl::renewal::millis;
+use crate::security::sasl::{Settings, java_property};
+use crate::types::HostPort;
+
+const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
+const TIMEOUT_MS: u64 = 5000;
+
+pub(super) enum Endpoint {
+    File(PathBuf),
+    Http(Box<Http>),
+}
+
+pub(super) struct Http {
+    uri: Uri,
+    address: HostPort,
+    tls: Option<tls::Settings>,
+    connect_timeout: Duration,
+    read_timeout: Duration,
+}
+
+impl Endpoint {
+    pub(super) fn of(settings: &Settings, key: &str) -> Result<Self, String> {
+        Self::among(settings, key, java_property(ALLOWED_URLS).as_deref())
+    }
+
+    /// Errors leave out the URL, which may contain a secret.
+    pub(super) fn among(
+        settings: &Settings,
+        key: &str,
+        allowed: Option<&str>,
+    ) -> Result<Self, String> {
+        let problem = |reason: &str| format!("{}: {reason}", settings.key(key));
+        let url = settings.get(key).ok_or_else(|| {
+            problem(
+                "must be set for OAUTHBEARER; unsigned tokens are not supported (docs/oauth.md)",
+            )
+        })?;
+        let file = url.strip_prefix("file:");
+        if !allowed.map_or(file.is_none(), |list| list.split(',').any(|it| it.trim() == url)) {
+            let advice =
+                format!("the URL is not allowed; list it in KAFKA_OPTS=-D{ALLOWED_URLS}=URL");
+            return Err(problem(&advice));
+        }
+        if let Some(file) = file {
+            let path = file_path(file).ok_or_else(|| problem("expected file:/absolute/path"))?;
+            return Ok(Self::File(path));
+        }
+        let (uri, address) = parse_http(url).ok_or_else(|| {
+            problem("expected an https://, http:// or file: URL, without a user name or password")
+        })?;
+        let timeout = |key| match millis(settings, key, TIMEOUT_MS)? {
+            Duration::ZERO => Err(settings.problem(key, "must be at least 1")),
+            timeout => Ok(timeout),
+        };
+        let tls = (uri.scheme_str() == Some("https")).then(|| tls_settings(settings)).transpose();
+        Ok(Self::Http(Box::new(Http {
+            tls: tls.map_err(|reason| problem(&format!("invalid TLS options: {reason}")))?,
+            uri,
+            address,
+            connect_timeout: timeout("sasl.login.connect.timeout.ms")?,
+            read_timeout: timeout("sasl.login.read.timeout.ms")?,
+        })))
+    }
+}
+
+impl Http {
+    /// The URL without its query, for messages.
+    pub(super) fn name(&self) -> String {
+        format!(
+            "{}://{}{}",
+            self.uri.scheme_str().unwrap_or_default(),
+            self.address,
+            self.uri.path()
+        )
+    }
+
+    /// Blocks. Reads the stores again, so that replacing them needs no restart.
+    pub(super) fn send(
+        &self,
+        request: Builder,
+        body: Bytes,
+    ) -> Result<(StatusCode, Bytes), String> {
+        let query = self.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+        let request = request
+            .uri(format!("{}{query}", self.uri.path()))
+            .header(HOST, self.uri.authority().map_or("", |authority| authority.as_str()))
+            .header(ACCEPT, "application/json, application/jwk-set+json")
+            .header(USER_AGENT, "kontiki");
+        let fetch = Fetch {
+            address: self.address.clone(),
+            tls: self.tls.clone().map(|it| Tls::load(it, tls::Metrics::default())).transpose()?,
+            connect_timeout: self.connect_timeout,
+            read_timeout: self.read_timeout,
+        };
+        let (status, body) = fetch.send(request.body(body).map_err(|error| error.to_string())?)?;
+        if status.is_redirection() {
+            return Err(format!("HTTP {status}; redirects are not followed, so set the final URL"));
+        }
+        Ok((status, body))
+    }
+}
+
+fn parse_http(url: &str) -> Option<(Uri, HostPort)> {
+    let uri: Uri = url.parse().ok()?;
+    let default_port = match uri.scheme_str()? {
+        "http" => 80,
+        "https" => 443,
+        _ => return None,
+    };
+    let host = uri.host().filter(|host| !host.is_empty())?;
+    let port = match uri.authority()?.as_str().strip_prefix(host)? {
+        "" => default_port,
+        rest => rest.strip_prefix(':')?.parse().ok()?,
+    };
+    let address = HostPort { host: host.trim_matches(['[', ']']).to_owned(), port };
+    Some((uri, address))
+}
+
+fn file_path(text: &str) -> Option<PathBuf> {
+    let path = text.strip_prefix("//").unwrap_or(text);
+    // In a path, only percent escapes have the meaning that they have in a form.
+    let field = format!("={}", path.replace('+', "%2B").replace('&', "%26"));
+    let (_, path) = form_urlencoded::parse(field.as_bytes()).next()?;
+    path.starts_with('/').then(|| path.into_owned().into())
+}
+
+/// As in Kafka, the stores are JAAS options or else the JVM's, and never the listener's.
+fn tls_settings(settings: &Settings) -> Result<tls::Settings, String> {
+    let entry = settings.jaas()?;
+    let options = entry.iter().flat_map(|entry| entry.options());
+    let mut options: BTreeMap<_, _> =
+        options.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    if !options.keys().any(|name| name.starts_with("ssl.truststore.")) {
+        for (key, suffix) in [("location", ""), ("password", "Password"), ("type", "Type")] {
+            let value = java_property(&format!("javax.net.ssl.trustStore{suffix}"));
+            options.extend(value.map(|value| (format!("ssl.truststore.{key}"), value)));
+        }
+    }
+    let tls = tls::Settings::of_client(&options)?;
+    Tls::load(tls.clone(), tls::Metrics::default())?;
+    Ok(tls)
+}
+
+/// The text of a regular file, without a byte order mark. Blocks.
+pub(super) fn read_file(path: &Path) -> Result<String, String> {
+    let read = || {
+        let metadata = path.metadata()?;
+        if !metadata.is_file() || metadata.len() > BODY_SIZE_MAX as u64 {
+            return Err(std::io::Error::other("expected a regular file of at most 1 MiB"));
+        }
+        std::io::read_to_string(File::open(path)?.take(BODY_SIZE_MAX as u64))
+    };
+    let text = read().map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+    Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::security::sasl::oauth::provider_test::settings;
+
+    fn parse(url: &str, allowed: Option<&str>) -> Result<String, String> {
+        const KEY: &str = "sasl.oauthbearer.token.endpoint.url";
+        Ok(match Endpoint::among(&settings(&[(KEY, url)]), KEY, allowed)? {
+            Endpoint::File(path) => path.display().to_string(),
+            Endpoint::Http(http) => http.name(),
+        })
+    }
+
+    #[test]
+    fn files_need_the_allow_list_and_a_list_binds_every_url() {
+        let list = Some("file:///a%20b+c=d, http://[::1]/k?secret, file://host/a");
+        assert_eq!(parse("file:///a%20b+c=d", list).unwrap(), "/a b+c=d");
+        assert_eq!(parse("http://[::1]/k?secret", list).unwrap(), "http://[::1]:80/k");
+        assert_eq!(parse("http://localhost:81", None).unwrap(), "http://localhost:81/");
+        for (url, list) in [("file:/a", None), ("file:/a", list), ("http://[::1]/k", list)] {
+            assert!(parse(url, list).unwrap_err().contains(ALLOWED_URLS), "{url}");
+        }
+        assert!(parse("file://host/a", list).unwrap_err().contains("absolute"));
+    }
+
+    #[test]
+    fn other_urls_are_refused_without_being_shown() {
+        for url in ["FILE:/a", "ftp://a/", "/a", "a:1", "http://a:hunter2@a/", "http://a:99999/"] {
+            let error = parse(url, None).unwrap_err();
+            assert!(error.contains("expected") && !error.contains("hunter2"), "{url}: {error}");
+        }
+    }
+}
