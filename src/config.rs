@@ -13,6 +13,7 @@ mod directories;
 mod environment;
 mod keys;
 mod listeners;
+mod peers;
 mod properties;
 mod providers;
 mod ranges;
@@ -51,6 +52,7 @@ use self::ranges::INT_MAX;
 
 pub use self::keys::{KEYS, Key};
 pub(crate) use self::listeners::{NamedListener, Topology};
+pub(crate) use self::peers::{PeerListener, PeerSecurity};
 pub(crate) use self::review::{Review, Status};
 pub(crate) use self::sasl::NodeSasl;
 pub(crate) use self::saved::SAVED_SETTINGS;
@@ -171,8 +173,12 @@ impl Config {
         }
         // These depend on valid listeners.
         let topology = config.topology()?;
-        let mut problems = config.tls(&topology).err().map_or_else(Vec::new, |problems| problems.0);
-        problems.extend(config.sasl(&topology).err().into_iter().flat_map(|problems| problems.0));
+        let mut problems = match (config.tls(&topology), config.sasl(&topology)) {
+            (Ok(tls), Ok(sasl)) => {
+                config.peer_security(&topology, &tls, &sasl).err().map_or_else(Vec::new, |it| it.0)
+            }
+            (tls, sasl) => tls.err().into_iter().chain(sasl.err()).flat_map(|it| it.0).collect(),
+        };
         problems.extend(config.connection_limits(&topology, &BTreeMap::new()).err());
         problems.extend(config.authorizer().err().into_iter().flat_map(|found| found.0));
         problems.extend(config.audit(&topology).err().into_iter().flat_map(|it| it.0));

@@ -16,10 +16,12 @@
 #[cfg(test)]
 mod admin_test;
 mod authorizer;
+mod certificates;
 mod control_thread;
 mod controller;
 mod descriptors;
 mod forwarded;
+mod gate;
 mod limits;
 mod listener_check;
 mod min_isr_seed;

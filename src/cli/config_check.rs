@@ -59,8 +59,11 @@ pub(super) fn run(args: &ConfigArgs) -> Result<(), Failure> {
 /// What a node finds out after it has loaded its settings.
 fn check_start(config: &Config, warnings: &mut Vec<String>) -> Result<(), String> {
     let topology = config.topology().map_err(|problems| problems.to_string())?;
-    warnings.extend(config.tls(&topology).map_err(|problems| problems.to_string())?.notes);
-    warnings.extend(config.sasl(&topology).map_err(|problems| problems.to_string())?.notes);
+    let tls = config.tls(&topology).map_err(|problems| problems.to_string())?;
+    let sasl = config.sasl(&topology).map_err(|problems| problems.to_string())?;
+    let peers =
+        config.peer_security(&topology, &tls, &sasl).map_err(|problems| problems.to_string())?;
+    warnings.extend([tls.notes, sasl.notes, peers.notes].concat());
     warnings.extend(topology.notes);
     warnings.extend(config.check_directories()?);
     config.check_owners()

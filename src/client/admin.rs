@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::{Instant, timeout};
 
-use super::error::cause;
+use super::error::{cause, failed_at, login_failure};
 use super::metadata::Cluster;
 use super::retry::{Retry, is_retriable};
 use super::{ClusterView, Error};
@@ -407,10 +407,7 @@ impl Admin {
         question: &Q,
     ) -> Result<R, Error> {
         let asked = self.cluster.peers.call(address, kind, question, Bytes::new(), ANSWER_MAX);
-        let answer = asked.await.map_err(|error| Error::Unreachable {
-            tried: vec![address.clone()],
-            cause: cause(&error),
-        })?;
+        let answer = asked.await.map_err(|error| failed_at(address, &error))?;
         Ok(answer.0)
     }
 
@@ -436,6 +433,7 @@ impl Admin {
         loop {
             let tried = node.clone().map_or_else(|| self.cluster.candidates(), |it| vec![it]);
             let mut last_cause = "no broker is available".to_owned();
+            let mut refused_login = None;
             for address in &tried {
                 let left = deadline.saturating_duration_since(Instant::now()).min(ANSWER_MAX);
                 let asked = self.cluster.peers.call::<_, Result<ControllerReply, Refusal>>(
@@ -465,8 +463,12 @@ impl Admin {
                         is_there |= matches!(error, net::Error::Remote(_));
                         is_uncertain |= !error.certainly_not_delivered() && !refused;
                         last_cause = cause(&error);
+                        refused_login = refused_login.or(login_failure(&error));
                     }
                 }
+            }
+            if let Some(error) = refused_login.filter(|_| !is_there && !is_uncertain) {
+                return Err(error);
             }
             let is_there = is_there || is_uncertain || !self.cluster.view().brokers.is_empty();
             if !is_there {

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 
 use super::decode::decode;
-use super::error::cause;
+use super::error::{cause, login_failure};
 use super::metadata::{Cluster, Leader};
 use super::retry::{Backoff, is_retriable};
 use super::{ConsumerConfig, Error};
@@ -312,6 +312,9 @@ impl Consumer {
         let (results, mut payload) = match answer {
             Ok((reply, payload)) if reply.results.len() == asked.len() => (reply.results, payload),
             answer => {
+                if let Some(error) = answer.as_ref().err().and_then(login_failure) {
+                    self.errors.extend(asked.iter().map(|it| (it.key.clone(), error.clone())));
+                }
                 let cause = match answer {
                     Ok(_) => "expected one result per partition".to_owned(),
                     Err(error) => cause(&error),

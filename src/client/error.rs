@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::controller::Refusal;
+use crate::net::login::{NODES_ONLY, is_login_refused};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{PartitionError, Refused};
 use crate::types::{HostPort, InvalidHostPort};
@@ -87,11 +88,29 @@ pub(super) fn cause(error: &net::Error) -> String {
     match error {
         // The address is said by whoever shows this.
         net::Error::Connect { source, .. } => source.to_string(),
-        net::Error::Refused { refused: Refused::Purpose(_), .. } => {
-            "this is a controller listener, which serves only other nodes; use a broker's client listener".to_owned()
-        }
+        net::Error::Refused { refused: Refused::Purpose(_), .. } => NODES_ONLY.to_owned(),
         other => other.to_string(),
     }
+}
+
+/// The error for a call that failed at its login. It is not retried.
+pub(super) fn login_failure(error: &net::Error) -> Option<Error> {
+    let net::Error::Connect { address, source } = error else { return None };
+    is_login_refused(source).then(|| {
+        let message = format!("cannot log in to {address}: {source}");
+        Refusal::new(ErrorCode::SaslAuthenticationFailed, message).into()
+    })
+}
+
+/// The error for a failed call to one address.
+pub(super) fn failed_at(address: &HostPort, error: &net::Error) -> Error {
+    login_failure(error)
+        .unwrap_or_else(|| Error::Unreachable { tried: vec![address.clone()], cause: cause(error) })
+}
+
+/// The cause of a failed call that may be retried.
+pub(super) fn retriable_cause(error: &net::Error) -> Result<String, Error> {
+    login_failure(error).map_or_else(|| Ok(cause(error)), Err)
 }
 
 fn list(addresses: &[HostPort]) -> String {

@@ -9,11 +9,13 @@ use bytes::{Bytes, BytesMut};
 use tokio::time::{Instant, timeout};
 
 use super::Error;
-use super::kafka::{framed, read_frame};
+use super::error::failed_at;
+use super::kafka::{framed, login, read_frame};
 use super::metadata::{Cluster, ClusterView};
 use super::retry::{Retry, first_answer, is_retriable};
 use crate::controller::Refusal;
-use crate::net::Stream;
+use crate::net::login::renewal_time;
+use crate::net::{self, Stream};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     self, FindCoordinatorRequest, Request, Text, decode_response, encode_request,
@@ -42,7 +44,7 @@ pub(super) enum Whom {
 #[derive(Debug)]
 pub(super) struct Exchange {
     cluster: Arc<Cluster>,
-    idle: BTreeMap<HostPort, Stream>,
+    idle: BTreeMap<HostPort, Session>,
     /// Where they were last.
     coordinators: BTreeMap<Whom, HostPort>,
 }
@@ -166,14 +168,21 @@ impl Exchange {
     /// Understands an answer, and keeps the connection that it came over.
     fn read<Q: Request>(&mut self, version: i16, answer: Answer) -> Result<Q::Response, Error> {
         let (_, response) = decode_response::<Q>(version, answer.frame).map_err(malformed)?;
-        self.idle.insert(answer.address, answer.stream);
+        self.idle.insert(answer.address, answer.session);
         Ok(response)
     }
 }
 
+#[derive(Debug)]
+struct Session {
+    stream: Stream,
+    /// When to stop using it, because its SASL login expires.
+    renew_at: Option<Instant>,
+}
+
 struct Answer {
     address: HostPort,
-    stream: Stream,
+    session: Session,
     frame: BytesMut,
 }
 
@@ -181,26 +190,31 @@ struct Answer {
 /// leaves no half answer to the next request.
 async fn call(
     cluster: Arc<Cluster>,
-    idle: Option<Stream>,
+    idle: Option<Session>,
     address: HostPort,
     frame: Bytes,
     within: Duration,
 ) -> Result<Answer, Error> {
     let exchange = async {
-        let mut stream = match idle {
-            Some(stream) => stream,
-            None => cluster.connector.connect(&address, Purpose::Client).await?,
+        let mut session = match idle.filter(|it| it.renew_at.is_none_or(|at| Instant::now() < at)) {
+            Some(session) => session,
+            None => {
+                let (mut stream, route) = cluster.connector.open(&address, Purpose::Client).await?;
+                let renew_at = renewal_time(login::log_in(&mut stream, &route).await?);
+                Session { stream, renew_at }
+            }
         };
-        stream.send(&frame).await?;
-        let response = read_frame(&mut stream).await?;
-        Ok::<_, std::io::Error>((stream, response))
+        session.stream.send(&frame).await?;
+        let response = read_frame(&mut session.stream).await?;
+        Ok::<_, std::io::Error>((session, response))
     };
-    let cause = match timeout(within, exchange).await {
-        Ok(Ok((stream, frame))) => return Ok(Answer { address, stream, frame }),
-        Ok(Err(error)) => error.to_string(),
-        Err(_) => "no answer".to_owned(),
-    };
-    Err(Error::Unreachable { tried: vec![address], cause })
+    match timeout(within, exchange).await {
+        Ok(Ok((session, frame))) => Ok(Answer { address, session, frame }),
+        Ok(Err(source)) => {
+            Err(failed_at(&address, &net::Error::Connect { address: address.clone(), source }))
+        }
+        Err(_) => Err(Error::Unreachable { tried: vec![address], cause: "no answer".to_owned() }),
+    }
 }
 
 fn frame<Q: Request>(version: i16, request: &Q) -> Result<Bytes, Error> {

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::error::cause;
+use super::error::{cause, login_failure};
 use super::kafka::KafkaDialect;
 use super::retry::{Retry, first_answer};
 use super::{ClientConfig, Error, Protocol};
@@ -227,7 +227,8 @@ impl Cluster {
         };
         match self.ask_each(&asked, Kind::ClientMetadata, &question, found).await {
             Ok(Some(topic)) => Ok(topic),
-            Err(Failure { cause, answered }) if is_decisive || !answered => {
+            Err(Failure { login: Some(error), .. }) => Err(error),
+            Err(Failure { cause, answered, .. }) if is_decisive || !answered => {
                 Err(Error::Unreachable { tried: asked, cause })
             }
             Ok(None) | Err(_) => Err(self.unknown_topic(name).await),
@@ -374,7 +375,8 @@ impl Cluster {
             let tried = self.candidates();
             match self.ask_each(&tried, kind, &question, accept).await {
                 Ok(answer) => return Ok(answer),
-                Err(Failure { cause, answered }) => {
+                Err(Failure { login: Some(error), answered: false, .. }) => return Err(error),
+                Err(Failure { cause, answered, .. }) => {
                     *self.preferred.lock() = None;
                     let exists = answered || !self.view().brokers.is_empty();
                     // Nodes that start refuse connections. A cluster that was not reached for longer than that takes is
@@ -428,9 +430,11 @@ impl Cluster {
                 let asked = peers.call(&address, kind, &question, Bytes::new(), left).await;
                 let (answer, _) = asked.map_err(|error| Failure {
                     cause: cause(&error),
+                    login: login_failure(&error),
                     answered: matches!(error, net::Error::Remote(_)),
                 })?;
-                let accepted = accept(answer).map_err(|cause| Failure { cause, answered: true });
+                let accepted =
+                    accept(answer).map_err(|cause| Failure { cause, answered: true, login: None });
                 accepted.map(|answer| (address, answer))
             }
         });
@@ -441,6 +445,7 @@ impl Cluster {
             }
             Err(mut failures) => Err(Failure {
                 answered: failures.iter().any(|failure| failure.answered),
+                login: failures.iter_mut().find_map(|failure| failure.login.take()),
                 cause: failures.pop().map_or_else(|| "no answer".to_owned(), |last| last.cause),
             }),
         }
@@ -482,6 +487,8 @@ impl From<MetadataReply> for ClusterView {
 
 /// A node, or a round over all of them, without an answer.
 struct Failure {
+    /// Set if a node refused the login.
+    login: Option<Error>,
     cause: String,
     /// Somebody is there, but cannot answer yet.
     answered: bool,

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 
 use super::Error;
-use super::error::cause;
+use super::error::retriable_cause;
 use super::metadata::{Cluster, Leader};
 use super::retry::{Retry, is_retriable};
 use crate::protocol::native::{
@@ -142,7 +142,9 @@ impl Cluster {
             Bytes::new(),
             within,
         );
-        let (reply, _) = asked.await.map_err(|error| Failed::Again(cause(&error)))?;
+        let (reply, _) = asked
+            .await
+            .map_err(|error| retriable_cause(&error).map_or_else(Failed::Final, Failed::Again))?;
         if reply.results.len() != leaders.len() {
             return Err(Failed::Final(Error::Protocol(
                 "expected one result per partition".to_owned(),

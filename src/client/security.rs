@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{Client, ClientConfig, Error};
-use crate::net::Connector;
 use crate::net::tls::{Metrics, Settings, Tls, asks_for_tls};
+use crate::net::{Connector, Dial};
+use crate::security::sasl::ClientLogin;
 use crate::types::listener::SecurityProtocol;
 use crate::types::nearest;
 
 const PROTOCOL: &str = "security.protocol";
 
-/// `security.protocol` and the `ssl.*` settings of a client, with their stores loaded. The default is plaintext.
+/// `security.protocol` and the `ssl.*` and `sasl.*` settings of a client, with their stores loaded. The default is plaintext.
 ///
 /// ```no_run
 /// use kontiki::client::{Client, ClientConfig, Security};
@@ -25,6 +26,7 @@ const PROTOCOL: &str = "security.protocol";
 #[derive(Debug, Clone, Default)]
 pub struct Security {
     tls: Option<Arc<Tls>>,
+    login: Option<ClientLogin>,
 }
 
 /// Names the setting that is wrong or missing.
@@ -38,20 +40,24 @@ impl Security {
         properties: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
     ) -> Result<Self, InvalidSecurity> {
         let properties = properties.into_iter().map(|(key, value)| (key.into(), value.into()));
-        load(&properties.collect()).map(|tls| Self { tls }).map_err(InvalidSecurity)
+        load(&properties.collect()).map_err(InvalidSecurity)
     }
 
     pub(crate) fn connector(&self) -> Connector {
-        Connector::of_client().with_tls(self.tls.clone())
+        let login = self.login.clone().map(ClientLogin::into_credentials);
+        Connector::of_client().with_routes(Arc::new(Dial { tls: self.tls.clone(), login }))
     }
 
     /// Whether this key had an effect on these settings.
     pub(crate) fn uses(&self, key: &str) -> bool {
-        key == PROTOCOL || (self.tls.is_some() && key.starts_with("ssl."))
+        key == PROTOCOL
+            || (self.tls.is_some() && key.starts_with("ssl."))
+            || (self.login.is_some()
+                && (key.starts_with("sasl.") || key.starts_with("java.security.")))
     }
 }
 
-fn load(properties: &BTreeMap<String, String>) -> Result<Option<Arc<Tls>>, String> {
+fn load(properties: &BTreeMap<String, String>) -> Result<Security, String> {
     let Some(protocol) = properties.get(PROTOCOL) else {
         let expects_security = |(key, value): &(&String, &String)| {
             asks_for_tls(key, value)
@@ -59,23 +65,18 @@ fn load(properties: &BTreeMap<String, String>) -> Result<Option<Arc<Tls>>, Strin
                 || nearest(key, [PROTOCOL]).is_some()
         };
         return match properties.iter().find(expects_security) {
-            Some((key, _)) => {
-                Err(format!("{key} is set, but {PROTOCOL} is not; set it to SSL or PLAINTEXT"))
-            }
-            None => Ok(None),
+            Some((key, _)) => Err(format!(
+                "{key} is set, but {PROTOCOL} is not; set it to SASL_SSL, SASL_PLAINTEXT, SSL or PLAINTEXT"
+            )),
+            None => Ok(Security::default()),
         };
     };
-    match protocol
-        .trim()
-        .parse::<SecurityProtocol>()
-        .map_err(|reason| format!("{PROTOCOL}: {reason}"))?
-    {
-        SecurityProtocol::Plaintext => Ok(None),
-        SecurityProtocol::Ssl => {
-            Tls::load(Settings::of_client(properties)?, Metrics::default()).map(Some)
-        }
-        _ => Err(format!("{PROTOCOL}={protocol}: SASL is not supported; use SSL or PLAINTEXT")),
-    }
+    let protocol: SecurityProtocol =
+        protocol.trim().parse().map_err(|reason| format!("{PROTOCOL}: {reason}"))?;
+    let login =
+        protocol.has_sasl().then(|| ClientLogin::from_properties(properties)).transpose()?;
+    let load_tls = || Tls::load(Settings::of_client(properties)?, Metrics::default());
+    Ok(Security { tls: protocol.has_tls().then(load_tls).transpose()?, login })
 }
 
 impl Client {
@@ -97,7 +98,7 @@ mod tests {
             ("ssl.truststore.location=ca.pem", "security.protocol is not"),
             ("security.protocl=SSL", "security.protocol is not"),
             ("security.protocol=TLS", "security.protocol: \"TLS\""),
-            ("security.protocol=SASL_SSL", "SASL is not supported"),
+            ("security.protocol=SASL_SSL sasl.mechanism=PLAIN", "sasl.jaas.config"),
             (
                 "security.protocol=ssl ssl.trustore.location=x",
                 "did you mean ssl.truststore.location",

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use tokio::time::{Instant, timeout_at};
 
 use super::admin::{only, unexpected};
-use super::error::cause;
+use super::error::{failed_at, retriable_cause};
 use super::retry::{Retry, is_retriable};
 use super::{Admin, Error};
 use crate::controller::{ControllerReply, ControllerRequest};
@@ -52,7 +52,7 @@ impl Admin {
                             Error::from(error).to_string()
                         }
                         Ok((ImportReply { result: Err(error) }, _)) => return Err(error.into()),
-                        Err(error) => cause(&error),
+                        Err(error) => retriable_cause(&error)?,
                     }
                 }
             };
@@ -114,10 +114,8 @@ impl Admin {
             Bytes::new(),
             deadline.saturating_duration_since(Instant::now()),
         );
-        let (reply, bytes) = asked.await.map_err(|error| Error::Unreachable {
-            tried: vec![broker.endpoints.client.clone()],
-            cause: cause(&error),
-        })?;
+        let (reply, bytes) =
+            asked.await.map_err(|error| failed_at(&broker.endpoints.client, &error))?;
         Ok((reply.result?, bytes))
     }
 }

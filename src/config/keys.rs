@@ -59,6 +59,10 @@ keys! {
         "Peer address published to other nodes; default: peer.listener.";
     PEER_SOURCE "peer.source.address" = "",
         "Source address of connections to other nodes; default: chosen by the system.";
+    PEER_PRINCIPALS "peer.principals" = "",
+        "Principals of the other nodes, separated by semicolons, with * as a wildcard. Default: super.users, or the certificates that known nodes serve. The node's own principal always counts.";
+    CONTROLLER_PLAINTEXT "controller.listener.plaintext" = "refuse",
+        "For securing a running cluster. use: the controller listener accepts plaintext too, and this node dials in plaintext. accept: it only accepts it. refuse: neither.";
     ADMIN_LISTENER "admin.listener" = "127.0.0.1:9292", "Where the admin HTTP port listens: HOST:PORT, or `https://HOST:PORT` for TLS.";
     ADVERTISED_ADMIN_LISTENER "advertised.admin.listener" = "",
         "Published address of the admin HTTP port; default: admin.listener.";

@@ -14,6 +14,7 @@ mod security;
 
 use self::address::{is_wildcard, overlap};
 pub(crate) use self::quorum::QuorumSettings;
+pub(crate) use self::security::Plaintext;
 use super::keys::*;
 use super::{Config, Listener, Problems, Reader};
 use crate::types::listener::{ListenerName, SecurityProtocol};
@@ -42,6 +43,7 @@ pub(crate) struct Topology {
     pub(crate) inter_broker: (ListenerName, SecurityProtocol),
     /// The first of `controller.listener.names`, which a broker-only node does not have itself.
     pub(crate) controller: Option<(ListenerName, SecurityProtocol)>,
+    pub(crate) plaintext: Plaintext,
     pub(crate) admin: Listener,
     /// `admin.listener` is unset in a configuration written for Kafka, so another port may replace the default.
     pub(crate) admin_may_move: bool,
@@ -54,6 +56,12 @@ impl Topology {
     /// Whether other nodes connect to this client listener.
     pub(crate) fn is_shared(&self, listener: &NamedListener) -> bool {
         self.peers.is_empty() && listener.name == self.inter_broker.0
+    }
+
+    /// Whether this secured listener accepts plaintext too.
+    pub(crate) fn accepts_plaintext(&self, listener: &ListenerName) -> bool {
+        self.plaintext != Plaintext::Refuse
+            && self.controller.as_ref().is_some_and(|(name, _)| name == listener)
     }
 
     /// Where other nodes connect.
@@ -147,6 +155,7 @@ impl<'a> Reader<'a> {
             clients: named.clients,
             peers,
             inter_broker: named.inter_broker,
+            plaintext: self.plaintext(named.controller.as_ref()),
             controller: named.controller,
             admin: self.single_listener(ADMIN_LISTENER, ADVERTISED_ADMIN_LISTENER, None),
             admin_may_move: self.is_kafka_style()

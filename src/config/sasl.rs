@@ -17,8 +17,8 @@ use crate::security::sasl::{
 use crate::types::listener::{ListenerName, SecurityProtocol};
 use crate::types::roles::Roles;
 
-const CONTROLLER_MECHANISM: &str = "sasl.mechanism.controller.protocol";
-const INTER_BROKER_MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
+pub(super) const CONTROLLER_MECHANISM: &str = "sasl.mechanism.controller.protocol";
+pub(super) const INTER_BROKER_MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
 
 type Explicit = BTreeMap<String, String>;
 
@@ -66,7 +66,7 @@ impl NodeSasl {
     }
 
     /// This node's login on a listener of other nodes. `key` selects the mechanism.
-    fn login(
+    pub(super) fn login(
         &self,
         set: &Explicit,
         (name, protocol): &(ListenerName, SecurityProtocol),
@@ -125,7 +125,6 @@ impl Config {
         if problems.is_empty() {
             problems.extend(sasl.load_logins(&set, topology).err());
         }
-        problems.extend(peer_logins_missing(topology));
         sasl.notes = unused::notes(&set, &sasl, topology);
         if problems.is_empty() { Ok(sasl) } else { Err(Problems(problems)) }
     }
@@ -134,12 +133,6 @@ impl Config {
     pub(super) fn uses_sasl(&self) -> bool {
         self.topology().is_ok_and(|topology| uses_sasl(&self.explicit(), &topology))
     }
-}
-
-fn peer_logins_missing(topology: &Topology) -> Option<String> {
-    let mut used = topology.peers.iter().chain([topology.peer()]);
-    let listener = used.find(|it| it.protocol.has_sasl())?;
-    Some(format!("listener {}: nodes cannot use {}", listener.name, listener.protocol.name()))
 }
 
 /// The listeners that this node serves or dials.

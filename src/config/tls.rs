@@ -57,12 +57,12 @@ impl Config {
         let brokers = broker_listener(&set, topology);
         let mut usages = BTreeMap::new();
         for listener in topology.clients.iter().chain(&topology.peers) {
-            if matches!(listener.protocol, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl) {
+            if listener.protocol.has_tls() {
                 usages.insert(&listener.name, Usage::Accept);
             }
         }
         for (name, protocol) in topology.controller.iter().chain(brokers) {
-            if matches!(protocol, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl) {
+            if protocol.has_tls() {
                 let is_served = usages.get(name).is_some_and(|usage| *usage != Usage::Dial);
                 usages.insert(name, if is_served { Usage::Both } else { Usage::Dial });
             }
@@ -139,7 +139,7 @@ fn settings(set: &Explicit, listener: &str, usage: Usage) -> Settings {
 
 /// The listener whose settings are used to dial brokers. Kafka's dedicated controllers never dial brokers, so their files
 /// may not describe the inter-broker listener. The controller listener stands in then.
-pub(super) fn broker_listener<'a>(
+fn broker_listener<'a>(
     set: &Explicit,
     topology: &'a Topology,
 ) -> Option<&'a (ListenerName, SecurityProtocol)> {
@@ -217,14 +217,14 @@ fn notes(tls: &NodeTls, topology: &Topology) -> Vec<String> {
     notes.dedup();
     if tls.diverts_replication() {
         notes.push(
-            "the controller listener is PLAINTEXT: replication is encrypted, but metadata is not"
+            "the controller listener has no TLS: replication is encrypted, but metadata is not"
                 .to_owned(),
         );
     }
     if topology.roles == Roles::Broker && tls.to_controllers.is_some() != tls.to_brokers.is_some() {
         notes.push(format!(
             "controllers connect to listener {}, whose protocol differs from their own: they need \
-             {INTER_BROKER_LISTENER} and that listener's settings too (docs/security.md)",
+             {INTER_BROKER_LISTENER} and that listener's settings too (docs/node-authentication.md)",
             topology.inter_broker.0
         ));
     }

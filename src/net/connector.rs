@@ -76,6 +76,7 @@ impl Connector {
         Self { source, timeouts, is_node: true, ..Self::of_client() }
     }
 
+    #[cfg(test)]
     pub(crate) fn with_tls(self, tls: Option<Arc<Tls>>) -> Self {
         self.with_routes(Arc::new(Dial { tls, login: None }))
     }

@@ -70,6 +70,9 @@ pub trait PeerService: Send + Sync + 'static {
 pub(crate) trait PeerGate: Send + Sync {
     /// Runs before the hello, whatever the connection's purpose. Serves the SASL login, and sends any refusal.
     fn check<'a>(&'a self, applicant: Applicant<'a>) -> BoxFuture<'a, io::Result<()>>;
+
+    /// Whether a name that this listener has authenticated is known as a node's.
+    fn is_node<'a>(&'a self, user: &'a str) -> BoxFuture<'a, bool>;
 }
 
 /// A connection whose first frame has begun to arrive.

@@ -1,6 +1,7 @@
 //! Starts a node a second time after its damaged metadata directory was repaired.
 
 use std::pin::pin;
+use std::sync::Arc;
 
 use tokio::runtime::Builder;
 
@@ -24,15 +25,18 @@ impl Node {
         let topology = config.topology().map_err(std::io::Error::other)?;
         let tls = config.tls(&topology).map_err(std::io::Error::other)?;
         let sasl = config.sasl(&topology).map_err(std::io::Error::other)?;
+        let peers =
+            Arc::new(config.peer_security(&topology, &tls, &sasl).map_err(std::io::Error::other)?);
         watch_stores(tls.all())?;
         topology
             .notes
             .iter()
             .chain(&tls.notes)
             .chain(&sasl.notes)
+            .chain(&peers.notes)
             .for_each(|note| tracing::warn!("{note}"));
         let mut cancelled = pin!(cancelled);
-        let damage = match Self::start_once(config.clone(), &tls, &sasl, &mut cancelled) {
+        let damage = match Self::start_once(config.clone(), &tls, &sasl, &peers, &mut cancelled) {
             Err(Error::Quorum(quorum::Error::Directory(error))) if is_repairable(&error) => error,
             started => return started,
         };
@@ -44,7 +48,7 @@ impl Node {
             peer: &config.peer.advertised,
             seeds: &seeds,
         };
-        let connect = |identity| PeerRoutes::new(&tls, &topology).peers(identity, &config);
+        let connect = |identity| PeerRoutes::new(&peers, &topology, &config).peers(identity);
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let repaired = runtime.block_on(async {
             tokio::select! {
@@ -56,6 +60,6 @@ impl Node {
         runtime.shutdown_background();
         let Some(repaired) = repaired else { return Ok(None) };
         repaired.map_err(quorum::Error::from)?;
-        Self::start_once(config, &tls, &sasl, cancelled)
+        Self::start_once(config, &tls, &sasl, &peers, cancelled)
     }
 }

@@ -1,46 +1,53 @@
-//! Chooses the listener, protocol and stores for each connection to another node.
+//! Chooses the listener, protocol and credentials for each connection to another node.
 //!
 //! A broker is dialled as its registration says, so the inter-broker listener can change in a rolling restart.
 //!
-//! Invariant: a replica stream is never plaintext when the inter-broker listeners of both brokers are SSL.
+//! Invariant: a replica stream is never plaintext when the inter-broker listeners of both brokers use TLS.
 
 use std::collections::BTreeMap;
 use std::io;
+use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
-use crate::config::{Config, NodeTls, Topology};
-use crate::net::tls::Tls;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::certificates::NodeCertificates;
+use crate::config::{Config, PeerSecurity, Topology};
+use crate::net::tls::{Presented, Tls};
 use crate::net::{Connector, Dial, Identity, Limits, Peers, Route, Routes};
 use crate::protocol::native::Purpose;
 use crate::quorum::{PeerDirectory, Quorum};
 use crate::types::listener::{ListenerName, SecurityProtocol};
 use crate::types::{HostPort, random};
 
+/// For reading another node's certificate. Shorter than the time that the caller waits for its hello.
+const CALL_BACK_TIMEOUT: Duration = Duration::from_secs(3);
+
 #[derive(Debug)]
 pub(super) struct PeerRoutes {
-    to_controllers: Option<Arc<Tls>>,
-    to_brokers: Option<Arc<Tls>>,
-    /// The stores of this node's SSL client listeners.
-    by_listener: BTreeMap<ListenerName, Arc<Tls>>,
+    pub(super) security: Arc<PeerSecurity>,
+    pub(super) certificates: NodeCertificates,
+    source: Option<IpAddr>,
     inter_broker: (ListenerName, SecurityProtocol),
-    /// Replica streams avoid the plaintext controller listener.
-    diverts_replication: bool,
     configured_controllers: Vec<HostPort>,
     /// Until it is set, every address counts as a controller listener.
     directory: OnceLock<PeerDirectory>,
 }
 
 impl PeerRoutes {
-    pub(super) fn new(tls: &NodeTls, topology: &Topology) -> Arc<Self> {
+    pub(super) fn new(
+        security: &Arc<PeerSecurity>,
+        topology: &Topology,
+        config: &Config,
+    ) -> Arc<Self> {
         let voters = topology.quorum.voters.iter().map(|(_, address)| address);
         Arc::new(Self {
-            to_controllers: tls.to_controllers.clone(),
-            to_brokers: tls.to_brokers.clone(),
-            by_listener: (topology.clients.iter())
-                .filter_map(|it| Some((it.name.clone(), tls.of(&it.name)?)))
-                .collect(),
+            security: security.clone(),
+            certificates: NodeCertificates::new(security.clone()),
+            source: config.peer_source,
             inter_broker: topology.inter_broker.clone(),
-            diverts_replication: tls.diverts_replication(),
             configured_controllers: voters
                 .chain(&topology.quorum.bootstrap_servers)
                 .cloned()
@@ -50,9 +57,55 @@ impl PeerRoutes {
     }
 
     /// Connections over these routes, served by the current runtime.
-    pub(super) fn peers(self: &Arc<Self>, identity: Arc<Identity>, config: &Config) -> Peers {
-        let connector = Connector::of_node(config.peer_source).with_routes(self.clone());
-        Peers::over(connector, Some(identity), Limits::DEFAULT)
+    pub(super) fn peers(self: &Arc<Self>, identity: Arc<Identity>) -> Peers {
+        Peers::over(self.connector(), Some(identity), Limits::DEFAULT)
+    }
+
+    fn connector(self: &Arc<Self>) -> Connector {
+        Connector::of_node(self.source).with_routes(self.clone())
+    }
+
+    /// Whether a caller's certificate is a node's. May connect to the nodes whose hosts it names.
+    pub(super) async fn is_node_certificate(
+        self: &Arc<Self>,
+        tls: &Tls,
+        certificate: &Presented,
+        user: &str,
+    ) -> bool {
+        if self.certificates.is_named(tls, user) {
+            return true;
+        }
+        if !self.certificates.may_infer(tls) {
+            return false;
+        }
+        let mut candidates = self.tls_listeners();
+        candidates.retain(|address, _| tls.is_valid_for(certificate, &address.host));
+        let is_served = || candidates.keys().any(|it| self.certificates.is_served_at(it, user));
+        if is_served() {
+            return true;
+        }
+        let mut calls = JoinSet::new();
+        for (peer, purpose) in candidates.values().cloned() {
+            let connector = self.connector();
+            calls.spawn(timeout(CALL_BACK_TIMEOUT, async move {
+                connector.connect(&peer, purpose).await
+            }));
+        }
+        while calls.join_next().await.is_some() && !is_served() {}
+        is_served()
+    }
+
+    /// The TLS listeners of the known nodes, each with a peer address and purpose that lead to it.
+    fn tls_listeners(&self) -> BTreeMap<HostPort, (HostPort, Purpose)> {
+        let members = self.directory.get().map(PeerDirectory::members).unwrap_or_default();
+        let mut found = BTreeMap::new();
+        for peer in members.iter().chain(&self.configured_controllers) {
+            for purpose in [Purpose::Replica, Purpose::Client] {
+                let route = self.route(peer, purpose).ok().filter(|it| it.dial.tls.is_some());
+                found.extend(route.map(|it| (it.address, (peer.clone(), purpose))));
+            }
+        }
+        found
     }
 
     pub(super) fn follow(&self, quorum: &Quorum) {
@@ -67,16 +120,16 @@ impl PeerRoutes {
         let leader =
             &at_peer.min_by_key(|it| it.fenced).ok_or(io::ErrorKind::NotFound)?.registration;
         let (name, protocol) = leader.inter_broker().unwrap_or_else(|| self.inter_broker.clone());
-        if protocol == SecurityProtocol::Plaintext {
-            return Ok(Route { address: to.clone(), dial: Dial::default() });
+        if !protocol.has_tls() {
+            return self.route(to, Purpose::Control);
         }
         let address = leader.endpoint(&name);
         let address = address.ok_or_else(|| self.mismatch(&format!("has no listener {name}")))?;
-        Ok(Route { address, dial: Dial { tls: Some(self.stores(&name)?), login: None } })
+        Ok(Route { address, dial: self.dial(&name, protocol)? })
     }
 
-    /// The TLS for the inter-broker listener of a broker-only node.
-    fn broker_tls(&self, to: &HostPort) -> io::Result<Option<Arc<Tls>>> {
+    /// For the inter-broker listener of a broker-only node.
+    fn broker_dial(&self, to: &HostPort) -> io::Result<Dial> {
         let image = self.directory.get().and_then(PeerDirectory::image);
         let brokers = image.iter().flat_map(|image| image.brokers.values());
         let registered = brokers.filter_map(|broker| {
@@ -84,19 +137,27 @@ impl PeerRoutes {
             Some((broker.fenced, (name.clone(), broker.registration.protocol(&name)?)))
         });
         let registered = registered.min_by_key(|(fenced, _)| *fenced);
-        match registered.filter(|(_, listener)| *listener != self.inter_broker) {
-            None => Ok(self.to_brokers.clone()),
+        let own = self.security.to_brokers.clone();
+        match registered {
+            None => Ok(own),
             // A fenced broker may have given the port another protocol since it registered, so retries try both.
-            Some((true, _)) if random::seed().is_multiple_of(2) => Ok(self.to_brokers.clone()),
-            Some((_, (_, SecurityProtocol::Plaintext))) => Ok(None),
-            Some((_, (name, _))) => self.stores(&name).map(Some),
+            Some((true, _)) if random::seed().is_multiple_of(2) => Ok(own),
+            Some((_, (name, protocol))) => self.dial(&name, protocol),
         }
     }
 
-    fn stores(&self, listener: &ListenerName) -> io::Result<Arc<Tls>> {
-        let found = self.by_listener.get(listener).or(self.to_brokers.as_ref()).cloned();
-        found.ok_or_else(|| {
-            self.mismatch(&format!("uses {listener}:SSL, which needs TLS stores here"))
+    fn dial(&self, listener: &ListenerName, protocol: SecurityProtocol) -> io::Result<Dial> {
+        let named = self.security.by_listener.get(listener);
+        let plaintext = Dial::default();
+        let fits = |it: &&Dial| {
+            (it.tls.is_some(), it.login.is_some()) == (protocol.has_tls(), protocol.has_sasl())
+        };
+        let found = named.into_iter().chain([&self.security.to_brokers, &plaintext]).find(fits);
+        found.cloned().ok_or_else(|| {
+            let protocol = protocol.name();
+            self.mismatch(&format!(
+                "uses {listener}:{protocol}, whose stores or credentials are missing here"
+            ))
         })
     }
 
@@ -111,12 +172,21 @@ impl PeerRoutes {
 
 impl Routes for PeerRoutes {
     fn route(&self, to: &HostPort, purpose: Purpose) -> io::Result<Route> {
-        if purpose == Purpose::Replica && self.diverts_replication {
+        if purpose == Purpose::Replica && self.security.diverts_replication() {
             return self.diverted(to);
         }
         let is_broker_only = !self.configured_controllers.contains(to)
             && self.directory.get().is_some_and(|it| it.is_broker_only(to));
-        let tls = if is_broker_only { self.broker_tls(to)? } else { self.to_controllers.clone() };
-        Ok(Route { address: to.clone(), dial: Dial { tls, login: None } })
+        let dial = match purpose {
+            _ if is_broker_only => self.broker_dial(to)?,
+            // Only for reading a certificate, which needs TLS even while this node still dials in plaintext.
+            Purpose::Client => self.security.to_controllers.clone(),
+            _ => self.security.current_to_controllers(),
+        };
+        Ok(Route { address: to.clone(), dial })
+    }
+
+    fn check_server(&self, route: &Route, presented: &Presented) -> io::Result<()> {
+        self.certificates.check_server(route, presented)
     }
 }

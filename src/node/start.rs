@@ -12,6 +12,7 @@ use super::control_thread::ControlThread;
 use super::controller::DedicatedController;
 use super::descriptors::Connections;
 use super::forwarded::WithPolicy;
+use super::gate::Gates;
 use super::limits::LimitsFollower;
 use super::parts::Parts;
 use super::ports::{Listeners, Listening, Ports};
@@ -23,9 +24,9 @@ use super::wiring::{plan, quorum_config, server_config};
 use super::{Error, Node, RUNTIME_STOP_MAX};
 use crate::broker::disk_watch::DiskWatch;
 use crate::broker::{Broker, BrokerConfig};
-use crate::config::{Config, NodeSasl, NodeTls, Topology};
+use crate::config::{Config, NodeSasl, NodeTls, PeerSecurity, Topology};
 use crate::metadata::MetadataImage;
-use crate::net::{Acceptor, Connector, Identity, Limits, PeerServer, Peers};
+use crate::net::{Acceptor, Connector, Identity, Limits, PeerGate, PeerServer, Peers};
 use crate::quorum::{self, MetaDirectory, Quorum};
 use crate::security::audit::Audit;
 use crate::server::{self, ClientServer};
@@ -41,6 +42,8 @@ struct Start<'a> {
     topology: Topology,
     tls: &'a NodeTls,
     sasl: &'a NodeSasl,
+    peer_security: &'a PeerSecurity,
+    gates: Gates,
     endpoints: Endpoints,
     identity: Arc<Identity>,
     peers: Peers,
@@ -60,6 +63,7 @@ impl Node {
         config: Config,
         tls: &NodeTls,
         sasl: &NodeSasl,
+        peer_security: &Arc<PeerSecurity>,
         cancelled: impl Future,
     ) -> Result<Option<Self>, Error> {
         let sizing = config.sizing().map_err(io::Error::other)?;
@@ -101,15 +105,17 @@ impl Node {
         let (stop, stopped) = watch::channel(false);
         let server_metrics = server::Metrics::default();
         let server_config = server_config(&config, &endpoints, connections, server_metrics.clone());
-        let routes = PeerRoutes::new(tls, &listeners.topology);
+        let routes = PeerRoutes::new(peer_security, &listeners.topology, &config);
         let started = control.handle().block_on(async {
             let start = Start {
                 config: &config,
                 topology: listeners.topology,
                 tls,
                 sasl,
+                peer_security,
+                gates: Gates::new(routes.clone()),
                 endpoints: endpoints.clone(),
-                peers: routes.peers(identity.clone(), &config),
+                peers: routes.peers(identity.clone()),
                 identity,
                 clients: ClientServer::new(server_config, stopped.clone()),
                 policy: Policy {
@@ -206,11 +212,13 @@ impl Start<'_> {
         let service = Arc::new(WithPolicy { parts: parts.clone(), policy: self.policy.clone() });
         let server = PeerServer::new(self.identity.clone(), service, limits, self.stopped.clone());
         for listener in own {
-            tokio::spawn(server.clone().serve(self.acceptor(listener, self.control.handle())?));
+            let server = server.behind(self.gate(&listener));
+            tokio::spawn(server.serve(self.acceptor(listener, self.control.handle())?));
         }
         if let Some(listener) = shared {
+            let server = server.behind(self.gate(&listener));
             let acceptor = self.acceptor(listener, &self.data)?;
-            self.data.spawn(self.clients.clone().serve(acceptor, Some(server.clone())));
+            self.data.spawn(self.clients.clone().serve(acceptor, Some(server)));
         }
         Ok(server)
     }
@@ -223,6 +231,7 @@ impl Start<'_> {
         if self.sasl.all().next().is_some() {
             self.sasl.shared.metrics.register(&mut registry);
         }
+        self.gates.register(&mut registry);
         registry.register_collector(Box::new(QuorumMetrics(parts.quorum.clone())));
         self.policy.audit.register(&mut registry);
         let node: Arc<dyn admin::Node> = if self.topology.roles == Roles::Controller {
@@ -238,7 +247,8 @@ impl Start<'_> {
             parts.clone()
         };
         let inter_broker = self.topology.inter_broker.0.clone();
-        let connector = Connector::of_client().with_tls(self.tls.to_brokers.clone());
+        let connector =
+            Connector::of_client().with_routes(Arc::new(self.peer_security.to_brokers.clone()));
         let front = admin::Front {
             service: Service::new(node, self.policy.clone()),
             registry: Arc::new(registry),
@@ -302,9 +312,10 @@ impl Start<'_> {
     ) -> Result<(), Error> {
         self.clients.open(BrokerService::new(broker.clone(), self.policy.clone()));
         for listener in ports.listen()? {
-            let replicates =
-                self.tls.diverts_replication() && listener.0.name == self.topology.inter_broker.0;
-            let peers = replicates.then(|| peer_server.replication_only());
+            let replicates = self.peer_security.serves_diverted
+                && listener.0.name == self.topology.inter_broker.0;
+            let peers =
+                replicates.then(|| peer_server.replication_only().behind(self.gate(&listener)));
             self.data
                 .spawn(self.clients.clone().serve(self.acceptor(listener, &self.data)?, peers));
         }
@@ -322,10 +333,16 @@ impl Start<'_> {
         })
     }
 
+    fn gate(&self, (listener, _): &Listening) -> Option<Arc<dyn PeerGate>> {
+        self.gates.of(&listener.name)
+    }
+
     fn acceptor(&self, (listener, socket): Listening, runtime: &Handle) -> io::Result<Acceptor> {
         let _entered = runtime.enter();
         let socket = tokio::net::TcpListener::from_std(socket)?;
-        Ok(Acceptor::new(listener.name.as_str(), socket).with_tls(self.tls.of(&listener.name)))
+        Ok(Acceptor::new(listener.name.as_str(), socket)
+            .with_tls(self.tls.of(&listener.name))
+            .with_optional_tls(self.topology.accepts_plaintext(&listener.name)))
     }
 }
 

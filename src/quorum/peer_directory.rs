@@ -37,6 +37,13 @@ impl PeerDirectory {
         listeners.any(|(_, address)| address == *peer)
     }
 
+    /// The peer addresses of all voters and learners.
+    pub(crate) fn members(&self) -> Vec<HostPort> {
+        let Some(node) = self.0.upgrade() else { return Vec::new() };
+        let members = node.raft.server_metrics().borrow_watched().membership_config.clone();
+        members.nodes().map(|(_, it)| it.peer.clone()).collect()
+    }
+
     pub(crate) fn image(&self) -> Option<Arc<MetadataImage>> {
         Some(self.0.upgrade()?.images.borrow().clone())
     }

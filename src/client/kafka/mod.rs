@@ -6,10 +6,13 @@
 //!
 //! Invariant: what has no counterpart in Kafka's protocol is refused, never left out.
 
+pub(super) mod login;
 mod translate;
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bytes::BytesMut;
 use tokio::io::{AsyncRead, AsyncReadExt};
@@ -32,28 +35,42 @@ const HANDSHAKE_VERSION: i16 = 0;
 pub(super) struct KafkaDialect {
     topics: Arc<Topics>,
     connector: Connector,
+    /// A connection was closed at its first request.
+    suspects_sasl: Arc<AtomicBool>,
 }
 
 impl KafkaDialect {
     pub(super) fn new(connector: Connector) -> Self {
-        Self { topics: Arc::default(), connector }
+        Self { topics: Arc::default(), connector, suspects_sasl: Arc::default() }
     }
 }
 
 impl Dialect for KafkaDialect {
     fn open<'a>(&'a self, address: &'a HostPort) -> BoxFuture<'a, Result<Line, Error>> {
+        Box::pin(async move { Ok(self.open_session(address).await?.0) })
+    }
+
+    fn open_session<'a>(
+        &'a self,
+        address: &'a HostPort,
+    ) -> BoxFuture<'a, Result<(Line, Option<Duration>), Error>> {
         Box::pin(async move {
             let failed = |source| Error::Connect { address: address.clone(), source };
-            let stream = self.connector.connect(address, Purpose::Client).await.map_err(failed)?;
+            let (stream, route) =
+                self.connector.open(address, Purpose::Client).await.map_err(failed)?;
             let causes =
                 "this may be a controller listener, or the broker is at a connection limit";
-            let (stream, versions) =
+            let (mut stream, versions) =
                 shake_hands(stream).await.map_err(|error| failed(explain_close(error, causes)))?;
+            if route.dial.login.is_none() && self.suspects_sasl.swap(false, Ordering::Relaxed) {
+                login::check_not_required(&mut stream).await.map_err(failed)?;
+            }
+            let lifetime = login::log_in(&mut stream, &route).await.map_err(failed)?;
             let translator = Translator { versions, topics: self.topics.clone() };
             let (requests, queue) = mpsc::channel(Limits::DEFAULT.calls_max);
             let (answers, replies) = mpsc::channel(Limits::DEFAULT.calls_max);
-            tokio::spawn(speak(stream, translator, queue, answers));
-            Ok((requests, replies))
+            tokio::spawn(speak(stream, translator, queue, answers, self.suspects_sasl.clone()));
+            Ok(((requests, replies), lifetime))
         })
     }
 }
@@ -74,6 +91,7 @@ async fn speak(
     translator: Translator,
     mut queue: mpsc::Receiver<Frame>,
     answers: mpsc::Sender<Frame>,
+    suspects_sasl: Arc<AtomicBool>,
 ) {
     let (mut read, mut write) = stream.into_split();
     let (expect, mut expected) = mpsc::channel::<Expected>(Limits::DEFAULT.calls_max);
@@ -103,7 +121,10 @@ async fn speak(
     };
     let reader = async move {
         while let Some(expected) = expected.recv().await {
-            let Ok(bytes) = read_frame(&mut read).await else { return };
+            let Ok(bytes) = read_frame(&mut read).await else {
+                suspects_sasl.fetch_or(expected.correlation_id == 0, Ordering::Relaxed);
+                return;
+            };
             if answers.send(expected.frame(bytes)).await.is_err() {
                 return;
             }

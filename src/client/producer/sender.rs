@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use super::queue::{Batch, Queue};
 use super::sequence::{Outcome, Verdict, sequence_after, settle};
 use super::{Delivered, ProducerConfig};
-use crate::client::error::cause;
+use crate::client::error::{cause, retriable_cause};
 use crate::client::metadata::Cluster;
 use crate::client::retry::{Backoff, is_retriable};
 use crate::client::{Acks, Error};
@@ -62,7 +62,13 @@ struct Sent {
     ordinal: usize,
     /// Nothing was under way when it was sent.
     is_alone: bool,
-    outcome: Pin<Box<dyn Future<Output = Outcome> + Send>>,
+    outcome: PendingOutcome,
+}
+
+type PendingOutcome = Pin<Box<dyn Future<Output = Outcome> + Send>>;
+
+fn known(outcome: Outcome) -> PendingOutcome {
+    Box::pin(std::future::ready(outcome))
 }
 
 impl Sent {
@@ -113,7 +119,12 @@ impl PartitionSender {
                 && let Some(mut sent) = self.resends.pop_front()
             {
                 sent.is_alone = self.in_flight.is_empty();
-                sent.outcome = self.transmit(sent.bytes.clone(), sent.deadline).await;
+                let transmitted = self.transmit(sent.bytes.clone(), sent.deadline).await;
+                sent.outcome = transmitted.unwrap_or_else(|error| {
+                    // Given up, but not rejected: an earlier attempt may be in the log.
+                    sent.deadline = Instant::now();
+                    known(Outcome::Unknown(error.to_string()))
+                });
                 self.in_flight.push_back(sent);
             }
             if is_closed && self.in_flight.is_empty() {
@@ -162,6 +173,7 @@ impl PartitionSender {
         let (ordinal, is_alone) = (self.next_ordinal, self.in_flight.is_empty());
         self.next_ordinal += 1;
         let outcome = self.transmit(bytes.clone(), deadline).await;
+        let outcome = outcome.unwrap_or_else(|error| known(Outcome::Rejected(error)));
         self.in_flight.push_back(Sent { batch, bytes, deadline, ordinal, is_alone, outcome });
     }
 
@@ -172,6 +184,7 @@ impl PartitionSender {
                 match timeout_at(deadline, asked).await {
                     Ok(Ok(Ok(reply))) => Ok(reply),
                     Ok(Ok(Err(refusal))) => Err(Error::Refused(refusal).to_string()),
+                    Ok(Err(error @ Error::Refused(_))) => return Err(error),
                     Ok(Err(error)) => Err(error.to_string()),
                     Err(_) => Err("no answer".to_owned()),
                 };
@@ -211,13 +224,9 @@ impl PartitionSender {
         builder.build().into()
     }
 
-    /// Puts a batch on its way to the leader. The future is its outcome.
-    async fn transmit(
-        &mut self,
-        bytes: Bytes,
-        deadline: Instant,
-    ) -> Pin<Box<dyn Future<Output = Outcome> + Send>> {
-        let unsent = |cause: String| Box::pin(std::future::ready(Outcome::Unknown(cause)));
+    /// Puts a batch on its way to the leader. The future is its outcome. Fails if the leader refuses the login.
+    async fn transmit(&mut self, bytes: Bytes, deadline: Instant) -> Result<PendingOutcome, Error> {
+        let unsent = |cause: String| Ok(known(Outcome::Unknown(cause)));
         let Some(leader) = self.cluster.view().leader(&self.topic, self.partition) else {
             self.cluster.want(&self.topic);
             return unsent("the partition has no leader".to_owned());
@@ -239,12 +248,12 @@ impl PartitionSender {
             self.cluster.peers.send(&leader.address, Kind::ClientProduce, &request, bytes);
         let pending = match timeout_at(now + ANSWER_GRACE, sending).await {
             Ok(Ok(pending)) => pending,
-            Ok(Err(error)) => return unsent(cause(&error)),
+            Ok(Err(error)) => return unsent(retriable_cause(&error)?),
             Err(_) => return unsent(format!("cannot connect to {} in time", leader.address)),
         };
         let (cluster, topic, partition) =
             (self.cluster.clone(), self.topic.clone(), self.partition);
-        Box::pin(async move {
+        Ok(Box::pin(async move {
             let reply = tokio::select! {
                 biased;
                 reply = pending.reply::<ProduceReply>() => reply,
@@ -267,7 +276,7 @@ impl PartitionSender {
                     outcome_of(error)
                 }
             }
-        })
+        }))
     }
 
     /// The oldest batch under way has its outcome.

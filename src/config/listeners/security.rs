@@ -13,7 +13,34 @@ use crate::types::listener::{ListenerName, SecurityProtocol};
 
 pub(super) type Protocols = BTreeMap<ListenerName, SecurityProtocol>;
 
+/// `controller.listener.plaintext`. Nodes with neighbouring values can connect to each other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Plaintext {
+    Use,
+    Accept,
+    Refuse,
+}
+
 impl Reader<'_> {
+    pub(super) fn plaintext(
+        &mut self,
+        controller: Option<&(ListenerName, SecurityProtocol)>,
+    ) -> Plaintext {
+        let Some(text) = self.given(CONTROLLER_PLAINTEXT) else { return Plaintext::Refuse };
+        let is_secured = controller.is_some_and(|(_, it)| *it != SecurityProtocol::Plaintext);
+        let reason = match text.to_ascii_lowercase().as_str() {
+            "use" if is_secured => return Plaintext::Use,
+            "accept" if is_secured => return Plaintext::Accept,
+            "refuse" if is_secured => return Plaintext::Refuse,
+            "use" | "accept" | "refuse" => format!(
+                "the controller listener is PLAINTEXT; name it in {CONTROLLER_LISTENERS}, and give it another protocol in {PROTOCOL_MAP}"
+            ),
+            _ => "expected use, accept or refuse".to_owned(),
+        };
+        self.problems.push(format!("{CONTROLLER_PLAINTEXT}={text}: {reason}"));
+        Plaintext::Refuse
+    }
+
     pub(super) fn protocols<'n>(
         &mut self,
         controller_names: &[ListenerName],
@@ -61,7 +88,8 @@ impl Reader<'_> {
     pub(super) fn check_security(&mut self, topology: &Topology) {
         let listeners = || topology.clients.iter().chain(&topology.peers);
         let mut open: Vec<_> = listeners()
-            .filter(|it| !is_loopback(&it.addresses.bind.host) && !self.authenticates(it))
+            .filter(|it| !is_loopback(&it.addresses.bind.host))
+            .filter(|it| !self.authenticates(it) || topology.accepts_plaintext(&it.name))
             .map(|NamedListener { key, name, addresses, .. }| match *key {
                 LISTENERS => format!("{name}://{}", addresses.bind),
                 _ => format!("{key}={}", addresses.bind),

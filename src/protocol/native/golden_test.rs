@@ -45,6 +45,11 @@ fn peer_messages_match_their_golden_bytes() {
 }
 
 #[test]
+fn sasl_messages_match_their_golden_bytes() {
+    Golden::new("sasl").with::<SaslRequest>("SaslRequest").with::<SaslReply>("SaslReply").check();
+}
+
+#[test]
 fn client_messages_match_their_golden_bytes() {
     Golden::new("client")
         .with::<MetadataRequest>("MetadataRequest")

@@ -6,7 +6,7 @@
 use super::{Kind, PROTOCOL_VERSION};
 use crate::codec::Error;
 
-/// The version of the kinds that format level 2 added, and the newest that this build reads.
+/// The version of the kinds that later levels added, and the newest that this build reads.
 const LEVEL_2_VERSION: u16 = 3;
 
 pub(super) fn version_of(kind: Kind) -> u16 {

@@ -9,6 +9,7 @@ mod authenticator;
 mod client;
 mod client_keys;
 mod credentials;
+mod dial;
 mod exchange;
 pub(crate) mod gssapi;
 pub(crate) mod jaas;

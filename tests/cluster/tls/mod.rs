@@ -2,9 +2,12 @@
 
 #[path = "../../../src/net/tls/authority_test.rs"]
 mod authority;
+mod client_logins;
 mod clients;
 mod listener_changes;
+mod node_logins;
 mod peers;
 mod rotation;
+mod securing;
 mod site;
 mod strimzi;

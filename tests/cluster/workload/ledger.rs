@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use kontiki::client::Client;
 use kontiki::types::Offset;
 
 use super::reader::{ReadRecords, read_all};
@@ -34,7 +35,17 @@ impl fmt::Display for Ledger {
 impl Ledger {
     /// Reads the topic from the beginning and compares.
     pub(crate) async fn check(&self, cluster: &Cluster) {
-        let read = read_all(cluster, &self.topic, |partition| {
+        self.check_through(&cluster.client().await).await;
+    }
+
+    /// Also checks that the producer gave up no record.
+    pub(crate) async fn check_complete(&self, client: &Client) {
+        assert!(self.unknown.is_empty(), "records were given up: {:?}", self.unknown);
+        self.check_through(client).await;
+    }
+
+    async fn check_through(&self, client: &Client) {
+        let read = read_all(client, &self.topic, |partition| {
             let offsets = self.acknowledged.get(&partition)?;
             offsets.values().max().map(|last| last + 1)
         })

@@ -68,7 +68,10 @@ struct Sent {
 impl Load {
     /// One record to each partition every few milliseconds.
     pub(crate) async fn start(cluster: &Cluster, topic: &str) -> Self {
-        let client = cluster.client().await;
+        Self::through(cluster.client().await, topic).await
+    }
+
+    pub(crate) async fn through(client: Client, topic: &str) -> Self {
         let partitions = client.topic(topic).await.expect("it was created").partitions.len();
         let partitions = i32::try_from(partitions).expect("a small number");
         let stop = Arc::new(AtomicBool::new(false));
@@ -110,8 +113,7 @@ impl Load {
     /// Ends the load and checks that everything acknowledged is there: the whole promise.
     pub(crate) async fn check(self, cluster: &Cluster) -> Ledger {
         let ledger = self.finish().await;
-        assert!(ledger.unknown.is_empty(), "records were given up: {:?}", ledger.unknown);
-        ledger.check(cluster).await;
+        ledger.check_complete(&cluster.client().await).await;
         ledger
     }
 }

@@ -9,7 +9,7 @@ use kontiki::protocol::ErrorCode;
 use kontiki::types::Offset;
 use tokio::time::timeout;
 
-use crate::harness::{Cluster, DEADLINE, eventually};
+use crate::harness::{DEADLINE, eventually};
 
 /// Per partition: offsets and values, in order.
 pub(crate) type ReadRecords = BTreeMap<i32, Vec<(Offset, String)>>;
@@ -17,11 +17,10 @@ pub(crate) type ReadRecords = BTreeMap<i32, Vec<(Offset, String)>>;
 /// Everything that a topic holds, per partition. Waits until each partition is readable up to the offset that `end_min`
 /// knows of.
 pub(crate) async fn read_all(
-    cluster: &Cluster,
+    client: &Client,
     topic: &str,
     end_min: impl Fn(i32) -> Option<Offset>,
 ) -> ReadRecords {
-    let client = cluster.client().await;
     let ends: BTreeMap<i32, Offset> =
         eventually("all that was acknowledged is readable", || async {
             let ends =

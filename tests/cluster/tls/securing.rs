@@ -1,0 +1,156 @@
+//! Runs the steps of `docs/securing-a-cluster.md` under load, with the settings on that page.
+
+use kontiki::client::{Client, ClientConfig, NewTopic, Security};
+use kontiki::net::{Limits, Peers};
+use kontiki::protocol::native::Purpose;
+
+use super::node_logins::{SEPARATE, assert_no_node};
+use super::site::{COMBINED, Port, Site};
+use crate::harness::{DEADLINE, Node, eventually, kontiki};
+use crate::workload::Load;
+
+const PAGE: &str = include_str!("../../../docs/securing-a-cluster.md");
+
+struct Operator {
+    site: Site,
+    roles: &'static [&'static str],
+    /// The `--command-config` file.
+    admin: String,
+}
+
+impl Operator {
+    async fn start(roles: &'static [&'static str]) -> Self {
+        let site = Site::prepare(roles, "PLAINTEXT", "PLAINTEXT");
+        site.stores("node", &site.ca);
+        let admin = site.write(
+            "plaintext.properties",
+            &format!("bootstrap.servers={}", site.address(1, Port::Internal)),
+        );
+        let mut operator = Self { site, roles, admin };
+        for id in 0..roles.len() {
+            let node = &mut operator.site.nodes[id];
+            let kept = [
+                "node.id",
+                "process.roles",
+                "controller.quorum.voters",
+                "admin.listener",
+                "data.dir",
+            ];
+            let kept = kept.map(|key| (key.to_owned(), node.setting(key).to_owned()));
+            *node = Node::new(kept.into(), node.log_path());
+            operator.start_node(id, 0);
+        }
+        for id in 0..roles.len() {
+            operator.site.serves(id, "/readyz", "").await;
+        }
+        operator
+    }
+
+    /// The settings of a step, with the addresses of a node.
+    fn settings(&self, id: usize, step: usize) -> String {
+        let block =
+            PAGE.split("```properties\n").nth(step + 1).and_then(|it| it.split("```").next());
+        (block.expect("one block per step"))
+            .replace("/etc/kontiki/", &self.site.path("").display().to_string())
+            .replace("HOST:9092", &self.site.address(id, Port::Internal))
+            .replace("HOST:9093", &self.site.address(id, Port::Controller))
+            .replace("HOST:9094", &self.site.address(id, Port::External))
+    }
+
+    fn start_node(&mut self, id: usize, step: usize) {
+        let roles = self.roles[id];
+        let is_own = |it: &str| {
+            roles.contains(if it.starts_with("CONTROLLER") { "controller" } else { "broker" })
+        };
+        for (key, value) in self.settings(id, step).lines().filter_map(|it| it.split_once('=')) {
+            let items: Vec<_> =
+                value.split(',').filter(|it| key != "listeners" || is_own(it)).collect();
+            self.site.nodes[id].set(key, &items.join(","));
+        }
+        self.site.nodes[id].start();
+    }
+
+    async fn roll(&mut self, step: usize, load: &Load) {
+        for id in 0..self.roles.len() {
+            assert!(self.site.nodes[id].stop().await.status.success());
+            self.start_node(id, step);
+            self.site.serves(id, "/readyz", "").await;
+            eventually("the cluster is healthy", || async { self.run("cluster status") }).await;
+            load.progress().await;
+        }
+    }
+
+    fn run(&self, arguments: &str) -> Result<(), String> {
+        let mut command = kontiki();
+        command.current_dir(self.site.path("")).args(arguments.split(' '));
+        let output = command.args(["--command-config", &self.admin]).output().expect("it runs");
+        output.status.success().then_some(()).ok_or_else(|| format!("{output:?}"))
+    }
+
+    /// Returns the user's properties file.
+    fn create_user(&self, name: &str) -> String {
+        self.site.write("password", "APP_PASSWORD");
+        self.run(&format!("user create {name} --password-file password")).expect("created");
+        self.site.write(
+            &format!("{name}.properties"),
+            &self.settings(1, 3).replace("\"app\"", &format!("{name:?}")),
+        )
+    }
+
+    async fn client(&self, port: Port, file: &str) -> Client {
+        let config = ClientConfig::new(&[self.site.address(1, port)]).expect("an address");
+        let security = Security::from_file(file).expect("valid");
+        Client::connect_secured(ClientConfig { deadline: DEADLINE, ..config }, &security)
+            .await
+            .expect("connected")
+    }
+}
+
+async fn secure(roles: &'static [&'static str]) {
+    let mut operator = Operator::start(roles).await;
+    let plaintext = operator.client(Port::Internal, &operator.admin).await;
+    for topic in ["before", "orders"] {
+        let topic = NewTopic::new(topic).partitions(3).replication_factor(3);
+        plaintext.admin().create_topic(topic).await.expect("created");
+    }
+    let before = Load::through(plaintext, "before").await;
+    operator.roll(1, &before).await;
+    operator.roll(2, &before).await;
+
+    let app = operator.client(Port::External, &operator.create_user("app")).await;
+    operator.admin = operator.create_user("admin");
+    let after = Load::through(app.clone(), "orders").await;
+    let before = before.finish().await;
+    operator.roll(4, &after).await;
+    operator.roll(5, &after).await;
+    let grant = "acl add --user app --producer --consumer --topic orders --group billing";
+    assert!(PAGE.contains(grant));
+    operator.run(grant).expect("granted");
+    operator.roll(6, &after).await;
+
+    let admin = operator.client(Port::External, &operator.admin).await;
+    for ledger in [before, after.finish().await] {
+        ledger.check_complete(&admin).await;
+        println!("{ledger}");
+    }
+    assert!(app.admin().describe_topic("before").await.is_err());
+    for (id, roles) in roles.iter().enumerate() {
+        assert!(std::net::TcpStream::connect(operator.site.address(id, Port::Internal)).is_err());
+        let port = if *roles == "broker" { Port::External } else { Port::Controller };
+        let address = operator.site.address(id, port).parse().expect("an address");
+        let refused =
+            Peers::of_client(Limits::DEFAULT).open_stream(&address, Purpose::Control).await;
+        assert!(refused.expect_err("plaintext").to_string().contains("expects TLS"));
+    }
+    assert_no_node(|| operator.site.dial(Port::Controller, 2100), "requires SASL_SSL");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn combined_nodes_are_secured_without_downtime() {
+    secure(&[COMBINED; 3]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn separate_roles_are_secured_without_downtime() {
+    secure(&SEPARATE).await;
+}
