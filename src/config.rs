@@ -7,6 +7,7 @@
 
 mod audit;
 mod authorizer;
+mod bitnami;
 mod classify;
 mod connections;
 mod directories;
@@ -30,6 +31,8 @@ mod variables;
 mod reference_test;
 #[cfg(test)]
 mod review_test;
+#[cfg(test)]
+mod sasl_test;
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -19,6 +19,7 @@ mod authorizer;
 mod certificates;
 mod control_thread;
 mod controller;
+mod credentials;
 mod descriptors;
 mod forwarded;
 mod gate;

@@ -33,12 +33,25 @@ pub(super) fn suggestion(key: &str) -> String {
     }
     let name = settings::split_listener_prefix(key).map_or(key, |(_, name)| name);
     let prefix = &key[..key.len() - name.len()];
+    if !prefix.is_empty()
+        && let Some(meant) = with_mechanism(prefix, name)
+    {
+        return format!("did you mean {meant}?");
+    }
     let of_topic = topic_def(key).and_then(|def| def.cluster_name);
     match of_topic.or_else(|| nearest(name, known_names())) {
         Some(meant) if meant == name => format!("{name} cannot be set per listener"),
         Some(meant) => format!("did you mean {prefix}{meant}?"),
         None => "`kontiki server --help` and docs/settings.md list the keys".to_owned(),
     }
+}
+
+/// The known key nearest to a listener's `MECHANISM.SETTING`.
+fn with_mechanism(prefix: &str, name: &str) -> Option<String> {
+    let (mechanism, setting) = name.split_at(name.find('.')? + 1);
+    let mechanism = nearest(mechanism, settings::MECHANISM_PREFIXES)?;
+    let setting = nearest(setting, known_names())?;
+    [mechanism, ""].map(|it| format!("{prefix}{it}{setting}")).into_iter().find(|key| is_known(key))
 }
 
 /// Checks the value of a known key. The error is the reason for a refusal.

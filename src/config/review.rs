@@ -171,8 +171,9 @@ impl Review {
                 note: String::new(),
             };
             let winner = last[key.as_str()];
-            if follows_secret && !key.contains('.') && !is_known(key) {
-                // Probably a line of a PEM key.
+            if follows_secret && (!key.contains('.') || key.starts_with("user_")) && !is_known(key)
+            {
+                // Probably a line of a PEM key or a JAAS entry.
                 HIDDEN.clone_into(&mut row.key);
                 row.mark(Status::Refused, "to continue a value, end the previous line with \\");
             } else if !is_known(key) {

@@ -9,8 +9,8 @@ use strsim::osa_distance;
 
 use super::classify::{is_known, known_names};
 use super::keys::{ADVERTISED_LISTENERS, CLUSTER_ID, LISTENERS, LOGIN_CONFIG, VOTERS};
-use super::properties;
 use super::sources::{Entry, Origin};
+use super::{bitnami, properties};
 use crate::metadata::config::list_items;
 use crate::security::sasl::find_java_property;
 use crate::types::settings::{is_match, others};
@@ -41,6 +41,19 @@ const NOT_SETTINGS: &[&str] = &[
     "*_SERVICE_PORT*",
     "*_PORT_*_TCP*",
     "*_PORT_*_UDP*",
+];
+
+/// Beginnings of keys that only brokers have. Ignoring a misspelt one could leave the node open.
+const PROTECTIVE: &[&str] = &[
+    "listener.name.",
+    "listener.security.",
+    "authorizer.class",
+    "authoriser.",
+    "allow.everyone",
+    "sasl.enabled.",
+    "sasl.server.callback",
+    "ssl.client.auth",
+    "connections.max.reauth",
 ];
 
 /// Appends the settings among `variables` to those of the file, weakest first.
@@ -79,19 +92,26 @@ pub(super) fn append(
             ignored.push(name.as_str());
         }
     }
-    if !ignored.is_empty() {
-        let names = ignored.join(", ");
-        warnings.push(format!("environment variables that name no setting are ignored: {names}"));
-    }
     entries.extend(cluster_id(variables, &found));
     entries.extend(jaas_file(variables));
     entries.extend(found);
     entries.extend(implied_listeners(entries));
+    let derived = if is_bitnami { bitnami::sasl_entries(variables, entries)? } else { Vec::new() };
+    ignored.retain(|name| derived.is_empty() || !bitnami::is_credential_variable(name));
+    entries.extend(derived);
+    if !ignored.is_empty() {
+        let names = ignored.join(", ");
+        warnings.push(format!("environment variables that name no setting are ignored: {names}"));
+    }
     Ok(())
 }
 
 fn key_of(name: &str) -> String {
-    name.to_lowercase().replace('_', ".").replace("...", "-").replace("..", "_")
+    let key = name.to_lowercase().replace('_', ".").replace("...", "-").replace("..", "_");
+    // The images need `__` and `___` in these names, which is easily missed.
+    let dashed = key.replace(".scram.sha.", ".scram-sha-");
+    let joined = dashed.replacen("listener.name.sasl.", "listener.name.sasl_", 1);
+    [dashed, joined].into_iter().find(|meant| is_known(meant)).unwrap_or(key)
 }
 
 /// Short names must be closer: `KAFKA_NODE_IP` is not a misspelt `KAFKA_NODE_ID`.
@@ -100,7 +120,8 @@ fn is_misspelt(prefix: &str, key: &str) -> bool {
     let edits_max = (key.len() / letters_per_edit).min(2);
     // The keys of clients and of old releases have many unofficial spellings.
     let mut names = known_names().filter(|name| others().iter().all(|other| other.name != *name));
-    key.starts_with("listener.name.") || names.any(|name| osa_distance(name, key) <= edits_max)
+    PROTECTIVE.iter().any(|start| key.starts_with(start))
+        || names.any(|name| osa_distance(name, key) <= edits_max)
 }
 
 /// The images paste values into a properties file, so their users write its escapes.

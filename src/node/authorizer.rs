@@ -23,14 +23,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) async fn run(authorizer: Option<Arc<StandardAuthorizer>>, quorum: Quorum) {
     let (mut images, node_id) = (quorum.images(), quorum.status().node_id);
     if let Some(authorizer) = &authorizer {
-        let index = loop {
-            let call = ControllerCall::new("", ControllerRequest::nothing());
-            match quorum.submit(call, CONTROLLER_TIMEOUT).await {
-                Ok(Ok(ControllerReply::AlterConfigs { index, .. })) => break index,
-                _ => sleep(RETRY).await,
-            }
-        };
-        if images.wait_for(|image| image.index >= index).await.is_err() {
+        if !catch_up(&quorum).await {
             return;
         }
         authorizer.follow(images.clone());
@@ -50,6 +43,18 @@ pub(super) async fn run(authorizer: Option<Arc<StandardAuthorizer>>, quorum: Quo
         }
         logged = found;
     }
+}
+
+/// Waits until this node has applied all that the active controller has. False if the quorum stops first.
+pub(super) async fn catch_up(quorum: &Quorum) -> bool {
+    let index = loop {
+        let call = ControllerCall::new("", ControllerRequest::nothing());
+        match quorum.submit(call, CONTROLLER_TIMEOUT).await {
+            Ok(Ok(ControllerReply::AlterConfigs { index, .. })) => break index,
+            _ => sleep(RETRY).await,
+        }
+    };
+    quorum.images().wait_for(|image| image.index >= index).await.is_ok()
 }
 
 fn conflict(image: &MetadataImage, me: NodeId, own: Option<&AclSettings>) -> Option<String> {

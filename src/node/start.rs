@@ -147,6 +147,7 @@ impl Node {
                     _ = cancelled => return Ok(false),
                     joined = parts.quorum.enter(&config.voters) => joined?,
                 }
+                super::credentials::spawn(sasl, &parts.quorum, &start.identity, Default::default());
                 tokio::spawn(super::authorizer::run(authorizer, parts.quorum.clone()));
                 if roles == Roles::Controller {
                     super::min_isr_seed::spawn(&config, &parts.quorum);

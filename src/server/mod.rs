@@ -12,6 +12,8 @@ mod listener;
 mod memory;
 mod metrics;
 mod native;
+#[cfg(test)]
+mod sasl_test;
 mod sniff;
 
 use std::sync::Arc;

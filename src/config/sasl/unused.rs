@@ -8,9 +8,9 @@ use super::{
     CONTROLLER_MECHANISM, Explicit, INTER_BROKER_MECHANISM, NodeSasl, admin_has_sasl, is_given,
     protocols, uses_sasl,
 };
-use crate::config::Topology;
 use crate::config::keys::{LISTENERS, PROTOCOL_MAP};
 use crate::config::tls::ADMIN;
+use crate::config::{Topology, bitnami};
 use crate::metadata::config::list_items;
 use crate::net::listener_prefix;
 use crate::security::sasl::{
@@ -20,15 +20,12 @@ use crate::types::listener::{ListenerName, SecurityProtocol};
 use crate::types::roles::Roles;
 use crate::types::settings::{Support, find_for_key, split_listener_prefix};
 
-/// Bitnami's image enables these whether or not a listener uses SASL.
-pub(super) const BITNAMI_MECHANISMS: &str = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512";
-
 /// Whether this setting shows that its author expects logins.
 fn asks_for_sasl(key: &str, value: &str) -> bool {
     let Some(setting) = find_for_key(key).filter(|it| it.is_sasl()) else { return false };
     let items = |list: &str| list_items(list).map(str::to_uppercase).collect::<BTreeSet<_>>();
     let is_default = setting.default == Some(value)
-        || key == ENABLED_MECHANISMS && items(value) == items(BITNAMI_MECHANISMS);
+        || key == ENABLED_MECHANISMS && items(value) == items(bitnami::MECHANISMS);
     setting.support == Support::Honoured
         && setting.name != "connection.failed.authentication.delay.ms"
         && !value.is_empty()

@@ -6,15 +6,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::RwLock;
+use tokio::sync::watch;
+use tokio::time::timeout;
 use tracing::{debug, warn};
 
-use super::credentials::NoCredentials;
+use super::credentials::{Credentials, NoCredentials};
 use super::mechanisms::{self, Server};
 use super::metrics::Metrics;
 use super::{
-    Authenticated, ClientLogin, Credentials, ENABLED_MECHANISMS, Failure, Login, Mechanism,
-    Settings, Workers,
+    Authenticated, ClientLogin, ENABLED_MECHANISMS, Failure, Login, Mechanism, Settings, Workers,
 };
 use crate::net::LogLimit;
 use crate::types::time;
@@ -23,26 +23,31 @@ use crate::types::time;
 #[derive(Clone, Default)]
 pub(crate) struct Shared {
     pub(crate) metrics: Metrics,
-    credentials: Arc<RwLock<Option<Arc<dyn Credentials>>>>,
+    credentials: watch::Sender<Option<Arc<dyn Credentials>>>,
 }
 
 impl Shared {
     pub(crate) fn set_credentials(&self, credentials: Arc<dyn Credentials>) {
-        *self.credentials.write() = Some(credentials);
+        self.credentials.send_replace(Some(credentials));
     }
 
     /// For an authenticator that accepts no stored users and no delegation tokens.
     pub(crate) fn without_credentials(&self) -> Self {
-        let shared = Self { credentials: Arc::default(), ..self.clone() };
+        let shared = Self { credentials: watch::Sender::default(), ..self.clone() };
         shared.set_credentials(Arc::new(NoCredentials));
         shared
     }
 
-    pub(super) fn credentials(&self) -> Result<Arc<dyn Credentials>, Failure> {
-        self.credentials
-            .read()
-            .clone()
-            .ok_or_else(|| Failure::temporary("the node has no metadata yet"))
+    pub(super) fn credentials(&self) -> Option<Arc<dyn Credentials>> {
+        self.credentials.borrow().clone()
+    }
+
+    /// A node opens its listeners shortly before it knows that its metadata is current.
+    pub(super) async fn wait_for_credentials(&self) -> Result<Arc<dyn Credentials>, Failure> {
+        const WAIT_MAX: Duration = Duration::from_secs(2);
+        let _ = timeout(WAIT_MAX, self.credentials.subscribe().wait_for(Option::is_some)).await;
+        self.credentials()
+            .ok_or_else(|| Failure::temporary("the node's metadata is not current yet"))
     }
 }
 
@@ -255,8 +260,7 @@ impl Authenticator {
             };
             match result {
                 Ok(login) => return Ok(login),
-                Err(_) if failure.is_temporary => {}
-                Err(other) if other.is_temporary => failure = other,
+                Err(other) if other.is_temporary => return Err(other.with_user(user)),
                 Err(_) => failure = Failure::denied("unknown user or wrong password"),
             }
         }

@@ -1,15 +1,23 @@
 //! The source of SCRAM credentials and delegation tokens.
 
-use super::{Failure, Mechanism, ScramCredential};
-use crate::types::TimestampMs;
+use std::sync::Arc;
 
-/// Look-ups fail temporarily while the node's metadata may be stale.
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use tokio::sync::watch;
+
+use crate::metadata::MetadataImage;
+use crate::metadata::security::{ScramCredential, ScramMechanism};
+use crate::security::tokens::TokenSettings;
+use crate::types::{ClusterId, TimestampMs};
+
 pub(crate) trait Credentials: Send + Sync {
-    fn scram(&self, user: &str, mechanism: Mechanism) -> Result<Option<ScramCredential>, Failure>;
+    fn scram(&self, user: &str, mechanism: ScramMechanism) -> Option<ScramCredential>;
 
-    fn token(&self, id: &str) -> Result<Option<TokenCredential>, Failure>;
+    /// The token may have expired.
+    fn token(&self, id: &str) -> Option<TokenCredential>;
 
-    fn decoy(&self, mechanism: Mechanism) -> Option<Decoy>;
+    fn decoy(&self, mechanism: ScramMechanism) -> Option<Decoy>;
 }
 
 /// Holds a secret, so it has no `Debug`.
@@ -29,18 +37,53 @@ pub(crate) struct Decoy {
     pub(crate) iterations: u32,
 }
 
+/// The credentials in the node's latest metadata.
+pub(crate) struct StoredCredentials {
+    pub(crate) images: watch::Receiver<Arc<MetadataImage>>,
+    pub(crate) tokens: TokenSettings,
+    pub(crate) cluster_id: Option<ClusterId>,
+}
+
+impl Credentials for StoredCredentials {
+    fn scram(&self, user: &str, mechanism: ScramMechanism) -> Option<ScramCredential> {
+        let image = self.images.borrow().clone();
+        image.scram_credential(user, mechanism)
+    }
+
+    fn token(&self, id: &str) -> Option<TokenCredential> {
+        let image = self.images.borrow().clone();
+        let token = image.delegation_token(id)?;
+        Some(TokenCredential {
+            owner: token.owner.strip_prefix("User:")?.to_owned(),
+            password: STANDARD.encode(self.tokens.hmac(id)?.expose()),
+            expires_ms: token.expiry_ms,
+        })
+    }
+
+    fn decoy(&self, mechanism: ScramMechanism) -> Option<Decoy> {
+        const SAMPLE_SIZE: usize = 8;
+        let users = self.images.borrow().scram_users();
+        let usual = users
+            .iter()
+            .take(SAMPLE_SIZE)
+            .find_map(|(_, all)| Some(all.get(&mechanism)?.iterations));
+        let iterations = usual.unwrap_or(ScramCredential::DEFAULT_ITERATIONS);
+        Some(Decoy { seed: self.cluster_id?.0, iterations })
+    }
+}
+
 pub(super) struct NoCredentials;
 
 impl Credentials for NoCredentials {
-    fn scram(&self, _: &str, _: Mechanism) -> Result<Option<ScramCredential>, Failure> {
-        Ok(None)
+    fn scram(&self, _: &str, _: ScramMechanism) -> Option<ScramCredential> {
+        None
     }
 
-    fn token(&self, _: &str) -> Result<Option<TokenCredential>, Failure> {
-        Ok(None)
+    fn token(&self, _: &str) -> Option<TokenCredential> {
+        None
     }
 
-    fn decoy(&self, _: Mechanism) -> Option<Decoy> {
+    fn decoy(&self, _: ScramMechanism) -> Option<Decoy> {
         None
     }
 }

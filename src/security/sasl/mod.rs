@@ -25,9 +25,12 @@ pub(crate) mod scram;
 mod settings;
 mod workers;
 
+#[cfg(test)]
+mod login_test;
+
 pub(crate) use authenticator::{Authenticator, Shared};
 pub(crate) use client::ClientLogin;
-pub(crate) use credentials::{Credentials, Decoy, TokenCredential};
+pub(crate) use credentials::StoredCredentials;
 pub(crate) use exchange::{
     Authenticated, ClientExchange, ClientMechanism, Failure, Mechanism, ServerExchange,
     ServerMechanism, Step,
@@ -36,6 +39,5 @@ pub(crate) use jaas::JaasEntry;
 pub(crate) use java_options::{find_java_property, java_property};
 pub(crate) use login::Login;
 pub(crate) use native::NativeLogin;
-pub(crate) use scram::ScramCredential;
 pub(crate) use settings::{ENABLED_MECHANISMS, JAAS_CONFIG, JAAS_FILE, Settings};
 pub(crate) use workers::Workers;

@@ -6,24 +6,27 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use subtle::ConstantTimeEq;
 
-use super::keys::{ITERATIONS_MIN, KeyCache, ScramCredential, client_proof, nonce};
+use super::hash_of;
+use super::keys::{KeyCache, client_proof, nonce, server_signature};
 use super::messages::{NO_BINDING, ServerFirst, escape, parse_server_final};
+use crate::metadata::security::{ScramCredential, ScramMechanism};
 use crate::net::BoxFuture;
 use crate::security::sasl::client::Password;
 use crate::security::sasl::{ClientExchange, ClientMechanism, Failure, Mechanism, Workers};
 
+const ITERATIONS_MIN: u32 = *ScramCredential::ITERATIONS.start();
 /// Limits the work that a server can demand. Kafka stores at most 16384.
 const ITERATIONS_MAX: u32 = 1 << 20;
 
 pub(crate) struct ScramClient {
-    mechanism: Mechanism,
+    mechanism: ScramMechanism,
     password: Password,
     keys: KeyCache,
 }
 
 impl ScramClient {
     pub(in crate::security::sasl) fn new(mechanism: Mechanism, password: Password) -> Self {
-        Self { mechanism, password, keys: KeyCache::default() }
+        Self { mechanism: hash_of(mechanism), password, keys: KeyCache::default() }
     }
 }
 
@@ -69,9 +72,10 @@ impl Exchange {
             keys.salted(&self.workers, mechanism, &password.secret, (&salt, iterations)).await?;
         let last = format!("c={NO_BINDING},r={nonce}");
         let transcript = format!("{},{text},{last}", self.first_without_header());
-        let credential = ScramCredential::from_salted(mechanism, &salted, &salt, iterations);
+        let credential =
+            ScramCredential::from_salted_password(mechanism, &salted, &salt, iterations);
         self.state = State::SentProof {
-            server_signature: credential.server_signature(mechanism, &transcript),
+            server_signature: server_signature(mechanism, &credential, &transcript),
         };
         Ok(format!("{last},p={}", STANDARD.encode(client_proof(mechanism, &salted, &transcript))))
     }

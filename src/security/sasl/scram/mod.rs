@@ -6,7 +6,14 @@ mod messages;
 mod server;
 
 pub(super) use client::ScramClient;
-pub(crate) use keys::{ITERATIONS_MIN, ScramCredential, random_salt, salted_password};
+pub(crate) use keys::random_salt;
 #[cfg(any(test, fuzzing))]
 pub(crate) use messages::fuzz;
 pub(super) use server::ScramServer;
+
+use super::Mechanism;
+use crate::metadata::security::ScramMechanism;
+
+fn hash_of(mechanism: Mechanism) -> ScramMechanism {
+    ScramMechanism::from_name(mechanism.name()).expect("only SCRAM mechanisms get a SCRAM exchange")
+}

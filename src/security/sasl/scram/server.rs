@@ -9,13 +9,14 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use parking_lot::Mutex;
 
-use super::keys::{KeyCache, client_proof, derive_salt, nonce};
+use super::hash_of;
+use super::keys::{KeyCache, client_proof, derive_salt, is_valid_proof, nonce, server_signature};
 use super::messages::{ClientFinal, ClientFirst, NO_BINDING};
-use super::{ITERATIONS_MIN, ScramCredential, salted_password};
+use crate::metadata::security::ScramCredential;
 use crate::net::BoxFuture;
+use crate::security::sasl::credentials::{Decoy, NoCredentials};
 use crate::security::sasl::{
-    Authenticated, Decoy, Failure, Mechanism, ServerExchange, ServerMechanism, Shared, Step,
-    Workers,
+    Authenticated, Failure, Mechanism, ServerExchange, ServerMechanism, Shared, Step, Workers,
 };
 use crate::types::{random, time};
 
@@ -41,7 +42,8 @@ struct Account {
 
 impl ScramServer {
     pub(crate) fn new(mechanism: Mechanism, shared: Shared) -> Self {
-        let decoy = Decoy { seed: random::uuid().0, iterations: ITERATIONS_MIN };
+        let decoy =
+            Decoy { seed: random::uuid().0, iterations: ScramCredential::DEFAULT_ITERATIONS };
         Self { mechanism, shared, own: Mutex::default(), decoy, keys: KeyCache::default() }
     }
 
@@ -52,39 +54,42 @@ impl ScramServer {
         password: &str,
         workers: &Workers,
     ) -> Result<Authenticated, Failure> {
-        let account = self.account(user, false)?;
-        let (mechanism, password) = (self.mechanism, password.to_owned());
+        let account = self.account(user, false).await?;
+        let (mechanism, password) = (hash_of(self.mechanism), password.to_owned());
         let (salt, iterations) = (account.salt.clone(), account.iterations);
-        let salted = workers.run(move || salted_password(mechanism, &password, &salt, iterations));
-        let proof = client_proof(mechanism, &salted.await?, "");
+        let salted =
+            workers.run(move || mechanism.salt_password(password.as_bytes(), &salt, iterations));
+        let proof = client_proof(mechanism, salted.await?.expose(), "");
         self.check_proof(&account, "", &proof, workers).await?;
         Ok(account.identity)
     }
 
-    fn account(&self, name: &str, is_token: bool) -> Result<Account, Failure> {
-        let (mechanism, source) = (self.mechanism, self.shared.credentials());
-        let decoy = source.as_ref().ok().and_then(|source| source.decoy(mechanism));
-        let mut identity = Authenticated::new(name, mechanism);
+    async fn account(&self, name: &str, is_token: bool) -> Result<Account, Failure> {
+        let own = self.own.lock().get(name).filter(|_| !is_token).cloned();
+        let source = match own {
+            Some(_) => self.shared.credentials().unwrap_or_else(|| Arc::new(NoCredentials)),
+            None => self.shared.wait_for_credentials().await?,
+        };
+        let mechanism = hash_of(self.mechanism);
+        let mut identity = Authenticated::new(name, self.mechanism);
         let (stored, password) = if is_token {
             identity.token_id = Some(name.into());
-            let token = source?.token(name)?;
+            let token = source.token(name);
             if let Some(token) = &token {
                 identity.user = token.owner.as_str().into();
                 identity.expires_ms = Some(token.expires_ms);
             }
             (None, token.map(|token| token.password.into()))
         } else {
-            let stored = source.and_then(|source| source.scram(name, mechanism));
-            match self.own.lock().get(name) {
-                Some(own) => (stored.unwrap_or_default(), Some(own.clone())),
-                None => (stored?, None),
-            }
+            (source.scram(name, mechanism), own)
         };
-        let Decoy { seed, iterations } = decoy.unwrap_or_else(|| self.decoy.clone());
+        let Decoy { seed, iterations } =
+            source.decoy(mechanism).unwrap_or_else(|| self.decoy.clone());
         // If both kinds of login had one decoy, different salts would show that a user exists.
         let salt = derive_salt(mechanism, &seed, &format!("{is_token},{name}")).into_bytes();
-        let (salt, iterations) =
-            stored.as_ref().map_or((salt, iterations), |it| (it.salt.clone(), it.iterations));
+        let (salt, iterations) = stored
+            .as_ref()
+            .map_or((salt, iterations), |it| (it.salt.expose().to_vec(), it.iterations));
         Ok(Account { name: name.to_owned(), identity, salt, iterations, stored, password })
     }
 
@@ -96,17 +101,24 @@ impl ScramServer {
         proof: &[u8],
         workers: &Workers,
     ) -> Result<Vec<u8>, Failure> {
-        let (mechanism, Account { salt, iterations, identity, .. }) = (self.mechanism, account);
+        let (mechanism, Account { salt, iterations, identity, .. }) =
+            (hash_of(self.mechanism), account);
         let mut valid = Vec::from_iter(account.stored.clone());
         if let Some(password) = &account.password {
             let salted =
                 self.keys.salted(workers, mechanism, password, (salt, *iterations)).await?;
-            valid.push(ScramCredential::from_salted(mechanism, &salted, salt, *iterations));
+            valid.push(ScramCredential::from_salted_password(
+                mechanism,
+                &salted,
+                salt,
+                *iterations,
+            ));
         }
         let is_expired = identity.expires_ms.is_some_and(|at| at <= time::wall_ms());
-        let reason = match valid.iter().find(|it| it.accepts(mechanism, transcript, proof)) {
+        let reason = match valid.iter().find(|it| is_valid_proof(mechanism, it, transcript, proof))
+        {
             Some(_) if is_expired => "the delegation token has expired",
-            Some(credential) => return Ok(credential.server_signature(mechanism, transcript)),
+            Some(credential) => return Ok(server_signature(mechanism, credential, transcript)),
             None if !valid.is_empty() => "wrong password",
             None if identity.token_id.is_some() => "unknown delegation token",
             None => "the user has no credential for this mechanism; see `kontiki user list`",
@@ -137,13 +149,13 @@ struct Challenged {
 }
 
 impl Exchange {
-    fn challenge(&mut self, message: &[u8]) -> Result<Step, Failure> {
+    async fn challenge(&mut self, message: &[u8]) -> Result<Step, Failure> {
         let first = ClientFirst::parse(message).ok_or_else(malformed)?;
         let account = match &first.authorization_id {
             Some(id) if *id != first.user => {
                 Err(Failure::disclosed("the authorization id differs from the user name"))
             }
-            _ => self.server.account(&first.user, first.is_token),
+            _ => self.server.account(&first.user, first.is_token).await,
         };
         let account = account.map_err(|failure| failure.with_user(&first.user))?;
         let nonce = format!("{}{}", first.nonce, nonce());
@@ -181,7 +193,7 @@ impl Exchange {
 impl ServerExchange for Exchange {
     fn step<'a>(&'a mut self, message: &'a [u8]) -> BoxFuture<'a, Result<Step, Failure>> {
         Box::pin(async move {
-            let Some(sent) = self.challenged.take() else { return self.challenge(message) };
+            let Some(sent) = self.challenged.take() else { return self.challenge(message).await };
             self.finish(&sent, message)
                 .await
                 .map_err(|failure| failure.with_user(&sent.account.name))
