@@ -144,6 +144,11 @@ bench:
 bench-groups:
 	cargo bench --locked --bench groups -- $(ARGS)
 
+# The cost of 10,000 ACLs, and the accuracy of byte quotas. ARGS=acls or ARGS=quotas runs one part.
+.PHONY: bench-security
+bench-security:
+	cargo bench --locked --bench security -- $(ARGS)
+
 # Compaction of 1 GB with ten million keys: rate beside a plain copy, and memory.
 bench-compaction:
 	cargo bench --locked --bench compaction

@@ -17,6 +17,7 @@ mod listeners;
 mod peers;
 mod properties;
 mod providers;
+mod quotas;
 mod ranges;
 mod review;
 mod sasl;

@@ -29,6 +29,7 @@ mod min_isr_seed;
 mod parts;
 mod ports;
 mod quorum_metrics;
+mod quotas;
 mod reconfigure;
 mod registration;
 mod repair;

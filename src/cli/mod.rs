@@ -29,6 +29,7 @@ mod output;
 mod partition;
 mod produce;
 mod quorum;
+mod quota;
 mod report_html;
 mod reset;
 mod server;
@@ -70,6 +71,7 @@ enum Command {
     Partition(partition::PartitionArgs),
     Group(group::GroupArgs),
     Txn(txn::TxnArgs),
+    Quota(quota::QuotaArgs),
     Broker(broker::BrokerArgs),
     Quorum(quorum::QuorumArgs),
     Cluster(cluster::ClusterArgs),
@@ -97,6 +99,7 @@ pub fn run() -> ExitCode {
         Command::Partition(args) => block_on(partition::run(args)),
         Command::Group(args) => block_on(group::run(args)),
         Command::Txn(args) => block_on(txn::run(args)),
+        Command::Quota(args) => block_on(quota::run(args)),
         Command::Broker(args) => block_on(broker::run(args)),
         Command::Quorum(args) => block_on(quorum::run(args)),
         Command::Cluster(args) => block_on(cluster::run(args)),

@@ -174,6 +174,14 @@ keys! {
         "Maximum number of client connections. The open file limit may lower it.";
     CONNECTIONS_IDLE "connections.max.idle.ms" = "600000",
         "Idle connections of Kafka clients are closed after this long. -1 selects the maximum, 24 days.";
+    QUOTA_WINDOW_SIZE "quota.window.size.seconds" = "1",
+        "A client may use this many seconds of its byte, request or connection quota in one burst.";
+    QUOTA_WINDOWS "quota.window.num" = "11",
+        "Longest throttle time of a byte quota, in units of quota.window.size.seconds.";
+    MUTATION_WINDOW_SIZE "controller.quota.window.size.seconds" = "1",
+        "Length of one window of controller_mutation_rate.";
+    MUTATION_WINDOWS "controller.quota.window.num" = "11",
+        "A client may use this many windows of its controller_mutation_rate in one burst.";
     FETCH_BYTES "fetch.max.bytes" = "57671680", "Maximum size of the records in one fetch response.";
     PARTITIONS_PER_RESPONSE "max.request.partition.size.limit" = "2000",
         "Maximum number of partitions in one DescribeTopicPartitions response.";

@@ -14,6 +14,7 @@ impl Reader<'_> {
         const TRANSACTIONS_MIN_ISR: &str = "transaction.state.log.min.isr";
         self.parsed(DELETE_TOPICS, true);
         self.number::<i32>(LOGIN_TIMEOUT, 1..=INT_MAX);
+        self.quota_settings();
         self.number::<i32>(PARTITIONS_PER_RESPONSE, 1..=INT_MAX);
         self.number::<i32>(COMMIT_TIMEOUT, 1..=INT_MAX);
         if self.set.contains_key(TRANSACTIONS_MIN_ISR) {

@@ -107,7 +107,7 @@ impl FrameReader {
     }
 
     /// The header stays in the buffer.
-    async fn read_header(&mut self) -> io::Result<Option<FrameHeader>> {
+    pub(crate) async fn read_header(&mut self) -> io::Result<Option<FrameHeader>> {
         while self.buffer.len() < FRAME_HEADER_SIZE {
             self.buffer.reserve(READ_SIZE);
             if self.socket.read_buf(&mut self.buffer).await? == 0 {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::parts::Parts;
 use crate::controller::ControllerReply;
 use crate::net::{BoxFuture, FrameReader, FrameWriter, PeerService, Reply};
-use crate::protocol::native::{Frame, NodeHello, WireError};
+use crate::protocol::native::{Frame, Kind, NodeHello, WireError};
 use crate::service::Policy;
 
 pub(super) struct WithPolicy {
@@ -19,6 +19,9 @@ impl PeerService for WithPolicy {
         from: Option<NodeHello>,
         frame: Frame,
     ) -> BoxFuture<'static, Result<Reply, WireError>> {
+        if frame.kind == Kind::ChargeMutations {
+            return Box::pin(async move { super::quotas::on_charge(&self.policy, &frame) });
+        }
         match self.policy.refuse_forwarded(&frame) {
             Some(refusal) => {
                 Box::pin(async move { Ok(Reply::new(&Err::<ControllerReply, _>(refusal))) })

@@ -29,6 +29,7 @@ use crate::metadata::MetadataImage;
 use crate::net::{Acceptor, Connector, Identity, Limits, PeerGate, PeerServer, Peers};
 use crate::quorum::{self, MetaDirectory, Quorum};
 use crate::security::audit::Audit;
+use crate::security::quota::ClientQuotas;
 use crate::server::{self, ClientServer};
 use crate::service::cluster::BrokerAccess;
 use crate::service::{BrokerService, Policy, Service, StandardAuthorizer};
@@ -107,7 +108,7 @@ impl Node {
         let server_config = server_config(&config, &endpoints, connections, server_metrics.clone());
         let routes = PeerRoutes::new(peer_security, &listeners.topology, &config);
         let started = control.handle().block_on(async {
-            let start = Start {
+            let mut start = Start {
                 config: &config,
                 topology: listeners.topology,
                 tls,
@@ -122,6 +123,7 @@ impl Node {
                     authorizer: authorizer.clone().map(|it| it as _),
                     delete_topic_enable: config.delete_topic_enable(),
                     audit: audit.clone(),
+                    quotas: Arc::new(ClientQuotas::new(config.quota_settings())),
                     partitions_per_page_max: config.partitions_per_page_max(),
                     tls: tls.all().cloned().collect(),
                     ..Policy::default()
@@ -137,6 +139,7 @@ impl Node {
             start.clients.set_authenticators(sasl.listeners());
             let parts = start.open_quorum(directory).await?;
             routes.follow(&parts.quorum);
+            super::quotas::connect(&mut start.policy, &parts.quorum, &start.peers);
             tokio::spawn(super::listener_check::run(parts.quorum.images()));
             let serving = async {
                 let metadata_at_start = parts.quorum.image();
@@ -235,6 +238,7 @@ impl Start<'_> {
         self.gates.register(&mut registry);
         registry.register_collector(Box::new(QuorumMetrics(parts.quorum.clone())));
         self.policy.audit.register(&mut registry);
+        self.policy.quotas.metrics.register(&mut registry);
         let node: Arc<dyn admin::Node> = if self.topology.roles == Roles::Controller {
             Arc::new(DedicatedController {
                 node_id: self.config.node_id,

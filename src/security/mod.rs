@@ -3,5 +3,6 @@
 pub(crate) mod acl;
 pub(crate) mod audit;
 pub(crate) mod node_principals;
+pub(crate) mod quota;
 pub(crate) mod sasl;
 pub(crate) mod tokens;

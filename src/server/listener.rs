@@ -119,6 +119,10 @@ impl ClientServer {
         silence_max: Duration,
     ) {
         let (peer, mut shutdown) = (incoming.address(), self.shutdown.clone());
+        // Before the handshake, unless the connection may come from another node.
+        if peers.is_none() && !self.is_within_quota(peer).await {
+            return;
+        }
         let opened = tokio::select! {
             _ = shutdown.wait_for(|stop| *stop) => return,
             opened = Opened::read(incoming, peers.is_some()) => opened,
@@ -139,6 +143,9 @@ impl ClientServer {
             }
             // Not in the accept loop, where it would delay other nodes too.
             throttle(&admitted).await;
+            if !self.is_within_quota(peer).await {
+                return;
+            }
         }
         self.serve_client(opened, shutdown).await;
     }
@@ -161,6 +168,13 @@ impl ClientServer {
             Some(opened) => peers.adopt(opened.stream, opened.first, address, place),
             None => self.report_refusal(address, &limit),
         }
+    }
+
+    /// Waits as long as the `connection_creation_rate` of the address requires.
+    async fn is_within_quota(&self, peer: SocketAddr) -> bool {
+        let Some(front) = self.front.get() else { return true };
+        let admitted = front.service().admit_connection(peer.ip()).await;
+        admitted.inspect_err(|quota| self.report_refusal(peer, quota)).is_ok()
     }
 
     fn report_refusal(&self, peer: SocketAddr, limit: &str) {

@@ -13,6 +13,8 @@ mod memory;
 mod metrics;
 mod native;
 #[cfg(test)]
+mod quota_test;
+#[cfg(test)]
 mod sasl_test;
 mod sniff;
 

@@ -33,9 +33,10 @@ use crate::protocol::native::{
     OffsetQuery, PartitionError, ProduceReply, ProduceRequest, Produced, Purpose,
     QuorumStatusRequest, WireError,
 };
+use crate::security::quota::{ConnectionMeter, OWN_CLIENT_ID, timed, timed_polls};
 use crate::security::sasl::NativeLogin;
 use crate::service::{BrokerService, RequestContext};
-use crate::types::{LeaderEpoch, TopicIdPartition};
+use crate::types::{LeaderEpoch, TopicIdPartition, random};
 
 /// How long an admin request waits for the active controller and for every live broker to serve its result.
 const ADMIN_WAIT_MAX: Duration = Duration::from_secs(8);
@@ -43,6 +44,8 @@ const ADMIN_WAIT_MAX: Duration = Duration::from_secs(8);
 const LAST_ANSWERS: Duration = Duration::from_millis(500);
 /// A call that has begun to come, and for which there is memory, must be here by then.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(60);
+/// A call that waits longer for its quota ends the connection: its client has given up.
+const QUOTA_WAIT_MAX: Duration = Duration::from_secs(60);
 /// Replies of one connection that wait for its socket.
 const REPLIES_MAX: usize = 16;
 /// Fetch replies of one connection that are in memory at a time.
@@ -94,6 +97,7 @@ async fn serve_calls(
         }
         io::Result::Ok(())
     });
+    let meter = operations.connection_meter(&context);
     let service = Service {
         operations,
         context,
@@ -104,6 +108,7 @@ async fn serve_calls(
         shutdown: shutdown.clone(),
     };
     let frames = stream::try_unfold(reader, |mut reader| async {
+        wait_for_quota(&mut reader, &meter).await?;
         Ok::<_, io::Error>(admitted(&mut reader, &config.memory).await?.map(|it| (it, reader)))
     });
     let mut frames = pin!(frames);
@@ -123,7 +128,11 @@ async fn serve_calls(
             Ok(Some(_)) if login.as_ref().is_some_and(NativeLogin::note_expiry) => {
                 break LAST_ANSWERS;
             }
-            Ok(Some((frame, share))) => service.start(frame, share, &mut calls),
+            Ok(Some((frame, share))) => {
+                let (meter, mut service) = (meter.of_client(OWN_CLIENT_ID), service.clone());
+                service.context = service.context.with_meter(meter.clone());
+                timed(meter.as_deref(), || service.start(frame, share, &mut calls));
+            }
             Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => return Err(error),
             // The client may have closed only its sending side.
             Ok(None) | Err(_) => break HALF_CLOSE_WAIT,
@@ -132,6 +141,18 @@ async fn serve_calls(
     drop(service);
     // The writer ends after the reply to the last call, or when the client turns out to be gone.
     let _ = timeout(patience, writing.join_next()).await;
+    Ok(())
+}
+
+/// Leaves the next call in the socket until its quotas admit it. Replies have no throttle time.
+async fn wait_for_quota(reader: &mut FrameReader, meter: &ConnectionMeter) -> io::Result<()> {
+    if let Some(header) = reader.read_header().await?
+        && let Some(meter) = meter.of_client(OWN_CLIENT_ID)
+    {
+        let has_records = matches!(header.kind, Kind::ClientProduce | Kind::ClientImport);
+        let produced = has_records.then_some(header.body_size + header.payload_size);
+        timeout(QUOTA_WAIT_MAX, Box::pin(meter.admit(produced))).await?;
+    }
     Ok(())
 }
 
@@ -174,11 +195,11 @@ type Room = (OwnedSemaphorePermit, Share);
 
 impl Service {
     /// Takes one call. What must keep the order of the frames has happened when this returns.
-    fn start(&self, frame: Frame, share: Share, calls: &mut JoinSet<()>) {
+    fn start(self, frame: Frame, share: Share, calls: &mut JoinSet<()>) {
         let (kind, request_id) = (frame.kind, frame.request_id);
-        let service = self.clone();
+        let service = self;
         if kind == Kind::ClientProduce {
-            let produced = start_produce(self, &frame);
+            let produced = start_produce(&service, &frame);
             drop((frame, share));
             calls.spawn(async move {
                 let answer = match produced {
@@ -190,22 +211,33 @@ impl Service {
             return;
         }
         calls.spawn(async move {
+            let meter = service.context.meter().map(Arc::as_ref);
             match kind {
-                Kind::ClientFetch => service.fetch(frame).await,
+                Kind::ClientFetch => timed_polls(meter, pin!(service.fetch(frame))).await,
                 Kind::ClientReadReplica => {
-                    let room = service.room(service.fetch_size_max).await;
-                    let read =
-                        |request| disk_watch::on_file(|| tools::read_replica(&service, request));
-                    let answer = body(&frame).map(read);
-                    service.answer(kind, request_id, answer, Some(room)).await;
+                    timed_polls(meter, pin!(service.read_replica(frame))).await
                 }
                 _ => {
-                    let answer = service.call(frame).await;
+                    let answer = timed_polls(meter, pin!(service.call(frame))).await;
                     service.answer(kind, request_id, answer, None).await;
                 }
             }
             drop(share);
         });
+    }
+
+    async fn read_replica(&self, frame: Frame) {
+        // The permit keeps pipelined reads from passing the quota together. Shared memory is not held while throttled.
+        let permit = self.fetches.clone().acquire_owned().await.expect("never closed");
+        if let Some(meter) = self.context.meter() {
+            meter.admit_read().await;
+        }
+        let room = (permit, self.memory.take(self.fetch_size_max).await);
+        let answer = body(&frame).map(|it| disk_watch::on_file(|| tools::read_replica(self, it)));
+        if let (Some(meter), Ok(reply)) = (self.context.meter(), &answer) {
+            meter.charge_read(reply.payload.len());
+        }
+        self.answer(frame.kind, frame.request_id, answer, Some(room)).await;
     }
 
     /// Waits until there is room for so many bytes of records.
@@ -317,7 +349,7 @@ impl Service {
             fetch_offset: entry.fetch_offset,
             bytes_max: size(entry.bytes_max),
         });
-        let query = FetchQuery {
+        let mut query = FetchQuery {
             wait: Duration::from_millis(u64::from(request.wait_ms)),
             bytes_min: size(request.bytes_min),
             bytes_max: size(request.bytes_max).min(self.fetch_size_max),
@@ -325,12 +357,17 @@ impl Service {
             entries: entries.collect(),
             ..FetchQuery::default()
         };
+        // A quota makes replies small, and the Rust client always lists its partitions in the same order.
+        let count = query.entries.len().max(1) as u64;
+        let first = self.context.meter().and_then(|_| usize::try_from(random::seed() % count).ok());
+        query.entries.rotate_left(first.unwrap_or(0));
         let mut shutdown = self.shutdown.clone();
-        let found = tokio::select! {
-            found = self.operations.fetch(&self.context, query) => found,
+        let mut found = tokio::select! {
+            found = self.operations.fetch_within_quota(&self.context, query) => found,
             // It asks somebody else then.
             _ = shutdown.wait_for(|stop| *stop) => return,
         };
+        found.rotate_right(first.unwrap_or(0));
         let room = self.room(found.iter().flatten().map(|fetched| fetched.slice.size).sum()).await;
         let answer = disk_watch::on_file(|| read_slices(found));
         self.answer(frame.kind, frame.request_id, Ok(answer), Some(room)).await;

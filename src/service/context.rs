@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use crate::protocol::kafka::Text;
+use crate::security::quota::Meter;
 use crate::security::sasl::{Authenticated, Mechanism};
 use crate::types::listener::ListenerName;
 
@@ -41,6 +42,13 @@ pub(crate) enum Authentication {
 pub(crate) struct RequestContext {
     connection: Arc<Connection>,
     client_id: Option<Text>,
+    throttling: Throttling,
+}
+
+#[derive(Debug, Clone, Default)]
+struct Throttling {
+    meter: Option<Arc<Meter>>,
+    is_permissive: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -55,7 +63,11 @@ impl RequestContext {
     pub(crate) fn new(principal: Principal, listener: ListenerName, address: IpAddr) -> Self {
         let connection =
             Connection { authentication: Authentication::None, principal, listener, address };
-        Self { connection: Arc::new(connection), client_id: None }
+        Self {
+            connection: Arc::new(connection),
+            client_id: None,
+            throttling: Throttling::default(),
+        }
     }
 
     pub(crate) fn of_login(login: &Authenticated, listener: ListenerName, address: IpAddr) -> Self {
@@ -83,7 +95,27 @@ impl RequestContext {
 
     /// The context of one request on this connection.
     pub(crate) fn with_client_id(&self, client_id: Option<Text>) -> Self {
-        Self { connection: self.connection.clone(), client_id }
+        Self { connection: self.connection.clone(), client_id, throttling: Throttling::default() }
+    }
+
+    pub(crate) fn with_meter(mut self, meter: Option<Arc<Meter>>) -> Self {
+        self.throttling.meter = meter;
+        self
+    }
+
+    /// `None` if no quota applies to this request.
+    pub(crate) fn meter(&self) -> Option<&Arc<Meter>> {
+        self.throttling.meter.as_ref()
+    }
+
+    /// A permissive request over `controller_mutation_rate` is delayed instead of refused.
+    pub(crate) fn permissive(mut self, is_permissive: bool) -> Self {
+        self.throttling.is_permissive = is_permissive;
+        self
+    }
+
+    pub(super) fn is_permissive(&self) -> bool {
+        self.throttling.is_permissive
     }
 
     /// Drops the client id, which is a slice of the request and keeps all of it in memory.

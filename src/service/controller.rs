@@ -63,7 +63,9 @@ impl Service {
         let denied = trail.admitted(self.admit(context, &mut call.request))?;
         let mut reply = match reply_without_items(&call.request, self.node.image().index) {
             Some(reply) if !denied.is_empty() => reply,
-            _ => trail.decided(self.node.forward(call, timeout).await)?,
+            _ => {
+                trail.decided(Box::pin(self.forward_within_quota(context, call, timeout)).await)?
+            }
         };
         match &mut reply {
             ControllerReply::CreateTopics { results, .. } => {

@@ -19,6 +19,7 @@ mod denied;
 mod groups;
 pub(crate) mod inventory;
 mod metadata_view;
+mod mutation_quota;
 mod native_metadata;
 mod node;
 mod offsets;
@@ -27,6 +28,7 @@ mod replicas;
 mod security;
 mod standard_authorizer;
 mod status;
+mod throttling;
 mod tls_stores;
 mod transactions;
 mod visible_image;
@@ -39,6 +41,7 @@ pub(crate) use self::authorization::{AclOperation, Authorizer, Resource};
 pub(crate) use self::context::{Authentication, Principal, RequestContext};
 pub(crate) use self::groups::GroupAnswer;
 pub(crate) use self::metadata_view::MetadataView;
+pub(crate) use self::mutation_quota::MutationLedger;
 pub use self::node::Node;
 pub(crate) use self::offsets::{OffsetTransaction, failed_offset_fetch};
 pub(crate) use self::records::TransactionalWrite;
@@ -48,6 +51,7 @@ use crate::broker::Broker;
 use crate::net::Identity;
 use crate::net::tls::Tls;
 use crate::security::audit::Audit;
+use crate::security::quota::ClientQuotas;
 
 /// The rules that a node applies to requests from every front end.
 #[derive(Debug, Clone)]
@@ -55,6 +59,9 @@ pub(crate) struct Policy {
     /// `None` allows everything.
     pub(crate) authorizer: Option<Arc<dyn Authorizer>>,
     pub(crate) audit: Audit,
+    pub(crate) quotas: Arc<ClientQuotas>,
+    /// Without it, `controller_mutation_rate` is counted on this node.
+    pub(crate) mutation_ledger: Option<Arc<dyn MutationLedger>>,
     /// `delete.topic.enable`
     pub(crate) delete_topic_enable: bool,
     /// `max.request.partition.size.limit`
@@ -68,6 +75,8 @@ impl Default for Policy {
         Self {
             authorizer: None,
             audit: Audit::default(),
+            quotas: Arc::default(),
+            mutation_ledger: None,
             delete_topic_enable: true,
             partitions_per_page_max: 2000,
             tls: Arc::default(),

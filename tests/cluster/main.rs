@@ -36,6 +36,7 @@ mod network;
 mod one_bad_file;
 mod packaging;
 mod produce_input;
+mod quotas;
 mod readme;
 mod recovery;
 mod restart;

@@ -3,4 +3,5 @@
 mod admin_answers;
 mod field_reports;
 mod missing_listener;
+mod quotas;
 mod wire;

@@ -59,6 +59,8 @@ macro_rules! api_table {
             45 AlterPartitionReassignments 0..=1 from 0  flexible 0  AlterPartitionReassignmentsRequest => AlterPartitionReassignmentsResponse, alter_partition_reassignments;
             46 ListPartitionReassignments 0..=0  from 0  flexible 0  ListPartitionReassignmentsRequest => ListPartitionReassignmentsResponse, list_partition_reassignments;
             47 OffsetDelete               0..=0  from 0  flexible 99 OffsetDeleteRequest => OffsetDeleteResponse, offset_delete;
+            48 DescribeClientQuotas       0..=1  from 0  flexible 1  DescribeClientQuotasRequest => DescribeClientQuotasResponse, describe_client_quotas;
+            49 AlterClientQuotas          0..=1  from 0  flexible 1  AlterClientQuotasRequest => AlterClientQuotasResponse, alter_client_quotas;
             55 DescribeQuorum             0..=2  from 0  flexible 0  DescribeQuorumRequest => DescribeQuorumResponse, describe_quorum;
             57 UpdateFeatures             0..=2  from 0  flexible 0  UpdateFeaturesRequest => UpdateFeaturesResponse, update_features;
             60 DescribeCluster            0..=2  from 0  flexible 0  DescribeClusterRequest => DescribeClusterResponse, describe_cluster;

@@ -33,6 +33,8 @@ macro_rules! for_each_message {
         $check! { OffsetDelete: OffsetDeleteRequest 0, OffsetDeleteResponse 0 }
         $check! { SaslHandshake: SaslHandshakeRequest 0, SaslHandshakeResponse 0 }
         $check! { SaslAuthenticate: SaslAuthenticateRequest 0, SaslAuthenticateResponse 0 }
+        $check! { DescribeClientQuotas: DescribeClientQuotasRequest 0, DescribeClientQuotasResponse 0 }
+        $check! { AlterClientQuotas: AlterClientQuotasRequest 0, AlterClientQuotasResponse 0 }
         $check! { ApiVersions: ApiVersionsRequest 0, ApiVersionsResponse 0 }
         $check! { CreateTopics: CreateTopicsRequest 2, CreateTopicsResponse 2 }
         $check! { DeleteTopics: DeleteTopicsRequest 1, DeleteTopicsResponse 6 }

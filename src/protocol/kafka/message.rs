@@ -15,6 +15,11 @@
 //! tagged ones in the order of their tags. Whether a version is flexible is a fact of the API (`api.rs`), not of a
 //! struct.
 
+/// Sets `throttle_time_ms` in the messages that have that field.
+pub(crate) trait ThrottleTime {
+    fn set_throttle_time(&mut self, _ms: i32) {}
+}
+
 macro_rules! message {
     ($(
         $(#[$doc:meta])*
@@ -42,6 +47,10 @@ macro_rules! message {
             fn default() -> Self {
                 Self { $($field: message!(@default $type $(= $default)?),)* }
             }
+        }
+
+        impl $crate::protocol::kafka::ThrottleTime for $name {
+            $(message!(@throttle $field);)*
         }
 
         impl $crate::protocol::kafka::Wire for $name {
@@ -78,6 +87,13 @@ macro_rules! message {
             }
         }
     )+};
+
+    (@throttle throttle_time_ms) => {
+        fn set_throttle_time(&mut self, ms: i32) {
+            self.throttle_time_ms = ms;
+        }
+    };
+    (@throttle $field:ident) => {};
 
     (@default $type:ty = $default:expr) => { $default };
     (@default $type:ty) => { <$type>::default() };

@@ -24,6 +24,7 @@ mod sample;
 pub(crate) use api::api_table;
 pub use api::{Api, Request};
 pub use header::{RequestHeader, decode_body, decode_response, encode_request, encode_response};
+pub(crate) use message::ThrottleTime;
 pub use messages::*;
 pub use reader::{ELEMENTS_MAX, Error, Reader, STRING_SIZE_MAX};
 pub use stored::{decode_stored, encode_stored};

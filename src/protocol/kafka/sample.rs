@@ -46,6 +46,12 @@ impl Sample for i8 {
     }
 }
 
+impl Sample for f64 {
+    fn sample(source: &mut Source) -> Self {
+        Self::from(source.number()) / 7.0
+    }
+}
+
 impl Sample for bool {
     fn sample(source: &mut Source) -> Self {
         source.number();

@@ -52,6 +52,8 @@ kinds! {
     Enlist = 34,
     /// [`super::WriteMarkersRequest`], answered by [`super::WriteMarkersReply`]. Served by `broker`.
     WriteMarkers = 35,
+    /// Charges a client's `controller_mutation_rate`. Served by the active controller's node.
+    ChargeMutations = 36,
 
     /// Follower to leader.
     ReplicaSubscribe = 48,

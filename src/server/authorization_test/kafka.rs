@@ -55,6 +55,8 @@ fn permissions(api: Api, version: i16) -> &'static [Permission] {
         Api::CreateTopics => &[(Create, TOPIC)],
         Api::DeleteTopics if version < 6 => &[(Describe, TOPIC), (Delete, TOPIC)],
         Api::DeleteTopics | Api::DeleteRecords => &[(Delete, TOPIC)],
+        Api::DescribeClientQuotas => &[(DescribeConfigs, CLUSTER)],
+        Api::AlterClientQuotas => &[(AlterConfigs, CLUSTER)],
         Api::CreatePartitions => &[(Alter, TOPIC)],
         Api::InitProducerId | Api::EndTxn => &[(Write, TRANSACTION)],
         Api::AddOffsetsToTxn => &[(Write, TRANSACTION), (Read, GROUP)],
@@ -202,6 +204,8 @@ async fn ask(fixture: &Fixture, api: Api, version: i16) -> Vec<i16> {
         }
         Api::ListPartitionReassignments => send!(ListPartitionReassignmentsRequest),
         Api::OffsetDelete => send!(OffsetDeleteRequest, group_id: g()),
+        Api::DescribeClientQuotas => send!(DescribeClientQuotasRequest),
+        Api::AlterClientQuotas => send!(AlterClientQuotasRequest, entries: one()),
         Api::DescribeQuorum => send!(DescribeQuorumRequest),
         Api::UpdateFeatures => send!(UpdateFeaturesRequest, feature_updates: one()),
         Api::DescribeCluster => send!(DescribeClusterRequest),

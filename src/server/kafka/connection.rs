@@ -21,6 +21,7 @@ use tokio::time::error::Elapsed;
 use tokio::time::{timeout, timeout_at};
 
 use super::frames::{FrameError, Frames};
+use super::gate::Gate;
 use super::output::{Output, OutputError, Response};
 use crate::net::{BoxFuture, Stream};
 use crate::server::HALF_CLOSE_WAIT;
@@ -107,6 +108,7 @@ impl From<OutputError> for Ended {
 pub(super) struct Connection<S> {
     stream: Stream,
     frames: Frames,
+    gate: Gate,
     output: Output,
     pending: VecDeque<Work>,
     service: S,
@@ -132,6 +134,7 @@ impl<S: Service> Connection<S> {
         Self {
             stream: stream.into(),
             frames,
+            gate: Gate::default(),
             output,
             pending,
             service,
@@ -142,12 +145,16 @@ impl<S: Service> Connection<S> {
         }
     }
 
+    pub(super) fn with_gate(self, gate: Gate) -> Self {
+        Self { gate, ..self }
+    }
+
     /// Serves until something ends it.
     pub(super) async fn run(mut self) -> Ended {
         loop {
             if let Err(ended) = self.turn().await {
                 if matches!(ended, Ended::ByClient | Ended::Io(_)) {
-                    self.start_rest();
+                    let _ = timeout(HALF_CLOSE_WAIT, self.start_rest()).await;
                 }
                 // What was answered before that is true whatever follows.
                 let _ = self.output.flush(&mut self.stream).await;
@@ -157,8 +164,15 @@ impl<S: Service> Connection<S> {
     }
 
     /// Records that want no answer count although the client has left. What waits for its turn has no effect.
-    fn start_rest(&mut self) {
-        while let Ok(Some((frame, _))) = self.frames.next() {
+    async fn start_rest(&mut self) {
+        while self.frames.peek().is_some_and(|(size, here)| here.len() == size) {
+            if !self.gate.is_open(&self.frames)
+                && let Some(hold) = self.gate.hold()
+            {
+                hold.admission.as_mut().await;
+            }
+            self.gate.on_started();
+            let Ok(Some((frame, _))) = self.frames.next() else { break };
             if let Started::Close(_) = self.service.start(frame) {
                 break;
             }
@@ -168,8 +182,10 @@ impl<S: Service> Connection<S> {
     /// Starts what is here, answers what is done, then waits for more of either.
     async fn turn(&mut self) -> Result<(), Ended> {
         while self.pending.len() < PIPELINE_MAX
+            && self.gate.is_open(&self.frames)
             && let Some((frame, share)) = self.frames.next()?
         {
+            self.gate.on_started();
             self.last_request = time::now();
             self.partial_since = None;
             match self.service.start(frame) {
@@ -193,7 +209,33 @@ impl<S: Service> Connection<S> {
             return self.answer(answer).await;
         }
         self.output.flush(&mut self.stream).await?;
-        self.wait().await
+        if self.gate.hold().is_some() { self.wait_for_quota().await } else { self.wait().await }
+    }
+
+    /// Answers earlier requests while the next one is held. Reads on a little, to notice when the client leaves.
+    async fn wait_for_quota(&mut self) -> Result<(), Ended> {
+        let Some(hold) = self.gate.hold() else { return Ok(()) };
+        self.partial_since = None;
+        let may_read = !hold.saw_end_of_file && self.frames.waiting() < READ_AHEAD_MAX;
+        let answer = tokio::select! {
+            biased; // As in `wait`.
+            answer = front_answer(&mut self.pending) => answer,
+            _ = self.shutdown.wait_for(|stop| *stop), if self.pending.is_empty() => {
+                return Err(Ended::Stopping);
+            }
+            admitted = timeout_at(hold.deadline.into(), &mut hold.admission) => {
+                admitted.map_err(|_| Ended::Refused("a request waited too long for its quota".into()))?;
+                self.gate.admit();
+                return Ok(());
+            }
+            read = self.frames.fill_ahead(&mut self.stream), if may_read => {
+                if read? == 0 {
+                    hold.on_end_of_file(HALF_CLOSE_WAIT);
+                }
+                return Ok(());
+            }
+        };
+        self.answer(answer).await
     }
 
     /// Waits until the front of the pending is answered or bytes come.
@@ -213,7 +255,11 @@ impl<S: Service> Connection<S> {
         } else if now < quiet_at {
             deadline = quiet_at.min(idle_at);
         }
-        let fill = timeout_at(deadline.into(), self.frames.fill(&mut self.stream));
+        let needs_header = self.gate.needs_header();
+        let (frames, stream) = (&mut self.frames, &mut self.stream);
+        let fill = timeout_at(deadline.into(), async move {
+            if needs_header { frames.fill_ahead(stream).await } else { frames.fill(stream).await }
+        });
         let event = tokio::select! {
             biased;
             answer = front_answer(&mut self.pending) => Event::Answer(answer),

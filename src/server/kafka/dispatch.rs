@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::future::Future;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicI32;
 
@@ -9,13 +10,16 @@ use bytes::BytesMut;
 use tracing::debug;
 
 use super::connection::{Answer, Service, Started};
+use super::gate::Gate;
 use super::output::Response;
 use super::{Front, api_versions};
 use crate::controller::{ControllerReply, ControllerRequest, Refusal};
 use crate::net::BoxFuture;
 use crate::protocol::kafka::{
-    Api, ApiVersionsRequest, Reader, Request, RequestHeader, Text, api_table, encode_response,
+    Api, ApiVersionsRequest, Reader, Request, RequestHeader, Text, ThrottleTime, api_table,
+    encode_response,
 };
+use crate::security::quota::{ConnectionMeter, Meter, timed, timed_polls};
 use crate::server::memory::Share;
 use crate::service::{BrokerService, RequestContext};
 use crate::storage::Slice;
@@ -71,12 +75,18 @@ impl<R> From<R> for Reply<R> {
 pub(super) struct Dispatcher {
     front: Arc<Front>,
     context: RequestContext,
+    meter: Arc<ConnectionMeter>,
     fetch_session: Arc<AtomicI32>,
 }
 
 impl Dispatcher {
     pub(super) fn new(front: Arc<Front>, context: RequestContext) -> Self {
-        Self { front, context, fetch_session: Arc::default() }
+        let meter = Arc::new(front.service.connection_meter(&context));
+        Self { front, context, meter, fetch_session: Arc::default() }
+    }
+
+    pub(super) fn gate(&self) -> Gate {
+        Gate::new(self.meter.clone())
     }
 }
 
@@ -86,10 +96,15 @@ impl Service for Dispatcher {
         match route(frame) {
             Ok(Route::Serve { api, version, correlation_id, client, body }) => {
                 metrics.count_request(api, size);
-                let context = self.context.with_client_id(client.0.clone());
+                let meter = (self.meter.is_active())
+                    .then(|| self.meter.of_client(client.0.as_deref().unwrap_or_default()))
+                    .flatten();
+                let context = (self.context.with_client_id(client.0.clone()))
+                    .with_meter(meter.clone())
+                    .permissive(is_permissive(api, version));
                 let (front, fetch_session) = (self.front.clone(), self.fetch_session.clone());
                 let call = Call { front, version, context, fetch_session };
-                match start(api, call, correlation_id, body) {
+                match timed(meter.as_deref(), || start(api, call, correlation_id, body)) {
                     Ok(started) => started,
                     Err(error) => {
                         metrics.requests_unreadable.inc();
@@ -111,6 +126,14 @@ impl Service for Dispatcher {
             }
         }
     }
+}
+
+/// The versions from before THROTTLING_QUOTA_EXCEEDED (KIP-599).
+fn is_permissive(api: Api, version: i16) -> bool {
+    matches!(
+        (api, version),
+        (Api::CreateTopics, ..6) | (Api::DeleteTopics, ..5) | (Api::CreatePartitions, ..3)
+    )
 }
 
 /// Where a request goes.
@@ -185,12 +208,22 @@ api_table!(start_rows);
 
 /// What a handler returns: most return a future that does everything when it is polled.
 pub(super) trait Handled<R> {
-    fn started(self, encode: impl FnOnce(Reply<R>) -> Answer + Send + 'static) -> Started;
+    fn started(
+        self,
+        meter: Option<Arc<Meter>>,
+        encode: impl FnOnce(Reply<R>) -> Answer + Send + 'static,
+    ) -> Started;
 }
 
 impl<R, F: Future<Output = Reply<R>> + Send + 'static> Handled<R> for F {
-    fn started(self, encode: impl FnOnce(Reply<R>) -> Answer + Send + 'static) -> Started {
-        Started::Alone(Box::pin(async move { encode(self.await) }))
+    fn started(
+        self,
+        meter: Option<Arc<Meter>>,
+        encode: impl FnOnce(Reply<R>) -> Answer + Send + 'static,
+    ) -> Started {
+        Started::Alone(Box::pin(
+            async move { encode(timed_polls(meter.as_deref(), pin!(self)).await) },
+        ))
     }
 }
 
@@ -201,10 +234,16 @@ pub(super) enum Begun<R> {
 }
 
 impl<R: 'static> Handled<R> for Begun<R> {
-    fn started(self, encode: impl FnOnce(Reply<R>) -> Answer + Send + 'static) -> Started {
+    fn started(
+        self,
+        meter: Option<Arc<Meter>>,
+        encode: impl FnOnce(Reply<R>) -> Answer + Send + 'static,
+    ) -> Started {
         match self {
-            Self::Done(reply) => Started::Beside(Box::pin(async move { encode(reply.await) })),
-            Self::NotYet(reply) => reply.started(encode),
+            Self::Done(reply) => Started::Beside(Box::pin(async move {
+                encode(timed_polls(meter.as_deref(), pin!(reply)).await)
+            })),
+            Self::NotYet(reply) => reply.started(meter, encode),
         }
     }
 }
@@ -221,10 +260,14 @@ impl<R> Parked<R> {
 }
 
 impl<R: 'static> Handled<R> for Parked<R> {
-    fn started(self, encode: impl FnOnce(Reply<R>) -> Answer + Send + 'static) -> Started {
+    fn started(
+        self,
+        meter: Option<Arc<Meter>>,
+        encode: impl FnOnce(Reply<R>) -> Answer + Send + 'static,
+    ) -> Started {
         Started::Parked(Box::new(|share| {
             let reply = (self.0)(share);
-            Box::pin(async move { encode(reply.await) })
+            Box::pin(async move { encode(timed_polls(meter.as_deref(), pin!(reply)).await) })
         }))
     }
 }
@@ -236,7 +279,7 @@ fn handle<Q, F>(
     handler: impl FnOnce(Call, Q) -> F,
 ) -> Result<Started, crate::protocol::kafka::Error>
 where
-    Q: Request<Response: Send + 'static>,
+    Q: Request<Response: ThrottleTime + Send + 'static>,
     F: Handled<Q::Response>,
 {
     let version = call.version;
@@ -245,8 +288,27 @@ where
         // Kafka does not mind either.
         debug!("{} version {version}: {error}", Q::API.name());
     }
+    let meter = call.context.meter().cloned();
     let handled = handler(call, request);
-    Ok(handled.started(move |reply| encode::<Q>(version, correlation_id, reply)))
+    Ok(handled.started(meter.clone(), move |mut reply| {
+        if let Some(meter) = &meter {
+            reply = with_throttle_time(reply, meter.clone());
+        }
+        timed(meter.as_deref(), || encode::<Q>(version, correlation_id, reply))
+    }))
+}
+
+fn with_throttle_time<R: ThrottleTime + 'static>(reply: Reply<R>, meter: Arc<Meter>) -> Reply<R> {
+    match reply {
+        Reply::Response { mut response, slices } => {
+            response.set_throttle_time(meter.throttle_time_ms());
+            Reply::Response { response, slices }
+        }
+        Reply::Later(later) => {
+            Reply::Later(Box::pin(async move { with_throttle_time(later.await, meter) }))
+        }
+        other => other,
+    }
 }
 
 pub(super) fn encode<Q: Request<Response: 'static>>(

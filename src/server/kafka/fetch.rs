@@ -63,7 +63,7 @@ pub(super) async fn handle(call: Call, mut request: FetchRequest) -> Reply<Fetch
         rack: rack.filter(|_| call.front.config.nearest_replicas),
         entries,
     };
-    let results = call.service().fetch(&call.context, query).await;
+    let results = call.service().fetch_within_quota(&call.context, query).await;
     finish(&call, draft, results, request.isolation_level, plan)
 }
 

@@ -62,6 +62,12 @@ impl Frames {
         }
     }
 
+    /// The valid size of the next request, and as much of it as has arrived.
+    pub(super) fn peek(&self) -> Option<(usize, &[u8])> {
+        let size = self.wanted().ok()??;
+        Some((size, &self.buffer[PREFIX..self.buffer.len().min(PREFIX + size)]))
+    }
+
     /// Whether a part of a request is here.
     pub(super) fn is_partial(&self) -> bool {
         !self.buffer.is_empty()

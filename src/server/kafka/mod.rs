@@ -6,6 +6,7 @@
 mod acl_fields;
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
+mod alter_client_quotas;
 mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
@@ -21,6 +22,7 @@ mod delete_groups;
 mod delete_records;
 mod delete_topics;
 mod describe_acls;
+mod describe_client_quotas;
 mod describe_cluster;
 mod describe_configs;
 mod describe_groups;
@@ -36,6 +38,7 @@ mod fetch;
 mod fetch_sessions;
 mod find_coordinator;
 mod frames;
+mod gate;
 mod heartbeat;
 mod incremental_alter_configs;
 mod init_producer_id;
@@ -153,9 +156,11 @@ pub(super) async fn serve(
     }
     let frames = Frames::new(front.config.request_size_max, front.config.memory.clone(), first);
     let idle_max = front.config.idle_max;
-    let dispatcher = Guarded::new(Dispatcher::new(front, context), session);
+    let dispatcher = Dispatcher::new(front, context);
+    let gate = dispatcher.gate();
+    let dispatcher = Guarded::new(dispatcher, session);
     let connection = Connection::new(stream, frames, dispatcher, idle_max, shutdown);
-    match connection.run().await {
+    match connection.with_gate(gate).run().await {
         ended @ (Ended::Refused(_) | Ended::Frame(_) | Ended::Output(_)) => {
             info!(%peer, "closed a client's connection: {ended}");
         }

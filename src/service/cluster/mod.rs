@@ -20,6 +20,7 @@ pub(crate) mod moves;
 #[cfg(test)]
 mod permissions_test;
 pub(crate) mod quorum;
+pub(crate) mod quotas;
 pub(crate) mod recovery;
 mod source;
 pub(crate) mod topics;

@@ -30,7 +30,7 @@ impl Service {
         validate_only: bool,
     ) -> Result<CreatedView, Refusal> {
         let request = ControllerRequest::CreateTopics { topics: vec![topic], validate_only };
-        let reply = self.submit(context, request, CHANGE_TIMEOUT).await?;
+        let reply = self.submit(&self.metered(context), request, CHANGE_TIMEOUT).await?;
         let ControllerReply::CreateTopics { results, .. } = reply else {
             return Err(unexpected_reply());
         };
@@ -52,7 +52,7 @@ impl Service {
     ) -> Result<TopicView, Refusal> {
         let change = ConfigChange { resource: ConfigResource::Topic(name.into()), operations };
         let request = ControllerRequest::AlterConfigs { changes: vec![change], validate_only };
-        let reply = self.submit(context, request, CHANGE_TIMEOUT).await?;
+        let reply = self.submit(&self.metered(context), request, CHANGE_TIMEOUT).await?;
         let ControllerReply::AlterConfigs { results, .. } = reply else {
             return Err(unexpected_reply());
         };
@@ -67,7 +67,7 @@ impl Service {
     ) -> Result<(), Refusal> {
         let topics = vec![TopicSelector::Name(name.to_owned())];
         let request = ControllerRequest::DeleteTopics { topics };
-        let reply = self.submit(context, request, CHANGE_TIMEOUT).await?;
+        let reply = self.submit(&self.metered(context), request, CHANGE_TIMEOUT).await?;
         let ControllerReply::DeleteTopics { results, .. } = reply else {
             return Err(unexpected_reply());
         };

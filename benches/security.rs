@@ -1,0 +1,225 @@
+//! `make bench-security`: the cost of 10,000 ACLs, and how closely byte quotas hold.
+//!
+//! `KONTIKI_BIN` names another server binary. The arguments `acls` and `quotas` select one part, and `smoke` shortens
+//! the run to a check that it works.
+
+#![allow(dead_code, unused_imports, reason = "the harness has more than the benchmark needs")]
+
+#[path = "../tests/cluster/harness/mod.rs"]
+mod harness;
+
+use std::time::Duration;
+
+use bytes::BytesMut;
+use harness::Cluster;
+use kontiki::protocol::kafka::*;
+use kontiki::record::{BatchBuilder, Compression};
+use kontiki::types::time;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+const TOPIC: &str = "bench";
+const ACLS: usize = 10_000;
+const IN_FLIGHT: usize = 5;
+const QUOTA: f64 = 2e6;
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() {
+    let has = |word: &str| std::env::args().any(|it| it == word);
+    let (rounds, requests, seconds) = if has("smoke") { (1, 200, 5) } else { (7, 20_000, 25) };
+    println!(
+        "three nodes, three replicas, acks=all, page-cache, Kafka protocol, batches of 16 x 1000 bytes"
+    );
+    if has("acls") || !has("quotas") {
+        acl_cost(rounds, requests).await;
+    }
+    if has("quotas") || !has("acls") {
+        quota_accuracy(Duration::from_secs(seconds)).await;
+    }
+}
+
+async fn acl_cost(rounds: usize, requests: usize) {
+    let mut samples = [Vec::new(), Vec::new()];
+    for round in 0..rounds {
+        for variant in [round % 2, 1 - round % 2] {
+            let (cluster, mut connection) = start(variant == 1).await;
+            connection.produce_while(|sent| sent < requests / 10).await;
+            let (cpu, started) = (cluster.cpu_seconds(), time::now());
+            let bytes = connection.produce_while(|sent| sent < requests).await;
+            let rate = bytes / 1e6 / started.elapsed().as_secs_f64();
+            samples[variant].push([rate, (cluster.cpu_seconds() - cpu) / (bytes / 1e9)]);
+        }
+    }
+    for (column, unit) in ["MB/s", "broker CPU-s/GB"].into_iter().enumerate() {
+        let [open, secured] = samples.each_ref().map(|rows| {
+            let mut values: Vec<f64> = rows.iter().map(|row| row[column]).collect();
+            values.sort_by(f64::total_cmp);
+            let median = values[rounds / 2];
+            (median, format!("{median:.2} ({:.2} to {:.2})", values[0], values[rounds - 1]))
+        });
+        let change = (secured.0 / open.0 - 1.0) * 100.0;
+        println!(
+            "{unit}, median of {rounds}: no authorizer {}, {ACLS} ACLs {}: {change:+.1}%",
+            open.1, secured.1
+        );
+    }
+}
+
+/// The client ignores throttle times, so the broker alone sets the pace. The initial burst is included.
+async fn quota_accuracy(duration: Duration) {
+    let (_cluster, mut connection) = start(false).await;
+    for key in ["producer_byte_rate", "consumer_byte_rate"] {
+        let entity = vec![ClientQuotaComponent { entity_type: "user".into(), entity_name: None }];
+        let ops = vec![ClientQuotaOperation { key: key.into(), value: QUOTA, remove: false }];
+        let entries = vec![ClientQuotaAlteration { entity, ops }];
+        let response =
+            connection.call(1, &AlterClientQuotasRequest { entries, validate_only: false }).await;
+        assert_eq!(response.entries[0].error_code, 0, "{response:?}");
+        let started = time::now();
+        let bytes = match key {
+            "producer_byte_rate" => {
+                connection.produce_while(|_| started.elapsed() < duration).await
+            }
+            _ => connection.fetch_while(|| started.elapsed() < duration).await,
+        };
+        let rate = bytes / started.elapsed().as_secs_f64();
+        let error = (rate / QUOTA - 1.0) * 100.0;
+        println!("{key}={QUOTA} over {duration:?}: {rate:.0} bytes/s, {error:+.1}%");
+    }
+}
+
+/// A cluster, and a connection to the leader of its topic.
+async fn start(with_acls: bool) -> (Cluster, Connection) {
+    let mut settings = vec![("log.durability", "page-cache")];
+    if with_acls {
+        settings.push((
+            "authorizer.class.name",
+            "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        ));
+        // Lets the anonymous client set the cluster up. It is no super user, and the topic has ACLs.
+        settings.push(("allow.everyone.if.no.acl.found", "true"));
+    }
+    let mut cluster = Cluster::prepare(&settings, |_| Vec::new()).await;
+    for id in cluster.ids() {
+        if let Some(program) = std::env::var_os("KONTIKI_BIN") {
+            cluster.node(id).set_program(program.as_ref());
+        }
+        cluster.launch(id);
+    }
+    cluster.ready().await;
+    cluster.create_topic(TOPIC, 1).await;
+    let topic = cluster.client().await.admin().describe_topic(TOPIC).await.expect("created");
+    let port = cluster.client_port(topic.partitions[0].leader.0);
+    let stream = TcpStream::connect(("127.0.0.1", port)).await.expect("it listens");
+    stream.set_nodelay(true).expect("a TCP socket");
+    let mut connection = Connection(stream);
+    if with_acls {
+        connection.create_acls(1..ACLS).await;
+        let denied = connection.call(9, &produce_request().0).await;
+        assert_eq!(denied.responses[0].partition_responses[0].error_code, 29, "ACLs are enforced");
+        connection.create_acls(0..1).await;
+    }
+    (cluster, connection)
+}
+
+/// Number 0 admits the client. The others name its topic, prefixes of it, or its principal.
+fn acl(number: usize) -> AclCreation {
+    let (literal, prefixed, client, other) =
+        (3, 4, "User:ANONYMOUS".to_owned(), format!("User:u{number}"));
+    let (name, resource_pattern_type, principal) = match number % 4 {
+        _ if number == 0 => (TOPIC.to_owned(), literal, client),
+        0 => (TOPIC.to_owned(), literal, other),
+        1 => (TOPIC[..=number % TOPIC.len()].to_owned(), prefixed, other),
+        2 => (format!("{TOPIC}-{number}"), literal, client),
+        _ => (format!("be{number}"), prefixed, client),
+    };
+    let (topic, write, allow) = (2, 4, 3);
+    AclCreation {
+        resource_type: topic,
+        resource_name: name.into(),
+        resource_pattern_type,
+        principal: principal.into(),
+        host: "*".into(),
+        operation: write,
+        permission_type: allow,
+    }
+}
+
+/// With the size of its batch.
+fn produce_request() -> (ProduceRequest, usize) {
+    let mut builder = BatchBuilder::new(Compression::None);
+    for _ in 0..16 {
+        builder.push(time::wall_ms(), None, Some(&[b'x'; 1000]), &[]);
+    }
+    let batch = BytesMut::from(builder.build().as_slice());
+    let size = batch.len();
+    let partition_data = vec![ProducePartition { index: 0, records: Records::Bytes(batch) }];
+    let topic_data =
+        vec![ProduceTopic { name: TOPIC.into(), partition_data, ..Default::default() }];
+    (ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 30_000, topic_data }, size)
+}
+
+fn frame<Q: Request>(version: i16, request: &Q) -> Vec<u8> {
+    let bytes = encode_request(version, 1, Some("bench".into()), request).expect("it fits").bytes;
+    [&u32::try_from(bytes.len()).expect("small").to_be_bytes(), &bytes[..]].concat()
+}
+
+struct Connection(TcpStream);
+
+impl Connection {
+    async fn call<Q: Request>(&mut self, version: i16, request: &Q) -> Q::Response {
+        self.0.write_all(&frame(version, request)).await.expect("sent");
+        self.receive::<Q>(version).await
+    }
+
+    async fn receive<Q: Request>(&mut self, version: i16) -> Q::Response {
+        let mut bytes = BytesMut::zeroed(self.0.read_u32().await.expect("a response") as usize);
+        self.0.read_exact(&mut bytes).await.expect("a whole response");
+        decode_response::<Q>(version, bytes).expect("a valid response").1
+    }
+
+    async fn create_acls(&mut self, numbers: std::ops::Range<usize>) {
+        for acls in numbers.map(acl).collect::<Vec<_>>().chunks(1000) {
+            for result in
+                self.call(3, &CreateAclsRequest { creations: acls.to_vec() }).await.results
+            {
+                assert_eq!(result.error_code, 0, "{result:?}");
+            }
+        }
+    }
+
+    /// Returns the acknowledged bytes.
+    async fn produce_while(&mut self, goes_on: impl Fn(usize) -> bool) -> f64 {
+        let (request, size) = produce_request();
+        let (frame, mut sent, mut acknowledged) = (frame(9, &request), 0, 0);
+        loop {
+            while sent < acknowledged + IN_FLIGHT && goes_on(sent) {
+                self.0.write_all(&frame).await.expect("sent");
+                sent += 1;
+            }
+            if acknowledged == sent {
+                return (sent * size) as f64;
+            }
+            let response = self.receive::<ProduceRequest>(9).await;
+            assert_eq!(response.responses[0].partition_responses[0].error_code, 0, "{response:?}");
+            acknowledged += 1;
+        }
+    }
+
+    /// Reads the first megabyte again and again. Returns the fetched bytes.
+    async fn fetch_while(&mut self, goes_on: impl Fn() -> bool) -> f64 {
+        let partitions =
+            vec![FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() }];
+        let topics = vec![FetchTopic { topic: TOPIC.into(), partitions, ..Default::default() }];
+        let (request, mut total) = (FetchRequest { topics, ..Default::default() }, 0);
+        while goes_on() {
+            let response = self.call(11, &request).await;
+            let partition = &response.responses[0].partitions[0];
+            assert_eq!(partition.error_code, 0);
+            if let Records::Bytes(bytes) = &partition.records {
+                total += bytes.len();
+            }
+        }
+        total as f64
+    }
+}

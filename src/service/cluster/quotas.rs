@@ -1,0 +1,124 @@
+//! Client quotas: listing, changes, and the quotas that apply to one client.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+use super::{ClusterService, Result, refused};
+use crate::controller::QuotaChange;
+use crate::metadata::security::{QuotaEntity, QuotaKey, QuotaValue, QuotaValues};
+use crate::protocol::ErrorCode;
+use crate::security::quota::{Rules, Subject};
+use crate::service::{AclOperation, RequestContext, Resource};
+
+/// One quota of one entity.
+#[derive(Debug, Serialize)]
+pub(crate) struct QuotaView {
+    /// Names by Kafka's entity type. `None` is the default entity.
+    pub(crate) entity: BTreeMap<&'static str, Option<String>>,
+    pub(crate) key: &'static str,
+    pub(crate) value: f64,
+}
+
+impl QuotaView {
+    fn new(entity: &QuotaEntity, key: QuotaKey, value: f64) -> Self {
+        let entity = entity.parts().map(|(kind, name)| (kind, name.map(str::to_owned))).collect();
+        Self { entity, key: key.name(), value }
+    }
+
+    fn all(entity: &QuotaEntity, values: &QuotaValues) -> Vec<Self> {
+        values.iter().map(|(key, value)| Self::new(entity, *key, value.get())).collect()
+    }
+}
+
+/// The quotas that were set or deleted.
+#[derive(Debug, Serialize)]
+pub(crate) struct QuotaUpdate {
+    pub(crate) quotas: Vec<QuotaView>,
+    pub(crate) dry_run: bool,
+}
+
+impl ClusterService {
+    /// The quotas of entities that have all components of `filter`.
+    pub(crate) async fn list_quotas(
+        &self,
+        context: &RequestContext,
+        filter: &QuotaEntity,
+    ) -> Result<Vec<QuotaView>> {
+        let mut all = self.stored_quotas(context).await?;
+        all.retain(|entity, _| filter.parts().all(|part| entity.parts().any(|it| it == part)));
+        Ok(all.iter().flat_map(|(entity, values)| QuotaView::all(entity, values)).collect())
+    }
+
+    /// The quotas that brokers apply to these subjects.
+    pub(crate) async fn effective_quotas(
+        &self,
+        context: &RequestContext,
+        subjects: &[Subject<'_>],
+    ) -> Result<Vec<QuotaView>> {
+        let mut rules = Rules::default();
+        for (entity, values) in self.stored_quotas(context).await? {
+            rules.set(&entity, &values);
+        }
+        let find = |key: &QuotaKey| subjects.iter().find_map(|subject| rules.find(*key, *subject));
+        let found = QuotaKey::VARIANTS.iter().filter_map(find);
+        Ok(found.map(|rule| QuotaView::new(&rule.entity, rule.key, rule.value)).collect())
+    }
+
+    /// Sets all values or none.
+    pub(crate) async fn set_quotas(
+        &self,
+        context: &RequestContext,
+        entity: QuotaEntity,
+        values: &[(QuotaKey, f64)],
+        dry_run: bool,
+    ) -> Result<QuotaUpdate> {
+        let quotas = values.iter().map(|it| QuotaView::new(&entity, it.0, it.1)).collect();
+        let value = |quota: &QuotaView| Some(QuotaValue::new(quota.value));
+        self.update_quotas(context, entity, QuotaUpdate { quotas, dry_run }, value).await
+    }
+
+    /// Without `keys`, deletes all quotas of the entity.
+    pub(crate) async fn delete_quotas(
+        &self,
+        context: &RequestContext,
+        entity: QuotaEntity,
+        keys: &[QuotaKey],
+        dry_run: bool,
+    ) -> Result<QuotaUpdate> {
+        let mut values = self.stored_quotas(context).await?.remove(&entity).unwrap_or_default();
+        values.retain(|key, _| keys.is_empty() || keys.contains(key));
+        if values.is_empty() {
+            let message = "this entity has no such quota; see `kontiki quota list`";
+            return Err(refused(ErrorCode::ResourceNotFound, message));
+        }
+        let quotas = QuotaView::all(&entity, &values);
+        self.update_quotas(context, entity, QuotaUpdate { quotas, dry_run }, |_| None).await
+    }
+
+    async fn update_quotas(
+        &self,
+        context: &RequestContext,
+        entity: QuotaEntity,
+        update: QuotaUpdate,
+        new_value: fn(&QuotaView) -> Option<QuotaValue>,
+    ) -> Result<QuotaUpdate> {
+        let admin = self.admin_for(context, AclOperation::AlterConfigs, Resource::Cluster).await?;
+        let operations =
+            update.quotas.iter().map(|it| (it.key.to_owned(), new_value(it))).collect();
+        let changes = vec![QuotaChange { entity, operations }];
+        for result in admin.alter_quotas(changes, update.dry_run).await? {
+            result?;
+        }
+        Ok(update)
+    }
+
+    async fn stored_quotas(
+        &self,
+        context: &RequestContext,
+    ) -> Result<BTreeMap<QuotaEntity, QuotaValues>> {
+        let admin =
+            self.admin_for(context, AclOperation::DescribeConfigs, Resource::Cluster).await?;
+        Ok(admin.describe_quotas().await?.into_iter().collect())
+    }
+}
