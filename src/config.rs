@@ -5,6 +5,7 @@
 //! variables (only for `kontiki server`), the properties file, the defaults. Loading reports all problems at once, and
 //! names the nearest known key for an unknown one.
 
+mod admin_access;
 mod audit;
 mod authorizer;
 mod bitnami;
@@ -14,6 +15,7 @@ mod directories;
 mod environment;
 mod keys;
 mod listeners;
+mod misplaced;
 mod peers;
 mod properties;
 mod providers;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http_body_util::Full;
-use hyper::Response;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::{Response, StatusCode};
 use prometheus_client::registry::Registry;
 use serde::Serialize;
 
@@ -27,6 +27,12 @@ pub(super) struct Call {
     /// The second path parameter.
     pub(super) partition: String,
     pub(super) body: RequestBody,
+}
+
+pub(super) fn no_content() -> Response<Full<Bytes>> {
+    let mut response = Response::default();
+    *response.status_mut() = StatusCode::NO_CONTENT;
+    response
 }
 
 /// A response with status 200.

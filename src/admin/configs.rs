@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use hyper::{Response, StatusCode};
 use serde::Deserialize;
 
-use super::call::{Answer, Call, json};
+use super::call::{Answer, Call, json, no_content};
 use super::problem::Problem;
 use crate::controller::ConfigOperation;
 
@@ -32,13 +31,12 @@ fn operations(
 pub(super) async fn alter_topic(call: Call) -> Answer {
     let AlterBody { configs, validate_only } = call.body.json()?;
     let operations = operations(configs)?;
-    Ok(json(&call.node.alter_topic(&call.context, &call.name, operations, validate_only).await?))
+    let topic = call.node.alter_topic(&call.context, &call.name, operations, validate_only).await?;
+    Ok(topic.as_ref().map_or_else(no_content, json))
 }
 
 pub(super) async fn alter_brokers(call: &Call, id: Option<&str>) -> Answer {
     let AlterBody { configs, validate_only } = call.body.json()?;
     call.node.alter_brokers(&call.context, id, operations(configs)?, validate_only).await?;
-    let mut response = Response::default();
-    *response.status_mut() = StatusCode::NO_CONTENT;
-    Ok(response)
+    Ok(no_content())
 }

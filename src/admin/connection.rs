@@ -103,6 +103,7 @@ impl Connection {
         let service = service_fn(|request: Request<Incoming>| {
             let mut request = request.map(|body| TrackedBody::new(body, place.clone()));
             request.extensions_mut().insert(caller.clone());
+            request.extensions_mut().insert(place.clone());
             let (api, routes, place) = (api.clone(), routes.clone(), place.clone());
             async move {
                 let response = timeout(REQUEST_TIMEOUT, handle(api, &routes, request)).await;

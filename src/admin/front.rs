@@ -5,7 +5,7 @@ use std::sync::Arc;
 use prometheus_client::registry::Registry;
 use tokio::runtime::Handle;
 
-use super::AdminApi;
+use super::{Access, AdminApi};
 use crate::net::Connector;
 use crate::service::cluster::BrokerAccess;
 use crate::service::{Policy, Service};
@@ -14,6 +14,7 @@ use crate::types::listener::ListenerName;
 #[derive(Debug, Clone)]
 pub(crate) struct Front {
     pub(crate) service: Service,
+    pub(crate) access: Arc<Access>,
     pub(crate) registry: Arc<Registry>,
     pub(crate) brokers: Option<Arc<BrokerAccess>>,
     /// The port's advertised host. A dedicated controller's is not in the metadata.
@@ -40,6 +41,7 @@ impl From<&AdminApi> for Front {
         Self {
             service: Service::new(api.node.clone(), Policy::default()),
             registry: api.registry.clone(),
+            access: Arc::default(),
             brokers: None,
             host: None,
             api_runtime: None,

@@ -1,23 +1,25 @@
 //! From a request to its response.
 
 use std::error::Error as StdError;
-use std::net::Ipv4Addr;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::body::Body;
+use hyper::header::AUTHORIZATION;
+use hyper::http::request::Parts;
 use hyper::{Request, Response, StatusCode};
 use tokio::task::JoinSet;
 
+use super::access::{context_of, is_anonymous};
 use super::body::{self, RequestBody};
 use super::call::{Answer, Call};
 use super::problem::Problem;
 use super::route::{Operation, Routes};
-use super::{Front, origin};
-use crate::net::Caller;
+use super::{Front, health, origin};
+use crate::net::Place;
+use crate::service::RequestContext;
 use crate::service::cluster::ClusterService;
-use crate::service::{Principal, RequestContext};
-use crate::types::listener::ListenerName;
 
 /// Serves one request. Never fails: what goes wrong is a problem document.
 pub(super) async fn handle<B>(
@@ -39,25 +41,33 @@ where
     B::Data: Send,
     B::Error: Into<Box<dyn StdError + Send + Sync>>,
 {
-    let found = routes.find(request.method(), request.uri().path())?;
-    // Probes come by any name, also before the cluster knows its own.
-    if !matches!(found.operation, Operation::Health | Operation::Ready) {
-        origin::check(request.headers(), |name| front.is_own_host(name))?;
-    }
-    if request.uri().query().is_some() {
-        let detail = format!("{} takes no query parameters", request.uri().path());
+    let (head, body) = request.into_parts();
+    let found = routes.find(&head.method, head.uri.path());
+    let context = match found.as_ref().ok().map(|it| it.operation) {
+        // Probes come by any name, also before the cluster knows its own, and need no login.
+        Some(Operation::Health | Operation::Ready) => context_of(head.extensions.get()),
+        operation => admit(&front, &head, operation).await?,
+    };
+    let found = found?;
+    if head.uri.query().is_some() {
+        let detail = format!("{} takes no query parameters", head.uri.path());
         return Err(Problem::bad_request(detail));
     }
-    let (head, body) = request.into_parts();
+    if found.operation == Operation::Ready && !front.access.serves_anonymous(&context) {
+        return guarded_readiness(&front, &head).await;
+    }
     let body = match head.method.is_safe() {
         true => RequestBody::default(),
         false => RequestBody::new(&head.headers, body::read(body).await?),
     };
     let answer = (found.handler)(Call {
-        cluster: ClusterService::local(front.service.clone(), front.brokers),
+        cluster: ClusterService::local(
+            front.service.clone(),
+            front.brokers.map(|it| it.on_behalf_of(&context)),
+        ),
         node: front.service,
         registry: front.registry,
-        context: context(head.extensions.get()),
+        context,
         name: found.argument,
         partition: found.partition,
         body,
@@ -74,11 +84,48 @@ where
     }
 }
 
-/// A request that came through no listener is anonymous.
-fn context(caller: Option<&Caller>) -> RequestContext {
-    RequestContext::new(
-        caller.and_then(|it| it.user.as_deref()).map_or_else(Principal::anonymous, Principal::user),
-        caller.map(|it| ListenerName::new(&it.listener)).unwrap_or_default(),
-        caller.map_or(Ipv4Addr::UNSPECIFIED.into(), |it| it.address.ip()),
-    )
+/// `operation` is `None` for an unknown route.
+async fn admit(
+    front: &Front,
+    head: &Parts,
+    operation: Option<Operation>,
+) -> Result<RequestContext, Problem> {
+    if operation.is_some() {
+        origin::check(&head.headers, |name| front.is_own_host(name))?;
+    }
+    let context = identify(front, head).await?;
+    let is_metrics = operation == Some(Operation::Metrics);
+    if is_metrics && !front.access.protects_metrics {
+        return Ok(context);
+    }
+    front.access.admit(&context)?;
+    front.service.wait_for_acls(&context).await?;
+    if is_metrics {
+        front.service.authorize_monitoring(&context)?;
+    }
+    Ok(context)
+}
+
+/// The connection counts as idle during its login, so that a queue of logins cannot keep probes out.
+async fn identify(front: &Front, head: &Parts) -> Result<RequestContext, Problem> {
+    let place =
+        head.extensions.get::<Arc<Place>>().filter(|_| head.headers.contains_key(AUTHORIZATION));
+    if let Some(place) = place {
+        place.set_idle();
+    }
+    let context = front.access.identify(head.extensions.get(), &head.headers).await?;
+    // Other requests become busy at the end of their body.
+    if let Some(place) = place.filter(|_| head.method.is_safe()) {
+        place.set_busy();
+    }
+    Ok(context)
+}
+
+/// The reason may name nodes, addresses and directories, so it needs the same permission as the metrics.
+async fn guarded_readiness(front: &Front, head: &Parts) -> Answer {
+    let Err(reason) = front.service.readiness() else { return health::ready(Ok(())) };
+    let may_know = identify(front, head).await.is_ok_and(|context| {
+        !is_anonymous(&context) && front.service.authorize_monitoring(&context).is_ok()
+    });
+    health::ready(Err(if may_know { reason } else { "not ready".to_owned() }))
 }

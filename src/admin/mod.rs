@@ -7,10 +7,12 @@
 //! Invariant: nothing here holds state of the cluster, touches partition data, or waits for a data disk: the port answers
 //! while a disk is stuck.
 
+mod access;
 mod body;
 mod call;
 mod configs;
 mod connection;
+pub(crate) mod credentials;
 mod front;
 mod handle;
 mod health;
@@ -20,6 +22,8 @@ mod problem;
 mod route;
 mod topics;
 
+#[cfg(test)]
+mod access_test;
 #[cfg(test)]
 mod fake;
 #[cfg(test)]
@@ -32,6 +36,7 @@ use std::sync::Arc;
 
 use prometheus_client::registry::Registry;
 
+pub(crate) use access::{Access, Anonymous};
 pub use connection::serve;
 pub(crate) use connection::{CONNECTIONS_MAX, serve_at_most};
 pub(crate) use front::Front;

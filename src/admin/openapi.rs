@@ -18,7 +18,17 @@ pub(super) fn document() -> Value {
             "description": "Any node answers; changes are forwarded to the active controller.",
         },
         "paths": paths,
-        "components": { "schemas": schemas() },
+        // The empty requirement stands for a node without security settings.
+        "security": [{ "basic": [] }, { "bearer": [] }, { "certificate": [] }, {}],
+        "components": { "schemas": schemas(), "securitySchemes": security_schemes() },
+    })
+}
+
+fn security_schemes() -> Value {
+    json!({
+        "basic": { "type": "http", "scheme": "basic", "description": "A PLAIN or SCRAM user" },
+        "bearer": { "type": "http", "scheme": "bearer", "bearerFormat": "JWT", "description": "An OAUTHBEARER token" },
+        "certificate": { "type": "mutualTLS", "description": "Named by ssl.principal.mapping.rules" },
     })
 }
 
@@ -29,13 +39,23 @@ fn operation(route: &Route) -> Value {
         Operation::AlterBrokers | Operation::AlterBroker => ("204", "Changed, or validated"),
         _ => ("200", "Success"),
     };
-    let mut responses = json!({ "default": problem_response() });
+    let mut responses = json!({ "default": problem_response("A problem document (RFC 9457)") });
     responses[status] = json!({ "description": description });
     let mut operation = json!({
         "operationId": format!("{:?}", route.operation),
         "summary": route.summary,
         "responses": responses,
     });
+    if matches!(route.operation, Operation::Health | Operation::Ready) {
+        operation["security"] = json!([]);
+    } else {
+        operation["responses"]["401"] = problem_response("Missing or invalid credentials");
+        operation["responses"]["403"] = problem_response("Not permitted");
+    }
+    if route.operation == Operation::AlterTopic {
+        operation["responses"]["204"] =
+            json!({ "description": "Changed; the caller may not describe the topic" });
+    }
     let parameters: Vec<Value> = parameters(route.path)
         .map(|name| {
             let is_number = matches!(name, "id" | "partition");
@@ -63,9 +83,9 @@ fn parameters(path: &str) -> impl Iterator<Item = &str> {
     path.split('{').skip(1).filter_map(|rest| Some(rest.split_once('}')?.0))
 }
 
-fn problem_response() -> Value {
+fn problem_response(description: &str) -> Value {
     json!({
-        "description": "A problem document (RFC 9457)",
+        "description": description,
         "content": content("application/problem+json", "Problem"),
     })
 }

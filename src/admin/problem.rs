@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 use http_body_util::Full;
-use hyper::header::{ALLOW, CONNECTION, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER};
+use hyper::header::{
+    ALLOW, CONNECTION, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE,
+};
 use hyper::{Response, StatusCode};
 use serde::Serialize;
 
@@ -41,6 +43,13 @@ impl Problem {
 
     pub(super) fn not_found(code: ErrorCode, detail: impl Into<String>) -> Self {
         Refusal::new(code, detail).into()
+    }
+
+    pub(super) fn unauthorized(detail: String, challenge: String) -> Self {
+        Self {
+            header: Some((WWW_AUTHENTICATE, challenge)),
+            ..Self::new(StatusCode::UNAUTHORIZED, detail)
+        }
     }
 
     /// The resource exists; the method does not.

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use hyper::StatusCode;
 use hyper::header::{HeaderValue, LOCATION};
-use hyper::{Response, StatusCode};
 use serde::Deserialize;
 
-use super::call::{Answer, Call, json};
+use super::call::{Answer, Call, json, no_content};
 use super::problem::Problem;
 use crate::controller::CreatableTopic;
 use crate::protocol::ErrorCode;
@@ -64,9 +64,7 @@ pub(super) async fn create(call: Call) -> Answer {
 pub(super) async fn delete(call: Call) -> Answer {
     call.body.require_empty()?;
     call.node.delete_topic(&call.context, &call.name).await?;
-    let mut response = Response::default();
-    *response.status_mut() = StatusCode::NO_CONTENT;
-    Ok(response)
+    Ok(no_content())
 }
 
 pub(super) async fn explain(call: Call) -> Answer {

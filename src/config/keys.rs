@@ -66,6 +66,10 @@ keys! {
     ADMIN_LISTENER "admin.listener" = "127.0.0.1:9292", "Where the admin HTTP port listens: HOST:PORT, or `https://HOST:PORT` for TLS.";
     ADVERTISED_ADMIN_LISTENER "advertised.admin.listener" = "",
         "Published address of the admin HTTP port; default: admin.listener.";
+    ADMIN_ANONYMOUS "admin.anonymous" = "",
+        "Whether the admin port serves more than the probes without a login: true, loopback or false. Default: false with an authorizer, loopback with SASL, else true.";
+    ADMIN_OPEN_METRICS "admin.metrics.anonymous" = "false", "Serve /metrics to every caller, also where the admin port requires a login.";
+    ADMIN_PLAINTEXT_LOGIN "admin.plaintext.login" = "false", "Accept passwords and tokens over plain HTTP from beyond loopback.";
     ALLOW_UNAUTHENTICATED "allow.unauthenticated.listeners" = "false",
         "Allow listeners beyond loopback that do not authenticate their clients.";
     LOGIN_CONFIG "java.security.auth.login.config" = "",

@@ -13,7 +13,7 @@ use super::keys::{
 };
 use super::providers::Providers;
 use super::sources::{self, Entry, Origin, Sources};
-use super::{Config, Problems, variables};
+use super::{Config, Problems, misplaced, variables};
 use crate::types::settings::{find_for_key, is_secret};
 
 const HIDDEN: &str = "[hidden]";
@@ -162,7 +162,8 @@ impl Review {
         let (mut set, mut follows_secret) = (BTreeMap::new(), false);
         for entry in entries {
             let Entry { key, value, origin } = entry;
-            let is_hidden = is_secret(key) || !is_known(key);
+            let stray_secret = misplaced::in_value(key, value).filter(|_| !is_secret(key));
+            let is_hidden = is_secret(key) || !is_known(key) || stray_secret.is_some();
             let mut row = Row {
                 key: key.clone(),
                 value: if is_hidden { HIDDEN } else { value }.to_owned(),
@@ -171,15 +172,15 @@ impl Review {
                 note: String::new(),
             };
             let winner = last[key.as_str()];
-            if follows_secret && (!key.contains('.') || key.starts_with("user_")) && !is_known(key)
-            {
-                // Probably a line of a PEM key or a JAAS entry.
+            if let Some(reason) = misplaced::in_key(key, value, follows_secret) {
                 HIDDEN.clone_into(&mut row.key);
-                row.mark(Status::Refused, "to continue a value, end the previous line with \\");
+                row.mark(Status::Refused, reason);
             } else if !is_known(key) {
                 row.mark(Status::Refused, suggestion(key));
             } else if !std::ptr::eq(winner, entry) {
                 row.mark(Status::Overridden, format!("by {}", winner.origin));
+            } else if let Some(reason) = stray_secret {
+                row.mark(Status::Refused, reason);
             } else {
                 match providers.resolve(value).and_then(|value| classify(key, &value)) {
                     Ok(accepted) => {

@@ -123,7 +123,8 @@ impl Config {
             sasl.admin = loaded.map_err(|it| problems.push(format!("{it} (admin listener)"))).ok();
         }
         if problems.is_empty() {
-            problems.extend(sasl.load_logins(&set, topology).err());
+            problems
+                .extend(sasl.load_logins(&self.with_saved_renewal(topology.roles), topology).err());
         }
         sasl.notes = unused::notes(&set, &sasl, topology);
         if problems.is_empty() { Ok(sasl) } else { Err(Problems(problems)) }

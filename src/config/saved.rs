@@ -1,4 +1,5 @@
-//! A local copy of the dynamic settings that a node needs before it can read the metadata: TLS stores and threads.
+//! A local copy of the dynamic settings that a node needs before it can read the metadata: TLS stores, threads and
+//! SASL renewal.
 //!
 //! The metadata is authoritative. The node rewrites the copy once it has caught up, so a stale one lasts only until then.
 
@@ -7,6 +8,8 @@ use std::path::PathBuf;
 use std::{fs, io};
 
 use super::{Config, Problems};
+use crate::metadata::config::is_renewal_setting;
+use crate::types::roles::Roles;
 
 /// In the metadata directory: a JSON object of strings. Absent if there are no such settings.
 pub(crate) const SAVED_SETTINGS: &str = "dynamic-settings.json";
@@ -14,6 +17,15 @@ pub(crate) const SAVED_SETTINGS: &str = "dynamic-settings.json";
 impl Config {
     pub(super) fn saved_settings_path(&self) -> PathBuf {
         self.metadata_dir().join(SAVED_SETTINGS)
+    }
+
+    /// The operator's settings, with the SASL renewal settings that were changed at run time.
+    pub(super) fn with_saved_renewal(&self, roles: Roles) -> BTreeMap<String, String> {
+        let mut set = self.explicit();
+        // A damaged copy is reported when the TLS stores are loaded.
+        let saved = self.saved_settings().into_iter().flatten();
+        set.extend(saved.filter(|(key, _)| roles != Roles::Controller && is_renewal_setting(key)));
+        set
     }
 
     /// A damaged copy is an error, because the static trust store may accept a CA that was removed since.
@@ -31,5 +43,22 @@ impl Config {
                 path.display()
             )])
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_saved_renewal_setting_overrides_the_file_of_a_broker() {
+        const KEY: &str = "sasl.kerberos.min.time.before.relogin";
+        let data = tempfile::tempdir().unwrap();
+        let set = [("node.id", "1"), ("data.dir", data.path().to_str().unwrap()), (KEY, "60000")];
+        let config = Config::load(None, &set.map(|(k, v)| (k.to_owned(), v.to_owned()))).unwrap();
+        fs::create_dir(config.metadata_dir()).unwrap();
+        fs::write(config.saved_settings_path(), format!(r#"{{"{KEY}": "58000"}}"#)).unwrap();
+        assert_eq!(config.with_saved_renewal(Roles::Broker)[KEY], "58000");
+        assert_eq!(config.with_saved_renewal(Roles::Controller)[KEY], "60000");
     }
 }

@@ -12,6 +12,7 @@ use tokio::time::timeout;
 
 use super::Stream;
 use super::login::Credentials;
+use super::on_behalf::OnBehalf;
 use super::resolver::Resolver;
 use super::timeouts::Timeouts;
 use super::tls::{self, Presented, Tls};
@@ -27,6 +28,7 @@ pub(crate) struct Connector {
     routes: Arc<dyn Routes>,
     /// A node's callers may share a thread with Raft.
     is_node: bool,
+    preamble: Option<Arc<[u8]>>,
 }
 
 /// Chooses the listener to dial, because the listeners of one cluster may differ in protocol and stores.
@@ -67,6 +69,7 @@ impl Connector {
             timeouts: Arc::new(Mutex::new(Timeouts::CLIENT)),
             routes: Arc::new(Dial::default()),
             is_node: false,
+            preamble: None,
         }
     }
 
@@ -83,6 +86,11 @@ impl Connector {
 
     pub(crate) fn with_routes(self, routes: Arc<dyn Routes>) -> Self {
         Self { routes, ..self }
+    }
+
+    /// Names `caller` at the start of each connection that authenticates.
+    pub(crate) fn on_behalf_of(self, caller: Option<&OnBehalf>) -> Self {
+        Self { preamble: caller.map(|it| it.encode().into()), ..self }
     }
 
     pub(super) fn scale_timeouts(&self, election_timeout: Duration) {
@@ -104,6 +112,15 @@ impl Connector {
         to: &HostPort,
         purpose: Purpose,
     ) -> io::Result<(Stream, Route)> {
+        let (mut stream, route) = self.establish(to, purpose).await?;
+        let authenticates = route.dial.tls.is_some() || route.dial.login.is_some();
+        if let Some(preamble) = self.preamble.as_ref().filter(|_| authenticates) {
+            stream.send(preamble).await?;
+        }
+        Ok((stream, route))
+    }
+
+    async fn establish(&self, to: &HostPort, purpose: Purpose) -> io::Result<(Stream, Route)> {
         let route = self.routes.route(to, purpose)?;
         let socket = self.open_socket(&route.address).await?;
         socket.set_nodelay(true)?;

@@ -18,6 +18,7 @@ mod listener;
 mod log_limit;
 pub(crate) mod login;
 pub(crate) mod mismatch;
+pub(crate) mod on_behalf;
 mod peers;
 mod places;
 mod resolver;

@@ -1,4 +1,4 @@
-//! Follows the dynamic TLS stores and thread count, and saves them for the next start.
+//! Follows the dynamic TLS stores, thread count and SASL renewal settings, and saves them for the next start.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -12,7 +12,7 @@ use tracing::warn;
 
 use crate::broker::Broker;
 use crate::config::{Config, NodeTls, SAVED_SETTINGS};
-use crate::metadata::config::{IO_THREADS, IO_THREADS_MAX};
+use crate::metadata::config::{IO_THREADS, IO_THREADS_MAX, is_renewal_setting};
 use crate::net::tls::Tls;
 use crate::quorum::directory::write_durably;
 use crate::types::settings::is_listener_store;
@@ -62,7 +62,9 @@ impl Reconfigurer {
         };
         loop {
             let mut wanted = Dynamic::clone(&settings.borrow_and_update());
-            wanted.retain(|key, _| key == IO_THREADS || is_listener_store(key));
+            wanted.retain(|key, _| {
+                key == IO_THREADS || is_listener_store(key) || is_renewal_setting(key)
+            });
             let apply = move || (self.apply(wanted), self);
             let Ok((is_saved, this)) = spawn_blocking(apply).await else { return };
             self = this;
@@ -84,6 +86,11 @@ impl Reconfigurer {
         let running = self.running_threads;
         if configured != running && wanted.get(IO_THREADS) != self.saved.get(IO_THREADS) {
             warn!(running, configured, "{IO_THREADS} takes effect at the next start of this node");
+        }
+        let removed = self.saved.keys().filter(|key| !wanted.contains_key(*key));
+        let changed = wanted.keys().filter(|key| wanted.get(*key) != self.saved.get(*key));
+        for key in changed.chain(removed).filter(|key| is_renewal_setting(key)) {
+            warn!("{} takes effect at the next start of this node", key.escape_debug());
         }
         match &saved {
             Ok(()) => self.saved = wanted,

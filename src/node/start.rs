@@ -32,7 +32,7 @@ use crate::security::audit::Audit;
 use crate::security::quota::ClientQuotas;
 use crate::server::{self, ClientServer};
 use crate::service::cluster::BrokerAccess;
-use crate::service::{BrokerService, Policy, Service, StandardAuthorizer};
+use crate::service::{BrokerService, NodeRule, Policy, Service, StandardAuthorizer};
 use crate::types::Endpoints;
 use crate::types::roles::Roles;
 use crate::{admin, broker, telemetry};
@@ -239,6 +239,7 @@ impl Start<'_> {
         registry.register_collector(Box::new(QuorumMetrics(parts.quorum.clone())));
         self.policy.audit.register(&mut registry);
         self.policy.quotas.metrics.register(&mut registry);
+        let access = self.config.admin_access(&self.topology, self.sasl, self.policy.audit.clone());
         let node: Arc<dyn admin::Node> = if self.topology.roles == Roles::Controller {
             Arc::new(DedicatedController {
                 node_id: self.config.node_id,
@@ -256,6 +257,7 @@ impl Start<'_> {
             Connector::of_client().with_routes(Arc::new(self.peer_security.to_brokers.clone()));
         let front = admin::Front {
             service: Service::new(node, self.policy.clone()),
+            access: Arc::new(access.map_err(io::Error::other)?),
             registry: Arc::new(registry),
             brokers: Some(BrokerAccess::new(connector, inter_broker)),
             host: Some(self.endpoints.admin.host.as_str().into()),
@@ -315,6 +317,10 @@ impl Start<'_> {
         ports: Ports,
         peer_server: &PeerServer,
     ) -> Result<(), Error> {
+        let inter_broker = &self.topology.inter_broker.0;
+        if let Some(gate) = self.gates.of(inter_broker) {
+            self.clients.set_inter_broker(inter_broker.clone(), NodeRule(gate));
+        }
         self.clients.open(BrokerService::new(broker.clone(), self.policy.clone()));
         for listener in ports.listen()? {
             let replicates = self.peer_security.serves_diverted

@@ -14,12 +14,13 @@ use tracing::{debug, info, warn};
 
 use super::sniff::Opening;
 use super::{ServerConfig, kafka, native};
+use crate::net::on_behalf::OnBehalf;
 use crate::net::{
     Acceptor, Admission, Admitted, Caller, ConnectionLimits, Incoming, LogLimit, PeerServer, Place,
     Stream,
 };
 use crate::security::sasl::{Authenticator, NativeLogin};
-use crate::service::{Authentication, BrokerService, Principal, RequestContext};
+use crate::service::{Authentication, BrokerService, Claim, NodeRule, Principal, RequestContext};
 use crate::types::listener::ListenerName;
 use crate::types::time;
 
@@ -35,6 +36,7 @@ pub(crate) struct ClientServer {
     config: Arc<ServerConfig>,
     front: OnceLock<Arc<kafka::Front>>,
     authenticators: OnceLock<BTreeMap<ListenerName, Arc<Authenticator>>>,
+    inter_broker: OnceLock<(ListenerName, NodeRule)>,
     admission: Arc<Admission>,
     refusal_warnings: LogLimit,
     shutdown: watch::Receiver<bool>,
@@ -46,6 +48,7 @@ struct Opened {
     caller: Caller,
     first: Vec<u8>,
     is_peer: bool,
+    on_behalf: Option<OnBehalf>,
 }
 
 impl ClientServer {
@@ -57,6 +60,7 @@ impl ClientServer {
             config: Arc::new(config),
             front,
             authenticators,
+            inter_broker: OnceLock::new(),
             admission,
             refusal_warnings,
             shutdown,
@@ -71,6 +75,11 @@ impl ClientServer {
     /// Requires SASL on these listeners. Must be called before [`Self::open`].
     pub(crate) fn set_authenticators(&self, all: BTreeMap<ListenerName, Arc<Authenticator>>) {
         self.authenticators.get_or_init(|| all);
+    }
+
+    /// Lets nodes act for their HTTP callers on this listener.
+    pub(crate) fn set_inter_broker(&self, listener: ListenerName, nodes: NodeRule) {
+        self.inter_broker.get_or_init(|| (listener, nodes));
     }
 
     fn authenticator(&self, listener: &str) -> Option<Arc<Authenticator>> {
@@ -185,7 +194,7 @@ impl ClientServer {
     }
 
     async fn serve_client(&self, opened: Opened, shutdown: watch::Receiver<bool>) {
-        let Opened { stream, caller, first, .. } = opened;
+        let Opened { stream, caller, first, on_behalf, .. } = opened;
         let (config, peer, listener) = (&self.config, caller.address, &caller.listener);
         let Some(front) = self.front.get().cloned() else {
             return debug!(%peer, %listener, "closed a client connection: the broker is starting");
@@ -199,6 +208,10 @@ impl ClientServer {
         let mut context = RequestContext::new(principal, ListenerName::new(listener), peer.ip());
         if certified.is_some() {
             context = context.authenticated_by(Authentication::Certificate);
+        }
+        let inter_broker = self.inter_broker.get().filter(|(name, _)| name == context.listener());
+        if let (Some(caller), Some((_, nodes))) = (on_behalf, inter_broker) {
+            context = context.claiming(Claim { caller, nodes: nodes.clone() });
         }
         let prefix = *first.first_chunk().expect("four bytes were read");
         match Opening::of(prefix, config.request_size_max) {
@@ -230,8 +243,13 @@ impl Opened {
         let (mut stream, caller) = incoming.establish().await?;
         let mut first = vec![0; 4];
         stream.read_exact(&mut first).await?;
+        let mut on_behalf = None;
+        if first == OnBehalf::MAGIC {
+            on_behalf = Some(OnBehalf::read(&mut stream).await?);
+            stream.read_exact(&mut first).await?;
+        }
         let is_peer = may_be_peer && PeerServer::recognise(&mut stream, &mut first).await?;
-        Ok(Self { stream, caller, first, is_peer })
+        Ok(Self { stream, caller, first, is_peer, on_behalf })
     }
 }
 

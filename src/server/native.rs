@@ -77,11 +77,13 @@ async fn serve_calls(
 ) -> io::Result<()> {
     let limits = Limits { frame_size_max: config.request_size_max, ..Limits::DEFAULT };
     let (mut reader, mut writer) = stream.into_frames(limits.frame_size_max);
+    let claim = context.claim();
     if let Some(login) = &mut login {
         accept_login(&mut reader, &mut writer, login).await?;
         let identity = login.authenticated().ok_or(io::ErrorKind::PermissionDenied)?;
         context = RequestContext::of_login(identity, context.listener().clone(), context.address());
     }
+    let context = operations.apply_claim(context, claim).await;
     let served = [Purpose::Client];
     let hello =
         accept_hello(&mut reader, &mut writer, operations.identity(), &served, limits).await?;

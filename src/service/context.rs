@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use super::Claim;
 use crate::protocol::kafka::Text;
 use crate::security::quota::Meter;
 use crate::security::sasl::{Authenticated, Mechanism};
@@ -54,6 +55,7 @@ struct Throttling {
 #[derive(Debug, Clone)]
 struct Connection {
     authentication: Authentication,
+    claim: Option<Arc<Claim>>,
     principal: Principal,
     listener: ListenerName,
     address: IpAddr,
@@ -61,8 +63,13 @@ struct Connection {
 
 impl RequestContext {
     pub(crate) fn new(principal: Principal, listener: ListenerName, address: IpAddr) -> Self {
-        let connection =
-            Connection { authentication: Authentication::None, principal, listener, address };
+        let connection = Connection {
+            authentication: Authentication::None,
+            claim: None,
+            principal,
+            listener,
+            address,
+        };
         Self {
             connection: Arc::new(connection),
             client_id: None,
@@ -81,6 +88,16 @@ impl RequestContext {
     pub(crate) fn authenticated_by(mut self, authentication: Authentication) -> Self {
         Arc::make_mut(&mut self.connection).authentication = authentication;
         self
+    }
+
+    /// Carries a claim until the login, when `Service::apply_claim` judges it.
+    pub(crate) fn claiming(mut self, claim: Claim) -> Self {
+        Arc::make_mut(&mut self.connection).claim = Some(Arc::new(claim));
+        self
+    }
+
+    pub(crate) fn claim(&self) -> Option<Arc<Claim>> {
+        self.connection.claim.clone()
     }
 
     pub(crate) fn authentication(&self) -> Authentication {

@@ -13,6 +13,11 @@ impl Service {
         self.node.readiness()
     }
 
+    /// The permission for this node's metrics and diagnostics.
+    pub(crate) fn authorize_monitoring(&self, context: &RequestContext) -> Result<(), Refusal> {
+        self.authorize(context, Describe, Resource::Cluster)
+    }
+
     /// The cluster id and the active controller. As in Kafka, every client may know them.
     pub(crate) fn cluster_identity(&self) -> (ClusterId, Option<NodeId>) {
         let status = self.node.quorum_status();

@@ -10,6 +10,7 @@ mod shim;
 mod workload;
 
 mod admin_views;
+mod audited;
 mod bad_input;
 mod bad_start;
 mod chaos;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::address::is_loopback;
 use super::{NamedListener, Topology};
+use crate::admin::Anonymous;
 use crate::config::Reader;
 use crate::config::keys::*;
 use crate::config::tls::{ADMIN, strip_https};
@@ -95,8 +96,9 @@ impl Reader<'_> {
                 _ => format!("{key}={}", addresses.bind),
             })
             .collect();
-        let admin_authenticates =
-            strip_https(self.text(ADMIN_LISTENER)).is_some() && self.requires_certificate(ADMIN);
+        let admin_authenticates = self.admin_rules(topology).anonymous != Anonymous::Everywhere
+            || (strip_https(self.text(ADMIN_LISTENER)).is_some()
+                && self.requires_certificate(ADMIN));
         if !is_loopback(&topology.admin.bind.host) && !admin_authenticates {
             open.push(format!("{ADMIN_LISTENER}={}", topology.admin.bind));
         }

@@ -28,6 +28,15 @@ const LIVE: [&str; 7] = [
     "max.connections.per.ip.overrides",
 ];
 
+/// Whether the key times the renewal of the node's Kerberos ticket or OAuth token. A dynamic value is used from the
+/// next start.
+pub(crate) fn is_renewal_setting(key: &str) -> bool {
+    const PREFIXES: [&str; 3] =
+        ["sasl.kerberos.min.time.", "sasl.kerberos.ticket.renew.", "sasl.login.refresh."];
+    settings::find_for_key(key)
+        .is_some_and(|it| PREFIXES.iter().any(|prefix| it.name.starts_with(prefix)))
+}
+
 /// The longest key, listener prefix included.
 const KEY_SIZE_MAX: usize = 512;
 
@@ -38,6 +47,7 @@ pub(crate) fn needs_restart(key: &str) -> bool {
             && setting.support == Support::Honoured
             && !LIVE.contains(&setting.name)
             && key != IO_THREADS
+            && !is_renewal_setting(key)
             && !settings::is_listener_store(key)
             && cluster_def(key).is_none()
     })
@@ -52,6 +62,9 @@ pub(crate) fn read_only(key: &str) -> InvalidConfig {
         }
         None if key.contains("ssl.") && settings::is_secret(key) => "The metadata log does not protect \
             secrets: use a store file with the current password, or edit the node's configuration file and restart it"
+            .to_owned(),
+        None if key.ends_with("sasl.jaas.config") => "The metadata log does not protect secrets: use SCRAM \
+            users (`kontiki user`), or edit the node's configuration file and restart it"
             .to_owned(),
         None => "It is read at start: edit the node's configuration file and restart it".to_owned(),
     };
@@ -130,6 +143,11 @@ fn canonical(setting: &Setting, key: &str, value: &str) -> Result<String, String
     if is_number && (value.starts_with('-') || java_double::whole(&value) < Some(lowest)) {
         return Err(format!("it must be at least {lowest}"));
     }
+    // A value that the node cannot load would stop its next start.
+    if is_renewal_setting(key) && setting.kind == Kind::Double {
+        return java_double::plain_ratio(&value)
+            .ok_or_else(|| "it must be between 0 and 1".to_owned());
+    }
     if key == IO_THREADS && value.parse().is_ok_and(|count: usize| count > IO_THREADS_MAX) {
         return Err(format!("it must be at most {IO_THREADS_MAX}"));
     }
@@ -156,7 +174,31 @@ mod tests {
                 refused.push(setting.name);
             }
         }
-        assert_eq!(refused, ["config.providers", "listener.security.protocol.map", "listeners"]);
+        assert_eq!(
+            refused,
+            [
+                "config.providers",
+                "listener.security.protocol.map",
+                "listeners",
+                "sasl.enabled.mechanisms",
+                "sasl.kerberos.principal.to.local.rules",
+                "sasl.mechanism.inter.broker.protocol"
+            ]
+        );
+    }
+
+    #[test]
+    fn renewal_settings_take_only_values_that_a_node_can_start_with() {
+        for (key, valid, invalid) in [
+            ("sasl.kerberos.min.time.before.relogin", "58000", "-1"),
+            ("sasl.kerberos.ticket.renew.jitter", "0.1", "1.5"),
+            ("listener.name.a.oauthbearer.sasl.login.refresh.window.factor", "0.9", "NaN"),
+            ("sasl.login.refresh.buffer.seconds", "0", "40000"),
+        ] {
+            let check = |value| MetadataImage::default().validate_broker(&BROKER, key, value);
+            assert_eq!(check(valid).as_deref(), Ok(valid));
+            assert!(check(invalid).is_err() && check("").is_err(), "{key}");
+        }
     }
 
     #[test]

@@ -28,7 +28,7 @@ pub use value::{InvalidConfig, validate_cluster, validate_group, validate_topic}
 
 pub(crate) use dynamic::{
     CLEANER_MEMORY, CLEANER_RATE, IO_THREADS, IO_THREADS_MAX, PRODUCER_EXPIRATION, check_scope,
-    needs_restart, read_only,
+    is_renewal_setting, needs_restart, read_only,
 };
 pub(crate) use entry::{ConfigEntry, Synonym};
 pub(crate) use static_config::StaticConfig;

@@ -141,6 +141,7 @@ pub(super) async fn serve(
     front: Arc<Front>,
     mut shutdown: watch::Receiver<bool>,
 ) {
+    let claim = context.claim();
     let mut session = authenticator.map(|it| Session::new(front.clone(), it, peer));
     if let Some(session) = &mut session {
         // Boxed, so that other connections do not carry the login's state.
@@ -154,6 +155,7 @@ pub(super) async fn serve(
             Err(ended) => return debug!(%peer, "a connection ended before its login: {ended}"),
         }
     }
+    let context = front.service().apply_claim(context, claim).await;
     let frames = Frames::new(front.config.request_size_max, front.config.memory.clone(), first);
     let idle_max = front.config.idle_max;
     let dispatcher = Dispatcher::new(front, context);

@@ -9,12 +9,12 @@ use serde_json::Value;
 
 use super::denied::Denied;
 use super::{AclOperation, Policy, RequestContext, Resource, Service};
+use crate::metadata::security::AclBinding;
 use crate::protocol::ErrorCode;
 use crate::security::audit::{Actor, Audit, Change, Outcome};
 use crate::types::{TopicId, TopicIdPartition};
 
-/// The name of the cluster resource in ACLs.
-const CLUSTER: &str = "kafka-cluster";
+const CLUSTER: &str = AclBinding::CLUSTER_NAME;
 
 impl RequestContext {
     pub(crate) fn actor(&self) -> Actor<'_> {
@@ -34,16 +34,9 @@ impl Policy {
         operation: AclOperation,
         resource: Resource<'_>,
     ) {
-        let (resource_type, name) = match resource {
-            Resource::Cluster => ("Cluster", CLUSTER),
-            Resource::Topic(name) => ("Topic", name),
-            Resource::AnyTopic => ("Topic", "*"),
-            Resource::Group(name) => ("Group", name),
-            Resource::TransactionalId(name) => ("TransactionalId", name),
-            Resource::DelegationToken(id) => ("DelegationToken", id),
-            Resource::User(name) => ("User", name),
-        };
-        self.audit.denial(context.actor(), &format!("{operation:?}"), resource_type, name);
+        let (resource_type, name) = resource.type_and_name();
+        let (operation, resource_type) = (format!("{operation:?}"), format!("{resource_type:?}"));
+        self.audit.denial(context.actor(), &operation, &resource_type, name.unwrap_or("*"));
     }
 }
 

@@ -3,8 +3,9 @@
 //! They reach brokers through `client`, so the same code runs in the CLI and behind a node's HTTP port. Each file holds
 //! the requests, operations and views of one subject. A view's serialized fields are public interface: add, never rename.
 //!
-//! Invariant: every operation authorizes its caller or filters its result. Inside a node that is the only check of the
-//! caller, because brokers see the node's identity. In the CLI the policy is open and the brokers check each request.
+//! Invariant: every operation authorizes its caller or filters its result. Inside a node that can be the only check:
+//! brokers learn the caller only on a listener that authenticates nodes. In the CLI the policy is open and the brokers
+//! check each request.
 
 pub(crate) mod access;
 pub(crate) mod acls;

@@ -13,7 +13,9 @@ use super::{Error, Result, refused};
 use crate::client::{Admin, Client, ClientConfig, ClusterView, Protocol};
 use crate::controller::{ControllerReply, ControllerRequest};
 use crate::metadata::Explanation;
+use crate::metadata::security::SECURITY_LEVEL;
 use crate::net::Connector;
+use crate::net::on_behalf::OnBehalf;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::QuorumStatus;
 use crate::service::{RequestContext, Service};
@@ -27,12 +29,13 @@ const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
 const CONNECTED_MAX: usize = 4;
 
 /// How a node connects to brokers.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct BrokerAccess {
     connector: Connector,
     /// The inter-broker listener. A broker without that name is reached at its main address.
     listener: ListenerName,
     slots: Arc<Semaphore>,
+    caller: Option<OnBehalf>,
 }
 
 #[derive(Debug)]
@@ -43,7 +46,20 @@ pub(super) struct Connection {
 
 impl BrokerAccess {
     pub(crate) fn new(connector: Connector, listener: ListenerName) -> Arc<Self> {
-        Arc::new(Self { connector, listener, slots: Arc::new(Semaphore::new(CONNECTED_MAX)) })
+        Arc::new(Self {
+            connector,
+            listener,
+            slots: Arc::new(Semaphore::new(CONNECTED_MAX)),
+            caller: None,
+        })
+    }
+
+    /// Has brokers authorize and audit the requests as the caller's. The limit of connections stays shared.
+    pub(crate) fn on_behalf_of(&self, context: &RequestContext) -> Arc<Self> {
+        let user = context.principal().as_str().strip_prefix("User:");
+        let caller =
+            user.map(|user| OnBehalf { user: user.to_owned(), address: context.address() });
+        Arc::new(Self { caller, ..self.clone() })
     }
 
     async fn connect(&self, service: &Service) -> Result<Connection> {
@@ -64,7 +80,11 @@ impl BrokerAccess {
         }
         let config =
             ClientConfig { bootstrap, deadline: BROKER_TIMEOUT, protocol: Protocol::Native };
-        let admin = Client::over(config, self.connector.clone()).admin();
+        // Below that level there are no ACLs, and brokers may not know the preamble.
+        let is_understood = service.node.image().format_level() >= SECURITY_LEVEL;
+        let connector =
+            self.connector.clone().on_behalf_of(self.caller.as_ref().filter(|_| is_understood));
+        let admin = Client::over(config, connector).admin();
         if admin.refresh().await?.cluster_id != Some(service.node.quorum_status().cluster_id) {
             return Err(unavailable(
                 "a broker's advertised address leads to another cluster; check advertised.listeners",

@@ -9,7 +9,7 @@ use crate::controller::{
     TopicSelector,
 };
 use crate::protocol::ErrorCode;
-use crate::service::{RequestContext, Service};
+use crate::service::{AclOperation, RequestContext, Resource, Service};
 use crate::types::ConfigResource;
 
 #[derive(Debug, Serialize)]
@@ -43,13 +43,14 @@ impl Service {
         })
     }
 
+    /// `None` if the caller may change the topic's configs, but not describe the topic.
     pub(crate) async fn alter_topic(
         &self,
         context: &RequestContext,
         name: &str,
         operations: Vec<(String, ConfigOperation)>,
         validate_only: bool,
-    ) -> Result<TopicView, Refusal> {
+    ) -> Result<Option<TopicView>, Refusal> {
         let change = ConfigChange { resource: ConfigResource::Topic(name.into()), operations };
         let request = ControllerRequest::AlterConfigs { changes: vec![change], validate_only };
         let reply = self.submit(&self.metered(context), request, CHANGE_TIMEOUT).await?;
@@ -57,7 +58,8 @@ impl Service {
             return Err(unexpected_reply());
         };
         only(results).map_err(|refusal| self.with_suggestion(context, name, refusal))?;
-        self.topic_view(context, name)
+        let is_visible = self.allows(context, AclOperation::Describe, Resource::Topic(name));
+        is_visible.then(|| self.topic_view(context, name)).transpose()
     }
 
     pub(crate) async fn delete_topic(

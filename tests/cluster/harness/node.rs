@@ -38,6 +38,8 @@ pub(crate) struct Node {
     paused: bool,
     /// A library for `LD_PRELOAD`, from the next start on.
     pub(crate) preload: Option<PathBuf>,
+    /// Environment variables, from the next start on.
+    pub(crate) variables: Vec<(&'static str, String)>,
 }
 
 /// How a process ended, and everything that it had logged.
@@ -57,6 +59,7 @@ impl Node {
             child: None,
             paused: false,
             preload: None,
+            variables: Vec::new(),
         }
     }
 
@@ -84,6 +87,7 @@ impl Node {
         for (key, value) in &self.settings {
             command.arg("--set").arg(format!("{key}={value}"));
         }
+        command.envs(self.variables.iter().cloned());
         command.envs(self.preload.iter().map(|library| ("LD_PRELOAD", library)));
         let child = command.stdout(log()).stderr(log()).spawn();
         self.child = Some(child.expect("the built binary starts"));

@@ -1,7 +1,7 @@
 //! TLS on client, controller, inter-broker and admin listeners, and clients at the wrong port.
 
 #[path = "../../../src/net/tls/authority_test.rs"]
-mod authority;
+pub(crate) mod authority;
 mod client_logins;
 mod clients;
 mod listener_changes;

@@ -1,0 +1,110 @@
+//! Which callers the admin listener serves, and how they log in.
+
+use super::keys::*;
+use super::tls::strip_https;
+use super::{Config, NodeSasl, Problems, Reader, Topology};
+use crate::admin::{Access, Anonymous};
+use crate::security::audit::Audit;
+
+const AUTHORIZER: &str = "authorizer.class.name";
+const ADMIN_MECHANISMS: &str = "listener.name.admin.sasl.enabled.mechanisms";
+
+impl Config {
+    pub(crate) fn admin_access(
+        &self,
+        topology: &Topology,
+        sasl: &NodeSasl,
+        audit: Audit,
+    ) -> Result<Access, Problems> {
+        let authenticators = match &sasl.admin {
+            Some(own) => vec![own.clone()],
+            None => sasl.all().cloned().collect(),
+        };
+        self.read(|reader| Access { authenticators, audit, ..reader.admin_rules(topology) })
+    }
+}
+
+impl Reader<'_> {
+    /// Without authenticators.
+    pub(super) fn admin_rules(&mut self, topology: &Topology) -> Access {
+        let is_https = strip_https(self.text(ADMIN_LISTENER)).is_some();
+        Access {
+            anonymous: self.admin_anonymous(topology),
+            remote_logins: self.parsed(ADMIN_PLAINTEXT_LOGIN, false) || is_https,
+            protects_metrics: !self.parsed(ADMIN_OPEN_METRICS, false),
+            ..Access::default()
+        }
+    }
+
+    fn admin_anonymous(&mut self, topology: &Topology) -> Anonymous {
+        let served = topology.clients.iter().chain(&topology.peers).map(|it| it.protocol);
+        let dialled = topology.controller.iter().chain([&topology.inter_broker]).map(|it| it.1);
+        let has_sasl = served.chain(dialled).any(|protocol| protocol.has_sasl());
+        let has_authorizer = !self.text(AUTHORIZER).is_empty();
+        let text = self.text(ADMIN_ANONYMOUS);
+        let reason = match text.to_ascii_lowercase().as_str() {
+            "" if has_authorizer || !self.text(ADMIN_MECHANISMS).is_empty() => {
+                return Anonymous::Nowhere;
+            }
+            "" if has_sasl => return Anonymous::Loopback,
+            "true" | "loopback" if has_authorizer => format!(
+                "with {AUTHORIZER}, the admin port always requires a login; {ADMIN_OPEN_METRICS}=true opens /metrics"
+            ),
+            "" | "true" => return Anonymous::Everywhere,
+            "loopback" => return Anonymous::Loopback,
+            "false" => return Anonymous::Nowhere,
+            _ => "expected true, false or loopback".to_owned(),
+        };
+        self.problems.push(format!("{ADMIN_ANONYMOUS}={text}: {reason}"));
+        Anonymous::Nowhere
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ACLS: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer super.users=User:ANONYMOUS";
+    const SASL: &str = "listeners=PLAINTEXT://127.0.0.1:1,SASL_PLAINTEXT://127.0.0.1:2 sasl.enabled.mechanisms=SCRAM-SHA-256";
+    const EXPOSED: &str = "admin.listener=0.0.0.0:3 advertised.admin.listener=localhost:3";
+
+    fn access(settings: &[&str]) -> Result<Access, Problems> {
+        let pairs = settings
+            .iter()
+            .flat_map(|it| it.split(' '))
+            .chain(["node.id=1"])
+            .filter_map(|it| it.split_once('='));
+        let set: Vec<_> = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        let config = Config::load(None, &set)?;
+        let topology = config.topology()?;
+        config.admin_access(&topology, &config.sasl(&topology)?, Audit::default())
+    }
+
+    #[test]
+    fn the_admin_port_closes_with_the_rest_of_the_node() {
+        for (settings, expected) in [
+            (&[][..], Anonymous::Everywhere),
+            (&[SASL, EXPOSED], Anonymous::Loopback),
+            (&[SASL, EXPOSED, "allow.unauthenticated.listeners=true"], Anonymous::Loopback),
+            (&[SASL, "admin.anonymous=FALSE"], Anonymous::Nowhere),
+            (&[SASL, "admin.anonymous=true"], Anonymous::Everywhere),
+            (&["listener.name.admin.sasl.enabled.mechanisms=SCRAM-SHA-256"], Anonymous::Nowhere),
+            (&[ACLS, EXPOSED, "allow.everyone.if.no.acl.found=true"], Anonymous::Nowhere),
+        ] {
+            let access = access(settings).unwrap();
+            assert_eq!(access.anonymous, expected, "{settings:?}");
+            assert!(access.protects_metrics && !access.remote_logins);
+        }
+        let opened =
+            access(&[SASL, "admin.metrics.anonymous=true admin.plaintext.login=true"]).unwrap();
+        assert!(!opened.protects_metrics && opened.remote_logins);
+        for (settings, named) in [
+            (&[ACLS, "admin.anonymous=loopback"][..], ADMIN_ANONYMOUS),
+            (&["admin.anonymous=no"], ADMIN_ANONYMOUS),
+            (&["admin.metrics.anonymous=1"], ADMIN_OPEN_METRICS),
+            (&[SASL, EXPOSED, "admin.anonymous=true"], ALLOW_UNAUTHENTICATED),
+        ] {
+            assert!(access(settings).unwrap_err().to_string().contains(named), "{settings:?}");
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! The preamble with which a node names the HTTP caller that it opens a client connection for.
+//!
+//! It follows the TLS handshake and precedes either protocol: [`OnBehalf::MAGIC`], a 32-bit length, and the text
+//! `ADDRESS User:NAME`. It is only a claim until the connection has authenticated as a node. Sent from format level 3.
+
+use std::io;
+use std::net::IpAddr;
+
+use tokio::io::{AsyncRead, AsyncReadExt};
+
+const SIZE_MAX: u32 = 16 << 10;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct OnBehalf {
+    /// Without `User:`.
+    pub(crate) user: String,
+    pub(crate) address: IpAddr,
+}
+
+impl OnBehalf {
+    /// Negative as the length of a Kafka request.
+    pub(crate) const MAGIC: [u8; 4] = *b"\xffFWD";
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let text = format!("{} User:{}", self.address, self.user);
+        let size = u32::try_from(text.len()).unwrap_or(u32::MAX);
+        [&Self::MAGIC, &size.to_be_bytes(), text.as_bytes()].concat()
+    }
+
+    /// Reads what follows the magic bytes.
+    pub(crate) async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Self> {
+        let invalid = || io::Error::new(io::ErrorKind::InvalidData, "invalid caller preamble");
+        let size = Some(stream.read_u32().await?).filter(|size| *size <= SIZE_MAX);
+        let mut text = vec![0; size.ok_or_else(invalid)? as usize];
+        stream.read_exact(&mut text).await?;
+        Self::parse(&text).ok_or_else(invalid)
+    }
+
+    fn parse(text: &[u8]) -> Option<Self> {
+        let (address, user) = str::from_utf8(text).ok()?.split_once(" User:")?;
+        Some(Self { user: user.to_owned(), address: address.parse().ok()? })
+    }
+}
+
+/// An accepted text is the same after it is written and read again.
+#[cfg(any(test, fuzzing))]
+pub(crate) fn fuzz(data: &[u8]) {
+    if let Some(caller) = OnBehalf::parse(data) {
+        assert_eq!(OnBehalf::parse(&caller.encode()[8..]), Some(caller));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_preamble_has_a_fixed_form_and_a_limit() {
+        let caller = OnBehalf { user: "a User:b".to_owned(), address: "::1".parse().unwrap() };
+        let bytes = caller.encode();
+        assert_eq!(bytes, b"\xffFWD\0\0\0\x11::1 User:a User:b");
+        assert_eq!(OnBehalf::read(&mut &bytes[4..]).await.unwrap(), caller);
+        fuzz(&bytes[8..]);
+        for mut invalid in [&b"\x7f\0\0\0"[..], b"\0\0\0\x08a User:b", b"\0\0\0\0"] {
+            assert_eq!(
+                OnBehalf::read(&mut invalid).await.unwrap_err().kind(),
+                io::ErrorKind::InvalidData
+            );
+        }
+    }
+}

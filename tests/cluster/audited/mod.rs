@@ -1,0 +1,6 @@
+//! The admin port, the audit trail and the handling of secrets, on a fully secured cluster.
+
+mod admin_port;
+mod events;
+mod secrets;
+mod site;
