@@ -13,6 +13,7 @@ mod classify;
 mod connections;
 mod directories;
 mod environment;
+pub(crate) mod initial_users;
 mod keys;
 mod listeners;
 mod misplaced;
@@ -28,6 +29,7 @@ mod sizing;
 mod sources;
 mod texts;
 mod tls;
+mod tokens;
 mod variables;
 
 #[cfg(test)]

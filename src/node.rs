@@ -36,10 +36,13 @@ mod repair;
 #[cfg(test)]
 mod restart_test;
 mod routes;
+mod security_tasks;
 mod signals;
 mod start;
 #[cfg(test)]
 pub(crate) mod testing;
+#[cfg(test)]
+mod users_test;
 mod wiring;
 
 use std::io;
@@ -55,6 +58,7 @@ pub(crate) use signals::{Runner, StopSignals};
 
 use crate::config::Config;
 use crate::security::audit::Audit;
+use crate::security::initial_users::InitialUsers;
 use crate::types::roles::Roles;
 use crate::types::{Endpoints, HostPort, time};
 use crate::{admin, broker, quorum};
@@ -83,6 +87,7 @@ pub struct Node {
     endpoints: Endpoints,
     roles: Roles,
     audit: Audit,
+    awaited_users: InitialUsers,
 }
 
 /// Runs a node until SIGTERM, SIGINT or SIGHUP, which may come during its start, or until it cannot go on.
@@ -114,7 +119,8 @@ impl Node {
                 Roles::Controller => self.parts.quorum.readiness(),
                 Roles::Broker | Roles::Combined => admin::Node::readiness(&*self.parts),
             };
-            match readiness {
+            let image = admin::Node::image(&*self.parts);
+            match readiness.and_then(|()| self.awaited_users.readiness(&image)) {
                 Err(reason) if time::now() >= deadline => return Err(reason),
                 Err(_) => std::thread::sleep(INTERVAL),
                 Ok(()) => return Ok(()),

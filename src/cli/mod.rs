@@ -27,6 +27,7 @@ mod log;
 mod moment;
 mod output;
 mod partition;
+mod password;
 mod produce;
 mod quorum;
 mod quota;
@@ -38,6 +39,7 @@ mod topic;
 mod trim;
 mod txn;
 mod upgrade;
+mod user;
 
 use std::future::Future;
 use std::process::ExitCode;
@@ -72,6 +74,7 @@ enum Command {
     Group(group::GroupArgs),
     Txn(txn::TxnArgs),
     Quota(quota::QuotaArgs),
+    User(user::UserArgs),
     Broker(broker::BrokerArgs),
     Quorum(quorum::QuorumArgs),
     Cluster(cluster::ClusterArgs),
@@ -100,6 +103,7 @@ pub fn run() -> ExitCode {
         Command::Group(args) => block_on(group::run(args)),
         Command::Txn(args) => block_on(txn::run(args)),
         Command::Quota(args) => block_on(quota::run(args)),
+        Command::User(args) => block_on(user::run(args)),
         Command::Broker(args) => block_on(broker::run(args)),
         Command::Quorum(args) => block_on(quorum::run(args)),
         Command::Cluster(args) => block_on(cluster::run(args)),

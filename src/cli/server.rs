@@ -60,6 +60,9 @@ pub(super) struct SettingsArgs {
     /// admin.listener: address of the admin HTTP API, health checks and metrics
     #[arg(long, value_name = "HOST:PORT")]
     admin_listen: Option<String>,
+    /// sasl.scram.initial.users: a user to create once, as `SCRAM-SHA-512=[name=admin,password=secret]`; may be repeated
+    #[arg(long, value_name = "ENTRY")]
+    add_scram: Vec<String>,
 }
 
 impl SettingsArgs {
@@ -115,6 +118,7 @@ pub(super) fn run(args: ServerArgs) -> Result<(), Failure> {
 
 /// Flags as configs, the weakest first.
 fn overrides(args: &SettingsArgs) -> Vec<(String, String)> {
+    let users = (!args.add_scram.is_empty()).then(|| args.add_scram.join(","));
     let flags = [
         ("node.id", &args.node_id),
         ("controller.quorum.voters", &args.peers),
@@ -122,6 +126,7 @@ fn overrides(args: &SettingsArgs) -> Vec<(String, String)> {
         ("listeners", &args.listen),
         ("peer.listener", &args.peer_listen),
         ("admin.listener", &args.admin_listen),
+        ("sasl.scram.initial.users", &users),
     ];
     let flags = flags.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value.clone()?)));
     flags.chain(args.set.iter().cloned()).collect()

@@ -434,6 +434,7 @@ impl Admin {
             let tried = node.clone().map_or_else(|| self.cluster.candidates(), |it| vec![it]);
             let mut last_cause = "no broker is available".to_owned();
             let mut refused_login = None;
+            let mut not_understood = 0;
             for address in &tried {
                 let left = deadline.saturating_duration_since(Instant::now()).min(ANSWER_MAX);
                 let asked = self.cluster.peers.call::<_, Result<ControllerReply, Refusal>>(
@@ -460,6 +461,10 @@ impl Admin {
                             error,
                             net::Error::Remote(WireError::NotReady(_) | WireError::Unexpected)
                         );
+                        not_understood += usize::from(matches!(
+                            error,
+                            net::Error::Remote(WireError::Malformed(_))
+                        ));
                         is_there |= matches!(error, net::Error::Remote(_));
                         is_uncertain |= !error.certainly_not_delivered() && !refused;
                         last_cause = cause(&error);
@@ -469,6 +474,13 @@ impl Admin {
             }
             if let Some(error) = refused_login.filter(|_| !is_there && !is_uncertain) {
                 return Err(error);
+            }
+            if matches!(call.request, ControllerRequest::Security(_))
+                && not_understood == tried.len().max(1)
+            {
+                let message =
+                    "the brokers run a release without users, ACLs and quotas; upgrade them";
+                return Err(Refusal::new(ErrorCode::UnsupportedVersion, message).into());
             }
             let is_there = is_there || is_uncertain || !self.cluster.view().brokers.is_empty();
             if !is_there {

@@ -87,6 +87,8 @@ keys! {
     AUTO_CREATE "auto.create.topics.enable" = "false",
         "Create a topic when a client asks for the metadata of one that does not exist.";
     DELETE_TOPICS "delete.topic.enable" = "true", "Allow clients to delete topics.";
+    INITIAL_USERS "sasl.scram.initial.users" = "",
+        "SCRAM users to create once, separated by commas: `SCRAM-SHA-512=[name=admin,password=secret]`.";
     NUM_PARTITIONS "num.partitions" = "1", "Default number of partitions of a new topic.";
     REPLICATION_FACTOR "default.replication.factor" = "0",
         "Default replication factor of a new topic; 0 means 3, or the number of brokers if that is lower.";

@@ -15,6 +15,8 @@ impl Reader<'_> {
         self.parsed(DELETE_TOPICS, true);
         self.number::<i32>(LOGIN_TIMEOUT, 1..=INT_MAX);
         self.quota_settings();
+        self.tokens();
+        self.check_initial_users();
         self.number::<i32>(PARTITIONS_PER_RESPONSE, 1..=INT_MAX);
         self.number::<i32>(COMMIT_TIMEOUT, 1..=INT_MAX);
         if self.set.contains_key(TRANSACTIONS_MIN_ISR) {

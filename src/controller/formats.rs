@@ -57,9 +57,12 @@ pub(crate) fn require_level(image: &MetadataImage, needed: i16) -> Result<(), Re
     if needed <= level {
         return Ok(());
     }
+    let remedy = match is_forming(image) {
+        true => "start every initial voter of the new cluster",
+        false => "upgrade every node, then run `kontiki cluster upgrade finalize`",
+    };
     let message = format!(
-        "this operation needs format level {needed} and the cluster is at level {level}; \
-         upgrade every node, then run `kontiki cluster upgrade finalize`"
+        "this operation needs format level {needed} and the cluster is at level {level}; {remedy}"
     );
     refuse(ErrorCode::UnsupportedVersion, message)
 }

@@ -29,6 +29,7 @@ use crate::metadata::MetadataImage;
 use crate::net::{Acceptor, Connector, Identity, Limits, PeerGate, PeerServer, Peers};
 use crate::quorum::{self, MetaDirectory, Quorum};
 use crate::security::audit::Audit;
+use crate::security::initial_users::InitialUsers;
 use crate::security::quota::ClientQuotas;
 use crate::server::{self, ClientServer};
 use crate::service::cluster::BrokerAccess;
@@ -73,6 +74,11 @@ impl Node {
         let connections = Connections::of_process(config.connections_max);
         let listeners = Listeners::bind(&config)?;
         let (endpoints, roles) = (listeners.endpoints(&config), listeners.topology.roles);
+        let tokens = config.tokens().map_err(io::Error::other)?;
+        let users = InitialUsers(config.initial_users().map_err(io::Error::other)?.into());
+        // Users are stored after a broker registers, and brokers are often started once the controllers are ready.
+        let awaited_users =
+            if roles == Roles::Controller { InitialUsers::default() } else { users.clone() };
         let directory = MetaDirectory::open_or_format(config.metadata_dir(), config.node_id)
             .map_err(quorum::Error::from)?;
         directory.mark_controller_only(roles == Roles::Controller)?;
@@ -124,6 +130,8 @@ impl Node {
                     delete_topic_enable: config.delete_topic_enable(),
                     audit: audit.clone(),
                     quotas: Arc::new(ClientQuotas::new(config.quota_settings())),
+                    tokens: tokens.clone(),
+                    awaited_users: awaited_users.clone(),
                     partitions_per_page_max: config.partitions_per_page_max(),
                     tls: tls.all().cloned().collect(),
                     ..Policy::default()
@@ -150,8 +158,9 @@ impl Node {
                     _ = cancelled => return Ok(false),
                     joined = parts.quorum.enter(&config.voters) => joined?,
                 }
-                super::credentials::spawn(sasl, &parts.quorum, &start.identity, Default::default());
+                super::credentials::spawn(sasl, &parts.quorum, &start.identity, tokens.clone());
                 tokio::spawn(super::authorizer::run(authorizer, parts.quorum.clone()));
+                super::security_tasks::spawn(&parts.quorum, &users, &tokens);
                 if roles == Roles::Controller {
                     super::min_isr_seed::spawn(&config, &parts.quorum);
                 } else {
@@ -189,6 +198,7 @@ impl Node {
             endpoints,
             roles,
             audit,
+            awaited_users,
         }))
     }
 }

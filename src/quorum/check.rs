@@ -4,6 +4,7 @@
 
 use std::fs::{self, File, TryLockError};
 use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 use super::directory::{
@@ -102,7 +103,8 @@ pub(super) fn check_parts_match(
 }
 
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
-    fs::create_dir_all(to)?;
+    // The copy holds credentials, and is usually in a shared temporary directory.
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(to)?;
     let entries = match fs::read_dir(from) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         entries => entries?,

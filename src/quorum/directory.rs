@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::marker::Marker;
+use super::permissions::restrict_to_owner;
 use super::{reserve, set_aside};
 use crate::codec::{self, Envelope};
 use crate::metadata::FORMAT_LEVEL_MAX;
@@ -130,7 +131,7 @@ impl MetaDirectory {
         }
         let stored = match read_identity(&path)? {
             Some(stored) => stored,
-            None => format(&path, node_id)?,
+            None => format(&path, node_id).inspect(|_| restrict_to_owner(&path))?,
         };
         if stored.node_id != node_id {
             return Err(Error::OtherNode { path, found: stored.node_id, wanted: node_id });

@@ -11,9 +11,11 @@ use tracing::{info, warn};
 use super::Inner;
 use super::controller_loop::ControllerLoop;
 use super::directory::require_format_level;
+use super::permissions::restrict_to_owner;
 use super::raft::Raft;
 use crate::controller::formats::{check_finalize, is_forming};
 use crate::controller::{ControllerCall, ControllerRequest, DecisionRequest, Refusal};
+use crate::metadata::security::SECURITY_LEVEL;
 use crate::metadata::{FORMAT_LEVEL_MAX, MetadataImage};
 use crate::protocol::ErrorCode;
 use crate::types::roles::Roles;
@@ -21,6 +23,8 @@ use crate::types::{NodeId, RaftNodeId, tasks};
 
 /// A decommissioned node stays a learner, so a learner counts only while it answers the leader.
 const LEARNER_SILENCE_MAX: Duration = Duration::from_secs(10);
+
+const FORMING_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The nodes that read the metadata log, as the leader sees them: all voters and the live learners.
 fn log_readers(raft: &Raft) -> BTreeSet<NodeId> {
@@ -78,6 +82,14 @@ pub(super) fn not_understood(image: &MetadataImage, request: &ControllerRequest)
 }
 
 impl Inner {
+    /// A new cluster serves clients a moment before it has its format level. Their first security changes wait for it.
+    pub(super) async fn wait_until_formed(&self, within: Duration) {
+        let mut images = self.images.clone();
+        // After a timeout, the check of the level refuses the request.
+        let _ = tasks::timeout(within.min(FORMING_WAIT_MAX), images.wait_for(|it| !is_forming(it)))
+            .await;
+    }
+
     /// Starts the task that records each finalised level in the metadata directory.
     pub(super) fn record_format_levels(&self) {
         let (mut images, mut stopping) = (self.images.clone(), self.stopping.subscribe());
@@ -92,7 +104,7 @@ impl Inner {
                 };
                 info!(level, "format level is finalized");
                 let path = path.clone();
-                let recorded = tasks::spawn_blocking(move || require_format_level(&path, level));
+                let recorded = tasks::spawn_blocking(move || { if level >= SECURITY_LEVEL { restrict_to_owner(&path); } require_format_level(&path, level) });
                 // An older binary still stops when it replays the log, and the next start tries again.
                 if let Ok(Err(error)) = recorded.await {
                     warn!(level, %error, "cannot record the format level in the identity file");

@@ -44,6 +44,7 @@ mod members;
 mod network;
 pub(crate) mod peek;
 mod peer_directory;
+mod permissions;
 mod propose;
 #[doc(hidden)]
 pub mod raft;

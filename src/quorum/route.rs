@@ -92,10 +92,13 @@ impl Inner {
         call: ControllerCall,
         within: Duration,
     ) -> Result<Reply, Error> {
+        let deadline = time::now() + within;
+        if matches!(call.request, ControllerRequest::Security(_)) {
+            self.wait_until_formed(within).await;
+        }
         if let Err(refusal) = require_level(&self.images.borrow(), call.request.format_level()) {
             return Ok(Err(refusal));
         }
-        let deadline = time::now() + within;
         loop {
             let left = deadline.saturating_duration_since(time::now());
             if left.is_zero() {

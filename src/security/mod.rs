@@ -2,6 +2,7 @@
 
 pub(crate) mod acl;
 pub(crate) mod audit;
+pub(crate) mod initial_users;
 pub(crate) mod node_principals;
 pub(crate) mod quota;
 pub(crate) mod sasl;

@@ -68,6 +68,7 @@ impl Service {
             }
         };
         match &mut reply {
+            ControllerReply::Security { reply, .. } => self.sign_created(context, reply),
             ControllerReply::CreateTopics { results, .. } => {
                 for refusal in results.iter_mut().filter_map(|it| it.as_mut().err()) {
                     self.hide_colliding_topic(context, refusal);

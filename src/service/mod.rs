@@ -31,6 +31,7 @@ mod standard_authorizer;
 mod status;
 mod throttling;
 mod tls_stores;
+mod tokens;
 mod transactions;
 mod visible_image;
 
@@ -53,7 +54,9 @@ use crate::broker::Broker;
 use crate::net::Identity;
 use crate::net::tls::Tls;
 use crate::security::audit::Audit;
+use crate::security::initial_users::InitialUsers;
 use crate::security::quota::ClientQuotas;
+use crate::security::tokens::TokenSettings;
 
 /// The rules that a node applies to requests from every front end.
 #[derive(Debug, Clone)]
@@ -66,6 +69,9 @@ pub(crate) struct Policy {
     pub(crate) mutation_ledger: Option<Arc<dyn MutationLedger>>,
     /// `delete.topic.enable`
     pub(crate) delete_topic_enable: bool,
+    pub(crate) tokens: TokenSettings,
+    /// The node is not ready until these users can log in.
+    pub(crate) awaited_users: InitialUsers,
     /// `max.request.partition.size.limit`
     pub(crate) partitions_per_page_max: usize,
     /// This node's SSL listeners, which must be able to load the stores that a request names.
@@ -80,6 +86,8 @@ impl Default for Policy {
             quotas: Arc::default(),
             mutation_ledger: None,
             delete_topic_enable: true,
+            tokens: TokenSettings::default(),
+            awaited_users: InitialUsers::default(),
             partitions_per_page_max: 2000,
             tls: Arc::default(),
         }

@@ -132,7 +132,9 @@ impl Service {
             SecurityRequest::DescribeQuotas => {
                 self.describe_quotas(context).map(SecurityReply::Quotas)
             }
-            SecurityRequest::DescribeTokens => Err(tokens_not_allowed()),
+            SecurityRequest::DescribeTokens => {
+                self.describe_tokens(context).map(SecurityReply::Tokens)
+            }
             _ => return None,
         };
         Some(reply.map(|reply| ControllerReply::Security { reply, index }))
@@ -152,9 +154,12 @@ impl Service {
             SecurityRequest::AlterQuotas { .. } => {
                 self.authorize(context, AlterConfigs, Resource::Cluster)?;
             }
-            SecurityRequest::CreateToken(_)
-            | SecurityRequest::RenewToken { .. }
-            | SecurityRequest::ExpireToken { .. } => return Err(tokens_not_allowed()),
+            SecurityRequest::CreateToken(token) => self.admit_new_token(context, token)?,
+            // The controller checks that the caller is the owner or a renewer.
+            SecurityRequest::RenewToken { period_ms, .. } => {
+                self.admit_renewal(context, period_ms)?
+            }
+            SecurityRequest::ExpireToken { .. } => self.admit_token_request(context)?,
             SecurityRequest::RemoveExpiredTokens | SecurityRequest::SeedUsers(_) => {
                 return Err(super::controller::for_nodes_only());
             }
@@ -179,10 +184,6 @@ impl Service {
         }
         self.authorize(context, operation, Resource::Cluster)
     }
-}
-
-fn tokens_not_allowed() -> Refusal {
-    Refusal::new(ErrorCode::DelegationTokenRequestNotAllowed, "token requests need a SASL login")
 }
 
 pub(super) fn unexpected_reply() -> Refusal {

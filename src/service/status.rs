@@ -10,7 +10,8 @@ use crate::types::{ClusterId, NodeId};
 impl Service {
     /// Whether clients can be sent here. Needs no permission, as probes have no credentials.
     pub(crate) fn readiness(&self) -> Result<(), String> {
-        self.node.readiness()
+        self.node.readiness()?;
+        self.policy.awaited_users.readiness(&self.node.image())
     }
 
     /// The permission for this node's metrics and diagnostics.

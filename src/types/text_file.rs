@@ -21,7 +21,7 @@ pub(crate) fn read_text(path: &Path) -> Result<String, String> {
     .map_err(|reason| format!("cannot read {}: {reason}", path.display()))
 }
 
-fn decode(bytes: &[u8]) -> Result<String, &'static str> {
+pub(crate) fn decode(bytes: &[u8]) -> Result<String, &'static str> {
     let (encoding, mark_size) = Encoding::for_bom(bytes).unwrap_or(match bytes {
         [0, 1..=127, ..] => (UTF_16BE, 0),
         [1..=127, 0, ..] => (UTF_16LE, 0),

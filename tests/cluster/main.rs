@@ -46,3 +46,4 @@ mod stale_disk;
 mod tls;
 mod tools;
 mod topics;
+mod users;

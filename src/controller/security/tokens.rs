@@ -49,6 +49,7 @@ pub(super) fn create(
     Ok((vec![SecurityRecord::Token(token)], reply))
 }
 
+/// This and [`expire`] make their checks in Kafka's order.
 pub(super) fn renew(
     image: &MetadataImage,
     now_ms: TimestampMs,
@@ -56,16 +57,9 @@ pub(super) fn renew(
     token_id: &str,
     period_ms: i64,
 ) -> Result<Outcome, Refusal> {
-    let mut token = renewable(image, principal, token_id)?;
-    if token.is_expired(now_ms) {
-        return refuse(
-            ErrorCode::DelegationTokenExpired,
-            "the token has expired; create a new one",
-        );
-    }
-    token.expiry_ms = now_ms.saturating_add(period_ms).min(token.max_ms);
-    let reply = SecurityReply::Expiry(token.expiry_ms);
-    Ok((vec![SecurityRecord::Token(token)], reply))
+    let token = find(image, token_id)?;
+    let outcome = move_expiry(token.clone(), now_ms, period_ms)?;
+    check_renewer(&token, principal).map(|()| outcome)
 }
 
 pub(super) fn expire(
@@ -75,11 +69,13 @@ pub(super) fn expire(
     token_id: &str,
     period_ms: i64,
 ) -> Result<Outcome, Refusal> {
+    let token = find(image, token_id)?;
+    check_renewer(&token, principal)?;
     if period_ms >= 0 {
-        return renew(image, now_ms, principal, token_id, period_ms);
+        return move_expiry(token, now_ms, period_ms);
     }
-    let token_id = renewable(image, principal, token_id)?.token_id;
-    Ok((vec![SecurityRecord::RemoveToken { token_id }], SecurityReply::Expiry(now_ms)))
+    let record = SecurityRecord::RemoveToken { token_id: token.token_id };
+    Ok((vec![record], SecurityReply::Expiry(now_ms)))
 }
 
 pub(super) fn remove_expired(image: &MetadataImage, now_ms: TimestampMs) -> Outcome {
@@ -89,13 +85,31 @@ pub(super) fn remove_expired(image: &MetadataImage, now_ms: TimestampMs) -> Outc
     (records.collect(), SecurityReply::Altered(Vec::new()))
 }
 
-fn renewable(image: &MetadataImage, principal: &str, id: &str) -> Result<DelegationToken, Refusal> {
-    match image.delegation_token(id) {
-        Some(token) if token.involves(principal) => Ok(token),
-        Some(_) => refuse(
-            ErrorCode::DelegationTokenOwnerMismatch,
-            "only the owner, the requester and the renewers of a token may renew or expire it",
-        ),
-        None => refuse(ErrorCode::DelegationTokenNotFound, "the token does not exist"),
+fn find(image: &MetadataImage, token_id: &str) -> Result<DelegationToken, Refusal> {
+    let missing = || Refusal::new(ErrorCode::DelegationTokenNotFound, "the token does not exist");
+    image.delegation_token(token_id).ok_or_else(missing)
+}
+
+fn check_renewer(token: &DelegationToken, principal: &str) -> Result<(), Refusal> {
+    if token.owner == principal || token.renewers.iter().any(|it| it == principal) {
+        return Ok(());
     }
+    let message = "only the owner and the renewers of a token may renew or expire it";
+    refuse(ErrorCode::DelegationTokenOwnerMismatch, message)
+}
+
+fn move_expiry(
+    token: DelegationToken,
+    now_ms: TimestampMs,
+    period_ms: i64,
+) -> Result<Outcome, Refusal> {
+    if token.is_expired(now_ms) {
+        return refuse(
+            ErrorCode::DelegationTokenExpired,
+            "the token has expired; create a new one",
+        );
+    }
+    let expiry_ms = now_ms.saturating_add(period_ms).min(token.max_ms);
+    let record = SecurityRecord::Token(DelegationToken { expiry_ms, ..token });
+    Ok((vec![record], SecurityReply::Expiry(expiry_ms)))
 }

@@ -23,8 +23,8 @@ impl DelegationToken {
         self.expiry_ms.min(self.max_ms) < now_ms
     }
 
-    /// Whether the principal is the owner, the requester or a renewer.
-    pub fn involves(&self, principal: &str) -> bool {
-        [&self.owner, &self.requester].into_iter().chain(&self.renewers).any(|it| it == principal)
+    /// The owner, the requester and the renewers.
+    pub fn principals(&self) -> impl Iterator<Item = &str> {
+        [&self.owner, &self.requester].into_iter().chain(&self.renewers).map(String::as_str)
     }
 }

@@ -53,6 +53,10 @@ macro_rules! api_table {
             35 DescribeLogDirs            1..=5  from 1  flexible 2  DescribeLogDirsRequest => DescribeLogDirsResponse, describe_log_dirs;
             36 SaslAuthenticate           0..=2  from 0  flexible 2  SaslAuthenticateRequest => SaslAuthenticateResponse, sasl_authenticate;
             37 CreatePartitions           0..=3  from 0  flexible 2  CreatePartitionsRequest => CreatePartitionsResponse, create_partitions;
+            38 CreateDelegationToken      1..=3  from 1  flexible 2  CreateDelegationTokenRequest => CreateDelegationTokenResponse, create_delegation_token;
+            39 RenewDelegationToken       1..=2  from 1  flexible 2  RenewDelegationTokenRequest => RenewDelegationTokenResponse, renew_delegation_token;
+            40 ExpireDelegationToken      1..=2  from 1  flexible 2  ExpireDelegationTokenRequest => ExpireDelegationTokenResponse, expire_delegation_token;
+            41 DescribeDelegationToken    1..=3  from 1  flexible 2  DescribeDelegationTokenRequest => DescribeDelegationTokenResponse, describe_delegation_token;
             42 DeleteGroups               0..=3  from 0  flexible 2  DeleteGroupsRequest => DeleteGroupsResponse, delete_groups;
             43 ElectLeaders               0..=2  from 0  flexible 2  ElectLeadersRequest => ElectLeadersResponse, elect_leaders;
             44 IncrementalAlterConfigs    0..=1  from 0  flexible 1  IncrementalAlterConfigsRequest => IncrementalAlterConfigsResponse, incremental_alter_configs;
@@ -61,6 +65,8 @@ macro_rules! api_table {
             47 OffsetDelete               0..=0  from 0  flexible 99 OffsetDeleteRequest => OffsetDeleteResponse, offset_delete;
             48 DescribeClientQuotas       0..=1  from 0  flexible 1  DescribeClientQuotasRequest => DescribeClientQuotasResponse, describe_client_quotas;
             49 AlterClientQuotas          0..=1  from 0  flexible 1  AlterClientQuotasRequest => AlterClientQuotasResponse, alter_client_quotas;
+            50 DescribeUserScramCredentials 0..=0  from 0  flexible 0  DescribeUserScramCredentialsRequest => DescribeUserScramCredentialsResponse, describe_user_scram_credentials;
+            51 AlterUserScramCredentials  0..=0  from 0  flexible 0  AlterUserScramCredentialsRequest => AlterUserScramCredentialsResponse, alter_user_scram_credentials;
             55 DescribeQuorum             0..=2  from 0  flexible 0  DescribeQuorumRequest => DescribeQuorumResponse, describe_quorum;
             57 UpdateFeatures             0..=2  from 0  flexible 0  UpdateFeaturesRequest => UpdateFeaturesResponse, update_features;
             60 DescribeCluster            0..=2  from 0  flexible 0  DescribeClusterRequest => DescribeClusterResponse, describe_cluster;

@@ -57,6 +57,12 @@ macro_rules! for_each_message {
         $check! { DescribeConfigs: DescribeConfigsRequest 1, DescribeConfigsResponse 1 }
         $check! { AlterConfigs: AlterConfigsRequest 0, AlterConfigsResponse 0 }
         $check! { CreatePartitions: CreatePartitionsRequest 0, CreatePartitionsResponse 0 }
+        $check! { CreateDelegationToken: CreateDelegationTokenRequest 1, CreateDelegationTokenResponse 1 }
+        $check! { RenewDelegationToken: RenewDelegationTokenRequest 1, RenewDelegationTokenResponse 1 }
+        $check! { ExpireDelegationToken: ExpireDelegationTokenRequest 1, ExpireDelegationTokenResponse 1 }
+        $check! { DescribeDelegationToken: DescribeDelegationTokenRequest 1, DescribeDelegationTokenResponse 1 }
+        $check! { DescribeUserScramCredentials: DescribeUserScramCredentialsRequest 0, DescribeUserScramCredentialsResponse 0 }
+        $check! { AlterUserScramCredentials: AlterUserScramCredentialsRequest 0, AlterUserScramCredentialsResponse 0 }
         $check! { ElectLeaders: ElectLeadersRequest 0, ElectLeadersResponse 0 }
         $check! { IncrementalAlterConfigs: IncrementalAlterConfigsRequest 0, IncrementalAlterConfigsResponse 0 }
         $check! { AlterPartitionReassignments: AlterPartitionReassignmentsRequest 0, AlterPartitionReassignmentsResponse 0 }

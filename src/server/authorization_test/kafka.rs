@@ -57,6 +57,13 @@ fn permissions(api: Api, version: i16) -> &'static [Permission] {
         Api::DeleteTopics | Api::DeleteRecords => &[(Delete, TOPIC)],
         Api::DescribeClientQuotas => &[(DescribeConfigs, CLUSTER)],
         Api::AlterClientQuotas => &[(AlterConfigs, CLUSTER)],
+        Api::DescribeUserScramCredentials => &[(Describe, CLUSTER)],
+        Api::AlterUserScramCredentials => &[(Alter, CLUSTER)],
+        // Refused without a login; `node::users_test` has their rules.
+        Api::CreateDelegationToken
+        | Api::RenewDelegationToken
+        | Api::ExpireDelegationToken
+        | Api::DescribeDelegationToken => &[],
         Api::CreatePartitions => &[(Alter, TOPIC)],
         Api::InitProducerId | Api::EndTxn => &[(Write, TRANSACTION)],
         Api::AddOffsetsToTxn => &[(Write, TRANSACTION), (Read, GROUP)],
@@ -135,6 +142,12 @@ async fn ask(fixture: &Fixture, api: Api, version: i16) -> Vec<i16> {
         Api::FindCoordinator => {
             send!(FindCoordinatorRequest, key: g(), coordinator_keys: vec![g()])
         }
+        Api::CreateDelegationToken => send!(CreateDelegationTokenRequest),
+        Api::RenewDelegationToken => send!(RenewDelegationTokenRequest),
+        Api::ExpireDelegationToken => send!(ExpireDelegationTokenRequest),
+        Api::DescribeDelegationToken => send!(DescribeDelegationTokenRequest),
+        Api::DescribeUserScramCredentials => send!(DescribeUserScramCredentialsRequest),
+        Api::AlterUserScramCredentials => send!(AlterUserScramCredentialsRequest, deletions: one()),
         Api::JoinGroup => send!(JoinGroupRequest, group_id: g()),
         Api::Heartbeat => send!(HeartbeatRequest, group_id: g()),
         Api::LeaveGroup => send!(LeaveGroupRequest, group_id: g()),

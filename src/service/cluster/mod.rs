@@ -28,6 +28,7 @@ pub(crate) mod topics;
 pub(crate) mod transactions;
 pub(crate) mod trim;
 mod upgrade;
+pub(crate) mod users;
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;

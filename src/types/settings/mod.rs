@@ -157,6 +157,7 @@ pub(crate) fn is_listener_store(key: &str) -> bool {
 pub(crate) fn is_secret(key: &str) -> bool {
     const WORDS: [&str; 5] = ["password", "secret", "jaas", "credential", ".key"];
     match find_for_key(key) {
+        _ if key.ends_with("sasl.scram.initial.users") => true,
         Some(setting) if find(setting.name).is_some() => setting.kind == Kind::Password,
         // The types of a plug-in's settings are unknown, and any of them may be a password.
         Some(setting) if setting.name.ends_with('*') => true,

@@ -1,0 +1,138 @@
+//! `kontiki user`: SCRAM users and their passwords.
+
+use clap::{Args, Subcommand, value_parser};
+
+use super::connect::Connect;
+use super::error::Failure;
+use super::output::{columns, escape, table, warn};
+use super::password::PasswordSource;
+use super::session::Session;
+use crate::metadata::security::ScramMechanism;
+use crate::service::cluster::users::{NewPassword, UserView};
+
+/// Manage SCRAM users and their passwords
+#[derive(Debug, Args)]
+pub(super) struct UserArgs {
+    #[command(flatten)]
+    connect: Connect,
+    #[command(subcommand)]
+    command: UserCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum UserCommand {
+    /// List the users
+    #[command(after_help = "Example:\n  kontiki user list")]
+    List,
+    /// Show a user's principal and credentials, without secrets
+    #[command(after_help = "Example:\n  kontiki user describe alice")]
+    Describe {
+        /// User name
+        name: String,
+    },
+    /// Create a user
+    #[command(
+        after_help = "Examples:\n  kontiki user create alice\n  kontiki user create billing --password-file billing.txt"
+    )]
+    Create {
+        /// User name, without `User:`
+        #[arg(value_parser = parse_new_name)]
+        name: String,
+        #[command(flatten)]
+        credential: CredentialArgs,
+    },
+    /// Change a user's password; open connections stay logged in
+    #[command(after_help = "Example:\n  kontiki user set-password alice")]
+    SetPassword {
+        /// User name
+        name: String,
+        #[command(flatten)]
+        credential: CredentialArgs,
+    },
+    /// Delete a user's credentials; its ACLs, quotas, tokens and open connections stay
+    #[command(after_help = "Example:\n  kontiki user delete alice")]
+    Delete {
+        /// User name
+        name: String,
+        /// Delete only the credential for SCRAM-SHA-256 or SCRAM-SHA-512
+        #[arg(long, value_parser = parse_mechanism)]
+        mechanism: Option<ScramMechanism>,
+    },
+}
+
+#[derive(Debug, Args)]
+struct CredentialArgs {
+    #[command(flatten)]
+    source: PasswordSource,
+    /// SCRAM-SHA-256 or SCRAM-SHA-512 [default: both for a new user, else those that the user has]
+    #[arg(long, value_parser = parse_mechanism)]
+    mechanism: Option<ScramMechanism>,
+    /// Rounds of password hashing, 4096 to 16384 [default: the current count, or 4096]
+    #[arg(long, value_name = "COUNT", value_parser = value_parser!(u32).range(4096..=16384))]
+    iterations: Option<u32>,
+}
+
+impl CredentialArgs {
+    fn read(&self) -> Result<NewPassword, Failure> {
+        let password = self.source.read()?;
+        Ok(NewPassword { password, mechanism: self.mechanism, iterations: self.iterations })
+    }
+}
+
+fn parse_mechanism(text: &str) -> Result<ScramMechanism, &'static str> {
+    ScramMechanism::from_name(&text.to_uppercase()).ok_or("expected SCRAM-SHA-256 or SCRAM-SHA-512")
+}
+
+fn parse_new_name(text: &str) -> Result<String, &'static str> {
+    if text.starts_with("User:") {
+        Err("give the name without `User:`")
+    } else if text.is_empty() || text.trim() != text || text.contains(char::is_control) {
+        Err("a name must not be empty, have spaces around it, or contain control characters")
+    } else {
+        Ok(text.to_owned())
+    }
+}
+
+pub(super) async fn run(args: UserArgs) -> Result<(), Failure> {
+    let session = Session::open(&args.connect).await?;
+    let Session { service, context, output } = &session;
+    match args.command {
+        UserCommand::List => {
+            session.warn_if_stale().await;
+            let users = service.list_users(context).await?;
+            let rows = || users.iter().map(|user| [user.name.clone(), mechanisms(user)]);
+            output.print(&users, || table(["user", "mechanisms"], rows()))
+        }
+        UserCommand::Describe { name } => {
+            session.warn_if_stale().await;
+            let user = service.describe_user(context, &name).await?;
+            output.print(&user, || {
+                let fields = [("mechanism", "mechanism"), ("iterations", "iterations")];
+                format!("{}\n\n{}", escape(&user.principal), columns(&user.credentials, fields))
+            })
+        }
+        UserCommand::Create { name, credential } => {
+            let user = service.create_user(context, &name, &credential.read()?).await?;
+            output
+                .print(&user, || format!("created user {} ({})", escape(&name), mechanisms(&user)))
+        }
+        UserCommand::SetPassword { name, credential } => {
+            let user = service.set_password(context, &name, &credential.read()?).await?;
+            if credential.mechanism.is_some() && user.credentials.len() > 1 {
+                warn(["the other mechanism keeps its password; omit --mechanism to change both"]);
+            }
+            output.print(&user, || format!("changed the password of user {}", escape(&name)))
+        }
+        UserCommand::Delete { name, mechanism } => {
+            let user = service.delete_user(context, &name, mechanism).await?;
+            output.print(&user, || match mechanism.filter(|_| !user.credentials.is_empty()) {
+                Some(only) => format!("deleted the {only} credential of user {}", escape(&name)),
+                None => format!("deleted user {}", escape(&name)),
+            })
+        }
+    }
+}
+
+fn mechanisms(user: &UserView) -> String {
+    user.credentials.iter().map(|it| it.mechanism).collect::<Vec<_>>().join(",")
+}

@@ -1,0 +1,82 @@
+//! The changes that a node makes to the security metadata by itself: its initial users, and expired tokens.
+
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+use tracing::{debug, info, warn};
+
+use crate::controller::formats::is_forming;
+use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, SecurityRequest};
+use crate::metadata::security::SECURITY_LEVEL;
+use crate::quorum::Quorum;
+use crate::security::initial_users::InitialUsers;
+use crate::security::tokens::TokenSettings;
+use crate::types::time;
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY: Duration = Duration::from_millis(200);
+
+/// Starts, on the current runtime, the tasks that the settings call for.
+pub(super) fn spawn(quorum: &Quorum, users: &InitialUsers, tokens: &TokenSettings) {
+    if !users.0.is_empty() {
+        tokio::spawn(seed(quorum.clone(), users.clone()));
+    }
+    if tokens.secret_key.is_some() {
+        tokio::spawn(sweep(quorum.clone(), tokens.sweep_interval));
+    }
+}
+
+async fn seed(quorum: Quorum, users: InitialUsers) {
+    wait_for_level(&quorum).await;
+    let pending = users.pending(&quorum.image());
+    if pending.is_empty() {
+        info!("initial users were applied earlier and are unchanged; `kontiki user` manages them");
+        return;
+    }
+    while !submit(&quorum, SecurityRequest::SeedUsers(pending.clone())).await {
+        sleep(RETRY).await;
+    }
+    for user in pending {
+        info!(user = ?user.name, generation = user.generation, "initial user applied");
+    }
+}
+
+async fn wait_for_level(quorum: &Quorum) {
+    let (mut images, mut has_warned) = (quorum.images(), false);
+    while timeout(TIMEOUT, images.wait_for(|it| it.format_level() >= SECURITY_LEVEL)).await.is_err()
+    {
+        let image = quorum.image();
+        if !has_warned && !image.brokers.is_empty() && !is_forming(&image) {
+            has_warned = true;
+            warn!(
+                level = image.format_level(),
+                "initial users need format level {SECURITY_LEVEL}; run `kontiki cluster upgrade finalize`"
+            );
+        }
+    }
+}
+
+async fn sweep(quorum: Quorum, interval: Duration) {
+    loop {
+        sleep(interval.max(RETRY)).await;
+        let (tokens, now_ms) = (quorum.image().delegation_tokens(), time::wall_ms());
+        if tokens.iter().any(|(_, token)| token.is_expired(now_ms)) {
+            submit(&quorum, SecurityRequest::RemoveExpiredTokens).await;
+        }
+    }
+}
+
+/// Returns whether the controller applied the request.
+async fn submit(quorum: &Quorum, request: SecurityRequest) -> bool {
+    let (summary, node_id) = (request.summary(), quorum.status().node_id);
+    let call = ControllerCall::new(format!("node-{node_id}"), ControllerRequest::Security(request));
+    match quorum.submit(call, TIMEOUT).await {
+        Ok(Ok(ControllerReply::Security { .. })) => return true,
+        Ok(Err(refusal)) => {
+            warn!(%refusal, "cannot {summary}");
+            sleep(TIMEOUT).await;
+        }
+        outcome => debug!(?outcome, "cannot {summary} yet"),
+    }
+    false
+}
