@@ -21,6 +21,7 @@ use crate::config::PeerListener;
 use crate::net::login::{LOGIN_TIMEOUT, accept_login, refuse};
 use crate::net::{Applicant, BoxFuture, LogLimit, PeerGate};
 use crate::protocol::native::WireError;
+use crate::security::audit::{Actor, Audit};
 use crate::security::sasl::{Authenticator, ClientLogin, Failure, NativeLogin, Step};
 use crate::types::listener::ListenerName;
 
@@ -28,12 +29,13 @@ use crate::types::listener::ListenerName;
 #[derive(Clone)]
 pub(super) struct Gates {
     routes: Arc<PeerRoutes>,
+    audit: Audit,
     refusals: Counter,
 }
 
 impl Gates {
-    pub(super) fn new(routes: Arc<PeerRoutes>) -> Self {
-        Self { routes, refusals: Counter::default() }
+    pub(super) fn new(routes: Arc<PeerRoutes>, audit: Audit) -> Self {
+        Self { routes, audit, refusals: Counter::default() }
     }
 
     /// `None` for a listener that does not authenticate.
@@ -146,8 +148,11 @@ impl Gate {
     fn report(&self, applicant: &Applicant<'_>, Refusal { user, reason }: &Refusal) {
         let (listener, address) = (self.listener.name.as_str(), applicant.address);
         self.shared.refusals.inc();
+        let principal = &format!("User:{}", user.as_deref().unwrap_or("ANONYMOUS"));
+        let actor = Actor { principal, address: address.ip(), listener, client_id: None };
+        self.shared.audit.login(actor, self.listener.protocol.name(), Err(reason));
         if self.warnings.is_due() {
-            warn!(listener, %address, ?user, "refused a peer connection: {reason}");
+            warn!(listener, %address, "refused a peer connection: {reason}");
         }
     }
 }

@@ -120,7 +120,7 @@ impl Node {
                 tls,
                 sasl,
                 peer_security,
-                gates: Gates::new(routes.clone()),
+                gates: Gates::new(routes.clone(), audit.clone()),
                 endpoints: endpoints.clone(),
                 peers: routes.peers(identity.clone()),
                 identity,
