@@ -37,7 +37,7 @@ fn settings_that_cannot_take_effect_stop_the_start() {
         (&[OPEN, "controller.listener.plaintext=refuse"], "the controller listener is PLAINTEXT"),
         (&[SCRAM, "controller.listener.plaintext=true"], "expected use, accept or refuse"),
         (&[SCRAM, "controller.listener.plaintext=accept", remote], ALLOW_UNAUTHENTICATED),
-        (&[SCRAM, "peer.principals=node"], "peer.principals: \"node\" is not User:NAME"),
+        (&[SCRAM, "peer.principals=node"], "peer.principals=node: \"node\" is not User:NAME"),
         (&[SCRAM, BROKER, "peer.listener=localhost:9192"], "must use its inter-broker listener"),
     ] {
         let error = load(parts).expect_err(expected).to_string();

@@ -47,10 +47,10 @@ impl Gates {
 
     pub(super) fn register(&self, registry: &mut Registry) {
         let help = "Connections that were refused as nodes because of their protocol or principal";
-        registry.register("peer_refusals", help, self.refusals.clone());
+        registry.register("kontiki_peer_refusals", help, self.refusals.clone());
         let help = "1 if a listener takes unauthenticated callers for nodes";
         let is_open = i64::from(self.routes.security.is_open);
-        registry.register("peer_listener_unauthenticated", help, ConstGauge::new(is_open));
+        registry.register("kontiki_peer_listener_unauthenticated", help, ConstGauge::new(is_open));
     }
 }
 

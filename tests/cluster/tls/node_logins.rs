@@ -1,7 +1,9 @@
 //! Nodes authenticate each other, and a client's valid credentials do not make a node.
 
+use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::path::Path;
 
 use kontiki::client::Client;
 use kontiki::protocol::native::{
@@ -89,6 +91,13 @@ pub(super) fn connect(address: &str) -> TcpStream {
     socket
 }
 
+fn holds(path: &Path, text: &[u8]) -> bool {
+    match fs::read_dir(path) {
+        Ok(entries) => entries.flatten().any(|entry| holds(&entry.path(), text)),
+        Err(_) => fs::read(path).is_ok_and(|bytes| bytes.windows(text.len()).any(|it| it == text)),
+    }
+}
+
 async fn logs(site: &Site, id: usize, text: &str) {
     eventually(text, || async {
         site.nodes[id].log().contains(text).then_some(()).ok_or_else(String::new)
@@ -112,6 +121,13 @@ async fn fail_over(site: &mut Site, client: &Client) {
     restart_all(site).await;
     site.in_sync(client).await;
     verify(client, 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_controller_records_the_clients_principal_for_a_forwarded_request() {
+    let mut site = with_sasl(&SEPARATE[..2], ["SASL_PLAINTEXT"; 2], "PLAIN");
+    site.start().await;
+    assert!(holds(&site.path("0/meta"), b"User:CN=client,O=test"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
