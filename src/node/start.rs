@@ -144,6 +144,7 @@ impl Node {
                 stopped,
             };
             sasl.all().for_each(|authenticator| authenticator.activate());
+            sasl.shared.set_audit(audit.clone());
             start.clients.set_authenticators(sasl.listeners());
             let parts = start.open_quorum(directory).await?;
             routes.follow(&parts.quorum);

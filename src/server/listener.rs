@@ -208,6 +208,7 @@ impl ClientServer {
         let mut context = RequestContext::new(principal, ListenerName::new(listener), peer.ip());
         if certified.is_some() {
             context = context.authenticated_by(Authentication::Certificate);
+            front.service().audit_certificate_login(&context);
         }
         let inter_broker = self.inter_broker.get().filter(|(name, _)| name == context.listener());
         if let (Some(caller), Some((_, nodes))) = (on_behalf, inter_broker) {

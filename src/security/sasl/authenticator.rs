@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::RwLock;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::{debug, warn};
@@ -17,16 +18,22 @@ use super::{
     Authenticated, ClientLogin, ENABLED_MECHANISMS, Failure, Login, Mechanism, Settings, Workers,
 };
 use crate::net::LogLimit;
+use crate::security::audit::{Actor, Audit};
 use crate::types::time;
 
 /// What the listeners of a node share. Cheap to clone.
 #[derive(Clone, Default)]
 pub(crate) struct Shared {
     pub(crate) metrics: Metrics,
+    audit: Arc<RwLock<Audit>>,
     credentials: watch::Sender<Option<Arc<dyn Credentials>>>,
 }
 
 impl Shared {
+    pub(crate) fn set_audit(&self, audit: Audit) {
+        *self.audit.write() = audit;
+    }
+
     pub(crate) fn set_credentials(&self, credentials: Arc<dyn Credentials>) {
         self.credentials.send_replace(Some(credentials));
     }
@@ -305,6 +312,11 @@ impl Authenticator {
             }
         };
         self.shared.metrics.logins(attempt.is_renewal, [listener, mechanism, label]).inc();
+        let user = result.map_or_else(|it| it.user.as_deref(), |it| Some(&*it.user));
+        let principal = &user.map(|user| format!("User:{user}")).unwrap_or_default();
+        let actor = Actor { principal, address: peer.ip(), listener, client_id: None };
+        let outcome = result.map(|_| ()).map_err(|failure| failure.reason.as_str());
+        self.shared.audit.read().login(actor, mechanism, outcome);
     }
 }
 

@@ -48,6 +48,10 @@ pub(super) struct Trail<'a> {
 }
 
 impl Service {
+    pub(crate) fn audit_certificate_login(&self, context: &RequestContext) {
+        self.policy.audit.login(context.actor(), "SSL", Ok(()));
+    }
+
     /// Calls `changes` only if audit is on.
     pub(super) fn trail<'a, I: IntoIterator<Item = Change>>(
         &'a self,
