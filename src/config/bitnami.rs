@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 
 use super::keys::{
-    CONTROLLER_LISTENERS, INTER_BROKER_LISTENER, INTER_BROKER_PROTOCOL, LISTENERS, LOGIN_CONFIG,
-    PROTOCOL_MAP,
+    CONTROLLER_LISTENERS, INITIAL_USERS, INTER_BROKER_LISTENER, INTER_BROKER_PROTOCOL, LISTENERS,
+    LOGIN_CONFIG, PROTOCOL_MAP,
 };
 use super::sasl::CONTROLLER_MECHANISM;
 use super::sources::{Entry, Origin};
@@ -18,7 +18,6 @@ use crate::types::listener::SecurityProtocol;
 /// The image enables these whether or not a listener uses SASL.
 pub(super) const MECHANISMS: &str = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512";
 
-const INITIAL_USERS: &str = "sasl.scram.initial.users";
 const CLIENTS: [&str; 2] = ["KAFKA_CLIENT_USERS", "KAFKA_CLIENT_PASSWORDS"];
 const BROKER: [&str; 2] = ["KAFKA_INTER_BROKER_USER", "KAFKA_INTER_BROKER_PASSWORD"];
 const CONTROLLER: [&str; 2] = ["KAFKA_CONTROLLER_USER", "KAFKA_CONTROLLER_PASSWORD"];

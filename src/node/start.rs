@@ -159,7 +159,13 @@ impl Node {
                     _ = cancelled => return Ok(false),
                     joined = parts.quorum.enter(&config.voters) => joined?,
                 }
-                super::credentials::spawn(sasl, &parts.quorum, &start.identity, tokens.clone());
+                super::credentials::spawn(
+                    sasl,
+                    &parts.quorum,
+                    &start.identity,
+                    tokens.clone(),
+                    users.clone(),
+                );
                 tokio::spawn(super::authorizer::run(authorizer, parts.quorum.clone()));
                 super::security_tasks::spawn(&parts.quorum, &users, &tokens);
                 if roles == Roles::Controller {
