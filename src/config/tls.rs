@@ -217,7 +217,7 @@ fn notes(tls: &NodeTls, topology: &Topology) -> Vec<String> {
     notes.dedup();
     if tls.diverts_replication() {
         notes.push(
-            "the controller listener has no TLS: replication is encrypted, but metadata is not"
+            "the controller listener is plaintext: replication is encrypted, but metadata is not"
                 .to_owned(),
         );
     }
