@@ -10,7 +10,7 @@ pub(crate) fn foreign_answer(first: &[u8]) -> Option<io::Error> {
         }
         // A TLS alert record.
         [21, 3, ..] => {
-            "this listener expects TLS; clients need security.protocol=SSL (see --command-config)"
+            "this listener expects TLS; clients need security.protocol=SSL or SASL_SSL (see --command-config)"
         }
         [a, b, c, d, ..] if [a, b, c, d].iter().all(|byte| (b' '..=b'~').contains(*byte)) => {
             "this port answers in a text protocol, so it is not a Kontiki or Kafka listener"
