@@ -20,6 +20,9 @@ use crate::protocol::native::ChargeMutationsRequest;
 /// Under any `request_percentage`, heartbeats and the request that lifts the quota still get through.
 const REQUEST_THROTTLE_MAX: Duration = Duration::from_secs(1);
 
+/// Kafka's Java client logs a warning for each throttled response. The bucket keeps the credit of a longer pause.
+const BYTE_THROTTLE_MIN: Duration = Duration::from_millis(200);
+
 /// Half of the default deadline of Kafka's admin client.
 const MUTATION_THROTTLE_MAX: Duration = Duration::from_secs(30);
 
@@ -167,7 +170,10 @@ impl Meter {
                 biased; // Without a wait, there is no need to watch for changes.
                 () = bucket.acquire(bytes, &*self.quotas.clock) => {
                     // Clients do not count throttle time towards their timeouts, unlike time in the queue.
-                    return self.mute(&bucket, Bucket::backlog);
+                    return self.mute(&bucket, |bucket, now| match bucket.backlog(now) {
+                        Duration::ZERO => Duration::ZERO,
+                        backlog => backlog.max(BYTE_THROTTLE_MIN),
+                    });
                 }
                 () = self.superseded(key, bucket.rule.id) => {}
             }

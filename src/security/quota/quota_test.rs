@@ -131,6 +131,16 @@ fn a_change_ends_waits_and_debt_only_for_the_clients_that_it_concerns() {
 }
 
 #[test]
+fn small_requests_are_throttled_in_few_pauses() {
+    let (quotas, clock) = start("user", ProducerByteRate, 1e6);
+    let meter = alice(&quotas);
+    while produces_now(&meter, 1000) {}
+    assert_eq!(meter.throttle_time_ms(), 200);
+    clock.advance_ms(200);
+    assert!((0..198).all(|_| produces_now(&meter, 1000) && meter.throttle_time_ms() == 0));
+}
+
+#[test]
 fn request_time_is_limited_across_connections() {
     let (quotas, clock) = &start("user", RequestPercentage, 10.0);
     let busy_ms = &Cell::new(0);
