@@ -98,6 +98,7 @@ async fn start(with_acls: bool) -> (Cluster, Connection) {
         ));
         // Lets the anonymous client set the cluster up. It is no super user, and the topic has ACLs.
         settings.push(("allow.everyone.if.no.acl.found", "true"));
+        settings.push(("admin.metrics.anonymous", "true"));
     }
     let mut cluster = Cluster::prepare(&settings, |_| Vec::new()).await;
     for id in cluster.ids() {
