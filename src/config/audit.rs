@@ -1,9 +1,10 @@
 //! Whether audit events are recorded, and where.
 
+use std::path::Path;
+
 use super::keys::*;
 use super::{Config, Problems, Topology};
 use crate::security::audit::{Destination, FileSettings};
-use crate::types::listener::SecurityProtocol::{SaslPlaintext, SaslSsl};
 
 const FILE_SIZE_MIN: u64 = 64 << 10;
 
@@ -26,6 +27,15 @@ impl Config {
                     "{AUDIT_FILE_SIZE}={size_max}: must be at least {FILE_SIZE_MIN}, or 0 for no rotation"
                 ));
             }
+            if Path::new(path).is_dir() || path.ends_with('/') {
+                reader.problems.push(format!("{AUDIT_FILE}={path}: name a file, not a directory"));
+            }
+            for key in [AUDIT_FILE_SIZE, AUDIT_FILES] {
+                let is_default = KEYS.iter().any(|it| (it.name, it.default) == (key, reader.text(key)));
+                if path.is_empty() && !is_default {
+                    reader.problems.push(format!("{key}: set {AUDIT_FILE} too, or remove the setting"));
+                }
+            }
             let rotated_max = reader.number(AUDIT_FILES, 1..=1000);
             let size_max = Some(size_max).filter(|size| *size > 0);
             match (is_on, path) {
@@ -37,15 +47,15 @@ impl Config {
     }
 
     fn identifies_callers(&self, topology: &Topology) -> bool {
-        const KEYS: [&str; 3] = [
+        const NAMES: [&str; 3] = [
             "authorizer.class.name",
             "ssl.client.auth",
             "listener.name.admin.sasl.enabled.mechanisms",
         ];
         let mut listeners = topology.clients.iter().chain(&topology.peers);
-        listeners.any(|it| matches!(it.protocol, SaslPlaintext | SaslSsl))
+        listeners.any(|it| it.protocol.has_sasl())
             || self.explicit().iter().any(|(key, value)| {
-                KEYS.iter().any(|name| key.ends_with(name))
+                NAMES.iter().any(|name| key.ends_with(name))
                     && !value.is_empty()
                     && !value.eq_ignore_ascii_case("none")
             })
@@ -67,7 +77,9 @@ mod tests {
         assert_eq!(destination("ssl.client.auth", "none"), Ok(Destination::Off));
         assert_eq!(destination(AUDIT, "TRUE"), Ok(Destination::Log));
         assert!(matches!(destination(AUDIT_FILE, "audit.log"), Ok(Destination::File(_))));
-        for (key, value) in [(AUDIT, "yes"), (AUDIT_FILE_SIZE, "100"), (AUDIT_FILES, "0")] {
+        for (key, value) in
+            [(AUDIT, "yes"), (AUDIT_FILE_SIZE, "100"), (AUDIT_FILES, "3"), (AUDIT_FILE, ".")]
+        {
             assert!(destination(key, value).unwrap_err().to_string().contains(key));
         }
     }

@@ -63,9 +63,9 @@ impl Service {
         let denied = trail.admitted(self.admit(context, &mut call.request))?;
         let mut reply = match reply_without_items(&call.request, self.node.image().index) {
             Some(reply) if !denied.is_empty() => reply,
-            _ => {
-                trail.decided(Box::pin(self.forward_within_quota(context, call, timeout)).await)?
-            }
+            _ => trail
+                .decided(Box::pin(self.forward_within_quota(context, call, timeout)).await)
+                .map_err(|refusal| self.hide_last_replica(context, refusal))?,
         };
         match &mut reply {
             ControllerReply::Security { reply, .. } => self.sign_created(context, reply),
@@ -157,6 +157,19 @@ impl Service {
         {
             refusal.message = format!("{name} collides with another name:{reason}");
         }
+    }
+
+    /// A refused drain names a partition, whose topic the caller may not be allowed to describe.
+    fn hide_last_replica(&self, context: &RequestContext, mut refusal: Refusal) -> Refusal {
+        const WORDS: &str = " is the only in-sync replica of ";
+        if let Some((node, rest)) = refusal.message.split_once(WORDS)
+            && let Some((partition, advice)) = rest.split_once(',')
+            && let Some((topic, _)) = partition.rsplit_once('-')
+            && !self.allows(context, Describe, Resource::Topic(topic))
+        {
+            refusal.message = format!("{node}{WORDS}a partition,{advice}");
+        }
+        refusal
     }
 
     fn authorize_deletion(

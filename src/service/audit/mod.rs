@@ -130,3 +130,47 @@ impl Drop for Trail<'_> {
         self.finish_each([]);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::security::audit::{Destination, FileSettings};
+    use crate::types::NodeId;
+
+    #[test]
+    fn each_item_gets_its_own_outcome_and_a_cancelled_one_is_unknown() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let settings = FileSettings { path: file.path().into(), size_max: None, rotated_max: 1 };
+        let audit = &Audit::start(NodeId(1), Destination::File(settings)).unwrap();
+        let context = &RequestContext::for_test();
+        let admitted = |mut names: Vec<&str>| {
+            let changes = names.iter().map(|it| Change::new("DeleteTopic", "Topic", it)).collect();
+            let mut trail = Trail { audit, context, changes };
+            let denied =
+                Denied::remove(&mut names, |it| if it.starts_with('x') { Err(()) } else { Ok(()) });
+            trail.refuse(&denied, |_| ErrorCode::TopicAuthorizationFailed);
+            trail
+        };
+        admitted(vec!["a", "x1", "b", "c"]).finish_each([
+            Some(ErrorCode::InvalidRequest),
+            None,
+            Some(ErrorCode::RequestTimedOut),
+        ]);
+        drop(admitted(vec!["x2", "d"]));
+        audit.flush();
+        let text = std::fs::read_to_string(file.path()).unwrap();
+        let events = text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+        let outcomes: Value = events.map(|it| json!([it["resource"], it["outcome"]])).collect();
+        let expected = [
+            ["x1", "denied"],
+            ["a", "failure"],
+            ["b", "success"],
+            ["c", "unknown"],
+            ["x2", "denied"],
+            ["d", "unknown"],
+        ];
+        assert_eq!(outcomes, json!(expected));
+    }
+}

@@ -72,7 +72,9 @@ async fn every_route_is_called_as_anonymous_denied_and_allowed() {
                 let (status, text) = site.http(id, &caller, &filled(&route), body);
                 assert!(!text.contains("\"hidden"), "{route}: {text}");
                 assert_eq!(status == 401, text.contains("www-authenticate: Basic"), "{text}");
-                if (200..300).contains(&status) { 200 } else { status }
+                // The only broker cannot be drained. That refusal follows authorization, and must not name a topic.
+                let is_last_broker = text.contains("the only in-sync replica of a partition");
+                if (200..300).contains(&status) || is_last_broker { 200 } else { status }
             };
             let expected = match needs {
                 Needs::Nothing => [200, 200, 200, 200],
@@ -100,7 +102,7 @@ async fn every_route_is_called_as_anonymous_denied_and_allowed() {
         )
         .await;
         let change = json!({ "event": "change", "outcome": "success", "principal": "User:bob", "listener": "ADMIN" });
-        assert_eq!(site.events(id, &change).len(), changes);
+        assert_eq!(site.events(id, &change).len(), changes - 1, "all but the drain");
     }
 }
 
