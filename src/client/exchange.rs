@@ -252,6 +252,14 @@ fn refusal(code: ErrorCode, whom: &Whom) -> Error {
         (ErrorCode::GroupIdNotFound | ErrorCode::TransactionalIdNotFound, _) => {
             format!("{whom} does not exist")
         }
+        (
+            ErrorCode::GroupAuthorizationFailed
+            | ErrorCode::TopicAuthorizationFailed
+            | ErrorCode::TransactionalIdAuthorizationFailed,
+            _,
+        ) => {
+            format!("authorization failed in a request for {whom}")
+        }
         _ => format!("the request for {whom} failed"),
     };
     Error::Refused(Refusal::new(code, message))

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::error::{cause, login_failure};
 use super::kafka::KafkaDialect;
 use super::retry::{Retry, first_answer};
-use super::{ClientConfig, Error, Protocol};
+use super::{ClientConfig, Error, Protocol, denial};
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
 use crate::net::{self, Connector, Limits, Peers};
 use crate::protocol::ErrorCode;
@@ -222,16 +222,21 @@ impl Cluster {
         }
         let question = MetadataRequest { topics: Some(vec![name.to_owned()]) };
         let found = move |mut reply: MetadataReply| match reply.topics.pop() {
+            None if reply.has_denial() => Ok(Err(denial::of_topic(&reply.unknown[0]))),
             None if !is_decisive => Err("the broker does not know the topic".to_owned()),
-            topic => Ok(topic),
+            topic => Ok(Ok(topic)),
         };
         match self.ask_each(&asked, Kind::ClientMetadata, &question, found).await {
-            Ok(Some(topic)) => Ok(topic),
+            Ok(Ok(Some(topic))) => Ok(topic),
+            Ok(Err(denial)) => {
+                self.wanted.lock().remove(name);
+                Err(denial.into())
+            }
             Err(Failure { login: Some(error), .. }) => Err(error),
             Err(Failure { cause, answered, .. }) if is_decisive || !answered => {
                 Err(Error::Unreachable { tried: asked, cause })
             }
-            Ok(None) | Err(_) => Err(self.unknown_topic(name).await),
+            Ok(Ok(None)) | Err(_) => Err(self.unknown_topic(name).await),
         }
     }
 
@@ -377,6 +382,9 @@ impl Cluster {
                 Ok(answer) => return Ok(answer),
                 Err(Failure { login: Some(error), answered: false, .. }) => return Err(error),
                 Err(Failure { cause, answered, .. }) => {
+                    if let Some(denial) = denial::in_cause(&cause) {
+                        return Err(denial.into());
+                    }
                     *self.preferred.lock() = None;
                     let exists = answered || !self.view().brokers.is_empty();
                     // Nodes that start refuse connections. A cluster that was not reached for longer than that takes is
@@ -446,7 +454,10 @@ impl Cluster {
             Err(mut failures) => Err(Failure {
                 answered: failures.iter().any(|failure| failure.answered),
                 login: failures.iter_mut().find_map(|failure| failure.login.take()),
-                cause: failures.pop().map_or_else(|| "no answer".to_owned(), |last| last.cause),
+                cause: failures
+                    .into_iter()
+                    .max_by_key(|it| denial::in_cause(&it.cause).is_some())
+                    .map_or_else(|| "no answer".to_owned(), |last| last.cause),
             }),
         }
     }

@@ -30,6 +30,7 @@ mod admin;
 mod config;
 mod consumer;
 mod decode;
+mod denial;
 mod error;
 mod exchange;
 #[cfg(test)]

@@ -7,7 +7,8 @@ use crate::protocol::native::{Hello, HelloReply, NodeHello, Purpose, Refused};
 use crate::types::{BrokerEpoch, ClusterId, DirectoryId, IncarnationId, NodeId, random};
 
 /// Said in every hello, for the logs of the other side.
-pub(super) const SOFTWARE: &str = concat!("kontiki/", env!("CARGO_PKG_VERSION"));
+/// The suffix tells this build from the first release, which cannot decode authorization errors.
+pub(super) const SOFTWARE: &str = concat!("kontiki/", env!("CARGO_PKG_VERSION"), "+acls");
 
 /// Shared by everything that opens or accepts connections. The cluster id is set once, when the node has formed or
 /// joined a cluster; the broker epoch with each registration.

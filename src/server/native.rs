@@ -38,6 +38,8 @@ use crate::security::sasl::NativeLogin;
 use crate::service::{BrokerService, RequestContext};
 use crate::types::{LeaderEpoch, TopicIdPartition, random};
 
+/// How clients of format level 1 introduce themselves.
+const FIRST_RELEASE: &str = "kontiki/0.1.0";
 /// How long an admin request waits for the active controller and for every live broker to serve its result.
 const ADMIN_WAIT_MAX: Duration = Duration::from_secs(8);
 /// Calls that were taken get this long to be answered when the node stops.
@@ -83,13 +85,15 @@ async fn serve_calls(
         let identity = login.authenticated().ok_or(io::ErrorKind::PermissionDenied)?;
         context = RequestContext::of_login(identity, context.listener().clone(), context.address());
     }
-    let context = operations.apply_claim(context, claim).await;
+    let mut context = operations.apply_claim(context, claim).await;
     let served = [Purpose::Client];
     let hello =
         accept_hello(&mut reader, &mut writer, operations.identity(), &served, limits).await?;
-    if hello.is_none() {
-        return Ok(());
+    let Some(hello) = hello else { return Ok(()) };
+    if hello.software == FIRST_RELEASE {
+        context = context.without_denial_codes();
     }
+    operations.wait_for_acls(&context).await.map_err(io::Error::other)?;
 
     let (replies, mut to_write) = mpsc::channel::<Outgoing>(REPLIES_MAX);
     let mut writing = JoinSet::new();

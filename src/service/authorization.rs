@@ -120,7 +120,11 @@ impl Policy {
             "authorization denied"
         );
         self.audit_denial(context, operation, resource);
-        Err(resource.denial_code())
+        Err(if context.knows_denial_codes() {
+            resource.denial_code()
+        } else {
+            ErrorCode::PolicyViolation
+        })
     }
 
     /// [`Policy::require`], with a message.

@@ -59,6 +59,7 @@ struct Connection {
     principal: Principal,
     listener: ListenerName,
     address: IpAddr,
+    knows_denial_codes: bool,
 }
 
 impl RequestContext {
@@ -69,6 +70,7 @@ impl RequestContext {
             principal,
             listener,
             address,
+            knows_denial_codes: true,
         };
         Self {
             connection: Arc::new(connection),
@@ -98,6 +100,16 @@ impl RequestContext {
 
     pub(crate) fn claim(&self) -> Option<Arc<Claim>> {
         self.connection.claim.clone()
+    }
+
+    /// For a native client of format level 1, which cannot decode a reply with Kafka's authorization errors.
+    pub(crate) fn without_denial_codes(mut self) -> Self {
+        Arc::make_mut(&mut self.connection).knows_denial_codes = false;
+        self
+    }
+
+    pub(super) fn knows_denial_codes(&self) -> bool {
+        self.connection.knows_denial_codes
     }
 
     pub(crate) fn authentication(&self) -> Authentication {

@@ -17,7 +17,7 @@ enum Addresses {
 }
 
 impl BrokerService {
-    /// The named topics, or all. The reply has no error codes, so a topic that may not be described counts as unknown.
+    /// The named topics, or all. The reply has no error codes, so a topic that may not be described is marked among the unknown.
     pub(crate) async fn settled_metadata(
         &self,
         context: &RequestContext,
@@ -44,8 +44,11 @@ impl Service {
         let topics: Vec<_> = match names {
             None => view.image.topics.values().filter(|it| view.is_visible(&it.name)).collect(),
             Some(names) => {
-                let find =
-                    |name: String| view.topic(Describe, &name).map_err(|_| unknown.push(name)).ok();
+                let find = |name: String| {
+                    view.topic(Describe, &name)
+                        .map_err(|code| unknown.extend(MetadataReply::missing(name, code)))
+                        .ok()
+                };
                 names.into_iter().filter_map(find).collect()
             }
         };

@@ -9,6 +9,7 @@ mod harness;
 mod shim;
 mod workload;
 
+mod acls;
 mod admin_views;
 mod audited;
 mod bad_input;

@@ -107,6 +107,10 @@ impl Nodes {
         nodes
     }
 
+    pub(crate) fn images(&self) -> watch::Receiver<Arc<MetadataImage>> {
+        crate::broker::ControlPlane::images(&*self.controller)
+    }
+
     /// One of the two log directories of a broker.
     pub(in crate::broker) fn log_dir(&self, node_id: NodeId, name: &str) -> PathBuf {
         self.directories[&node_id].path().join(name)

@@ -412,7 +412,7 @@ fn metadata_reply(response: wire::MetadataResponse) -> MetadataReply {
     for topic in response.topics {
         let name = topic.name.as_deref().unwrap_or_default().to_owned();
         if topic.error_code != ErrorCode::None.code() {
-            unknown.push(name);
+            unknown.extend(MetadataReply::missing(name, ErrorCode::from_code(topic.error_code)));
             continue;
         }
         let mut partitions: Vec<PartitionView> =

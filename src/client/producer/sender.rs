@@ -17,6 +17,7 @@ use crate::client::error::{cause, retriable_cause};
 use crate::client::metadata::Cluster;
 use crate::client::retry::{Backoff, is_retriable};
 use crate::client::{Acks, Error};
+use crate::controller::Refusal;
 use crate::net;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{
@@ -180,14 +181,21 @@ impl PartitionSender {
     async fn ensure_identity(&mut self, deadline: Instant) -> Result<(), Error> {
         while self.is_idempotent() && self.identity.is_none() {
             let asked = self.cluster.ask_any(Kind::ClientInitProducerId, InitProducerIdRequest);
-            let answer: Result<InitProducerIdReply, String> =
-                match timeout_at(deadline, asked).await {
-                    Ok(Ok(Ok(reply))) => Ok(reply),
-                    Ok(Ok(Err(refusal))) => Err(Error::Refused(refusal).to_string()),
-                    Ok(Err(error @ Error::Refused(_))) => return Err(error),
-                    Ok(Err(error)) => Err(error.to_string()),
-                    Err(_) => Err("no answer".to_owned()),
-                };
+            let answer: Result<InitProducerIdReply, String> = match timeout_at(deadline, asked)
+                .await
+            {
+                Ok(Ok(Ok(reply))) => Ok(reply),
+                Ok(Ok(Err(Refusal {
+                    code: code @ ErrorCode::ClusterAuthorizationFailed, ..
+                }))) => {
+                    let message = "authorization failed: this user may not write to any topic";
+                    return Err(Refusal::new(code, message).into());
+                }
+                Ok(Ok(Err(refusal))) => Err(Error::Refused(refusal).to_string()),
+                Ok(Err(error @ Error::Refused(_))) => return Err(error),
+                Ok(Err(error)) => Err(error.to_string()),
+                Err(_) => Err("no answer".to_owned()),
+            };
             match answer {
                 Ok(reply) => {
                     self.identity = Some((reply.producer_id, reply.producer_epoch));

@@ -33,6 +33,21 @@ pub struct MetadataReply {
     pub unknown: Vec<String>,
 }
 
+impl MetadataReply {
+    /// Follows a name in `unknown` that the caller may not describe. It is not a valid topic name.
+    const DENIED: &str = "(denied)";
+
+    /// The entries of `unknown` for a topic that is not returned.
+    pub(crate) fn missing(name: String, why: ErrorCode) -> impl Iterator<Item = String> {
+        let marker = (why == ErrorCode::TopicAuthorizationFailed).then(|| Self::DENIED.to_owned());
+        [name].into_iter().chain(marker)
+    }
+
+    pub(crate) fn has_denial(&self) -> bool {
+        self.unknown.iter().skip(1).any(|name| name == Self::DENIED)
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerView {
     pub node_id: NodeId,

@@ -31,7 +31,7 @@ async fn every_api_needs_exactly_kafkas_permissions_in_every_version() {
 }
 
 /// What the request of [`ask`] needs.
-fn permissions(api: Api, version: i16) -> &'static [Permission] {
+pub(super) fn permissions(api: Api, version: i16) -> &'static [Permission] {
     match api {
         Api::SaslHandshake | Api::SaslAuthenticate => &[],
         // Listings are filtered instead.
@@ -95,11 +95,14 @@ fn one<T: Default>() -> Vec<T> {
 }
 
 /// Sends a request about topic `t`, group `g` and transactional id `x`, and returns the codes of the response.
-async fn ask(fixture: &Fixture, api: Api, version: i16) -> Vec<i16> {
+pub(super) async fn ask(fixture: &Fixture, api: Api, version: i16) -> Vec<i16> {
     macro_rules! send {
         ($($fields:tt)*) => { codes(fixture.kafka(version, &message!($($fields)*)).await) };
     }
-    let id = fixture.topic("t").await;
+    let id = match &fixture.site {
+        Some(site) => site.topic_id,
+        None => fixture.topic("t").await,
+    };
     let [t, g, x] = ["t", "g", "x"].map(|name| move || Text::from(name));
     let named = || vec![message!(NamedPartitions, name: t(), partitions: one())];
     let indexes = || vec![message!(TopicIndexes, name: t(), partition_indexes: one())];
@@ -124,9 +127,10 @@ async fn ask(fixture: &Fixture, api: Api, version: i16) -> Vec<i16> {
         }
         Api::ListOffsets => {
             let topic = message!(ListOffsetsTopic, name: t(), partitions: one());
-            send!(ListOffsetsRequest, topics: vec![topic])
+            send!(ListOffsetsRequest, replica_id: -1, topics: vec![topic])
         }
         Api::Metadata => {
+            let id = if version >= 12 { id } else { TopicId::ZERO };
             let topic = message!(MetadataRequestTopic, name: Some(t()), topic_id: id);
             send!(MetadataRequest, topics: Some(vec![topic]))
         }
@@ -151,7 +155,10 @@ async fn ask(fixture: &Fixture, api: Api, version: i16) -> Vec<i16> {
         Api::JoinGroup => send!(JoinGroupRequest, group_id: g()),
         Api::Heartbeat => send!(HeartbeatRequest, group_id: g()),
         Api::LeaveGroup => send!(LeaveGroupRequest, group_id: g()),
-        Api::SyncGroup => send!(SyncGroupRequest, group_id: g()),
+        Api::SyncGroup => {
+            let named = || (version >= 5).then(|| Text::from("p"));
+            send!(SyncGroupRequest, group_id: g(), protocol_type: named(), protocol_name: named())
+        }
         Api::DescribeGroups => send!(DescribeGroupsRequest, groups: vec![g()]),
         Api::ListGroups => send!(ListGroupsRequest),
         Api::ApiVersions => send!(ApiVersionsRequest),
@@ -160,7 +167,7 @@ async fn ask(fixture: &Fixture, api: Api, version: i16) -> Vec<i16> {
         }
         Api::DeleteTopics => {
             let topic = message!(DeleteTopicState, topic_id: id);
-            send!(DeleteTopicsRequest, topic_names: vec![t()], topics: vec![topic])
+            send!(DeleteTopicsRequest, timeout_ms: 60_000, topic_names: vec![t()], topics: vec![topic])
         }
         Api::DeleteRecords => {
             let topic = message!(DeleteRecordsTopic, name: t(), partitions: one());
@@ -188,9 +195,15 @@ async fn ask(fixture: &Fixture, api: Api, version: i16) -> Vec<i16> {
                 message!(TxnOffsetCommitRequestTopic, name: t(), topic_id: id, partitions: one());
             send!(TxnOffsetCommitRequest, transactional_id: x(), group_id: g(), topics: vec![topic])
         }
-        Api::DescribeAcls => send!(DescribeAclsRequest),
-        Api::CreateAcls => send!(CreateAclsRequest, creations: one()),
-        Api::DeleteAcls => send!(DeleteAclsRequest, filters: one()),
+        Api::DescribeAcls => codes(fixture.kafka(version, &site::any_acl()).await),
+        Api::CreateAcls => {
+            send!(CreateAclsRequest, creations: vec![site::allow("other", (Read, TOPIC))])
+        }
+        Api::DeleteAcls => {
+            let mut filter = site::any_acl();
+            filter.principal_filter = Some("User:other".into());
+            send!(DeleteAclsRequest, filters: vec![filter])
+        }
         Api::DescribeConfigs => {
             send!(DescribeConfigsRequest, resources: resources!(DescribeConfigsResource))
         }
@@ -204,7 +217,7 @@ async fn ask(fixture: &Fixture, api: Api, version: i16) -> Vec<i16> {
         }
         Api::DescribeLogDirs => send!(DescribeLogDirsRequest),
         Api::CreatePartitions => {
-            send!(CreatePartitionsRequest, topics: vec![message!(CreatePartitionsTopic, name: t())])
+            send!(CreatePartitionsRequest, timeout_ms: 60_000, topics: vec![message!(CreatePartitionsTopic, name: t())])
         }
         Api::DeleteGroups => send!(DeleteGroupsRequest, groups_names: vec![g()]),
         Api::ElectLeaders => {

@@ -1,8 +1,11 @@
 //! Every Kafka API and native request over a socket, against an authorizer that allows exactly what a test grants.
 
+mod enforcement;
 mod filtering;
 mod kafka;
+mod matrix;
 mod native;
+mod site;
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -74,6 +77,8 @@ struct Fixture {
     service: Arc<BrokerService>,
     address: HostPort,
     peers: Peers,
+    /// Takes the Kafka requests instead of the listener with `grants`.
+    site: Option<site::Site>,
     _stop: watch::Sender<bool>,
 }
 
@@ -85,24 +90,19 @@ impl Fixture {
         let service = BrokerService::new(nodes.broker(NodeId(1)).clone(), policy);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address: HostPort = listener.local_addr().unwrap().to_string().parse().unwrap();
-        let config = ServerConfig {
-            admin: address.clone(),
-            request_size_max: 1 << 20,
-            memory: SharedMemory::new(64 << 20),
-            reply_memory: SharedMemory::new(64 << 20),
-            connections_max: 1000,
-            idle_max: DEADLINE,
-            fetch_size_max: 1 << 20,
-            fetch_sessions_max: 10,
-            nearest_replicas: false,
-            auto_create_topics: true,
-            metrics: Metrics::default(),
-        };
         let (_stop, stopped) = watch::channel(false);
-        let server = ClientServer::new(config, stopped);
+        let server = ClientServer::new(server_config(&address), stopped);
         server.open(service.clone());
         tokio::spawn(server.serve(Acceptor::new("OUTSIDE", listener), None));
-        Self { nodes, grants, service, address, peers: Peers::of_client(Limits::DEFAULT), _stop }
+        Self {
+            nodes,
+            grants,
+            service,
+            address,
+            peers: Peers::of_client(Limits::DEFAULT),
+            site: None,
+            _stop,
+        }
     }
 
     fn broker(&self) -> &Broker {
@@ -141,15 +141,12 @@ impl Fixture {
         self.grant(&permissions.iter().copied().filter(|it| it != missing).collect::<Vec<_>>());
     }
 
-    async fn kafka<Q: Request>(&self, version: i16, request: &Q) -> Q::Response {
-        let request = encode_request(version, 1, Some("tester".into()), request).unwrap().bytes;
-        let size = u32::try_from(request.len()).unwrap().to_be_bytes();
+    async fn kafka<Q: Request<Response: Default>>(&self, version: i16, request: &Q) -> Q::Response {
+        if let Some(site) = &self.site {
+            return Box::pin(site.send(version, request)).await;
+        }
         let mut stream = TcpStream::connect(self.address.to_string()).await.unwrap();
-        stream.write_all(&[&size, &request[..]].concat()).await.unwrap();
-        let size = tokio::time::timeout(DEADLINE, stream.read_u32()).await.unwrap().unwrap();
-        let mut response = BytesMut::zeroed(size as usize);
-        stream.read_exact(&mut response).await.unwrap();
-        decode_response::<Q>(version, response).unwrap().1
+        exchange(&mut stream, version, request).await.unwrap()
     }
 
     async fn native<R: DeserializeOwned>(
@@ -161,6 +158,37 @@ impl Fixture {
         let payload = Bytes::copy_from_slice(payload);
         Ok(self.peers.call(&self.address, kind, &body, payload, DEADLINE).await?.0)
     }
+}
+
+fn server_config(address: &HostPort) -> ServerConfig {
+    ServerConfig {
+        admin: address.clone(),
+        request_size_max: 1 << 20,
+        memory: SharedMemory::new(64 << 20),
+        reply_memory: SharedMemory::new(64 << 20),
+        connections_max: 1000,
+        idle_max: DEADLINE,
+        fetch_size_max: 1 << 20,
+        fetch_sessions_max: 10,
+        nearest_replicas: false,
+        auto_create_topics: true,
+        metrics: Metrics::default(),
+    }
+}
+
+/// `None` if the broker closes the connection.
+async fn exchange<Q: Request>(
+    stream: &mut TcpStream,
+    version: i16,
+    request: &Q,
+) -> Option<Q::Response> {
+    let request = encode_request(version, 1, Some("tester".into()), request).unwrap().bytes;
+    let size = u32::try_from(request.len()).unwrap().to_be_bytes();
+    stream.write_all(&[&size, &request[..]].concat()).await.unwrap();
+    let size = tokio::time::timeout(DEADLINE, stream.read_u32()).await.unwrap().ok()?;
+    let mut response = BytesMut::zeroed(size as usize);
+    stream.read_exact(&mut response).await.unwrap();
+    Some(decode_response::<Q>(version, response).unwrap().1)
 }
 
 /// Every error code of a Kafka response, in order, whatever its shape.

@@ -13,7 +13,7 @@ type Decided = Result<ControllerReply, Refusal>;
 
 #[tokio::test]
 async fn every_frame_kind_needs_its_permissions_or_is_not_served() {
-    let fixture = Fixture::start().await;
+    let (fixture, mut secured) = (Fixture::start().await, Fixture::secured().await);
     for kind in (0..=u16::MAX).filter_map(Kind::from_number) {
         let needed: &[Permission] = match kind {
             // Filtered instead.
@@ -45,10 +45,70 @@ async fn every_frame_kind_needs_its_permissions_or_is_not_served() {
         fixture.grant(needed);
         let reply = ask(&fixture, kind).await;
         assert!(reply.starts_with("Ok") && !reply.contains("Authorization"), "{kind:?}: {reply}");
+
+        secured.site().set_acls(site::acls_for(needed)).await;
+        for user in
+            [&[site::ANONYMOUS, "stranger", "allowed"], &site::DENIED[..needed.len()]].concat()
+        {
+            secured.log_in(user);
+            let reply = ask(&secured, kind).await;
+            let is_denied = reply.contains("AuthorizationFailed");
+            assert_eq!(is_denied, user != "allowed", "{kind:?} as {user}: {reply}");
+            assert!(is_denied || reply.starts_with("Ok"), "{kind:?}: {reply}");
+        }
     }
 }
 
-async fn ask(fixture: &Fixture, kind: Kind) -> String {
+#[tokio::test]
+async fn controller_requests_are_denied_unless_an_acl_allows_them() {
+    let mut fixture = Fixture::secured().await;
+    let resources = [CLUSTER, Resource::Topic("*"), Resource::Group("*"), Resource::User("*")];
+    let acls = resources.map(|it| {
+        [
+            site::allow("allowed", (All, it)),
+            site::allow("denied0", (All, it)),
+            site::deny("denied0", (All, it)),
+        ]
+    });
+    fixture.site().set_acls(acls.concat()).await;
+    for user in [site::ANONYMOUS, "denied0", "allowed"] {
+        fixture.log_in(user);
+        for sample in samples::<ControllerCall>("call") {
+            // The principal that a client claims counts for nothing.
+            let call = ControllerCall::new("User:admin", sample.value.request);
+            let reply: Decided = fixture.native(Kind::Controller, call, &[]).await.unwrap();
+            let reply = format!("{reply:?}");
+            let refused_anyway =
+                ["only nodes", "UnknownTopicId", "RequestNotAllowed", "AuthDisabled"];
+            if !refused_anyway.iter().any(|it| reply.contains(it)) {
+                let is_denied = reply.contains("AuthorizationFailed");
+                assert_eq!(is_denied, user != "allowed", "{} as {user}: {reply}", sample.label);
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_client_of_the_first_release_gets_a_denial_that_it_can_decode() {
+    let fixture = Fixture::start().await;
+    fixture.grant(&[]);
+    let connector = net::Connector::of_client();
+    let mut stream = connector.connect(&fixture.address, Purpose::Client).await.unwrap();
+    stream.send(&CLIENT_PREFACE[..]).await.unwrap();
+    let (mut reader, mut writer) = stream.into_frames(1 << 20);
+    let software = "kontiki/0.1.0".to_owned();
+    let hello = Hello { cluster_id: None, node: None, purpose: Purpose::Client, software };
+    writer.write_frame(&Frame::new(Kind::Hello, 0, &hello)).await.unwrap();
+    reader.read_frame().await.unwrap();
+    let request = DescribeConfigsRequest { resource: ConfigResource::Cluster };
+    writer.write_frame(&Frame::new(Kind::ClientDescribeConfigs, 1, &request)).await.unwrap();
+    let reply = reader.read_frame().await.unwrap().unwrap();
+    let refusal = reply.body::<Result<Vec<ConfigView>, Refusal>>().unwrap().unwrap_err();
+    assert_eq!(refusal.code, ErrorCode::PolicyViolation);
+    assert!(refusal.message.starts_with("authorization failed"), "{refusal}");
+}
+
+pub(super) async fn ask(fixture: &Fixture, kind: Kind) -> String {
     let records = batch("value");
     let has_payload = matches!(kind, Kind::ClientProduce | Kind::ClientImport);
     let payload = if has_payload { &records[..] } else { &[] };

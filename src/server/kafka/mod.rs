@@ -162,6 +162,9 @@ pub(super) async fn serve(
         }
     }
     let context = front.service().apply_claim(context, claim).await;
+    if let Err(refusal) = front.service.wait_for_acls(&context).await {
+        return debug!(%peer, "closed a client connection: {}", refusal.message);
+    }
     let frames = Frames::new(front.config.request_size_max, front.config.memory.clone(), first);
     let idle_max = front.config.idle_max;
     let dispatcher = Dispatcher::new(front, context);

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 
-use super::{ClusterService, Result};
+use super::{ClusterService, Result, refused};
 use crate::metadata::security::{AclBinding, AclFilter, AclPermission, PatternType, ResourceType};
+use crate::protocol::ErrorCode;
 use crate::security::acl::{Access, AclIndex, AclSettings, Decision};
 use crate::service::{AclOperation, RequestContext, Resource};
 
@@ -32,7 +33,13 @@ impl ClusterService {
         filters: &[AclFilter],
     ) -> Result<Vec<AclBinding>> {
         let admin = self.admin_for(context, AclOperation::Describe, Resource::Cluster).await?;
-        let mut acls = admin.describe_acls(AclFilter::ANY).await?;
+        let mut acls = admin.describe_acls(AclFilter::ANY).await.map_err(|error| match error.code() {
+            Some(code @ ErrorCode::SecurityDisabled) => {
+                let class = AclSettings::STANDARD_CLASS;
+                refused(code, format!("the broker has no authorizer; set authorizer.class.name={class} and super.users"))
+            }
+            _ => error,
+        })?;
         acls.retain(|acl| filters.iter().any(|filter| filter.matches(acl)));
         acls.sort();
         Ok(acls)
