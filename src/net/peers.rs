@@ -347,6 +347,8 @@ impl Peers {
             None => Purpose::Client,
         };
         let ((reader, writer, _), lifetime) = self.open_session(address, purpose).await?;
+        // Sessions between nodes do not expire, and a new login would fail during an outage of the identity provider.
+        let lifetime = lifetime.filter(|_| identity.is_none());
         Ok(Connection::start(reader, writer, limits.calls_max, lifetime))
     }
 }
