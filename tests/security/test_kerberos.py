@@ -48,7 +48,7 @@ class KerberosTest(SaslCase):
         key, entry = "listener.name.client.gssapi.sasl.jaas.config", self.kdc.jaas(SERVICE)
         for settings, text in [
             ({key: entry.replace(".keytab", ".absent")}, "localhost.absent"),
-            ({key: entry.replace(SERVICE, "kafka/typo")}, "kafka/typo"),
+            ({key: entry.replace(SERVICE, "kafka/typo")}, "No key table entry"),
             ({key: f"{LOGIN_MODULE} useTicketCache=true;"}, "useKeyTab=true"),
             ({RULES: "RULE:[1:$2]"}, RULES),
             ({"sasl.kerberos.service.name": ""}, "sasl.kerberos.service.name"),

@@ -251,8 +251,9 @@ impl Library {
             return Ok(major & CONTINUE_NEEDED == 0);
         }
         let is_errno = (1..1000).contains(&minor);
+        // The library replaces a minor code of 0 by a number from 100000 up, whose text is "Success".
         let (code, kind) =
-            if is_errno || minor.cast_signed() < 0 { (minor, 2) } else { (major, 1) };
+            if matches!(minor, 0 | 100_000..200_000) { (major, 1) } else { (minor, 2) };
         let mut text = Output::default();
         // SAFETY: any code is valid input.
         unsafe { (self.gss_display_status)(&mut 0, code, kind, None, &mut 0, &mut text) };

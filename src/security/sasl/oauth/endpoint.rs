@@ -4,8 +4,6 @@
 //! make a client send a local file to a server.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -19,6 +17,7 @@ use crate::net::tls::{self, Tls};
 use crate::security::sasl::renewal::millis;
 use crate::security::sasl::{Settings, java_property};
 use crate::types::HostPort;
+use crate::types::text_file::read_text;
 
 const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
 const TIMEOUT_MS: u64 = 5000;
@@ -159,17 +158,12 @@ fn tls_settings(settings: &Settings) -> Result<tls::Settings, String> {
     Ok(tls)
 }
 
-/// The text of a regular file, without a byte order mark. Blocks.
+/// Blocks. A pipe is refused, because opening it could block for ever.
 pub(super) fn read_file(path: &Path) -> Result<String, String> {
-    let read = || {
-        let metadata = path.metadata()?;
-        if !metadata.is_file() || metadata.len() > BODY_SIZE_MAX as u64 {
-            return Err(std::io::Error::other("expected a regular file of at most 1 MiB"));
-        }
-        std::io::read_to_string(File::open(path)?.take(BODY_SIZE_MAX as u64))
-    };
-    let text = read().map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-    Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
+    if path.metadata().is_ok_and(|file| !file.is_file() || file.len() > BODY_SIZE_MAX as u64) {
+        return Err(format!("{} is not a regular file of at most 1 MiB", path.display()));
+    }
+    Ok(read_text(path)?.trim().to_owned())
 }
 
 #[cfg(test)]
