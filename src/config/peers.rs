@@ -180,8 +180,8 @@ impl Loader<'_> {
         principals: &NodePrincipals,
     ) -> Result<Arc<Authenticator>, String> {
         let (set, mechanisms) = (&self.set, of_clients.mechanisms());
-        let of_nodes =
-            Authenticator::load(set, name.as_str(), &self.sasl.shared.without_credentials())?;
+        let shared = self.sasl.shared.without_credentials();
+        let of_nodes = Authenticator::load_beside(Some(of_clients), set, name.as_str(), &shared)?;
         own.filter(|it| mechanisms.contains(&it.mechanism()))
             .map_or(Ok(()), |it| of_nodes.accept_own(it))?;
         // Kafka ignores user_NAME with SCRAM, so files may have forgotten ones. Only those in the explicit list count.

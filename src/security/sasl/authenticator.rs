@@ -115,13 +115,25 @@ impl Authenticator {
         listener: &str,
         shared: &Shared,
     ) -> Result<Arc<Self>, String> {
+        Self::load_beside(None, set, listener, shared)
+    }
+
+    /// As [`Self::load`], sharing the OAuth keys and Kerberos state of another authenticator of the same listener.
+    pub(crate) fn load_beside(
+        other: Option<&Self>,
+        set: &BTreeMap<String, String>,
+        listener: &str,
+        shared: &Shared,
+    ) -> Result<Arc<Self>, String> {
         let general = Settings::of_listener(set, listener, Mechanism::Gssapi);
         let mut enabled = Vec::new();
         for mechanism in Self::enabled_in(set, listener)? {
             let settings = Settings::of_listener(set, listener, mechanism);
-            let server = mechanisms::server(&settings, shared).map_err(|problem| match general
-                .get(ENABLED_MECHANISMS)
-            {
+            let server = match other.and_then(|it| it.find(mechanism)).map(|it| &it.server) {
+                Some(Server::External(server)) => Ok(Server::External(server.clone())),
+                _ => mechanisms::server(&settings, shared),
+            };
+            let server = server.map_err(|problem| match general.get(ENABLED_MECHANISMS) {
                 Some(_) => problem,
                 None => {
                     format!("{ENABLED_MECHANISMS} is not set and defaults to GSSAPI; {problem}")
