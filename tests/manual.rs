@@ -65,7 +65,8 @@ fn resolves(page: &Path, link: &str) -> bool {
 
 #[test]
 fn links_resolve() {
-    check(&pages(), r"\]\(([^):\s]+)\)", resolves);
+    // A Kerberos rule, RULE:[format](filter), is not a link.
+    check(&pages(), r"(?:^|[^:])\[[^\[\]]*\]\(([^):\s]+)\)", resolves);
 }
 
 #[test]
