@@ -29,7 +29,7 @@ fn a_check_explains_each_setting_and_writes_nothing() {
 async fn a_check_and_a_start_refuse_alike() {
     let mut machine = Machine::new();
     machine.refuses("min.insync.replica=2", "did you mean min.insync.replicas? (line 4)").await;
-    machine.refuses("authorizer.class.name=Standard", "ACLs are not supported").await;
+    machine.refuses("authorizer.class.name=Standard", "plugins cannot be loaded").await;
     machine.refuses("log.segment.bytes=1GB", "log.segment.bytes=1GB").await;
     machine.refuses("log.dirs=C:\\users", "line 4: malformed").await;
     assert!(machine.has_empty_working_directory());
