@@ -20,6 +20,7 @@ mod commands;
 #[cfg(all(target_os = "linux", feature = "long-tests"))]
 mod descriptors;
 mod dev;
+mod dev_secure;
 #[cfg(target_os = "linux")]
 mod environment;
 mod failover;

@@ -39,6 +39,9 @@ pub(super) enum Act {
     Join,
     RemoveVoter,
     AddVoter,
+    RotateCertificate,
+    /// Succeeds once the node serves the new certificate.
+    CheckCertificate,
 }
 
 /// Who can do it.
@@ -51,6 +54,7 @@ pub(super) enum Means {
     Clock(i64),
     Network,
     Quorum,
+    Certificates,
 }
 
 /// A record of a client whose clock is right may be an hour ahead of a broker's.
@@ -77,6 +81,7 @@ impl Act {
                 Means::Network
             }
             Self::RemoveVoter | Self::AddVoter => Means::Quorum,
+            Self::RotateCertificate | Self::CheckCertificate => Means::Certificates,
         }
     }
 }

@@ -12,9 +12,9 @@ use tokio::net::TcpStream;
 use tokio::time::sleep;
 
 use super::ChaosArgs;
-use crate::cli::dev::apart;
+use crate::cli::dev::{Secrets, Settings, apart};
 use crate::cli::error::Failure;
-use crate::client::Client;
+use crate::client::{Client, Security};
 use crate::controller::{
     ConfigChange, ConfigOperation, ControllerCall, ControllerReply, ControllerRequest, Refusal,
 };
@@ -22,7 +22,7 @@ use crate::net::{Limits, Peers};
 use crate::protocol::native::Kind;
 use crate::types::{ConfigResource, HostPort};
 
-const HOST: Ipv4Addr = Ipv4Addr::new(127, 0, 3, 1);
+const HOST: Ipv4Addr = apart::CLONE;
 /// Distances of the ports from the clients port, as `kontiki dev` has them.
 const PEER: u16 = 100;
 const ADMIN: u16 = 200;
@@ -67,19 +67,26 @@ impl<'a> NodeClone<'a> {
         };
         let voters: Vec<String> = (1..=self.args.nodes).map(voter).collect();
         let own = [
-            format!("node.id={}", self.id),
-            format!("controller.quorum.voters={}", voters.join(",")),
-            format!("data.dir={}", self.data.display()),
-            format!("listeners={}", self.address(0)),
-            format!("peer.listener={}", self.address(PEER)),
+            ("node.id", self.id.to_string()),
+            ("controller.quorum.voters", voters.join(",")),
+            ("data.dir", self.data.display().to_string()),
+            ("listeners", self.address(0).to_string()),
+            ("peer.listener", self.address(PEER).to_string()),
             // The proxies between the nodes let only known sources pass.
-            format!("peer.source.address={}", apart::comes_from(self.id)),
-            format!("admin.listener={}", self.address(ADMIN)),
+            ("peer.source.address", apart::comes_from(self.id).to_string()),
+            ("admin.listener", self.address(ADMIN).to_string()),
         ];
+        let own = own.map(|(key, value)| (key.to_owned(), value));
+        let mut settings: Settings = self.args.set.iter().cloned().chain(own).collect();
         let mut command = Command::new(std::env::current_exe().map_err(cannot)?);
         command.args(["server", "--exit-with-parent", "--no-env"]);
-        for set in self.args.set.iter().map(|(key, value)| format!("{key}={value}")).chain(own) {
-            command.arg("--set").arg(set);
+        if self.args.secure {
+            let secrets = Secrets::of(self.data.parent().expect("the copy lies beside the nodes"));
+            secrets.secure_node(self.id, &mut settings);
+            command.arg("--config").arg(secrets.server_file());
+        }
+        for (key, value) in settings {
+            command.arg("--set").arg(format!("{key}={value}"));
         }
         let log = self.data.with_file_name("clone.log");
         let log = File::options().create(true).append(true).open(log).map_err(cannot)?;
@@ -88,8 +95,9 @@ impl<'a> NodeClone<'a> {
     }
 
     /// Completes only if the clone changes the live cluster, and says how.
-    pub(super) async fn takeover(&self, live: &Client) -> String {
-        let (admin, peers) = (live.admin(), Peers::of_client(Limits::DEFAULT));
+    pub(super) async fn takeover(&self, live: &Client, security: &Security) -> String {
+        let (admin, peers) =
+            (live.admin(), Peers::over(security.connector(), None, Limits::DEFAULT));
         let peer = self.address(PEER);
         loop {
             if let Ok(quorum) = admin.quorum_status().await

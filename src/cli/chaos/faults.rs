@@ -78,6 +78,8 @@ pub(super) enum FaultKind {
     WrongCheckpointKillAll,
     /// clone-node while all nodes start after they were killed
     CloneNodeKillAll,
+    /// A running node's key and certificate are replaced; it must serve the new ones
+    RotateCertificate,
 }
 
 /// Each mishap, its fault, and that fault combined with kill-all.
@@ -123,6 +125,7 @@ impl FaultKind {
             Self::Mute => (Act::Mute, Act::Join),
             Self::Deaf => (Act::Deaf, Act::Join),
             Self::SlowLink => (Act::SlowLink, Act::Join),
+            Self::RotateCertificate => (Act::RotateCertificate, Act::CheckCertificate),
             // `mishaps` makes these. They need what a wipe needs: the node's directory and two other replicas.
             Self::RestoreOldCopy
             | Self::LoseFile
@@ -216,7 +219,11 @@ impl Drawn {
             done = done.and(victim.act_on_all(kind.acts().1, targets, client).await);
             record(recorder, kind, targets, begin_us);
         }
-        done = done.and(victim.act_on_all(heal, &self.targets, client).await);
+        let healed = victim.act_on_all(heal, &self.targets, client).await;
+        if let (Act::CheckCertificate, Ok(()), Err(failure)) = (heal, &done, &healed) {
+            recorder.record_violation(&format!("after {}: {failure}", name_of(&self.kind)));
+        }
+        done = done.and(healed);
         record(recorder, self.kind, &self.targets, begin_us);
         done
     }

@@ -69,7 +69,7 @@ impl<'a> Mishaps<'a> {
     ) -> Result<Option<Self>, Failure> {
         let Ground::Own(own) = victim.ground.clone() else { return Ok(None) };
         let config = ClientConfig { protocol: Protocol::Native, ..plan.bootstrap.clone() };
-        let client = Client::connect_with(config).await?;
+        let client = Client::connect_secured(config, &plan.security).await?;
         let admin = client.admin();
         for (topic, _) in plan.topics() {
             let age = ConfigOperation::Set(SEGMENT_AGE.as_millis().to_string());
@@ -215,7 +215,7 @@ impl<'a> Mishaps<'a> {
             sleep(life).await;
             return Ok(None);
         }
-        Ok(timeout(life, clone.takeover(&self.client)).await.ok())
+        Ok(timeout(life, clone.takeover(&self.client, &self.plan.security)).await.ok())
     }
 }
 

@@ -17,6 +17,7 @@ mod mishaps;
 mod network;
 mod recorder;
 mod replicas;
+mod rotation;
 mod tamper;
 mod victim;
 mod volume;
@@ -44,18 +45,20 @@ use self::replicas::{Target, compare_replicas, wait_for_all_copies};
 use self::victim::{Dev, Ground, Own, Victim, blocking};
 use super::check;
 use super::configs::parse_pair;
+use super::connect::read_command_config;
+use super::dev::Secrets;
 use super::error::Failure;
 use super::moment::age_ms;
 use super::output::{Output, Progress, count, say};
 use super::report_html;
 use crate::checker::{self, Begin, Event};
-use crate::client::{Client, ClientConfig, Protocol};
+use crate::client::{Client, ClientConfig, Protocol, Security};
 use crate::types::{random, time};
 
 /// Inject faults into a cluster under load and check the clients' history
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  kontiki chaos --duration 2m\n  kontiki chaos --faults kill,pause --seed 7 --out chaos-7\n  kontiki chaos --times 30 --faults kill,pause --target leader\n  kontiki chaos --faults restore-old-copy,lose-file,wrong-checkpoint,clone-node,kill-all\n  kontiki chaos --bootstrap db1:9092 --node 1 --node 2 --node 3 --command 'kill=ssh db{} pkill -9 kontiki' --command 'start=ssh db{} systemctl start kontiki'\n\nCtrl-C stops the faults; a second Ctrl-C stops the final read.\nExit codes: 0 clean, 10 anomalies found or the final read is incomplete."
+    after_help = "Examples:\n  kontiki chaos --duration 2m\n  kontiki chaos --secure --faults kill,rotate-certificate\n  kontiki chaos --faults kill,pause --seed 7 --out chaos-7\n  kontiki chaos --times 30 --faults kill,pause --target leader\n  kontiki chaos --faults restore-old-copy,lose-file,wrong-checkpoint,clone-node,kill-all\n  kontiki chaos --bootstrap db1:9092 --node 1 --node 2 --node 3 --command 'kill=ssh db{} pkill -9 kontiki' --command 'start=ssh db{} systemctl start kontiki'\n\nCtrl-C stops the faults; a second Ctrl-C stops the final read.\nExit codes: 0 clean, 10 anomalies found or the final read is incomplete."
 )]
 pub(super) struct ChaosArgs {
     /// How long to inject faults: 90s, 30m, 2h
@@ -88,9 +91,16 @@ pub(super) struct ChaosArgs {
     /// A setting for every node of the local cluster; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_pair)]
     set: Vec<(String, String)>,
+    /// Run the local cluster with TLS, SASL and ACLs, as `kontiki dev --secure` does
+    #[arg(long, conflicts_with_all = ["bootstrap", "command_config", "node", "command"])]
+    secure: bool,
     /// Test this existing cluster instead of starting a local one; the test's topics stay there
     #[arg(long, value_name = "HOST:PORT,...", requires = "node")]
     bootstrap: Option<String>,
+    /// Kafka client properties file with the security settings for --bootstrap
+    /// [env: KONTIKI_COMMAND_CONFIG]
+    #[arg(long, value_name = "FILE", requires = "bootstrap")]
+    command_config: Option<PathBuf>,
     /// A node id of the existing cluster; may be repeated
     #[arg(long, value_name = "ID", requires = "bootstrap")]
     node: Vec<i32>,
@@ -150,7 +160,10 @@ pub(super) async fn run(args: ChaosArgs) -> Result<(), Failure> {
         };
         let mut victim = foreign(&args)?;
         let kinds = possible(&args.faults, &victim)?;
-        torment(&args, seed, workloads, &mut victim, &kinds, bootstrap, &recorder).await
+        let from_variable = std::env::var_os("KONTIKI_COMMAND_CONFIG").filter(|it| !it.is_empty());
+        let file = args.command_config.clone().or(from_variable.map(Into::into));
+        let access = Access::new(bootstrap, file)?;
+        torment(&args, seed, workloads, &mut victim, &kinds, access, &recorder).await
     };
     let done = running.await;
     recorder.finish().map_err(cannot)?;
@@ -169,6 +182,21 @@ pub(super) async fn run(args: ChaosArgs) -> Result<(), Failure> {
     }
 }
 
+/// How the clients connect.
+struct Access<'a> {
+    bootstrap: &'a str,
+    security: Security,
+}
+
+impl<'a> Access<'a> {
+    fn new(bootstrap: &'a str, command_config: Option<PathBuf>) -> Result<Self, Failure> {
+        let read = command_config.as_deref().map(read_command_config).transpose();
+        let read =
+            read.map_err(|problem| Failure::usage(format!("--command-config: {problem}")))?;
+        Ok(Self { bootstrap, security: read.map(|(security, _)| security).unwrap_or_default() })
+    }
+}
+
 /// Against a cluster that lives as long as the run.
 async fn run_own(
     args: &ChaosArgs,
@@ -182,8 +210,11 @@ async fn run_own(
     let kinds = possible(&args.faults, &victim)?;
     say(format_args!("starting {} nodes in {}", args.nodes, out.display()));
     let (nodes, base_port, set) = (args.nodes, args.base_port, args.set.clone());
-    let dev = blocking(move || Dev::start(&data, nodes, base_port, &set)).await?;
-    let done = torment(args, seed, workloads, &mut victim, &kinds, &dev.bootstrap, recorder).await;
+    let is_secure = args.secure;
+    let login = is_secure.then(|| Secrets::of(&data).client_file());
+    let dev = blocking(move || Dev::start(&data, nodes, base_port, &set, is_secure)).await?;
+    let access = Access::new(&dev.bootstrap, login)?;
+    let done = torment(args, seed, workloads, &mut victim, &kinds, access, recorder).await;
     victim.calm();
     blocking(move || {
         dev.stop();
@@ -228,7 +259,7 @@ async fn own(args: &ChaosArgs, data: &Path) -> Result<Victim, Failure> {
     } else {
         Err("no disk fault was selected".to_owned())
     };
-    let ground = Ground::Own(Own { data: data.to_owned(), network, disks });
+    let ground = Ground::Own(Own { data: data.to_owned(), network, is_secure: args.secure, disks });
     Ok(Victim::new(ids, ground, args.protocol))
 }
 
@@ -296,11 +327,11 @@ async fn torment(
     workloads: Vec<Workload>,
     victim: &mut Victim,
     kinds: &[FaultKind],
-    bootstrap: &str,
+    Access { bootstrap, security }: Access<'_>,
     recorder: &Recorder,
 ) -> Result<(), Failure> {
     let config = ClientConfig { protocol: args.protocol, ..ClientConfig::new(&[bootstrap])? };
-    let client = Client::connect_with(config.clone()).await?;
+    let client = Client::connect_secured(config.clone(), &security).await?;
     if victim.is_native {
         let quorum = client.admin().quorum_status().await?;
         victim.voters = quorum.voter_ids();
@@ -309,6 +340,8 @@ async fn torment(
         version: checker::VERSION,
         target: if args.bootstrap.is_some() {
             bootstrap.to_owned()
+        } else if args.secure {
+            "kontiki dev --secure".to_owned()
         } else {
             "kontiki dev".to_owned()
         },
@@ -318,6 +351,7 @@ async fn torment(
     }));
     let plan = Plan {
         bootstrap: config.clone(),
+        security: security.clone(),
         workloads,
         name: format!("chaos-{seed}"),
         partitions: args.partitions,
@@ -339,7 +373,7 @@ async fn torment(
     let topics = plan.topics();
     let load = Load::start(plan, recorder.clone()).await?;
     let watched = topics.iter().filter_map(|(name, key)| Some((name.clone(), (*key)?)));
-    let watcher = Client::connect_with(config).await?;
+    let watcher = Client::connect_secured(config, &security).await?;
     let watching = tokio::spawn(watch::watch(watcher, watched.collect(), recorder.clone()));
     let broken = break_until_end(args, seed, victim, kinds, &load, &client, &mut interrupts).await;
     victim.calm();

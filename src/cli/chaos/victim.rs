@@ -17,6 +17,7 @@ use tokio::time::timeout;
 use super::act::{Act, Means, name_of};
 use super::disks::Disks;
 use super::network::Network;
+use super::rotation;
 use crate::cli::dev::{Request, Verb, find};
 use crate::cli::error::Failure;
 use crate::client::{Client, Protocol};
@@ -58,6 +59,7 @@ pub(super) enum Ground {
 pub(super) struct Own {
     pub(super) data: PathBuf,
     pub(super) network: Network,
+    pub(super) is_secure: bool,
     /// Or why there are none that could fail.
     pub(super) disks: Result<Arc<Disks>, String>,
 }
@@ -77,6 +79,9 @@ impl Victim {
             (Ground::Foreign { commands }, _) => (!commands.contains_key(&act))
                 .then(|| format!("--command {}=... is missing", name_of(&act))),
             (Ground::Own(own), Means::Volume) => own.disks.as_ref().err().cloned(),
+            (Ground::Own(own), Means::Certificates) => {
+                (!own.is_secure).then(|| "it needs --secure".to_owned())
+            }
             (Ground::Own(_), Means::Network) => needs(2),
             (Ground::Own(_), Means::Directory) => needs(3),
             (Ground::Own(_), Means::Quorum) => {
@@ -152,6 +157,11 @@ impl Own {
             (Means::Clock(shift_s), _) => {
                 let request = Request { shift_s, ..Request::new(Verb::Clock, Some(id)) };
                 self.ask(request).await.map(drop)
+            }
+            (_, Act::RotateCertificate) => rotation::rotate(&self.data, id).await,
+            (_, Act::CheckCertificate) => {
+                let status = self.ask(Request::new(Verb::Status, None)).await?;
+                rotation::check(&self.data, id, &status).await
             }
             (_, Act::Wipe) => {
                 self.end(id).await?;
@@ -323,6 +333,7 @@ impl Dev {
         nodes: u16,
         base_port: u16,
         configs: &[(String, String)],
+        is_secure: bool,
     ) -> Result<Self, Failure> {
         let cannot = |error| Failure::refused(format!("cannot start `kontiki dev`: {error}"));
         let program = std::env::current_exe().map_err(cannot)?;
@@ -331,6 +342,7 @@ impl Dev {
             .args(["dev", "--exit-with-parent", "--peers-apart", "--output", "json", "--data"])
             .arg(data);
         command.args(["--nodes", &nodes.to_string(), "--base-port", &base_port.to_string()]);
+        command.args(is_secure.then_some("--secure"));
         for (key, value) in configs {
             command.arg("--set").arg(format!("{key}={value}"));
         }
@@ -349,8 +361,8 @@ impl Dev {
         }
         let banner: Value = serde_json::from_str(&banner).map_err(|_| {
             Failure::refused(format!(
-                "`kontiki dev` did not start; to see why, run: kontiki dev --data {} --base-port {base_port}",
-                data.display()
+                "`kontiki dev` did not start; to see why, run: kontiki dev --data {} --base-port {base_port}{}",
+ data.display(), if is_secure { " --secure" } else { "" }
             ))
         })?;
         let nodes = banner["nodes"].as_array().into_iter().flatten();

@@ -59,6 +59,9 @@ impl Child {
         let log = OpenOptions::new().create(true).append(true).open(layout.log_file(self.id))?;
         let mut command = process::Command::new(program);
         command.args(["server", "--exit-with-parent", "--no-env"]);
+        if let Some(secrets) = layout.secrets() {
+            command.arg("--config").arg(secrets.server_file());
+        }
         for (key, value) in layout.configs(self.id) {
             command.arg("--set").arg(format!("{key}={value}"));
         }

@@ -15,6 +15,7 @@ use tokio::time::timeout;
 
 use super::layout::{DATA_DEFAULT, Memory};
 use crate::cli::error::Failure;
+use crate::types::text::shell_quote;
 
 /// Longest line.
 const LINE_MAX: u64 = 64 << 10;
@@ -141,7 +142,10 @@ pub(in crate::cli) async fn find(data: Option<&Path>) -> Result<Connection, Fail
     let others = running().await;
     let data = data.display();
     Err(Failure::unreachable(match &others[..] {
-        [] => format!("no cluster runs in {data}; `kontiki dev --data {data}` starts one"),
+        [] => format!(
+            "no cluster runs in {data}; `kontiki dev --data {}` starts one",
+            shell_quote(&data.to_string())
+        ),
         others => format!(
             "no cluster runs in {data}; select a running one with --data:\n  {}",
             others.join("\n  ")

@@ -8,9 +8,11 @@ use std::path::{Path, PathBuf};
 use rustix::process::{Pid, test_kill_process};
 use serde::{Deserialize, Serialize};
 
+use super::secure::Secrets;
 use crate::cli::error::Failure;
 use crate::config::Config;
-use crate::types::random;
+use crate::types::text::shell_quote;
+use crate::types::{random, time};
 
 pub(super) const DATA_DEFAULT: &str = "kontiki-data";
 const NODES_DEFAULT: u16 = 3;
@@ -18,6 +20,7 @@ const BASE_PORT_DEFAULT: u16 = 9091;
 const EPHEMERAL_PREFIX: &str = "kontiki-dev-";
 const MEMORY_FILE: &str = "dev.json";
 const LOCK_FILE: &str = "dev.lock";
+const SECURE_FILE: &str = "dev.secure";
 
 /// What differs from a server's defaults: mistakes are cheap here, and waiting is not.
 const CONFIGS: [(&str, &str); 5] = [
@@ -39,6 +42,7 @@ pub(super) struct Layout {
     set: Vec<(String, String)>,
     /// Nodes reach each other by addresses of their own, and come from such, so that somebody can stand between.
     pub(super) peers_apart: bool,
+    pub(super) is_secure: bool,
     /// Held for as long as the cluster runs; the operating system releases it however that ends.
     lock: Option<File>,
 }
@@ -55,6 +59,11 @@ impl Memory {
     pub(super) fn read(data: &Path) -> Option<Self> {
         serde_json::from_slice(&fs::read(data.join(MEMORY_FILE)).ok()?).ok()
     }
+}
+
+/// Two marks, so that the loss of either does not open the cluster.
+fn was_secure(data: &Path) -> bool {
+    data.join(SECURE_FILE).exists() || Secrets::of(data).exist()
 }
 
 impl Layout {
@@ -91,6 +100,7 @@ impl Layout {
         }
         let base_port = base_port.unwrap_or(BASE_PORT_DEFAULT);
         Ok(Self {
+            is_secure: was_secure(&data),
             data,
             is_ephemeral: false,
             nodes,
@@ -113,7 +123,16 @@ impl Layout {
         let nodes = nodes.unwrap_or(NODES_DEFAULT);
         let base_port = base_port.unwrap_or(BASE_PORT_DEFAULT);
         let data = root.join(name);
-        Self { data, is_ephemeral: true, nodes, base_port, set, peers_apart: false, lock: None }
+        Self {
+            data,
+            is_ephemeral: true,
+            nodes,
+            base_port,
+            set,
+            peers_apart: false,
+            is_secure: false,
+            lock: None,
+        }
     }
 
     /// Checks the configs and the ports, and makes the directory.
@@ -128,8 +147,15 @@ impl Layout {
                 format!("--set {key}: it differs from node to node, so `kontiki dev` sets it");
             return Err(Failure::usage(problem));
         }
-        Config::load(None, &self.configs(1))
-            .map_err(|problems| Failure::usage(problems.to_string()))?;
+        if let Some(secrets) = self.secrets() {
+            if let Some((key, _)) = self.set.iter().find(|(key, _)| secrets.is_reserved(key)) {
+                return Err(Failure::usage(format!(
+                    "--set {key}: `kontiki dev --secure` sets it; use `kontiki server` for other security settings"
+                )));
+            }
+        } else {
+            self.check_settings(None)?;
+        }
         let cannot_use = |data: &Path, error: io::Error| {
             Failure::refused(format!(
                 "cannot use {} for data: {error}; choose another directory with --data",
@@ -140,12 +166,48 @@ impl Layout {
         if lock.is_none() {
             let data = self.data.display();
             return Err(Failure::refused(format!(
-                "a cluster runs in {data} already; `kontiki dev status --data {data}` shows it"
+                "a cluster runs in {data} already; `kontiki dev status --data {}` shows it",
+                shell_quote(&data.to_string())
             )));
         }
         self.lock = lock;
         self.check_ports()?;
+        if let Some(secrets) = self.secrets() {
+            let is_new = !secrets.directory().exists();
+            if let Err(failure) = self.secure(&secrets) {
+                // A refused command must not turn a plaintext cluster into a secure one.
+                if is_new {
+                    let _ = fs::remove_dir_all(secrets.directory());
+                }
+                self.clean_up();
+                return Err(failure);
+            }
+        }
         self.remember().map_err(|error| cannot_use(&self.data, error))
+    }
+
+    fn check_settings(&self, file: Option<&Path>) -> Result<(), Failure> {
+        let loaded = Config::load(file, &self.configs(1));
+        loaded.map(drop).map_err(|problems| Failure::usage(problems.to_string()))
+    }
+
+    /// Generates the secrets first, because checking the settings reads the key store.
+    fn secure(&self, secrets: &Secrets) -> Result<(), Failure> {
+        let cannot =
+            |error: io::Error| Failure::refused(format!("cannot secure the cluster: {error}"));
+        secrets.prepare(&self.bootstrap()).map_err(cannot)?;
+        secrets.ensure_node(1, time::wall_ms()).map_err(cannot)?;
+        self.check_settings(Some(&secrets.server_file()))?;
+        fs::write(self.data.join(SECURE_FILE), "").map_err(cannot)
+    }
+
+    /// `None` for a plaintext cluster.
+    pub(super) fn secrets(&self) -> Option<Secrets> {
+        self.is_secure.then(|| Secrets::of(&self.data))
+    }
+
+    pub(super) fn bootstrap(&self) -> String {
+        self.ids().map(|id| local(self.client(id))).collect::<Vec<_>>().join(",")
     }
 
     /// `None` when another supervisor holds it.
@@ -210,7 +272,11 @@ impl Layout {
     /// What the other `dev` commands must be told to find this cluster.
     pub(super) fn data_flag(&self) -> String {
         let is_default = Path::new(DATA_DEFAULT).canonicalize().is_ok_and(|data| data == self.data);
-        if is_default { String::new() } else { format!(" --data {}", self.data.display()) }
+        if is_default {
+            String::new()
+        } else {
+            format!(" --data {}", shell_quote(&self.data.to_string_lossy()))
+        }
     }
 
     /// Configs of one node, the weakest first.
@@ -218,7 +284,11 @@ impl Layout {
         let defaults = CONFIGS.map(|(key, value)| (key, value.to_owned()));
         let all = defaults.into_iter().chain(self.own_configs(id));
         let all = all.map(|(key, value)| (key.to_owned(), value));
-        all.chain(self.set.iter().cloned()).collect()
+        let mut all = all.chain(self.set.iter().cloned()).collect();
+        if let Some(secrets) = self.secrets() {
+            secrets.secure_node(id, &mut all);
+        }
+        all
     }
 
     /// What makes this node this one.
@@ -255,6 +325,9 @@ impl Layout {
 /// Addresses of nodes between which somebody stands. Linux has all of 127.0.0.0/8.
 pub(in crate::cli) mod apart {
     use std::net::Ipv4Addr;
+
+    /// Where `kontiki chaos` runs the clone of a node.
+    pub(in crate::cli) const CLONE: Ipv4Addr = Ipv4Addr::new(127, 0, 3, 1);
 
     /// Where other nodes look for it. Its port is that of its peer listener.
     pub(in crate::cli) fn seen_at(id: u16) -> Ipv4Addr {
@@ -313,6 +386,7 @@ mod tests {
             is_ephemeral: false,
             nodes: 3,
             base_port: 9091,
+            is_secure: false,
             set,
             peers_apart: false,
             lock: None,

@@ -8,6 +8,7 @@ mod child;
 mod control;
 mod layout;
 mod readiness;
+mod secure;
 mod supervisor;
 
 use std::path::PathBuf;
@@ -19,16 +20,18 @@ use self::control::Command;
 pub(super) use self::control::{Command as Verb, Request, find};
 use self::layout::Layout;
 pub(super) use self::layout::apart;
+pub(super) use self::secure::{Probe, Secrets, Settings};
 use super::configs::parse_pair;
 use super::error::Failure;
 use super::lifeline;
 use super::output::{Output, columns};
+use crate::types::text::shell_quote;
 
 /// Run a local cluster, and kill or pause its nodes
 #[derive(Debug, Args)]
 #[command(
     args_conflicts_with_subcommands = true,
-    after_help = "Examples:\n  kontiki dev\n  kontiki dev --ephemeral --nodes 1 --output json\n  kontiki dev kill 2 && kontiki dev status"
+    after_help = "Examples:\n  kontiki dev\n  kontiki dev --secure\n  kontiki dev --ephemeral --nodes 1 --output json\n  kontiki dev kill 2 && kontiki dev status"
 )]
 pub(super) struct DevArgs {
     #[command(subcommand)]
@@ -43,6 +46,10 @@ pub(super) struct DevArgs {
     /// Keep everything in a temporary directory, and remove it at the end
     #[arg(long, conflicts_with = "data")]
     ephemeral: bool,
+    /// Require TLS, SASL and ACLs; generates a CA, an admin user and client files in DIR/secure.
+    /// The directory stays secure at later starts
+    #[arg(long)]
+    secure: bool,
     /// Node N listens for clients on this + N, for peers on + 100 + N, for admin HTTP on + 200 + N
     /// [default: as last time, else 9091]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=65_000))]
@@ -103,6 +110,7 @@ pub(super) fn run(args: DevArgs) -> Result<(), Failure> {
             false => Layout::durable(args.data, args.nodes, args.base_port, args.set)?,
         };
         layout.peers_apart = args.peers_apart;
+        layout.is_secure |= args.secure;
         if args.exit_with_parent {
             lifeline::hold();
         }
@@ -132,5 +140,8 @@ pub(super) fn run(args: DevArgs) -> Result<(), Failure> {
 fn status_text(status: &Value) -> String {
     let shown = ["id", "state", "pid", "kafka", "peer", "admin"].map(|field| (field, field));
     let data = status["data"].as_str().unwrap_or("?");
-    format!("{}\n\ndata  {data}", columns(&status["nodes"], shown))
+    let login = status["secure"]["command_config"].as_str();
+    let login = login.map(|file| format!("\nlogin --command-config {}", shell_quote(file)));
+    let login = login.unwrap_or_default();
+    format!("{}\n\ndata  {data}{login}", columns(&status["nodes"], shown))
 }

@@ -4,12 +4,16 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
+use super::secure::Probe;
+
 /// Between two questions to a node that is not ready.
 const INTERVAL: Duration = Duration::from_millis(10);
+/// Longer, because each question costs a handshake.
+const INTERVAL_TLS: Duration = Duration::from_millis(50);
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
 /// Completes when the node with this admin port says that it is ready.
@@ -19,10 +23,24 @@ pub(super) async fn wait_until_ready(admin_port: u16) {
     }
 }
 
+/// As [`wait_until_ready`], over HTTPS.
+pub(super) async fn wait_until_ready_over_tls(admin_port: u16, probe: Probe) {
+    let probe = &probe;
+    let is_ready =
+        || async move { ask(probe.connect((Ipv4Addr::LOCALHOST, admin_port).into()).await?).await };
+    while !matches!(timeout(ANSWER_MAX, is_ready()).await, Ok(Ok(true))) {
+        sleep(INTERVAL_TLS).await;
+    }
+}
+
 async fn is_ready(admin_port: u16) -> io::Result<bool> {
-    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, admin_port)).await?;
+    ask(TcpStream::connect((Ipv4Addr::LOCALHOST, admin_port)).await?).await
+}
+
+async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<bool> {
     let request = "GET /readyz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
     stream.write_all(request.as_bytes()).await?;
+    stream.flush().await?;
     let mut status = [0; 12];
     stream.read_exact(&mut status).await?;
     Ok(&status == b"HTTP/1.1 200")

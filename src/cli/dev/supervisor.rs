@@ -16,10 +16,12 @@ use tokio::time::{sleep, timeout};
 use super::child::{Child, State, describe};
 use super::control::{self, Command, Connection, Reply, Request};
 use super::layout::{Layout, local};
-use super::readiness::wait_until_ready;
+use super::readiness::{wait_until_ready, wait_until_ready_over_tls};
+use super::secure::{self, Probe};
 use crate::cli::error::Failure;
 use crate::cli::output::{Output, count, say, table};
 use crate::node::StopSignals;
+use crate::types::text::shell_quote;
 use crate::types::time;
 
 /// Nodes that were told to stop are killed after this.
@@ -122,11 +124,19 @@ impl Supervisor {
 
     fn start(&mut self, index: usize) -> io::Result<()> {
         let child = &mut self.children[index];
+        let mut probe = None;
+        if let Some(secrets) = self.layout.secrets() {
+            secrets.ensure_node(child.id, time::wall_ms())?;
+            probe = Some(Probe::new(&secrets, child.id)?);
+        }
         child.start(&self.program, &self.layout)?;
         let (id, generation, news) = (child.id, child.generation, self.news.clone());
         let admin_port = self.layout.admin(id);
         tokio::spawn(async move {
-            wait_until_ready(admin_port).await;
+            match probe {
+                Some(probe) => wait_until_ready_over_tls(admin_port, probe).await,
+                None => wait_until_ready(admin_port).await,
+            }
             let _ = news.send(Event::Ready { id, generation }).await;
         });
         Ok(())
@@ -241,10 +251,15 @@ impl Supervisor {
             }
             node
         };
-        json!({
-            "data": self.layout.data.display().to_string(),
-            "nodes": self.children.iter().map(node).collect::<Vec<_>>(),
-        })
+        self.view(&self.children.iter().map(node).collect::<Vec<_>>())
+    }
+
+    fn view(&self, nodes: &[Value]) -> Value {
+        let mut view = json!({ "data": self.layout.data.display().to_string(), "nodes": nodes });
+        if let Some(secrets) = self.layout.secrets() {
+            view["secure"] = secrets.view();
+        }
+        view
     }
 
     fn node(&self, child: &Child) -> Value {
@@ -260,21 +275,36 @@ impl Supervisor {
     /// Says that all nodes are ready, and what to do with them.
     fn announce(&self, took: Duration) -> Result<(), Failure> {
         let nodes: Vec<Value> = self.children.iter().map(|child| self.node(child)).collect();
-        let json = json!({ "nodes": nodes, "data": self.layout.data.display().to_string() });
-        self.output.print(&json, || self.banner(took))
+        self.output.print(&self.view(&nodes), || self.banner(took))
     }
 
     fn banner(&self, took: Duration) -> String {
+        let scheme = if self.layout.is_secure { "https" } else { "http" };
         let rows = self.children.iter().map(|child| {
             let (id, pid) = (child.id, child.pid().map_or_else(String::new, |pid| pid.to_string()));
-            let admin = format!("http://{}", local(self.layout.admin(id)));
+            let admin = format!("{scheme}://{}", local(self.layout.admin(id)));
             let (client, peer) = (local(self.layout.client(id)), local(self.layout.peer(id)));
             [id.to_string(), pid, client, peer, admin]
         });
         let nodes = table(["node", "pid", "clients", "peers", "admin"], rows);
-        let clients = self.children.iter().map(|child| local(self.layout.client(child.id)));
-        let clients = clients.collect::<Vec<_>>().join(",");
-        let bootstrap = format!("export KONTIKI_BOOTSTRAP={clients}\n       ");
+        let clients = self.layout.bootstrap();
+        let mut bootstrap = format!("export KONTIKI_BOOTSTRAP={clients}\n       ");
+        let mut logins = String::new();
+        if let Some(secrets) = self.layout.secrets() {
+            let [java, librdkafka, curl, password] =
+                [secure::JAVA, secure::LIBRDKAFKA, secure::CURL, secure::PASSWORD]
+                    .map(|name| shell_quote(&secrets.path(name).to_string_lossy()));
+            bootstrap += &format!("export KONTIKI_COMMAND_CONFIG={java}\n       ");
+            logins = format!(
+                "java   kafka-topics.sh --bootstrap-server {} --command-config {java} --list\n\
+                 kcat   kcat -F {librdkafka} -L\n\
+                 http   curl -K {curl} https://{}/v1/topics\n\
+                 user   {}, with the password in {password}\n",
+                local(self.layout.client(1)),
+                local(self.layout.admin(1)),
+                secure::USER,
+            );
+        }
         let flag = self.layout.data_flag();
         let until = if self.layout.is_ephemeral { " (removed at the end)" } else { "" };
         format!(
@@ -284,7 +314,7 @@ impl Supervisor {
              echo hello | kontiki produce greetings\n       \
              kontiki consume greetings --until-end\n\
              break  kontiki dev kill 1{flag}; kontiki cluster status; kontiki dev start 1{flag}\n\
-             logs   {}\n",
+             {logins}logs   {}\n",
             count(self.children.len(), "node"),
             took.as_secs_f64(),
             self.layout.data.display(),

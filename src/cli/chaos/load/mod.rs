@@ -25,7 +25,7 @@ use tokio::time::timeout;
 use self::reader::Reader;
 use super::recorder::Recorder;
 use crate::checker::{Event, KeyEnd};
-use crate::client::{Client, ClientConfig, Error, NewTopic, OffsetQuery};
+use crate::client::{Client, ClientConfig, Error, NewTopic, OffsetQuery, Security};
 
 /// Processes of each kind are numbered from here.
 const FIRST_CONSUMER: u32 = 1_000;
@@ -73,6 +73,7 @@ impl Workload {
 #[derive(Debug, Clone)]
 pub(super) struct Plan {
     pub(super) bootstrap: ClientConfig,
+    pub(super) security: Security,
     pub(super) workloads: Vec<Workload>,
     /// Names begin with it.
     pub(super) name: String,
@@ -198,7 +199,8 @@ impl Load {
     /// Each process has connections of its own.
     async fn tools(&self, process: u32) -> Result<Tools, Error> {
         Ok(Tools {
-            client: Client::connect_with(self.plan.bootstrap.clone()).await?,
+            client: Client::connect_secured(self.plan.bootstrap.clone(), &self.plan.security)
+                .await?,
             plan: self.plan.clone(),
             process,
             recorder: self.recorder.clone(),
@@ -246,7 +248,8 @@ impl Load {
         let mut ends = Vec::new();
         for workload in &self.plan.workloads {
             let topic = self.plan.topic(*workload);
-            let client = Client::connect_with(self.plan.bootstrap.clone()).await?;
+            let client =
+                Client::connect_secured(self.plan.bootstrap.clone(), &self.plan.security).await?;
             if *workload == Workload::Copy {
                 copy::catch_up(&client, &self.plan).await?;
                 self.copiers.shutdown().await;
@@ -283,6 +286,7 @@ mod tests {
     pub(super) fn plan(bootstrap: &str, workloads: Vec<Workload>) -> Plan {
         Plan {
             bootstrap: ClientConfig::new(&[bootstrap]).unwrap(),
+            security: Security::default(),
             workloads,
             name: "test".to_owned(),
             partitions: 2,

@@ -1,0 +1,64 @@
+//! TLS connections to the listeners of one development node, for readiness and certificate checks.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+use tokio_rustls::rustls::client::Resumption;
+use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+
+use super::certificates::key_store;
+use super::{CA, Secrets};
+
+/// Presents the node's own certificate to listeners that ask for one.
+pub(in crate::cli) struct Probe {
+    connector: TlsConnector,
+    certificate: CertificateDer<'static>,
+}
+
+impl Probe {
+    pub(in crate::cli) fn new(secrets: &Secrets, id: u16) -> io::Result<Self> {
+        let read = |name: &str| {
+            CertificateDer::from_pem_file(secrets.path(name))
+                .map_err(|_| secrets.damaged(name, "no readable certificate"))
+        };
+        let store = key_store(id);
+        let certificate = read(&store)?;
+        let key = PrivateKeyDer::from_pem_file(secrets.path(&store))
+            .map_err(|_| secrets.damaged(&store, "no readable private key"))?;
+        let mut roots = RootCertStore::empty();
+        roots.add(read(CA)?).map_err(|error| secrets.damaged(CA, error))?;
+        #[expect(deprecated, reason = "ring has no post-quantum key exchange, but needs only cc")]
+        let provider = Arc::new(ring::default_provider());
+        let mut config = ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .map_err(io::Error::other)?
+            .with_root_certificates(roots)
+            .with_client_auth_cert(vec![certificate.clone()], key)
+            .map_err(|error| secrets.damaged(&store, error))?;
+        // A resumed session would report the certificate of the first handshake.
+        config.resumption = Resumption::disabled();
+        Ok(Self { connector: Arc::new(config).into(), certificate })
+    }
+
+    pub(in crate::cli::dev) async fn connect(
+        &self,
+        address: SocketAddr,
+    ) -> io::Result<TlsStream<TcpStream>> {
+        let socket = TcpStream::connect(address).await?;
+        Box::pin(self.connector.connect(address.ip().into(), socket)).await
+    }
+
+    /// Whether the listener serves the certificate that was in the node's key store when this probe was made.
+    pub(in crate::cli) async fn is_served_at(&self, address: SocketAddr) -> io::Result<bool> {
+        let stream = self.connect(address).await?;
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+        Ok(chain.first() == Some(&self.certificate))
+    }
+}
