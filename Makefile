@@ -114,6 +114,11 @@ compat:
 	cargo build --release --locked
 	tests/compat/run target/release/kontiki
 
+# Java, librdkafka and franz-go with every kind of login; Kerberos and OAuth. Names the tools it lacks. BIN skips the build.
+.PHONY: security-test
+security-test:
+	tests/security/run $(ARGS)
+
 # Exactly once, while a node is killed every EVERY seconds: kafka-clients copy RECORDS, Kafka Streams counts words. Needs Java
 # and Maven.
 exactly-once:
