@@ -109,7 +109,7 @@ impl Settings {
             } else if !JVM_ONLY.contains(&key.as_str()) {
                 return Err(match nearest(key, KEYS.iter().copied()) {
                     Some(nearest) => format!("{key} is not supported; did you mean {nearest}?"),
-                    None => format!("{key} is not supported; see docs/security.md"),
+                    None => format!("{key} is not supported; see docs/tls.md"),
                 });
             }
         }
