@@ -2,6 +2,7 @@
 
 import json
 import re
+import shlex
 import shutil
 import signal
 import subprocess
@@ -12,10 +13,12 @@ from pathlib import Path
 
 import yaml
 
+from cluster import Authority, write_properties
 from sandbox import BINARY, Container, create_network, ip, run
 
 CHART = ["deploy/helm/kontiki", "--set", "image.repository=example.test/kontiki,allowUnauthenticatedListeners=true"]
 ALL_OPTIONS = ["--values", "tests/deploy/values.yaml"]
+SECURE = [*ALL_OPTIONS, "--values", "tests/deploy/values-secure.yaml", "--set", "allowUnauthenticatedListeners=false"]
 # The last instruction of each kind.
 IMAGE = dict(re.findall(r"^([A-Z]+) (.*)", Path("deploy/Containerfile").read_text(), re.M))
 IMAGE_USER = tuple(map(int, IMAGE["USER"].split(":")))
@@ -39,8 +42,8 @@ def healthcheck(node):
     run("ip", "netns", "exec", node.namespace, *HEALTHCHECK)
 
 
-def http_get(url):
-    return run("curl", "-fsS", "--noproxy", "*", url)
+def http_get(url, *options):
+    return run("curl", "-fsS", "--noproxy", "*", *options, url)
 
 
 class Lint(unittest.TestCase):
@@ -62,12 +65,12 @@ class Lint(unittest.TestCase):
         self.assertEqual(run("dockerfile-utils", "lint", "deploy/Containerfile").strip(), "")
 
     def test_chart(self):
-        for values in ([], ALL_OPTIONS):
+        for values in ([], ALL_OPTIONS, SECURE):
             run("helm", "lint", "--strict", *CHART, *values)
 
     @unittest.skipUnless(shutil.which("kubernetes-validate"), "kubernetes-validate is not installed")
     def test_chart_matches_the_kubernetes_schemas(self):
-        for values in ([], ALL_OPTIONS):
+        for values in ([], ALL_OPTIONS, SECURE):
             with tempfile.NamedTemporaryFile(suffix=".yaml") as file:
                 Path(file.name).write_text(run("helm", "template", *CHART, *values))
                 run("kubernetes-validate", "--strict", file.name)
@@ -75,6 +78,7 @@ class Lint(unittest.TestCase):
     def test_chart_refuses_bad_values(self):
         for value, message in {
             "allowUnauthenticatedListeners=false": "full access",
+            "security.tlsSecret=tls": "no effect without",
             "replicas=2": "at least controllers",
             "replicaCount=5": "not allowed",
             "external.enabled=true": "one HOST:PORT for each",
@@ -83,6 +87,17 @@ class Lint(unittest.TestCase):
         }.items():
             with self.subTest(value), self.assertRaisesRegex(AssertionError, message):
                 run("helm", "template", *CHART, "--set", value)
+
+    def test_chart_refuses_incomplete_security(self):
+        for value, message in {
+            "security.tlsSecret=": "set security.tlsSecret",
+            "security.adminSecret=": "set security.adminSecret",
+            "security.nodePrincipal=kontiki": "nodePrincipal",
+            "external.securityProtocol=PLAINTEXT": "is PLAINTEXT",
+            "config.authorizer.class.name=": "managed by the chart",
+        }.items():
+            with self.subTest(value), self.assertRaisesRegex(AssertionError, message):
+                run("helm", "template", *CHART, *SECURE, "--set", value)
 
 
 class Start(unittest.TestCase):
@@ -130,6 +145,36 @@ class Start(unittest.TestCase):
         self.start([node], healthcheck)
         self.exercise([node], healthcheck)
 
+    def test_unit_with_the_manual_s_secure_example(self):
+        unit = dict(re.findall(r"^(\w+)=(.*)", Path("deploy/package/kontiki.service").read_text(), re.M))
+        section = Path("docs/security.md").read_text().split("## A production cluster")[1].split("\n## ")[0]
+        server, client, commands = re.findall(r"```\w+\n(.*?)```", section, re.S)
+        ca, nodes = Authority(Path(self.directory, "ca")), []
+        for number in (1, 2, 3):
+            host = f"kafka{number}.example.com"
+            own = server.replace("node.id=1", f"node.id={number}").replace("//kafka1.", f"//kafka{number}.")
+            files = {
+                "server.properties": own,
+                "admin.properties": client,
+                "ca.pem": ca.certificate.read_text(),
+                "node.pem": ca.issue("kontiki", [host]).read_text(),
+                "secrets.properties": "admin=first-secret\n",
+            }
+            nodes.append(Container(
+                self.directory, host, unit["ExecStart"].split(), (999, 999), unit["WorkingDirectory"],
+                volumes=[f"/var/lib/{unit['StateDirectory']}", f"/var/log/{unit['LogsDirectory']}"],
+                environment={"KONTIKI_COMMAND_CONFIG": "/etc/kontiki/admin.properties"},
+                files={f"/etc/kontiki/{name}": text for name, text in files.items()},
+            ))
+        self.start(nodes, healthcheck)
+        nodes[0].path(f"{unit['WorkingDirectory']}/billing.password").write_text("second-secret\n")
+        for command in re.findall(r"^kontiki (.*)", commands, re.M):
+            nodes[0].kontiki(*shlex.split(command))
+        self.exercise(nodes, healthcheck)
+        audit = "".join(node.path("/var/log/kontiki/audit.log").read_text() for node in nodes)
+        self.assertIn("billing", audit)
+        self.assertNotIn("-secret", audit)
+
     def test_compose(self):
         project = json.loads(run("docker-compose", "-f", "deploy/compose.yaml", "config", "--format", "json"))
         nodes = []
@@ -146,7 +191,7 @@ class Start(unittest.TestCase):
         http_get("http://127.0.0.1:9292/metrics")
         self.exercise(nodes, healthcheck, outside="127.0.0.1:9092")
 
-    def install_chart(self, *values):
+    def install_chart(self, *values, secrets=None):
         objects = list(yaml.safe_load_all(run("helm", "template", "events", *CHART, "--namespace", "data", *values)))
         named = {(item["kind"], item["metadata"]["name"]): item for item in objects}
         spec = named["StatefulSet", "events-kontiki"]["spec"]
@@ -160,6 +205,9 @@ class Start(unittest.TestCase):
             for volume in pod["volumes"] if "configMap" in volume
             for name, text in named["ConfigMap", volume["configMap"]["name"]]["data"].items()
         }
+        for volume in pod["volumes"]:
+            if "secret" in volume:
+                files |= {f"{mounts[volume['name']]}/{name}": text for name, text in secrets[volume["secret"]["secretName"]].items()}
         user = pod["securityContext"]["runAsUser"], pod["securityContext"]["runAsGroup"]
         volumes = [mounts[claim["metadata"]["name"]] for claim in spec["volumeClaimTemplates"]]
         pods = {}
@@ -168,6 +216,7 @@ class Start(unittest.TestCase):
                 item["name"]: item.get("value") or {"metadata.name": name}[item["valueFrom"]["fieldRef"]["fieldPath"]]
                 for item in container["env"]
             }
+            environment = {key: value.replace("$(POD_NAME)", name) for key, value in environment.items()}
             arguments = [re.sub(r"\$\((\w+)\)", lambda found: environment[found[1]], word) for word in container["args"]]
             host = f"{name}.{spec['serviceName']}.data.svc.cluster.local"
             pods[name] = Container(
@@ -180,7 +229,8 @@ class Start(unittest.TestCase):
         def probe(node):
             for kind in ("startupProbe", "livenessProbe", "readinessProbe"):
                 request = container[kind]["httpGet"]
-                http_get(f"http://{node.address}:{ports[request['port']]}{request['path']}")
+                # The kubelet verifies no certificate.
+                http_get(f"{request['scheme']}://{node.address}:{ports[request['port']]}{request['path']}", "--insecure")
 
         nodes = list(pods.values())
         self.start(nodes, probe)
@@ -196,6 +246,22 @@ class Start(unittest.TestCase):
         self.assertEqual(len(topic["partitions"]), 4)
         for value in ("172800000", "33554432"):
             self.assertIn(value, json.dumps(topic["configs"]))
+
+    def test_helm_with_security(self):
+        ca, password = Authority(Path(self.directory, "ca")), "pass, word=[1]"
+        store = ca.issue("kontiki", ["*.events-kontiki-headless.data.svc.cluster.local", "localhost"])
+        tls = {"tls-combined.pem": store.read_text(), "ca.crt": ca.certificate.read_text()}
+        nodes, probe = self.install_chart(*SECURE, secrets={"node-tls": tls, "admin": {"password": password}})
+        self.exercise(nodes, probe)
+        client = write_properties(Path(self.directory, "client.properties"), {
+            "bootstrap.servers": "localhost:30190", "security.protocol": "SASL_SSL", "ssl.truststore.location": ca.certificate,
+            "sasl.mechanism": "SCRAM-SHA-512", "sasl.username": "admin", "sasl.password": password,
+        })
+        self.assertEqual(run(BINARY, "consume", "deployed", "--count", "2", "--command-config", client), "before\nafter\n")
+        request = [f"https://{nodes[0].address}:9292/v1/topics", "--insecure"]
+        self.assertIn("deployed", http_get(*request, "--user", f"admin:{password}"))
+        with self.assertRaisesRegex(AssertionError, "error: 401"):
+            http_get(*request)
 
 
 if __name__ == "__main__":

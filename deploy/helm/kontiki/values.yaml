@@ -6,7 +6,22 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# Must be set to true: the internal, controller and admin ports authenticate no client.
+# TLS on every port, SCRAM for clients, certificates between pods, and ACLs.
+security:
+  enabled: false
+  # A Secret with the pods' key store and trust store. Renewals apply without a restart.
+  tlsSecret: ""
+  # Keys of that Secret. The defaults are cert-manager's, with the output format CombinedPEM.
+  keyStore: tls-combined.pem
+  trustStore: ca.crt
+  # The subject of the pods' certificate.
+  nodePrincipal: User:CN=kontiki
+  # A Secret whose key `password` is the initial password of the super user `admin`.
+  adminSecret: ""
+  # Further super users, e.g. [User:alice].
+  superUsers: []
+
+# Must be true without `security`: the internal, controller and admin ports then authenticate no client.
 allowUnauthenticatedListeners: false
 
 # Pod N has node id N. Move its partitions away before you scale a pod down.
@@ -32,7 +47,7 @@ external:
   enabled: false
   # LoadBalancer or NodePort.
   type: LoadBalancer
-  # PLAINTEXT or SSL.
+  # PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL.
   securityProtocol: PLAINTEXT
   # The advertised HOST:PORT of each pod, in order. PORT becomes the port, or node port, of its Service.
   addresses: []

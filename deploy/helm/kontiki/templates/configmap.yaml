@@ -3,8 +3,16 @@
 {{- $replicas := int .Values.replicas }}
 {{- $controllers := int .Values.controllers }}
 {{- $external := .Values.external }}
-{{- if not .Values.allowUnauthenticatedListeners }}
-{{- fail "every pod that reaches Kontiki's ports has full access; confirm with --set allowUnauthenticatedListeners=true" }}
+{{- $security := .Values.security | default dict }}
+{{- $open := .Values.allowUnauthenticatedListeners }}
+{{- if and (not $security.enabled) (or $security.tlsSecret $security.adminSecret $security.superUsers) }}
+{{- fail "the security values have no effect without security.enabled=true" }}
+{{- end }}
+{{- if and $security.enabled $external.enabled (eq $external.securityProtocol "PLAINTEXT") (not $open) }}
+{{- fail "the external listener is PLAINTEXT; set external.securityProtocol=SASL_SSL" }}
+{{- end }}
+{{- if not (or $security.enabled $open) }}
+{{- fail "every pod that reaches Kontiki's ports has full access; set security.enabled=true, or confirm with --set allowUnauthenticatedListeners=true" }}
 {{- end }}
 {{- if gt $controllers $replicas }}
 {{- fail "replicas must be at least controllers; for a new one-node cluster set both to 1" }}
@@ -19,6 +27,10 @@ metadata:
   name: {{ $name }}
   labels: {{- include "kontiki.labels" . | nindent 4 }}
 data:
+  {{- if $security.enabled }}
+  admin.properties: |
+    {{- include "kontiki.properties" (dict "prefix" "" "settings" (include "kontiki.adminClient" $security | fromYaml) "reserved" list) | trim | nindent 4 }}
+  {{- end }}
   {{- range $id := until $replicas }}
   {{- $host := printf "%s-%d.%s" $name $id $domain }}
   {{- $roles := list "broker" }}
@@ -32,21 +44,33 @@ data:
   {{- $listeners = append $listeners "EXTERNAL://:9094" }}
   {{- $advertised = append $advertised (print "EXTERNAL://" (include "kontiki.externalAddress" (list $external $id))) }}
   {{- end }}
+  {{- $protocols := "INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT" }}
+  {{- if $security.enabled }}
+  {{- $protocols = "INTERNAL:SASL_SSL,REPLICATION:SSL,CONTROLLER:SSL" }}
+  {{- $listeners = append $listeners "REPLICATION://:9091" }}
+  {{- $advertised = append $advertised (printf "REPLICATION://%s:9091" $host) }}
+  {{- end }}
   {{- $own := dict
     "node.id" $id
     "process.roles" $roles
     "controller.quorum.voters" $voters
     "listeners" $listeners
     "advertised.listeners" $advertised
-    "listener.security.protocol.map" (print "INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT,EXTERNAL:" $external.securityProtocol)
+    "listener.security.protocol.map" (print $protocols ",EXTERNAL:" $external.securityProtocol)
     "controller.listener.names" "CONTROLLER"
     "inter.broker.listener.name" "INTERNAL"
     "admin.listener" "0.0.0.0:9292"
     "advertised.admin.listener" (print $host ":9292")
-    "allow.unauthenticated.listeners" true
+    "allow.unauthenticated.listeners" $open
     "data.dir" "/var/lib/kontiki/data" }}
+  {{- if $security.enabled }}
+  {{- $own = mergeOverwrite $own (include "kontiki.securitySettings" $security | fromYaml) }}
+  {{- end }}
   {{- /* Other directories would put the data outside the persistent volume. */}}
   {{- $reserved := concat (keys $own) (list "broker.id" "log.dir" "log.dirs" "metadata.log.dir") }}
+  {{- if $security.enabled }}
+  {{- $own = mergeOverwrite $own (include "kontiki.securityDefaults" $security | fromYaml) }}
+  {{- end }}
   {{ $name }}-{{ $id }}.properties: |
     {{- include "kontiki.properties" (dict "prefix" "" "settings" $own "reserved" list) | trim | nindent 4 }}
     {{- include "kontiki.properties" (dict "prefix" "" "settings" $.Values.config "reserved" $reserved) | trim | nindent 4 }}

@@ -23,6 +23,9 @@ spec:
     - { name: kafka, port: 9092, targetPort: kafka }
     - { name: controller, port: 9192, targetPort: controller }
     - { name: admin, port: 9292, targetPort: admin }
+    {{- if (.Values.security).enabled }}
+    - { name: replication, port: 9091, targetPort: replication }
+    {{- end }}
 {{- if .Values.external.enabled }}
 {{- range $id := until (int .Values.replicas) }}
 {{- $port := include "kontiki.externalAddress" (list $.Values.external $id) | splitList ":" | last }}

@@ -1,5 +1,12 @@
 {{- $name := include "kontiki.name" . }}
 {{- $repository := required "set image.repository to an image built from deploy/Containerfile" .Values.image.repository }}
+{{- $security := .Values.security | default dict }}
+{{- $settings := pick .Values "config" "external" "controllers" "clusterDomain" }}
+{{- $scheme := "HTTP" }}
+{{- if $security.enabled }}
+{{- $settings = merge $settings (pick .Values "security" "allowUnauthenticatedListeners") }}
+{{- $scheme = "HTTPS" }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -18,7 +25,7 @@ spec:
       labels: {{- include "kontiki.labels" . | nindent 8 }}
       annotations:
         # Restarts the pods when their settings change, but not when only `replicas` does.
-        checksum/config: {{ list .Chart.Version (pick .Values "config" "external" "controllers" "clusterDomain") | toJson | sha256sum | quote }}
+        checksum/config: {{ list .Chart.Version $settings | toJson | sha256sum | quote }}
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       automountServiceAccountToken: false
@@ -47,25 +54,32 @@ spec:
             - name: POD_NAME
               valueFrom:
                 fieldRef: { fieldPath: metadata.name }
+            {{- if $security.enabled }}
+            - { name: KONTIKI_BOOTSTRAP, value: "$(POD_NAME).{{ include "kontiki.domain" . }}:9092" }
+            - { name: KONTIKI_COMMAND_CONFIG, value: /etc/kontiki/admin.properties }
+            {{- end }}
             {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
             - { name: kafka, containerPort: 9092 }
             - { name: controller, containerPort: 9192 }
             - { name: admin, containerPort: 9292 }
+            {{- if $security.enabled }}
+            - { name: replication, containerPort: 9091 }
+            {{- end }}
             {{- if .Values.external.enabled }}
             - { name: external, containerPort: 9094 }
             {{- end }}
           # Allows 30 minutes for log recovery.
           startupProbe:
-            httpGet: { path: /healthz, port: admin }
+            httpGet: { path: /healthz, port: admin, scheme: {{ $scheme }} }
             periodSeconds: 2
             failureThreshold: 900
           livenessProbe:
-            httpGet: { path: /healthz, port: admin }
+            httpGet: { path: /healthz, port: admin, scheme: {{ $scheme }} }
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: { path: /readyz, port: admin }
+            httpGet: { path: /readyz, port: admin, scheme: {{ $scheme }} }
             periodSeconds: 5
             timeoutSeconds: 5
           resources: {{- toYaml .Values.resources | nindent 12 }}
@@ -77,6 +91,10 @@ spec:
             - { name: data, mountPath: /var/lib/kontiki }
             - { name: config, mountPath: /etc/kontiki, readOnly: true }
             - { name: tmp, mountPath: /tmp }
+            {{- if $security.enabled }}
+            - { name: security-tls, mountPath: /etc/kontiki-tls, readOnly: true }
+            - { name: security-admin, mountPath: /etc/kontiki-admin, readOnly: true }
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
         - name: config
@@ -84,6 +102,16 @@ spec:
             name: {{ $name }}
         - name: tmp
           emptyDir: {}
+        {{- if $security.enabled }}
+        - name: security-tls
+          secret:
+            secretName: {{ required "set security.tlsSecret to a Secret with the pods' certificate" $security.tlsSecret | quote }}
+            defaultMode: 0440
+        - name: security-admin
+          secret:
+            secretName: {{ required "set security.adminSecret to a Secret with the key `password`" $security.adminSecret | quote }}
+            defaultMode: 0440
+        {{- end }}
         {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
   volumeClaimTemplates:
     - metadata:
