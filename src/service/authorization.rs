@@ -79,11 +79,6 @@ pub(crate) trait Authorizer: fmt::Debug + Send + Sync {
         resource: Resource<'_>,
     ) -> bool;
 
-    /// Whether `super.users` names the caller.
-    fn is_super_user(&self, _context: &RequestContext) -> bool {
-        false
-    }
-
     /// False while the rules for this caller are not loaded.
     fn is_ready_for(&self, _context: &RequestContext) -> bool {
         true
@@ -156,10 +151,6 @@ impl Policy {
     /// Whether nothing can be denied, so that work which only prepares a decision can be skipped.
     pub(crate) fn allows_all(&self) -> bool {
         self.authorizer.is_none()
-    }
-
-    pub(crate) fn is_super_user(&self, context: &RequestContext) -> bool {
-        self.authorizer.as_ref().is_some_and(|it| it.is_super_user(context))
     }
 }
 

@@ -34,6 +34,10 @@ impl StandardAuthorizer {
         &self.settings
     }
 
+    fn is_super_user(&self, context: &RequestContext) -> bool {
+        self.settings.is_super_user(context.principal().as_str())
+    }
+
     /// Call this once the images are known to be current.
     pub(crate) fn follow(&self, images: watch::Receiver<Arc<MetadataImage>>) {
         self.acls.get_or_init(|| AclFollower::new(images));
@@ -55,10 +59,6 @@ impl Authorizer for StandardAuthorizer {
             Some(name) => index.decide(&self.settings, access, name).is_allowed(),
             None => index.allows_any(&self.settings, access),
         })
-    }
-
-    fn is_super_user(&self, context: &RequestContext) -> bool {
-        self.settings.is_super_user(context.principal().as_str())
     }
 
     fn is_ready_for(&self, context: &RequestContext) -> bool {

@@ -150,7 +150,10 @@ pub(super) async fn ask(fixture: &Fixture, api: Api, version: i16) -> Vec<i16> {
         Api::RenewDelegationToken => send!(RenewDelegationTokenRequest),
         Api::ExpireDelegationToken => send!(ExpireDelegationTokenRequest),
         Api::DescribeDelegationToken => send!(DescribeDelegationTokenRequest),
-        Api::DescribeUserScramCredentials => send!(DescribeUserScramCredentialsRequest),
+        // Kafka 4.4 never answers a denied request whose list is null.
+        Api::DescribeUserScramCredentials => {
+            send!(DescribeUserScramCredentialsRequest, users: Some(Vec::new()))
+        }
         Api::AlterUserScramCredentials => send!(AlterUserScramCredentialsRequest, deletions: one()),
         Api::JoinGroup => send!(JoinGroupRequest, group_id: g()),
         Api::Heartbeat => send!(HeartbeatRequest, group_id: g()),
