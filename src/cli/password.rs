@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::error::Failure;
+use super::output::warn;
 use crate::metadata::security::SecretBytes;
 use crate::types::text_file::decode;
 
@@ -56,15 +57,17 @@ fn read_text(input: impl Read) -> io::Result<String> {
     decode(&bytes).map_err(io::Error::other)
 }
 
-/// Line endings around the password are dropped. Spaces belong to it.
+/// Line endings and blank lines are dropped. Spaces in the password's line belong to it.
 fn only_line(text: &str) -> io::Result<SecretBytes> {
-    match text.trim_matches(['\r', '\n']) {
-        line if line.trim().is_empty() => Err(io::Error::other("it is empty")),
-        line if line.contains(char::is_control) => {
-            Err(io::Error::other("it has more than one line, or a control character"))
-        }
-        line => Ok(SecretBytes::new(line)),
+    let mut lines = text.split(['\r', '\n']).filter(|line| !line.trim().is_empty());
+    let line = lines.next().ok_or_else(|| io::Error::other("it is empty"))?;
+    if lines.next().is_some() || line.contains(char::is_control) {
+        return Err(io::Error::other("it has more than one line, or a control character"));
     }
+    if line.trim() != line {
+        warn(["the password starts or ends with a space, which is part of it"]);
+    }
+    Ok(SecretBytes::new(line))
 }
 
 #[cfg(test)]
@@ -75,7 +78,7 @@ mod tests {
     fn encodings_and_line_endings_do_not_change_the_password() {
         let read = |bytes: &[u8]| read_text(bytes).and_then(|text| only_line(&text)).ok();
         let utf16: Vec<_> = "\u{feff} pä \r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        for input in [" pä ".as_bytes(), "\u{feff} pä \r\n\r\n".as_bytes(), b" p\xe4 \n", &utf16]
+        for input in [" pä ".as_bytes(), "\u{feff} pä \r\n \r\n".as_bytes(), b" p\xe4 \n", &utf16]
         {
             assert_eq!(read(input), Some(SecretBytes::new(" pä ")), "{input:?}");
         }

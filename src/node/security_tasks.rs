@@ -27,8 +27,11 @@ pub(super) fn spawn(quorum: &Quorum, users: &InitialUsers, tokens: &TokenSetting
 }
 
 async fn seed(quorum: Quorum, users: InitialUsers) {
-    wait_for_level(&quorum).await;
-    let pending = users.pending(&quorum.image());
+    if !wait_for_level(&quorum).await {
+        return;
+    }
+    let image = quorum.image();
+    let pending = users.pending(&image);
     if pending.is_empty() {
         info!("initial users were applied earlier and are unchanged; `kontiki user` manages them");
         return;
@@ -37,14 +40,22 @@ async fn seed(quorum: Quorum, users: InitialUsers) {
         sleep(RETRY).await;
     }
     for user in pending {
-        info!(user = ?user.name, generation = user.generation, "initial user applied");
+        if user.generation == 0 && image.scram_users().get(&user.name).is_some() {
+            warn!(user = ?user.name, "initial user exists and keeps its password; generation=1 replaces it");
+        } else {
+            info!(user = ?user.name, generation = user.generation, "initial user applied");
+        }
     }
 }
 
-async fn wait_for_level(quorum: &Quorum) {
+/// Returns false if the node stops first.
+async fn wait_for_level(quorum: &Quorum) -> bool {
     let (mut images, mut has_warned) = (quorum.images(), false);
-    while timeout(TIMEOUT, images.wait_for(|it| it.format_level() >= SECURITY_LEVEL)).await.is_err()
-    {
+    loop {
+        let reached = images.wait_for(|it| it.format_level() >= SECURITY_LEVEL);
+        if let Ok(is_reached) = timeout(TIMEOUT, reached).await.map(|it| it.is_ok()) {
+            return is_reached;
+        }
         let image = quorum.image();
         if !has_warned && !image.brokers.is_empty() && !is_forming(&image) {
             has_warned = true;

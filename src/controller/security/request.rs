@@ -41,7 +41,7 @@ pub enum SecurityRequest {
 }
 
 impl SecurityRequest {
-    /// A line for the metadata log and the audit log. It holds no secret.
+    /// A line for logs. It holds no secret.
     pub(crate) fn summary(&self) -> String {
         match self {
             Self::CreateAcls(acls) => format!("create {} ACLs", acls.len()),
