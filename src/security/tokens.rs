@@ -1,14 +1,10 @@
-//! The `delegation.token.*` settings, and the HMACs and logins that follow from the secret key.
+//! The `delegation.token.*` settings, and the HMACs that follow from the secret key.
 
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use ring::hmac;
 
-use crate::metadata::MetadataImage;
-use crate::metadata::security::{DelegationToken, ScramCredential, ScramMechanism, SecretBytes};
-use crate::types::TimestampMs;
+use crate::metadata::security::SecretBytes;
 
 #[derive(Debug, Clone)]
 pub(crate) struct TokenSettings {
@@ -38,23 +34,5 @@ impl TokenSettings {
     pub(crate) fn hmac(&self, token_id: &str) -> Option<SecretBytes> {
         let key = hmac::Key::new(hmac::HMAC_SHA512, self.secret_key.as_ref()?.expose());
         Some(SecretBytes::new(hmac::sign(&key, token_id.as_bytes()).as_ref()))
-    }
-
-    /// The credential that a login with an unexpired token must match. Hashes a password, which takes milliseconds.
-    pub(crate) fn login(
-        &self,
-        image: &MetadataImage,
-        token_id: &str,
-        mechanism: ScramMechanism,
-        now_ms: TimestampMs,
-    ) -> Option<(ScramCredential, DelegationToken)> {
-        let token = image.delegation_token(token_id).filter(|it| !it.is_expired(now_ms))?;
-        let password = BASE64.encode(self.hmac(token_id)?.expose());
-        // The id is random and unique, as a salt must be.
-        let (salt, iterations) = (token_id.as_bytes(), ScramCredential::DEFAULT_ITERATIONS);
-        Some((
-            ScramCredential::from_password(mechanism, password.as_bytes(), salt, iterations),
-            token,
-        ))
     }
 }
