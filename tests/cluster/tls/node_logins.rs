@@ -10,7 +10,7 @@ use kontiki::protocol::native::{
     FRAME_HEADER_SIZE, Frame, FrameHeader, Hello, Kind, Purpose, WireError,
 };
 
-use super::site::{COMBINED, Port, Site, produce, verify};
+use super::site::{COMBINED, Port, Site, TOPIC, produce, verify};
 use crate::harness::{DEADLINE, eventually, kontiki};
 
 pub(super) const SEPARATE: [&str; 4] = ["controller", "broker", "broker", "broker"];
@@ -138,8 +138,9 @@ async fn scram_nodes_form_fail_over_and_start_cold() {
         let mut site = with_sasl(roles, protocols, SCRAM);
         let client = site.start().await;
         fail_over(&mut site, &client).await;
+        client.admin().reset_group_offsets("readers", TOPIC, &[(0, 1)].into()).await.unwrap();
         // For this, the node is a client of the inter-broker listener.
-        site.serves(0, "/v1/groups", "").await;
+        site.serves(0, "/v1/groups/readers", TOPIC).await;
         site.serves(1, "/metrics", "kontiki_peer_listener_unauthenticated 0").await;
         assert!(site.nodes.iter().all(|node| !node.log().contains("-secret")));
     }
