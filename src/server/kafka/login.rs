@@ -22,7 +22,8 @@ use crate::service::RequestContext;
 /// Clients repeat ApiVersions to find a version that is served.
 const API_VERSIONS_MAX: usize = 8;
 
-/// `first` is the length of the first frame. Returns the context of the authenticated connection.
+/// `first` is the length of the first frame and any part of it that was read.
+/// Returns the context of the authenticated connection.
 pub(super) async fn log_in(
     stream: &mut Stream,
     first: &[u8],
@@ -56,7 +57,7 @@ async fn exchange(
         }
         let share = front.login_memory.take(size).await;
         let mut frame = BytesMut::zeroed(size);
-        stream.read_exact(&mut frame).await?;
+        AsyncReadExt::chain(&mut first, &mut *stream).read_exact(&mut frame).await?;
         let asks_versions = session.is_idle() && api_of(&frame) == Some(Api::ApiVersions);
         let answer = if asks_versions && versions_left > 0 {
             versions_left -= 1;
