@@ -106,6 +106,18 @@ impl From<Error> for Problem {
             *nearest = None;
         }
         let code = match error {
+            Error::Refused(Refusal {
+                code: code @ ErrorCode::SaslAuthenticationFailed,
+                message,
+            }) => {
+                let detail = format!(
+                    "this node {message}; check the sasl.jaas.config of its inter-broker listener"
+                );
+                return Self {
+                    code: Some(code),
+                    ..Self::new(StatusCode::SERVICE_UNAVAILABLE, detail)
+                };
+            }
             Error::Refused(refusal) => return refusal.into(),
             Error::Unreachable { .. } => ErrorCode::LeaderNotAvailable,
             Error::Deadline { .. } => ErrorCode::RequestTimedOut,

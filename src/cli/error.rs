@@ -59,7 +59,7 @@ impl std::fmt::Display for Failure {
 impl From<client::Error> for Failure {
     fn from(error: client::Error) -> Self {
         let hint = match &error {
-            client::Error::Unreachable { .. } => {
+            error if error.found_no_listener() => {
                 "\nStart a local cluster with `kontiki dev`, or set the address with --bootstrap or KONTIKI_BOOTSTRAP."
             }
             client::Error::UnknownTopic { .. } => {

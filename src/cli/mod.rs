@@ -38,6 +38,7 @@ mod session;
 mod topic;
 mod trim;
 mod txn;
+mod typos;
 mod upgrade;
 mod user;
 

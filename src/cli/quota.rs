@@ -8,6 +8,7 @@ use super::connect::Connect;
 use super::error::Failure;
 use super::output::{table, warn};
 use super::session::Session;
+use super::typos;
 use crate::metadata::security::{QuotaEntity, QuotaKey, QuotaName};
 use crate::security::quota::Subject;
 use crate::service::cluster::quotas::{QuotaUpdate, QuotaView};
@@ -120,6 +121,8 @@ pub(super) async fn run(args: QuotaArgs) -> Result<(), Failure> {
             if entity.user.as_ref().is_some_and(|user| user.starts_with("User:")) {
                 warn(["`User:` is taken as part of the name; quotas name users without it"]);
             }
+            warn(entity.user.as_deref().and_then(typos::user_list));
+            warn(entity.client_id.as_deref().and_then(typos::name_list));
             let update = service.set_quotas(context, entity.required()?, &quotas, dry_run).await?;
             output.print(&update, || update_text(&update, "set", "would set"))
         }

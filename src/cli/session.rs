@@ -3,6 +3,7 @@
 use super::connect::Connect;
 use super::error::Failure;
 use super::output::{Output, warn};
+use crate::client::Client;
 use crate::service::RequestContext;
 use crate::service::cluster::ClusterService;
 
@@ -14,8 +15,12 @@ pub(super) struct Session {
 
 impl Session {
     pub(super) async fn open(connect: &Connect) -> Result<Self, Failure> {
-        let (service, context) = ClusterService::remote(connect.client().await?.admin());
-        Ok(Self { service, context, output: connect.output })
+        Ok(Self::over(&connect.client().await?, connect.output))
+    }
+
+    pub(super) fn over(client: &Client, output: Output) -> Self {
+        let (service, context) = ClusterService::remote(client.admin());
+        Self { service, context, output }
     }
 
     /// Call this before reading metadata.

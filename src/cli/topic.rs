@@ -205,7 +205,11 @@ async fn describe(session: &Session, names: &[String]) -> Result<(), Failure> {
 fn topic_text(topic: &TopicDescription) -> String {
     let configs: Vec<String> =
         topic.configs.iter().map(|(key, value)| escape(&format!("{key}={value}"))).collect();
-    let configs = if configs.is_empty() { "all default".to_owned() } else { configs.join(" ") };
+    let configs = match topic.configs_hidden {
+        Some(reason) => format!("not shown: {reason}"),
+        None if configs.is_empty() => "all default".to_owned(),
+        None => configs.join(" "),
+    };
     let row = |partition: &PartitionView| {
         [
             partition.partition.to_string(),

@@ -7,6 +7,7 @@ use super::error::Failure;
 use super::output::{columns, escape, table, warn};
 use super::password::PasswordSource;
 use super::session::Session;
+use super::typos;
 use crate::metadata::security::ScramMechanism;
 use crate::service::cluster::users::{NewPassword, UserView};
 
@@ -57,6 +58,9 @@ enum UserCommand {
         /// Delete only the credential for SCRAM-SHA-256 or SCRAM-SHA-512
         #[arg(long, value_parser = parse_mechanism)]
         mechanism: Option<ScramMechanism>,
+        /// Confirm deleting the credential that this command logs in with
+        #[arg(long)]
+        yes: bool,
     },
 }
 
@@ -86,6 +90,10 @@ fn parse_mechanism(text: &str) -> Result<ScramMechanism, &'static str> {
 fn parse_new_name(text: &str) -> Result<String, &'static str> {
     if text.starts_with("User:") {
         Err("give the name without `User:`")
+    } else if text == "*" {
+        Err("in ACLs, * stands for every user; choose another name")
+    } else if text == "ANONYMOUS" {
+        Err("ANONYMOUS is the user of clients that do not authenticate; choose another name")
     } else if text.is_empty() || text.trim() != text || text.contains(char::is_control) {
         Err("a name must not be empty, have spaces around it, or contain control characters")
     } else {
@@ -94,7 +102,8 @@ fn parse_new_name(text: &str) -> Result<String, &'static str> {
 }
 
 pub(super) async fn run(args: UserArgs) -> Result<(), Failure> {
-    let session = Session::open(&args.connect).await?;
+    let (client, security) = args.connect.client_and_security().await?;
+    let session = Session::over(&client, args.connect.output);
     let Session { service, context, output } = &session;
     match args.command {
         UserCommand::List => {
@@ -112,6 +121,7 @@ pub(super) async fn run(args: UserArgs) -> Result<(), Failure> {
             })
         }
         UserCommand::Create { name, credential } => {
+            warn(typos::user_list(&name));
             let user = service.create_user(context, &name, &credential.read()?).await?;
             output
                 .print(&user, || format!("created user {} ({})", escape(&name), mechanisms(&user)))
@@ -123,7 +133,16 @@ pub(super) async fn run(args: UserArgs) -> Result<(), Failure> {
             }
             output.print(&user, || format!("changed the password of user {}", escape(&name)))
         }
-        UserCommand::Delete { name, mechanism } => {
+        UserCommand::Delete { name, mechanism, yes } => {
+            let is_in_use = security
+                .scram_login()
+                .is_some_and(|(user, used)| user == name && mechanism.is_none_or(|it| it == used));
+            if is_in_use && !yes {
+                return Err(Failure::usage(format!(
+                    "this command logs in as {}, so the deletion would lock you out; repeat it with --yes to confirm",
+                    escape(&name)
+                )));
+            }
             let user = service.delete_user(context, &name, mechanism).await?;
             output.print(&user, || match mechanism.filter(|_| !user.credentials.is_empty()) {
                 Some(only) => format!("deleted the {only} credential of user {}", escape(&name)),

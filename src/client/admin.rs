@@ -417,7 +417,7 @@ impl Admin {
     }
 
     /// As [`Admin::submit`], asking only `node` if there is one.
-    async fn submit_through(
+    pub(super) async fn submit_through(
         &self,
         node: Option<HostPort>,
         request: ControllerRequest,

@@ -56,6 +56,26 @@ impl Error {
         }
     }
 
+    /// No connection was accepted, as opposed to a failed handshake or request.
+    pub(crate) fn found_no_listener(&self) -> bool {
+        matches!(self, Self::Unreachable { cause, .. } if means_no_listener(cause))
+    }
+
+    /// A login or a permission was refused.
+    pub(crate) fn is_access_denied(&self) -> bool {
+        use ErrorCode as E;
+        matches!(
+            self.code(),
+            Some(
+                E::SaslAuthenticationFailed
+                    | E::ClusterAuthorizationFailed
+                    | E::TopicAuthorizationFailed
+                    | E::GroupAuthorizationFailed
+                    | E::TransactionalIdAuthorizationFailed
+            )
+        )
+    }
+
     /// Nobody answered, rather than somebody saying no.
     pub fn is_unreachable(&self) -> bool {
         match self {
@@ -91,6 +111,23 @@ pub(super) fn cause(error: &net::Error) -> String {
         net::Error::Refused { refused: Refused::Purpose(_), .. } => NODES_ONLY.to_owned(),
         other => other.to_string(),
     }
+}
+
+/// Whether a [`cause`] is a failed name look-up or TCP connect. [`Error::Unreachable`] carries only the text.
+pub(super) fn means_no_listener(cause: &str) -> bool {
+    const STARTS: [&str; 9] = [
+        "connection refused",
+        "timed out",
+        "connection timed out",
+        "no route to host",
+        "network is unreachable",
+        "address not available",
+        "cannot assign requested address",
+        "failed to lookup address",
+        "no answer within",
+    ];
+    let cause = cause.to_lowercase();
+    STARTS.iter().any(|start| cause.starts_with(start))
 }
 
 /// The error for a call that failed at its login. It is not retried.

@@ -151,7 +151,10 @@ impl Exchange {
             call(self.cluster.clone(), self.idle.remove(&address), address, frame.clone(), within)
         });
         let answer = first_answer(asks).await;
-        let answer = answer.map_err(|mut errors| errors.pop().unwrap_or(Error::Closed))?;
+        // A silent broker fails last, and must not hide a refused login.
+        let answer = answer.map_err(|errors| {
+            errors.into_iter().max_by_key(Error::is_access_denied).unwrap_or(Error::Closed)
+        })?;
         let found = self.read::<FindCoordinatorRequest>(FIND_VERSION, answer)?;
         let found = found.coordinators.into_iter().next().ok_or_else(no_row)?;
         refused_as(found.error_code, whom)?;

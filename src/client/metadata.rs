@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::error::{cause, login_failure};
+use super::error::{cause, login_failure, means_no_listener};
 use super::kafka::KafkaDialect;
 use super::retry::{Retry, first_answer};
 use super::{ClientConfig, Error, Protocol, denial};
@@ -456,7 +456,9 @@ impl Cluster {
                 login: failures.iter_mut().find_map(|failure| failure.login.take()),
                 cause: failures
                     .into_iter()
-                    .max_by_key(|it| denial::in_cause(&it.cause).is_some())
+                    .max_by_key(|it| {
+                        (denial::in_cause(&it.cause).is_some(), !means_no_listener(&it.cause))
+                    })
                     .map_or_else(|| "no answer".to_owned(), |last| last.cause),
             }),
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{Client, ClientConfig, Error};
+use crate::metadata::security::ScramMechanism;
 use crate::net::tls::{Metrics, Settings, Tls, asks_for_tls};
 use crate::net::{Connector, Dial};
 use crate::security::sasl::ClientLogin;
@@ -46,6 +47,12 @@ impl Security {
     pub(crate) fn connector(&self) -> Connector {
         let login = self.login.clone().map(ClientLogin::into_credentials);
         Connector::of_client().with_routes(Arc::new(Dial { tls: self.tls.clone(), login }))
+    }
+
+    /// The user and mechanism of a SCRAM login.
+    pub(crate) fn scram_login(&self) -> Option<(&str, ScramMechanism)> {
+        let login = self.login.as_ref()?;
+        login.user().zip(ScramMechanism::from_name(&login.mechanism().to_string()))
     }
 
     /// Whether this key had an effect on these settings.

@@ -9,7 +9,7 @@ use crate::controller::{
 use crate::metadata::security::{
     AclBinding, AclFilter, DelegationToken, QuotaEntity, QuotaValues, ScramUser, SecretBytes,
 };
-use crate::types::TimestampMs;
+use crate::types::{NodeId, TimestampMs};
 
 /// Sends a request and unwraps the reply that belongs to it.
 macro_rules! ask {
@@ -41,6 +41,17 @@ impl Admin {
     /// The matching ACLs, sorted by resource.
     pub async fn describe_acls(&self, filter: AclFilter) -> Result<Vec<AclBinding>, Error> {
         ask!(self, SecurityRequest::DescribeAcls(filter), Acls)
+    }
+
+    /// All ACLs, asked of one broker if its address is known.
+    pub(crate) async fn describe_acls_at(&self, broker: NodeId) -> Result<Vec<AclBinding>, Error> {
+        let address =
+            self.cluster.view().brokers.get(&broker).map(|it| it.endpoints.client.clone());
+        let request = ControllerRequest::Security(SecurityRequest::DescribeAcls(AclFilter::ANY));
+        match self.submit_through(address, request).await?.reply {
+            ControllerReply::Security { reply: SecurityReply::Acls(acls), .. } => Ok(acls),
+            _ => Err(unexpected()),
+        }
     }
 
     /// Returns one result for each entity; only checks the changes when `validate_only`.

@@ -20,6 +20,18 @@ pub(crate) fn foreign_answer(first: &[u8]) -> Option<io::Error> {
     Some(io::Error::new(io::ErrorKind::InvalidData, message))
 }
 
+/// As [`foreign_answer`], with advice for a node that dialled another node.
+pub(super) fn foreign_answer_to_node(first: &[u8]) -> Option<io::Error> {
+    let message = match first {
+        [21, 3, ..] => {
+            "the listener expects TLS, but this node dialled in plaintext; compare \
+             listener.security.protocol.map and controller.listener.plaintext on both nodes"
+        }
+        _ => return foreign_answer(first),
+    };
+    Some(io::Error::new(io::ErrorKind::InvalidData, message))
+}
+
 /// Adds the likely `causes` if the error says that the other side closed the connection.
 pub(crate) fn explain_close(error: io::Error, causes: &str) -> io::Error {
     if !is_close(&error) {

@@ -22,7 +22,7 @@ use tracing::warn;
 
 use super::identity::SOFTWARE;
 use super::login;
-use super::mismatch::{explain_close, foreign_answer};
+use super::mismatch::{explain_close, foreign_answer, foreign_answer_to_node};
 #[cfg(test)]
 use super::split;
 use super::{
@@ -276,7 +276,10 @@ impl Peers {
                 Some(_) => "the node may be stopping, or this is not its controller listener",
                 None => "the broker may be starting or at a connection limit, or it is not Kontiki",
             };
-            let foreign = foreign_answer(reader.buffered());
+            let foreign = match identity {
+                Some(_) => foreign_answer_to_node(reader.buffered()),
+                None => foreign_answer(reader.buffered()),
+            };
             connect_error(foreign.unwrap_or_else(|| explain_close(error, causes)))
         })?;
         let reply: HelloReply = frame.body()?;

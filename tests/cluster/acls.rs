@@ -6,13 +6,17 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::harness::{Cluster, eventually, kontiki};
+use crate::harness::{Cluster, Node, eventually, kontiki};
 
 const OPEN: &str = "allow.everyone.if.no.acl.found";
-const USERS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"admin\" \
+pub(crate) const USERS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"admin\" \
     password=\"secret\" user_admin=\"secret\" user_alice=\"secret\" user_bob=\"secret\";";
 
 async fn start(is_open: &str) -> Cluster {
+    start_with(is_open, |_, _| ()).await
+}
+
+pub(crate) async fn start_with(is_open: &str, adjust: impl Fn(i32, &mut Node)) -> Cluster {
     let settings = [
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("super.users", "User:admin"),
@@ -30,6 +34,7 @@ async fn start(is_open: &str) -> Cluster {
     for id in cluster.ids() {
         let listener = format!("SASL://127.0.0.1:{}", cluster.client_port(id));
         cluster.node(id).set("listeners", &listener);
+        adjust(id, cluster.node(id));
         cluster.launch(id);
     }
     cluster.ready().await;
@@ -37,13 +42,13 @@ async fn start(is_open: &str) -> Cluster {
 }
 
 /// Runs commands as one user, starting at one node.
-struct User {
-    config: PathBuf,
+pub(crate) struct User {
+    pub(crate) config: PathBuf,
     address: String,
 }
 
 impl User {
-    fn new(cluster: &Cluster, name: &str, node: i32) -> Self {
+    pub(crate) fn new(cluster: &Cluster, name: &str, node: i32) -> Self {
         let config = cluster.directory().join(format!("{name}.properties"));
         let login = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.password=secret";
         fs::write(&config, format!("{login}\nsasl.username={name}\n")).unwrap();
@@ -52,7 +57,7 @@ impl User {
 
     /// Through a shell, as a user would paste it. Returns standard output.
     #[track_caller]
-    fn run(&self, line: &str, code: i32, expected: &str) -> String {
+    pub(crate) fn run(&self, line: &str, code: i32, expected: &str) -> String {
         let script =
             format!("echo hello | \"$0\" {line} --bootstrap \"$1\" --command-config \"$2\"");
         let mut shell = Command::new("sh");
@@ -195,5 +200,9 @@ async fn a_restarted_node_ignores_its_old_acls_and_differing_settings_are_report
     cluster.node(3).set("super.users", "");
     cluster.launch(3);
     wait_for_log(&mut cluster, 3, "does not enforce them").await;
+    cluster.ready().await;
+    let admin = User::new(&cluster, "admin", 3);
+    admin.run("explain access bob read topic:t", 10, "broker 3 allows it, because it has no");
+    admin.run("explain access alice read topic:t", 0, "broker 3 allows it, because it has no");
     cluster.finish();
 }

@@ -43,6 +43,7 @@ mod quotas;
 mod readme;
 mod recovery;
 mod restart;
+mod security_mistakes;
 mod settings;
 mod stale_disk;
 mod tls;

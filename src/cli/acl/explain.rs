@@ -8,8 +8,9 @@ use serde::Serialize;
 use super::values::{self, check_operation, flag};
 use crate::cli::connect::Connect;
 use crate::cli::error::Failure;
-use crate::cli::output::escape;
+use crate::cli::output::{escape, warn};
 use crate::cli::session::Session;
+use crate::cli::typos;
 use crate::metadata::security::{
     AclBinding, AclOperation, AclPermission, PatternType, ResourceType,
 };
@@ -54,6 +55,7 @@ pub(in crate::cli) async fn run(connect: &Connect, args: &AccessArgs) -> Result<
         operation: args.operation,
         resource_type,
     };
+    warn(typos::user_list(&args.user));
     let session = Session::open(connect).await?;
     session.warn_if_stale().await;
     let explanation = session.service.explain_access(&session.context, access, name).await?;

@@ -68,6 +68,7 @@ pub(super) async fn run(args: AclArgs) -> Result<(), Failure> {
     match *args.command {
         AclCommand::List(selection) => {
             let filters = selection.listing_filters().map_err(Failure::usage)?;
+            warn(selection.likely_typos());
             let session = Session::open(&args.connect).await?;
             session.warn_if_stale().await;
             let acls = session.service.list_acls(&session.context, &filters).await?;
@@ -75,6 +76,7 @@ pub(super) async fn run(args: AclArgs) -> Result<(), Failure> {
         }
         AclCommand::Add { selection, dry_run } => {
             let acls = selection.bindings().map_err(Failure::usage)?;
+            warn(selection.likely_typos());
             let session = Session::open(&args.connect).await?;
             let change = session.service.add_acls(&session.context, acls, dry_run).await?;
             let verb = if dry_run { "would add" } else { "added" };
@@ -87,6 +89,7 @@ pub(super) async fn run(args: AclArgs) -> Result<(), Failure> {
 async fn remove(connect: &Connect, args: RemoveArgs) -> Result<(), Failure> {
     const NO_MATCH: &str = "no ACL matches";
     let filters = args.selection.removal_filters().map_err(Failure::usage)?;
+    warn(args.selection.likely_typos());
     let session = Session::open(connect).await?;
     session.warn_if_stale().await;
     let plan = session.service.plan_acl_removal(&session.context, &filters).await?;

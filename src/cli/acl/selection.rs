@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use clap::Args;
 
 use super::values::{self, check_operation, check_pattern, flag};
+use crate::cli::typos;
 use crate::metadata::security::AclOperation::{self, All, Create, Describe, Read, Write};
 use crate::metadata::security::PatternType::{self, Literal, Prefixed};
 use crate::metadata::security::ResourceType::{self, *};
@@ -75,6 +76,15 @@ impl Selection {
     pub(super) fn is_complete(&self) -> bool {
         let has_operations = self.producer || self.consumer || !self.operation.is_empty();
         has_operations && !self.user.is_empty() && !self.patterns().is_empty()
+    }
+
+    /// Warnings about values that look like lists.
+    pub(super) fn likely_typos(&self) -> Vec<String> {
+        let resources = self.patterns().into_iter().filter_map(|(kind, _, name)| match kind {
+            User => typos::user_list(name),
+            _ => typos::name_list(name),
+        });
+        self.user.iter().filter_map(|user| typos::user_list(user)).chain(resources).collect()
     }
 
     /// The ACLs to add. Refuses those that could never match.

@@ -8,10 +8,10 @@ use tokio::time::timeout;
 
 use super::acls::sentence;
 use super::{ClusterService, Error, Result, refused};
-use crate::metadata::security::{AclBinding, AclFilter, AclPermission, PatternType};
+use crate::metadata::security::{AclBinding, AclPermission, PatternType};
 use crate::protocol::ErrorCode;
 use crate::security::acl::{ANY_PRINCIPAL, Access, AclIndex, AclSettings, Decision, Host, covers};
-use crate::service::RequestContext;
+use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::{ConfigResource, NodeId, nearest};
 
 const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -56,10 +56,22 @@ impl ClusterService {
                 Err(error) => return Err(error),
             }
         }
-        let acls = match brokers.iter().any(|(_, settings)| settings.is_some()) {
-            true => self.list_acls(context, &[AclFilter::ANY]).await?,
-            false => Vec::new(),
+        let acls = match brokers.iter().find(|(_, settings)| settings.is_some()) {
+            Some((id, _)) => {
+                let admin =
+                    self.admin_for(context, AclOperation::Describe, Resource::Cluster).await?;
+                admin.describe_acls_at(*id).await?
+            }
+            None => Vec::new(),
         };
+        let open: Vec<_> = brokers.extract_if(.., |(_, settings)| settings.is_none()).collect();
+        notes.extend(
+            open.iter()
+                .map(|(id, _)| format!("broker {id} allows it, because it has no authorizer")),
+        );
+        if brokers.is_empty() {
+            brokers = open;
+        }
         let index = AclIndex::from_iter(acls.iter().cloned());
         let answers =
             brokers.iter().map(|(id, it)| (id, explain(&index, it.as_ref(), access, name)));

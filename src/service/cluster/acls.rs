@@ -9,6 +9,7 @@ use crate::metadata::security::{AclBinding, AclFilter, AclPermission, PatternTyp
 use crate::protocol::ErrorCode;
 use crate::security::acl::{Access, AclIndex, AclSettings, Decision};
 use crate::service::{AclOperation, RequestContext, Resource};
+use crate::types::text::nodes;
 
 /// The most ACLs that the controller removes in one request.
 const REMOVALS_MAX: usize = 10_000;
@@ -33,13 +34,8 @@ impl ClusterService {
         filters: &[AclFilter],
     ) -> Result<Vec<AclBinding>> {
         let admin = self.admin_for(context, AclOperation::Describe, Resource::Cluster).await?;
-        let mut acls = admin.describe_acls(AclFilter::ANY).await.map_err(|error| match error.code() {
-            Some(code @ ErrorCode::SecurityDisabled) => {
-                let class = AclSettings::STANDARD_CLASS;
-                refused(code, format!("the broker has no authorizer; set authorizer.class.name={class} and super.users"))
-            }
-            _ => error,
-        })?;
+        let mut acls =
+            self.name_open_brokers(context, admin.describe_acls(AclFilter::ANY).await).await?;
         acls.retain(|acl| filters.iter().any(|filter| filter.matches(acl)));
         acls.sort();
         Ok(acls)
@@ -69,7 +65,8 @@ impl ClusterService {
         let warnings = warnings.collect();
         if !dry_run {
             // All are sent, because the listing may have been stale.
-            let results = admin.create_acls(wanted.into_iter().collect()).await?;
+            let results = admin.create_acls(wanted.into_iter().collect()).await;
+            let results = self.name_open_brokers(context, results).await?;
             results.into_iter().collect::<Result<(), _>>()?;
         }
         Ok(AclChange {
@@ -118,11 +115,32 @@ impl ClusterService {
     ) -> Result<AclChange> {
         let admin = self.admin_for(context, AclOperation::Alter, Resource::Cluster).await?;
         for acls in plan.acls.chunks(REMOVALS_MAX) {
-            for result in admin.delete_acls(acls.iter().cloned().map(Into::into).collect()).await? {
+            let results = admin.delete_acls(acls.iter().cloned().map(Into::into).collect()).await;
+            for result in self.name_open_brokers(context, results).await? {
                 result?;
             }
         }
         Ok(AclChange { changed: !plan.acls.is_empty(), ..plan })
+    }
+
+    /// If a request failed for lack of an authorizer, names the brokers that have none.
+    async fn name_open_brokers<T>(&self, context: &RequestContext, result: Result<T>) -> Result<T> {
+        let code = ErrorCode::SecurityDisabled;
+        if !result.as_ref().is_err_and(|error| error.code() == Some(code)) {
+            return result;
+        }
+        let mut open = self.authorizer_settings(context).await.unwrap_or_default();
+        open.retain(|_, settings| matches!(settings, Ok(None)));
+        let subject = match &Vec::from_iter(open.into_keys())[..] {
+            [] => "a broker has".to_owned(),
+            [id] => format!("broker {id} has"),
+            ids => format!("brokers {} have", nodes(ids)),
+        };
+        let class = AclSettings::STANDARD_CLASS;
+        Err(refused(
+            code,
+            format!("{subject} no authorizer; set authorizer.class.name={class} and super.users"),
+        ))
     }
 
     /// What any broker allows without ACLs. Only for warnings, so it is empty if the caller may not read configs.

@@ -7,7 +7,7 @@ use std::fmt;
 use serde::Serialize;
 
 use super::difference::{Difference, of_bytes, of_records};
-use super::{ClusterService, Result, find_partition};
+use super::{ClusterService, Error, Result, find_partition};
 use crate::client::{Admin, ReadReplicaRequest, ReplicaRange};
 use crate::protocol::native::{PartitionView, TopicView};
 use crate::service::{AclOperation, RequestContext, Resource};
@@ -40,6 +40,14 @@ pub(crate) enum ReplicaProblem {
 }
 
 impl ReplicaProblem {
+    /// A denial says nothing about the replica, so it fails the whole comparison.
+    fn unreadable(replica: NodeId, error: Error) -> Result<Self> {
+        if error.is_access_denied() {
+            return Err(error);
+        }
+        Ok(Self::Unreadable { replica, error: error.to_string() })
+    }
+
     fn differs(replica: NodeId, Difference { offset, reason }: Difference) -> Self {
         Self::Differs { replica, offset, difference: reason }
     }
@@ -74,7 +82,7 @@ impl ClusterService {
         };
         let mut compared = Vec::new();
         for view in views {
-            compared.push(Comparison::run(admin, &topic, view, &on_bytes).await);
+            compared.push(Comparison::run(admin, &topic, view, &on_bytes).await?);
         }
         Ok(compared)
     }
@@ -86,7 +94,7 @@ impl Comparison {
         topic: &TopicView,
         view: &PartitionView,
         on_bytes: &impl Fn(u64),
-    ) -> Self {
+    ) -> Result<Self> {
         let mut replicas = view.replicas.clone();
         // A replica that was fenced may hold anything; the leader is right by definition.
         replicas.sort_by_key(|node| (*node != view.leader, !view.isr.contains(node)));
@@ -111,9 +119,7 @@ impl Comparison {
                     committed = committed.max(status.high_watermark);
                     left.push(node);
                 }
-                Err(error) => {
-                    own.problems.push(ReplicaProblem::Unreadable { replica: node, error })
-                }
+                Err(error) => own.problems.push(ReplicaProblem::unreadable(node, error)?),
             }
         }
         if left.is_empty() {
@@ -134,20 +140,20 @@ impl Comparison {
         if let Some((first, others)) = left.split_first()
             && let Err(error) = own.compare(&replicas, *first, others.to_vec(), on_bytes).await
         {
-            own.problems.push(ReplicaProblem::Unreadable { replica: *first, error });
+            own.problems.push(ReplicaProblem::unreadable(*first, error)?);
         }
         own.equal = own.problems.is_empty();
-        own
+        Ok(own)
     }
 
-    /// Fails when the first replica cannot be read.
+    /// Fails when the first replica cannot be read, or access is denied.
     async fn compare(
         &mut self,
         replicas: &Replicas<'_>,
         first: NodeId,
         mut others: Vec<NodeId>,
         on_bytes: &impl Fn(u64),
-    ) -> Result<(), String> {
+    ) -> Result<()> {
         let mut from = self.start_offset;
         while from < self.end_offset && !others.is_empty() {
             let range = replicas.range(first, from, self.end_offset, CHUNK_SIZE).await?;
@@ -160,9 +166,7 @@ impl Comparison {
                     Ok(Some(difference)) => {
                         self.problems.push(ReplicaProblem::differs(node, difference));
                     }
-                    Err(error) => {
-                        self.problems.push(ReplicaProblem::Unreadable { replica: node, error })
-                    }
+                    Err(error) => self.problems.push(ReplicaProblem::unreadable(node, error)?),
                 }
             }
             others = equal;
@@ -187,15 +191,15 @@ impl Replicas<'_> {
         from: Offset,
         upper: Offset,
         bytes_max: u32,
-    ) -> Result<ReplicaRange, String> {
+    ) -> Result<ReplicaRange> {
         let partition = self.partition;
         let request = ReadReplicaRequest { partition, from, upper, bytes_max, with_bytes: false };
         let read = self.admin.read_replica(node, request).await;
-        read.map(|(range, _)| range).map_err(|error| error.to_string())
+        read.map(|(range, _)| range)
     }
 
     /// Everything from `from` on and below `upper`.
-    async fn bytes(&self, node: NodeId, from: Offset, upper: Offset) -> Result<Vec<u8>, String> {
+    async fn bytes(&self, node: NodeId, from: Offset, upper: Offset) -> Result<Vec<u8>> {
         let mut bytes = Vec::new();
         let mut from = from;
         while from < upper {
@@ -206,8 +210,7 @@ impl Replicas<'_> {
                 bytes_max: CHUNK_SIZE,
                 with_bytes: true,
             };
-            let read = self.admin.read_replica(node, request).await;
-            let (range, some) = read.map_err(|error| error.to_string())?;
+            let (range, some) = self.admin.read_replica(node, request).await?;
             if some.is_empty() {
                 break;
             }
@@ -224,7 +227,7 @@ impl Replicas<'_> {
         other: NodeId,
         (from, upper): (Offset, Offset),
         range: &ReplicaRange,
-    ) -> Result<Option<Difference>, String> {
+    ) -> Result<Option<Difference>> {
         let there = self.range(other, from, upper, CHUNK_SIZE_MAX).await?;
         if (there.size, there.digest) == (range.size, range.digest) {
             return Ok(None);
@@ -236,9 +239,8 @@ impl Replicas<'_> {
     }
 
     /// By a config of the topic, or of the cluster.
-    async fn is_compacted(&self) -> Result<bool, String> {
-        let configs = self.admin.describe_configs(ConfigResource::Topic(self.topic.into())).await;
-        let configs = configs.map_err(|error| error.to_string())?;
+    async fn is_compacted(&self) -> Result<bool> {
+        let configs = self.admin.describe_configs(ConfigResource::Topic(self.topic.into())).await?;
         let policy = configs.iter().find(|config| config.name == "cleanup.policy");
         let policy = policy.and_then(|config| config.value.as_deref());
         Ok(policy.is_some_and(|policy| policy.contains("compact")))

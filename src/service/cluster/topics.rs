@@ -11,10 +11,10 @@ use super::{ClusterService, Error, Result};
 use crate::client::{Admin, ClusterView, NewTopic};
 use crate::controller::{CreatedTopic, DEFAULT_REPLICATION_FACTOR};
 use crate::protocol::ErrorCode;
-use crate::service::inventory::PartitionView;
+use crate::service::inventory::{CONFIGS_HIDDEN, PartitionView};
 use crate::service::{AclOperation, RequestContext, Resource};
-use crate::types::NodeId;
 use crate::types::text::{count, nodes};
+use crate::types::{ConfigResource, NodeId};
 
 #[derive(Debug)]
 pub(crate) struct CreateRequest {
@@ -57,6 +57,9 @@ pub(crate) struct TopicDescription {
     pub(crate) topic_id: String,
     /// Overrides only; empty without DescribeConfigs on the topic.
     pub(crate) configs: BTreeMap<String, String>,
+    /// Why `configs` is not shown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) configs_hidden: Option<&'static str>,
     pub(crate) partitions: Vec<PartitionView>,
 }
 
@@ -150,13 +153,17 @@ impl ClusterService {
     ) -> Result<TopicDescription> {
         let admin = self.admin_for(context, AclOperation::Describe, Resource::Topic(name)).await?;
         let mut topic = admin.describe_topic(name).await?;
-        if !self.policy.allows(context, AclOperation::DescribeConfigs, Resource::Topic(name)) {
+        let is_hidden =
+            !self.policy.allows(context, AclOperation::DescribeConfigs, Resource::Topic(name))
+                || (topic.configs.is_empty() && hides_configs(admin, name).await?);
+        if is_hidden {
             topic.configs.clear();
         }
         Ok(TopicDescription {
             name: topic.name,
             topic_id: topic.topic_id.to_string(),
             configs: topic.configs,
+            configs_hidden: is_hidden.then_some(CONFIGS_HIDDEN),
             partitions: topic.partitions.into_iter().map(PartitionView::from).collect(),
         })
     }
@@ -213,6 +220,14 @@ impl ClusterService {
             replication_factor,
             changed: !dry_run,
         })
+    }
+}
+
+/// Metadata looks the same for a topic without overrides and for one whose configs the caller may not read.
+async fn hides_configs(admin: &Admin, topic: &str) -> Result<bool> {
+    match admin.describe_configs(ConfigResource::Topic(topic.into())).await {
+        Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => Ok(true),
+        described => described.map(|_| false),
     }
 }
 

@@ -13,3 +13,6 @@ pub(crate) use self::topics::PartitionView;
 
 /// How long a change may wait for a controller and for the other brokers.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Why a topic's description has no configs.
+pub(crate) const CONFIGS_HIDDEN: &str = "this user lacks DescribeConfigs on the topic";

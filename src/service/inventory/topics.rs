@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
+use super::CONFIGS_HIDDEN;
 use crate::controller::Refusal;
 use crate::metadata::{PartitionImage, TopicImage};
 use crate::protocol::{ErrorCode, native};
@@ -32,6 +33,9 @@ pub(crate) struct TopicView {
     summary: TopicSummary,
     /// Effective values, defaults included; empty without DescribeConfigs on the topic.
     configs: BTreeMap<String, ConfigValue>,
+    /// Why `configs` is not shown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    configs_hidden: Option<&'static str>,
     partitions: Vec<PartitionView>,
 }
 
@@ -86,12 +90,18 @@ impl Service {
     ) -> Result<TopicView, Refusal> {
         let topic = self.find_topic(context, name)?;
         let mut configs = BTreeMap::new();
-        if self.allows(context, AclOperation::DescribeConfigs, Resource::Topic(name)) {
+        let is_shown = self.allows(context, AclOperation::DescribeConfigs, Resource::Topic(name));
+        if is_shown {
             for it in self.describe_configs(context, &ConfigResource::Topic(topic.name.clone()))? {
                 configs.insert(it.name, ConfigValue { value: it.value, source: it.source });
             }
         }
-        Ok(TopicView { summary: summary(&topic), configs, partitions: partitions(&topic) })
+        Ok(TopicView {
+            summary: summary(&topic),
+            configs,
+            configs_hidden: (!is_shown).then_some(CONFIGS_HIDDEN),
+            partitions: partitions(&topic),
+        })
     }
 
     pub(crate) fn partitions_view(

@@ -2,5 +2,6 @@
 
 mod admin_port;
 mod events;
+mod reasons;
 mod secrets;
 mod site;

@@ -10,4 +10,4 @@ mod quotas;
 mod server;
 mod signals;
 mod static_configs;
-mod wire;
+pub(crate) mod wire;

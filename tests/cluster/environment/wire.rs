@@ -14,10 +14,10 @@ use kontiki::types::time;
 
 use crate::harness::DEADLINE;
 
-pub(super) struct Kafka(pub(super) TcpStream);
+pub(crate) struct Kafka(pub(super) TcpStream);
 
 impl Kafka {
-    pub(super) fn connect(address: &str) -> Self {
+    pub(crate) fn connect(address: &str) -> Self {
         let stream = TcpStream::connect(address).expect("it listens");
         stream.set_read_timeout(Some(DEADLINE)).expect("above zero");
         Self(stream)
@@ -37,7 +37,7 @@ impl Kafka {
         decode_response::<Q>(version, response).expect("well-formed").1
     }
 
-    pub(super) fn call<Q: Request>(&mut self, version: i16, request: &Q) -> Q::Response {
+    pub(crate) fn call<Q: Request>(&mut self, version: i16, request: &Q) -> Q::Response {
         self.send(version, request);
         self.receive::<Q>(version)
     }

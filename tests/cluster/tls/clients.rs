@@ -116,9 +116,11 @@ async fn the_cli_explains_a_wrong_port_protocol_or_certificate() {
             let arguments = ["group", "list", "--timeout", "1", "--command-config", &file];
             let output = kontiki().args(arguments).output().expect("it runs");
             let error = String::from_utf8_lossy(&output.stderr).into_owned();
-            (output.status.code() == Some(code) && error.contains(expected))
-                .then_some(())
-                .ok_or(error)
+            (output.status.code() == Some(code)
+                && error.contains(expected)
+                && !error.contains("kontiki dev"))
+            .then_some(())
+            .ok_or(error)
         })
         .await;
     }

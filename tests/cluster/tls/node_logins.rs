@@ -254,3 +254,12 @@ async fn idle_and_unfinished_logins_do_not_hold_up_a_failover() {
         assert!(matches!(closed, Ok(0) | Err(std::io::ErrorKind::ConnectionReset)), "{closed:?}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_dials_in_plaintext_is_told_which_settings_to_compare() {
+    let mut site = with_sasl(&SEPARATE[..2], ["SASL_SSL"; 2], SCRAM);
+    site.nodes[1].set("controller.listener.plaintext", "use");
+    site.nodes.iter_mut().for_each(|node| node.start());
+    logs(&site, 1, "listener.security.protocol.map and controller.listener.plaintext").await;
+    assert!(!site.nodes[1].log().contains("--command-config"));
+}
