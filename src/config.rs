@@ -189,6 +189,7 @@ impl Config {
         };
         problems.extend(config.connection_limits(&topology, &BTreeMap::new()).err());
         problems.extend(config.authorizer().err().into_iter().flat_map(|found| found.0));
+        problems.extend(config.allows_unenforced_acls().err().into_iter().flat_map(|it| it.0));
         problems.extend(config.audit(&topology).err().into_iter().flat_map(|it| it.0));
         if problems.is_empty() { Ok(config) } else { Err(Problems(problems)) }
     }

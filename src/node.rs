@@ -13,6 +13,7 @@
 //!
 //! Invariant: the only place that knows every part. Parts get what they need as arguments.
 
+mod acl_guard;
 #[cfg(test)]
 mod admin_test;
 mod authorizer;
@@ -57,6 +58,7 @@ use parts::Parts;
 pub(crate) use signals::{Runner, StopSignals};
 
 use crate::config::Config;
+use crate::security::acl::AclGuard;
 use crate::security::audit::Audit;
 use crate::security::initial_users::InitialUsers;
 use crate::types::roles::Roles;
@@ -88,6 +90,7 @@ pub struct Node {
     roles: Roles,
     audit: Audit,
     awaited_users: InitialUsers,
+    acl_guard: Option<Arc<AclGuard>>,
 }
 
 /// Runs a node until SIGTERM, SIGINT or SIGHUP, which may come during its start, or until it cannot go on.
@@ -119,6 +122,8 @@ impl Node {
                 Roles::Controller => self.parts.quorum.readiness(),
                 Roles::Broker | Roles::Combined => admin::Node::readiness(&*self.parts),
             };
+            let readiness = readiness
+                .and_then(|()| self.acl_guard.as_ref().map_or(Ok(()), |it| it.readiness()));
             let image = admin::Node::image(&*self.parts);
             match readiness.and_then(|()| self.awaited_users.readiness(&image)) {
                 Err(reason) if time::now() >= deadline => return Err(reason),

@@ -1,9 +1,14 @@
 //! Reads the authorizer's settings.
 
+use super::keys::ALLOW_UNENFORCED_ACLS;
 use super::{Config, Problems};
 use crate::security::acl::AclSettings;
 
 impl Config {
+    pub(crate) fn allows_unenforced_acls(&self) -> Result<bool, Problems> {
+        self.read(|reader| reader.parsed(ALLOW_UNENFORCED_ACLS, false))
+    }
+
     /// `None` if the node has no authorizer.
     pub(crate) fn authorizer(&self) -> Result<Option<AclSettings>, Problems> {
         AclSettings::parse(|key| self.texts.get(key).map(String::as_str))
@@ -44,6 +49,7 @@ mod tests {
             ("", "super.users", "User:a", "no authorizer"),
             ("", OPEN, "false", "no authorizer"),
             (STANDARD, OPEN, "yes", "true"),
+            ("", ALLOW_UNENFORCED_ACLS, "yes", "true"),
             (STANDARD, "super.users", "User:a,User:b", "semicolons"),
             (STANDARD, "super.users", "User:CN=a,O=b, User:b", "semicolons"),
             (STANDARD, "super.users", "admin", "User:NAME"),

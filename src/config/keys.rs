@@ -72,6 +72,8 @@ keys! {
     ADMIN_PLAINTEXT_LOGIN "admin.plaintext.login" = "false", "Accept passwords and tokens over plain HTTP from beyond loopback.";
     ALLOW_UNAUTHENTICATED "allow.unauthenticated.listeners" = "false",
         "Allow listeners beyond loopback that do not authenticate their clients.";
+    ALLOW_UNENFORCED_ACLS "allow.unenforced.acls" = "false",
+        "Let a node without authorizer.class.name serve a cluster that has ACLs. Every client of that node can then do everything.";
     LOGIN_CONFIG "java.security.auth.login.config" = "",
         "JAAS file with a KafkaServer section. Default: the -D option of this name in KAFKA_OPTS.";
     LOGIN_TIMEOUT "sasl.server.login.timeout.ms" = "30000",

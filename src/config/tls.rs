@@ -96,6 +96,7 @@ impl Config {
         tls.to_controllers = topology.controller.as_ref().and_then(|(name, _)| tls.of(name));
         tls.to_brokers = brokers.and_then(|(name, _)| tls.of(name));
         tls.notes = notes(&tls, topology);
+        tls.notes.extend(unnamed_hosts(&set, &tls, topology));
         for name in with_sasl.iter().filter(|_| client_auth.is_some()) {
             let key = listener_prefix(name) + CLIENT_AUTH;
             if !set.contains_key(&key) {
@@ -209,6 +210,24 @@ fn contradictions(set: &Explicit, tls: &NodeTls, topology: &Topology) -> Vec<Str
         ));
     }
     problems
+}
+
+/// Listeners whose certificate would fail host name verification, unless their settings turn that off.
+fn unnamed_hosts(set: &Explicit, tls: &NodeTls, topology: &Topology) -> Vec<String> {
+    let served = topology.clients.iter().chain(&topology.peers);
+    let served = served.map(|it| (it.name.as_str(), tls.of(&it.name), &it.addresses));
+    // HTTP callers choose the host themselves, so a default says nothing about it.
+    let admin = tls.admin.clone().filter(|_| set.contains_key(ADVERTISED_ADMIN_LISTENER));
+    let notes = served.chain([(ADMIN, admin, &topology.admin)]).filter_map(|(name, tls, addresses)| {
+        let (tls, host) = (tls?, &addresses.advertised.host);
+        (tls.verifies_host_names() && tls.omits_host(host)).then(|| {
+            format!(
+                "the certificate of listener {name} does not name its advertised host {host}, so clients and nodes \
+                 will refuse it; add the host as a subject alternative name, or advertise a host that it names"
+            )
+        })
+    });
+    notes.collect()
 }
 
 fn notes(tls: &NodeTls, topology: &Topology) -> Vec<String> {

@@ -66,11 +66,8 @@ fn conflict(image: &MetadataImage, me: NodeId, own: Option<&AclSettings>) -> Opt
     }
     let own = own.map(AclSettings::fingerprint);
     let live = image.brokers.values().filter(|it| !it.fenced).map(|it| &it.registration);
-    let different = live.filter(|it| {
-        let theirs =
-            it.features.keys().find(|key| key.starts_with(AclSettings::FINGERPRINT_PREFIX));
-        it.node_id != me && theirs != own.as_ref()
-    });
+    let different =
+        live.filter(|it| it.node_id != me && AclSettings::fingerprint_of(it) != own.as_ref());
     let ids: Vec<_> = different.map(|it| it.node_id).collect();
     (!ids.is_empty()).then(|| {
         format!(

@@ -11,6 +11,7 @@ use crate::net::{BoxFuture, Peers};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{ConfigView, QuorumStatus};
 use crate::quorum::Quorum;
+use crate::security::acl::AclGuard;
 use crate::types::{ConfigResource, NodeId};
 use crate::{admin, broker};
 
@@ -20,6 +21,7 @@ pub(super) struct DedicatedController {
     pub(super) quorum: Quorum,
     pub(super) peers: Peers,
     pub(super) settings: BTreeMap<String, String>,
+    pub(super) acl_guard: Option<Arc<AclGuard>>,
 }
 
 impl admin::Node for DedicatedController {
@@ -70,6 +72,12 @@ impl admin::Node for DedicatedController {
         timeout: Duration,
     ) -> BoxFuture<'a, Result<ControllerReply, Refusal>> {
         Box::pin(async move {
+            if let Some(guard) = &self.acl_guard {
+                let admitted = super::acl_guard::admit_change(guard, &self.quorum, timeout).await;
+                admitted.map_err(|error| {
+                    Refusal::new(ErrorCode::RequestTimedOut, error.to_string())
+                })??;
+            }
             let submitted =
                 self.quorum.submit(ControllerCall::new(principal, request), timeout).await;
             let reply = submitted

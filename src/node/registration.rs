@@ -12,6 +12,7 @@ use crate::metadata::MetadataImage;
 use crate::net::BoxFuture;
 use crate::protocol::native::QuorumStatus;
 use crate::quorum::Quorum;
+use crate::security::acl::AclGuard;
 
 /// The quorum as the broker uses it.
 #[derive(Debug)]
@@ -20,6 +21,7 @@ pub(super) struct WithListeners {
     pub(super) topology: Topology,
     /// The fingerprint of the authorizer's settings.
     pub(super) authorizer: Option<String>,
+    pub(super) acl_guard: Option<Arc<AclGuard>>,
 }
 
 impl ControlPlane for WithListeners {
@@ -40,6 +42,18 @@ impl ControlPlane for WithListeners {
             }
             registration.advertise_inter_broker(&self.topology.inter_broker.0);
             registration.features.extend(self.authorizer.clone().map(|it| (it, (0, 0))));
+        }
+        let is_from_client = call.principal.starts_with("User:");
+        if let Some(guard) =
+            self.acl_guard.clone().filter(|it| is_from_client && it.admit_change().is_err())
+        {
+            let quorum = self.quorum.clone();
+            return Box::pin(async move {
+                match super::acl_guard::admit_change(&guard, &quorum, within).await? {
+                    Ok(()) => ControlPlane::submit(&quorum, call, within).await,
+                    Err(refusal) => Ok(Err(refusal)),
+                }
+            });
         }
         ControlPlane::submit(&self.quorum, call, within)
     }

@@ -81,13 +81,18 @@ impl Runner {
             let _ = report.send(Node::start_unless(config, cancelled));
         })?;
         let panicked = |_| io::Error::other("the start-up thread panicked");
+        let mut outcome = Ok(());
         let node = runtime.block_on(async {
             let signal = tokio::select! {
                 signal = signals.recv() => signal,
                 started = &mut started => {
                     let node = started.map_err(panicked)??;
-                    let signal = signals.recv().await;
-                    info!(%signal, "stopping");
+                    if let Some(node) = &node {
+                        tokio::select! {
+                            signal = signals.recv() => info!(%signal, "stopping"),
+                            error = node.late_refusal() => outcome = Err(error),
+                        }
+                    }
                     return Ok(node);
                 }
             };
@@ -102,6 +107,6 @@ impl Runner {
         if let Some(node) = node {
             node.shut_down();
         }
-        Ok(())
+        outcome
     }
 }

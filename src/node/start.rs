@@ -28,6 +28,7 @@ use crate::config::{Config, NodeSasl, NodeTls, PeerSecurity, Topology};
 use crate::metadata::MetadataImage;
 use crate::net::{Acceptor, Connector, Identity, Limits, PeerGate, PeerServer, Peers};
 use crate::quorum::{self, MetaDirectory, Quorum};
+use crate::security::acl::AclGuard;
 use crate::security::audit::Audit;
 use crate::security::initial_users::InitialUsers;
 use crate::security::quota::ClientQuotas;
@@ -71,6 +72,8 @@ impl Node {
         let sizing = config.sizing().map_err(io::Error::other)?;
         let authorizer =
             config.authorizer().map_err(io::Error::other)?.map(StandardAuthorizer::new);
+        let is_guarded =
+            authorizer.is_none() && !config.allows_unenforced_acls().map_err(io::Error::other)?;
         let connections = Connections::of_process(config.connections_max);
         let listeners = Listeners::bind(&config)?;
         let (endpoints, roles) = (listeners.endpoints(&config), listeners.topology.roles);
@@ -147,6 +150,8 @@ impl Node {
             sasl.shared.set_audit(audit.clone());
             start.clients.set_authenticators(sasl.listeners());
             let parts = start.open_quorum(directory).await?;
+            let acl_guard = is_guarded.then(|| AclGuard::new(parts.quorum.images(), roles));
+            start.policy.acl_guard.clone_from(&acl_guard);
             routes.follow(&parts.quorum);
             super::quotas::connect(&mut start.policy, &parts.quorum, &start.peers);
             tokio::spawn(super::listener_check::run(parts.quorum.images()));
@@ -158,6 +163,11 @@ impl Node {
                     biased; // A node that is told to stop opens no logs.
                     _ = cancelled => return Ok(false),
                     joined = parts.quorum.enter(&config.voters) => joined?,
+                }
+                if let Some(guard) = &acl_guard {
+                    let awaits_verdict =
+                        roles != Roles::Controller && !metadata_at_start.acls().is_empty();
+                    super::acl_guard::start(guard, &parts.quorum, awaits_verdict).await?;
                 }
                 super::credentials::spawn(
                     sasl,
@@ -191,9 +201,9 @@ impl Node {
             if !matches!(is_serving, Ok(true)) {
                 parts.quorum.shut_down().await;
             }
-            is_serving.map(|is_serving| is_serving.then_some(parts))
+            is_serving.map(|is_serving| is_serving.then_some((parts, acl_guard)))
         })?;
-        let Some(parts) = started else {
+        let Some((parts, acl_guard)) = started else {
             control.stop(RUNTIME_STOP_MAX);
             return Ok(None);
         };
@@ -206,6 +216,7 @@ impl Node {
             roles,
             audit,
             awaited_users,
+            acl_guard,
         }))
     }
 }
@@ -263,6 +274,7 @@ impl Start<'_> {
                 quorum: parts.quorum.clone(),
                 peers: self.peers.clone(),
                 settings: self.config.described_texts(),
+                acl_guard: self.policy.acl_guard.clone(),
             })
         } else {
             self.metrics.register(&mut registry);
@@ -323,7 +335,12 @@ impl Start<'_> {
         };
         let topology = self.topology.clone();
         let authorizer = config.authorizer().ok().flatten().map(|it| it.fingerprint());
-        let quorum = Arc::new(WithListeners { quorum: parts.quorum.clone(), topology, authorizer });
+        let quorum = Arc::new(WithListeners {
+            quorum: parts.quorum.clone(),
+            topology,
+            authorizer,
+            acl_guard: self.policy.acl_guard.clone(),
+        });
         Broker::start(broker_config, self.identity.clone(), quorum, self.peers.clone()).await
     }
 

@@ -34,6 +34,8 @@ pub(crate) enum Authentication {
     None,
     Certificate,
     Sasl(Mechanism),
+    /// A SCRAM credential in the metadata, with a password that is not in this node's settings.
+    StoredUser(Mechanism),
     /// A delegation token, over this SCRAM mechanism.
     Token(Mechanism),
 }
@@ -82,6 +84,7 @@ impl RequestContext {
     pub(crate) fn of_login(login: &Authenticated, listener: ListenerName, address: IpAddr) -> Self {
         let authentication = match login.token_id {
             Some(_) => Authentication::Token(login.mechanism),
+            None if login.is_stored_user => Authentication::StoredUser(login.mechanism),
             None => Authentication::Sasl(login.mechanism),
         };
         Self::new(Principal::user(&login.user), listener, address).authenticated_by(authentication)

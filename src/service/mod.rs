@@ -53,6 +53,7 @@ pub(crate) use self::transactions::Enlistment;
 use crate::broker::Broker;
 use crate::net::Identity;
 use crate::net::tls::Tls;
+use crate::security::acl::AclGuard;
 use crate::security::audit::Audit;
 use crate::security::initial_users::InitialUsers;
 use crate::security::quota::ClientQuotas;
@@ -63,6 +64,8 @@ use crate::security::tokens::TokenSettings;
 pub(crate) struct Policy {
     /// `None` allows everything.
     pub(crate) authorizer: Option<Arc<dyn Authorizer>>,
+    /// Set on a node without an authorizer, unless `allow.unenforced.acls` is true.
+    pub(crate) acl_guard: Option<Arc<AclGuard>>,
     pub(crate) audit: Audit,
     pub(crate) quotas: Arc<ClientQuotas>,
     /// Without it, `controller_mutation_rate` is counted on this node.
@@ -82,6 +85,7 @@ impl Default for Policy {
     fn default() -> Self {
         Self {
             authorizer: None,
+            acl_guard: None,
             audit: Audit::default(),
             quotas: Arc::default(),
             mutation_ledger: None,

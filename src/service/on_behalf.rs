@@ -1,6 +1,7 @@
 //! Lets a node's client connection run as the HTTP caller that it was opened for.
 //!
 //! Invariant: a claim takes effect only after the connection has authenticated with a node's principal.
+//! Stored users and delegation tokens never count, because clients can create them.
 
 use std::fmt;
 use std::sync::Arc;

@@ -70,6 +70,10 @@ impl Service {
     /// Front ends call this before a client's first request. Clients treat a denial as fatal, so a node that cannot
     /// decide yet must not answer.
     pub(crate) async fn wait_for_acls(&self, context: &RequestContext) -> Result<(), Refusal> {
+        if let Some(guard) = self.policy.acl_guard.as_ref().filter(|it| it.admit().is_err()) {
+            let _ = Box::pin(timeout(LOAD_WAIT, guard.stops_node())).await;
+            return guard.admit();
+        }
         let Some(authorizer) = &self.policy.authorizer else { return Ok(()) };
         let loaded = async {
             while !authorizer.is_ready_for(context) {

@@ -11,6 +11,7 @@ impl Service {
     /// Whether clients can be sent here. Needs no permission, as probes have no credentials.
     pub(crate) fn readiness(&self) -> Result<(), String> {
         self.node.readiness()?;
+        self.policy.acl_guard.as_ref().map_or(Ok(()), |guard| guard.readiness())?;
         self.policy.awaited_users.readiness(&self.node.image())
     }
 

@@ -114,7 +114,7 @@ impl Service {
 /// A token that could create or renew tokens would never expire.
 fn require_login(context: &RequestContext) -> Result<(), Refusal> {
     let is_allowed = match context.authentication() {
-        Authentication::Sasl(_) => true,
+        Authentication::Sasl(_) | Authentication::StoredUser(_) => true,
         Authentication::Certificate => *context.principal() != Principal::anonymous(),
         Authentication::None | Authentication::Token(_) => false,
     };

@@ -198,6 +198,7 @@ async fn a_restarted_node_ignores_its_old_acls_and_differing_settings_are_report
     cluster.stop(3).await;
     cluster.node(3).set("authorizer.class.name", "");
     cluster.node(3).set("super.users", "");
+    cluster.node(3).set("allow.unenforced.acls", "true");
     cluster.launch(3);
     wait_for_log(&mut cluster, 3, "does not enforce them").await;
     cluster.ready().await;

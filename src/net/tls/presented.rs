@@ -4,6 +4,7 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 
 use super::certificate::{distinguished_name, parse};
 use super::settings::CLIENT_AUTH;
+use super::verifier::Verifier;
 use super::{Session, Tls};
 
 /// A certificate chain that a handshake has verified, leaf first.
@@ -29,6 +30,18 @@ impl Tls {
     /// The chain in the key store.
     pub(crate) fn own_certificate(&self) -> Option<Presented> {
         self.context.load().key.as_ref().map(|key| Presented(key.cert.clone()))
+    }
+
+    /// Whether the key store's certificate is known not to name `host`. Needs no trust store.
+    pub(crate) fn omits_host(&self, host: &str) -> bool {
+        let context = self.context.load();
+        let (Some(server), Some(key), Ok(name)) =
+            (&context.server, &context.key, ServerName::try_from(host))
+        else {
+            return false;
+        };
+        Verifier::new(Vec::new(), server.crypto_provider())
+            .is_ok_and(|it| it.verify_name(&key.cert[0], &key.cert[1..], &name).is_err())
     }
 
     /// The subject after `ssl.principal.mapping.rules`.

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::metadata::RegisterBrokerRecord;
+
 const CLASS: &str = "authorizer.class.name";
 const SUPER_USERS: &str = "super.users";
 const ALLOW_IF_NO_ACL: &str = "allow.everyone.if.no.acl.found";
@@ -62,6 +64,11 @@ impl AclSettings {
         let users = Vec::from_iter(self.super_users.iter().cloned()).join(";");
         let (prefix, users) = (Self::FINGERPRINT_PREFIX, xxh3_64(users.as_bytes()));
         format!("{prefix}{},{users:x}", self.allow_if_no_acl)
+    }
+
+    /// `None` if the broker has no authorizer.
+    pub(crate) fn fingerprint_of(broker: &RegisterBrokerRecord) -> Option<&String> {
+        broker.features.keys().find(|key| key.starts_with(Self::FINGERPRINT_PREFIX))
     }
 
     /// Valid settings that are probably mistakes.

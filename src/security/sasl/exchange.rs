@@ -73,11 +73,19 @@ pub(crate) struct Authenticated {
     pub(crate) token_id: Option<Arc<str>>,
     /// When the credential expires, by the wall clock.
     pub(crate) expires_ms: Option<TimestampMs>,
+    /// The password matched only a SCRAM credential in the metadata, which clients can change.
+    pub(crate) is_stored_user: bool,
 }
 
 impl Authenticated {
     pub(crate) fn new(user: &str, mechanism: Mechanism) -> Self {
-        Self { user: user.into(), mechanism, token_id: None, expires_ms: None }
+        Self {
+            user: user.into(),
+            mechanism,
+            token_id: None,
+            expires_ms: None,
+            is_stored_user: false,
+        }
     }
 }
 

@@ -4,19 +4,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::Serialize;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::brokers::{self, BrokerSummary};
+use super::source::Source;
 use super::{ClusterService, Result, quorum};
 use crate::client::ClusterView;
 use crate::protocol::native::{PartitionView, QuorumMember, QuorumStatus};
+use crate::security::acl::AclSettings;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::NodeId;
-use crate::types::text::count;
+use crate::types::text::{count, nodes};
 
 /// How often, and at what interval, a dedicated controller that lags is checked again.
 const CATCH_UP_CHECKS: usize = 10;
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
+/// Bounds the delay that a hung broker adds.
+const SETTINGS_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Health {
@@ -24,6 +28,9 @@ pub(crate) struct Health {
     pub(crate) healthy: bool,
     /// Worst first.
     pub(crate) problems: Vec<String>,
+    /// Risks that are normal during a rolling restart, and so do not make the cluster unhealthy.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) warnings: Vec<String>,
     /// Advice that does not make the cluster unhealthy.
     pub(crate) remark: Option<String>,
     /// The active controller.
@@ -73,6 +80,11 @@ impl ClusterService {
             },
             peer: voter.peer.to_string(),
         });
+        let authorizers = if stale.is_none() && view.brokers.len() > 1 {
+            self.authorizers(context).await
+        } else {
+            Vec::new()
+        };
         let no_broker = view.brokers.is_empty().then(|| "no broker is registered".to_owned());
         let problems = listener_problems(&view, &unlisted).into_iter().chain(problems(
             &view,
@@ -84,6 +96,7 @@ impl ClusterService {
             cluster_id: view.cluster_id.map(|id| id.to_string()),
             healthy: problems.is_empty(),
             problems,
+            warnings: Vec::from_iter(authorizer_warning(authorizers)),
             remark: quorum::remark(&status, &view),
             controller: view.controller,
             topics: view.topics.len(),
@@ -92,6 +105,37 @@ impl ClusterService {
             dedicated_controllers: controllers.collect(),
         })
     }
+
+    /// The authorizer fingerprints of the live brokers. A remote caller gets those whose configs it can read.
+    async fn authorizers(&self, context: &RequestContext) -> Vec<(NodeId, Option<String>)> {
+        if let Source::Local { service, .. } = &self.source {
+            let image = service.node.image();
+            let live = image.brokers.values().filter(|it| !it.fenced).map(|it| &it.registration);
+            return live.map(|it| (it.node_id, AclSettings::fingerprint_of(it).cloned())).collect();
+        }
+        let Ok(Ok(all)) = timeout(SETTINGS_TIMEOUT, self.authorizer_settings(context)).await else {
+            return Vec::new();
+        };
+        all.into_iter()
+            .filter_map(|(id, it)| Some((id, it.ok()?.map(|it| it.fingerprint()))))
+            .collect()
+    }
+}
+
+fn authorizer_warning(fingerprints: Vec<(NodeId, Option<String>)>) -> Option<String> {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for (id, fingerprint) in fingerprints {
+        groups.entry(fingerprint).or_default().push(id);
+    }
+    let named = groups.iter().rev().map(|(fingerprint, ids)| {
+        let noun = if ids.len() == 1 { "broker" } else { "brokers" };
+        let state = if fingerprint.is_none() { " without an authorizer" } else { "" };
+        format!("{noun} {}{state}", nodes(ids))
+    });
+    (groups.len() > 1).then(|| {
+        let (named, keys) = (Vec::from_iter(named).join("; "), AclSettings::KEYS.join(", "));
+        format!("authorizer settings differ ({named}): set the same {keys} on all nodes")
+    })
 }
 
 /// Only the leader knows the lag of the other members.

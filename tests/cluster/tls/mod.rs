@@ -5,6 +5,7 @@ pub(crate) mod authority;
 mod client_logins;
 mod clients;
 mod listener_changes;
+mod mistakes;
 mod node_logins;
 mod peers;
 mod rotation;

@@ -81,9 +81,13 @@ impl Operator {
     }
 
     fn run(&self, arguments: &str) -> Result<(), String> {
+        self.run_as(&self.admin, arguments)
+    }
+
+    fn run_as(&self, file: &str, arguments: &str) -> Result<(), String> {
         let mut command = kontiki();
         command.current_dir(self.site.path("")).args(arguments.split(' '));
-        let output = command.args(["--command-config", &self.admin]).output().expect("it runs");
+        let output = command.args(["--command-config", file]).output().expect("it runs");
         output.status.success().then_some(()).ok_or_else(|| format!("{output:?}"))
     }
 
@@ -95,6 +99,24 @@ impl Operator {
             &format!("{name}.properties"),
             &self.settings(1, 3).replace("\"app\"", &format!("{name:?}")),
         )
+    }
+
+    /// The commands of step 5 that leave only one administrator.
+    fn take_control(&self) {
+        let commands = ["acl add --user admin --operation all --cluster", "user list", "acl list"];
+        let reset = "user set-password admin";
+        assert!(PAGE.contains(&format!("{}\nkontiki {reset}\n", commands.join("\nkontiki "))));
+        for command in commands {
+            self.run(command).expect(command);
+        }
+        self.site.write("password", "NEW_PASSWORD");
+        let reset = format!("{reset} --password-file password");
+        let denied = self.run_as("app.properties", &reset).expect_err("no administrator");
+        assert!(denied.contains("CLUSTER_AUTHORIZATION_FAILED"), "{denied}");
+        self.run(&reset).expect("changed");
+        let file = std::fs::read_to_string(&self.admin).expect("readable");
+        assert!(file.contains("ssl.truststore.type=PEM"), "Java clients assume JKS");
+        self.site.write("admin.properties", &file.replace("APP_PASSWORD", "NEW_PASSWORD"));
     }
 
     async fn client(&self, port: Port, file: &str) -> Client {
@@ -116,6 +138,15 @@ async fn secure(roles: &'static [&'static str]) {
     let before = Load::through(plaintext, "before").await;
     operator.roll(1, &before).await;
     operator.roll(2, &before).await;
+    for id in (0..roles.len()).filter(|id| roles[*id].contains("broker")) {
+        let login = operator
+            .settings(id, 3)
+            .replace("\"app\"", "\"node\"")
+            .replace("APP_PASSWORD", "NODE_PASSWORD");
+        operator
+            .run_as(&operator.site.write("node.properties", &login), "topic list")
+            .expect("accepted");
+    }
 
     let app = operator.client(Port::External, &operator.create_user("app")).await;
     operator.admin = operator.create_user("admin");
@@ -123,6 +154,7 @@ async fn secure(roles: &'static [&'static str]) {
     let before = before.finish().await;
     operator.roll(4, &after).await;
     operator.roll(5, &after).await;
+    operator.take_control();
     let grant = "acl add --user app --producer --consumer --topic orders --group billing";
     assert!(PAGE.contains(grant));
     operator.run(grant).expect("granted");

@@ -60,8 +60,7 @@ impl ScramServer {
         let salted =
             workers.run(move || mechanism.salt_password(password.as_bytes(), &salt, iterations));
         let proof = client_proof(mechanism, salted.await?.expose(), "");
-        self.check_proof(&account, "", &proof, workers).await?;
-        Ok(account.identity)
+        Ok(self.check_proof(&account, "", &proof, workers).await?.1)
     }
 
     async fn account(&self, name: &str, is_token: bool) -> Result<Account, Failure> {
@@ -93,14 +92,14 @@ impl ScramServer {
         Ok(Account { name: name.to_owned(), identity, salt, iterations, stored, password })
     }
 
-    /// Returns the server's signature.
+    /// Returns the server's signature and the caller's identity.
     async fn check_proof(
         &self,
         account: &Account,
         transcript: &str,
         proof: &[u8],
         workers: &Workers,
-    ) -> Result<Vec<u8>, Failure> {
+    ) -> Result<(Vec<u8>, Authenticated), Failure> {
         let (mechanism, Account { salt, iterations, identity, .. }) =
             (hash_of(self.mechanism), account);
         let mut valid = Vec::from_iter(account.stored.clone());
@@ -115,14 +114,19 @@ impl ScramServer {
             ));
         }
         let is_expired = identity.expires_ms.is_some_and(|at| at <= time::wall_ms());
-        let reason = match valid.iter().find(|it| is_valid_proof(mechanism, it, transcript, proof))
-        {
-            Some(_) if is_expired => "the delegation token has expired",
-            Some(credential) => return Ok(server_signature(mechanism, credential, transcript)),
-            None if !valid.is_empty() => "wrong password",
-            None if identity.token_id.is_some() => "unknown delegation token",
-            None => "the user has no credential for this mechanism; see `kontiki user list`",
-        };
+        // From the end: the node's own password may be stored too.
+        let reason =
+            match valid.iter().rposition(|it| is_valid_proof(mechanism, it, transcript, proof)) {
+                Some(_) if is_expired => "the delegation token has expired",
+                Some(at) => {
+                    let is_stored_user = at == 0 && account.stored.is_some();
+                    let identity = Authenticated { is_stored_user, ..identity.clone() };
+                    return Ok((server_signature(mechanism, &valid[at], transcript), identity));
+                }
+                None if !valid.is_empty() => "wrong password",
+                None if identity.token_id.is_some() => "unknown delegation token",
+                None => "the user has no credential for this mechanism; see `kontiki user list`",
+            };
         Err(Failure::denied(reason))
     }
 }
@@ -185,8 +189,9 @@ impl Exchange {
         let transcript = format!("{},{}", sent.transcript, last.without_proof);
         let checked =
             self.server.check_proof(&sent.account, &transcript, &last.proof, &self.workers);
-        let reply = format!("v={}", STANDARD.encode(checked.await?));
-        Ok(Step::Done(reply.into_bytes(), sent.account.identity.clone()))
+        let (signature, identity) = checked.await?;
+        let reply = format!("v={}", STANDARD.encode(signature));
+        Ok(Step::Done(reply.into_bytes(), identity))
     }
 }
 
