@@ -136,6 +136,12 @@ fuzz-target:
 	command -v cargo-fuzz >/dev/null || cargo install --locked cargo-fuzz
 	cargo fuzz run --sanitizer none $(TARGET) -- -max_total_time=$(SECONDS) -max_len=65536 $(ARGS)
 
+# The same for each parser of security settings, files and login messages, or for those in PARSER. fuzz/seeds has their names.
+.PHONY: fuzz-security
+fuzz-security:
+	set -e; for name in $(or $(PARSER),$(notdir $(wildcard fuzz/seeds/*))); do mkdir -p fuzz/corpus/$$name; \
+	PARSER=$$name $(MAKE) fuzz-target TARGET=security_parser ARGS="-max_len=4096 $(ARGS) fuzz/corpus/$$name fuzz/seeds/$$name"; done
+
 # What storage costs beside the least that could do its work. `make bench-storage ARGS=append` runs one part.
 bench-storage:
 	cargo bench --locked --bench storage -- $(ARGS)

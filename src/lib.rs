@@ -37,3 +37,5 @@ pub mod telemetry;
 pub mod node;
 
 pub mod cli;
+#[cfg(any(test, fuzzing))]
+pub mod fuzzing;

@@ -51,7 +51,8 @@ impl User {
     pub(crate) fn new(cluster: &Cluster, name: &str, node: i32) -> Self {
         let config = cluster.directory().join(format!("{name}.properties"));
         let login = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.password=secret";
-        fs::write(&config, format!("{login}\nsasl.username={name}\n")).unwrap();
+        fs::write(&config, format!("{login}\nsasl.username={name}\n"))
+            .expect("the directory is writable");
         Self { config, address: format!("127.0.0.1:{}", cluster.client_port(node)) }
     }
 
@@ -66,8 +67,9 @@ impl User {
             .arg(kontiki().get_program())
             .arg(&self.address)
             .arg(&self.config);
-        let output = shell.output().unwrap();
-        let [out, err] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
+        let output = shell.output().expect("sh runs");
+        let [out, err] =
+            [output.stdout, output.stderr].map(|it| String::from_utf8(it).expect("UTF-8"));
         assert_eq!(output.status.code(), Some(code), "{line}: {out}{err}");
         assert!(out.contains(expected) || err.contains(expected), "{line}: {out}{err}");
         out

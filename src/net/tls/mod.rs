@@ -13,6 +13,8 @@ mod authority_test;
 mod certificate;
 mod context;
 mod failure;
+#[cfg(any(test, fuzzing))]
+pub(crate) mod fuzz;
 mod handshake;
 #[cfg(test)]
 mod handshake_test;

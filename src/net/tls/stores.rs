@@ -175,7 +175,7 @@ fn pkcs12_key(bytes: &[u8], settings: &Settings) -> Result<KeyEntry, String> {
 }
 
 /// As in Java, a key entry contributes its own certificate but not its issuers.
-fn pkcs12_trusted(bytes: &[u8], settings: &Settings) -> Result<Certificates, String> {
+pub(super) fn pkcs12_trusted(bytes: &[u8], settings: &Settings) -> Result<Certificates, String> {
     let mut store = pkcs12(bytes, settings, TRUSTSTORE_PASSWORD, Pkcs12ImportPolicy::Relaxed)?;
     if store.entries_len() == 0 {
         // `openssl pkcs12 -export -nokeys` does not mark certificates as trusted.
@@ -194,7 +194,7 @@ struct JksEntry {
     chain: Certificates,
 }
 
-fn jks_key(bytes: &[u8], settings: &Settings) -> Result<KeyEntry, String> {
+pub(super) fn jks_key(bytes: &[u8], settings: &Settings) -> Result<KeyEntry, String> {
     let Some(store_password) = settings.get(KEYSTORE_PASSWORD) else {
         return Err(wrong_password(settings, KEYSTORE_PASSWORD));
     };

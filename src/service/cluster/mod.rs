@@ -65,6 +65,7 @@ impl ClusterService {
     /// Inside a node. Without `access`, operations that need a broker are refused.
     pub(crate) fn local(service: Service, access: Option<Arc<BrokerAccess>>) -> Self {
         let policy = service.policy.clone();
+        let service = Box::new(service);
         Self { source: Source::Local { service, access, connection: OnceCell::new() }, policy }
     }
 

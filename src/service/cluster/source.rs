@@ -97,7 +97,11 @@ impl BrokerAccess {
 #[derive(Debug)]
 pub(super) enum Source {
     Remote(Admin),
-    Local { service: Service, access: Option<Arc<BrokerAccess>>, connection: OnceCell<Connection> },
+    Local {
+        service: Box<Service>,
+        access: Option<Arc<BrokerAccess>>,
+        connection: OnceCell<Connection>,
+    },
 }
 
 impl Source {

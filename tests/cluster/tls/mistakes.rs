@@ -14,7 +14,8 @@ const CLASS: &str = "authorizer.class.name";
 fn run_at(site: &Site, address: &str, file: &str, line: &str) -> Result<String, String> {
     let mut command = kontiki();
     command.current_dir(site.path("")).args(line.split(' '));
-    let output = command.args(["--bootstrap", address, "--command-config", file]).output().unwrap();
+    let output =
+        command.args(["--bootstrap", address, "--command-config", file]).output().expect("it runs");
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     output.status.success().then_some(text).ok_or_else(|| format!("{output:?}"))
 }
@@ -24,8 +25,8 @@ fn run(site: &Site, line: &str) -> Result<String, String> {
 }
 
 fn http(site: &Site, id: usize, method: &str, path: &str) -> Result<(u16, String), String> {
-    let port = site.address(id, Port::Admin).rsplit(':').next().unwrap().parse().unwrap();
-    request(port, method, path, None).map(|it| (it.status, it.body))
+    let port = site.address(id, Port::Admin).rsplit(':').next().and_then(|it| it.parse().ok());
+    request(port.expect("host:port"), method, path, None).map(|it| (it.status, it.body))
 }
 
 async fn assert_start_is_refused(site: &mut Site, id: usize) {
@@ -86,15 +87,15 @@ async fn a_node_without_an_authorizer_does_not_start_in_a_cluster_with_acls() {
 
 /// Returns an address whose connections reach `target` after the preamble that names `caller`.
 async fn with_preamble(target: String, caller: &str) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let address = listener.local_addr().expect("bound").to_string();
     let text = format!("127.0.0.1 User:{caller}");
-    let size = u32::try_from(text.len()).unwrap().to_be_bytes();
+    let size = u32::try_from(text.len()).expect("short").to_be_bytes();
     let preamble = [&b"\xffFWD"[..], &size, text.as_bytes()].concat();
     tokio::spawn(async move {
         while let Ok((mut client, _)) = listener.accept().await {
-            let mut server = TcpStream::connect(&target).await.unwrap();
-            server.write_all(&preamble).await.unwrap();
+            let mut server = TcpStream::connect(&target).await.expect("the node listens");
+            server.write_all(&preamble).await.expect("sent");
             tokio::spawn(async move { copy_bidirectional(&mut client, &mut server).await });
         }
     });

@@ -8,7 +8,7 @@ use prometheus_client::registry::Registry;
 use serde_json::json;
 use tokio::task::JoinSet;
 use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::crypto::ring::default_provider;
+use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 
@@ -231,7 +231,8 @@ async fn https_uses_the_trust_store_of_the_jaas_options() {
     let [own, other] =
         [(); 2].map(|()| rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap());
     let key = PrivateKeyDer::Pkcs8(own.signing_key.serialize_der().into());
-    let config = ServerConfig::builder_with_provider(default_provider().into());
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange, but needs only cc")]
+    let config = ServerConfig::builder_with_provider(ring::default_provider().into());
     let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let config = config.with_single_cert(vec![own.cert.der().clone()], key).unwrap();
     let provider = Provider::start(Some(Arc::new(config).into())).await;

@@ -1,0 +1,44 @@
+//! Fuzzing entry points for stores, certificates and principal mapping rules.
+
+use super::principal::MappingRules;
+use super::settings::{KEY_PASSWORD, KEYSTORE_PASSWORD};
+use super::{Settings, Usage, certificate, pem, stores};
+
+/// The first line has the rules, the rest is a subject.
+pub(crate) fn mapping_rules(data: &[u8]) {
+    let text = String::from_utf8_lossy(data);
+    let (rules, subject) = text.split_once('\n').unwrap_or((&text, "CN=a,O=b"));
+    let user = MappingRules::parse(rules).ok().map(|rules| rules.apply(subject));
+    if rules.starts_with("DEFAULT,")
+        && let Some(user) = user
+    {
+        assert_eq!(user.as_deref(), Some(subject));
+    }
+}
+
+/// Without a password, because a changed iteration count would only spend the time on key derivation.
+pub(crate) fn pem_text(data: &[u8]) {
+    let text = String::from_utf8_lossy(data);
+    let certificates = pem::certificates(&text).map_or(0, |found| found.len());
+    let keys = usize::from(pem::private_key(&text, None, "password").is_ok());
+    assert!(certificates + keys <= text.matches(pem::BEGIN).count());
+}
+
+/// The passwords are those of the seeds.
+pub(crate) fn binary_store(data: &[u8]) {
+    let password = |key: &str| match key {
+        KEYSTORE_PASSWORD => Some("store-secret"),
+        KEY_PASSWORD => Some("key-secret"),
+        _ => None,
+    };
+    let settings = Settings::of_listener("A", Usage::Both, password);
+    let _ = stores::pkcs12_trusted(data, &settings);
+    let _ = stores::jks_key(data, &settings);
+}
+
+pub(crate) fn subject(data: &[u8]) {
+    if let Ok(parsed) = certificate::parse(data) {
+        certificate::alternative_names(&parsed);
+        assert!(!certificate::distinguished_name(&parsed).contains('\0'));
+    }
+}
