@@ -202,11 +202,10 @@ impl Consumer {
             if let Some(((topic, partition), error)) = self.errors.pop_front() {
                 return Err(Error::Partition { topic, partition, error: Box::new(error) });
             }
-            let chunk = self.ready.pop_front();
-            let next_retry = self.start_fetches();
-            if let Some(chunk) = chunk {
+            if let Some(chunk) = self.ready.pop_front() {
                 return Ok(chunk);
             }
+            let next_retry = self.start_fetches();
             let event = tokio::select! {
                 event = next_event(&mut self.under_way) => event,
                 () = sleep_until(next_retry.unwrap_or_else(Instant::now)), if next_retry.is_some() => continue,
@@ -215,20 +214,23 @@ impl Consumer {
                 Event::Refreshed => self.refreshing = false,
                 Event::Fetched { asked, answer, answered_at } => {
                     self.on_fetched(&asked, answer, answered_at);
+                    if !self.ready.is_empty() {
+                        // The response is decoded only after the caller has taken these chunks.
+                        self.start_fetches();
+                    }
                 }
             }
         }
     }
 
-    /// Fetches whatever is neither being fetched nor waiting for the caller. Returns when the next retry is due.
+    /// Sends one fetch per leader for the partitions that have none in flight. Returns when the next retry is due.
     fn start_fetches(&mut self) -> Option<Instant> {
         let view = self.cluster.view();
         let now = Instant::now();
         let mut is_leaderless = false;
         let mut by_leader: BTreeMap<HostPort, Vec<(Asked, Leader)>> = BTreeMap::new();
         for (key, position) in &mut self.assigned {
-            let waits = self.ready.iter().any(|c| (&c.topic, c.partition) == (&key.0, key.1));
-            if position.is_fetching || waits || position.retry_at.is_some_and(|at| at > now) {
+            if position.is_fetching || position.retry_at.is_some_and(|at| at > now) {
                 continue;
             }
             position.begin_attempt(now);
@@ -540,5 +542,34 @@ mod tests {
         bring(&mut consumer, vec![(6, out_of_range()), (7, Ok(fetched))], batch.into());
         assert_eq!(consumer.next().await.expect("of the other partition").partition, 1);
         assert_eq!(consumer.assigned.len(), 2);
+    }
+
+    #[tokio::test]
+    async fn the_partitions_of_one_response_are_fetched_again_in_one_request() {
+        let (world, client) = crate::client::scripted_test::brokers(1, 0).await;
+        world.lock().partitions = 100;
+        let mut consumer = client.consumer(ConsumerConfig::default());
+        consumer.assign_topic("t", StartAt::Offset(10)).await.unwrap();
+        let mut batch = BatchBuilder::new(Compression::None);
+        batch.push(1000, None, Some(b"a"), &[]);
+        let mut batch = batch.build();
+        batch[..8].copy_from_slice(&10_i64.to_be_bytes());
+        let results = consumer.assigned.values_mut().map(|position| {
+            position.is_fetching = true;
+            let fetched = Fetched {
+                high_watermark: 11,
+                log_start_offset: 0,
+                size: u32::try_from(batch.len()).unwrap(),
+                aborted: Vec::new(),
+                diverging: None,
+            };
+            (position.generation, Ok(fetched))
+        });
+        let results = results.collect();
+        bring(&mut consumer, results, batch.repeat(100).into());
+        for partition in 0..100 {
+            assert_eq!(consumer.next().await.unwrap().partition, partition);
+            assert_eq!(consumer.under_way.len(), 1);
+        }
     }
 }
