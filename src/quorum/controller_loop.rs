@@ -42,6 +42,8 @@ use crate::types::{IncarnationId, NodeId, random, time};
 /// Requests that may wait for a turn.
 pub(super) const QUEUE_MAX: usize = 4096;
 const TICK: Duration = Duration::from_millis(60);
+/// Raft shares this thread, and refused requests add no records that would fill a turn.
+const DECIDING_MAX: Duration = Duration::from_millis(20);
 
 /// Why a request got no answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -418,6 +420,7 @@ impl ControllerLoop {
             .drain(..)
             .map(|(answering, refusal)| (answering, Pending::Refused(refusal)))
             .collect();
+        let deadline = time::now() + DECIDING_MAX;
         while !turn.is_full()
             && let Some(waiting) = self.queue.pop_front()
         {
@@ -430,6 +433,9 @@ impl ControllerLoop {
                 error!(%fault, "a request to the controller is dropped");
             }
             answers.extend(waiting.answering.map(|a| (a, Pending::Decided(reply))));
+            if time::now() >= deadline {
+                break;
+            }
         }
         let raft = self.tools.raft.clone();
         let end: BoxFuture<'static, TurnEnd> = match turn.finish(term) {
@@ -437,7 +443,7 @@ impl ControllerLoop {
                 log_elections(&image, &batch);
                 Box::pin(propose(raft, term, Arc::new(batch)))
             }
-            None if answers.is_empty() => return,
+            None if answers.is_empty() && self.queue.is_empty() => return,
             None => Box::pin(confirm(raft, term, image.index)),
         };
         self.in_flight = Some(InFlight { end, answers });

@@ -55,13 +55,18 @@ impl Service {
         mut call: ControllerCall,
         timeout: Duration,
     ) -> Result<ControllerReply, Refusal> {
-        if let Some(described) = self.describe_security(context, &call.request) {
+        if let Some(described) = self.describe_security(context, &call.request).await {
             return described;
         }
         context.principal().as_str().clone_into(&mut call.principal);
         let mut trail = self.trail(context, || self.changes_of(&call.request));
         let denied = trail.admitted(self.admit(context, &mut call.request))?;
-        let mut reply = match reply_without_items(&call.request, self.node.image().index) {
+        let empty_reply = reply_without_items(&call.request, self.node.image().index);
+        if empty_reply.is_some() || !call.request.must_happen_once() {
+            // The controller would store the answer, and such a request may have needed no permission.
+            call.once = None;
+        }
+        let mut reply = match empty_reply {
             Some(reply) if !denied.is_empty() => reply,
             _ => trail
                 .decided(Box::pin(self.forward_within_quota(context, call, timeout)).await)

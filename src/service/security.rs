@@ -115,7 +115,7 @@ impl Service {
     }
 
     /// Answers a request that only reads from this node's image. `None` for any other request.
-    pub(super) fn describe_security(
+    pub(super) async fn describe_security(
         &self,
         context: &RequestContext,
         request: &ControllerRequest,
@@ -133,7 +133,7 @@ impl Service {
                 self.describe_quotas(context).map(SecurityReply::Quotas)
             }
             SecurityRequest::DescribeTokens => {
-                self.describe_tokens(context).map(SecurityReply::Tokens)
+                self.describe_tokens(context).await.map(SecurityReply::Tokens)
             }
             _ => return None,
         };

@@ -46,8 +46,18 @@ impl Service {
     }
 
     /// The tokens that name the caller or that an ACL lets it describe, oldest first.
-    pub(crate) fn describe_tokens(&self, context: &RequestContext) -> Result<Vec<Signed>, Refusal> {
+    pub(crate) async fn describe_tokens(
+        &self,
+        context: &RequestContext,
+    ) -> Result<Vec<Signed>, Refusal> {
         self.admit_token_request(context)?;
+        // Any user may ask, and decoding every token is too much work for a data thread.
+        let (service, context) = (self.clone(), context.clone());
+        let listed = tokio::task::spawn_blocking(move || service.visible_tokens(&context)).await;
+        listed.map_err(|_| Refusal::new(ErrorCode::RequestTimedOut, "the node is stopping"))
+    }
+
+    fn visible_tokens(&self, context: &RequestContext) -> Vec<Signed> {
         let stored = self.node.image().delegation_tokens();
         let visible = stored.iter().filter(|(id, token)| {
             token.principals().any(|it| it == context.principal().as_str())
@@ -57,7 +67,7 @@ impl Service {
         let signed = visible.filter_map(|(id, token)| Some((token, self.policy.tokens.hmac(&id)?)));
         let mut tokens: Vec<_> = signed.collect();
         tokens.sort_by_key(|(token, _)| token.issue_ms);
-        Ok(tokens)
+        tokens
     }
 
     /// Authorizes a creation, and replaces the fields that a client must not choose.

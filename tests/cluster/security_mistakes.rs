@@ -76,7 +76,7 @@ async fn security_tables_are_not_topic_configs() {
     kafka.call(1, &SaslHandshakeRequest { mechanism: "PLAIN".into() });
     kafka.call(1, &SaslAuthenticateRequest { auth_bytes: "\0admin\0secret".into() });
     let codes = [ErrorCode::UnknownTopicOrPartition, ErrorCode::InvalidTopicException];
-    for name in ["/acls", "/users", "/quotas", "/tokens", "/seeds"] {
+    for name in ["/acls", "/users", "/quotas", "/tokens", "/seeds", "/token-counts"] {
         let topic = || ConfigResource::Topic(name.into());
         let mut errors = vec![admin.describe_configs(topic()).await.unwrap_err()];
         for operation in [ConfigOperation::Set("1000".into()), ConfigOperation::Delete] {

@@ -242,6 +242,36 @@ fn a_token_is_renewed_up_to_its_maximum_and_swept_after_its_expiry() {
 }
 
 #[test]
+fn the_token_limit_counts_each_requesters_stored_tokens() {
+    let new = |number: u32| NewToken {
+        owner: Some("User:owner".to_owned()),
+        renewers: Vec::new(),
+        max_lifetime_ms: 500,
+        token_id: number.to_string(),
+        period_ms: 100,
+    };
+    let mut world = world();
+    for number in 0..5000 {
+        let (records, _) = tokens::create(&world.image, 1000, "User:alice", &new(number)).unwrap();
+        let records = Vec::from_iter(records.into_iter().map(MetadataRecord::Security));
+        world.image.replay_records(world.image.index, &records).unwrap();
+    }
+    world.image = MetadataImage::from_snapshot(&world.image.to_snapshot()).unwrap();
+    let create = |world: &mut World, user: &str, number: u32| {
+        ask(world, user, SecurityRequest::CreateToken(new(number))).err()
+    };
+    assert_eq!(create(&mut world, "alice", 5000), Some(ErrorCode::PolicyViolation));
+    assert_eq!(create(&mut world, "bob", 5000), None);
+    let renew = SecurityRequest::RenewToken { token_id: "0".to_owned(), period_ms: 200 };
+    let remove = SecurityRequest::ExpireToken { token_id: "0".to_owned(), period_ms: -1 };
+    for request in [renew, remove] {
+        ask(&mut world, "owner", request).unwrap();
+    }
+    assert_eq!(create(&mut world, "alice", 5001), None);
+    assert_eq!(create(&mut world, "alice", 5002), Some(ErrorCode::PolicyViolation));
+}
+
+#[test]
 fn only_snapshots_carry_the_tables_and_config_requests_cannot_reach_them() {
     let mut world = world();
     let before = world.image.clone();

@@ -9,7 +9,7 @@ use crate::types::TimestampMs;
 
 /// Every authenticated user may create tokens. With these two bounds, one user cannot fill the table.
 const TOKEN_SIZE_MAX: usize = 4096;
-const TOKENS_PER_REQUESTER_MAX: usize = 5000;
+const TOKENS_PER_REQUESTER_MAX: u32 = 5000;
 
 pub(super) fn create(
     image: &MetadataImage,
@@ -35,12 +35,10 @@ pub(super) fn create(
         let message = format!("the token exceeds {TOKEN_SIZE_MAX} bytes; name fewer renewers");
         return refuse(ErrorCode::InvalidRequest, message);
     }
-    let stored = image.delegation_tokens();
-    if stored.get(&token.token_id).is_some() {
+    if image.delegation_token(&token.token_id).is_some() {
         return refuse(ErrorCode::InvalidRequest, "a token with this id exists");
     }
-    let requested = || stored.iter().filter(|(_, it)| it.requester == requester).count();
-    if stored.len() >= TOKENS_PER_REQUESTER_MAX && requested() >= TOKENS_PER_REQUESTER_MAX {
+    if image.token_count(requester) >= TOKENS_PER_REQUESTER_MAX {
         let message =
             format!("the caller has {TOKENS_PER_REQUESTER_MAX} tokens; expire unused ones");
         return refuse(ErrorCode::PolicyViolation, message);

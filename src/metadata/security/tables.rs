@@ -35,10 +35,13 @@ enum Name {
     Quotas,
     Tokens,
     Seeds,
+    /// Derived from `Tokens`.
+    TokenCounts,
 }
 
-static RESOURCES: LazyLock<[ConfigResource; 5]> = LazyLock::new(|| {
-    ["/acls", "/users", "/quotas", "/tokens", "/seeds"].map(|it| ConfigResource::Topic(it.into()))
+static RESOURCES: LazyLock<[ConfigResource; 6]> = LazyLock::new(|| {
+    ["/acls", "/users", "/quotas", "/tokens", "/seeds", "/token-counts"]
+        .map(|it| ConfigResource::Topic(it.into()))
 });
 
 /// One table of one image. A clone shares its rows; reading a row decodes it. Rows are in no meaningful order.
@@ -136,6 +139,11 @@ impl MetadataImage {
         self.table(Name::Tokens)
     }
 
+    /// The stored tokens that this principal requested. Decodes none of them.
+    pub(crate) fn token_count(&self, requester: &str) -> u32 {
+        self.table(Name::TokenCounts).get(&requester.to_owned()).unwrap_or(0)
+    }
+
     /// The last applied generation of each initial user.
     pub(crate) fn seeded_users(&self) -> Table<String, u32> {
         self.table(Name::Seeds)
@@ -185,16 +193,21 @@ impl MetadataImage {
             SecurityRecord::Quota { entity, values } => {
                 self.set_row(Name::Quotas, entity, (!values.is_empty()).then_some(values));
             }
-            SecurityRecord::Token(token) => {
-                self.set_row(Name::Tokens, &token.token_id, Some(token))
-            }
-            SecurityRecord::RemoveToken { token_id } => {
-                self.set_row(Name::Tokens, token_id, None::<()>);
-            }
+            SecurityRecord::Token(token) => self.set_token(&token.token_id, Some(token)),
+            SecurityRecord::RemoveToken { token_id } => self.set_token(token_id, None),
             SecurityRecord::Seeded { user, generation } => {
                 self.set_row(Name::Seeds, user, Some(generation));
             }
         }
+    }
+
+    fn set_token(&mut self, token_id: &str, token: Option<&DelegationToken>) {
+        let old = self.delegation_token(token_id);
+        for (token, change) in old.iter().map(|it| (it, -1)).chain(token.map(|it| (it, 1))) {
+            let count = self.token_count(&token.requester).saturating_add_signed(change);
+            self.set_row(Name::TokenCounts, &token.requester, (count > 0).then_some(count));
+        }
+        self.set_row(Name::Tokens, &token_id, token);
     }
 
     fn table<K, V>(&self, name: Name) -> Table<K, V> {

@@ -15,7 +15,7 @@ pub(super) async fn handle(
     request: DescribeDelegationTokenRequest,
 ) -> Reply<DescribeDelegationTokenResponse> {
     let mut response = DescribeDelegationTokenResponse::default();
-    match call.service().describe_tokens(&call.context) {
+    match call.service().describe_tokens(&call.context).await {
         Ok(mut tokens) => {
             if let Some(owners) = request.owners {
                 let owners: BTreeSet<_> = owners.iter().map(TokenPrincipal::joined).collect();
