@@ -122,13 +122,18 @@ impl BrokerService {
             let is_visible = |name: &str| policy.allows(&context, Describe, Resource::Topic(name));
             shard.scoped_consumer_heartbeat(&request, &member, RegexScope::Own(&is_visible), turn)
         });
-        let mut response = answer.await.map_err(refusal)??;
-        // Members with the same regular expression share its topics, even if their principals differ.
-        if let Some(assignment) = &mut response.assignment.0 {
+        let response = answer.await.map_err(refusal)??;
+        // Members with the same regular expression share its topics, even if their principals differ. A filtered
+        // assignment would never be completed; after an error, clients ask for all of it again.
+        if let Some(assignment) = &response.assignment.0 {
             let view = self.view(context);
-            assignment.topic_partitions.retain(|assigned| {
-                view.image.topic_by_id(assigned.topic_id).is_none_or(|it| view.is_visible(&it.name))
-            });
+            let mut topics = (assignment.topic_partitions.iter())
+                .filter_map(|assigned| view.image.topic_by_id(assigned.topic_id));
+            if topics.any(|topic| !view.is_visible(&topic.name)) {
+                let message = "the member was assigned a topic that it may not describe; give members with the \
+                    same subscription the same topic ACLs";
+                return Err(Refusal::new(ErrorCode::TopicAuthorizationFailed, message));
+            }
         }
         Ok(response)
     }

@@ -90,6 +90,54 @@ async fn a_regex_subscription_follows_the_acls_of_its_own_member() {
 }
 
 #[tokio::test]
+async fn a_member_that_is_assigned_a_hidden_topic_gets_an_error_until_it_is_allowed() {
+    let mut fixture = Fixture::secured().await;
+    let t = fixture.topic("t").await;
+    fixture.site().set_acls(vec![allow("*", (Read, GROUP)), allow("allowed", (Read, TOPIC))]).await;
+    let heartbeat = |member_epoch: i32| {
+        message!(
+            ConsumerGroupHeartbeatRequest,
+            group_id: "g".into(),
+            member_id: "member".into(),
+            member_epoch: member_epoch,
+            rebalance_timeout_ms: 60_000,
+            subscribed_topic_regex: Some("t".into()),
+            topic_partitions: Some(Vec::new()),
+        )
+    };
+    // Two principals behind one member give the same state as two members with one expression.
+    fixture.log_in("allowed");
+    let again = heartbeat(fixture.kafka(1, &heartbeat(0)).await.member_epoch);
+    fixture.log_in("stranger");
+    let refused = fixture.kafka(1, &again).await;
+    assert_eq!((refused.error_code, refused.assignment.0), (29, None));
+    fixture.site().add_acls(vec![allow("stranger", (Read, TOPIC))]).await;
+    let assigned = fixture.kafka(1, &again).await.assignment.0.unwrap().topic_partitions;
+    assert_eq!(Vec::from_iter(assigned.iter().map(|it| it.topic_id)), [t]);
+}
+
+#[tokio::test]
+async fn a_request_without_items_stores_no_answer() {
+    use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
+    let fixture = Fixture::start().await;
+    fixture.grant(&[]);
+    for request in [
+        ControllerRequest::CreateTopics { topics: Vec::new(), validate_only: false },
+        ControllerRequest::CreatePartitions { topics: Vec::new(), validate_only: false },
+        ControllerRequest::DeleteTopics { topics: Vec::new() },
+        ControllerRequest::AlterConfigs { changes: Vec::new(), validate_only: false },
+        ControllerRequest::nothing(),
+    ] {
+        let once = Some(crate::types::random::uuid());
+        let call = ControllerCall { once, ..ControllerCall::new("", request) };
+        let reply: Result<ControllerReply, Refusal> =
+            fixture.native(Kind::Controller, call, &[]).await.unwrap();
+        reply.unwrap();
+    }
+    assert_eq!(fixture.broker().image().answers.len(), 0);
+}
+
+#[tokio::test]
 async fn a_name_collision_reveals_only_a_topic_that_may_be_described() {
     let fixture = Fixture::start().await;
     fixture.topic("a.b").await;
