@@ -50,8 +50,11 @@ impl Tls {
         self.context.load().rules.apply(&subject)
     }
 
-    /// Whether the certificate is valid for `host`, even if host name verification is off.
+    /// Whether the certificate is valid for `host`. Any is, if host name verification is off.
     pub(crate) fn is_valid_for(&self, presented: &Presented, host: &str) -> bool {
+        if !self.verifies_host_names() {
+            return true;
+        }
         match (&self.context.load().verifier, &presented.0[..], ServerName::try_from(host)) {
             (Some(verifier), [leaf, issuers @ ..], Ok(name)) => {
                 verifier.verify_name(leaf, issuers, &name).is_ok()

@@ -147,6 +147,21 @@ async fn scram_nodes_form_fail_over_and_start_cold() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn controllers_without_host_name_verification_need_no_list_of_principals() {
+    let mut site = with_own_certificates(&[COMBINED; 3]);
+    let external = site.path("external.pem").display().to_string();
+    for id in 0..3 {
+        let request = super::authority::request(&format!("node-{id}"), &["kafka.invalid"]);
+        site.write(&format!("node-{id}.pem"), &site.ca.sign(&request).pem());
+        site.nodes[id].set("ssl.endpoint.identification.algorithm", "");
+        site.nodes[id].set("listener.name.external.ssl.keystore.location", &external);
+    }
+    let client = site.start().await;
+    fail_over(&mut site, &client).await;
+    assert_no_node(|| site.dial(Port::Controller, 2100), "is not a node principal");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_user_in_the_same_jaas_entry_is_no_node() {
     let mut site = with_sasl(&SEPARATE[..2], ["SASL_PLAINTEXT"; 2], "PLAIN");
     site.start().await;
