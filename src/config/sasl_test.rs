@@ -112,6 +112,29 @@ fn a_node_without_a_sasl_listener_does_not_start_open() {
     assert!(sasl.unwrap().notes[0].contains("no listener uses SASL"));
 }
 
+#[test]
+fn defaults_in_any_spelling_ask_for_no_logins() {
+    for line in [
+        "sasl.kerberos.ticket.renew.window.factor=0.80",
+        "sasl.login.refresh.window.jitter=0.050",
+        "sasl.enabled.mechanisms=gssapi",
+        "listener.name.plaintext.connections.max.reauth.ms=0",
+    ] {
+        assert_eq!(load(&format!("node.id=1\n{line}"), "").err(), None, "{line}");
+    }
+}
+
+#[test]
+fn a_handler_for_plain_is_not_taken_for_one_of_oauth() {
+    let key = "listener.name.out.plain.sasl.server.callback.handler.class";
+    let text = format!(
+        "{BASE}\nsasl.enabled.mechanisms=PLAIN,OAUTHBEARER\n{JAAS}={PLAIN} user_a=\"hunter2\";\n\
+         sasl.oauthbearer.jwks.endpoint.url=http://127.0.0.1:1/keys\n{key}=com.acme.oauthbearer.PlainHandler"
+    );
+    let said = load(&text, "").unwrap_err();
+    assert!(said.contains(key) && said.contains("cannot be loaded"), "{said}");
+}
+
 #[tokio::test]
 async fn jaas_entries_have_kafkas_precedence() {
     let file = tempfile::NamedTempFile::new().unwrap();

@@ -24,12 +24,16 @@ use crate::types::settings::{Support, find_for_key, split_listener_prefix};
 fn asks_for_sasl(key: &str, value: &str) -> bool {
     let Some(setting) = find_for_key(key).filter(|it| it.is_sasl()) else { return false };
     let items = |list: &str| list_items(list).map(str::to_uppercase).collect::<BTreeSet<_>>();
-    let is_default = setting.default == Some(value)
-        || key == ENABLED_MECHANISMS && items(value) == items(bitnami::MECHANISMS);
+    let is_default = match setting.name {
+        // Naming the mechanisms of one listener asks for logins there, whatever they are.
+        ENABLED_MECHANISMS if key != ENABLED_MECHANISMS => false,
+        ENABLED_MECHANISMS if items(value) == items(bitnami::MECHANISMS) => true,
+        _ => setting.is_default(value),
+    };
     setting.support == Support::Honoured
         && setting.name != "connection.failed.authentication.delay.ms"
         && !value.is_empty()
-        && !(is_default && key == setting.name)
+        && !is_default
 }
 
 pub(super) fn problems(set: &Explicit, topology: &Topology) -> Vec<String> {

@@ -72,6 +72,7 @@ fn check_password_classes(settings: &Settings) -> Result<(), String> {
     ] {
         // A handler without a mechanism prefix may be meant for OAUTHBEARER, which then checks it.
         let is_for_oauth = settings.get(key).is_some_and(|it| it.contains(".oauthbearer."))
+            && !settings.is_for_mechanism(key)
             && settings.list(super::ENABLED_MECHANISMS).contains(&Mechanism::OAuthBearer.name());
         if !is_for_oauth {
             settings.check_class(key, &[&format!("org.apache.kafka.common.security.{class}")])?;

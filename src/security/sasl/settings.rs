@@ -85,6 +85,11 @@ impl Settings {
         self.find(key).map_or(key, |(written, _)| written).to_owned()
     }
 
+    /// Whether the value of `key` was written with this mechanism's prefix.
+    pub(super) fn is_for_mechanism(&self, key: &str) -> bool {
+        self.listener.is_some() && self.key(key).starts_with(&self.prefixes[0])
+    }
+
     pub(crate) fn problem(&self, key: &str, reason: impl Display) -> String {
         format!("{}: {reason}", self.key(key))
     }

@@ -64,6 +64,10 @@ impl Setting {
         }
     }
 
+    pub(crate) fn is_default(&self, value: &str) -> bool {
+        self.default.is_some_and(|default| self.matches(default, value))
+    }
+
     /// Whether it applies only to listeners with SASL.
     pub(crate) fn is_sasl(&self) -> bool {
         self.name.starts_with("sasl.")
