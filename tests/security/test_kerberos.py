@@ -83,18 +83,25 @@ class KerberosTest(SaslCase):
         entry = self.kdc.jaas(SERVICE).replace(";", " useTicketCache=true;")
         self.assert_renews({"listener.name.controller.gssapi.sasl.jaas.config": entry}, "TGS_REQ")
 
+    def test_a_renewal_fetches_the_service_tickets_of_known_peers(self):
+        files = self.files({}, 2)
+        self.kdc.admin("modprinc", "-maxlife", "10s", SERVICE)
+        self.start(files, self.alice)
+        words = ["TGS_REQ", "ISSUE", f"{SERVICE}@{self.kdc.realm} for {SERVICE}"]
+        before = self.count_requests(words)
+        self.eventually(lambda: self.assertGreaterEqual(self.count_requests(words), before + 6))
+
+    def count_requests(self, words):
+        lines = (self.kdc.directory / "kdc.log").read_text().splitlines()
+        return sum(all(word in line for word in words) for line in lines)
+
     def assert_renews(self, settings, request):
         files, realm = self.files(settings, 2), self.kdc.realm
         self.kdc.admin("modprinc", "-maxlife", "10s", SERVICE)
         run("kinit", "-r", "1h", "-k", "-t", self.kdc.keytab(SERVICE), SERVICE)
         self.start(files, self.alice)
-
-        def issued():
-            lines = (self.kdc.directory / "kdc.log").read_text().splitlines()
-            words = [request, "ISSUE", f"{SERVICE}@{realm} for krbtgt"]
-            return sum(all(word in line for word in words) for line in lines)
-
-        before = issued()
-        self.eventually(lambda: self.assertGreaterEqual(issued(), before + 4))
+        words = [request, "ISSUE", f"{SERVICE}@{realm} for krbtgt"]
+        before = self.count_requests(words)
+        self.eventually(lambda: self.assertGreaterEqual(self.count_requests(words), before + 4))
         self.restart_last_node()
         self.eventually(self.round_trip, self.alice)

@@ -1,7 +1,11 @@
 //! The client's side of GSSAPI. It always requires the server to prove its identity.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::Mutex;
+use tracing::debug;
 
 use super::layers::{WITHOUT_LAYER, check_offer};
 use super::library::Context;
@@ -10,6 +14,8 @@ use super::tickets::{TicketSource, Tickets};
 use crate::net::BoxFuture;
 use crate::security::sasl::renewal::{Backoff, Renewal, Schedule, fraction, millis};
 use crate::security::sasl::{ClientExchange, ClientMechanism, Failure, Settings, Workers};
+
+const RECENT_TARGETS_MAX: usize = 256;
 
 pub(crate) fn client(settings: &Settings) -> Result<Arc<dyn ClientMechanism>, String> {
     for (key, class) in [
@@ -38,16 +44,49 @@ pub(crate) fn client(settings: &Settings) -> Result<Arc<dyn ClientMechanism>, St
         keytab.check(library, settings)?;
     }
     let source = TicketSource::new(library, options);
-    let obtain =
-        move || source.obtain().map(|(tickets, lifetime)| schedule.lease(tickets, lifetime));
+    let recent_targets = Arc::<Mutex<VecDeque<String>>>::default();
+    let targets = recent_targets.clone();
+    let obtain = move || {
+        let (tickets, lifetime) = source.obtain()?;
+        let targets = targets.lock().clone();
+        fetch_service_tickets(&tickets, &targets);
+        Ok(schedule.lease(tickets, lifetime))
+    };
     let tickets = Renewal::new("Kerberos ticket", Backoff::of(settings, "sasl.login")?, obtain);
-    Ok(Arc::new(Initiator { service, tickets, relogin_min: schedule.period_min }))
+    Ok(Arc::new(Initiator { service, tickets, recent_targets, relogin_min: schedule.period_min }))
+}
+
+/// A renewal starts with an empty cache. Filling it now lets a failover open connections while the KDC is down.
+fn fetch_service_tickets(tickets: &Tickets, targets: &VecDeque<String>) {
+    for target in targets {
+        let fetched = tickets.open().and_then(|it| Context::new(it).initiate(target, &[]));
+        if let Err(error) = fetched {
+            debug!(%target, %error, "cannot prefetch a Kerberos service ticket");
+            // Each further attempt would wait for the KDC again.
+            if error.is_temporary {
+                return;
+            }
+        }
+    }
 }
 
 struct Initiator {
     service: String,
     tickets: Arc<Renewal<Tickets>>,
+    /// The services that have accepted a ticket, latest last.
+    recent_targets: Arc<Mutex<VecDeque<String>>>,
     relogin_min: Duration,
+}
+
+impl Initiator {
+    fn remember(&self, target: &str) {
+        let mut targets = self.recent_targets.lock();
+        targets.retain(|other| other != target);
+        if targets.len() == RECENT_TARGETS_MAX {
+            targets.pop_front();
+        }
+        targets.push_back(target.to_owned());
+    }
 }
 
 impl ClientMechanism for Initiator {
@@ -85,7 +124,10 @@ impl Exchange {
             State::TicketSent(context) => {
                 workers.run(move || initiate(context, &target, &challenge)).await?
             }
-            State::Established(context) => workers.run(move || choose(context, &challenge)).await?,
+            State::Established(context) => {
+                self.initiator.remember(&target);
+                workers.run(move || choose(context, &challenge)).await?
+            }
             State::ChoiceSent => {
                 self.state = State::ChoiceSent;
                 return Ok(None);
