@@ -103,12 +103,18 @@ impl Operator {
 
     /// The commands of step 5 that leave only one administrator.
     fn take_control(&self) {
-        let commands = ["acl add --user admin --operation all --cluster", "user list", "acl list"];
+        let commands = [
+            "acl add --user admin --operation all --cluster --token-owner '*' --delegation-token '*'",
+            "user list",
+            "acl list",
+        ];
         let reset = "user set-password admin";
         assert!(PAGE.contains(&format!("{}\nkontiki {reset}\n", commands.join("\nkontiki "))));
         for command in commands {
-            self.run(command).expect(command);
+            self.run(&command.replace('\'', "")).expect(command);
         }
+        let escalation = self.run("explain access app create-tokens user:admin");
+        assert!(escalation.is_err_and(|it| it.contains("denied")));
         self.site.write("password", "NEW_PASSWORD");
         let reset = format!("{reset} --password-file password");
         let denied = self.run_as("app.properties", &reset).expect_err("no administrator");
