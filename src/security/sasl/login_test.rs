@@ -110,7 +110,11 @@ async fn only_the_right_password_logs_in_and_failures_look_alike() {
     ] {
         let attempt = |name, password| log_in(&server, user(mechanism, name, password));
         let identity = attempt(name, password).await.unwrap();
-        assert_eq!(identity, Authenticated::new(name, mechanism));
+        let is_stored_user = mechanism != Plain;
+        assert_eq!(
+            identity,
+            Authenticated { is_stored_user, ..Authenticated::new(name, mechanism) }
+        );
         let lifetime = (mechanism == ScramSha512).then_some(Duration::from_secs(5));
         assert_eq!(server.session_lifetime(&identity), lifetime);
         let wrong = attempt(name, "hunter2").await.unwrap_err();
