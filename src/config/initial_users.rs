@@ -12,6 +12,7 @@ use super::{Config, Problems, Reader};
 use crate::controller::{SecurityRequest, UserSeed};
 use crate::metadata::security::{ScramCredential, ScramMechanism, SecretBytes};
 use crate::security::sasl::scram::random_salt;
+use crate::types::settings::check_resolved;
 
 const FIELDS: [&str; 6] =
     ["name", "password", "iterations", "salt", "saltedpassword", "generation"];
@@ -41,6 +42,16 @@ impl Config {
     pub(crate) fn initial_users(&self) -> Result<Vec<UserSeed>, Problems> {
         self.read(|reader| reader.initial_users(ScramMechanism::salt_password))
     }
+}
+
+/// A warning if an initial user has a credential for none of the mechanisms that `is_enabled`.
+pub(super) fn unusable(text: &str, is_enabled: impl Fn(&str) -> bool) -> Option<String> {
+    let users = parse(text, SKIP_HASHING).ok()?;
+    let user = users.iter().find(|it| !it.credentials.iter().any(|it| is_enabled(it.0.name())))?;
+    let (mechanism, _) = user.credentials.first()?;
+    Some(format!(
+        "{INITIAL_USERS}: a user cannot log in here, because {mechanism} is not in sasl.enabled.mechanisms"
+    ))
 }
 
 fn parse(mut text: &str, hash: Hasher) -> Result<Vec<UserSeed>, String> {
@@ -117,12 +128,10 @@ fn add<'a>(
         if value.is_empty() || value.contains(['\r', '\n']) {
             return Err(format!("{key} is empty or contains a line break"));
         }
-        // Otherwise a typing error would make the placeholder itself the password.
-        if value.starts_with("${") && value.ends_with('}') {
-            return Err(format!(
-                "{key} is a placeholder that names no provider in config.providers"
-            ));
-        }
+        check_resolved(value).map_err(|reason| format!("{key} {reason}"))?;
+    }
+    if name.starts_with("User:") {
+        return Err("give the name without `User:`".to_owned());
     }
     let generation = number(fields, "generation", 0)?;
     let new = || UserSeed { name: name.to_owned(), credentials: Vec::new(), generation };
@@ -215,6 +224,7 @@ mod tests {
             ("name=a,password=hunter2", "bracket is missing"),
             ("name=a,password=x,hunter2=y]", "double quotes"),
             ("password=hunter2]", "name is missing"),
+            ("name=User:a,password=hunter2]", "without `User:`"),
             ("name=a]", "either password"),
             ("name=a,password=]", "password is empty"),
             ("name=a,password=${env:hunter2}]", "names no provider"),

@@ -26,6 +26,9 @@ impl<'a> Providers<'a> {
     /// Replaces the placeholders of declared providers. An error never contains a resolved value.
     pub(super) fn resolve(&self, value: &str) -> Result<String, String> {
         let declared = self.settings.get(PROVIDERS).copied().unwrap_or_default();
+        if let Some(name) = list_items(declared).find(|name| is_mistyped(value, name)) {
+            return Err(format!("malformed placeholder; expected ${{{name}:...}}"));
+        }
         let (mut resolved, mut rest) = (String::new(), value);
         while let Some((before, opened)) = rest.split_once("${")
             && let Some((placeholder, after)) = opened.split_once('}')
@@ -90,4 +93,16 @@ impl<'a> Providers<'a> {
         }
         properties::read_text(path)
     }
+}
+
+/// Whether `value` refers to the provider with a missing `$` or brace. That text would become the value, or the password.
+fn is_mistyped(value: &str, provider: &str) -> bool {
+    value.match_indices(&format!("{provider}:")).any(|(at, _)| {
+        let (before, after) = value.split_at(at);
+        if before.ends_with("${") {
+            after.split_once('}').is_none_or(|(reference, _)| reference.contains("${"))
+        } else {
+            before.ends_with(['$', '{']) || before.ends_with("$(")
+        }
+    })
 }

@@ -246,6 +246,11 @@ fn providers_resolve_placeholders_within_their_limits() {
         ("${env:UNSET_RACK}", "not set"),
         ("${file:@/in/more:other}", "no such key"),
         ("${dir:@/in/..:outside}", "allowed.paths"),
+        ("${dir:@/in:north", "malformed placeholder"),
+        ("${dir:@/in:rack north ${dir:@/in:rack}", "malformed placeholder"),
+        ("{dir:@/in:rack}", "malformed placeholder"),
+        ("$dir:@/in:rack}", "malformed placeholder"),
+        ("$(dir:@/in:rack)", "malformed placeholder"),
         ("${vault:a:b}", "com.example.Vault is not supported"),
         ("${dir:@/in:rack}", "invalid digit"),
     ] {

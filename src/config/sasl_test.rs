@@ -42,6 +42,8 @@ fn mistakes_stop_the_start_by_name() {
         ("JAAS=", "not set"),
         ("JAAS=MODULE;", "no users"),
         ("JAAS=MODULE user_a=\"\";", "empty"),
+        ("JAAS=MODULE user_a=\"${hunter2}\";", "names no provider"),
+        ("delegation.token.secret.key=${flie:/a:hunter2}", "names no provider"),
         ("JAAS=MODULE user_a=\"hunter2\"", "; after the last option"),
         ("JAAS=MODULE\nuser_a.b@c=\"hunter2\";", "end the previous line"),
         ("JAAS=com.acme.PlainLoginModule required user_a=hunter2;", "com.acme"),
@@ -110,6 +112,18 @@ fn a_node_without_a_sasl_listener_does_not_start_open() {
         "KAFKA_SASL_USERNAME=a\nKAFKA_OPTS=-Djava.security.auth.login.config=/none",
     );
     assert!(sasl.unwrap().notes[0].contains("no listener uses SASL"));
+}
+
+#[test]
+fn an_initial_user_without_an_enabled_mechanism_gets_a_warning() {
+    for (mechanism, warnings) in [("SCRAM-SHA-256", 1), ("SCRAM-SHA-512", 0)] {
+        let text = format!(
+            "{BASE}\nsasl.enabled.mechanisms=SCRAM-SHA-512\n\
+             sasl.scram.initial.users={mechanism}=[name=admin,password=hunter2]"
+        );
+        let notes = load(&text, "").unwrap().notes;
+        assert_eq!(notes.iter().filter(|it| it.contains("cannot log in")).count(), warnings);
+    }
 }
 
 #[test]

@@ -5,12 +5,17 @@ use std::time::Duration;
 use super::{Config, Problems, Reader};
 use crate::metadata::security::SecretBytes;
 use crate::security::tokens::TokenSettings;
+use crate::types::settings::check_resolved;
 
 /// The second is the name before Kafka 2.8.
 const SECRET_KEYS: [&str; 2] = ["delegation.token.secret.key", "delegation.token.master.key"];
 
 impl Reader<'_> {
     pub(super) fn tokens(&mut self) -> TokenSettings {
+        for key in SECRET_KEYS {
+            let unresolved = check_resolved(self.text(key).trim()).err();
+            self.problems.extend(unresolved.map(|reason| format!("{key}: the key {reason}")));
+        }
         let secret_key =
             SECRET_KEYS.map(|key| self.text(key).trim()).into_iter().find(|it| !it.is_empty());
         let mut millis =

@@ -8,9 +8,9 @@ use super::{
     CONTROLLER_MECHANISM, Explicit, INTER_BROKER_MECHANISM, NodeSasl, admin_has_sasl, is_given,
     protocols, uses_sasl,
 };
-use crate::config::keys::{LISTENERS, PROTOCOL_MAP};
+use crate::config::keys::{INITIAL_USERS, LISTENERS, PROTOCOL_MAP};
 use crate::config::tls::ADMIN;
-use crate::config::{Topology, bitnami};
+use crate::config::{Topology, bitnami, initial_users};
 use crate::metadata::config::list_items;
 use crate::net::listener_prefix;
 use crate::security::sasl::{
@@ -89,6 +89,14 @@ pub(super) fn notes(set: &Explicit, sasl: &NodeSasl, topology: &Topology) -> Vec
         if login.is_none() && set.get(key).is_some_and(|value| asks_for_sasl(key, value)) {
             notes.insert(format!("{key} has no effect: that listener does not use SASL"));
         }
+    }
+    if let Some(users) = set.get(INITIAL_USERS)
+        && topology.roles != Roles::Controller
+        && sasl.all().next().is_some()
+    {
+        let enabled: Vec<_> = sasl.all().flat_map(|it| it.mechanisms()).collect();
+        let is_enabled = |name: &str| enabled.iter().any(|it| it.name() == name);
+        notes.extend(initial_users::unusable(users, is_enabled));
     }
     let mut used = BTreeSet::new();
     for (name, authenticator) in &sasl.listeners {

@@ -12,6 +12,7 @@ use super::{
     ServerMechanism, Step, Workers,
 };
 use crate::net::BoxFuture;
+use crate::types::settings::check_resolved;
 
 /// Passwords are compared by digest, so that timing does not reveal their length.
 pub(super) struct PlainServer(BTreeMap<String, Digest>);
@@ -26,6 +27,8 @@ impl PlainServer {
                     entry.problem(format!("option {option:?} has an empty name or password"))
                 );
             }
+            check_resolved(password)
+                .map_err(|reason| entry.problem(format!("option {option:?} {reason}")))?;
             users.insert(user.to_owned(), digest(&SHA256, password.as_bytes()));
         }
         if users.is_empty() {

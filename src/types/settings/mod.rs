@@ -169,6 +169,14 @@ pub(crate) fn is_secret(key: &str) -> bool {
     }
 }
 
+/// Refuses a secret that is an unresolved `${...}`. A typing error would otherwise make the placeholder the password.
+pub(crate) fn check_resolved(secret: &str) -> Result<(), &'static str> {
+    match secret.starts_with("${") && secret.ends_with('}') {
+        true => Err("is a placeholder that names no provider in config.providers"),
+        false => Ok(()),
+    }
+}
+
 /// The entry of a node's setting texts that lists the keys set by the operator, separated by commas.
 pub(crate) const EXPLICIT: &str = "explicit.keys";
 
