@@ -138,6 +138,10 @@ async fn access_is_explained_and_mistakes_change_nothing() {
         ("--operation read --topic a,b", "--topic"),
         ("--operation write --group g", "not an operation"),
         ("--operation read --topic t --host localhost", "IP address"),
+        ("--user 'eve ' --deny --operation all --topic t", "outer spaces"),
+        ("--user 'eve\r' --deny --operation all --topic t", "control characters"),
+        ("--user '\u{feff}eve' --deny --operation all --topic t", "control characters"),
+        ("--deny --operation read --group ' g'", "outer spaces"),
         ("--consumer --topic t", "--group"),
         ("--producer --topic t --group g", "does not apply"),
     ] {

@@ -114,6 +114,7 @@ impl Selection {
                 "--user {user:?}: users have no prefixes; name each one, or '*' for all"
             ));
         }
+        self.user.iter().try_for_each(|user| values::check_visible("--user", user))?;
         let mut acls = BTreeSet::new();
         for mut filter in self.filters(&self.user, Some(self.permission()))? {
             filter.host.get_or_insert_with(|| AclBinding::WILDCARD.to_owned());

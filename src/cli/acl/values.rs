@@ -80,8 +80,17 @@ pub(super) fn check_pattern(
     } else if kind == ResourceType::Topic {
         check_topic_name(name).map_err(|refusal| format!("{given}: {}", refusal.message))
     } else {
-        Ok(())
+        check_visible(&given, name)
     }
+}
+
+/// Refuses a name that differs invisibly from the intended one, as in a list that was saved on Windows.
+pub(super) fn check_visible(flag: &str, name: &str) -> Result<(), String> {
+    let bare = name.strip_prefix("User:").unwrap_or(name);
+    if bare.trim() == bare && !bare.contains(|c: char| c.is_control() || c == '\u{feff}') {
+        return Ok(());
+    }
+    Err(format!("{flag} {bare:?}: the name has outer spaces or control characters"))
 }
 
 fn list(operations: &[AclOperation]) -> String {
