@@ -286,8 +286,8 @@ async fn changed_stores_are_loaded_and_bad_ones_keep_the_old() {
     let (server, mut watch) = (set.load(Usage::Accept).unwrap(), Watch::default());
     let mut replace = |text: &str| {
         std::fs::write(&file, text).unwrap();
-        watch.poll(&server);
-        watch.poll(&server);
+        watch.poll(&server, &mut Vec::new());
+        watch.poll(&server, &mut Vec::new());
         watch.failure.clone().map_or(Ok(()), Err)
     };
     let renewed = new.issue("node", 2101).pem();
@@ -296,6 +296,7 @@ async fn changed_stores_are_loaded_and_bad_ones_keep_the_old() {
         (new.issue("node", 2001).pem().as_str(), "expired"),
         (new.issue("other", 2101).pem().as_str(), ALLOW_DN_CHANGES),
         (new.sign(&request("node", &["localhost"])).pem().as_str(), ALLOW_SAN_CHANGES),
+        (new.sign(&request("node", &["localhost"])).pem().as_str(), "the address 127.0.0.1"),
     ] {
         assert_fails(replace(text), expected);
         meet(&server, &of_old).await.unwrap();
@@ -303,4 +304,54 @@ async fn changed_stores_are_loaded_and_bad_ones_keep_the_old() {
     replace(&renewed).unwrap();
     meet(&server, &of_new).await.unwrap();
     assert_fails(meet(&server, &of_old).await, "not signed by a CA");
+}
+
+#[tokio::test]
+async fn a_key_store_that_nodes_would_refuse_is_not_served_to_clients() {
+    let (ca, other) = (Authority::new("ours"), Authority::new("other"));
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, ca.issue("node", 2100).pem()).unwrap();
+    let set = Set::trusting(&ca).with(KEYSTORE_LOCATION, file.path().to_str().unwrap());
+    let mut listeners =
+        [Usage::Both, Usage::Accept].map(|usage| (set.load(usage).unwrap(), Watch::default()));
+    let client = Set::trusting(&ca).load(Usage::Dial).unwrap();
+    for (issuer, is_refused) in [(&other, true), (&ca, false)] {
+        std::fs::write(&file, issuer.issue("node", 2101).pem()).unwrap();
+        for _ in 0..2 {
+            let mut held = Vec::new();
+            listeners.iter_mut().for_each(|(tls, watch)| watch.poll(tls, &mut held));
+        }
+        for (tls, watch) in &listeners {
+            assert_eq!(watch.failure.is_some(), is_refused, "{:?}", watch.failure);
+            meet(tls, &client).await.unwrap();
+        }
+    }
+}
+
+#[test]
+fn an_expiry_is_logged_before_and_after_and_repeated_hourly() {
+    use super::expiry::{Expiry, ExpiryWatch};
+    let set = Set::default().holding(&Authority::new("ca").issue("node", 2100));
+    let context = set.load(Usage::Accept).unwrap().context.load_full();
+    let (end, mut watch) = (context.expires_at.unwrap(), ExpiryWatch::default());
+    for (offset, logged) in [
+        (-15 * 86_400, None),
+        (-86_400, Some(Expiry::Near)),
+        (-86_399, None),
+        (-10, Some(Expiry::Near)),
+        (1, Some(Expiry::Past)),
+        (2, None),
+        (3601, Some(Expiry::Past)),
+    ] {
+        assert_eq!(watch.poll("A", &context, end + offset), logged, "{offset}");
+    }
+}
+
+#[test]
+fn a_pem_store_may_be_utf_16() {
+    let (ca, file) = (Authority::new("ca"), tempfile::NamedTempFile::new().unwrap());
+    let text = format!("\u{feff}{}", ca.0.pem());
+    std::fs::write(&file, Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes))).unwrap();
+    let set = Set::default().with(TRUSTSTORE_LOCATION, file.path().to_str().unwrap());
+    assert_eq!(stores::trusted(&set.settings(Usage::Dial)), Ok(Some(vec![ca.0.der().clone()])));
 }

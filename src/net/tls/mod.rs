@@ -12,6 +12,7 @@ mod algorithms;
 mod authority_test;
 mod certificate;
 mod context;
+mod expiry;
 mod failure;
 #[cfg(any(test, fuzzing))]
 pub(crate) mod fuzz;

@@ -3,6 +3,7 @@
 //! Contents are compared, not timestamps, so renames and Kubernetes' symbolic links work. Open connections are not affected.
 
 use std::io;
+use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -11,38 +12,62 @@ use x509_parser::prelude::GeneralName;
 
 use super::certificate::{alternative_names, distinguished_name, parse};
 use super::context::Context;
-use super::settings::{ALLOW_DN_CHANGES, ALLOW_SAN_CHANGES, Settings};
+use super::expiry::ExpiryWatch;
+use super::settings::{ALLOW_DN_CHANGES, ALLOW_SAN_CHANGES, Settings, Usage};
 use super::stores::{self, Fingerprint};
 use super::{Tls, Wanted};
+use crate::types::time;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Watches the files on a thread, which ends when all of `listeners` are dropped.
 pub(crate) fn watch_stores<'a>(listeners: impl Iterator<Item = &'a Arc<Tls>>) -> io::Result<()> {
+    let mut listeners: Vec<_> = listeners.collect();
+    listeners.sort_by_key(|tls| tls.settings.usage != Usage::Both);
     let mut watched: Vec<(Weak<Tls>, Watch)> =
-        listeners.map(|tls| (Arc::downgrade(tls), Watch::default())).collect();
+        listeners.into_iter().map(|tls| (Arc::downgrade(tls), Watch::default())).collect();
     if watched.is_empty() {
         return Ok(());
     }
     let run = move || {
         while !watched.is_empty() {
             std::thread::sleep(POLL_INTERVAL);
-            watched.retain_mut(|(tls, watch)| tls.upgrade().inspect(|it| watch.poll(it)).is_some());
+            let mut held = HeldKeyStores::new();
+            watched.retain_mut(|(tls, watch)| {
+                tls.upgrade().inspect(|it| watch.poll(it, &mut held)).is_some()
+            });
         }
     };
     std::thread::Builder::new().name("tls-reload".to_owned()).spawn(run).map(drop)
 }
 
+/// The hashes of the changed key stores that a listener between nodes has not loaded. Those listeners are polled first,
+/// and only they can check a certificate against a trust store, so the others follow them.
+pub(super) type HeldKeyStores = Vec<u64>;
+
 #[derive(Debug, Default)]
 pub(super) struct Watch {
+    expiry: ExpiryWatch,
     seen: Option<Fingerprint>,
     /// The failure that was logged last.
     pub(super) failure: Option<String>,
 }
 
 impl Watch {
+    pub(super) fn poll(&mut self, tls: &Tls, held: &mut HeldKeyStores) {
+        self.reload(tls, held);
+        let current = tls.context.load();
+        if let Some([key_store, _]) = self.seen
+            && tls.settings.usage == Usage::Both
+            && key_store != current.fingerprint[0]
+        {
+            held.extend(key_store);
+        }
+        self.expiry.poll(&tls.settings.name, &current, time::wall_ms() / 1000);
+    }
+
     /// A failed load is repeated at every poll, because a certificate may become valid.
-    pub(super) fn poll(&mut self, tls: &Tls) {
+    fn reload(&mut self, tls: &Tls, held: &HeldKeyStores) {
         let Wanted { settings, is_loaded } = &mut *tls.wanted.lock();
         let current = tls.context.load_full();
         let found = stores::fingerprint(settings);
@@ -51,8 +76,17 @@ impl Watch {
         if !is_stable || (found == current.fingerprint && *is_loaded && self.failure.is_none()) {
             return;
         }
-        let loaded = Context::load(settings)
-            .and_then(|next| check_names(settings, &current, &next).map(|()| next));
+        let is_held = settings.usage != Usage::Both
+            && found[0] != current.fingerprint[0]
+            && found[0].is_some_and(|it| held.contains(&it));
+        let loaded = Context::load(settings).and_then(|next| {
+            check_names(settings, &current, &next)?;
+            if is_held {
+                let reason = "a listener between nodes has not accepted the same file";
+                return Err(settings.problem(stores::key_source(settings), reason));
+            }
+            Ok(next)
+        });
         match loaded {
             _ if stores::fingerprint(settings) != found => {}
             Ok(next) => {
@@ -97,8 +131,15 @@ pub(super) fn check_names(settings: &Settings, old: &Context, new: &Context) -> 
     let kept: Vec<_> = alternative_names(new).iter().map(GeneralName::to_string).collect();
     match alternative_names(old).iter().find(|name| !kept.contains(&name.to_string())) {
         Some(name) if !settings.is_true(ALLOW_SAN_CHANGES) => {
-            refuse(format!("lacks {name}"), ALLOW_SAN_CHANGES)
+            refuse(format!("lacks {}", describe(name)), ALLOW_SAN_CHANGES)
         }
         _ => Ok(()),
     }
+}
+
+fn describe(name: &GeneralName<'_>) -> String {
+    let GeneralName::IPAddress(bytes) = name else { return name.to_string() };
+    let address = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
+    let address = address.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from));
+    address.map_or_else(|_| name.to_string(), |address| format!("the address {address}"))
 }

@@ -107,7 +107,12 @@ impl Settings {
             if let Some(known) = KEYS.iter().find(|known| **known == key.as_str()) {
                 values.insert(*known, (key.clone(), value.trim().to_owned()));
             } else if !JVM_ONLY.contains(&key.as_str()) {
-                return Err(match nearest(key, KEYS.iter().copied()) {
+                let of_librdkafka = match key.as_str() {
+                    "ssl.ca.location" => Some(TRUSTSTORE_LOCATION),
+                    "ssl.certificate.location" | "ssl.key.location" => Some(KEYSTORE_LOCATION),
+                    _ => None,
+                };
+                return Err(match of_librdkafka.or_else(|| nearest(key, KEYS.iter().copied())) {
                     Some(nearest) => format!("{key} is not supported; did you mean {nearest}?"),
                     None => format!("{key} is not supported; see docs/tls.md"),
                 });

@@ -10,6 +10,7 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::pem;
 use super::settings::*;
+use crate::types::text_file;
 
 const STORE_SIZE_MAX: u64 = 16 << 20;
 
@@ -127,7 +128,8 @@ fn open(
         return Err(problem(format!("{} is set too; use only one", settings.key(key))));
     }
     let bytes = read(path).map_err(|error| problem(format!("cannot read the file: {error}")))?;
-    let text = String::from_utf8_lossy(&bytes).into_owned();
+    let text =
+        text_file::decode(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned());
     let (found, store) = if bytes.starts_with(&MAGIC.to_be_bytes()) {
         ("JKS", Store::Jks(bytes))
     } else if text.contains(pem::BEGIN) {
