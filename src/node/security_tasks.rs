@@ -1,7 +1,9 @@
 //! The changes that a node makes to the security metadata by itself: its initial users, and expired tokens.
 
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use serde_json::json;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
@@ -9,6 +11,7 @@ use crate::controller::formats::is_forming;
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, SecurityRequest};
 use crate::metadata::security::SECURITY_LEVEL;
 use crate::quorum::Quorum;
+use crate::security::audit::{Actor, Audit, Change, Outcome};
 use crate::security::initial_users::InitialUsers;
 use crate::security::tokens::TokenSettings;
 use crate::types::time;
@@ -17,16 +20,16 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_millis(200);
 
 /// Starts, on the current runtime, the tasks that the settings call for.
-pub(super) fn spawn(quorum: &Quorum, users: &InitialUsers, tokens: &TokenSettings) {
+pub(super) fn spawn(quorum: &Quorum, users: &InitialUsers, tokens: &TokenSettings, audit: &Audit) {
     if !users.0.is_empty() {
-        tokio::spawn(seed(quorum.clone(), users.clone()));
+        tokio::spawn(seed(quorum.clone(), users.clone(), audit.clone()));
     }
     if tokens.secret_key.is_some() {
         tokio::spawn(sweep(quorum.clone(), tokens.sweep_interval));
     }
 }
 
-async fn seed(quorum: Quorum, users: InitialUsers) {
+async fn seed(quorum: Quorum, users: InitialUsers, audit: Audit) {
     if !wait_for_level(&quorum).await {
         return;
     }
@@ -44,6 +47,12 @@ async fn seed(quorum: Quorum, users: InitialUsers) {
             warn!(user = ?user.name, "initial user exists and keeps its password; generation=1 replaces it");
         } else {
             info!(user = ?user.name, generation = user.generation, "initial user applied");
+            let principal = &format!("node-{}", quorum.status().node_id);
+            let address = Ipv4Addr::LOCALHOST.into();
+            let actor = Actor { principal, address, listener: "", client_id: None };
+            let change = Change::new("ApplyInitialUser", "User", &format!("User:{}", user.name));
+            let details = json!({ "generation": user.generation });
+            audit.change(actor, change.with(details), Outcome::Success, None);
         }
     }
 }

@@ -177,7 +177,7 @@ impl Node {
                     users.clone(),
                 );
                 tokio::spawn(super::authorizer::run(authorizer, parts.quorum.clone()));
-                super::security_tasks::spawn(&parts.quorum, &users, &tokens);
+                super::security_tasks::spawn(&parts.quorum, &users, &tokens, &audit);
                 if roles == Roles::Controller {
                     super::min_isr_seed::spawn(&config, &parts.quorum);
                 } else {

@@ -327,7 +327,8 @@ impl Admission {
         error!(
             applied_index = node.images.borrow().index,
             "metadata diverged: this node applied entries that the quorum has lost, probably because a voter was \
-             restored from an old copy; repeat recent topic and config changes, and look for -stray partition directories"
+             restored from an old copy; repeat recent changes of topics, configs, users and ACLs, \
+             and look for -stray partition directories"
         );
         let path = node.config.directory.path();
         let io_error = |source| directory::Error::Io { path: path.to_owned(), source };

@@ -55,6 +55,9 @@ async fn events_name_the_caller_the_resource_and_the_outcome() {
         "{log}"
     );
 
+    let seeded = json!({ "operation": "ApplyInitialUser", "resource": "User:admin" });
+    assert!(log.contains("ApplyInitialUser") || !site.events(BROKER, &seeded).is_empty(), "{log}");
+
     let applied = json!({
         "event": "change", "outcome": "success", "principal": "User:admin", "address": "127.0.0.1", "listener": "CLIENT",
     });
