@@ -8,8 +8,14 @@ use regex::Regex;
 use crate::{files_under, repository};
 
 /// These modules write JSON, which names its fields.
-const JSON_MODULES: [&str; 5] =
-    ["src/admin", "src/checker", "src/cli", "src/service/cluster", "src/service/inventory"];
+const JSON_MODULES: [&str; 6] = [
+    "src/admin",
+    "src/checker",
+    "src/cli",
+    "src/security/audit",
+    "src/service/cluster",
+    "src/service/inventory",
+];
 /// `Outcome` never leaves its process, and the wrappers add no bytes.
 const WITHOUT_LAYOUT: [&str; 3] = ["Outcome", "Proposal", "Frozen"];
 

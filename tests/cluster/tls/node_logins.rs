@@ -151,7 +151,7 @@ async fn controllers_without_host_name_verification_need_no_list_of_principals()
     let mut site = with_own_certificates(&[COMBINED; 3]);
     let external = site.path("external.pem").display().to_string();
     for id in 0..3 {
-        let request = super::authority::request(&format!("node-{id}"), &["kafka.invalid"]);
+        let request = super::authority::request(&format!("node-{id}"), &["localhost"]);
         site.write(&format!("node-{id}.pem"), &site.ca.sign(&request).pem());
         site.nodes[id].set("ssl.endpoint.identification.algorithm", "");
         site.nodes[id].set("listener.name.external.ssl.keystore.location", &external);
