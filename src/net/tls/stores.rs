@@ -3,9 +3,10 @@
 use std::fs::File;
 use std::io::{self, Read};
 
-use jks::common::{MAGIC, PRIVATE_KEY_TAG, VERSION_01, WHITENER_MESSAGE};
-use jks::decoder::Decoder;
+use bytes::Buf;
+use jks::common::{MAGIC, PRIVATE_KEY_TAG, VERSION_01, VERSION_02, WHITENER_MESSAGE};
 use p12_keystore::{KeyStoreEntry, Pkcs12ImportPolicy};
+use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::pem;
@@ -210,42 +211,52 @@ pub(super) fn jks_key(bytes: &[u8], settings: &Settings) -> Result<KeyEntry, Str
 
 /// Without a password the digest is not checked, as in Java.
 fn jks_entries(
-    mut bytes: &[u8],
+    bytes: &[u8],
     settings: &Settings,
     password_key: &str,
 ) -> Result<Vec<JksEntry>, String> {
-    let password = settings.get(password_key);
-    let mut decoder = Decoder::new(&mut bytes);
-    decoder.update_digest(&utf16(password.unwrap_or_default()));
-    decoder.update_digest(WHITENER_MESSAGE);
-    let entries = decode_jks(&mut decoder).map_err(|_| "the JKS store is truncated or damaged")?;
-    if password.is_some() && decoder.verify_digest().is_err() {
-        return Err(wrong_password(settings, password_key));
+    let mut rest = bytes;
+    let entries = decode_jks(&mut rest).ok_or("the JKS store is truncated or damaged")?;
+    if let Some(password) = settings.get(password_key) {
+        let signed = [&utf16(password), WHITENER_MESSAGE, &bytes[..bytes.len() - rest.len()]];
+        if !rest.starts_with(digest(&SHA1_FOR_LEGACY_USE_ONLY, &signed.concat()).as_ref()) {
+            return Err(wrong_password(settings, password_key));
+        }
     }
     Ok(entries)
 }
 
-/// Not `jks::KeyStore::load`: that needs an ASCII password, and a damaged chain length makes it abort on allocation.
-fn decode_jks(decoder: &mut Decoder<'_, &[u8]>) -> jks::Result<Vec<JksEntry>> {
-    let (_magic, version) = (decoder.read_u32()?, decoder.read_u32()?);
+/// Not the decoder of `jks`: that needs an ASCII password, and allocates by lengths that it has not checked.
+fn decode_jks(rest: &mut &[u8]) -> Option<Vec<JksEntry>> {
+    let skip_text = |rest: &mut &[u8]| {
+        let size = usize::from(rest.try_get_u16().ok()?);
+        rest.split_off(..size).map(drop)
+    };
+    let take_bytes = |rest: &mut &[u8]| {
+        let size = rest.try_get_u32().ok()? as usize;
+        rest.split_off(..size).map(<[u8]>::to_vec)
+    };
+    let _magic = rest.try_get_u32().ok()?;
+    let version = rest.try_get_u32().ok().filter(|it| [VERSION_01, VERSION_02].contains(it))?;
     let mut entries = Vec::new();
-    for _ in 0..decoder.read_u32()? {
-        let tag = decoder.read_u32()?;
-        let (_alias, _created) = (decoder.read_string()?, decoder.read_u64()?);
+    for _ in 0..rest.try_get_u32().ok()? {
+        let tag = rest.try_get_u32().ok()?;
+        let (_alias, _created) = (skip_text(rest)?, rest.try_get_u64().ok()?);
         let (encrypted_key, count) = match tag {
-            // A key is stored like a version 1 certificate: a length, then bytes.
-            PRIVATE_KEY_TAG => {
-                (Some(decoder.read_certificate(VERSION_01)?.content), decoder.read_u32()?)
-            }
+            PRIVATE_KEY_TAG => (Some(take_bytes(rest)?), rest.try_get_u32().ok()?),
             _ => (None, 1),
         };
         let mut chain = Vec::new();
         for _ in 0..count {
-            chain.push(decoder.read_certificate(version)?.content.into());
+            if version == VERSION_02 {
+                // The certificate's type.
+                skip_text(rest)?;
+            }
+            chain.push(take_bytes(rest)?.into());
         }
         entries.push(JksEntry { encrypted_key, chain });
     }
-    Ok(entries)
+    Some(entries)
 }
 
 fn utf16(password: &str) -> Vec<u8> {
