@@ -95,9 +95,17 @@ async fn the_active_controller_moves_on_request() {
     for _ in 0..3 {
         let leader = cluster.leader().await;
         let next = leader % 3 + 1;
-        done(&cluster, ControllerRequest::TransferController { node_id: NodeId(next) }).await;
+        let mut asked_in_term = 0;
         eventually("it leads", async || {
-            (cluster.node(next).status().leader_id == Some(NodeId(next))).then_some(())
+            let status = cluster.node(next).status();
+            // A transfer starts an election, which a starved node can lose.
+            if status.leader_id.is_some_and(|id| id != NodeId(next)) && status.term > asked_in_term
+            {
+                asked_in_term = status.term;
+                done(&cluster, ControllerRequest::TransferController { node_id: NodeId(next) })
+                    .await;
+            }
+            (status.leader_id == Some(NodeId(next))).then_some(())
         })
         .await;
     }
