@@ -7,6 +7,7 @@
 //! Invariant: what has no counterpart in Kafka's protocol is refused, never left out.
 
 pub(super) mod login;
+mod produce;
 mod translate;
 
 use std::io;
@@ -16,8 +17,9 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use tokio::io::{AsyncRead, AsyncReadExt};
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
+use self::produce::Merged;
 use self::translate::{ReadReply, Topics, Translator, Versions};
 use crate::net::mismatch::{explain_close, foreign_answer};
 use crate::net::{BoxFuture, Connector, Dialect, Error, Limits, Line, Stream};
@@ -29,6 +31,10 @@ use crate::types::HostPort;
 
 /// Of ApiVersions: every broker knows it.
 const HANDSHAKE_VERSION: i16 = 0;
+/// Produce requests in flight per connection: the Java client's default `max.in.flight.requests.per.connection`.
+const PRODUCES_IN_FLIGHT_MAX: usize = 5;
+/// Most memory reserved for a response before its bytes arrive.
+const READ_RESERVE_MAX: usize = 4 << 20;
 
 /// Shared by all connections of a client.
 #[derive(Debug)]
@@ -95,26 +101,50 @@ async fn speak(
 ) {
     let (mut read, mut write) = stream.into_split();
     let (expect, mut expected) = mpsc::channel::<Expected>(Limits::DEFAULT.calls_max);
-    let refusals = answers.clone();
+    let local_answers = answers.clone();
     let writer = async move {
+        let window = Arc::new(Semaphore::new(PRODUCES_IN_FLIGHT_MAX));
         let mut correlation_id = 0_i32;
-        while let Some(frame) = queue.recv().await {
-            let (kind, request_id) = (frame.kind, frame.request_id);
-            match translator.translate(&frame, correlation_id) {
-                Ok((bytes, read)) => {
-                    let expected = Expected { kind, request_id, correlation_id, read };
-                    if expect.send(expected).await.is_err()
-                        || write.send(&framed(&bytes)).await.is_err()
-                    {
-                        return;
-                    }
-                    correlation_id = correlation_id.wrapping_add(1);
+        let mut held = None;
+        loop {
+            let frame = match held.take() {
+                Some(frame) => frame,
+                None => queue.recv().await?,
+            };
+            let mut call =
+                Call { kind: frame.kind, request_ids: vec![frame.request_id], _slot: None };
+            let (mut batches, mut is_answered) = (Vec::new(), true);
+            let translated = match frame.kind {
+                Kind::ClientProduce => {
+                    call._slot = window.clone().acquire_owned().await.ok();
+                    Merged::new(&frame).and_then(|mut merged| {
+                        held = merged.fill(&mut queue);
+                        let request;
+                        (request, call.request_ids, batches) = merged.into_parts();
+                        is_answered = request.acks != 0;
+                        translator.produce(request, correlation_id)
+                    })
                 }
-                Err(refused) => {
-                    let refused = Frame::new(Kind::Error, request_id, &refused);
-                    if refusals.send(refused).await.is_err() {
-                        return;
-                    }
+                _ => translator.translate(&frame, correlation_id),
+            };
+            let replies = match translated {
+                Ok((encoded, read)) => {
+                    let bytes = produce::framed_with(&encoded, &batches);
+                    let replies = if is_answered {
+                        expect.send(Expected { call, correlation_id, read }).await.ok()?;
+                        Vec::new()
+                    } else {
+                        produce::unacknowledged(&call.request_ids)
+                    };
+                    write.send(&bytes).await.ok()?;
+                    correlation_id = correlation_id.wrapping_add(1);
+                    replies
+                }
+                Err(refused) => call.fail(&refused),
+            };
+            for reply in replies {
+                if local_answers.send(reply).await.is_err() {
+                    return None::<()>;
                 }
             }
         }
@@ -125,47 +155,64 @@ async fn speak(
                 suspects_sasl.fetch_or(expected.correlation_id == 0, Ordering::Relaxed);
                 return;
             };
-            if answers.send(expected.frame(bytes)).await.is_err() {
-                return;
+            for frame in expected.frames(bytes) {
+                if answers.send(frame).await.is_err() {
+                    return;
+                }
             }
         }
     };
     tokio::select! {
-        () = writer => {}
+        _ = writer => {}
         () = reader => {}
+    }
+}
+
+/// The frames that one request stands for. Only a produce request has more than one.
+struct Call {
+    kind: Kind,
+    request_ids: Vec<u64>,
+    /// Held by a produce request until its response arrives.
+    _slot: Option<OwnedSemaphorePermit>,
+}
+
+impl Call {
+    fn fail(&self, error: &WireError) -> Vec<Frame> {
+        self.request_ids.iter().map(|id| Frame::new(Kind::Error, *id, error)).collect()
     }
 }
 
 /// The answer to a request that was sent.
 struct Expected {
-    kind: Kind,
-    request_id: u64,
+    call: Call,
     correlation_id: i32,
     read: ReadReply,
 }
 
 impl Expected {
-    fn frame(self, bytes: BytesMut) -> Frame {
-        match (self.read)(bytes) {
-            Ok((correlation_id, _)) if correlation_id != self.correlation_id => {
-                let problem = "the correlation id does not match the request".to_owned();
-                Frame::new(Kind::Error, self.request_id, &WireError::Failed(problem))
+    fn frames(self, bytes: BytesMut) -> Vec<Frame> {
+        let Self { call, correlation_id, read } = self;
+        let problem = match read(bytes) {
+            Ok((answered, _)) if answered != correlation_id => {
+                "the correlation id does not match the request".to_owned()
             }
             Ok((_, (body, payload))) => {
-                Frame { kind: self.kind, request_id: self.request_id, body, payload }
+                let frame =
+                    Frame { kind: call.kind, request_id: call.request_ids[0], body, payload };
+                return match call.request_ids.len() {
+                    1 => vec![frame],
+                    _ => produce::split_reply(&frame, &call.request_ids),
+                };
             }
-            Err(error) => {
-                let error = WireError::Failed(format!("malformed response: {error}"));
-                Frame::new(Kind::Error, self.request_id, &error)
-            }
-        }
+            Err(error) => format!("malformed response: {error}"),
+        };
+        call.fail(&WireError::Failed(problem))
     }
 }
 
 /// With its length in front.
 pub(super) fn framed(encoded: &Encoded) -> Vec<u8> {
-    let length = u32::try_from(encoded.bytes.len()).expect("frames are below 2 GiB");
-    [&length.to_be_bytes()[..], &encoded.bytes].concat()
+    produce::framed_with(encoded, &[])
 }
 
 pub(super) async fn read_frame(read: &mut (impl AsyncRead + Unpin)) -> io::Result<BytesMut> {
@@ -176,8 +223,7 @@ pub(super) async fn read_frame(read: &mut (impl AsyncRead + Unpin)) -> io::Resul
             io::Error::new(io::ErrorKind::InvalidData, format!("invalid response size {size}"));
         return Err(foreign_answer(&prefix.to_be_bytes()).unwrap_or(invalid));
     }
-    // Grows with what comes.
-    let mut bytes = BytesMut::new();
+    let mut bytes = BytesMut::with_capacity(size.min(READ_RESERVE_MAX));
     let mut rest = read.take(size as u64);
     while bytes.len() < size {
         if rest.read_buf(&mut bytes).await? == 0 {

@@ -18,10 +18,10 @@ use crate::controller::{
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{self as wire, Encoded, Error, Records, Request, Text};
 use crate::protocol::native::{
-    BrokerView, FetchReply, FetchRequest, Fetched, Frame, InitProducerIdReply, Kind,
+    BrokerView, FetchEntry, FetchReply, FetchRequest, Fetched, Frame, InitProducerIdReply, Kind,
     ListOffsetsReply, ListOffsetsRequest, ListedOffset, MetadataReply, MetadataRequest,
-    OffsetQuery, PartitionError, PartitionView, ProduceReply, ProduceRequest, Produced, TopicView,
-    WireError,
+    OffsetQuery, PartitionError, PartitionView, ProduceEntry, ProduceReply, ProduceRequest,
+    Produced, TopicView, WireError,
 };
 use crate::types::{
     ClusterId, ConfigResource, Endpoints, HostPort, LeaderEpoch, NodeId, PartitionEpoch, TopicId,
@@ -63,11 +63,10 @@ pub(super) struct Translator {
 type Translated = Result<(Encoded, ReadReply), WireError>;
 
 impl Translator {
-    /// The request that stands for this frame.
+    /// The request that stands for this frame. Produce frames go through [`Translator::produce`].
     pub(super) fn translate(&self, frame: &Frame, correlation_id: i32) -> Translated {
         match frame.kind {
             Kind::ClientMetadata => self.metadata(body(frame)?, correlation_id),
-            Kind::ClientProduce => self.produce(body(frame)?, &frame.payload, correlation_id),
             Kind::ClientFetch => self.fetch(body(frame)?, correlation_id),
             Kind::ClientListOffsets => self.list_offsets(body(frame)?, correlation_id),
             Kind::ClientInitProducerId => self.init_producer_id(correlation_id),
@@ -126,31 +125,33 @@ impl Translator {
         })
     }
 
-    fn produce(&self, asked: ProduceRequest, batches: &Bytes, correlation_id: i32) -> Translated {
-        let entry = match &asked.entries[..] {
-            [entry] if entry.size as usize == batches.len() && asked.acks != 0 => entry,
-            _ => {
-                return Err(WireError::Failed(
-                    "the Kafka protocol needs one batch per request and acks other than 0"
-                        .to_owned(),
-                ));
-            }
+    /// The request has one gap for the batch of each entry. Entries of one topic must be adjacent.
+    pub(super) fn produce(&self, asked: ProduceRequest, correlation_id: i32) -> Translated {
+        let partition = |entry: &ProduceEntry| wire::ProducePartition {
+            index: entry.partition,
+            records: Records::Gap(entry.size as usize),
         };
-        let records = Records::Bytes(BytesMut::from(&batches[..]));
-        let topic_data = vec![wire::ProduceTopic {
-            name: self.name(entry.topic_id),
-            topic_id: entry.topic_id,
-            partition_data: vec![wire::ProducePartition { index: entry.partition, records }],
-        }];
+        let topic = |entries: &[ProduceEntry]| wire::ProduceTopic {
+            name: self.name(entries[0].topic_id),
+            topic_id: entries[0].topic_id,
+            partition_data: entries.iter().map(partition).collect(),
+        };
+        let by_topic = asked.entries.chunk_by(|a, b| a.topic_id == b.topic_id);
         let request = wire::ProduceRequest {
             transactional_id: None,
             acks: asked.acks,
             timeout_ms: i32::try_from(asked.timeout_ms).unwrap_or(i32::MAX),
-            topic_data,
+            topic_data: by_topic.map(topic).collect(),
         };
-        self.request(&request, correlation_id, |response: wire::ProduceResponse| {
-            let answers = response.responses.into_iter().flat_map(|it| it.partition_responses);
-            let result = |it: wire::ProducePartitionResponse| {
+        let names = request.topic_data.iter().map(|it| (it.topic_id, it.name.clone())).collect();
+        self.request(&request, correlation_id, move |response: wire::ProduceResponse| {
+            let mut answers = Answers::new(&names);
+            for topic in &response.responses {
+                let partitions = topic.partition_responses.iter().map(|it| (it.index, it));
+                answers.add(topic.topic_id, &topic.name, partitions);
+            }
+            let result = |entry: &ProduceEntry| {
+                let it = answers.find(entry.topic_id, entry.partition).ok_or_else(unanswered)?;
                 let message = it.error_message.as_deref().unwrap_or_default();
                 check(it.error_code, message, &it.current_leader)?;
                 Ok(Produced {
@@ -159,46 +160,45 @@ impl Translator {
                     log_start_offset: it.log_start_offset,
                 })
             };
-            (ProduceReply { results: answers.map(result).collect() }, Bytes::new())
+            (ProduceReply { results: asked.entries.iter().map(result).collect() }, Bytes::new())
         })
     }
 
     fn fetch(&self, asked: FetchRequest, correlation_id: i32) -> Translated {
-        let topic = |entry: &crate::protocol::native::FetchEntry| wire::FetchTopic {
-            topic: self.name(entry.topic_id),
-            topic_id: entry.topic_id,
-            partitions: vec![wire::FetchPartition {
-                partition: entry.partition,
-                current_leader_epoch: entry.leader_epoch.0,
-                last_fetched_epoch: entry.last_fetched_epoch.0,
-                fetch_offset: entry.fetch_offset,
-                partition_max_bytes: i32::try_from(entry.bytes_max).unwrap_or(i32::MAX),
-                ..Default::default()
-            }],
+        let partition = |entry: &FetchEntry| wire::FetchPartition {
+            partition: entry.partition,
+            current_leader_epoch: entry.leader_epoch.0,
+            last_fetched_epoch: entry.last_fetched_epoch.0,
+            fetch_offset: entry.fetch_offset,
+            partition_max_bytes: i32::try_from(entry.bytes_max).unwrap_or(i32::MAX),
+            ..Default::default()
+        };
+        let topic = |entries: &[FetchEntry]| wire::FetchTopic {
+            topic: self.name(entries[0].topic_id),
+            topic_id: entries[0].topic_id,
+            partitions: entries.iter().map(partition).collect(),
         };
         let request = wire::FetchRequest {
             max_wait_ms: i32::try_from(asked.wait_ms).unwrap_or(i32::MAX),
             min_bytes: i32::try_from(asked.bytes_min).unwrap_or(i32::MAX),
             max_bytes: i32::try_from(asked.bytes_max).unwrap_or(i32::MAX),
             isolation_level: i8::from(asked.committed_only),
-            topics: asked.entries.iter().map(topic).collect(),
+            topics: asked.entries.chunk_by(|a, b| a.topic_id == b.topic_id).map(topic).collect(),
             ..Default::default()
         };
-        let names: Vec<Text> =
-            asked.entries.iter().map(|entry| self.name(entry.topic_id)).collect();
+        let names = request.topics.iter().map(|it| (it.topic_id, it.topic.clone())).collect();
         self.request(&request, correlation_id, move |response: wire::FetchResponse| {
-            let mut payload = BytesMut::new();
-            let mut results = Vec::new();
-            for (entry, name) in asked.entries.iter().zip(names) {
-                // Which of the two a response has depends on its version.
-                let is_asked = |it: &&wire::FetchTopicResponse| {
-                    it.topic_id == entry.topic_id || it.topic == name
-                };
-                let answers = response.responses.iter().filter(is_asked);
-                let mut answers = answers.flat_map(|topic| &topic.partitions);
-                let answer = answers.find(|it| it.partition_index == entry.partition);
-                results.push(fetched(response.error_code, answer, &mut payload));
+            let mut answers = Answers::new(&names);
+            for topic in &response.responses {
+                let partitions = topic.partitions.iter().map(|it| (it.partition_index, it));
+                answers.add(topic.topic_id, &topic.topic, partitions);
             }
+            let mut payload = BytesMut::new();
+            let result = |entry: &FetchEntry| {
+                let answer = answers.find(entry.topic_id, entry.partition);
+                fetched(response.error_code, answer, &mut payload)
+            };
+            let results = asked.entries.iter().map(result).collect();
             (FetchReply { results }, payload.freeze())
         })
     }
@@ -322,6 +322,29 @@ impl Translator {
         self.request(request, correlation_id, |response: Q::Response| {
             (Ok::<_, Refusal>(reply(response)), Bytes::new())
         })
+    }
+}
+
+/// The partitions of a response by topic id. A response carries topic names or ids, depending on its version.
+struct Answers<'a, T> {
+    /// Topics of the request.
+    names: &'a BTreeMap<TopicId, Text>,
+    partitions: BTreeMap<(TopicId, i32), &'a T>,
+}
+
+impl<'a, T> Answers<'a, T> {
+    fn new(names: &'a BTreeMap<TopicId, Text>) -> Self {
+        Self { names, partitions: BTreeMap::new() }
+    }
+
+    fn add(&mut self, id: TopicId, name: &Text, partitions: impl Iterator<Item = (i32, &'a T)>) {
+        let by_name = || self.names.iter().find(|(_, it)| *it == name).map(|(id, _)| *id);
+        let id = if id == TopicId::ZERO { by_name().unwrap_or(id) } else { id };
+        self.partitions.extend(partitions.map(|(partition, answer)| ((id, partition), answer)));
+    }
+
+    fn find(&self, id: TopicId, partition: i32) -> Option<&'a T> {
+        self.partitions.get(&(id, partition)).copied()
     }
 }
 

@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 
 use super::*;
 use crate::protocol::kafka::Wire;
-use crate::protocol::native::FetchEntry;
 use crate::types::Uuid;
 
 const ID: TopicId = Uuid([7; 16]);
@@ -118,12 +117,32 @@ fn what_cannot_be_asked_is_refused() {
     assert!(translator(wire::Api::Fetch, 18).translate(&metadata, 0).is_err());
     let explain = Frame::new(Kind::ClientExplain, 1, &0_u8);
     assert!(translator(wire::Api::Fetch, 18).translate(&explain, 0).is_err());
-    let entry = crate::protocol::native::ProduceEntry { topic_id: ID, partition: 0, size: 3 };
-    for (acks, size, is_possible) in [(-1, 3, true), (0, 3, false), (-1, 2, false)] {
-        let request = ProduceRequest { acks, timeout_ms: 1, entries: vec![entry] };
-        let payload = Bytes::from(vec![0; size]);
-        let frame = Frame::with_payload(Kind::ClientProduce, 1, &request, payload);
-        let asked = translator(wire::Api::Produce, 9).translate(&frame, 0);
-        assert_eq!(asked.is_ok(), is_possible, "acks {acks}, {size} bytes");
+}
+
+#[test]
+fn produce_results_follow_the_order_of_the_request() {
+    for version in [9, 13] {
+        let entry = |partition| ProduceEntry { topic_id: ID, partition, size: 3 };
+        let request =
+            ProduceRequest { acks: -1, timeout_ms: 1, entries: [1, 2, 3].map(entry).into() };
+        let (asked, read) = translator(wire::Api::Produce, version).produce(request, 0).unwrap();
+        assert_eq!(asked.gaps.len(), 3);
+        let answer = |index: i32| wire::ProducePartitionResponse {
+            index,
+            base_offset: i64::from(index) * 10,
+            ..Default::default()
+        };
+        let topic = wire::ProduceTopicResponse {
+            name: "orders".into(),
+            topic_id: ID,
+            partition_responses: vec![answer(3), answer(1)],
+        };
+        let response = wire::ProduceResponse { responses: vec![topic], ..Default::default() };
+        let answer = wire::encode_response::<wire::ProduceRequest>(version, 0, &response).unwrap();
+        let (_, (body, payload)) = read(BytesMut::from(&answer.bytes[..])).unwrap();
+        let frame = Frame { kind: Kind::ClientProduce, request_id: 1, body, payload };
+        let results = frame.body::<ProduceReply>().unwrap().results;
+        let offsets: Vec<_> = results.into_iter().map(|it| Some(it.ok()?.base_offset)).collect();
+        assert_eq!(offsets, [Some(10), None, Some(30)], "version {version}");
     }
 }
