@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 
@@ -18,7 +18,7 @@ use super::decode::decode;
 use super::error::{cause, login_failure};
 use super::metadata::{Cluster, Leader};
 use super::retry::{Backoff, is_retriable};
-use super::{ConsumerConfig, Error};
+use super::{ConsumerConfig, Error, Protocol};
 use crate::net;
 use crate::protocol::native::{
     FetchEntry, FetchReply, FetchRequest, Fetched, Kind, ListedOffset, OffsetQuery, PartitionError,
@@ -72,6 +72,9 @@ pub struct Consumer {
     errors: VecDeque<(PartitionKey, Error)>,
     /// Fetches, and at most one refresh of the metadata.
     under_way: JoinSet<Event>,
+    /// The latest fetch per broker, over Kafka's protocol only. There a connection serves one request at a time, so a
+    /// second long poll would delay the records of the first.
+    latest_fetches: BTreeMap<HostPort, AbortHandle>,
     refreshing: bool,
     /// Counts assignments, so that the fetch of an earlier one is not taken for one of the next.
     generation: u64,
@@ -117,6 +120,7 @@ impl Consumer {
             ready: VecDeque::new(),
             errors: VecDeque::new(),
             under_way: JoinSet::new(),
+            latest_fetches: BTreeMap::new(),
             refreshing: false,
             generation: 0,
         }
@@ -242,6 +246,9 @@ impl Consumer {
                 is_leaderless = true;
                 continue;
             };
+            if self.latest_fetches.get(&leader.address).is_some_and(|it| !it.is_finished()) {
+                continue;
+            }
             position.is_fetching = true;
             let asked = Asked {
                 key: key.clone(),
@@ -277,7 +284,8 @@ impl Consumer {
             entries: entries.iter().map(entry_of).collect(),
         };
         let (cluster, within) = (self.cluster.clone(), self.config.wait + ANSWER_GRACE);
-        self.under_way.spawn(async move {
+        let serial = (cluster.protocol == Protocol::Kafka).then(|| address.clone());
+        let task = self.under_way.spawn(async move {
             // When a node falls silent its partitions move, all of them: one is enough to notice.
             let first =
                 entries.first().map(|(asked, leader)| (asked.key.0.clone(), leader.clone()));
@@ -297,6 +305,7 @@ impl Consumer {
             };
             Event::Fetched { asked, answer, answered_at: Instant::now() }
         });
+        self.latest_fetches.extend(serial.map(|address| (address, task)));
     }
 
     fn refresh(&mut self) {

@@ -57,6 +57,7 @@ pub(super) struct Leader {
 pub(super) struct Cluster {
     pub(super) peers: Peers,
     pub(super) connector: Connector,
+    pub(super) protocol: Protocol,
     /// Two attempts at one change are made once. Kafka's protocol has nothing for that.
     pub(super) knows_copies: bool,
     bootstrap: Vec<HostPort>,
@@ -117,6 +118,7 @@ impl Cluster {
                 ),
             },
             connector,
+            protocol: config.protocol,
             knows_copies: config.protocol == Protocol::Native,
             bootstrap: config.bootstrap,
             deadline: config.deadline,
