@@ -172,7 +172,11 @@ impl Admin {
 
     /// A topic that the controller knows, with so many partitions at least. The node that is asked may not have heard of it
     /// yet.
-    async fn describe_changed(&self, name: &str, partitions: i32) -> Result<TopicView, Error> {
+    pub(crate) async fn describe_changed(
+        &self,
+        name: &str,
+        partitions: i32,
+    ) -> Result<TopicView, Error> {
         let partitions = usize::try_from(partitions).unwrap_or(0);
         let within = self.cluster.deadline;
         let mut retry = Retry::until(Instant::now() + within);

@@ -64,6 +64,7 @@ pub use error::Error;
 pub use groups::{GroupMember, GroupView};
 pub use member::Member;
 pub use metadata::ClusterView;
+pub(crate) use producer::Observer;
 pub use producer::{Delivered, Delivery, Producer, Record};
 pub use security::{InvalidSecurity, Security};
 pub use transactions::TransactionalProducer;

@@ -20,7 +20,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
 
-use self::queue::{Queue, Waiting, size_of};
+use self::queue::{Queue, Waiter, Waiting, size_of};
 use self::sender::PartitionSender;
 use super::metadata::Cluster;
 use super::partitioner::{Sticky, partition_of_key};
@@ -117,6 +117,12 @@ impl Future for Delivery {
     }
 }
 
+/// Receives the outcomes of tagged records, one call per batch, without a channel or a wake-up per record.
+pub(crate) trait Observer: std::fmt::Debug + Send + Sync {
+    /// Runs on the partition's sender task, so it must not block. `error` is `None` if the batch was acknowledged.
+    fn on_outcome(&self, tags: &[u64], error: Option<Error>);
+}
+
 /// Writes records to any topics. Share it by reference or in an `Arc`; what is queued when it is dropped is still sent,
 /// as long as the runtime lives.
 #[derive(Debug)]
@@ -127,6 +133,7 @@ pub struct Producer {
     buffer: Arc<Semaphore>,
     waiting: Arc<Waiting>,
     topics: Mutex<HashMap<String, TopicQueues>>,
+    observer: Option<Arc<dyn Observer>>,
 }
 
 #[derive(Debug)]
@@ -140,14 +147,32 @@ impl Producer {
         config.in_flight_max = config.in_flight_max.clamp(1, 5);
         config.buffer_bytes = config.buffer_bytes.min(Semaphore::MAX_PERMITS);
         let buffer = Arc::new(Semaphore::new(config.buffer_bytes));
-        Self { cluster, config, buffer, waiting: Arc::default(), topics: Mutex::default() }
+        let (waiting, topics) = Default::default();
+        Self { cluster, config, buffer, waiting, topics, observer: None }
+    }
+
+    /// Sets the observer of [`Producer::send_tagged`]. Call it before the first send.
+    pub(crate) fn observed_by(mut self, observer: Arc<dyn Observer>) -> Self {
+        self.observer = Some(observer);
+        self
     }
 
     /// Queues a record. Waits while the buffer is full, or to learn of the topic.
     ///
     /// The order of records of one partition is the order in which these calls returned. Cancel safe: a cancelled call
     /// has queued nothing.
-    pub async fn send(&self, mut record: Record) -> Result<Delivery, Error> {
+    pub async fn send(&self, record: Record) -> Result<Delivery, Error> {
+        let (waiter, outcome) = oneshot::channel();
+        self.enqueue(record, Waiter::Delivery(waiter)).await?;
+        Ok(Delivery { outcome })
+    }
+
+    /// As [`Producer::send`], but the outcome goes to the [`Observer`] with this tag.
+    pub(crate) async fn send_tagged(&self, record: Record, tag: u64) -> Result<(), Error> {
+        self.enqueue(record, Waiter::Tag(tag)).await
+    }
+
+    async fn enqueue(&self, mut record: Record, waiter: Waiter) -> Result<(), Error> {
         let topic = match record.partition {
             Some(partition) => self.cluster.topic_with(&record.topic, partition).await?,
             None => self.cluster.topic(&record.topic).await?,
@@ -180,7 +205,8 @@ impl Producer {
         let partition = queues.choose(&record, size, &topic);
         let queue = queues.by_partition.entry(partition).or_insert_with(|| {
             let ProducerConfig { batch_bytes, linger, .. } = self.config;
-            let queue = Arc::new(Queue::new(batch_bytes, linger, self.waiting.clone()));
+            let queue = Queue::new(batch_bytes, linger, self.waiting.clone());
+            let queue = Arc::new(queue.observed_by(self.observer.clone()));
             PartitionSender::start(
                 self.cluster.clone(),
                 self.config,
@@ -192,7 +218,8 @@ impl Producer {
         });
         // Given back when the batch has its outcome.
         permit.forget();
-        Ok(Delivery { outcome: queue.push(record, size) })
+        queue.push_for(waiter, record, size);
+        Ok(())
     }
 
     /// Sends what is queued without lingering, and waits until all of it has its outcome.

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep_until};
 
-use super::{Delivered, Record};
+use super::{Delivered, Observer, Record};
 use crate::client::Error;
 
 /// Bytes that a record adds to a batch beside its key, value and headers, at most.
@@ -26,6 +26,15 @@ pub(super) struct Queue {
     wake: Notify,
     /// For flushes: nothing is outstanding.
     idle: Notify,
+    observer: Option<Arc<dyn Observer>>,
+}
+
+/// Where the outcome of a record goes.
+#[derive(Debug)]
+pub(super) enum Waiter {
+    Delivery(oneshot::Sender<Result<Delivered, Error>>),
+    /// To the queue's observer.
+    Tag(u64),
 }
 
 #[derive(Debug, Default)]
@@ -67,13 +76,17 @@ pub(super) struct Batch {
     pub(super) bytes: usize,
     /// When its first record came.
     pub(super) opened_at: Instant,
-    waiters: Vec<oneshot::Sender<Result<Delivered, Error>>>,
+    waiters: Vec<Waiter>,
 }
 
 impl Queue {
     pub(super) fn new(batch_bytes: usize, linger: Duration, waiting: Arc<Waiting>) -> Self {
         let (state, wake, idle) = (Mutex::default(), Notify::new(), Notify::new());
-        Self { batch_bytes: batch_bytes.into(), linger, waiting, state, wake, idle }
+        Self { batch_bytes: batch_bytes.into(), linger, waiting, state, wake, idle, observer: None }
+    }
+
+    pub(super) fn observed_by(self, observer: Option<Arc<dyn Observer>>) -> Self {
+        Self { observer, ..self }
     }
 
     /// Whether a record of this size would join others. A batch that it does not fit in leaves at once.
@@ -96,12 +109,14 @@ impl Queue {
         }
     }
 
-    pub(super) fn push(
-        &self,
-        record: Record,
-        size: usize,
-    ) -> oneshot::Receiver<Result<Delivered, Error>> {
+    #[cfg(test)]
+    fn push(&self, record: Record, size: usize) -> oneshot::Receiver<Result<Delivered, Error>> {
         let (waiter, delivery) = oneshot::channel();
+        self.push_for(Waiter::Delivery(waiter), record, size);
+        delivery
+    }
+
+    pub(super) fn push_for(&self, waiter: Waiter, record: Record, size: usize) {
         let mut state = self.state.lock();
         state.outstanding += 1;
         let batch_bytes = self.batch_bytes.load(Ordering::Relaxed);
@@ -118,7 +133,6 @@ impl Queue {
         if is_first || is_full {
             self.wake.notify_one();
         }
-        delivery
     }
 
     /// Later batches are no larger than this.
@@ -182,9 +196,16 @@ impl Queue {
         outcome_of: impl Fn(usize) -> Result<Delivered, Error>,
     ) {
         let count = batch.waiters.len();
+        let mut tags = Vec::new();
         for (index, waiter) in batch.waiters.into_iter().enumerate() {
-            // Who sent it may not want to know.
-            let _ = waiter.send(outcome_of(index));
+            match waiter {
+                // Who sent it may not want to know.
+                Waiter::Delivery(waiter) => drop(waiter.send(outcome_of(index))),
+                Waiter::Tag(tag) => tags.push(tag),
+            }
+        }
+        if let Some(observer) = self.observer.as_ref().filter(|_| !tags.is_empty()) {
+            observer.on_outcome(&tags, outcome_of(0).err());
         }
         let mut state = self.state.lock();
         state.outstanding = state.outstanding.saturating_sub(count);
