@@ -50,6 +50,12 @@ impl Connect {
     }
 
     pub(super) async fn client_and_security(&self) -> Result<(Client, Security), Failure> {
+        let (config, security) = self.settings()?;
+        Ok((Client::connect_secured(config, &security).await?, security))
+    }
+
+    /// Reads `--command-config` and the environment, without connecting.
+    pub(super) fn settings(&self) -> Result<(ClientConfig, Security), Failure> {
         let from_variable = std::env::var_os("KONTIKI_COMMAND_CONFIG").filter(|it| !it.is_empty());
         let (security, servers) =
             match self.command_config.clone().or(from_variable.map(Into::into)) {
@@ -61,7 +67,7 @@ impl Connect {
         let bootstrap = bootstrap.as_deref().or(servers.as_deref()).unwrap_or("127.0.0.1:9092");
         let mut config = ClientConfig::new(&[bootstrap])?;
         config.deadline = self.timeout();
-        Ok((Client::connect_secured(config, &security).await?, security))
+        Ok((config, security))
     }
 }
 

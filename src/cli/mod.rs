@@ -6,6 +6,7 @@
 //! `fsck`) are clients like any other.
 
 mod acl;
+mod bench;
 mod broker;
 mod chaos;
 mod check;
@@ -81,6 +82,7 @@ enum Command {
     Cluster(cluster::ClusterArgs),
     Acl(acl::AclArgs),
     Explain(explain::ExplainArgs),
+    Bench(bench::BenchArgs),
     Chaos(chaos::ChaosArgs),
     Check(check::CheckArgs),
     Log(log::LogArgs),
@@ -110,6 +112,7 @@ pub fn run() -> ExitCode {
         Command::Cluster(args) => block_on(cluster::run(args)),
         Command::Acl(args) => block_on(acl::run(args)),
         Command::Explain(args) => block_on(explain::run(args)),
+        Command::Bench(args) => bench::run(&args),
         Command::Chaos(args) => block_on(chaos::run(args)),
         Command::Check(args) => check::run(&args),
         Command::Log(args) => log::run(args),

@@ -14,6 +14,7 @@ mod admin_views;
 mod audited;
 mod bad_input;
 mod bad_start;
+mod bench;
 mod chaos;
 mod chaos_mishaps;
 mod commands;

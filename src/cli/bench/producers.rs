@@ -1,0 +1,115 @@
+//! Sends records on schedule and records their acknowledgements.
+//!
+//! Each producer generates its load on a thread of its own. The runtime's timers round up to a millisecond, which
+//! would be added to every latency.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+use tokio::task::JoinSet;
+
+use super::payload::{Payload, Stamp};
+use super::plan::Plan;
+use super::schedule::{Schedule, Step};
+use super::tally::Tally;
+use crate::client::{Client, Error, Observer, Producer, Record};
+
+/// Limits the wake-ups at high rates. A record is sent up to this much after it is due.
+const SLEEP_MIN: Duration = Duration::from_micros(200);
+/// How often a waiting producer checks the stop flag.
+const SLEEP_MAX: Duration = Duration::from_millis(50);
+
+/// A client with open connections and the payload for it.
+#[derive(Debug)]
+pub(super) struct Source {
+    pub(super) client: Client,
+    pub(super) payload: Payload,
+}
+
+/// Tags are due times in nanoseconds.
+#[derive(Debug)]
+struct Acknowledgements {
+    tally: Arc<Tally>,
+    record_size: u64,
+}
+
+impl Observer for Acknowledgements {
+    fn on_outcome(&self, tags: &[u64], error: Option<Error>) {
+        if let Some(error) = error {
+            return self.tally.fail(tags.len() as u64, error);
+        }
+        let now = self.tally.now();
+        let mut meter = self.tally.produced.lock();
+        for due_ns in tags {
+            meter.add(now, self.record_size, Some(Duration::from_nanos(*due_ns)));
+        }
+    }
+}
+
+/// Starts the plan's producers. Each ends when all its records have an outcome. With `run`, values carry a [`Stamp`].
+pub(super) fn start(
+    plan: &Plan,
+    sources: Vec<Source>,
+    tally: &Arc<Tally>,
+    run: Option<u64>,
+) -> JoinSet<()> {
+    let mut threads = JoinSet::new();
+    let (Some(settings), Some(limit)) = (&plan.producers, plan.limit) else { return threads };
+    let record_size = settings.record_size.into();
+    let observer = Arc::new(Acknowledgements { tally: tally.clone(), record_size });
+    for (index, Source { client, payload }) in (0..settings.count).zip(sources) {
+        let generator = Generator {
+            producer: client.producer(settings.config(plan.timeout)).observed_by(observer.clone()),
+            topic: plan.topic.name().to_owned(),
+            schedule: Schedule::new(settings.rate, plan.warmup, limit, (index, settings.count)),
+            payload,
+            stamp: run.map(|run| Stamp { run, producer: index, sequence: 0, due_ns: 0 }),
+            tally: tally.clone(),
+        };
+        threads.spawn_blocking(move || Handle::current().block_on(generator.run()));
+    }
+    threads
+}
+
+struct Generator {
+    producer: Producer,
+    topic: String,
+    schedule: Schedule,
+    payload: Payload,
+    /// Has the next sequence number.
+    stamp: Option<Stamp>,
+    tally: Arc<Tally>,
+}
+
+impl Generator {
+    /// Blocks its thread.
+    async fn run(mut self) {
+        while !self.tally.is_stopped() {
+            match self.schedule.step(self.tally.now()) {
+                Step::Send { due } => self.send(due).await,
+                Step::Wait(time) => std::thread::sleep(time.clamp(SLEEP_MIN, SLEEP_MAX)),
+                Step::Done { unsent } => {
+                    self.tally.unsent.fetch_add(unsent, Ordering::Relaxed);
+                    break;
+                }
+            }
+        }
+        self.producer.flush().await;
+    }
+
+    async fn send(&mut self, due: Duration) {
+        let due_ns = u64::try_from(due.as_nanos()).unwrap_or(u64::MAX);
+        let mut value = self.payload.value();
+        if let Some(next) = &mut self.stamp {
+            value = Stamp { due_ns, ..*next }.apply(&value);
+            next.sequence += 1;
+        }
+        let record = Record { key: self.payload.key(), ..Record::to(&self.topic).value(value) };
+        self.tally.sent.fetch_add(1, Ordering::Relaxed);
+        if let Err(error) = self.producer.send_tagged(record, due_ns).await {
+            self.tally.fail(1, error);
+        }
+    }
+}
