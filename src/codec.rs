@@ -4,6 +4,7 @@
 //! version, length, CRC-32C, body) protect whatever we put on disk ourselves: snapshots, chunks of the Raft log,
 //! identity files. Kafka's own formats live in `record` and `storage`.
 
+pub(crate) mod byte_string;
 #[cfg(test)]
 pub(crate) mod testing;
 

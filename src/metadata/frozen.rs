@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{
     Absence, BrokerImage, LeaderRecovery, MetadataImage, OfflineImage, PartitionImage,
@@ -57,7 +57,22 @@ pub(super) struct BrokerV1 {
 struct TopicV1 {
     topic_id: Uuid,
     name: Arc<str>,
-    partitions: Vec<PartitionV1>,
+    partitions: Vec<SharedPartition>,
+}
+
+/// Has the layout of [`PartitionV1`], and converts while it is encoded, so that a snapshot needs no copy of all partitions.
+struct SharedPartition(Arc<PartitionImage>);
+
+impl Serialize for SharedPartition {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        PartitionV1::freeze(&self.0).serialize(to)
+    }
+}
+
+impl<'de> Deserialize<'de> for SharedPartition {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        PartitionV1::deserialize(from).map(|it| Self(Arc::new(it.thaw())))
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -102,7 +117,7 @@ impl ImageV1 {
             topics: to_pairs(&image.topics, |topic| TopicV1 {
                 topic_id: topic.topic_id,
                 name: topic.name.clone(),
-                partitions: topic.partitions.iter().map(|it| PartitionV1::freeze(it)).collect(),
+                partitions: topic.partitions.iter().cloned().map(SharedPartition).collect(),
             }),
             topic_ids: to_pairs(&image.topic_ids, Clone::clone),
             configs: to_pairs(&image.configs, |configs| to_pairs(configs, Clone::clone)),
@@ -128,7 +143,7 @@ impl ImageV1 {
             time_ms: self.time_ms,
             brokers: to_map(self.brokers, |broker| Arc::new(broker.thaw())),
             topics: to_map(self.topics, |TopicV1 { topic_id, name, partitions }| {
-                let partitions = partitions.into_iter().map(|it| Arc::new(it.thaw())).collect();
+                let partitions = partitions.into_iter().map(|it| it.0).collect();
                 Arc::new(TopicImage { topic_id, name, partitions })
             }),
             topic_ids: self.topic_ids.into_iter().collect(),

@@ -71,6 +71,7 @@ pub enum MetadataRecord {
     BrokerSequence {
         node_id: NodeId,
         sequence: u64,
+        #[serde(with = "crate::codec::byte_string")]
         reply: Vec<u8>,
     },
     /// Digest of the image before this batch; a node whose own digest differs stops (1.1 R7).

@@ -24,6 +24,7 @@ const FILE: &str = "metadata.snapshot";
 pub(super) struct Stored {
     #[serde(with = "wire")]
     pub(super) meta: SnapshotMeta,
+    #[serde(with = "codec::byte_string")]
     pub(super) image: Vec<u8>,
 }
 
@@ -97,8 +98,8 @@ impl SnapshotStore {
         if self.last().is_some_and(|last| Some(last) >= meta.last_log_id) {
             return Ok(());
         }
-        let stored = Stored { meta: meta.clone(), image: image.to_snapshot() };
-        write_durably(&self.directory, FILE, &SNAPSHOT.seal(&stored))?;
+        let body = codec::encode(&Stored { meta: meta.clone(), image: image.to_snapshot() });
+        write_durably(&self.directory, FILE, &SNAPSHOT.seal_bytes(&body))?;
         *self.latest.lock() = Some((meta.clone(), image.clone()));
         Ok(())
     }

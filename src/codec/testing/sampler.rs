@@ -88,7 +88,7 @@ impl<'de> Deserializer<'de> for &mut Sampler {
     type Error = Error;
 
     serde::forward_to_deserialize_any! {
-        i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char bytes byte_buf identifier ignored_any
+        i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char bytes identifier ignored_any
     }
 
     fn is_human_readable(&self) -> bool {
@@ -143,6 +143,11 @@ impl<'de> Deserializer<'de> for &mut Sampler {
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         self.group(['[', ']'], 1, &[], |elements| visitor.visit_seq(elements))
+    }
+
+    /// The same layout as a list of bytes.
+    fn deserialize_byte_buf<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.deserialize_seq(visitor)
     }
 
     fn deserialize_tuple<V: Visitor<'de>>(
