@@ -280,7 +280,7 @@ pub(super) fn relieve(
 }
 
 /// A partition that nobody leads after this.
-fn is_leaderless(record: &MetadataRecord) -> bool {
+pub(super) fn is_leaderless(record: &MetadataRecord) -> bool {
     matches!(record, MetadataRecord::PartitionChange(change) if change.state.leader == NodeId::NONE)
 }
 

@@ -10,6 +10,7 @@ mod brokers;
 mod comparison;
 mod configs;
 mod create_partitions;
+mod eviction;
 pub(crate) mod formats;
 #[cfg(test)]
 mod golden_test;
@@ -38,6 +39,7 @@ mod turn;
 
 pub use comparison::{LogPosition, ReportLogsRequest};
 pub(crate) use comparison::{Provenance, spans_epoch_gap};
+pub(crate) use eviction::{Eviction, STEP_MIN as EVICTION_STEP_MIN};
 pub use heartbeat::heartbeat_reply;
 pub use liveness::{Liveness, LivenessConfig, LivenessEffect, ProbeVerdict};
 pub use preferred::misplaced;

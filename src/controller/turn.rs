@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::brokers::{REGISTER_CAUSE, provisional_index};
 use super::{
     ControllerCall, ControllerReply, ControllerRequest, Decision, DecisionContext, DecisionRequest,
-    Refusal, decide, formats, throttles,
+    Eviction, Refusal, decide, formats, throttles,
 };
 use crate::metadata::{Cause, MetadataBatch, MetadataImage, MetadataRecord, batch_version};
 use crate::protocol::ErrorCode;
@@ -15,7 +15,7 @@ use crate::types::{BrokerEpoch, MetadataIndex, NodeId};
 /// Every so many batches one tells the digest of the image, for the others to compare.
 const DIGEST_EVERY: u64 = 256;
 /// A turn ends when it has this many records, so that one batch stays quick to replicate and replay.
-const RECORDS_MAX: usize = 20_000;
+const RECORDS_MAX: usize = 4000;
 /// Or this many bytes of those that may be large: an entry of the metadata log has a limit, far above.
 const LARGE_SIZE_MAX: usize = 8 << 20;
 /// Longest text of a cause.
@@ -34,6 +34,7 @@ pub struct Turn<'a> {
     causes: Vec<Cause>,
     /// The broker epoch of a new life is the index of its batch, so a batch has room for one.
     has_registration: bool,
+    has_eviction_step: bool,
     members: BTreeSet<NodeId>,
 }
 
@@ -96,6 +97,7 @@ impl<'a> Turn<'a> {
             large_size: 0,
             causes: Vec::new(),
             has_registration: false,
+            has_eviction_step: false,
             members: BTreeSet::new(),
         }
     }
@@ -124,10 +126,7 @@ impl<'a> Turn<'a> {
         decision.records.extend(cleared);
         if let Err(error) = self.image.replay_records(provisional, &decision.records) {
             // A bug of ours. In the log these records would stop every node, one after the other, for ever.
-            self.image = self.applied.clone();
-            self.image
-                .replay_records(provisional, &self.records)
-                .expect("these records were replayed on this image before");
+            self.roll_back();
             let Cause { request, .. } = cause(request, 0);
             let reason = format!(
                 "the controller produced inconsistent records for the request to {request}: {error}"
@@ -145,9 +144,39 @@ impl<'a> Turn<'a> {
         PendingReply { reply: decision.reply, provisional }
     }
 
+    /// Adds the next step that precedes `request`, and ends the turn. False if none is left: decide the request.
+    pub(crate) fn evict(&mut self, request: &DecisionRequest, eviction: &mut Eviction) -> bool {
+        let Some(records) = eviction.step(&self.image) else { return false };
+        if self.image.replay_records(provisional_index(self.applied), &records).is_err() {
+            // Deciding the request meets the same bug, and reports it.
+            self.roll_back();
+            return false;
+        }
+        if !records.is_empty() {
+            self.causes.push(cause(request, records.len()));
+        }
+        self.records.extend(records);
+        self.has_eviction_step = true;
+        true
+    }
+
+    /// The applied image with the records of this turn.
+    pub(crate) fn image(&self) -> &MetadataImage {
+        &self.image
+    }
+
+    /// Undoes a replay that failed half way.
+    fn roll_back(&mut self) {
+        self.image = self.applied.clone();
+        self.image
+            .replay_records(provisional_index(self.applied), &self.records)
+            .expect("these records were replayed on this image before");
+    }
+
     /// Whether the next request is better left to the next turn.
     pub fn is_full(&self) -> bool {
         self.has_registration
+            || self.has_eviction_step
             || self.records.len() >= RECORDS_MAX
             || self.large_size >= LARGE_SIZE_MAX
     }

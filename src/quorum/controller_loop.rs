@@ -12,7 +12,7 @@
 
 use std::collections::VecDeque;
 use std::future::pending;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use openraft::ServerState;
@@ -26,10 +26,11 @@ use super::evidence::{Patience, log_elections};
 use super::network::Members;
 use super::propose::{TurnEnd, confirm, propose};
 use super::raft::Raft;
+use super::recent_writes::RecentWrites;
 use super::transport::Transport;
 use crate::controller::{
     ClusterDefaults, ControllerCall, ControllerReply, ControllerRequest, DecisionContext,
-    DecisionRequest, Liveness, LivenessConfig, PendingReply, ProbeVerdict, Refusal, Turn,
+    DecisionRequest, Eviction, Liveness, LivenessConfig, PendingReply, ProbeVerdict, Refusal, Turn,
     heartbeat_reply,
 };
 use crate::metadata::{MetadataImage, RegisterBrokerRecord};
@@ -78,6 +79,8 @@ pub(super) struct Tools {
     pub(super) transport: Transport,
     pub(super) identity: Arc<Identity>,
     pub(super) contacts: Arc<Contacts>,
+    /// Unset on a node without a broker.
+    pub(super) recent_writes: Arc<OnceLock<Arc<RecentWrites>>>,
     pub(super) events: mpsc::WeakSender<Event>,
     pub(super) liveness: LivenessConfig,
     pub(super) timing: Timing,
@@ -90,6 +93,8 @@ struct Waiting {
     request: DecisionRequest,
     /// `None` for what the controller's own soft state asks for.
     answering: Option<Answering>,
+    /// Planned when the request first comes up. It stays at the head of the queue until its steps are done.
+    eviction: Option<Eviction>,
 }
 
 enum Pending {
@@ -394,11 +399,13 @@ impl ControllerLoop {
             return;
         }
         // A broker that waits to be unfenced asks with every heartbeat.
-        let is_repeated =
-            answering.is_none() && self.queue.iter().any(|waiting| waiting.request == request);
-        if !is_repeated {
-            self.queue.push_back(Waiting { request, answering });
+        if answering.is_some() || !self.is_queued(&request) {
+            self.queue.push_back(Waiting { request, answering, eviction: None });
         }
+    }
+
+    pub(super) fn is_queued(&self, request: &DecisionRequest) -> bool {
+        self.queue.iter().any(|waiting| waiting.request == *request)
     }
 
     fn begin_turn(&mut self) {
@@ -422,11 +429,20 @@ impl ControllerLoop {
             .collect();
         let deadline = time::now() + DECIDING_MAX;
         while !turn.is_full()
-            && let Some(waiting) = self.queue.pop_front()
+            && let Some(mut waiting) = self.queue.pop_front()
         {
             // Who gave up does not want it done any more.
             if waiting.answering.as_ref().is_some_and(Answering::is_closed) {
                 continue;
+            }
+            let eviction = waiting.eviction.get_or_insert_with(|| {
+                let writes = self.tools.recent_writes.get();
+                let written = || writes.map(|writes| writes.partitions()).unwrap_or_default();
+                Eviction::plan(turn.image(), &waiting.request, written)
+            });
+            if turn.evict(&waiting.request, eviction) {
+                self.queue.push_front(waiting);
+                break;
             }
             let reply = turn.decide(&waiting.request);
             if let Some(fault) = reply.fault() {

@@ -19,6 +19,7 @@ use super::log_store::LogStore;
 use super::marker::Marker;
 use super::network::{Moved, NetworkFactory, RaftService};
 use super::raft::{Raft, Vote};
+use super::recent_writes::RecentWrites;
 use super::snapshot_store::SnapshotStore;
 use super::state_machine::{Fault, StateMachine};
 use super::transport::Transport;
@@ -48,6 +49,7 @@ pub(super) struct Wiring<'a> {
     pub(super) moved: &'a Moved,
     pub(super) gate: &'a Arc<Gate>,
     pub(super) contacts: &'a Arc<Contacts>,
+    pub(super) recent_writes: &'a Arc<OnceLock<Arc<RecentWrites>>>,
     pub(super) images: &'a ImageSender,
 }
 
@@ -121,6 +123,7 @@ impl Engine {
             transport: transport.clone(),
             identity: identity.clone(),
             contacts: wiring.contacts.clone(),
+            recent_writes: wiring.recent_writes.clone(),
             events: events.downgrade(),
             liveness: LivenessConfig {
                 session: config.broker_session,
@@ -214,10 +217,11 @@ fn is_foreign(raft: &Raft, directory: &MetaDirectory) -> bool {
 impl Inner {
     /// Stops Raft and starts it again with an empty log. Possible once per process.
     pub(super) async fn replace_engine(&self, images: &ImageSender) -> Result<(), Error> {
-        let Self { config, identity, transport, moved, gate, contacts, .. } = self;
+        let Self { config, identity, transport, moved, gate, contacts, recent_writes, .. } = self;
         self.stop_engine().await;
         let stores = Stores::start_empty(config.directory.path(), self.store.vote()).await?;
-        let wiring = Wiring { config, identity, transport, moved, gate, contacts, images };
+        let wiring =
+            Wiring { config, identity, transport, moved, gate, contacts, recent_writes, images };
         let engine = Engine::start(wiring, stores).await?;
         assert!(self.replacement.set(engine).is_ok(), "the engine is replaced once");
         Ok(())

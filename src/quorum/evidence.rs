@@ -175,8 +175,12 @@ impl ControllerLoop {
                     });
                 }
                 LivenessEffect::Fence { node_id, broker_epoch, cause } => {
-                    info!(%node_id, %broker_epoch, cause, "fencing a broker");
-                    self.enqueue(DecisionRequest::Fence { node_id, broker_epoch, cause }, None);
+                    let fence =
+                        DecisionRequest::Fence { node_id, broker_epoch, cause: cause.clone() };
+                    if !self.is_queued(&fence) {
+                        info!(%node_id, %broker_epoch, cause, "fencing a broker");
+                        self.enqueue(fence, None);
+                    }
                 }
             }
         }

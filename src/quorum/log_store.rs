@@ -24,6 +24,7 @@ use sled::IVec;
 
 use super::database::{Batch, Db, Tree, open_database};
 use super::directory;
+use super::entry_cache::EntryCache;
 use super::log_sync::{LogSync, Waiter};
 use super::raft::{Entry, LogId, TypeConfig, Vote};
 use super::slow_disk::ElectionBackoff;
@@ -58,6 +59,7 @@ pub(super) struct Chunk {
     index: u64,
     number: u32,
     count: u32,
+    #[serde(with = "codec::byte_string")]
     bytes: Vec<u8>,
 }
 
@@ -75,6 +77,7 @@ struct Shared {
     appended: AtomicU64,
     /// What `state` holds, so that reading it costs nothing.
     cached: Mutex<Cached>,
+    decoded: Mutex<EntryCache>,
     sync: LogSync,
     backoff: ElectionBackoff,
 }
@@ -105,7 +108,8 @@ impl LogStore {
             let size: sled::Result<u64> = chunks.map(|item| Ok(item?.1.len() as u64)).sum();
             let backoff = ElectionBackoff::default();
             let (appended, cached) = (AtomicU64::new(size.map_err(failed)?), Mutex::new(cached));
-            let shared = Shared { log, state, appended, cached, sync, backoff };
+            let decoded = Mutex::default();
+            let shared = Shared { log, state, appended, cached, decoded, sync, backoff };
             Ok(Self { shared: Arc::new(shared) })
         };
         let store = open().map_err(|error| open_error(path, &error))?;
@@ -145,6 +149,8 @@ impl LogStore {
 
     /// Replaces the entry of the same index, atomically and durably. For offline tools.
     pub(super) async fn overwrite(&self, entry: &Entry) -> io::Result<()> {
+        // The term and index stay, so the cache could not tell the two apart.
+        *self.shared.decoded.lock() = EntryCache::default();
         let (index, mut batch) = (entry.log_id.index, Batch::default());
         for item in self.shared.log.range(key(index, 0)..key(index + 1, 0)) {
             batch.remove(&item.map_err(failed)?.0);
@@ -224,9 +230,21 @@ impl Shared {
         let Some((from, to)) = key_range(&range) else { return Ok(Vec::new()) };
         let mut entries = Vec::new();
         let (mut size, mut bytes, mut expected) = (0, Vec::new(), 0_u32);
-        for item in self.log.range(from..to) {
-            let (key, value) = item.map_err(failed)?;
-            let (index, number) = parse_key(&key)?;
+        let (mut items, mut first_chunk) = (self.log.range(from..to), IVec::default());
+        while size < size_max
+            && let Some(item) = items.next()
+        {
+            let (found, value) = item.map_err(failed)?;
+            let (index, number) = parse_key(&found)?;
+            if expected == 0 {
+                if let Some((entry, entry_size)) = self.decoded.lock().get(index, &value) {
+                    size += entry_size;
+                    entries.push(entry);
+                    items = self.log.range(key(index + 1, 0)..to);
+                    continue;
+                }
+                first_chunk = value.clone();
+            }
             let chunk: Chunk = CHUNK.open(&value).map_err(corrupt)?;
             if (chunk.index, chunk.number) != (index, number) || number != expected {
                 return Err(io::Error::other(format!(
@@ -244,13 +262,13 @@ impl Shared {
             if entry.log_id.index != index {
                 return Err(io::Error::other(format!("entry {index} is misplaced")));
             }
+            if chunk.count > 1 {
+                self.decoded.lock().insert(&first_chunk, entry.clone(), bytes.len());
+            }
             size += bytes.len();
             entries.push(entry);
             bytes.clear();
             expected = 0;
-            if size >= size_max {
-                return Ok(entries);
-            }
         }
         if expected != 0 {
             return Err(io::Error::other("the last entry of the metadata log is incomplete"));
@@ -342,11 +360,15 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     {
         let mut batch = Batch::default();
         let mut size = 0;
+        self.shared.decoded.lock().trim();
         for entry in entries {
-            for (key, value) in chunks(&entry) {
-                size += value.len() as u64;
-                batch.insert(&key, value);
+            let chunks = chunks(&entry);
+            let entry_size: usize = chunks.iter().map(|(_, value)| value.len()).sum();
+            if let [(_, first_chunk), _, ..] = &chunks[..] {
+                self.shared.decoded.lock().insert(first_chunk, entry, entry_size);
             }
+            size += entry_size as u64;
+            chunks.into_iter().for_each(|(key, value)| batch.insert(&key, value));
         }
         self.shared.appended.fetch_add(size, Ordering::Relaxed);
         self.shared.log.apply_batch(batch).map_err(failed)?;

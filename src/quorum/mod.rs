@@ -26,6 +26,7 @@ pub mod database;
 pub mod directory;
 mod discovery;
 mod engine;
+mod entry_cache;
 mod evidence;
 mod formation;
 mod formats;
@@ -42,12 +43,14 @@ mod marker;
 mod member_names;
 mod members;
 mod network;
+mod offload;
 pub(crate) mod peek;
 mod peer_directory;
 mod permissions;
 mod propose;
 #[doc(hidden)]
 pub mod raft;
+mod recent_writes;
 pub mod recover;
 pub(crate) mod repair;
 mod reserve;
@@ -97,6 +100,7 @@ pub(crate) use database::panics::allow_restart;
 pub use directory::MetaDirectory;
 pub(crate) use discovery::Plan;
 pub(crate) use peer_directory::PeerDirectory;
+pub(crate) use recent_writes::RecentWrites;
 
 /// Why the quorum did not do what it was asked.
 #[derive(Debug, thiserror::Error)]
@@ -131,6 +135,7 @@ struct Inner {
     transport: Transport,
     gate: Arc<Gate>,
     contacts: Arc<Contacts>,
+    recent_writes: Arc<OnceLock<Arc<RecentWrites>>>,
     images: watch::Receiver<Arc<MetadataImage>>,
     /// The initial nodes, once this node was told of them.
     seeds: Mutex<BTreeMap<NodeId, HostPort>>,
@@ -188,6 +193,7 @@ impl Quorum {
         let gate = Arc::new(Gate::new(cluster_id.is_none() && stores.is_unused()));
         let contacts = Arc::new(Contacts::new(config.broker_session, config.peer.clone()));
         let (moved, images) = (Moved::default(), ImageSender::default());
+        let recent_writes = Arc::default();
         let wiring = Wiring {
             config: &config,
             identity: &identity,
@@ -195,6 +201,7 @@ impl Quorum {
             moved: &moved,
             gate: &gate,
             contacts: &contacts,
+            recent_writes: &recent_writes,
             images: &images,
         };
         let first = Engine::start(wiring, stores).await?;
@@ -205,6 +212,7 @@ impl Quorum {
             transport,
             gate: gate.clone(),
             contacts,
+            recent_writes,
             images: images.subscribe(),
             seeds: Mutex::default(),
             plan: OnceLock::new(),
@@ -294,6 +302,11 @@ impl Quorum {
             }
             _ => inner.service.on_frame(frame).await,
         }
+    }
+
+    /// While this node is the active controller, these partitions fail over first. Later calls have no effect.
+    pub(crate) fn prioritize(&self, recent_writes: Arc<RecentWrites>) {
+        let _ = self.inner.recent_writes.set(recent_writes);
     }
 
     /// Why this node is held back from the quorum, if it is.

@@ -25,6 +25,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::admission::gate::{AppendProof, Gate};
 use super::log_store::LogStore;
+use super::offload::{INLINE_SIZE_MAX, offload_if};
 use super::raft::{LogId, Member, Raft, SnapshotMeta, TypeConfig, Vote};
 use super::slow_disk::{Appends, VOTE_TIMEOUT};
 use super::transport::Transport;
@@ -298,8 +299,11 @@ impl RaftService {
         let failed = |error: &dyn std::error::Error| WireError::Failed(error.to_string());
         match frame.kind {
             Kind::RaftAppend => {
-                let Frozen(request) =
-                    self.message::<Frozen<AppendEntriesRequest<TypeConfig>>>(&frame)?;
+                let me = self.me;
+                let decoding = offload_if(frame.body.len() > INLINE_SIZE_MAX, move || {
+                    message_for::<Frozen<AppendEntriesRequest<TypeConfig>>>(me, &frame)
+                });
+                let Frozen(request) = decoding.await.map_err(|error| failed(&error))??;
                 let log_ids = request.entries.iter().map(|entry| entry.log_id);
                 let log_ids = log_ids.chain(request.prev_log_id).chain(request.leader_commit);
                 self.gate.admit_log_ids(&self.raft, request.vote, log_ids)?;
@@ -333,7 +337,11 @@ impl RaftService {
                 };
                 self.gate.admit_log_ids(&self.raft, vote, meta.last_log_id.into_iter())?;
                 // Checked as a whole before openraft hears of it: it would have to stop the node.
-                let image = MetadataImage::from_snapshot(&bytes).map_err(|error| failed(&error))?;
+                let decoding = offload_if(bytes.len() > INLINE_SIZE_MAX, move || {
+                    MetadataImage::from_snapshot(&bytes)
+                });
+                let decoded = decoding.await.map_err(|error| failed(&error))?;
+                let image = decoded.map_err(|error| failed(&error))?;
                 let snapshot = Snapshot { meta, snapshot: Arc::new(image) };
                 let response = self.raft.install_full_snapshot(vote, snapshot).await;
                 Ok(Reply::new(&Some(response.map_err(|error| failed(&error))?.freeze())))
@@ -343,16 +351,7 @@ impl RaftService {
     }
 
     fn message<T: DeserializeOwned>(&self, frame: &Frame) -> Result<T, WireError> {
-        let addressed: Addressed<T> =
-            frame.body().map_err(|error| WireError::Malformed(error.to_string()))?;
-        if addressed.to != self.me {
-            let reason = format!(
-                "the request is for Raft member {:016x}, but this is {:016x}",
-                addressed.to, self.me
-            );
-            return Err(WireError::Failed(reason));
-        }
-        Ok(addressed.message)
+        message_for(self.me, frame)
     }
 
     /// The snapshot, once it is whole.
@@ -385,4 +384,14 @@ impl RaftService {
         *incoming = Some(partial);
         Ok(None)
     }
+}
+
+fn message_for<T: DeserializeOwned>(me: RaftNodeId, frame: &Frame) -> Result<T, WireError> {
+    let Addressed { to, message } =
+        frame.body().map_err(|error| WireError::Malformed(error.to_string()))?;
+    if to != me {
+        let reason = format!("the request is for Raft member {to:016x}, but this is {me:016x}");
+        return Err(WireError::Failed(reason));
+    }
+    Ok(message)
 }

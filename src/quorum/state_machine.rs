@@ -13,6 +13,7 @@ use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, S
 use openraft::{EntryPayload, OptionalSend};
 use tokio::sync::watch;
 
+use super::offload::{INLINE_RECORDS_MAX, offload_if};
 use super::raft::{Entry, LogId, Outcome, SnapshotMeta, StoredMembership, TypeConfig};
 use super::snapshot_store::SnapshotStore;
 use crate::metadata::{MetadataImage, Replayed};
@@ -86,12 +87,18 @@ impl StateMachine {
         self.images.subscribe()
     }
 
-    fn replay(&mut self, image: &mut MetadataImage, entry: &Entry) -> io::Result<Outcome> {
+    async fn replay(&mut self, image: &mut MetadataImage, entry: &Entry) -> io::Result<Outcome> {
         let index = entry.log_id.index;
         let replayed = match &entry.payload {
             EntryPayload::Normal(proposal) => {
-                let replay = AssertUnwindSafe(|| image.replay(index, &proposal.0));
-                catch_unwind(replay)
+                let (batch, mut next) = (proposal.0.clone(), std::mem::take(image));
+                let replaying = offload_if(batch.records.len() > INLINE_RECORDS_MAX, move || {
+                    let replayed = catch_unwind(AssertUnwindSafe(|| next.replay(index, &batch)));
+                    (next, replayed)
+                });
+                let (next, replayed) = replaying.await?;
+                *image = next;
+                replayed
                     .map_err(|_| "replay panicked".to_owned())
                     .and_then(|replayed| replayed.map_err(|error| error.to_string()))
             }
@@ -140,7 +147,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let mut answers = Vec::new();
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
-            let outcome = self.replay(&mut image, &entry)?;
+            let outcome = self.replay(&mut image, &entry).await?;
             answers.extend(responder.map(|responder| (responder, outcome)));
         }
         // Published before it is answered: who was told that a change is applied finds it in the image.
