@@ -1,10 +1,12 @@
 //! Takes the ISR changes that partitions of this broker propose to the active controller (replication.md 2.9).
 //!
-//! One request is in flight at a time and holds what all partitions propose by then.
+//! One request is in flight at a time and holds what all partitions propose by then, up to [`REQUEST_MAX`] of them.
+//! Partitions with recent writes go first.
 //!
 //! Invariant: a request whose outcome is unknown is sent again as it is, under the same number, so that the controller
 //! can answer a copy with the first one's reply. What comes after it has a higher number.
 
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,11 +24,14 @@ use crate::controller::{
 };
 use crate::metadata::PartitionImage;
 use crate::net::Identity;
+use crate::quorum::RecentWrites;
 use crate::types::TopicIdPartition;
 
 /// How long to wait for an answer before the same request is sent again, maybe to another controller.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 const RETRY: Duration = Duration::from_millis(50);
+/// Partitions in one request. With the stored reply, that is about 400 KB in the metadata log.
+const REQUEST_MAX: usize = 2000;
 
 /// The partitions that have something to propose.
 #[derive(Debug, Default)]
@@ -41,14 +46,27 @@ impl IsrChanges {
         self.news.notify_one();
     }
 
-    async fn take(&self) -> Vec<TopicIdPartition> {
+    /// The partitions of the next request. Those that do not fit stay in `backlog`.
+    async fn take(
+        &self,
+        backlog: &mut VecDeque<TopicIdPartition>,
+        recent_writes: &RecentWrites,
+    ) -> Vec<TopicIdPartition> {
         loop {
-            let mut wanted = std::mem::take(&mut *self.wanted.lock());
+            let mut new = std::mem::take(&mut *self.wanted.lock());
+            new.sort_unstable();
+            let overflows = !new.is_empty() && backlog.len() + new.len() > REQUEST_MAX;
+            let written = if overflows { recent_writes.partitions() } else { BTreeSet::new() };
+            for id in new {
+                if written.contains(&id) { backlog.push_front(id) } else { backlog.push_back(id) }
+            }
+            let mut wanted: Vec<_> = backlog.drain(..backlog.len().min(REQUEST_MAX)).collect();
             if !wanted.is_empty() {
                 wanted.sort_unstable();
                 wanted.dedup();
                 return wanted;
             }
+            backlog.shrink_to_fit();
             self.news.notified().await;
         }
     }
@@ -60,14 +78,15 @@ pub(super) struct AlterPartitionSender {
     pub(super) identity: Arc<Identity>,
     pub(super) registry: Arc<Registry>,
     pub(super) changes: Arc<IsrChanges>,
+    pub(super) recent_writes: Arc<RecentWrites>,
     pub(super) metrics: Metrics,
 }
 
 impl AlterPartitionSender {
     pub(super) async fn run(self) {
-        let mut sequence = 0;
+        let (mut sequence, mut backlog) = (0, VecDeque::new());
         loop {
-            let wanted = self.changes.take().await;
+            let wanted = self.changes.take(&mut backlog, &self.recent_writes).await;
             let partitions: Vec<_> =
                 wanted.into_iter().filter_map(|id| self.proposal(id)).collect();
             if partitions.is_empty() {
@@ -158,5 +177,30 @@ impl AlterPartitionSender {
                 self.retry_when_unblocked(&partition);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::test_support::uuid;
+
+    #[tokio::test]
+    async fn requests_are_bounded_and_take_written_partitions_first() {
+        let id = |partition| TopicIdPartition { topic_id: uuid(1), partition };
+        let (changes, writes) = (IsrChanges::default(), RecentWrites::default());
+        let all: Vec<_> = (0..).take(2 * REQUEST_MAX + 1).map(id).collect();
+        all.iter().for_each(|id| changes.want(*id));
+        writes.note(all[2 * REQUEST_MAX]);
+        let mut backlog = VecDeque::new();
+        let mut taken = changes.take(&mut backlog, &writes).await;
+        assert_eq!((taken.len(), taken.last()), (REQUEST_MAX, all.last()));
+        for size in [REQUEST_MAX, 1] {
+            let next = changes.take(&mut backlog, &writes).await;
+            assert_eq!(next.len(), size);
+            taken.extend(next);
+        }
+        taken.sort_unstable();
+        assert_eq!(taken, all);
     }
 }

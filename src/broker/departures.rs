@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
+use super::evictions::Evictions;
 use super::publication::Publication;
 use crate::metadata::MetadataImage;
 use crate::types::{NodeId, time};
@@ -41,6 +42,8 @@ enum Contact {
 pub(super) struct Departures {
     contacts: watch::Sender<HashMap<NodeId, Contact>>,
     fenced: Mutex<HashMap<NodeId, Instant>>,
+    /// The first step of an eviction ends the wait too: it moves the partitions that clients write to.
+    pub(super) evictions: Arc<Evictions>,
 }
 
 impl Departures {
@@ -93,6 +96,7 @@ impl Departures {
     fn unsettled_until(&self, image: &MetadataImage) -> Option<Instant> {
         let contacts = self.contacts.borrow();
         let alive = contacts.iter().filter(|(id, _)| image.broker(**id).is_some_and(|b| !b.fenced));
+        let alive = alive.filter(|(id, _)| !self.evictions.is_under_way(**id));
         let deadlines = alive.filter_map(|(_, contact)| match contact {
             Contact::Stream(_) => None,
             Contact::Lost(since) => Some(*since + FENCE_WAIT),

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use super::alter_partition::IsrChanges;
+use super::evictions::Evictions;
 use super::isolation::Isolation;
 use super::log_reporter::LogReporter;
 use super::partition::PartitionEvents;
 use super::publication::Publication;
 use super::ticks::Ticks;
+use crate::quorum::RecentWrites;
 use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, TopicIdPartition};
 
 #[derive(Debug)]
@@ -17,13 +19,15 @@ pub(super) struct Events {
     pub(super) log_reporter: Arc<LogReporter>,
     pub(super) ticks: Arc<Ticks>,
     pub(super) isolation: Arc<Isolation>,
+    pub(super) evictions: Arc<Evictions>,
+    pub(super) recent_writes: Arc<RecentWrites>,
 }
 
 impl PartitionEvents for Events {
     fn active_broker_epoch(&self, node: NodeId) -> Option<BrokerEpoch> {
         self.publication.with_image(|image| {
             let broker = image.broker(node).filter(|broker| broker.is_active())?;
-            Some(broker.broker_epoch)
+            (!self.evictions.is_under_way(node)).then_some(broker.broker_epoch)
         })
     }
 
@@ -45,6 +49,10 @@ impl PartitionEvents for Events {
 
     fn comparison_wanted(&self, partition: TopicIdPartition) {
         self.log_reporter.want(partition);
+    }
+
+    fn written(&self, partition: TopicIdPartition) {
+        self.recent_writes.note(partition);
     }
 
     fn tick_wanted(&self, partition: TopicIdPartition) {

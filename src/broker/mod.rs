@@ -25,6 +25,7 @@ mod departures;
 mod describe;
 pub(crate) mod disk_watch;
 mod events;
+mod evictions;
 mod isolation;
 mod lifecycle;
 mod live_settings;
@@ -91,6 +92,7 @@ use self::visibility::Visibility;
 use crate::metadata::{BrokerImage, MetadataImage};
 use crate::net::{FrameReader, FrameWriter, Identity, Peers};
 use crate::protocol::native::{NodeHello, QuorumStatus};
+use crate::quorum::RecentWrites;
 use crate::storage::LogDirs;
 use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 
@@ -105,6 +107,7 @@ pub struct Broker {
     publication: Arc<Publication>,
     registry: Arc<Registry>,
     departures: Arc<Departures>,
+    pub(crate) recent_writes: Arc<RecentWrites>,
     isolation: Arc<Isolation>,
     signals: Arc<Signals>,
     producer_ids: Arc<ProducerIds>,

@@ -106,6 +106,7 @@ impl Reconciler {
         }
         let started = time::now();
         let mut delta = MetadataDelta::between(&self.followed, &image);
+        self.departures.evictions.follow(&delta, self.me(), started);
         self.deferred.exchange(&mut delta, &image, &self.registry);
         self.settings.follow(&image);
         self.settings.report_overruled(&image, &self.publication.statics);
@@ -412,15 +413,18 @@ impl Reconciler {
         if changes.is_empty() {
             return;
         }
-        let now = time::now();
-        for (id, partition) in self.registry.all() {
-            let concerns = image.partition(id).is_some_and(|it| {
-                it.leader == self.me()
-                    && it.isr.len() < it.replicas.len()
-                    && it.replicas.iter().any(changed)
-            });
-            if concerns && (!partition.is_responsive() || partition.on_tick(now)) {
-                self.ticks.want(id);
+        let (now, partitions) = (time::now(), self.registry.all());
+        for topic in image.topics.values() {
+            for (partition, state) in (0..).zip(&topic.partitions) {
+                let id = TopicIdPartition { topic_id: topic.topic_id, partition };
+                if state.leader == self.me()
+                    && state.isr.len() < state.replicas.len()
+                    && state.replicas.iter().any(changed)
+                    && let Some(partition) = partitions.get(id)
+                    && (!partition.is_responsive() || partition.on_tick(now))
+                {
+                    self.ticks.want(id);
+                }
             }
         }
     }

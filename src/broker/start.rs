@@ -35,6 +35,7 @@ use super::visibility::Visibility;
 use super::{Broker, BrokerConfig, ControlPlane, Coordinators};
 use crate::metadata::MetadataImage;
 use crate::net::{Identity, Peers};
+use crate::quorum::RecentWrites;
 use crate::replication::Timing;
 use crate::storage::{self, LogDirs, PartitionLog, RecoveredLogs, StorageConfig};
 use crate::types::BrokerEpoch;
@@ -108,6 +109,7 @@ impl Broker {
             offline: offline.clone(),
         };
         let departures = Arc::<Departures>::default();
+        let recent_writes = Arc::<RecentWrites>::default();
         let markers = Arc::<Markers>::default();
         let commit_timeout_ms = config.static_configs.get("offsets.commit.timeout.ms");
         let coordinators = Arc::new(Coordinators::new(
@@ -134,6 +136,8 @@ impl Broker {
                 log_reporter: log_reporter.clone(),
                 ticks: ticks.clone(),
                 isolation: isolation.clone(),
+                evictions: departures.evictions.clone(),
+                recent_writes: recent_writes.clone(),
             }),
             logs: logs.clone(),
             offline,
@@ -154,6 +158,7 @@ impl Broker {
             identity: identity.clone(),
             registry: registry.clone(),
             changes: isr_changes,
+            recent_writes: recent_writes.clone(),
             metrics: metrics.clone(),
         };
         let leader_streams = LeaderStreams::new(
@@ -191,6 +196,7 @@ impl Broker {
             live_settings,
             leader_streams: Arc::new(leader_streams),
             departures,
+            recent_writes,
             isolation,
             metrics,
             data,

@@ -2,7 +2,6 @@
 //!
 //! Invariant: while no partition asks, nothing runs here.
 
-use std::collections::HashSet;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -18,7 +17,7 @@ const STALL_MAX: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
 pub(super) struct Ticks {
-    wanted: Mutex<HashSet<TopicIdPartition>>,
+    wanted: Mutex<Vec<TopicIdPartition>>,
     news: Notify,
 }
 
@@ -28,7 +27,7 @@ impl Ticks {
         if wanted.is_empty() {
             self.news.notify_one();
         }
-        wanted.insert(partition);
+        wanted.push(partition);
     }
 
     pub(super) async fn run(&self, registry: &Registry, logs: &LogDirs) {
@@ -44,12 +43,14 @@ impl Ticks {
 
     /// Partitions are called outside of the lock: they ask for the next tick themselves when something new happens.
     fn tick(&self, registry: &Registry, is_stalled: bool) {
-        let ticked = std::mem::take(&mut *self.wanted.lock());
-        let now = time::now();
+        let mut ticked = std::mem::take(&mut *self.wanted.lock());
+        ticked.sort();
+        ticked.dedup();
+        let (now, partitions) = (time::now(), registry.all());
         let again: Vec<_> = ticked
             .into_iter()
             .filter(|id| {
-                registry.get(*id).is_some_and(|partition| {
+                partitions.get(*id).is_some_and(|partition| {
                     if !partition.is_responsive() {
                         return true;
                     }

@@ -341,7 +341,10 @@ impl Start<'_> {
             authorizer,
             acl_guard: self.policy.acl_guard.clone(),
         });
-        Broker::start(broker_config, self.identity.clone(), quorum, self.peers.clone()).await
+        let broker =
+            Broker::start(broker_config, self.identity.clone(), quorum, self.peers.clone()).await?;
+        parts.quorum.prioritize(broker.recent_writes.clone());
+        Ok(broker)
     }
 
     fn serve_clients(

@@ -197,7 +197,9 @@ impl Leader {
             if self.isr.committed().contains(&remote.node) {
                 remote.is_behind(self.ends.end)
             } else {
+                // While a proposal is pending, time can only end the high watermark's wait for it.
                 remote.session.is_some()
+                    && (self.isr.pending().is_none() || self.high_watermark < self.ends.end)
             }
         })
     }
@@ -373,6 +375,7 @@ impl Leader {
         self.isr = IsrState::Committed(image.isr.clone());
         self.has_elr = !image.elr.is_empty();
         self.remotes.retain(|remote| image.replicas.contains(&remote.node));
+        self.remotes.reserve_exact((image.replicas.len() - 1).saturating_sub(self.remotes.len()));
         for &node in image.replicas.iter().filter(|&&node| node != self.me) {
             if !self.remotes.iter().any(|remote| remote.node == node) {
                 self.remotes.push(Remote::new(node, context.now));

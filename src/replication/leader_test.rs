@@ -458,3 +458,13 @@ fn only_the_last_session_of_a_follower_reports_progress() {
     assert_eq!(ack(&mut case, ends), NONE);
     assert_eq!(case.leader.remotes()[0].end_offset(), Some(10), "what it has, it still has");
 }
+
+#[test]
+fn an_idle_partition_is_not_ticked_while_its_expansion_is_pending() {
+    let mut case = Case::new(&[1, 2]);
+    assert_eq!(case.subscribe(2, 10), moved(10));
+    assert_eq!(case.subscribe(3, 10), PROPOSE);
+    assert!(!case.leader.needs_tick());
+    assert_eq!(case.reply(Some(Err(ErrorCode::IneligibleReplica))), NONE);
+    assert!(case.leader.needs_tick());
+}

@@ -16,6 +16,8 @@ pub trait PartitionEvents: Send + Sync {
     fn isr_change_wanted(&self, partition: TopicIdPartition);
     /// The partition has no leader, or a contested one: report its log position to the controller.
     fn comparison_wanted(&self, _partition: TopicIdPartition) {}
+    /// The high watermark moved. Repeated every few seconds while it keeps moving.
+    fn written(&self, _partition: TopicIdPartition) {}
     /// Put the partition into the set that is ticked, every 100 ms or so.
     fn tick_wanted(&self, partition: TopicIdPartition);
 }

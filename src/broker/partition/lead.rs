@@ -84,6 +84,7 @@ impl Partition {
             };
             // If there is nothing to push, it still learns the high watermark.
             stream.mark();
+            state.streams.reserve_exact(1);
             state.streams.push(stream);
             self.take_effects(state, effects, after);
             Ok(())

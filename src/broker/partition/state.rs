@@ -1,7 +1,7 @@
 //! What the lock of a partition guards, and what is left to do once it is free.
 
 use std::sync::{Arc, Weak};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
 
@@ -15,7 +15,10 @@ use crate::protocol::ErrorCode;
 use crate::protocol::native::PartitionError;
 use crate::replication::{Effects, Leader, Replica, Role};
 use crate::types::probes::mutated;
-use crate::types::{LeaderEpoch, NodeId, Offset, TopicIdPartition};
+use crate::types::{LeaderEpoch, NodeId, Offset, TopicIdPartition, time};
+
+/// Between two calls of [`PartitionEvents::written`].
+const WRITTEN_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) struct State {
     pub(super) replica: Replica,
@@ -38,6 +41,8 @@ pub(super) struct State {
     pub(super) was_compared: bool,
     /// The last leader epoch in which this process led.
     pub(super) led_epoch: Option<LeaderEpoch>,
+    /// When the broker was last told of writes.
+    written_at: Option<Instant>,
 }
 
 /// A replica that is read from.
@@ -113,6 +118,7 @@ impl State {
             contests: Vec::new(),
             was_compared: false,
             led_epoch: None,
+            written_at: None,
         }
     }
 
@@ -242,6 +248,11 @@ impl Partition {
         }
         let Some(high_watermark) = effects.high_watermark else { return };
         self.log().set_high_watermark_checkpoint(high_watermark);
+        let now = time::now();
+        if state.written_at.is_none_or(|at| now >= at + WRITTEN_INTERVAL) {
+            state.written_at = Some(now);
+            self.events.written(self.id);
+        }
         let State { replica, streams, committed, fetches, .. } = state;
         if let Role::Leader(leader) = replica.role() {
             committed.complete(
