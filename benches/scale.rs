@@ -1,0 +1,160 @@
+//! `make bench-scale`: failover and recovery of three nodes that hold many idle partitions, with three replicas each.
+//!
+//! The argument is the number of partitions, 100,000 by default. `BIN` names another server binary, for comparisons.
+//! A small topic is written to throughout, with `acks=all`.
+
+#![allow(dead_code, unused_imports, reason = "the harness has more than the benchmark needs")]
+
+#[path = "../tests/cluster/harness/mod.rs"]
+mod harness;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use harness::{Cluster, DEADLINE};
+use kontiki::client::{NewTopic, Producer, ProducerConfig, Record};
+use kontiki::types::{NodeId, time};
+use tokio::time::sleep;
+
+const TOPIC_SIZE: i32 = 1000;
+const NODES: [i32; 3] = [1, 2, 3];
+/// Partition `n - 1` is led by node `n` at first.
+const BUSY: &str = "busy";
+/// Each poll makes the nodes walk their metadata, so it must not be frequent.
+const POLL: Duration = Duration::from_millis(200);
+/// Lets the work of one phase end before the next begins.
+const REST: Duration = Duration::from_secs(2);
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() {
+    let count = std::env::args().skip(1).find(|argument| !argument.starts_with('-'));
+    let count: i32 = count.map_or(100_000, |it| it.parse().expect("a number of partitions"));
+    let mut cluster = Cluster::prepare(&[], |_| Vec::new()).await;
+    for id in NODES {
+        if let Some(program) = std::env::var_os("BIN") {
+            cluster.node(id).set_program(&PathBuf::from(program));
+        }
+        cluster.launch(id);
+    }
+    cluster.ready().await;
+    println!("three nodes, {count} idle partitions, three replicas");
+
+    let (client, start) = (cluster.client().await, time::now());
+    for first in (0..count).step_by(TOPIC_SIZE as usize) {
+        let topic = NewTopic::new(format!("idle-{first}")).replication_factor(3);
+        let topic = topic.partitions(TOPIC_SIZE.min(count - first));
+        client.admin().create_topic(topic).await.expect("created");
+    }
+    println!("create {:.2?}", start.elapsed());
+    let mut busy = NewTopic::new(BUSY);
+    let replicas = |partition| (0..3).map(|i| NodeId((partition + i) % 3 + 1)).collect();
+    busy.assignments = (0..3).map(|partition| (partition, replicas(partition))).collect();
+    client.admin().create_topic(busy).await.expect("created");
+    let config = ProducerConfig { linger: Duration::ZERO, ..ProducerConfig::default() };
+    let producer = client.producer(config);
+    write(&producer).await;
+    sleep(REST).await;
+    print_memory(&cluster);
+
+    let controller = cluster.controller().await;
+    let plain = NODES.into_iter().rfind(|id| *id != controller).expect("there are three");
+    for (role, victim) in [("a leader", plain), ("the active controller", controller)] {
+        let is_controller = victim == cluster.controller().await;
+        println!("kill -9 of {role} (node {victim}, active controller: {is_controller})");
+        fail_over(&mut cluster, &producer, victim, is_controller, count + 3).await;
+        print_memory(&cluster);
+    }
+}
+
+async fn fail_over(
+    cluster: &mut Cluster,
+    producer: &Producer,
+    victim: i32,
+    is_controller: bool,
+    partitions: i32,
+) {
+    let survivors: Vec<i32> = NODES.into_iter().filter(|id| *id != victim).collect();
+    let term = |cluster: &Cluster| total(cluster, &survivors[..1], "kontiki_quorum_term");
+    let (term_before, fencings_before) = (term(cluster), false_fencings(cluster, victim));
+    write(producer).await;
+
+    let killed = time::now();
+    cluster.kill(victim);
+    write(producer).await;
+    println!("  kill to ack, busy partitions   {:.2?}", killed.elapsed());
+    let all = f64::from(partitions);
+    let mut gap = wait(producer, || {
+        total(cluster, &survivors, "kontiki_broker_under_replicated_partitions") == all
+    })
+    .await;
+    println!("  kill to last partition moved   {:.2?}", killed.elapsed());
+    sleep(REST).await;
+
+    let restarted = time::now();
+    cluster.launch(victim);
+    let is_healthy = || {
+        total(cluster, &NODES, "kontiki_broker_under_replicated_partitions") == 0.0
+            && total(cluster, &NODES, "kontiki_broker_leaders") == all
+            && total(cluster, &NODES, "kontiki_broker_replicas") == 3.0 * all
+    };
+    gap = gap.max(wait(producer, is_healthy).await);
+    println!("  restart to healthy             {:.2?}", restarted.elapsed());
+    println!("  slowest later write            {gap:.2?}");
+    sleep(REST).await;
+    let elections = term(cluster) - term_before - f64::from(u8::from(is_controller));
+    println!("  extra controller epochs        {elections}");
+    println!(
+        "  extra fencings                 {}",
+        false_fencings(cluster, victim) - fencings_before
+    );
+}
+
+/// One record to each busy partition.
+async fn write(producer: &Producer) {
+    let mut deliveries = Vec::new();
+    for partition in 0..3 {
+        let record = Record::to(BUSY).partition(partition).value(vec![b'x'; 100]);
+        deliveries.push(producer.send(record).await.expect("taken"));
+    }
+    for delivery in deliveries {
+        delivery.await.expect("acknowledged");
+    }
+}
+
+/// Writes until `is_done`. Returns the duration of the slowest write.
+async fn wait(producer: &Producer, is_done: impl Fn() -> bool) -> Duration {
+    let (start, mut slowest) = (time::now(), Duration::ZERO);
+    while !is_done() {
+        assert!(start.elapsed() < DEADLINE, "the cluster did not recover within {DEADLINE:?}");
+        let sent = time::now();
+        write(producer).await;
+        slowest = slowest.max(sent.elapsed());
+        sleep(POLL).await;
+    }
+    slowest
+}
+
+/// A metric, summed over nodes. NaN if one of them does not have it.
+fn total(cluster: &Cluster, nodes: &[i32], name: &str) -> f64 {
+    let of = |id: i32| {
+        let metrics = cluster.get(id, "/metrics").ok()?.body;
+        metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
+    };
+    nodes.iter().map(|id| of(*id).unwrap_or(f64::NAN)).sum()
+}
+
+/// Fencings of other brokers than `victim` in the logs. Consecutive batches with one cause count once.
+fn false_fencings(cluster: &mut Cluster, victim: i32) -> usize {
+    let count = |log: String| {
+        let causes = log.lines().filter_map(|line| Some(line.split_once("fence broker ")?.1));
+        let mut causes: Vec<_> = causes.collect();
+        causes.dedup();
+        causes.iter().filter(|cause| !cause.starts_with(&format!("{victim}:"))).count()
+    };
+    NODES.into_iter().map(|id| count(cluster.node(id).log())).sum()
+}
+
+fn print_memory(cluster: &Cluster) {
+    let megabytes = NODES.map(|id| total(cluster, &[id], "process_resident_memory_bytes") / 1e6);
+    println!("  RSS per node, MB               {megabytes:.0?}");
+}
