@@ -33,6 +33,7 @@ pub struct Metrics {
     pub(super) quotas: Option<Quotas>,
     observed: Arc<OnceLock<Observed>>,
     compaction: CompactionMetrics,
+    pub(super) journal: super::journal_metrics::JournalMetrics,
 }
 
 impl Metrics {
@@ -74,6 +75,7 @@ impl Metrics {
         registry
             .register_collector(Box::new(FromImage(self.observed.clone(), self.quotas.clone())));
         registry.register_collector(Box::new(self.compaction.clone()));
+        registry.register_collector(Box::new(self.journal.clone()));
     }
 
     /// From now on the figures of compaction are shown.

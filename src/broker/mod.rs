@@ -27,6 +27,7 @@ pub(crate) mod disk_watch;
 mod events;
 mod evictions;
 mod isolation;
+mod journal_metrics;
 mod lifecycle;
 mod live_settings;
 mod log_reporter;

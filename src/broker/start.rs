@@ -68,6 +68,7 @@ impl Broker {
         let settings = SettingsFollower::new(identity.node_id, &config, logs.clone());
         let live_settings = settings.subscribe();
         config.metrics.observe_compaction(&logs);
+        config.metrics.journal.observe(&logs);
         config.metrics.observe(identity.node_id, publication.clone(), logs.clone());
         let (isr_changes, ticks) = (Arc::<IsrChanges>::default(), Arc::<Ticks>::default());
         let metrics = config.metrics.clone();
@@ -280,9 +281,17 @@ async fn open_logs(
             partition.on_durable();
         }
     });
+    let journal_size = config.static_configs.get(storage::journal::SIZE_KEY);
+    let journal_size = journal_size.and_then(|text| text.trim().parse().ok());
+    let journal_size = journal_size.unwrap_or(storage::journal::SIZE_DEFAULT);
     // Recovery reads what was not flushed cleanly: seconds, after a crash with much data.
     let opened = tokio::task::spawn_blocking(move || {
-        LogDirs::open_for_broker(&storage, &on_durable, kept_page_cache(&storage.dirs))
+        LogDirs::open_for_broker(
+            &storage,
+            &on_durable,
+            kept_page_cache(&storage.dirs),
+            journal_size,
+        )
     })
     .await;
     Ok(opened.map_err(io::Error::other)??)

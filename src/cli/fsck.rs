@@ -3,6 +3,8 @@
 //! Locks the directory, checks everything in it, says what is wrong and what can be done, and does it when told to. What
 //! cannot be mended without another replica is left as it is.
 
+mod journal;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -25,7 +27,7 @@ use crate::types::random;
 /// Check, and optionally repair, the data directory of a stopped node
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  kontiki fsck kontiki-data/node-1\n  kontiki fsck /var/kontiki --log-dir /disk1/logs --log-dir /disk2/logs --repair --dry-run\n\nExit codes: 0 clean or fully repaired, 10 problems remain, 1 the node is running.\n--repair rebuilds indexes and checkpoints, truncates a torn write beyond the recovery point, and removes leftover\ntemporary files. It never removes a readable record."
+    after_help = "Examples:\n  kontiki fsck kontiki-data/node-1\n  kontiki fsck /var/kontiki --log-dir /disk1/logs --log-dir /disk2/logs --repair --dry-run\n\nExit codes: 0 clean or fully repaired, 10 problems remain, 1 the node is running.\n--repair replays the journal, rebuilds indexes and checkpoints, truncates a torn write beyond the recovery point,\nand removes leftover temporary files. It never removes a readable record."
 )]
 pub(super) struct FsckArgs {
     /// The directory that contains the node's `meta`: `data.dir`, `metadata.log.dir` or one of `log.dirs`
@@ -90,6 +92,7 @@ pub(super) fn run(args: &FsckArgs) -> Result<(), Failure> {
         report.locks.extend(lock.map(|lock| (dir.clone(), lock)));
     }
 
+    report.replays = args.repair && !args.dry_run;
     report.metadata(&meta);
     for dir in &log_dirs {
         report.log_dir(dir)?;
@@ -119,6 +122,9 @@ struct Report {
     kept_page_cache: bool,
     /// Partition directories that had records and are gone.
     missing: Vec<PathBuf>,
+    /// Journals are replayed before their partitions are checked.
+    replays: bool,
+    journals: Vec<journal::Seen>,
 }
 
 /// One thing that is wrong.
@@ -135,6 +141,8 @@ enum Plan {
     /// In the directory of a partition, or in a log directory.
     Repair(PathBuf, Repair),
     Restore(Restore),
+    /// Of a journal; done before the other checks.
+    Replay(&'static str),
     /// Only people can.
     Advice(&'static str),
 }
@@ -178,7 +186,7 @@ impl Issue {
         let done = match &self.plan {
             Plan::Repair(dir, repair) => repair::repair(dir, repair),
             Plan::Restore(restore) => restore.execute(),
-            Plan::Advice(_) => return,
+            Plan::Advice(_) | Plan::Replay(_) => return,
         };
         self.outcome = match done {
             Ok(()) => Outcome::Repaired,
@@ -188,7 +196,7 @@ impl Issue {
 
     fn plan(&self) -> String {
         match &self.plan {
-            Plan::Advice(advice) => (*advice).to_owned(),
+            Plan::Advice(advice) | Plan::Replay(advice) => (*advice).to_owned(),
             Plan::Restore(restore) => restore.describe().to_owned(),
             Plan::Repair(_, Repair::Reindex(_)) => "rebuild the indexes".to_owned(),
             Plan::Repair(_, Repair::CutTail(_)) => "truncate it".to_owned(),
@@ -234,16 +242,20 @@ impl Report {
                 return Err(Failure::refused(problem));
             }
         };
-        let mut paths: Vec<PathBuf> =
-            entries.filter_map(|entry| entry.ok().map(|entry| entry.path())).collect();
-        paths.sort_unstable();
-        let progress = Progress::start(Some(paths.len() as u64), "entries");
         let mut survey = Survey::read(dir, self.locks.get(dir), self.kept_page_cache)?;
         if let Some(check::Checked { node_id, cluster_id: Some(cluster_id), .. }) = self.metadata
             && let Some(reason) = survey.find_ownership_problem(Owner { cluster_id, node_id })?
         {
             self.issues.push(Issue::new("log.dirs", dir, reason, Plan::Advice(LOG_DIRS)));
+        } else {
+            self.journal(dir, &survey)?;
         }
+        // A replay may have created partition directories.
+        let entries = fs::read_dir(dir).unwrap_or(entries);
+        let mut paths: Vec<PathBuf> =
+            entries.filter_map(|entry| entry.ok().map(|entry| entry.path())).collect();
+        paths.sort_unstable();
+        let progress = Progress::start(Some(paths.len() as u64), "entries");
         for path in paths {
             if path.is_dir() && is_partition(&path) {
                 if let Some(seen) = survey.verify(&path)? {
@@ -350,6 +362,7 @@ impl Report {
             "partitions": self.partitions.len(),
             "records": self.records,
             "size": self.size,
+            "journals": self.journals.iter().map(journal::Seen::to_json).collect::<Value>(),
             "issues": issues.collect::<Value>(),
         })
     }
@@ -361,7 +374,8 @@ impl Report {
         };
         let partitions = count(self.partitions.len(), "partition");
         let (records, size) = (self.records, self.size);
-        let mut text = format!("{whose}: {partitions}, {records} records, {size} bytes: ");
+        let mut text: String = self.journals.iter().map(journal::Seen::to_line).collect();
+        text += &format!("{whose}: {partitions}, {records} records, {size} bytes: ");
         if self.issues.is_empty() {
             return text + "clean";
         }

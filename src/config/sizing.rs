@@ -14,7 +14,7 @@ const MIB: u64 = 1 << 20;
 const MEMORY_MIN: u64 = 32 * MIB;
 
 /// Setting, bytes of node memory per unit of it, lowest default, highest default.
-const BY_MEMORY: [(&str, u64, u64, u64); 10] = [
+const BY_MEMORY: [(&str, u64, u64, u64); 11] = [
     (MAX_PARTITIONS, 16 * KIB, 1, 1_000_000),
     (MAX_GROUPS, 32 * KIB, 1, u64::MAX),
     (MAX_OFFSETS, 4 * KIB, 1, u64::MAX),
@@ -25,6 +25,8 @@ const BY_MEMORY: [(&str, u64, u64, u64); 10] = [
     (REQUEST_SIZE, 5, MIB, 100 * MIB),
     (FETCH_BYTES, 8, MIB, 55 * MIB),
     (CLEANER_MEMORY, 16, 16 * MIB, 128 * MIB),
+    // A replay reads it into memory.
+    (JOURNAL_BYTES, 8, 4 * MIB, 64 * MIB),
 ];
 
 /// The size of a node: its threads and limits.
@@ -56,6 +58,8 @@ pub(super) fn derived(name: &str, memory: u64) -> u64 {
 impl Reader<'_> {
     pub(super) fn sizing(&mut self) -> Sizing {
         let partitions_max = self.number(MAX_PARTITIONS, 1..=partition_limit::HIGHEST.into());
+        // Only validated here; the broker reads it from its static configs.
+        let _: u64 = self.number(JOURNAL_BYTES, 0..=1 << 30);
         let mut quota = |key| Quota::new(key, self.number(key, 1..=i64::MAX));
         let quotas = Quotas {
             partitions_max,

@@ -34,6 +34,8 @@ impl CopiedLogDir {
     /// Keeps the directory id, which the copied metadata refers to.
     pub(crate) fn assign_to(&self, cluster_id: ClusterId) -> Result<()> {
         let text = identity::format(Owner { cluster_id, node_id: self.node_id }, self.directory_id);
+        let dir = self.identity_file.parent().unwrap_or(Path::new(""));
+        let text = identity::with_journal_id(&text, identity::read_journal_id(dir)?);
         fs::replace(&self.identity_file, text.as_bytes(), Durable::Now)
     }
 }

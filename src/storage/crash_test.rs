@@ -82,9 +82,15 @@ struct Run {
 
 impl Run {
     fn new(durability: Durability) -> Self {
+        Self::with_journal(durability, 0)
+    }
+
+    fn with_journal(durability: Durability, journal_size: u64) -> Self {
         let temp = memory_dir();
         let tape = Tape::record(temp.path());
-        let disk = Disk::new_in(temp, durability);
+        let mut disk = Disk::new_in_unopened(temp, durability);
+        disk.journal_size = journal_size;
+        assert!(disk.open().is_empty());
         // The records are old, and the model knows of no retention.
         let config = TopicConfig { retention_ms: -1, ..small_config() };
         let log = disk.create("t", &config);
@@ -171,6 +177,10 @@ impl Run {
             Step::Restart { is_clean } => self.restart(is_clean),
         }
         assert_eq!(self.log.end_offset(), self.version.end, "{step:?}");
+        if self.disk.journal_size > 0 && !self.moments.len().is_multiple_of(3) {
+            // Acknowledged, without the recovery point of `Step::Flush`.
+            wait_until("all is durable", || self.log.durable_end_offset() == self.version.end);
+        }
         let durable = self.log.durable_end_offset();
         self.moments.push(Moment { len: self.tape.len(), version: self.version.clone(), durable });
     }
@@ -208,6 +218,7 @@ impl Run {
         let mut disk = Disk::new_in_unopened(temp, self.disk.durability);
         let context = || format!("{crash:?} at {len} of {}", self.tape.len());
         let logs = disk.try_open().unwrap_or_else(|error| panic!("{}: {error}", context()));
+        assert!(!disk.path().join("kontiki-journal.stray").exists(), "{}", context());
         let files = scan_files(&disk.partition_path("t"));
         let in_page_cache = self.disk.durability == Durability::PageCache;
         let durable = match crash {
@@ -323,7 +334,10 @@ fn check_derived(log: &PartitionLog, files: &[Vec<u8>], context: &str) {
 }
 
 fn run_crashes(steps: &[Step], durability: Durability, seed: u64) {
-    let mut run = Run::new(durability);
+    crash_often(Run::new(durability), steps, seed);
+}
+
+fn crash_often(mut run: Run, steps: &[Step], seed: u64) {
     run.config.preallocate = seed % 2 == 1;
     run.log.update_config(Arc::new(run.config.clone()));
     for step in steps {
@@ -494,6 +508,14 @@ proptest! {
         seed in any::<u64>(),
     ) {
         run_crashes(&steps, Durability::Fsync, seed);
+    }
+
+    #[test]
+    fn what_the_journal_made_durable_survives_every_crash(
+        steps in proptest::collection::vec(step(), 1..60),
+        seed in any::<u64>(),
+    ) {
+        crash_often(Run::with_journal(Durability::Fsync, 32 << 10), &steps, seed);
     }
 
     #[test]

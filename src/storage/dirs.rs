@@ -14,18 +14,19 @@ use super::describe::DescribedDir;
 use super::expectation::Checkpoint;
 use super::flusher::Unsynced;
 use super::fs::{self, Durable};
+use super::journal::JournalFigures;
 use super::log_dir::{CLEAN_SHUTDOWN, Damages, LogDir, OfflineLog, partition_dir};
 use super::mover::{MoveRefusal, Mover};
 use super::progress::Progress;
 use super::start::{self, OpenedDir, Opener};
 use super::{
-    Error, PartitionLog, Result, StorageConfig, flusher, housekeeper, ownership, placement,
+    Error, PartitionLog, Result, StorageConfig, flusher, housekeeper, ownership, placement, syncer,
 };
 use crate::metadata::config::TopicConfig;
 use crate::types::time::now;
 use crate::types::{BrokerEpoch, DirectoryId, TopicId, TopicPartition, random};
 
-/// Called on the flusher thread after `durable_end_offset` moved, and on the housekeeper's after `durable_start_offset`
+/// Called on the flusher or syncer thread after `durable_end_offset` moved, and on the housekeeper's after `durable_start_offset`
 /// did. Must be quick and must not wait for the disk.
 pub type OnDurable = Arc<dyn Fn(&PartitionLog) + Send + Sync>;
 
@@ -58,18 +59,21 @@ impl fmt::Debug for LogDirs {
 }
 
 impl LogDirs {
-    /// Opens the directories, makes missing ones, and recovers every partition in them.
+    /// Opens the directories, makes missing ones, and recovers every partition in them. A journal that a broker has left is
+    /// replayed; no new one is kept.
     pub fn open(config: StorageConfig, on_durable: OnDurable) -> Result<(Self, RecoveredLogs)> {
-        Self::open_as(Opener::Embedded, &config, &on_durable)
+        Self::open_as(Opener::Embedded, &config, &on_durable, 0)
     }
 
     /// As [`LogDirs::open`], for a broker. `kept_page_cache`: no unsynced write of its last run can be lost.
+    /// `journal_size` bounds the journal of each directory; with 0 there is none.
     pub(crate) fn open_for_broker(
         config: &StorageConfig,
         on_durable: &OnDurable,
         kept_page_cache: bool,
+        journal_size: u64,
     ) -> Result<(Self, RecoveredLogs)> {
-        Self::open_as(Opener::Broker { kept_page_cache }, config, on_durable)
+        Self::open_as(Opener::Broker { kept_page_cache }, config, on_durable, journal_size)
     }
 
     /// As a broker opens them.
@@ -79,13 +83,15 @@ impl LogDirs {
         kept_page_cache: bool,
     ) -> Result<(Self, RecoveredLogs)> {
         let on_durable: OnDurable = Arc::new(|_| {});
-        Self::open_for_broker(config, &on_durable, kept_page_cache)
+        // Small enough to wrap around, and to be full at times.
+        Self::open_for_broker(config, &on_durable, kept_page_cache, 256 << 10)
     }
 
-    fn open_as(
+    pub(super) fn open_as(
         opener: Opener,
         config: &StorageConfig,
         on_durable: &OnDurable,
+        journal_size: u64,
     ) -> Result<(Self, RecoveredLogs)> {
         start::raise_descriptor_limit();
         let compaction = Arc::new(Compaction::new(config.compaction.clone()));
@@ -99,8 +105,8 @@ impl LogDirs {
                 );
                 return Err(Error::malformed(path, reason));
             }
-            let dir = Arc::new(LogDir::new(path.clone(), config, &compaction));
-            let (dir, expected) = start::open_or_fail(dir, config, opener)?;
+            let dir = LogDir::new(path.clone(), config, &compaction).with_journal(journal_size);
+            let (dir, expected) = start::open_or_fail(Arc::new(dir), config, opener)?;
             if let Some(twin) =
                 dirs.iter().find(|it: &&OpenedDir| it.id.is_some() && it.id == dir.id)
             {
@@ -118,6 +124,7 @@ impl LogDirs {
         let logs = start::recover(found, config, opener)?;
         for (opened, expected) in dirs.iter().zip(expectations) {
             expected.map_or(Ok(()), |expected| start::write_manifest(&opened.dir, &expected))?;
+            start::sync_recovered(&opened.dir, config);
         }
         let mut epochs = dirs
             .iter()
@@ -217,6 +224,9 @@ impl LogDirs {
 
     /// For recovered logs that no metadata claims: frees the name and, as Kafka does, leaves the files to an operator.
     pub fn set_aside(&self, log: &Arc<PartitionLog>) {
+        if let Err(error) = log.sync_journaled() {
+            tracing::warn!(log = %log.name(), %error, "cannot sync a log that is set aside");
+        }
         if let Some(path) = self.put_away(log, "stray") {
             tracing::warn!(path = %path.display(), topic_id = %log.topic_id(), "{SET_ASIDE}");
         }
@@ -329,6 +339,11 @@ impl LogDirs {
         move || compaction.figures()
     }
 
+    /// Of each directory. They keep no directory open.
+    pub(crate) fn journal_figures(&self) -> Vec<Arc<JournalFigures>> {
+        self.inner.dirs.iter().map(|opened| Arc::clone(&opened.dir.journal.figures)).collect()
+    }
+
     /// Logs that must not serve. Not those of directories that could not be read at start: nobody knows which they are.
     pub fn offline_logs(&self) -> Vec<OfflineLog> {
         let mut found = Vec::new();
@@ -433,6 +448,8 @@ fn shut_down_dir(dir: &LogDir, broker_epoch: BrokerEpoch) -> Result<()> {
     }
     dir.check_online()?;
     let mut unsynced = Unsynced::default();
+    // Also those of a damaged log, which is not completed.
+    logs.iter().for_each(|log| log.add_journaled_files(&mut unsynced));
     for closing in closing {
         unsynced.paths.extend(closing.paths);
         unsynced.dirs.push(closing.dir);
@@ -441,6 +458,7 @@ fn shut_down_dir(dir: &LogDir, broker_epoch: BrokerEpoch) -> Result<()> {
         unsynced.dirs.push(dir.path.clone());
         unsynced.sync(dir)?;
     }
+    dir.journal.close(dir)?;
     logs.iter().for_each(|log| log.on_closed());
     if let Some(manifest) = &mut *dir.manifest.lock() {
         manifest.clean_shutdown = Some(broker_epoch);
@@ -458,6 +476,10 @@ fn start_threads(
 ) -> Result<Vec<JoinHandle<()>>> {
     let mut threads = Vec::new();
     for OpenedDir { dir, .. } in dirs {
+        if dir.journal.is_enabled() {
+            let (synced, on_durable) = (Arc::clone(dir), Arc::clone(on_durable));
+            threads.push(spawn("log-syncer", move || syncer::run(&synced, &on_durable))?);
+        }
         let (flushed, kept) = (Arc::clone(dir), Arc::clone(dir));
         let (on_durable, on_start_durable) = (Arc::clone(on_durable), Arc::clone(on_durable));
         threads.push(spawn("log-flusher", move || flusher::run(&flushed, &on_durable))?);
@@ -487,6 +509,7 @@ impl Inner {
         self.mover.moves.add(|moves| moves.stopping = true);
         for OpenedDir { dir, .. } in &self.dirs {
             dir.flush.add(|queue| queue.stopping = true);
+            dir.sync.add(|queue| queue.stopping = true);
             dir.chores.add(|chores| chores.stopping = true);
         }
         for thread in self.threads.lock().drain(..) {
@@ -506,7 +529,9 @@ impl Drop for Inner {
         for OpenedDir { dir, .. } in &self.dirs {
             // Logs know their directory: the circle is broken here.
             dir.logs.lock().clear();
+            dir.journal.abandon();
             *dir.flush.work.lock() = Default::default();
+            *dir.sync.work.lock() = Default::default();
             *dir.chores.work.lock() = Default::default();
         }
     }

@@ -1,35 +1,28 @@
 //! The flusher of a log directory: makes everything that is dirty durable, in rounds.
 //!
-//! While one round is under way the next one gathers, so a slow disk makes larger groups. A few files are synced one
-//! by one; more of them, or many new names, by one sync of the file system, which commits its journal once.
+//! While one round is under way the next one gathers, so a slow disk makes larger groups. A round is one frame of the
+//! journal; logs with large appends go to the syncer. Without a journal, this thread syncs the segments itself.
 
+use std::collections::VecDeque;
 use std::fs::File;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::thread;
-use std::time::{Duration, Instant};
 
-use super::log::Dirty;
 use super::log_dir::LogDir;
-use super::{OnDurable, PartitionLog, Result, fs};
-use crate::types::probes::mutated;
-use crate::types::time::now;
+use super::progress::Progress;
+use super::{OnDurable, PartitionLog, Result, fs, syncer};
 
 /// With more files and directories than this, one sync of the file system is cheaper.
 const SINGLE_SYNCS_MAX: usize = 8;
-const GATHERING_PAUSE: Duration = Duration::from_millis(15);
-const GATHERING_MAX: Duration = Duration::from_millis(150);
-/// Until the next attempt when a file cannot be opened.
-const RETRY_WAIT: Duration = Duration::from_millis(50);
 
 /// Runs until the queue says `stopping`.
 pub(super) fn run(dir: &LogDir, on_durable: &OnDurable) {
-    let mut gathering = Gathering::default();
     loop {
-        let mut dirty = {
+        let dirty = {
             let mut queue = dir.flush.work.lock();
-            while queue.dirty.is_empty() && !queue.stopping {
+            let has_voids = || dir.offline().is_none() && dir.journal.has_voids();
+            while queue.dirty.is_empty() && !queue.stopping && !has_voids() {
                 dir.flush.wake.wait(&mut queue);
             }
             if queue.stopping {
@@ -37,36 +30,7 @@ pub(super) fn run(dir: &LogDir, on_durable: &OnDurable) {
             }
             std::mem::take(&mut queue.dirty)
         };
-        if dir.offline().is_some() {
-            continue;
-        }
-        gathering.add_new(dir, &mut dirty);
-        flush(dir, &dirty, on_durable);
-    }
-}
-
-/// When one partition after the other gets its first records, as after the creation of a large topic, waits for more
-/// of them: each round commits the file system's journal, and while that goes on, nobody makes a directory.
-#[derive(Default)]
-struct Gathering {
-    last_new: Option<Instant>,
-}
-
-impl Gathering {
-    fn add_new(&mut self, dir: &LogDir, dirty: &mut Vec<Arc<PartitionLog>>) {
-        let mut added = count_new(dirty);
-        if added == 0 {
-            return;
-        }
-        let started = now();
-        let is_more = self.last_new.is_some_and(|last| last.elapsed() < 2 * GATHERING_MAX);
-        while added > 0 && (is_more || added > 1) && started.elapsed() < GATHERING_MAX {
-            thread::sleep(GATHERING_PAUSE);
-            let more = std::mem::take(&mut dir.flush.work.lock().dirty);
-            added = count_new(&more);
-            dirty.extend(more);
-        }
-        self.last_new = Some(now());
+        flush(dir, dirty, on_durable);
     }
 }
 
@@ -74,71 +38,25 @@ impl Gathering {
 #[cfg(feature = "simulation")]
 pub(super) fn round(dir: &LogDir, on_durable: &OnDurable) {
     let dirty = std::mem::take(&mut dir.flush.work.lock().dirty);
-    if dir.offline().is_none() && !dirty.is_empty() {
-        flush(dir, &dirty, on_durable);
+    if !dirty.is_empty() || dir.journal.has_voids() {
+        flush(dir, dirty, on_durable);
     }
+    syncer::round(dir, on_durable);
 }
 
-fn count_new(logs: &[Arc<PartitionLog>]) -> usize {
-    logs.iter().filter(|log| log.is_new_on_disk()).count()
-}
-
-fn flush(dir: &LogDir, logs: &[Arc<PartitionLog>], on_durable: &OnDurable) {
-    let mut begun: Vec<Dirty> = Vec::with_capacity(logs.len());
-    for log in logs {
-        match log.begin_flush(dir) {
-            Ok(dirty) => begun.extend(dirty),
-            Err(_) if log.is_gone() => {}
-            Err(error) if error.is_not_found() && log.is_damaged() => {}
-            // A segment that is being cut off has no file any more; the next attempt sees the one before it.
-            Err(error) if error.is_not_found() => {
-                tracing::warn!(%error, "flush postponed");
-                log.check_files_if_idle();
-                log.flush_soon();
-                let mut queue = dir.flush.work.lock();
-                dir.flush.wake.wait_for(&mut queue, RETRY_WAIT);
-            }
-            Err(error) => {
-                dir.fail(error);
-                return;
-            }
+fn flush(dir: &LogDir, logs: Vec<Arc<PartitionLog>>, on_durable: &OnDurable) {
+    if !dir.journal.is_enabled() {
+        syncer::sync_logs(dir, &logs, on_durable, Unsynced::sync);
+        return;
+    }
+    let mut logs = VecDeque::from(logs);
+    // After an error the directory is offline.
+    while let Ok(flushed) = dir.journal.commit(dir, &mut logs) {
+        for mark in flushed.iter().filter(|mark| mark.publish()) {
+            on_durable(&mark.log);
         }
-    }
-    let mut unsynced = Unsynced::default();
-    for dirty in &mut begun {
-        unsynced.files.append(&mut dirty.files);
-        unsynced.paths.append(&mut dirty.paths);
-        unsynced.dirs.append(&mut dirty.dirs);
-    }
-    unsynced.dirs.sort_unstable();
-    unsynced.dirs.dedup();
-    let _under_way = dir.syncs.begin();
-    let mut synced = unsynced.sync(dir);
-    while let Err(error) = &synced
-        && error.is_resource_limit()
-        && !dir.flush.work.lock().stopping
-    {
-        // It could not be opened. No sync has failed, and the logs take what they gave for synced.
-        tracing::warn!(%error, "sync postponed");
-        dir.on_starved(error.clone());
-        thread::sleep(RETRY_WAIT);
-        synced = unsynced.sync(dir);
-    }
-    if let Err(error) = synced {
-        if mutated!(RetryFailedSync) {
-            begun.iter().for_each(|dirty| dirty.log.flush_soon());
+        if logs.is_empty() {
             return;
-        }
-        dir.fail(error);
-        return;
-    }
-    if dir.offline().is_some() {
-        // Something failed meanwhile: what the disk says since then is not believed.
-        return;
-    }
-    for dirty in &begun {
-        if dirty.log.end_flush(dirty) {
-            on_durable(&dirty.log);
         }
     }
 }
@@ -153,23 +71,43 @@ pub(super) struct Unsynced {
 }
 
 impl Unsynced {
-    /// One by one or all together, whichever is cheaper.
+    /// One by one or all together, whichever is cheaper. The latter also waits for other programs' writes.
     pub(super) fn sync(&self, dir: &LogDir) -> Result<()> {
-        let count = self.files.len() + self.paths.len() + self.dirs.len();
-        if count > SINGLE_SYNCS_MAX
-            && !dir.spans_devices.load(Ordering::Acquire)
-            && let Some(opened) = dir.opened.get()
-            && fs::sync_file_system(opened, &dir.path)?
+        let opened = dir.opened.get().filter(|_| !dir.spans_devices.load(Ordering::Acquire));
+        self.sync_in(&dir.path, opened)
+    }
+
+    /// As [`Unsynced::sync`]. `opened` is the log directory `dir`, if its file system holds all the files.
+    pub(super) fn sync_in(&self, dir: &Path, opened: Option<&File>) -> Result<()> {
+        if self.files.len() + self.paths.len() + self.dirs.len() > SINGLE_SYNCS_MAX
+            && let Some(opened) = opened
+            && fs::sync_file_system(opened, dir)?
         {
             return Ok(());
         }
+        self.sync_singly(dir, &Progress::new())
+    }
+
+    /// Syncs these files and no others.
+    pub(super) fn sync_each(&self, dir: &LogDir) -> Result<()> {
+        self.sync_singly(&dir.path, &dir.syncs)
+    }
+
+    fn sync_singly(&self, dir: &Path, progress: &Progress) -> Result<()> {
+        // The disk gets all writes at once, and the first sync commits the metadata of all of them.
+        for file in self.files.iter().skip(1) {
+            fs::start_write_back(file);
+        }
         for file in &self.files {
-            fs::sync(file, &dir.path)?;
+            let _under_way = progress.begin();
+            fs::sync(file, dir)?;
         }
         for path in &self.paths {
+            let _under_way = progress.begin();
             fs::sync_if_exists(path)?;
         }
         for dir in &self.dirs {
+            let _under_way = progress.begin();
             match fs::sync_dir(dir) {
                 // The partition was deleted meanwhile.
                 Err(error) if error.is_not_found() => {}

@@ -20,6 +20,10 @@ pub mod tape;
 #[cfg(test)]
 pub(super) mod spoil;
 
+mod write_back;
+
+pub(super) use write_back::{set_direct, start_write_back, write_back};
+
 /// What is about to be done.
 #[derive(Debug, Clone, Copy)]
 #[cfg_attr(

@@ -245,7 +245,8 @@ fn cool(dir: &LogDir, due: &mut Timetable) {
     due.cooling = now() + COOLING_INTERVAL;
     close_files(dir, |log| {
         log.check_open_files();
-        log.cool()
+        // A failed write-back must be reported to the checkpoint.
+        log.journal_backlog() == 0 && log.cool()
     });
 }
 

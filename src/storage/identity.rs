@@ -7,10 +7,13 @@ use std::path::Path;
 
 use super::fs::{self, Durable, read_if_exists};
 use super::{Error, Result};
-use crate::types::{ClusterId, DirectoryId, NodeId, random};
+use crate::types::{ClusterId, DirectoryId, NodeId, Uuid, random};
 
 pub(super) const IDENTITY: &str = "meta.properties";
 const VERSION: &str = "1";
+/// While the directory has a journal. Releases that cannot replay one quote this version when they refuse it.
+const JOURNAL_VERSION: &str = "2-unreplayed-journal";
+const JOURNAL_ID: &str = "journal.id=";
 
 /// Who may use a log directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,6 +55,47 @@ pub(super) fn format(owner: Owner, directory_id: DirectoryId) -> String {
     )
 }
 
+/// The id of the journal that the file in `path` names.
+pub(super) fn read_journal_id(path: &Path) -> Result<Option<Uuid>> {
+    let content = fs::read_lossy(&path.join(IDENTITY))?.unwrap_or_default();
+    let text = String::from_utf8_lossy(&content);
+    let id = text.lines().find_map(|line| line.trim().strip_prefix(JOURNAL_ID)?.parse().ok());
+    // Without a readable id, there was a journal all the same.
+    Ok(id.or(text.contains(JOURNAL_VERSION).then_some(Uuid([0; 16]))))
+}
+
+/// `text`, the content of the file, naming the journal with this id, or none.
+pub(super) fn with_journal_id(text: &str, id: Option<Uuid>) -> String {
+    let lines = text.lines().filter(|line| !line.trim().starts_with(JOURNAL_ID));
+    let plain: String = lines.map(|line| line.replace(JOURNAL_VERSION, VERSION) + "\n").collect();
+    let Some(id) = id else { return plain };
+    let version = format!("\nversion={VERSION}\n");
+    plain.replace(&version, &format!("\nversion={JOURNAL_VERSION}\n{JOURNAL_ID}{id}\n"))
+}
+
+pub(super) fn clear_journal_id(path: &Path) -> Result<()> {
+    if read_journal_id(path)?.is_none() {
+        return Ok(());
+    }
+    let content = read_if_exists(&path.join(IDENTITY))?.unwrap_or_default();
+    rewrite(path, &with_journal_id(&String::from_utf8_lossy(&content), None))
+}
+
+/// Replaces the file in `path`. On a full disk it is overwritten, so that a node can stop and start there.
+pub(super) fn rewrite(path: &Path, text: &str) -> Result<()> {
+    let path = path.join(IDENTITY);
+    match fs::replace(&path, text.as_bytes(), Durable::Now) {
+        Err(error) if error.is_full() => {
+            fs::remove_if_exists(&path.with_added_extension("tmp"))?;
+            let file = fs::open(&path)?;
+            fs::write(&file, &path, text.as_bytes(), 0)?;
+            fs::truncate(&file, &path, text.len() as u64)?;
+            fs::sync(&file, &path)
+        }
+        replaced => replaced,
+    }
+}
+
 /// Why it is not a directory of `owner`, if so.
 pub(super) fn parse(content: &[u8], owner: Owner) -> Result<DirectoryId, String> {
     let text = std::str::from_utf8(content).map_err(|_| "not valid UTF-8")?;
@@ -62,7 +106,7 @@ pub(super) fn parse(content: &[u8], owner: Owner) -> Result<DirectoryId, String>
         value.ok_or_else(|| format!("no {key}; restore the file, or remove it to keep the logs"))
     };
     let version = find("version")?;
-    if version != VERSION {
+    if version != VERSION && version != JOURNAL_VERSION {
         return Err(format!("unsupported version {version}; expected {VERSION}"));
     }
     let checks = [

@@ -1,10 +1,11 @@
 //! One log directory: what its partitions share, and what waits for its threads.
 //!
 //! ```text
-//! append (fsync mode) --flush_soon--> flush queue --> flusher: one sync for everything dirty --> on_durable
+//! append (fsync mode) --flush_soon--> flush queue --> flusher: one frame of the journal --> on_durable
+//!                                    large appends --> syncer: syncs segments, checkpoints the journal --> on_durable
 //! roll, delete, high watermark ---------------------> housekeeper: sealed segments, checkpoints, deletions, closing files
 //! ```
-//! Both threads sleep without a timeout when there is nothing to do.
+//! The threads sleep without a timeout when there is nothing to do.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -22,10 +23,12 @@ use super::compaction::Compaction;
 use super::config::OnTrouble;
 use super::expectation::Checkpoint;
 use super::fs::{self, Durable};
+use super::journal::Journal;
 use super::manifest::ManifestWriter;
 use super::placement::Load;
 use super::progress::Progress;
 use super::room::Room;
+use super::syncer::SyncQueue;
 use super::{Error, PartitionLog, Result, StorageConfig};
 use crate::metadata::config::{Durability, TopicConfig};
 use crate::types::time::now;
@@ -70,6 +73,8 @@ pub(super) struct LogDir {
     pub(super) load: Mutex<Option<Load>>,
     pub(super) logs: Mutex<BTreeMap<TopicPartition, Arc<PartitionLog>>>,
     pub(super) flush: Queue<FlushQueue>,
+    pub(super) sync: Queue<SyncQueue>,
+    pub(super) journal: Journal,
     pub(super) chores: Queue<Chores>,
     pub(super) compaction: Arc<Compaction>,
     /// Partitions that are gone, while checkpoints still say something of them. Before one of the same name is made,
@@ -204,6 +209,8 @@ impl LogDir {
             load: Mutex::default(),
             logs: Mutex::default(),
             flush: Queue::default(),
+            sync: Queue::default(),
+            journal: Journal::default(),
             chores: Queue::default(),
             compaction: Arc::clone(compaction),
             outdated: Mutex::default(),
@@ -214,6 +221,10 @@ impl LogDir {
             retention_check_interval: config.retention_check_interval,
             producer_expiration_ms: config.producer_expiration_ms.into(),
         }
+    }
+
+    pub(super) fn with_journal(self, size_max: u64) -> Self {
+        Self { journal: Journal::new(size_max), ..self }
     }
 
     pub(super) fn durability_of(&self, config: &TopicConfig) -> Durability {
@@ -308,6 +319,7 @@ impl LogDir {
     pub(super) fn forget_outdated(&self, name: &TopicPartition) -> Result<()> {
         let mut outdated = self.outdated.lock();
         if outdated.contains(name) {
+            self.journal.commit_voids(self)?;
             self.write_checkpoints(&Checkpoint::ALL)?;
             outdated.clear();
         }

@@ -2,7 +2,7 @@
 //!
 //! It is written before each of Kafka's offset checkpoints, so it is never older than they are. Its generation is then
 //! noted in `.lock`. A manifest older than that note is a stale copy. Releases without manifests empty `.lock` when they
-//! start, which invalidates the manifest that they do not maintain.
+//! start, which invalidates the manifest that they do not maintain. The note ends with the id of the journal, if there is one.
 //!
 //! Invariant: a valid manifest lists only synced data, and is rewritten before that data is truncated, compacted or deleted.
 
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::fs::{self, Durable};
 use super::log_dir::LOCK;
-use super::{Owner, Result};
+use super::{Owner, Result, identity};
 use crate::codec::Envelope;
 use crate::types::{
     BrokerEpoch, ClusterId, DirectoryId, LeaderEpoch, NodeId, Offset, TopicId, TopicPartition,
@@ -126,7 +126,7 @@ pub(super) enum Loaded {
 impl Manifest {
     /// Reads the manifest of `dir`, whose lock file is `lock`.
     pub(super) fn load(dir: &Path, lock: &File) -> Result<Loaded> {
-        let Some((series, generation)) = read_note(lock) else { return Ok(Loaded::NotKept) };
+        let Some((series, generation, _)) = read_note(lock) else { return Ok(Loaded::NotKept) };
         let Some(content) = fs::read_lossy(&dir.join(MANIFEST))? else {
             return Ok(Loaded::Invalid("the file is missing".to_owned()));
         };
@@ -149,12 +149,29 @@ fn format_note(series: Uuid, generation: u64) -> String {
     format!("{series} {generation:020}\n")
 }
 
-fn read_note(lock: &File) -> Option<(Uuid, u64)> {
-    let mut note = [0; 64];
+/// The series, the generation, and the id of the journal.
+fn read_note(lock: &File) -> Option<(Uuid, u64, Option<Uuid>)> {
+    let mut note = [0; 128];
     let size = lock.read_at(&mut note, 0).ok()?;
     let line = note[..size].split(|&byte| byte == b'\n').next()?;
-    let (series, generation) = std::str::from_utf8(line).ok()?.split_once(' ')?;
-    Some((series.parse().ok()?, generation.parse().ok()?))
+    let mut words = std::str::from_utf8(line).ok()?.split(' ');
+    let (series, generation) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+    Some((series, generation, words.next().and_then(|id| id.parse().ok())))
+}
+
+pub(super) fn read_journal_note(lock: &File) -> Option<Uuid> {
+    read_note(lock)?.2
+}
+
+pub(super) fn clear_journal_note(dir: &Path, lock: &File) -> Result<()> {
+    let Some((series, generation, Some(_))) = read_note(lock) else { return Ok(()) };
+    write_synced_note(lock, &dir.join(LOCK), &format_note(series, generation))
+}
+
+fn write_synced_note(lock: &File, path: &Path, note: &str) -> Result<()> {
+    fs::write(lock, path, note.as_bytes(), 0)?;
+    fs::truncate(lock, path, note.len() as u64)?;
+    fs::sync(lock, path)
 }
 
 /// Writes the manifests of one log directory.
@@ -165,6 +182,7 @@ pub(super) struct ManifestWriter {
     generation: u64,
     /// The lock file names this series on disk. Later notes need no sync: an old one invalidates nothing.
     is_series_synced: bool,
+    journal_id: Option<Uuid>,
     lock: Weak<File>,
     /// Logs that are missing and may be on a disk that is offline. They stay listed for the next start.
     pub(super) absent: LogEntries,
@@ -185,6 +203,7 @@ impl ManifestWriter {
             series: previous.map_or_else(random::uuid, |previous| previous.series),
             generation: previous.map_or(0, |previous| previous.generation),
             is_series_synced: false,
+            journal_id: None,
             lock: Arc::downgrade(lock),
             absent: LogEntries::new(),
             copies: BTreeSet::new(),
@@ -222,12 +241,29 @@ impl ManifestWriter {
         }
     }
 
+    /// Durably names the directory's journal in the lock file, or none.
+    pub(super) fn note_journal(&mut self, dir: &Path, id: Option<Uuid>) -> Result<()> {
+        let Some(lock) = self.lock.upgrade() else { return Ok(()) };
+        (self.journal_id, self.is_series_synced) = (id, false);
+        self.write_note(&lock, &dir.join(LOCK))
+    }
+
+    /// The same in `meta.properties`.
+    pub(super) fn write_identity(&self, dir: &Path, journal_id: Option<Uuid>) -> Result<()> {
+        let text = identity::format(self.owner, self.directory_id);
+        identity::rewrite(dir, &identity::with_journal_id(&text, journal_id))
+    }
+
     fn write_note(&mut self, lock: &File, path: &Path) -> Result<()> {
-        fs::write(lock, path, format_note(self.series, self.generation).as_bytes(), 0)?;
-        if !self.is_series_synced {
-            fs::sync(lock, path)?;
-            self.is_series_synced = true;
+        let mut note = format_note(self.series, self.generation);
+        if let Some(id) = self.journal_id {
+            note = format!("{} {id}\n", note.trim_end());
         }
+        if self.is_series_synced {
+            return fs::write(lock, path, note.as_bytes(), 0);
+        }
+        write_synced_note(lock, path, &note)?;
+        self.is_series_synced = true;
         Ok(())
     }
 }

@@ -1,7 +1,7 @@
 //! Partition logs on disk, in Kafka's formats (kafka-protocol.md 4; replication.md 3).
 //!
-//! `LogDirs` owns the directories: recovery at start, one flusher and one housekeeper thread per directory, checkpoints,
-//! the clean-shutdown mark. `PartitionLog` is one replica: append, read, truncate.
+//! `LogDirs` owns the directories: recovery at start, a journal and a flusher, syncer and housekeeper thread per directory,
+//! checkpoints, the clean-shutdown mark. `PartitionLog` is one replica: append, read, truncate.
 //!
 //! Invariant: a record below `end_offset` is in the file, never in a buffer of ours. A failed write or sync is never
 //! retried: its directory goes offline and every later call that needs the disk fails. An idle partition has no
@@ -24,6 +24,7 @@ mod housekeeper;
 mod identity;
 mod index;
 pub mod inspect;
+pub(crate) mod journal;
 mod listing;
 mod lock;
 mod log;
@@ -44,6 +45,7 @@ mod segment;
 mod slice;
 mod start;
 pub(crate) mod survey;
+mod syncer;
 mod transactions;
 
 #[cfg(test)]

@@ -124,7 +124,9 @@ fn rewrite_epochs(dir: &Path) -> Result<()> {
 /// when no node ever did.
 pub fn lock(dir: &Path) -> Result<Option<File>> {
     let path = dir.join(LOCK);
-    let file = match File::open(&path) {
+    // A replay of the journal writes to it.
+    let writable = File::options().read(true).write(true).open(&path);
+    let file = match writable.or_else(|_| File::open(&path)) {
         Ok(file) => file,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(Error::io("open", &path)(error)),

@@ -65,6 +65,11 @@ impl Room {
             .is_none_or(|Space { free, total }| free.saturating_sub(self.floor(total) / 4) > size)
     }
 
+    /// Whether `size` bytes can be taken without falling below the floor.
+    pub(super) fn has_spare(&self, dir: &Path, size: u64) -> bool {
+        Space::of(dir).is_none_or(|it| it.free.saturating_sub(self.floor(it.total)) > size)
+    }
+
     /// Room for `size` bytes in `dir`.
     pub(super) fn take(&self, dir: &Path, size: u64, writer: Writer) -> Result<(), AppendError> {
         let take = |credit: u64| credit.checked_sub(size);

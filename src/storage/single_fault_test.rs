@@ -59,7 +59,7 @@ pub(super) fn try_open(dirs: &[&Path]) -> super::Result<(LogDirs, RecoveredLogs)
         ..StorageConfig::test_min(dirs[0], Durability::Fsync)
     };
     let on_durable: super::OnDurable = Arc::new(|_| {});
-    LogDirs::open_for_broker(&config, &on_durable, true)
+    LogDirs::open_for_broker(&config, &on_durable, true, 0)
 }
 
 fn open(temp: &TempDir) -> (LogDirs, Arc<PartitionLog>) {

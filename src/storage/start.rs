@@ -12,13 +12,17 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 use super::checkpoint::format_topic_id;
 use super::dirs::put_away_name;
 use super::expectation::{Checkpoint, Expectation, FoundLog};
+use super::flusher::Unsynced;
 use super::fs::{self, Durable, remove_if_exists, sync_dir};
 use super::listing::{Lister, Listing, set_aside};
 use super::log::{MOVE_MARK, PARTITION_METADATA, open_log};
 use super::log_dir::{CLEAN_SHUTDOWN, LOCK, LogDir, partition_dir};
 use super::manifest::{Loaded, LogEntry, Manifest, ManifestWriter};
-use super::{Error, PartitionLog, Result, StorageConfig, duplicates, identity, lock, ownership};
-use crate::metadata::config::TopicConfig;
+use super::{
+    Error, OnDurable, PartitionLog, Result, StorageConfig, duplicates, identity, journal, lock,
+    ownership, syncer,
+};
+use crate::metadata::config::{Durability, TopicConfig};
 use crate::types::time::now;
 use crate::types::{BrokerEpoch, DirectoryId};
 
@@ -119,6 +123,7 @@ fn open_dir(
     let kept_page_cache = opener == Opener::Broker { kept_page_cache: true };
     let mut expected = Expectation::read(path, manifest, kept_page_cache)?;
     expected.lost_manifest = lost_manifest;
+    journal::recover(&expected, Some(&lock))?;
     if expected.has_stale_mark() {
         tracing::warn!(dir = %path.display(), "stale clean-shutdown mark ignored");
     }
@@ -172,6 +177,16 @@ pub(super) fn write_manifest(dir: &LogDir, expected: &Expectation) -> Result<()>
     match dir.write_checkpoints(&stale) {
         Err(error) if error.is_full() => Ok(()),
         written => or_offline(dir, written).map(|_| ()),
+    }
+}
+
+/// Syncs all recovered logs at once, so that their first appends can go to the journal.
+pub(super) fn sync_recovered(dir: &LogDir, config: &StorageConfig) {
+    if dir.journal.is_enabled() && config.durability == Durability::Fsync {
+        let mut logs: Vec<_> = dir.logs.lock().values().cloned().collect();
+        logs.retain(|log| log.is_on_disk() && !log.is_damaged() && !log.wants_journal());
+        let on_durable: OnDurable = Arc::new(|_| {});
+        syncer::sync_logs(dir, &logs, &on_durable, Unsynced::sync);
     }
 }
 

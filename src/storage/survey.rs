@@ -1,6 +1,6 @@
 //! The checks of a start, applied to the log directory of a stopped node for `kontiki fsck`.
 //!
-//! Invariant: only [`Restore::execute`] writes.
+//! Invariant: only [`Restore::execute`] and [`Survey::replay_journal`] write.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -10,6 +10,7 @@ use super::expectation::{Checkpoint, Expectation};
 use super::fs::{self, Durable};
 use super::identity::{self, IDENTITY};
 use super::inspect::{Fault, Finding, PartitionFiles, Verified, verify, verify_found};
+use super::journal::{self, Replayed};
 use super::log::{PARTITION_METADATA, REPAIR_MARK, audit};
 use super::log_dir::{CLEAN_SHUTDOWN, partition_dir};
 use super::manifest::{Loaded, MANIFEST, Manifest};
@@ -107,6 +108,11 @@ impl Survey {
             }
         }
         Ok(Self { expected, mismatches })
+    }
+
+    /// Replays the directory's journal and removes it, as a start does.
+    pub(crate) fn replay_journal(&self, lock: Option<&File>) -> Result<Replayed> {
+        journal::recover(&self.expected, lock)
     }
 
     /// Why this is not a log directory of `owner`, if so.

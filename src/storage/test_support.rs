@@ -22,6 +22,8 @@ pub(super) struct Disk {
     pub(super) temp: TempDir,
     pub(super) durability: Durability,
     pub(super) retention_check_interval: Duration,
+    /// `log.journal.bytes`.
+    pub(super) journal_size: u64,
     compaction: CompactionConfig,
     dirs: Option<LogDirs>,
 }
@@ -44,7 +46,7 @@ impl Disk {
         compaction: CompactionConfig,
     ) -> Self {
         let retention_check_interval = Duration::from_millis(20);
-        Self { temp, durability, retention_check_interval, compaction, dirs: None }
+        Self { temp, durability, retention_check_interval, journal_size: 0, compaction, dirs: None }
     }
 
     pub(super) fn new_in_unopened(temp: TempDir, durability: Durability) -> Self {
@@ -70,7 +72,9 @@ impl Disk {
             compaction: self.compaction.clone(),
             ..StorageConfig::test_min(self.path(), self.durability)
         };
-        let (dirs, logs) = LogDirs::open(config, Arc::new(|_| {}))?;
+        let on_durable: super::OnDurable = Arc::new(|_| {});
+        let opener = super::start::Opener::Embedded;
+        let (dirs, logs) = LogDirs::open_as(opener, &config, &on_durable, self.journal_size)?;
         self.dirs = Some(dirs);
         Ok(logs)
     }

@@ -30,6 +30,8 @@ pub enum Mutant {
     AcceptSegmentGap,
     /// A restarted replica leads without a comparison of logs, even from an old copy of its disk.
     TrustRestartedDisk,
+    /// A start drops the journal without writing its entries back into the segments.
+    SkipJournalReplay,
 }
 
 impl Mutant {
@@ -48,7 +50,7 @@ impl Mutant {
     pub fn every() -> impl Iterator<Item = Self> {
         let of_disks =
             [Self::TrustRestartedDisk, Self::AcceptMissingFirstSegment, Self::AcceptSegmentGap];
-        Self::ALL.into_iter().chain(of_disks)
+        Self::ALL.into_iter().chain(of_disks).chain([Self::SkipJournalReplay])
     }
 }
 

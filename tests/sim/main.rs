@@ -39,6 +39,7 @@ const PATHS: &[&str] = &[
     "a follower steps back by more than one epoch",
     "a follower truncates",
     "a high watermark waits for more replicas in sync",
+    "a journal restores records",
     "a leader is elected by comparing logs",
     "a leader without a majority makes way",
     "a log directory is rolled back",

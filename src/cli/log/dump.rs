@@ -11,11 +11,14 @@ use serde_json::{Map, Value, json};
 use super::super::error::Failure;
 use super::super::escape::escape_json;
 use super::super::output::Output;
-use crate::record::{Batch, BatchHeader, Compression, DECOMPRESSED_SIZE_MAX, Record, records};
+use crate::record::{
+    Batch, BatchHeader, Compression, DECOMPRESSED_SIZE_MAX, Record, batches, records,
+};
 use crate::storage::Error;
 use crate::storage::inspect::{
     Aborted, Content, FileKind, IndexEntry, LogFile, ProducerEntry, TimeIndexEntry, read,
 };
+use crate::storage::journal::{Entry, StoredJournal, is_journal};
 use crate::types::{Offset, TopicPartition};
 
 #[derive(Debug, Args)]
@@ -33,7 +36,7 @@ pub(super) fn run(output: Output, args: &DumpArgs) -> Result<(), Failure> {
     for path in &args.paths {
         super::require_existing(path)?;
         if !path.is_dir() {
-            if FileKind::of(path).is_none() {
+            if !is_known(path) {
                 let problem = format!(
                     "{} is not a segment, index, snapshot or checkpoint file: its name is not recognized",
                     path.display()
@@ -48,7 +51,7 @@ pub(super) fn run(output: Output, args: &DumpArgs) -> Result<(), Failure> {
             Failure::refused(format!("cannot list {}: {error}", path.display()))
         })?;
         let mut inside: Vec<PathBuf> = entries.into_iter().map(|entry| entry.path()).collect();
-        inside.retain(|path| path.is_file() && FileKind::of(path).is_some());
+        inside.retain(|path| path.is_file() && is_known(path));
         inside.sort_unstable();
         files.extend(inside);
     }
@@ -60,6 +63,10 @@ pub(super) fn run(output: Output, args: &DumpArgs) -> Result<(), Failure> {
     }
     printer.out.flush()?;
     if is_whole { Ok(()) } else { Err(Failure::unhealthy()) }
+}
+
+fn is_known(path: &Path) -> bool {
+    FileKind::of(path).is_some() || is_journal(path)
 }
 
 struct Printer<W: Write> {
@@ -76,6 +83,9 @@ impl<W: Write> Printer<W> {
         }
         if FileKind::of(path) == Some(FileKind::Log) {
             return self.log(path);
+        }
+        if is_journal(path) {
+            return self.journal(path);
         }
         match read(path) {
             Ok(content) => {
@@ -109,6 +119,32 @@ impl<W: Write> Printer<W> {
             fields.extend(damage(&refusal.to_string()));
             self.line(path, fields, "  ")?;
             is_whole = false;
+        }
+        Ok(is_whole)
+    }
+
+    /// The entries that a replay would read.
+    fn journal(&mut self, path: &Path) -> Result<bool, Failure> {
+        let Some(journal) = StoredJournal::find(path.parent().unwrap_or(Path::new("")))? else {
+            let note = "not in use: the meta.properties beside it names no journal";
+            self.line(path, vec![("note", json!(note))], "  ")?;
+            return Ok(true);
+        };
+        let mut is_whole = journal.damage.is_none();
+        for (sequence, position, entry) in journal.entries() {
+            let mut fields = vec![("frame", json!(sequence)), ("frame_position", json!(position))];
+            fields.extend(entry_fields(&entry));
+            self.line(path, fields, "  ")?;
+            let Entry::Records { place, batches: bytes, .. } = entry else { continue };
+            let mut position = place.position;
+            for batch in batches(bytes).map_while(Result::ok) {
+                self.line(path, batch_fields(position, &batch), "    ")?;
+                is_whole &= !self.records || self.records(path, &batch)?;
+                position += batch.bytes.len() as u64;
+            }
+        }
+        if let Some(reason) = &journal.damage {
+            self.line(path, damage(reason), "  ")?;
         }
         Ok(is_whole)
     }
@@ -163,6 +199,23 @@ type Fields = Vec<(&'static str, Value)>;
 
 fn damage(reason: &str) -> Fields {
     vec![("damage", json!(reason))]
+}
+
+fn entry_fields(entry: &Entry<'_>) -> Fields {
+    match entry {
+        Entry::Records { log, topic, place, .. } => vec![
+            ("topic", json!(topic)),
+            ("topic_id", json!(log.topic_id.to_string())),
+            ("partition", json!(log.partition)),
+            ("segment", json!(place.segment)),
+        ],
+        Entry::Void(void) => vec![
+            ("topic_id", json!(void.log.topic_id.to_string())),
+            ("partition", json!(void.log.partition)),
+            ("void_from", json!(void.offsets.start)),
+            ("void_to", json!(Some(void.offsets.end).filter(|&end| end < Offset::MAX))),
+        ],
+    }
 }
 
 fn batch_fields(position: u64, batch: &Batch<'_>) -> Fields {

@@ -11,6 +11,7 @@ use tokio::sync::mpsc;
 use super::super::connect::Connect;
 use super::super::error::Failure;
 use super::super::output::Progress;
+use super::journal::Journals;
 use crate::client::{Admin, OffsetQuery};
 use crate::protocol::native::ListedOffset;
 use crate::storage::inspect::{Fault, LogFile, Verified, partition_of, verify};
@@ -53,6 +54,12 @@ pub(super) async fn run(connect: Connect, args: ImportArgs) -> Result<(), Failur
     let partition = args.partition.or(named.map(|it| it.partition));
     let partition = partition.ok_or_else(|| unnamed("--partition"))?;
 
+    if let Some(problem) = Journals::default().find_problem(&dir)? {
+        return Err(Failure::refused(format!(
+            "{}: {problem}; nothing was imported",
+            dir.display()
+        )));
+    }
     let seen = verify(&dir)?;
     check(&dir, &seen, args.with_unfinished)?;
     let client = connect.client().await?;

@@ -4,6 +4,7 @@
 
 mod dump;
 mod import;
+mod journal;
 mod stats;
 mod verify;
 
@@ -28,7 +29,7 @@ pub(super) struct LogArgs {
 
 #[derive(Debug, Subcommand)]
 enum LogCommand {
-    /// Print batches, index entries, snapshots and checkpoints
+    /// Print batches, index entries, snapshots, checkpoints and journal entries
     #[command(
         after_help = "Examples:\n  kontiki log dump kontiki-data/node-1/logs/orders-0\n  kontiki log dump kontiki-data/node-1/logs/orders-0/00000000000000000000.log --records --output json"
     )]

@@ -8,6 +8,7 @@ use serde_json::{Map, Value, json};
 
 use super::super::error::Failure;
 use super::super::output::{Output, columns};
+use super::journal::Journals;
 use super::partitions;
 use crate::record::Compression;
 use crate::storage::inspect::{Stats, Tally, stats};
@@ -30,10 +31,15 @@ pub(super) fn run(output: Output, args: &StatsArgs) -> Result<(), Failure> {
             }
         }
     }
-    let json: Vec<Value> = found.iter().map(|(dir, stats)| to_json(dir, stats)).collect();
+    let mut json: Vec<Value> = found.iter().map(|(dir, stats)| to_json(dir, stats)).collect();
+    let (mut journals, mut notes) = (Journals::default(), Vec::new());
+    for ((dir, _), json) in found.iter().zip(&mut json) {
+        json["records_only_in_journal"] = json!(journals.count_lacking(dir)?);
+        notes.extend(journals.find_problem(dir)?.map(|it| format!("{}: {it}", dir.display())));
+    }
     output.print(&json!(json), || {
         let texts = found.iter().zip(&json).map(|((dir, stats), json)| to_text(dir, stats, json));
-        texts.collect::<Vec<_>>().join("\n")
+        texts.chain(notes).collect::<Vec<_>>().join("\n")
     })
 }
 

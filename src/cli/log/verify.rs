@@ -7,8 +7,9 @@ use serde_json::{Value, json};
 
 use super::super::error::Failure;
 use super::super::output::{Output, Progress, count};
+use super::journal::Journals;
 use super::partitions;
-use crate::storage::inspect::{Finding, Verified, verify};
+use crate::storage::inspect::{Fault, Finding, Verified, verify};
 
 #[derive(Debug, Args)]
 pub(super) struct VerifyArgs {
@@ -33,6 +34,13 @@ pub(super) fn run(output: Output, args: &VerifyArgs) -> Result<(), Failure> {
         progress.advance(1);
     }
     drop(progress);
+    let mut journals = Journals::default();
+    for (dir, seen) in &mut verified {
+        let lack = journals.find_problem(dir)?;
+        let finding =
+            |reason| Finding { fault: Fault::Tail, path: dir.clone(), position: None, reason };
+        seen.findings.extend(lack.map(finding));
+    }
     let json: Value = verified.iter().map(|(dir, seen)| to_json(dir, seen)).collect();
     output.print(&json, || {
         verified.iter().map(|(dir, seen)| summary(dir, seen)).collect::<Vec<_>>().join("\n")
@@ -81,7 +89,8 @@ fn summary(dir: &Path, seen: &Verified) -> String {
         count(seen.files.segments.len(), "segment"),
     );
     for finding in &seen.findings {
-        let file = finding.path.strip_prefix(dir).unwrap_or(&finding.path);
+        let file = finding.path.strip_prefix(dir).ok().filter(|it| !it.as_os_str().is_empty());
+        let file = file.unwrap_or(&finding.path);
         let at = finding.position.map_or(String::new(), |position| format!(" at byte {position}"));
         text +=
             &format!("\n  {}: {}{at}: {}", finding.fault.name(), file.display(), finding.reason);

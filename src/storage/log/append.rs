@@ -206,6 +206,10 @@ impl PartitionLog {
         let dir = self.dir();
         let _under_way = dir.writes.begin();
         let written = self.write_runs(writer, bytes, config, now_ms);
+        if written.is_err() {
+            // Bytes that were written and taken back may be on the disk.
+            self.flush.lock().journal.uncover();
+        }
         self.keep_warm();
         if self.is_page_cache() {
             self.flush_as_configured(config);
@@ -321,7 +325,7 @@ impl PartitionLog {
             Ok(Arc::new(Segment::create(&self.path(), base_offset, &config, now_ms)?))
         };
         let segment = make().map_err(|error| self.dir().fail_unless_full(error))?;
-        self.flush.lock().on_directory_made();
+        self.flush.lock().on_directory_made(&segment);
         self.segments.store(Arc::new(vec![Arc::clone(&segment)]));
         Ok(segment)
     }

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use super::super::Result;
 use super::{EPOCHS, PARTITION_METADATA, PartitionLog};
+use crate::types::Offset;
 
 impl PartitionLog {
     /// Refuses appends from now on and completes the files. Gives what has to be synced then; nothing when nothing was
@@ -43,6 +44,9 @@ impl PartitionLog {
     pub(in super::super) fn abandon(&self) {
         self.writer.lock().closed = true;
         self.gone.store(true, Ordering::Release);
+        self.void_soon(0..Offset::MAX);
+        // No checkpoint has to sync it.
+        self.flush.lock().journal.on_sync_begun();
         self.forget_damage();
     }
 

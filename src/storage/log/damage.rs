@@ -319,6 +319,7 @@ impl PartitionLog {
         let segments = self.segments.load_full();
         let kept = segments.partition_point(|segment| segment.base_offset < damage.segment);
         let end = damage.segment.max(self.start_offset());
+        self.leave_journal()?;
         self.freeze_entry();
         self.restore_directory()?;
         self.clean_end.fetch_min(end, Ordering::AcqRel);

@@ -4,6 +4,7 @@
 //! open may finish; one that comes too late to open it reads again from what is there then. What a crash
 //! leaves behind goes when the log is opened.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use super::super::fs;
 use super::super::segment::Segment;
 use super::super::{ReadError, Result};
 use super::PartitionLog;
+use crate::types::Offset;
 use crate::types::time::now;
 
 impl PartitionLog {
@@ -21,6 +23,7 @@ impl PartitionLog {
             return Ok(());
         }
         self.flush.lock().on_discarded(segments);
+        self.void_soon(offsets_of(segments));
         let mut discarded = Vec::with_capacity(4 * segments.len());
         for path in segments.iter().flat_map(|segment| segment.paths()) {
             let target = path.with_added_extension("deleted");
@@ -59,4 +62,10 @@ impl PartitionLog {
     pub(in super::super) fn holds(&self, segment: &Arc<Segment>) -> bool {
         self.segments.load().iter().any(|held| Arc::ptr_eq(held, segment))
     }
+}
+
+/// The offsets that adjacent segments span.
+pub(super) fn offsets_of(segments: &[Arc<Segment>]) -> Range<Offset> {
+    let start = segments.first().map_or(0, |first| first.base_offset);
+    start..segments.last().map_or(0, |last| last.next_offset())
 }

@@ -10,6 +10,7 @@ use super::super::fs::{self, sync_if_exists};
 use super::super::log_dir::LogDir;
 use super::super::segment::Segment;
 use super::super::{Error, Result};
+use super::journaling::{Cover, JournalState};
 use super::{EPOCHS, PARTITION_METADATA, PartitionLog};
 use crate::metadata::config::TopicConfig;
 use crate::types::Offset;
@@ -37,6 +38,11 @@ pub(super) struct FlushState {
     recovery_point_written: Offset,
     /// The largest that may be in the file at the moment.
     recovery_point_in_file_max: Offset,
+    /// Below, the segments themselves are synced. The journal may have more.
+    synced_end: Offset,
+    /// On the syncer's list.
+    is_sync_wanted: bool,
+    pub(super) journal: JournalState,
 }
 
 impl FlushState {
@@ -48,7 +54,18 @@ impl FlushState {
         self.recovery_point_written
     }
 
-    pub(super) fn on_directory_made(&mut self) {
+    pub(super) fn synced_end(&self) -> Offset {
+        self.synced_end
+    }
+
+    /// A log was opened with its segments synced up to `end_offset`; with `cover`, all of them are.
+    pub(super) fn on_loaded(&mut self, end_offset: Offset, cover: Option<Cover>) {
+        self.synced_end = end_offset;
+        cover.into_iter().for_each(|cover| self.journal.on_synced(cover));
+    }
+
+    pub(super) fn on_directory_made(&mut self, first: &Arc<Segment>) {
+        self.journal.on_directory_made(first);
         self.is_new = true;
         self.names_changed = true;
     }
@@ -79,6 +96,8 @@ impl FlushState {
         self.names_changed = true;
         self.is_cut = true;
         self.recovery_point = self.recovery_point.min(end_offset);
+        self.synced_end = self.synced_end.min(end_offset);
+        self.journal.uncover();
         self.unsynced.retain(|segment| segment.base_offset < end_offset);
         // The one that is cut is complete no longer, nor is one that lost only what came after it.
         let is_active = |it: &Arc<Segment>| active.is_some_and(|active| Arc::ptr_eq(active, it));
@@ -134,6 +153,27 @@ pub(in super::super) struct Dirty {
     pub(in super::super) dirs: Vec<PathBuf>,
     end_offset: Offset,
     generation: u64,
+    cover: Option<Cover>,
+    cover_resets: u64,
+}
+
+/// How far a log is durable when a flush that began at this moment has ended.
+pub(in super::super) struct Flushed {
+    pub(in super::super) log: Arc<PartitionLog>,
+    end_offset: Offset,
+    generation: u64,
+}
+
+impl Flushed {
+    pub(super) fn new(log: &Arc<PartitionLog>, end_offset: Offset, generation: u64) -> Self {
+        Self { log: Arc::clone(log), end_offset, generation }
+    }
+
+    /// The flush has ended. True when the durable end moved.
+    pub(in super::super) fn publish(&self) -> bool {
+        let flush = self.log.flush.lock();
+        flush.generation == self.generation && self.log.raise_durable_end(self.end_offset)
+    }
 }
 
 impl PartitionLog {
@@ -165,9 +205,17 @@ impl PartitionLog {
         }
     }
 
-    /// Whether its directory was made since the last flush.
-    pub(in super::super) fn is_new_on_disk(&self) -> bool {
-        self.flush.lock().is_new
+    /// Whether the syncer of `dir` has to put the log on its list.
+    pub(in super::super) fn on_sync_wanted(&self, dir: &LogDir) -> bool {
+        // From here on an append asks for another round.
+        self.flush_queued.swap(false, Ordering::AcqRel);
+        let mut flush = self.flush.lock();
+        if !self.lies_in(dir) {
+            drop(flush);
+            self.flush_soon();
+            return false;
+        }
+        !self.is_gone() && !std::mem::replace(&mut flush.is_sync_wanted, true)
     }
 
     /// Takes what has to be synced so that everything before the present end offset is on disk. Nothing if the log does
@@ -176,11 +224,12 @@ impl PartitionLog {
         // From here on an append asks for another round. What was appended by one that did not ask is seen below.
         self.flush_queued.swap(false, Ordering::AcqRel);
         let mut flush = self.flush.lock();
-        if !std::ptr::eq(&raw const **self.dir.load(), dir) {
+        if !self.lies_in(dir) {
             drop(flush);
             self.flush_soon();
             return Ok(None);
         }
+        flush.is_sync_wanted = false;
         let end_offset = self.end_offset();
         let segments = self.segments.load();
         let mut files = Vec::with_capacity(1 + flush.unsynced.len());
@@ -203,19 +252,27 @@ impl PartitionLog {
         }
         flush.unsynced.clear();
         (flush.is_new, flush.names_changed) = (false, false);
-        let generation = flush.generation;
-        Ok(Some(Dirty { log: Arc::clone(self), files, paths, dirs, end_offset, generation }))
+        flush.journal.on_sync_begun();
+        let (log, generation) = (Arc::clone(self), flush.generation);
+        let (cover, cover_resets) = (segments.last().map(Cover::end_of), flush.journal.resets);
+        Ok(Some(Dirty { log, files, paths, dirs, end_offset, generation, cover, cover_resets }))
     }
 
     /// Everything in `dirty` was synced. True when the durable end moved.
     pub(in super::super) fn end_flush(&self, dirty: &Dirty) -> bool {
-        let flush = self.flush.lock();
-        let before = self.durable_end_offset.load(Ordering::Acquire);
-        if flush.generation != dirty.generation || dirty.end_offset <= before {
+        let mut flush = self.flush.lock();
+        if flush.generation != dirty.generation {
             return false;
         }
-        self.durable_end_offset.store(dirty.end_offset, Ordering::Release);
-        true
+        flush.synced_end = flush.synced_end.max(dirty.end_offset);
+        let cover = dirty.cover.clone().filter(|_| flush.journal.resets == dirty.cover_resets);
+        cover.into_iter().for_each(|cover| flush.journal.on_synced(cover));
+        self.raise_durable_end(dirty.end_offset)
+    }
+
+    /// The caller holds the flush lock.
+    fn raise_durable_end(&self, end_offset: Offset) -> bool {
+        self.durable_end_offset.fetch_max(end_offset, Ordering::AcqRel) < end_offset
     }
 
     /// Before the log is cut off: what is written there from now on is not on disk, whatever the checkpoint says.
@@ -227,6 +284,7 @@ impl PartitionLog {
             self.durable_end_offset.fetch_min(end_offset, Ordering::AcqRel);
             flush.recovery_point_in_file_max > end_offset
         };
+        self.void(end_offset..Offset::MAX)?;
         if is_above { self.dir().write_recovery_points() } else { Ok(()) }
     }
 
@@ -295,8 +353,7 @@ impl PartitionLog {
     }
 
     fn recovery_point_of(&self, flush: &FlushState) -> Offset {
-        let durable = self.durable_end_offset.load(Ordering::Acquire);
-        let committed = durable.min(self.high_watermark_checkpoint());
+        let committed = flush.synced_end.min(self.high_watermark_checkpoint());
         // Without its indexes and snapshot, a segment has to be read again.
         let unsealed = flush.sealed.first().map(|first| first.next_offset()).or(flush.rolling);
         let unsealed = unsealed.map_or(Offset::MAX, |end| end - 1);
@@ -325,6 +382,7 @@ impl PartitionLog {
         let mut flush = self.flush.lock();
         // That of a damaged log is beyond its end.
         flush.recovery_point = flush.recovery_point.max(end_offset);
+        flush.synced_end = end_offset;
         self.durable_end_offset.store(end_offset, Ordering::Release);
         self.entry_state.lock().is_closed = !self.is_damaged();
     }

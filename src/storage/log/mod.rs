@@ -14,6 +14,7 @@ mod damage;
 mod discard;
 mod entry;
 mod flush;
+mod journaling;
 mod open;
 mod prepare;
 mod read;
@@ -37,7 +38,8 @@ use parking_lot::Mutex;
 pub use append::{Appended, ValidBatch};
 pub(super) use audit::audit;
 pub(super) use damage::{DAMAGE_MARK, REPAIR_MARK};
-pub(super) use flush::Dirty;
+pub(super) use flush::{Dirty, Flushed};
+pub(super) use journaling::Journaled;
 pub(super) use open::open_log;
 pub use read::TimestampedOffset;
 pub(super) use relocate::{MOVE_MARK, Move};
@@ -278,6 +280,9 @@ impl PartitionLog {
     }
     pub(super) fn dir(&self) -> Arc<LogDir> {
         self.dir.load_full()
+    }
+    fn lies_in(&self, dir: &LogDir) -> bool {
+        std::ptr::eq(&raw const **self.dir.load(), dir)
     }
     /// Whether there are files.
     pub(super) fn is_on_disk(&self) -> bool {

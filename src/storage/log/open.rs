@@ -16,6 +16,7 @@ use super::super::{ReadError, Result};
 use super::audit::{Audit, is_gap};
 use super::damage::Damage;
 use super::entry::read_snapshot_crc;
+use super::journaling::Cover;
 use super::prepare::{is_repairing, prepare};
 use super::replay::Replay;
 use super::truncate::remove_segment;
@@ -119,6 +120,8 @@ pub(super) fn load(
         }
     };
     log.flush.lock().on_opened(recovery_point, offsets.recovery_point, &segments[suspects..]);
+    let synced = segments.last().filter(|_| suspects == segments.len() && damage.is_none());
+    log.flush.lock().on_loaded(durable_end, synced.map(Cover::end_of));
     if suspects + 1 < segments.len() {
         dir.chores.add(|chores| chores.sealed.extend(log.me.upgrade()));
     }

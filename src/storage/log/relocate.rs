@@ -289,6 +289,9 @@ impl PartitionLog {
         if !is_same || copies.held.is_empty() != segments.is_empty() {
             return Ok(None);
         }
+        self.leave_journal()?;
+        // A replica of this partition may have been deleted there.
+        of.to.journal.commit_voids(&of.to)?;
         let old = self.path();
         let new = partition_dir(&of.to.path, self.name());
         let mut moved = Vec::with_capacity(segments.len());

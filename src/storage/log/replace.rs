@@ -16,6 +16,7 @@ use super::super::scan::Scanner;
 use super::super::segment::{Segment, file_name};
 use super::super::{Error, Result};
 use super::PartitionLog;
+use super::discard::offsets_of;
 use crate::types::Offset;
 
 /// A log at one moment.
@@ -131,6 +132,7 @@ impl PartitionLog {
         if !are_held || writer.closed || !self.is_as_viewed(view) {
             return Ok(false);
         }
+        self.void(offsets_of(originals))?;
         Segment::retire(originals)?;
         let rename_all = || -> Result<()> {
             // The `.log` comes last: with it, the new segment is whole.

@@ -46,6 +46,7 @@ impl PartitionLog {
     }
 
     fn salvage(&self, writer: &mut Writer) -> Result<()> {
+        self.leave_journal()?;
         let (dir, entry) = (self.path(), self.freeze_entry());
         self.dir().write_checkpoints(&[])?;
         self.restore_directory()?;

@@ -209,6 +209,12 @@ impl Segment {
         self.state.lock().next_offset
     }
 
+    /// Its size and next offset at one moment.
+    pub(super) fn end(&self) -> (u64, Offset) {
+        let state = self.state.lock();
+        (state.size, state.next_offset)
+    }
+
     /// Bytes of its larger index.
     pub(super) fn index_size(&self) -> usize {
         let state = self.state.lock();

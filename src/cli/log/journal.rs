@@ -1,0 +1,45 @@
+//! What the `log` commands say about records that only the journal of a crashed node has.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use super::super::error::Failure;
+use crate::broker::previous_life::kept_page_cache;
+use crate::storage::journal::{StoredJournal, find_lacks};
+
+/// Reads the journal of each log directory once.
+#[derive(Default)]
+pub(super) struct Journals {
+    /// By log directory and partition directory: the number of records that the segments lack.
+    lacks: BTreeMap<PathBuf, BTreeMap<PathBuf, u64>>,
+}
+
+impl Journals {
+    /// How many records the partition directory `dir` lacks until the journal beside it is replayed.
+    pub(super) fn count_lacking(&mut self, dir: &Path) -> Result<u64, Failure> {
+        let Some(parent) = dir.parent() else { return Ok(0) };
+        if !self.lacks.contains_key(parent) {
+            let mut lacks = BTreeMap::new();
+            // While the page cache is intact, as under a running node, the segments have everything.
+            if !kept_page_cache(&[parent.to_path_buf()])
+                && let Some(journal) = StoredJournal::find(parent)?
+            {
+                lacks.extend(
+                    find_lacks(&journal, false)?.into_iter().map(|it| (it.path, it.records)),
+                );
+            }
+            self.lacks.insert(parent.to_path_buf(), lacks);
+        }
+        Ok(self.lacks[parent].get(dir).copied().unwrap_or(0))
+    }
+
+    /// The same as a sentence, if it lacks any.
+    pub(super) fn find_problem(&mut self, dir: &Path) -> Result<Option<String>, Failure> {
+        let records = self.count_lacking(dir)?;
+        Ok((records > 0).then(|| {
+            format!(
+                "{records} more records are only in the journal; start the node or run `kontiki fsck --repair` to replay it"
+            )
+        }))
+    }
+}

@@ -1,0 +1,121 @@
+//! The journal file while a node writes it: a ring of frames in blocks that were written before.
+//!
+//! Invariant: a frame is written only after the one before it is synced, and never over a frame from the tail on. An
+//! invalid frame that a valid one follows is therefore corruption, and only the last one can be torn.
+
+use std::fs::File;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use super::super::{Result, fs};
+use super::frame::{ALIGNMENT, AlignedBuffer, BLOCK_MAX, FrameBuilder, Header};
+use crate::types::Uuid;
+
+/// Zeros are written in pieces of this size, between which frames can be written.
+const ZEROS_SIZE: usize = 512 << 10;
+/// Blocks that entries may not use, so that a checkpoint can always record the new tail.
+const RESERVED_BLOCKS: u64 = 3;
+
+/// A frame's place in the ring.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Cursor {
+    pub(super) sequence: u64,
+    pub(super) position: u64,
+}
+
+pub(super) struct JournalFile {
+    file: File,
+    path: PathBuf,
+    id: Uuid,
+    /// Frames are padded to a multiple of this.
+    block: usize,
+    /// Bytes that were written and synced before.
+    pub(super) size: u64,
+    /// Of the next frame.
+    pub(super) head: Cursor,
+    /// Of the oldest frame that a replay needs.
+    pub(super) tail: Cursor,
+    pub(super) frame: FrameBuilder,
+}
+
+impl JournalFile {
+    /// A new file of `size` bytes with one empty frame. Its name is not synced.
+    pub(super) fn create(path: PathBuf, id: Uuid, size: u64) -> Result<Self> {
+        let file = fs::create(&path)?;
+        let block = choose_block(&file, &path)?;
+        write_zeros(&file, &path, 0..size)?;
+        let (head, tail, frame) = (Cursor::default(), Cursor::default(), FrameBuilder::new());
+        let mut journal = Self { file, path, id, block, size, head, tail, frame };
+        journal.write(tail)?;
+        Ok(journal)
+    }
+
+    /// Bytes from the tail to the head.
+    pub(super) fn used(&self) -> u64 {
+        let (head, tail) = (self.head.position, self.tail.position);
+        if head >= tail { head - tail } else { self.size - tail + head }
+    }
+
+    /// Begins a frame that is limited to the free space.
+    pub(super) fn begin(&mut self) {
+        let (head, tail) = (self.head.position, self.tail.position);
+        let free = if head >= tail { tail.max(self.size - head) } else { tail - head };
+        let room = free.saturating_sub(RESERVED_BLOCKS * self.block as u64);
+        self.frame.clear(usize::try_from(room).unwrap_or(usize::MAX));
+    }
+
+    /// Writes and syncs the frame, which records `tail` as the new tail. Returns its size.
+    pub(super) fn write(&mut self, tail: Cursor) -> Result<u64> {
+        let (sequence, file_size) = (self.head.sequence, self.size);
+        let header = Header { journal_id: self.id, sequence, tail: tail.sequence, file_size };
+        let bytes = self.frame.finish(header, self.block);
+        let size = bytes.len() as u64;
+        let position = if self.head.position + size <= self.size { self.head.position } else { 0 };
+        let is_below_tail = position < self.head.position || position < self.tail.position;
+        assert!(!is_below_tail || position + size < self.tail.position, "the journal is overrun");
+        fs::write(&self.file, &self.path, bytes, position)?;
+        fs::sync(&self.file, &self.path)?;
+        self.head = Cursor { sequence: sequence + 1, position: position + size };
+        self.tail = tail;
+        Ok(size)
+    }
+}
+
+/// Turns on direct I/O where the file system has it, and returns the smallest block that it accepts.
+fn choose_block(file: &File, path: &Path) -> Result<usize> {
+    if fs::set_direct(file, true) {
+        let mut zeros = AlignedBuffer::new(BLOCK_MAX);
+        for block in [ALIGNMENT, BLOCK_MAX] {
+            match fs::write(file, path, &zeros.bytes()[..block], block as u64) {
+                Err(error) if error.is_invalid_input() => {}
+                written => return written.map(|()| block),
+            }
+        }
+        fs::set_direct(file, false);
+    }
+    Ok(BLOCK_MAX)
+}
+
+/// Allocates `range` of the file at `path` durably, so that later syncs there change no file system metadata.
+pub(super) fn extend(path: &Path, range: Range<u64>) -> Result<()> {
+    // With a descriptor of its own, this sync cannot take an error away from the sync of a frame.
+    let file = fs::open(path)?;
+    fs::set_direct(&file, true);
+    match write_zeros(&file, path, range.clone()) {
+        Err(error) if error.is_invalid_input() => {
+            fs::set_direct(&file, false);
+            write_zeros(&file, path, range)?;
+        }
+        written => written?,
+    }
+    fs::sync(&file, path)
+}
+
+fn write_zeros(file: &File, path: &Path, range: Range<u64>) -> Result<()> {
+    let mut zeros = AlignedBuffer::new(ZEROS_SIZE);
+    for position in range.clone().step_by(ZEROS_SIZE) {
+        let size = usize::try_from(range.end - position).unwrap_or(ZEROS_SIZE).min(ZEROS_SIZE);
+        fs::write(file, path, &zeros.bytes()[..size], position)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,389 @@
+//! What the journal promises: acknowledged records survive a power loss, and nothing that was removed comes back.
+
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use parking_lot::RwLock;
+use rustix::io::Errno;
+use tempfile::TempDir;
+
+use super::super::compaction::testing::{
+    append_raw, batch_of, compact, compacted, settle, without_thread,
+};
+use super::super::fs::tape::{Crash, Fault, Kind, Tape};
+use super::super::start::Opener;
+use super::super::test_support::{
+    TOPIC_ID, append, batch, name, read_all, small_config, wait_until,
+};
+use super::super::{LogDirs, OnDurable, PartitionLog, RecoveredLogs, StorageConfig};
+use super::{JOURNAL, StoredJournal, find_lacks};
+use crate::metadata::config::{Durability, TopicConfig};
+use crate::record::Compression;
+use crate::types::random::Seeded;
+use crate::types::{BrokerEpoch, TopicId, Uuid};
+
+const SMALL: u64 = 32 << 10;
+/// No test fills it, so no checkpoint begins.
+const AMPLE: u64 = 512 << 10;
+
+fn temp() -> TempDir {
+    tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
+}
+
+fn open(root: &Path, size: u64, kept: bool, on_durable: &OnDurable) -> (LogDirs, RecoveredLogs) {
+    let config = StorageConfig {
+        dirs: vec![root.join("a"), root.join("b")],
+        compaction: without_thread(),
+        ..StorageConfig::test_min(root, Durability::Fsync)
+    };
+    LogDirs::open_as(Opener::Broker { kept_page_cache: kept }, &config, on_durable, size).unwrap()
+}
+
+fn reopen(root: &Path) -> (LogDirs, RecoveredLogs) {
+    let on_durable: OnDurable = Arc::new(|_| {});
+    let opened = open(root, SMALL, false, &on_durable);
+    assert_eq!(opened.0.offline().len(), 0);
+    opened
+}
+
+/// Two log directories under a tape. New logs go to the first.
+struct Node {
+    dirs: LogDirs,
+    tape: Tape,
+    temp: TempDir,
+    /// The syncer stops at its next report while this is locked for writing.
+    gate: Arc<RwLock<()>>,
+}
+
+impl Node {
+    fn new(size: u64) -> Self {
+        let (temp, gate) = (temp(), Arc::new(RwLock::new(())));
+        ["a", "b"].iter().for_each(|dir| fs::create_dir(temp.path().join(dir)).unwrap());
+        let (tape, passed) = (Tape::record(temp.path()), Arc::clone(&gate));
+        let on_durable: OnDurable = Arc::new(move |_| {
+            if std::thread::current().name() == Some("log-syncer") {
+                drop(passed.read());
+            }
+        });
+        Self { dirs: open(temp.path(), size, false, &on_durable).0, tape, temp, gate }
+    }
+
+    fn create_as(&self, partition: i32, id: TopicId, config: TopicConfig) -> Arc<PartitionLog> {
+        self.dirs.prefer(name("t", partition), &self.temp.path().join("a")).unwrap();
+        let config = Arc::new(TopicConfig { retention_ms: -1, ..config });
+        self.dirs.create(&name("t", partition), id, config).unwrap()
+    }
+
+    fn create(&self, partition: i32) -> Arc<PartitionLog> {
+        self.create_as(partition, TOPIC_ID, TopicConfig::default())
+    }
+
+    fn after(&self, crash: Crash) -> TempDir {
+        self.at(self.tape.len(), crash)
+    }
+
+    fn at(&self, len: usize, crash: Crash) -> TempDir {
+        let target = temp();
+        self.tape.restore(len, crash, target.path());
+        target
+    }
+
+    /// After any crash now, the logs hold exactly this.
+    fn assert_recovers(&self, expected: &[Vec<u8>]) {
+        let reordered = (0..10).map(Crash::Reordered);
+        for crash in [Crash::PowerLost, Crash::Killed].into_iter().chain(reordered) {
+            let crashed = self.after(crash);
+            assert!(contents(crashed.path()) == expected, "{crash:?}");
+            assert!(!reports_loss(crashed.path()), "{crash:?}");
+        }
+    }
+}
+
+fn contents(root: &Path) -> Vec<Vec<u8>> {
+    let (_dirs, logs) = reopen(root);
+    logs.iter().map(|log| read_all(log, log.start_offset())).collect()
+}
+
+fn reports_loss(root: &Path) -> bool {
+    root.join("a").join(JOURNAL).with_added_extension("stray").exists()
+}
+
+fn write(log: &PartitionLog, epoch: i32, size: usize) {
+    append(log, epoch, batch(Compression::None, &[(1_000 + log.end_offset(), size)])).unwrap();
+    acknowledged(log);
+}
+
+fn acknowledged(log: &PartitionLog) {
+    wait_until("it is durable", || log.durable_end_offset() == log.end_offset());
+}
+
+#[test]
+fn small_appends_are_durable_through_the_journal_alone() {
+    let node = Node::new(AMPLE);
+    let logs: Vec<_> = (0..20).map(|partition| node.create(partition)).collect();
+    (0..3).for_each(|_| logs.iter().for_each(|log| write(log, 0, 100)));
+    node.assert_recovers(&logs.iter().map(|log| read_all(log, 0)).collect::<Vec<_>>());
+
+    let crashed = node.after(Crash::PowerLost);
+    let journal = StoredJournal::find(&crashed.path().join("a")).unwrap().unwrap();
+    let lacks = find_lacks(&journal, false).unwrap();
+    assert_eq!(lacks.iter().map(|lack| lack.records).collect::<Vec<_>>(), [3; 20]);
+    logs[0].set_high_watermark_checkpoint(3);
+    assert_eq!(logs[0].recovery_point(), 0, "recovery may trust only synced segments");
+}
+
+#[test]
+fn large_appends_are_written_once() {
+    let node = Node::new(AMPLE);
+    let log = node.create(0);
+    write(&log, 0, 100);
+    (0..5).for_each(|_| write(&log, 0, 64 << 10));
+    write(&log, 0, 100);
+    let written = log.dir().journal.figures.written_bytes.load(Ordering::Relaxed);
+    assert!((200..=2 * 4096).contains(&written), "{written}");
+    node.assert_recovers(&[read_all(&log, 0)]);
+}
+
+#[test]
+fn no_crash_loses_acknowledged_records_while_the_journal_wraps() {
+    let (node, mut random) = (Node::new(SMALL), Seeded(1));
+    let logs: Vec<_> = (0..3).map(|it| node.create_as(it, TOPIC_ID, small_config())).collect();
+    let figures = Arc::clone(&logs[0].dir().journal.figures);
+    let mut moments = Vec::new();
+    while figures.written_bytes.load(Ordering::Relaxed) < 3 * SMALL {
+        write(&logs[random.below(3)], 0, 50 + random.below(900));
+        moments.push((node.tape.len(), logs.iter().map(|it| it.end_offset()).collect::<Vec<_>>()));
+    }
+    assert!(figures.checkpoints.load(Ordering::Relaxed) >= 2);
+    assert_eq!(fs::metadata(node.temp.path().join("a").join(JOURNAL)).unwrap().len(), SMALL);
+    let whole: Vec<_> = logs.iter().map(|log| read_all(log, 0)).collect();
+    for round in 0..60 {
+        let (len, ends) = &moments[random.below(moments.len())];
+        let len = (len + random.below(6)).min(node.tape.len());
+        let crash = [Crash::PowerLost, Crash::Reordered(random.number())][round % 2];
+        let crashed = node.at(len, crash);
+        let (_dirs, found) = reopen(crashed.path());
+        for (index, &end) in ends.iter().enumerate().filter(|(_, end)| **end > 0) {
+            let log = found.iter().find(|it| it.name() == logs[index].name()).unwrap();
+            assert!(log.end_offset() >= end, "{crash:?} at {len}: {log:?} instead of {end}");
+            assert!(whole[index].starts_with(&read_all(log, 0)), "{crash:?} at {len}");
+        }
+        assert!(!reports_loss(crashed.path()), "{crash:?} at {len}");
+    }
+}
+
+#[test]
+fn truncated_records_do_not_come_back() {
+    let node = Node::new(AMPLE);
+    let log = node.create(0);
+    (0..4).for_each(|_| write(&log, 0, 100));
+    log.truncate_to(1).unwrap();
+    // Of the same size, so that the old third record would continue the log.
+    write(&log, 1, 100);
+    node.assert_recovers(&[read_all(&log, 0)]);
+    write(&log, 1, 100);
+    node.assert_recovers(&[read_all(&log, 0)]);
+}
+
+#[test]
+fn a_recreated_partition_gets_no_records_of_the_deleted_one() {
+    for topic_id in [TOPIC_ID, Uuid([8; 16])] {
+        let node = Node::new(AMPLE);
+        let (old, other) = (node.create(0), node.create(1));
+        (0..4).for_each(|_| write(&old, 0, 100));
+        node.dirs.delete(&old);
+        write(&other, 0, 100);
+        // Its directory is renamed on disk from here on.
+        other.dir().write_recovery_points().unwrap();
+        node.assert_recovers(&[read_all(&other, 0)]);
+        let new = node.create_as(0, topic_id, TopicConfig::default());
+        write(&new, 1, 100);
+        node.assert_recovers(&[read_all(&new, 0), read_all(&other, 0)]);
+    }
+}
+
+#[test]
+fn compacted_segments_are_not_overwritten_even_without_checkpoints() {
+    let node = Node::new(AMPLE);
+    let log = node.create_as(0, TOPIC_ID, compacted(600));
+    for index in 0..30 {
+        let pair = (Some(&[b"a", b"b"][index % 2][..]), Some(&b"value"[..]));
+        append_raw(&log, batch_of(Compression::None, 1_000, None, &[pair]));
+        acknowledged(&log);
+    }
+    settle(&log);
+    let size = log.size();
+    compact(&log, 2_000);
+    assert!(log.size() < size);
+    let crashed = node.after(Crash::PowerLost);
+    for file in ["kontiki-manifest", "recovery-point-offset-checkpoint"] {
+        fs::remove_file(crashed.path().join("a").join(file)).unwrap();
+    }
+    assert!(contents(crashed.path()) == [read_all(&log, 0)]);
+    assert!(!reports_loss(crashed.path()));
+}
+
+#[test]
+fn a_log_that_moves_away_and_back_takes_its_journaled_records_along() {
+    let node = Node::new(AMPLE);
+    node.dirs.set_move_rate(u64::MAX);
+    let log = node.create(0);
+    for (epoch, dir) in [(0, "b"), (1, "a")] {
+        log.truncate_to(1).unwrap();
+        (0..3).for_each(|_| write(&log, epoch, 100));
+        let (from, to) = (log.path(), node.temp.path().join(dir));
+        node.dirs.move_log(&log, &to).unwrap();
+        wait_until("it has moved", || log.dir().path == to && !from.exists());
+        (0..3).for_each(|_| write(&log, epoch, 100));
+        node.assert_recovers(&[read_all(&log, 0)]);
+    }
+}
+
+#[test]
+fn a_torn_last_frame_is_dropped_and_any_other_damage_is_reported() {
+    let node = Node::new(AMPLE);
+    let log = node.create(0);
+    (0..3).for_each(|_| write(&log, 0, 100));
+    let journal = StoredJournal::find(&node.temp.path().join("a")).unwrap().unwrap();
+    let frames: Vec<usize> = journal.entries().map(|(_, position, _)| position).collect();
+    let flip = |at: usize| move |bytes: &mut Vec<u8>| bytes[at + 150] ^= 1;
+    let check = |spoil: &dyn Fn(&mut Vec<u8>), end: i64, is_loss: bool| {
+        let crashed = node.after(Crash::PowerLost);
+        let [path, life] = [JOURNAL, "kontiki-life"].map(|it| crashed.path().join("a").join(it));
+        let mut bytes = fs::read(&path).unwrap();
+        spoil(&mut bytes);
+        fs::write(&path, bytes).unwrap();
+        fs::write(&life, "a crash loses nothing").unwrap();
+        let found = reopen(crashed.path()).1.first().map_or(0, |log| log.end_offset());
+        assert_eq!((found, reports_loss(crashed.path()), life.exists()), (end, is_loss, !is_loss));
+    };
+    check(&flip(frames[2]), 2, false);
+    check(&flip(frames[1]), 1, true);
+    check(&|bytes| bytes.truncate(frames[2]), 2, true);
+    check(&|bytes| bytes.fill(0), 0, true);
+}
+
+#[test]
+fn a_stale_journal_never_replaces_valid_batches() {
+    let node = Node::new(AMPLE);
+    let log = node.create(0);
+    (0..3).for_each(|_| write(&log, 0, 100));
+    let stale = fs::read(node.temp.path().join("a").join(JOURNAL)).unwrap();
+    log.truncate_to(1).unwrap();
+    write(&log, 1, 100);
+    let crashed = node.after(Crash::Killed);
+    fs::write(crashed.path().join("a").join(JOURNAL), stale).unwrap();
+    assert!(contents(crashed.path()) == [read_all(&log, 0)]);
+    assert!(reports_loss(crashed.path()));
+}
+
+#[test]
+fn the_directory_names_its_journal_until_a_clean_stop_or_a_replay() {
+    let is_marked = |root: &Path| {
+        let read = |file| fs::read_to_string(root.join("a").join(file)).unwrap();
+        let has_old_version = read("meta.properties").ends_with("\nversion=1\n");
+        [
+            !has_old_version,
+            read(".lock").split(' ').count() > 2,
+            root.join("a").join(JOURNAL).exists(),
+        ]
+    };
+    let node = Node::new(AMPLE);
+    let log = node.create(0);
+    assert_eq!(is_marked(node.temp.path()), [false; 3]);
+    write(&log, 0, 100);
+    for lost in ["meta.properties", ".lock"] {
+        let crashed = node.after(Crash::PowerLost);
+        assert_eq!(is_marked(crashed.path()), [true; 3]);
+        fs::remove_file(crashed.path().join("a").join(lost)).unwrap();
+        assert!(contents(crashed.path()) == [read_all(&log, 0)], "without {lost}");
+        assert_eq!(is_marked(crashed.path()), [false; 3]);
+    }
+    let from = node.tape.len();
+    node.dirs.shut_down(BrokerEpoch(1));
+    assert_eq!(is_marked(node.after(Crash::PowerLost).path()), [false; 3]);
+    for len in from..=node.tape.len() {
+        let crashed = node.at(len, Crash::Reordered(len as u64));
+        assert!(contents(crashed.path()) == [read_all(&log, 0)], "at {len}");
+        assert!(!reports_loss(crashed.path()), "at {len}");
+    }
+}
+
+#[test]
+fn a_power_loss_during_the_replay_loses_nothing() {
+    let node = Node::new(AMPLE);
+    let log = node.create_as(0, TOPIC_ID, small_config());
+    (0..8).for_each(|_| write(&log, 0, 300));
+    let crashed = node.after(Crash::PowerLost);
+    let tape = Tape::record(crashed.path());
+    let from = tape.len();
+    drop(reopen(crashed.path()));
+    for len in from..=tape.len() {
+        for crash in [Crash::PowerLost, Crash::Reordered(len as u64)] {
+            let again = temp();
+            tape.restore(len, crash, again.path());
+            assert!(contents(again.path()) == [read_all(&log, 0)], "{crash:?} at {len}");
+            assert!(!reports_loss(again.path()), "{crash:?} at {len}");
+        }
+    }
+}
+
+#[test]
+fn a_full_journal_holds_acknowledgements_back_and_still_allows_truncation() {
+    let node = Node::new(SMALL);
+    let (log, large) = (node.create(0), node.create(1));
+    let figures = Arc::clone(&log.dir().journal.figures);
+    let stopped = node.gate.write();
+    write(&large, 0, 64 << 10);
+    let overflows = || figures.overflows.load(Ordering::Relaxed);
+    while overflows() == 0 {
+        append(&log, 0, batch(Compression::None, &[(1_000, 10)])).unwrap();
+        wait_until("it is flushed", || overflows() > 0 || log.flushed_offset() == log.end_offset());
+    }
+    assert_eq!(log.durable_end_offset(), log.end_offset() - 1);
+    assert!(figures.used_bytes.load(Ordering::Relaxed) < SMALL);
+    log.truncate_to(2).unwrap();
+    assert!(figures.used_bytes.load(Ordering::Relaxed) <= SMALL / 4, "it was emptied");
+    drop(stopped);
+    (0..3).for_each(|_| write(&log, 1, 10));
+    node.assert_recovers(&[read_all(&log, 0), read_all(&large, 0)]);
+}
+
+#[test]
+fn after_a_failed_frame_nothing_is_acknowledged() {
+    for (kind, errno) in [(Kind::Sync, Errno::IO), (Kind::Write, Errno::NOSPC)] {
+        let node = Node::new(AMPLE);
+        let log = node.create(0);
+        write(&log, 0, 100);
+        let first = read_all(&log, 0);
+        // The segment is written first.
+        let after = usize::from(kind == Kind::Write);
+        node.tape.fail(Fault { kind, after, errno, is_partial: false });
+        append(&log, 0, batch(Compression::None, &[(1_000, 100)])).unwrap();
+        wait_until("the directory is offline", || !node.dirs.offline().is_empty());
+        assert_eq!(log.durable_end_offset(), 1);
+        assert!(contents(node.after(Crash::PowerLost).path()) == [first]);
+    }
+}
+
+/// The page cache still shows what a failed sync did not write.
+#[test]
+fn a_restart_writes_journaled_records_again_after_a_failed_sync() {
+    let Node { dirs, tape, temp: root, .. } = Node::new(AMPLE);
+    dirs.prefer(name("t", 0), &root.path().join("a")).unwrap();
+    let log = dirs.create(&name("t", 0), TOPIC_ID, Arc::new(TopicConfig::default())).unwrap();
+    write(&log, 0, 100);
+    let first = read_all(&log, 0);
+    tape.fail(Fault { kind: Kind::Sync, after: 0, errno: Errno::IO, is_partial: false });
+    append(&log, 0, batch(Compression::None, &[(1_000, 64 << 10)])).unwrap();
+    wait_until("the directory is offline", || !dirs.offline().is_empty());
+    drop((log, dirs));
+    let on_durable: OnDurable = Arc::new(|_| {});
+    drop(open(root.path(), AMPLE, true, &on_durable));
+    let crashed = temp();
+    tape.restore(tape.len(), Crash::PowerLost, crashed.path());
+    let segment = fs::read(crashed.path().join("a/t-0/00000000000000000000.log")).unwrap();
+    assert!(segment.starts_with(&first));
+}

@@ -1,0 +1,225 @@
+//! The syncer of a log directory: syncs segments, so that the flusher's rounds never wait for them.
+//!
+//! It serves logs with large appends first. In between it extends the journal, and checkpoints it in small steps with
+//! pauses, which keeps the disk's queue short.
+//!
+//! Invariant: one thread at a time is between `begin_flush` and `end_flush` in a directory.
+
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::flusher::Unsynced;
+use super::journal::Checkpoint;
+use super::log::Dirty;
+use super::log_dir::LogDir;
+use super::{OnDurable, PartitionLog, Result, fs};
+use crate::types::probes::mutated;
+use crate::types::time::now;
+
+/// Logs are acknowledged in groups of this size.
+const GROUP_MAX: usize = 32;
+/// A step of a checkpoint syncs at most so many logs, and writes about so many bytes.
+const STEP_LOGS: usize = 4;
+const STEP_BYTES: u64 = 256 << 10;
+/// A checkpoint pauses after a step for as long as the step took, up to this.
+const PAUSE_MAX: Duration = Duration::from_millis(20);
+/// Until the next attempt when a file cannot be opened.
+const RETRY_WAIT: Duration = Duration::from_millis(50);
+
+#[derive(Default)]
+pub(super) struct SyncQueue {
+    dirty: Vec<Arc<PartitionLog>>,
+    /// When the next checkpoint begins.
+    checkpoint: Option<Instant>,
+    pub(super) grows_journal: bool,
+    pub(super) stopping: bool,
+}
+
+/// Has the segments of `logs` synced.
+pub(super) fn sync_soon(dir: &LogDir, logs: impl IntoIterator<Item = Arc<PartitionLog>>) {
+    let logs: Vec<_> = logs.into_iter().filter(|log| log.on_sync_wanted(dir)).collect();
+    if !logs.is_empty() {
+        dir.sync.add(|queue| queue.dirty.extend(logs));
+    }
+}
+
+pub(super) fn checkpoint_by(dir: &LogDir, due: Instant) {
+    dir.sync.add(|queue| queue.checkpoint = Some(queue.checkpoint.map_or(due, |it| it.min(due))));
+}
+
+/// Runs until the queue says `stopping`.
+pub(super) fn run(dir: &LogDir, on_durable: &OnDurable) {
+    // The checkpoint under way, and when its next step is due.
+    let mut running: Option<(Checkpoint, Instant)> = None;
+    loop {
+        let (dirty, grows, is_due) = {
+            let mut queue = dir.sync.work.lock();
+            let is_due = loop {
+                let due = running.as_ref().map(|(_, due)| *due).or(queue.checkpoint);
+                let is_due = due.is_some_and(|due| due <= now());
+                if queue.stopping {
+                    return;
+                } else if is_due || queue.grows_journal || !queue.dirty.is_empty() {
+                    break is_due;
+                } else if let Some(due) = due {
+                    dir.sync.wake.wait_until(&mut queue, due);
+                } else {
+                    dir.sync.wake.wait(&mut queue);
+                }
+            };
+            queue.checkpoint.take_if(|_| is_due && running.is_none());
+            (std::mem::take(&mut queue.dirty), std::mem::take(&mut queue.grows_journal), is_due)
+        };
+        sync_groups(dir, &dirty, on_durable);
+        if grows {
+            grow_journal(dir);
+        }
+        if is_due {
+            let started = now();
+            let begun = running.take().map(|(checkpoint, _)| checkpoint);
+            let checkpoint = begun.or_else(|| dir.journal.begin_checkpoint());
+            running = checkpoint.and_then(|it| advance(dir, it, on_durable)).map(|checkpoint| {
+                let pause_max =
+                    if dir.journal.is_nearly_full() { Duration::ZERO } else { PAUSE_MAX };
+                (checkpoint, now() + started.elapsed().min(pause_max))
+            });
+        }
+    }
+}
+
+/// All that is due, with a whole checkpoint.
+#[cfg(feature = "simulation")]
+pub(super) fn round(dir: &LogDir, on_durable: &OnDurable) {
+    let (dirty, grows, is_due) = {
+        let mut queue = dir.sync.work.lock();
+        let is_due = queue.checkpoint.take_if(|due| *due <= now()).is_some();
+        (std::mem::take(&mut queue.dirty), std::mem::take(&mut queue.grows_journal), is_due)
+    };
+    sync_groups(dir, &dirty, on_durable);
+    if grows {
+        grow_journal(dir);
+    }
+    let mut running = is_due.then(|| dir.journal.begin_checkpoint()).flatten();
+    while let Some(checkpoint) = running {
+        running = advance(dir, checkpoint, on_durable);
+    }
+}
+
+fn sync_groups(dir: &LogDir, logs: &[Arc<PartitionLog>], on_durable: &OnDurable) {
+    for group in logs.chunks(GROUP_MAX) {
+        sync_logs(dir, group, on_durable, Unsynced::sync_each);
+    }
+}
+
+fn grow_journal(dir: &LogDir) {
+    if let Err(error) = dir.check_online().and_then(|()| dir.journal.grow(dir)) {
+        dir.fail(error);
+    }
+}
+
+/// One step of a checkpoint. Gives it back unless it is over.
+fn advance(dir: &LogDir, mut checkpoint: Checkpoint, on_durable: &OnDurable) -> Option<Checkpoint> {
+    dir.check_online().ok()?;
+    let is_hurried = dir.journal.is_nearly_full();
+    let large = checkpoint.logs.last().filter(|_| !is_hurried);
+    if let Some((file, range)) = large.and_then(|log| log.next_write_back(STEP_BYTES)) {
+        let _under_way = dir.syncs.begin();
+        fs::write_back(&file, &dir.path, range).map_err(|error| dir.fail(error)).ok()?;
+        return Some(checkpoint);
+    }
+    let (mut group, mut bytes) = (Vec::new(), 0);
+    while let Some(log) = checkpoint.logs.last() {
+        let backlog = log.journal_backlog();
+        bytes += backlog;
+        let is_enough = !group.is_empty() && (group.len() >= STEP_LOGS || bytes > STEP_BYTES);
+        if group.len() >= GROUP_MAX || (is_enough && !is_hurried) {
+            break;
+        }
+        // Without a backlog, its segments were synced after its last entry.
+        group.extend(checkpoint.logs.pop().filter(|_| backlog > 0));
+    }
+    if !sync_logs(dir, &group, on_durable, Unsynced::sync_each) {
+        return None;
+    }
+    if checkpoint.logs.is_empty() {
+        // After an error the directory is offline.
+        dir.journal.end_checkpoint(dir, &checkpoint).ok()?;
+        dir.chores.add(|chores| chores.recovery_points = true);
+        return None;
+    }
+    Some(checkpoint)
+}
+
+/// Syncs the segments of `logs` with `sync`, and reports those that have more durable records. False after a failure.
+pub(super) fn sync_logs(
+    dir: &LogDir,
+    logs: &[Arc<PartitionLog>],
+    on_durable: &OnDurable,
+    sync: fn(&Unsynced, &LogDir) -> Result<()>,
+) -> bool {
+    if dir.offline().is_some() {
+        return false;
+    }
+    let mut unsynced = Unsynced::default();
+    let mut begun: Vec<Dirty> = Vec::with_capacity(logs.len());
+    for log in logs {
+        match log.begin_flush(dir) {
+            Ok(dirty) => begun.extend(dirty),
+            Err(_) if log.is_gone() => {}
+            Err(error) if error.is_not_found() => {
+                // A checkpoint relies on this sync for the files that are left.
+                log.add_journaled_files(&mut unsynced);
+                if !log.is_damaged() {
+                    postpone(dir, log, &error);
+                }
+            }
+            Err(error) => {
+                dir.fail(error);
+                return false;
+            }
+        }
+    }
+    for dirty in &mut begun {
+        unsynced.files.append(&mut dirty.files);
+        unsynced.paths.append(&mut dirty.paths);
+        unsynced.dirs.append(&mut dirty.dirs);
+    }
+    unsynced.dirs.sort_unstable();
+    unsynced.dirs.dedup();
+    let _under_way = dir.syncs.begin();
+    let mut synced = sync_patiently(dir, || sync(&unsynced, dir));
+    if synced.is_err() && mutated!(RetryFailedSync) {
+        synced = sync(&unsynced, dir);
+    }
+    // After any failure, what the disk says is not believed.
+    if synced.map_err(|error| dir.fail(error)).and_then(|()| dir.check_online()).is_err() {
+        return false;
+    }
+    for dirty in begun.iter().filter(|dirty| dirty.log.end_flush(dirty)) {
+        on_durable(&dirty.log);
+    }
+    true
+}
+
+/// A segment that is being cut off has no file any more; the next attempt sees the one before it.
+fn postpone(dir: &LogDir, log: &PartitionLog, error: &super::Error) {
+    tracing::warn!(%error, "flush postponed");
+    log.check_files_if_idle();
+    log.flush_soon();
+    dir.sync.wake.wait_for(&mut dir.sync.work.lock(), RETRY_WAIT);
+}
+
+/// Repeats `sync` while it finds no free descriptor: no sync has failed then.
+pub(super) fn sync_patiently(dir: &LogDir, sync: impl Fn() -> Result<()>) -> Result<()> {
+    loop {
+        match sync() {
+            Err(error) if error.is_resource_limit() && !dir.flush.work.lock().stopping => {
+                tracing::warn!(%error, "sync postponed");
+                dir.on_starved(error);
+                thread::sleep(RETRY_WAIT);
+            }
+            synced => return synced,
+        }
+    }
+}
