@@ -78,20 +78,52 @@ pub(super) fn visit_outlines(
     mut visit: impl FnMut(i32, Outline),
 ) -> Result<(), Refusal> {
     let mut left = limits.body;
-    for index in 0..header.record_count {
-        let refuse =
-            |reason| Refusal::Records(vec![RecordError { index, reason: String::from(reason) }]);
-        let malformed = || refuse("malformed, or cannot be decompressed");
+    let mut index = 0;
+    while index < header.record_count {
+        // Records that lie whole in the current window need no call through `body`.
+        let window = body.fill_buf().map_err(|_| refuse(index, MALFORMED))?;
+        let mut rest = window;
+        while index < header.record_count
+            && let Some((length, outline, after)) = split_outline(rest)
+            && length <= limits.record
+            && let Some(still_left) = left.checked_sub(varint::size(length as i64) + length)
+        {
+            visit(index, outline);
+            (index, left, rest) = (index + 1, still_left, after);
+        }
+        let consumed = window.len() - rest.len();
+        body.consume(consumed);
+        if consumed > 0 {
+            continue;
+        }
+        // The next record crosses the end of the window, or is refused.
+        let malformed = || refuse(index, MALFORMED);
         let length = varint::read_int(body).and_then(|length| usize::try_from(length).ok());
         let length = length.ok_or_else(malformed)?;
         if length > limits.record {
-            return Err(refuse("larger than max.decompressed.message.bytes allows"));
+            return Err(refuse(index, "larger than max.decompressed.message.bytes allows"));
         }
         let size = varint::size(length as i64) + length;
         left = left.checked_sub(size).ok_or(Refusal::Bomb { limit: limits.body })?;
         visit(index, next_outline(body, length).ok_or_else(malformed)?);
+        index += 1;
     }
     Ok(())
+}
+
+const MALFORMED: &str = "malformed, or cannot be decompressed";
+
+fn refuse(index: i32, reason: &str) -> Refusal {
+    Refusal::Records(vec![RecordError { index, reason: reason.to_owned() }])
+}
+
+/// The length and outline of the record at the front of `bytes`, and what follows it.
+#[inline]
+fn split_outline(mut bytes: &[u8]) -> Option<(usize, Outline, &[u8])> {
+    let length = usize::try_from(varint::read_int(&mut bytes)?).ok()?;
+    let (mut record, rest) = bytes.split_at_checked(length)?;
+    let outline = read_outline(&mut record).filter(|_| record.is_empty())?;
+    Some((length, outline, rest))
 }
 
 /// Steps over one record of which the length was read.
@@ -105,6 +137,7 @@ fn next_outline(body: &mut dyn BufRead, length: usize) -> Option<Outline> {
     read_outline(&mut record).filter(|_| record.limit() == 0)
 }
 
+#[inline]
 fn read_outline(record: &mut impl BufRead) -> Option<Outline> {
     skip(record, 1)?;
     let timestamp_delta = varint::read_long(record)?;
@@ -120,6 +153,7 @@ fn read_outline(record: &mut impl BufRead) -> Option<Outline> {
 }
 
 /// A length and that many bytes; whether there are any, and not null.
+#[inline]
 fn skip_bytes(record: &mut impl BufRead) -> Option<bool> {
     match varint::read_int(record)? {
         -1 => Some(false),
@@ -127,6 +161,7 @@ fn skip_bytes(record: &mut impl BufRead) -> Option<bool> {
     }
 }
 
+#[inline]
 fn skip(bytes: &mut impl BufRead, mut size: usize) -> Option<()> {
     while size > 0 {
         let step = bytes.fill_buf().ok()?.len().min(size);

@@ -5,6 +5,7 @@ use std::io::BufRead;
 pub(super) const LONG_SIZE_MAX: usize = 10;
 
 /// Reads from the front. `None` when it is cut short or longer than ten bytes.
+#[inline]
 pub(super) fn read_long<R: BufRead + ?Sized>(bytes: &mut R) -> Option<i64> {
     let mut value = 0_u64;
     for index in 0..LONG_SIZE_MAX {
@@ -19,6 +20,7 @@ pub(super) fn read_long<R: BufRead + ?Sized>(bytes: &mut R) -> Option<i64> {
 }
 
 /// `None` also when it does not fit 32 bits.
+#[inline]
 pub(super) fn read_int<R: BufRead + ?Sized>(bytes: &mut R) -> Option<i32> {
     read_long(bytes).and_then(|value| i32::try_from(value).ok())
 }
