@@ -9,7 +9,7 @@
 //!
 //! With one log directory no thread is enrolled, and every function here just runs its argument.
 
-use std::cell::OnceCell;
+use std::cell::{Cell, OnceCell};
 use std::collections::HashMap;
 use std::fs;
 use std::future::Future;
@@ -41,6 +41,8 @@ const WAITING_THREADS_MAX: usize = 32;
 
 thread_local! {
     static THREAD: OnceCell<Arc<DataThread>> = const { OnceCell::new() };
+    /// The thread has handed its worker over, so its calls need no turn.
+    static IS_OFF_WORKER: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Shared by the threads of one data runtime.
@@ -171,7 +173,7 @@ struct Call<'a> {
 
 impl<'a> Call<'a> {
     fn begin(thread: &'a DataThread, dir_key: usize) -> Self {
-        let has_turn = thread.watch.take_turn();
+        let has_turn = !IS_OFF_WORKER.get() && thread.watch.take_turn();
         if !has_turn {
             thread.watch.handed_over.fetch_add(1, Relaxed);
         }
@@ -202,6 +204,14 @@ pub(super) fn on_log<R>(log: &PartitionLog, run: impl FnOnce() -> R) -> R {
 /// As [`on_log`], where the log is not known. Marks no directory as blocked.
 pub(crate) fn on_file<R>(run: impl FnOnce() -> R) -> R {
     watched(|| UNKNOWN_DIR, run)
+}
+
+/// Runs disk calls on a thread that has handed its worker over already.
+pub(super) fn off_worker<R>(run: impl FnOnce() -> R) -> R {
+    let before = IS_OFF_WORKER.replace(true);
+    let result = run();
+    IS_OFF_WORKER.set(before);
+    result
 }
 
 fn watched<R>(dir_key: impl FnOnce() -> usize, run: impl FnOnce() -> R) -> R {

@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::partition::{FetchLimits, FetchedSlice, Partition, ProduceOutcome, TrimResult};
 use super::purgatory::FetchWaiter;
-use super::{Broker, Enlisting, FetchQuery, disk_watch, producer_limit};
+use super::{Broker, Enlisting, FetchQuery, cold_read, disk_watch, producer_limit};
 use crate::coordinator::InternalTopic;
 use crate::metadata::BrokerImage;
 use crate::protocol::ErrorCode;
@@ -159,7 +159,8 @@ impl Broker {
         let partitions: Vec<_> =
             query.entries.iter().map(|entry| self.find_partition(entry.partition)).collect();
         loop {
-            let read = self.read_all(query, &partitions, is_reachable);
+            let read_all = || self.read_all(query, &partitions, is_reachable);
+            let read = cold_read::run(searches_files(query, &partitions), read_all).await;
             let may_wait = read.size < query.bytes_min && !read.is_final && !wait.is_zero();
             if !may_wait || Instant::now() >= deadline {
                 self.metrics.fetched_bytes.inc_by(read.size as u64);
@@ -327,6 +328,16 @@ impl Broker {
             record_errors: Vec::new(),
         })
     }
+}
+
+/// Whether a fetch has to read index or segment files to find its batches.
+fn searches_files(
+    query: &FetchQuery,
+    partitions: &[Result<Arc<Partition>, PartitionError>],
+) -> bool {
+    query.entries.iter().zip(partitions).any(|(entry, partition)| {
+        partition.as_ref().is_ok_and(|it| !it.log().is_recent(entry.fetch_offset))
+    })
 }
 
 /// Waits until all of them count, or have failed.

@@ -2,7 +2,8 @@
 //!
 //! One task per stream. It waits until partitions have something for the follower (the [`Outbox`]), gathers whole
 //! batches of many partitions into one frame up to a byte budget, round-robin, and writes it; between writes it takes
-//! acknowledgements, which move high watermarks. Back-pressure is TCP's.
+//! acknowledgements, which move high watermarks. Back-pressure is TCP's. A frame begins with the entries that
+//! partitions have staged, which need no read.
 //!
 //! Invariant: idle partitions cost nothing here, no task, timer or message.
 
@@ -11,25 +12,25 @@ use std::io;
 use std::net::Shutdown;
 use std::sync::Arc;
 
-use bytes::{BufMut, BytesMut};
+use bytes::{Buf, BufMut, BytesMut};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
 use super::departures::Departures;
-use super::disk_watch;
 use super::metrics::Metrics;
-use super::outbox::Outbox;
+use super::outbox::{Outbox, Staged};
 use super::partition::Partition;
 use super::publication::Publication;
 use super::registry::Registry;
 use super::throttle::{Throttle, Turn};
+use super::{cold_read, disk_watch};
 use crate::codec;
-use crate::net::{self, FrameReader, FrameWriter};
+use crate::net::{self, FrameReader, FrameWriter, SendBuffer};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{
-    AckedPartition, FRAME_HEADER_SIZE, FrameHeader, Kind, NodeHello, PushEntry, PushEvent,
-    ReplicaAck, ReplicaPush, ReplicaSubscribe, Subscription,
+    AckedPartition, FrameHeader, Kind, NodeHello, PushEntry, PushEvent, ReplicaAck, ReplicaPush,
+    ReplicaSubscribe, Subscription,
 };
 use crate::types::{MetadataIndex, NodeId};
 
@@ -37,6 +38,8 @@ use crate::types::{MetadataIndex, NodeId};
 const FRAME_BUDGET: usize = 1 << 20;
 /// The least that a partition gets of a frame that many share, if it has more. Each waits for a turn of all others.
 const SHARE_MIN: usize = 64 << 10;
+/// The buffers of a larger frame head are not kept for the next frame.
+const HEAD_KEPT_MAX: usize = 64 << 10;
 /// One of so many frames begins with partitions that catch up, however much those in sync have to send.
 const CATCH_UP_EVERY: u32 = 4;
 
@@ -152,7 +155,7 @@ impl Stream {
             metrics,
             throttle,
             node,
-            outbox: Arc::default(),
+            outbox: Arc::new(Outbox::with_staging()),
             slots: Mutex::default(),
             early: Mutex::default(),
             refusals: Mutex::default(),
@@ -291,19 +294,24 @@ impl Stream {
     async fn write(&self, mut writer: FrameWriter) -> io::Result<()> {
         let mut push = Push::default();
         loop {
-            let marked = if push.is_done() {
+            if push.is_done() {
                 push.give_back_memory();
-                self.outbox.take_dirty().await
-            } else {
-                self.outbox.take_due()
-            };
-            self.line_up(marked, &mut push);
-            if self.gather(&mut push) {
-                let head = push.encode_head();
-                writer.write_parts(&head, &push.payload).await?;
-                self.metrics.replicated_out_bytes.inc_by(push.payload.len() as u64);
+                self.outbox.due().await;
+            }
+            if self.next_frame(&mut push) {
+                push.encode_head();
+                let [staged, read] = push.payloads();
+                writer.write_chain(Buf::chain(&push.head[..], staged).chain(read)).await?;
+                self.metrics.replicated_out_bytes.inc_by((staged.len() + read.len()) as u64);
             }
         }
+    }
+
+    /// Makes the next frame of what is due. `false`: there is nothing to send now.
+    pub(super) fn next_frame(&self, push: &mut Push) -> bool {
+        let marked = self.outbox.take_due_with(&mut push.staged);
+        self.line_up(marked, push);
+        self.gather(push)
     }
 
     /// Writes wait for followers in sync. Behind thousands of partitions that catch up, those would lose their place in
@@ -329,9 +337,11 @@ impl Stream {
     /// Makes the next frame of the slots that are dirty. `false`: there is nothing to send now. A partition that has
     /// more than its turn allows marks itself again, so that the others come first.
     pub(super) fn gather(&self, push: &mut Push) -> bool {
-        push.payload.clear();
+        push.payload.truncate(0);
         push.frame = push.frame.wrapping_add(1);
-        push.entries = std::mem::take(&mut *self.refusals.lock());
+        push.entries.clear();
+        push.entries.append(&mut push.staged.entries);
+        push.entries.extend(std::mem::take(&mut *self.refusals.lock()));
         while push.payload.len() < FRAME_BUDGET
             && let Some((slot, others)) = push.next_slot()
         {
@@ -355,7 +365,7 @@ impl Stream {
         slot: u32,
         partition: &Partition,
         size_max: usize,
-        payload: &mut Vec<u8>,
+        payload: &mut SendBuffer,
     ) -> Option<PushEvent> {
         if partition.is_blocked() {
             self.suspend(slot);
@@ -382,7 +392,10 @@ impl Stream {
             }
         };
         let start = payload.len();
-        if let Err(error) = read.slice.read_into(payload) {
+        let out = payload.grow(read.slice.size);
+        if !read.slice.read_cached(out)
+            && let Err(error) = cold_read::run_now(true, || read.slice.read_exact(out))
+        {
             warn!(partition = %partition.name(), %error, "cannot read records for a follower");
             payload.truncate(start);
             self.slots.lock().remove(&slot);
@@ -410,7 +423,10 @@ pub(super) struct Push {
     /// Its number.
     frame: u32,
     pub(super) entries: Vec<PushEntry>,
-    payload: Vec<u8>,
+    head: BytesMut,
+    staged: Staged,
+    /// Batches that were read from logs. They follow the staged ones.
+    payload: SendBuffer,
 }
 
 impl Push {
@@ -427,20 +443,29 @@ impl Push {
         Some((slot, queue.len()))
     }
 
-    fn encode_head(&mut self) -> BytesMut {
-        let body = codec::encode(&ReplicaPush { entries: std::mem::take(&mut self.entries) });
-        let mut head = BytesMut::with_capacity(FRAME_HEADER_SIZE + body.len());
-        let (body_size, payload_size) = (body.len(), self.payload.len());
-        FrameHeader { kind: Kind::ReplicaPush, request_id: 0, body_size, payload_size }
-            .encode(&mut head);
-        head.put_slice(&body);
-        head
+    pub(super) fn payloads(&self) -> [&[u8]; 2] {
+        [&self.staged.payload, &self.payload]
     }
 
-    /// A burst of large frames does not leave its buffer with a stream that has become quiet.
+    fn encode_head(&mut self) {
+        let push = ReplicaPush { entries: std::mem::take(&mut self.entries) };
+        let body = codec::encode(&push);
+        self.entries = push.entries;
+        let (body_size, payload_size) =
+            (body.len(), self.staged.payload.len() + self.payload.len());
+        self.head.clear();
+        FrameHeader { kind: Kind::ReplicaPush, request_id: 0, body_size, payload_size }
+            .encode(&mut self.head);
+        self.head.put_slice(&body);
+    }
+
+    /// A burst of large frames does not leave its buffers with a stream that has become quiet.
     fn give_back_memory(&mut self) {
-        if self.payload.capacity() > 2 * FRAME_BUDGET {
-            self.payload = Vec::new();
+        if self.payload.peak() > 2 * FRAME_BUDGET {
+            self.payload = SendBuffer::default();
+        }
+        if self.head.capacity() > HEAD_KEPT_MAX {
+            (self.head, self.entries) = Default::default();
         }
     }
 }

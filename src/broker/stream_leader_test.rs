@@ -1,21 +1,22 @@
-//! What a leader's stream does with messages that come before the image that they belong to.
+//! What a leader's stream sends, in which order, and what it does with messages that come before their image.
 
 use std::sync::Arc;
 
 use bytes::BytesMut;
 
 use super::metrics::Metrics;
+use super::outbox::STAGED_SIZE_MAX;
 use super::partition::{Partition, PartitionEvents};
 use super::publication::Publication;
 use super::registry::Registry;
 use super::stream_leader::{Push, Stream};
 use super::throttle::Throttle;
-use crate::metadata::config::Durability;
+use crate::metadata::config::{Durability, TopicConfig};
 use crate::metadata::{LeaderRecovery, PartitionImage};
 use crate::protocol::native::{
     AckedPartition, NodeHello, PushEntry, PushEvent, ReplicaSubscribe, Subscription,
 };
-use crate::record::{BatchBuilder, Compression};
+use crate::record::{BatchBuilder, Compression, batches};
 use crate::replication::Timing;
 use crate::storage::{Admission, LogDirs, StorageConfig};
 use crate::types::{
@@ -191,9 +192,148 @@ fn partitions_in_sync_come_before_those_that_catch_up() {
     // One of them joins the ISR while it is in line.
     let ack = AckedPartition { slot: 2, end_offset: 1, durable_offset: 1, log_start_offset: 0 };
     stream.on_ack(&ack);
-    partitions.iter().for_each(|partition| produce(partition, b"b"));
+    partitions.iter().for_each(|partition| produce(partition, &vec![7; STAGED_SIZE_MAX]));
     push.dirty.extend([1, 2]);
     stream.line_up((100..200).collect(), &mut push);
     assert!(stream.gather(&mut push));
     assert_eq!(slots(&push), [2, 1]);
+}
+
+/// What a follower has received on one slot.
+#[derive(Debug, Default, Clone, PartialEq, Eq)]
+struct Received {
+    bytes: Vec<u8>,
+    end: i64,
+    high_watermark: i64,
+}
+
+/// Takes one frame, and checks as a follower does that each entry continues its slot. `false` if none is due.
+fn receive(stream: &Stream, push: &mut Push, slots: &mut [Received]) -> bool {
+    if !stream.next_frame(push) {
+        return false;
+    }
+    let payload = push.payloads().concat();
+    let mut rest = &payload[..];
+    for PushEntry { slot, event } in &push.entries {
+        let PushEvent::Batches { fetch_offset, size, high_watermark, .. } = *event else {
+            panic!("{event:?}")
+        };
+        let (received, bytes) = (&mut slots[*slot as usize], &rest[..size as usize]);
+        assert_eq!(fetch_offset, received.end, "slot {slot}");
+        for batch in batches(bytes) {
+            let header = batch.expect("a whole batch").header;
+            assert_eq!(header.base_offset, received.end);
+            received.end = header.next_offset();
+        }
+        received.bytes.extend_from_slice(bytes);
+        received.high_watermark = high_watermark;
+        rest = &rest[bytes.len()..];
+    }
+    assert!(rest.is_empty());
+    true
+}
+
+fn acknowledge(stream: &Stream, slot: u32, end: i64) {
+    stream.on_ack(&AckedPartition {
+        slot,
+        end_offset: end,
+        durable_offset: end,
+        log_start_offset: 0,
+    });
+}
+
+fn stored(partition: &Partition) -> Vec<u8> {
+    let (log, mut bytes, mut from) = (partition.log(), Vec::new(), 0);
+    while from < log.end_offset() {
+        let slice = log.read(from, log.end_offset(), 1 << 20, true).expect("readable");
+        slice.read_into(&mut bytes).expect("readable");
+        from = slice.next_offset;
+    }
+    bytes
+}
+
+#[test]
+fn only_a_follower_in_sync_is_served_from_memory() {
+    for (isr, is_staged) in [(vec![NodeId(1), NodeId(2)], true), (vec![NodeId(1)], false)] {
+        let Fixture { partitions, stream, _temp } = Fixture::new(1);
+        let (partition, mut push) = (&partitions[0], Push::default());
+        let mut slots = [Received::default()];
+        produce(partition, b"a");
+        partition.apply_image(&image(2, 1));
+        partition.apply_image(&PartitionImage { isr, ..image(1, 2) });
+        subscribe(&stream, 0, partition);
+        assert!(receive(&stream, &mut push, &mut slots));
+        produce(partition, b"b");
+        assert!(receive(&stream, &mut push, &mut slots));
+        assert_eq!(push.payloads().map(|it| !it.is_empty()), [is_staged, !is_staged]);
+        assert_eq!(slots[0].bytes, stored(partition));
+    }
+}
+
+#[test]
+fn a_recompressed_batch_is_staged_as_it_was_stored() {
+    let Fixture { partitions, stream, _temp } = Fixture::new(1);
+    let (partition, mut push) = (&partitions[0], Push::default());
+    let mut slots = [Received::default()];
+    let config = TopicConfig { compression_type: Some(Compression::Gzip), ..Default::default() };
+    partition.update_config(Arc::new(config));
+    subscribe(&stream, 0, partition);
+    assert!(receive(&stream, &mut push, &mut slots));
+    produce(partition, &[7; 10_000]);
+    assert!(receive(&stream, &mut push, &mut slots));
+    assert!((1..1000).contains(&push.payloads()[0].len()));
+    assert_eq!(slots[0].bytes, stored(partition));
+}
+
+#[test]
+fn staged_batches_of_an_earlier_leadership_never_reach_a_later_subscription() {
+    let Fixture { partitions, stream, _temp } = Fixture::new(1);
+    let (partition, mut push) = (&partitions[0], Push::default());
+    let mut slots = [Received::default(), Received::default()];
+    subscribe(&stream, 0, partition);
+    assert!(receive(&stream, &mut push, &mut slots));
+    produce(partition, b"lost");
+    let lost = stored(partition);
+    partition.apply_image(&image(2, 1));
+    partition.log().truncate_to(0).expect("truncated");
+    partition.apply_image(&image(1, 2));
+    subscribe(&stream, 1, partition);
+    produce(partition, b"kept");
+    while receive(&stream, &mut push, &mut slots) {}
+    assert_eq!([&slots[0].bytes, &slots[1].bytes], [&lost, &stored(partition)]);
+    acknowledge(&stream, 0, 1);
+    assert_eq!(partition.high_watermark(), 0, "the old slot commits nothing");
+    acknowledge(&stream, 1, 1);
+    assert_eq!(partition.high_watermark(), 1);
+}
+
+/// Batches that are too large to stage switch a slot between both paths, while its high watermark moves.
+#[test]
+fn staged_and_read_batches_arrive_in_log_order_beside_concurrent_appends() {
+    let Fixture { partitions, stream, _temp } = Fixture::new(2);
+    let (mut push, mut slots) = (Push::default(), [Received::default(), Received::default()]);
+    (0..).zip(&partitions).for_each(|(slot, partition)| subscribe(&stream, slot, partition));
+    let large = vec![7; STAGED_SIZE_MAX];
+    std::thread::scope(|scope| {
+        let write = |partition| {
+            for number in 0..2000 {
+                produce(partition, &large[..if number % 100 == 7 { large.len() } else { number }]);
+            }
+        };
+        let writers: Vec<_> = partitions.iter().map(|it| scope.spawn(move || write(it))).collect();
+        while !writers.iter().all(|writer| writer.is_finished()) {
+            receive(&stream, &mut push, &mut slots);
+            (0..).zip(&slots).for_each(|(slot, received)| acknowledge(&stream, slot, received.end));
+            std::thread::yield_now();
+        }
+    });
+    while receive(&stream, &mut push, &mut slots) {}
+    for ((slot, received), partition) in (0..).zip(&slots).zip(&partitions) {
+        assert!(received.end == 2000 && received.bytes == stored(partition));
+        acknowledge(&stream, slot, received.end);
+    }
+    // An urgent entry takes the pending high watermarks along.
+    produce(&partitions[0], b"a");
+    while receive(&stream, &mut push, &mut slots) {}
+    assert_eq!(slots.map(|received| received.high_watermark), [2000, 2000]);
 }

@@ -6,6 +6,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use super::read_pooled;
 use super::stream::{ReadHalf, Stream, WriteHalf};
 use crate::codec;
 use crate::protocol::native::{FRAME_HEADER_SIZE, Frame, FrameHeader, Kind};
@@ -90,6 +91,20 @@ impl FrameReader {
         Ok(Some(Frame { kind: header.kind, request_id: header.request_id, body, payload }))
     }
 
+    /// Whether [`FrameReader::read_frame`] has a whole frame without reading.
+    pub(crate) fn has_frame(&self) -> bool {
+        let length = self.buffer.split_first_chunk();
+        length.is_some_and(|(length, rest)| rest.len() >= u32::from_be_bytes(*length) as usize)
+    }
+
+    /// Waits for the first bytes of a frame or the end of the stream, without holding a buffer. Cancel safe.
+    pub(crate) async fn wait_idle(&mut self) -> io::Result<()> {
+        if self.buffer.is_empty() {
+            read_pooled(&mut self.socket, &mut self.buffer, READ_SIZE).await?;
+        }
+        Ok(())
+    }
+
     /// Gives the memory back that large frames took. What has come of the next one is kept.
     pub fn release(&mut self) {
         self.buffer = BytesMut::from(&self.buffer[..]);
@@ -146,7 +161,12 @@ impl FrameWriter {
 
     /// A frame in two parts, in one vectored write where the kernel takes it.
     pub async fn write_parts(&mut self, head: &[u8], payload: &[u8]) -> io::Result<()> {
-        self.socket.write_all_buf(&mut Buf::chain(head, payload)).await?;
+        self.write_chain(Buf::chain(head, payload)).await
+    }
+
+    /// As [`FrameWriter::write_parts`], with any number of parts.
+    pub(crate) async fn write_chain(&mut self, mut parts: impl Buf) -> io::Result<()> {
+        self.socket.write_all_buf(&mut parts).await?;
         self.socket.flush().await
     }
 

@@ -10,6 +10,7 @@
 
 mod acceptor;
 mod admission;
+mod buffers;
 mod connector;
 pub(crate) mod fetch;
 mod framed;
@@ -28,6 +29,7 @@ pub(crate) mod tls;
 
 pub(crate) use acceptor::{Acceptor, Caller, Incoming};
 pub(crate) use admission::{Admission, Admitted, ConnectionLimits};
+pub(crate) use buffers::{SendBuffer, read_pooled};
 pub(crate) use connector::{Connector, Dial, Route, Routes};
 pub use framed::{FrameReader, FrameWriter, rehome, split};
 pub use identity::Identity;

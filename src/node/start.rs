@@ -22,6 +22,7 @@ use super::registration::WithListeners;
 use super::routes::PeerRoutes;
 use super::wiring::{plan, quorum_config, server_config};
 use super::{Error, Node, RUNTIME_STOP_MAX};
+use crate::broker::cold_read::ColdReads;
 use crate::broker::disk_watch::DiskWatch;
 use crate::broker::{Broker, BrokerConfig};
 use crate::config::{Config, NodeSasl, NodeTls, PeerSecurity, Topology};
@@ -396,9 +397,12 @@ impl Start<'_> {
 
 fn data_runtime(threads: usize, disk_watch: Option<Arc<DiskWatch>>) -> io::Result<Runtime> {
     let mut builder = Builder::new_multi_thread();
-    builder.worker_threads(threads).thread_name("data").enable_all();
-    if let Some(watch) = disk_watch {
-        builder.worker_threads(threads + 1).on_thread_start(move || watch.enrol_thread());
-    }
+    let (workers, cold_reads) = (threads + usize::from(disk_watch.is_some()), ColdReads::new());
+    builder.worker_threads(workers).thread_name("data").enable_all().on_thread_start(move || {
+        cold_reads.enrol_thread();
+        if let Some(watch) = &disk_watch {
+            watch.enrol_thread();
+        }
+    });
     builder.build()
 }

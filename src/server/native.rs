@@ -21,7 +21,7 @@ use tracing::debug;
 
 use super::memory::{Share, SharedMemory};
 use super::{HALF_CLOSE_WAIT, ServerConfig};
-use crate::broker::{FetchPartition, FetchQuery, FetchedSlice, disk_watch};
+use crate::broker::{FetchPartition, FetchQuery, FetchedSlice, cold_read, disk_watch};
 use crate::controller::{ControllerCall, Refusal};
 use crate::net::login::accept_login;
 use crate::net::{FrameReader, Limits, Reply, Stream, accept_hello};
@@ -114,6 +114,7 @@ async fn serve_calls(
         shutdown: shutdown.clone(),
     };
     let frames = stream::try_unfold(reader, |mut reader| async {
+        reader.wait_idle().await?;
         wait_for_quota(&mut reader, &meter).await?;
         Ok::<_, io::Error>(admitted(&mut reader, &config.memory).await?.map(|it| (it, reader)))
     });
@@ -239,7 +240,8 @@ impl Service {
             meter.admit_read().await;
         }
         let room = (permit, self.memory.take(self.fetch_size_max).await);
-        let answer = body(&frame).map(|it| disk_watch::on_file(|| tools::read_replica(self, it)));
+        let read = || body(&frame).map(|it| disk_watch::on_file(|| tools::read_replica(self, it)));
+        let answer = cold_read::run(true, read).await;
         if let (Some(meter), Ok(reply)) = (self.context.meter(), &answer) {
             meter.charge_read(reply.payload.len());
         }
@@ -375,7 +377,7 @@ impl Service {
         };
         found.rotate_right(first.unwrap_or(0));
         let room = self.room(found.iter().flatten().map(|fetched| fetched.slice.size).sum()).await;
-        let answer = disk_watch::on_file(|| read_slices(found));
+        let answer = read_slices(found).await;
         self.answer(frame.kind, frame.request_id, Ok(answer), Some(room)).await;
     }
 }
@@ -414,35 +416,38 @@ fn start_produce(
 }
 
 /// Reads what was found. A file that cannot be read fails its own partition only.
-fn read_slices(found: Vec<Result<FetchedSlice, PartitionError>>) -> Reply {
+async fn read_slices(found: Vec<Result<FetchedSlice, PartitionError>>) -> Reply {
     let total = found.iter().flatten().map(|fetched| fetched.slice.size).sum();
-    let mut payload = Vec::with_capacity(total);
+    let (mut payload, mut filled) = (vec![0; total], 0);
     let mut results = Vec::with_capacity(found.len());
     for fetched in found {
-        results.push(fetched.and_then(|fetched| {
-            let before = payload.len();
-            fetched.slice.read_into(&mut payload).map_err(|error| {
-                payload.truncate(before);
-                PartitionError {
-                    code: ErrorCode::KafkaStorageError,
-                    message: error.to_string(),
-                    leader: None,
-                    record_errors: Vec::new(),
-                }
-            })?;
-            let size = u32::try_from(payload.len() - before).expect("below fetch_size_max");
-            Ok(Fetched {
-                high_watermark: fetched.high_watermark,
-                log_start_offset: fetched.log_start_offset,
-                size,
-                aborted: fetched
-                    .aborted
-                    .iter()
-                    .map(|it| (it.producer_id, it.first_offset))
-                    .collect(),
-                diverging: fetched.diverging,
-            })
-        }));
+        let result = match fetched {
+            Ok(fetched) => read_slice(fetched, &mut payload[filled..]).await,
+            Err(error) => Err(error),
+        };
+        filled += result.as_ref().map_or(0, |fetched| fetched.size as usize);
+        results.push(result);
     }
+    payload.truncate(filled);
     Reply { payload: payload.into(), ..Reply::new(&FetchReply { results }) }
+}
+
+/// Reads one partition's batches into the front of `out`.
+async fn read_slice(fetched: FetchedSlice, out: &mut [u8]) -> Result<Fetched, PartitionError> {
+    let size = fetched.slice.size;
+    cold_read::read_slice(&fetched.slice, &mut out[..size]).await.map_err(|error| {
+        PartitionError {
+            code: ErrorCode::KafkaStorageError,
+            message: error.to_string(),
+            leader: None,
+            record_errors: Vec::new(),
+        }
+    })?;
+    Ok(Fetched {
+        high_watermark: fetched.high_watermark,
+        log_start_offset: fetched.log_start_offset,
+        size: u32::try_from(size).expect("below fetch_size_max"),
+        aborted: fetched.aborted.iter().map(|it| (it.producer_id, it.first_offset)).collect(),
+        diverging: fetched.diverging,
+    })
 }

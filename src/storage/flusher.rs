@@ -52,9 +52,12 @@ fn flush(dir: &LogDir, logs: Vec<Arc<PartitionLog>>, on_durable: &OnDurable) {
     let mut logs = VecDeque::from(logs);
     // After an error the directory is offline.
     while let Ok(flushed) = dir.journal.commit(dir, &mut logs) {
-        for mark in flushed.iter().filter(|mark| mark.publish()) {
-            on_durable(&mark.log);
-        }
+        // One wake-up per replica stream, so that a follower acknowledges the round in one frame.
+        crate::types::wakes::batched(|| {
+            for mark in flushed.iter().filter(|mark| mark.publish()) {
+                on_durable(&mark.log);
+            }
+        });
         if logs.is_empty() {
             return;
         }

@@ -23,6 +23,7 @@ pub mod tasks;
 pub(crate) mod text;
 pub(crate) mod text_file;
 pub mod time;
+pub(crate) mod wakes;
 
 pub use epoch::{BrokerEpoch, LeaderEpoch, PartitionEpoch};
 pub use ids::{

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::Partition;
 use super::state::{FollowerStream, Marked};
+use crate::broker::cold_read;
 use crate::broker::outbox::Outbox;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{AckedPartition, PushEvent, Subscription};
@@ -79,6 +80,7 @@ impl Partition {
                 slot,
                 outbox: Arc::clone(outbox),
                 marked: Marked::No,
+                is_being_read: false,
                 next_offset: subscription.fetch_offset,
                 told: (-1, -1),
             };
@@ -122,11 +124,12 @@ impl Partition {
             let mut state = self.state.lock();
             let high_watermark = state.replica.high_watermark();
             let Some(stream) = state.stream_mut(follower, slot) else { return Ok(None) };
-            stream.marked = Marked::No;
+            (stream.marked, stream.is_being_read) = (Marked::No, true);
             (stream.next_offset, stream.told, high_watermark)
         };
         let ends = self.log_ends();
-        let slice = self.log.read(from, ends.end, size_max, true).map_err(|error| {
+        let read = || self.log.read(from, ends.end, size_max, true);
+        let slice = cold_read::run_now(!self.log.is_recent(from), read).map_err(|error| {
             self.unsubscribe(follower, slot);
             PushEvent::Refused {
                 code: error.code(),
@@ -134,12 +137,13 @@ impl Partition {
                 end_offset: ends.end,
             }
         })?;
-        if slice.is_empty() && told == (high_watermark, ends.start) {
-            return Ok(None);
-        }
         let mut state = self.state.lock();
         // If the subscription is over, so is this leadership perhaps: what was read may be of the next one.
         let Some(stream) = state.stream_mut(follower, slot) else { return Ok(None) };
+        stream.is_being_read = false;
+        if slice.is_empty() && told == (high_watermark, ends.start) {
+            return Ok(None);
+        }
         stream.told = (high_watermark, ends.start);
         if !slice.is_empty() {
             stream.next_offset = slice.next_offset;

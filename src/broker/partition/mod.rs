@@ -19,6 +19,7 @@ mod lead;
 #[cfg(test)]
 mod partition_test;
 mod produce;
+mod stage;
 mod state;
 mod transactions;
 mod trim;

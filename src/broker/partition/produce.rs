@@ -1,16 +1,17 @@
 //! Appending what clients send, and when it counts as written (replication.md 2.4, 3.6).
 
+use std::borrow::Cow;
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 
-use super::Partition;
 use super::error::refuse;
 use super::state::{AfterUnlock, State};
+use super::{Partition, stage};
 use crate::broker::purgatory::{ProduceResult, ProduceWaiter};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{PartitionError, Produced};
-use crate::replication::{Context, Leader};
+use crate::replication::{Context, Leader, Role};
 use crate::storage::{Admission, AppendError, Appended};
 use crate::types::{LeaderEpoch, Offset, time};
 
@@ -40,8 +41,10 @@ impl Partition {
             self.log.validate(&mut batch, time::wall_ms(), admission).map_err(refused_batch)
         });
         match valid {
-            Ok(batch) => self.append_with(acks, deadline, |leader_epoch| {
-                self.log.append_as_leader(batch, leader_epoch)
+            Ok(batch) => self.update(|state, context, after| {
+                let append = |leader_epoch| self.log.append_valid(batch, leader_epoch);
+                self.append_staging(state, append, acks, deadline, context, after)
+                    .unwrap_or_else(|error| ProduceOutcome::Done(Err(error)))
             }),
             Err(error) => ProduceOutcome::Done(Err(error)),
         }
@@ -81,14 +84,28 @@ impl Partition {
         context: Context<'_>,
         after: &mut AfterUnlock,
     ) -> Result<ProduceOutcome, PartitionError> {
+        let append = |epoch| append(epoch).map(|appended| (appended, Cow::default()));
+        self.append_staging(state, append, acks, deadline, context, after)
+    }
+
+    /// `append` also returns the written bytes, or none if followers are to be served from the log.
+    fn append_staging<'a>(
+        &self,
+        state: &mut State,
+        append: impl FnOnce(LeaderEpoch) -> Result<(Appended, Cow<'a, [u8]>), AppendError>,
+        acks: i16,
+        deadline: Instant,
+        context: Context<'_>,
+        after: &mut AfterUnlock,
+    ) -> Result<ProduceOutcome, PartitionError> {
         may_append(state.leader(self.me), acks)?;
         let leader = state.leader(self.me)?;
-        let appended = append(leader.epoch()).map_err(refused_batch)?;
+        let (appended, written) = append(leader.epoch()).map_err(refused_batch)?;
         let ends = self.log_ends();
         if !appended.duplicate {
             let effects = leader.on_log(ends, context);
-            for stream in &mut state.streams {
-                stream.mark();
+            if let Role::Leader(leader) = state.replica.role() {
+                stage::replicate(&mut state.streams, leader, &appended, &written);
             }
             self.take_effects(state, effects, after);
         }

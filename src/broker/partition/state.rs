@@ -60,6 +60,8 @@ pub(super) struct FollowerStream {
     pub(super) slot: u32,
     pub(super) outbox: Arc<Outbox>,
     pub(super) marked: Marked,
+    /// The stream's task is reading from `next_offset` on, without the lock.
+    pub(super) is_being_read: bool,
     /// What is pushed next.
     pub(super) next_offset: Offset,
     /// What it was told last.
@@ -265,7 +267,7 @@ impl Partition {
         }
         after.fetches.append(&mut fetches.take());
         for stream in streams {
-            stream.mark_soon();
+            stream.tell(high_watermark, self.log().start_offset());
         }
     }
 }

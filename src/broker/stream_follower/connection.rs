@@ -40,7 +40,7 @@ pub(super) struct Stream {
     pub(super) state: Mutex<Subscriptions>,
     /// Slots that have more to acknowledge since a flush.
     pub(super) acks: Arc<Outbox>,
-    /// There is something to subscribe, to drop or to acknowledge.
+    /// There is something to subscribe or to drop.
     pub(super) news: Notify,
     /// The connection that is wanted is another one, or there was none.
     pub(super) reconnect: Notify,
@@ -144,12 +144,9 @@ impl Stream {
     async fn serve(&self, generation: u64, reader: FrameReader, writer: FrameWriter) {
         info!(leader = %self.leader, "replica stream connected");
         self.start_over();
-        // Both halves in one task, so that the ack of a push needs no hand-off between threads. Neither future is
-        // dropped before the connection ends.
         let ended = tokio::select! {
-            biased; // What a push makes known is acknowledged in the same turn.
-            ended = self.read(reader) => ended,
-            ended = self.write(writer) => ended,
+            biased;
+            ended = self.exchange(reader, writer) => ended,
             () = self.superseded(generation) => Err(io::Error::other("the stream was superseded")),
         };
         self.start_over();
@@ -176,20 +173,53 @@ impl Stream {
         }
     }
 
-    async fn read(&self, mut reader: FrameReader) -> io::Result<()> {
-        while let Some(frame) = reader.read_frame().await? {
-            if frame.kind != Kind::ReplicaPush {
-                return Err(malformed(format!("unexpected {:?} frame", frame.kind)));
+    /// Applies pushes and acknowledges them, in one loop that needs no wake-up in between. Nothing is read during a
+    /// write, which cannot deadlock because the leader always reads.
+    async fn exchange(&self, mut reader: FrameReader, mut writer: FrameWriter) -> io::Result<()> {
+        let mut ack = ReplicaAck::default();
+        loop {
+            let next_retry = self.state.lock().take_due_retries(Instant::now());
+            if let Some(request) = self.take_subscriptions() {
+                writer.write_frame(&Frame::new(Kind::ReplicaSubscribe, 0, &request)).await?;
             }
-            let push: ReplicaPush = frame.body().map_err(|error| malformed(error.to_string()))?;
-            self.on_push(push, &frame.payload)?;
+            let flushed = self.acks.take_due().into_iter();
+            ack.partitions.extend(flushed.filter_map(|slot| self.take_ack(slot)));
+            if !ack.partitions.is_empty() {
+                writer.write_bytes(&Frame::new(Kind::ReplicaAck, 0, &ack).encode_head()).await?;
+                ack.partitions.clear();
+            }
+            let retry = async {
+                match next_retry {
+                    Some(at) => sleep_until(at).await,
+                    None => std::future::pending().await,
+                }
+            };
+            let mut frame = tokio::select! {
+                biased; // The other branches only wake the loop, so they cannot starve.
+                frame = reader.read_frame() => frame?,
+                () = self.news.notified() => continue,
+                () = self.acks.due() => continue,
+                () = retry => continue,
+            };
+            loop {
+                let Some(push) = frame else { return Ok(()) };
+                self.on_push(push, &mut ack.partitions)?;
+                if !reader.has_frame() {
+                    break;
+                }
+                frame = reader.read_frame().await?;
+            }
         }
-        Ok(())
     }
 
-    fn on_push(&self, push: ReplicaPush, payload: &[u8]) -> io::Result<()> {
-        self.metrics.replicated_in_bytes.inc_by(payload.len() as u64);
-        let (mut rest, mut acks) = (payload, Vec::new());
+    /// Adds to `acks` what can be acknowledged at once.
+    fn on_push(&self, frame: Frame, acks: &mut Vec<AckedPartition>) -> io::Result<()> {
+        if frame.kind != Kind::ReplicaPush {
+            return Err(malformed(format!("unexpected {:?} frame", frame.kind)));
+        }
+        let push: ReplicaPush = frame.body().map_err(|error| malformed(error.to_string()))?;
+        let mut rest = &frame.payload[..];
+        self.metrics.replicated_in_bytes.inc_by(rest.len() as u64);
         for PushEntry { slot, event } in push.entries {
             if let PushEvent::Refused { code: ErrorCode::StaleBrokerEpoch, .. } = event {
                 // The hello told an epoch that is not the present one any more: say hello again.
@@ -207,10 +237,6 @@ impl Stream {
             if let Some(partition) = self.usable_partition(slot) {
                 acks.extend(self.on_event(slot, &partition, &event, batches));
             }
-        }
-        if !acks.is_empty() {
-            self.state.lock().to_ack.append(&mut acks);
-            self.news.notify_one();
         }
         Ok(())
     }
@@ -275,31 +301,6 @@ impl Stream {
         state.end_slot(slot);
         state.to_drop.push(slot);
         self.news.notify_one();
-    }
-
-    async fn write(&self, mut writer: FrameWriter) -> io::Result<()> {
-        let mut marked = Vec::new();
-        loop {
-            let (next_retry, mut acks) = {
-                let mut state = self.state.lock();
-                let next_retry = state.take_due_retries(Instant::now());
-                (next_retry, std::mem::take(&mut state.to_ack))
-            };
-            if let Some(request) = self.take_subscriptions() {
-                writer.write_frame(&Frame::new(Kind::ReplicaSubscribe, 0, &request)).await?;
-            }
-            acks.extend(marked.drain(..).filter_map(|slot| self.take_ack(slot)));
-            if !acks.is_empty() {
-                let ack = ReplicaAck { partitions: acks };
-                writer.write_frame(&Frame::new(Kind::ReplicaAck, 0, &ack)).await?;
-            }
-            tokio::select! {
-                biased; // What is there already, before what a timer or another thread may bring.
-                () = self.news.notified() => {}
-                slots = self.acks.take_dirty() => marked = slots,
-                () = sleep_until(next_retry.unwrap_or_else(Instant::now)), if next_retry.is_some() => {}
-            }
-        }
     }
 
     fn take_ack(&self, slot: u32) -> Option<AckedPartition> {

@@ -9,7 +9,6 @@ use tokio::time::Instant;
 
 use super::Target;
 use crate::broker::partition::Partition;
-use crate::protocol::native::AckedPartition;
 use crate::types::TopicIdPartition;
 
 #[derive(Debug, Default)]
@@ -21,8 +20,6 @@ pub(super) struct Subscriptions {
     pub(super) by_slot: HashMap<u32, Arc<Partition>>,
     pub(super) to_subscribe: Vec<TopicIdPartition>,
     pub(super) to_drop: Vec<u32>,
-    /// Acknowledgements of what counts as stored already.
-    pub(super) to_ack: Vec<AckedPartition>,
     /// Partitions whose subscription failed, and when to try again.
     pub(super) retries: Vec<(Instant, TopicIdPartition)>,
 }
@@ -55,7 +52,6 @@ impl Subscriptions {
     /// A connection begins or has ended: everything is to be subscribed. Returns the slots that it had.
     pub(super) fn start_over(&mut self) -> HashMap<u32, Arc<Partition>> {
         self.to_drop.clear();
-        self.to_ack.clear();
         self.retries.clear();
         for followed in self.followed.values_mut() {
             followed.slot = None;

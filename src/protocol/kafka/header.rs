@@ -66,6 +66,8 @@ pub fn encode_response<Q: Request>(
     response: &Q::Response,
 ) -> Result<Encoded, Error> {
     let mut writer = Writer::new(version, Q::API.is_flexible(version));
+    // Enough for most responses to Produce and Fetch.
+    writer.reserve(512);
     correlation_id.write(&mut writer);
     if Q::API.has_flexible_response_header(version) {
         writer.varint(0);

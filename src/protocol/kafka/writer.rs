@@ -34,6 +34,11 @@ impl Writer {
         Self { out: Vec::new(), gaps: Vec::new(), version, flexible, error: None }
     }
 
+    /// Makes room for `size` more bytes.
+    pub(super) fn reserve(&mut self, size: usize) {
+        self.out.reserve(size);
+    }
+
     /// The bytes without a frame length in front.
     pub fn finish(self) -> Result<Encoded, Error> {
         match self.error {

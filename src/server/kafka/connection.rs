@@ -12,13 +12,13 @@
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
+use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use tokio::sync::watch;
-use tokio::time::error::Elapsed;
-use tokio::time::{timeout, timeout_at};
+use tokio::time::{Sleep, sleep_until, timeout, timeout_at};
 
 use super::frames::{FrameError, Frames};
 use super::gate::Gate;
@@ -36,9 +36,6 @@ const READ_AHEAD_MAX: usize = 64 << 10;
 
 /// A request that has begun to come must be here by then, however slowly it trickles.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// A connection without a request for so long gives its buffers back.
-const QUIET_AFTER: Duration = Duration::from_secs(10);
 
 /// After the client's end of file, a request that is served alone may wait this long. It cannot be told whether that
 /// client still reads, and long polls of clients that are gone must not use up `max.connections`.
@@ -118,6 +115,8 @@ pub(super) struct Connection<S> {
     last_request: Instant,
     /// When the request that is not whole yet began to come.
     partial_since: Option<Instant>,
+    /// Fires at or before the deadline of the current wait. It is not moved for every request.
+    timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl<S: Service> Connection<S> {
@@ -142,6 +141,7 @@ impl<S: Service> Connection<S> {
             shutdown,
             last_request,
             partial_since,
+            timer: None,
         }
     }
 
@@ -242,48 +242,43 @@ impl<S: Service> Connection<S> {
     async fn wait(&mut self) -> Result<(), Ended> {
         let now = time::now();
         let idle_at = self.last_request + self.idle_max;
-        let quiet_at = self.last_request + QUIET_AFTER;
-        if now >= quiet_at && self.pending.is_empty() {
-            self.frames.release();
-            self.output.release();
-        }
         let mut deadline = idle_at;
         if self.frames.is_partial() {
             deadline = *self.partial_since.get_or_insert(now) + FRAME_TIMEOUT;
         } else if !self.pending.is_empty() {
             deadline = now + self.idle_max;
-        } else if now < quiet_at {
-            deadline = quiet_at.min(idle_at);
         }
+        let timer = self.timer.get_or_insert_with(|| Box::pin(sleep_until(deadline.into())));
+        if timer.is_elapsed() || timer.deadline().into_std() > deadline {
+            timer.as_mut().reset(deadline.into());
+        }
+        let may_read = self.pending.len() < PIPELINE_MAX;
         let needs_header = self.gate.needs_header();
         let (frames, stream) = (&mut self.frames, &mut self.stream);
-        let fill = timeout_at(deadline.into(), async move {
+        let fill = async move {
             if needs_header { frames.fill_ahead(stream).await } else { frames.fill(stream).await }
-        });
+        };
         let event = tokio::select! {
             biased;
             answer = front_answer(&mut self.pending) => Event::Answer(answer),
             _ = self.shutdown.wait_for(|stop| *stop), if self.pending.is_empty() => Event::Stop,
-            read = fill, if self.pending.len() < PIPELINE_MAX => Event::Read(read),
+            read = fill, if may_read => Event::Read(read),
+            () = timer.as_mut(), if may_read => Event::Timer,
         };
-        let read = match event {
-            Event::Answer(answer) => return self.answer(answer).await,
-            Event::Stop => return Err(Ended::Stopping),
-            Event::Read(read) => read,
-        };
-        match read {
-            Ok(Ok(0)) => {
+        match event {
+            Event::Answer(answer) => self.answer(answer).await,
+            Event::Stop => Err(Ended::Stopping),
+            Event::Read(Ok(0)) => {
                 timeout(HALF_CLOSE_WAIT, self.answer_pending()).await.unwrap_or(Ok(()))?;
                 Err(Ended::ByClient)
             }
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(error)) => Err(error.into()),
-            Err(_) if self.frames.is_partial() => Err(Ended::Slow),
-            Err(_) if time::now() >= idle_at && self.pending.is_empty() => {
-                Err(Ended::Idle(self.idle_max))
-            }
-            // It has gone quiet, or waits for an answer.
-            Err(_) => Ok(()),
+            Event::Read(read) => read.map(drop).map_err(Ended::from),
+            // It was set for an earlier deadline.
+            Event::Timer if time::now() < deadline => Ok(()),
+            Event::Timer if self.frames.is_partial() => Err(Ended::Slow),
+            Event::Timer if self.pending.is_empty() => Err(Ended::Idle(self.idle_max)),
+            // It waits for an answer.
+            Event::Timer => Ok(()),
         }
     }
 
@@ -352,7 +347,8 @@ impl<S: Service> Connection<S> {
 /// What a waiting connection is woken by.
 enum Event {
     Answer(Answer),
-    Read(Result<io::Result<usize>, Elapsed>),
+    Read(io::Result<usize>),
+    Timer,
     Stop,
 }
 

@@ -4,14 +4,13 @@
 //! socket and the log. The buffer is used again once nothing refers to its frames any more, unless one was large. Memory
 //! grows with the bytes that came, not with the length that was announced; what is not small waits until there is memory
 //! for it. But up to 80 KiB are read ahead while a request is served alone, without taking any: requests that are whole
-//! by then never wait.
+//! by then never wait. A connection that waits between requests holds no buffer.
 
 use std::io;
 
-use bytes::{Buf, BufMut, BytesMut};
-use tokio::io::AsyncReadExt;
+use bytes::{Buf, BytesMut};
 
-use crate::net::Stream;
+use crate::net::{Stream, read_pooled};
 use crate::server::memory::{FREE_SIZE, Share, SharedMemory};
 
 /// Bytes before a frame: its length.
@@ -80,7 +79,10 @@ impl Frames {
 
     /// Waits for bytes and takes them; 0 means that there will be none. Dropping the future loses nothing.
     pub(super) async fn fill(&mut self, stream: &mut Stream) -> io::Result<usize> {
-        // An idle connection keeps no room.
+        if self.buffer.is_empty() {
+            return self.fill_ahead(stream).await;
+        }
+        // Memory is taken only once the rest of the frame begins to arrive.
         stream.readable().await?;
         if self.share.is_none()
             && let Some(size) = self.wanted().ok().flatten()
@@ -88,22 +90,13 @@ impl Frames {
             self.share = self.memory.take(size).await;
         }
         let room = self.make_room();
-        stream.read_buf(&mut (&mut self.buffer).limit(room)).await
+        read_pooled(stream, &mut self.buffer, room).await
     }
 
     /// The same for requests that are not served yet: a little at a time, for which no memory is taken. A request that has
     /// only begun would keep it from all others for as long as it waits.
     pub(super) async fn fill_ahead(&mut self, stream: &mut Stream) -> io::Result<usize> {
-        stream.readable().await?;
-        self.buffer.reserve(READ_SIZE);
-        stream.read_buf(&mut (&mut self.buffer).limit(READ_SIZE)).await
-    }
-
-    /// Gives the memory back. For connections that have gone quiet.
-    pub(super) fn release(&mut self) {
-        if self.buffer.is_empty() {
-            self.buffer = BytesMut::new();
-        }
+        read_pooled(stream, &mut self.buffer, READ_SIZE).await
     }
 
     /// The length of the frame that has begun.
@@ -129,6 +122,8 @@ impl Frames {
 
 #[cfg(test)]
 mod tests {
+    use bytes::BufMut;
+
     use super::*;
 
     fn memory() -> SharedMemory {

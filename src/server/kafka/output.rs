@@ -7,8 +7,8 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::broker::disk_watch;
-use crate::net::Sink;
+use crate::broker::cold_read;
+use crate::net::{SendBuffer, Sink};
 use crate::protocol::kafka::Encoded;
 use crate::storage::{ReadError, Slice};
 
@@ -42,14 +42,15 @@ pub(super) enum OutputError {
 
 #[derive(Debug)]
 pub(super) struct Output {
-    bytes: Vec<u8>,
+    /// Has memory only between a push and the next flush.
+    bytes: SendBuffer,
     /// How long the client may take nothing.
     stall_max: Duration,
 }
 
 impl Output {
     pub(super) fn new(stall_max: Duration) -> Self {
-        Self { bytes: Vec::new(), stall_max }
+        Self { bytes: SendBuffer::default(), stall_max }
     }
 
     /// Adds a response; writes if that makes enough of them.
@@ -65,18 +66,23 @@ impl Output {
         }
         let size = encoded.bytes.len() + encoded.gaps.iter().map(|gap| gap.size).sum::<usize>();
         let size = i32::try_from(size).map_err(|_| OutputError::TooLarge(size))?;
-        self.bytes.extend_from_slice(&size.to_be_bytes());
+        self.add(&size.to_be_bytes());
         let mut from = 0;
         for (gap, slice) in encoded.gaps.iter().zip(&slices) {
-            self.bytes.extend_from_slice(&encoded.bytes[from..gap.position]);
+            self.add(&encoded.bytes[from..gap.position]);
             from = gap.position;
             self.push_slice(stream, slice).await?;
         }
-        self.bytes.extend_from_slice(&encoded.bytes[from..]);
+        self.add(&encoded.bytes[from..]);
         if self.bytes.len() >= FLUSH_SIZE {
             self.flush(stream).await?;
         }
         Ok(())
+    }
+
+    fn add(&mut self, bytes: &[u8]) {
+        self.bytes.acquire();
+        self.bytes.extend_from_slice(bytes);
     }
 
     async fn push_slice(
@@ -104,7 +110,16 @@ impl Output {
     }
 
     async fn copy(&mut self, stream: &mut impl Sink, slice: &Slice) -> Result<(), OutputError> {
-        disk_watch::on_file(|| slice.read_into(&mut self.bytes))?;
+        // Taken out, so that stale bytes are never sent if the read fails or is cancelled.
+        let mut bytes = std::mem::take(&mut self.bytes);
+        bytes.acquire();
+        let before = bytes.len();
+        let read = cold_read::read_slice(slice, bytes.grow(slice.size)).await;
+        if read.is_err() {
+            bytes.truncate(before);
+        }
+        self.bytes = bytes;
+        read?;
         if self.bytes.len() >= FLUSH_SIZE {
             self.flush(stream).await?;
         }
@@ -125,19 +140,8 @@ impl Output {
         if written > 0 && stream.plain_socket().is_none() {
             timeout(self.stall_max, stream.flush()).await??;
         }
-        self.reuse(bytes);
+        bytes.release();
         Ok(())
-    }
-
-    /// Gives the memory back. For connections that have gone quiet.
-    pub(super) fn release(&mut self) {
-        self.bytes.shrink_to_fit();
-    }
-
-    fn reuse(&mut self, mut bytes: Vec<u8>) {
-        bytes.clear();
-        bytes.shrink_to(FLUSH_SIZE);
-        self.bytes = bytes;
     }
 
     /// Writes what was gathered and then a part of a file, as one run of packets. Errors are as those of `flush`.
@@ -152,6 +156,8 @@ impl Output {
         use rustix::net::SendFlags;
         use tokio::io::Interest;
 
+        use crate::broker::disk_watch;
+
         let stall_max = self.stall_max;
         let bytes = std::mem::take(&mut self.bytes);
         let mut written = 0;
@@ -162,13 +168,17 @@ impl Output {
             let sent = timeout(stall_max, stream.async_io(Interest::WRITABLE, send)).await;
             written += sent.map_err(io::Error::from)??;
         }
-        self.reuse(bytes);
+        bytes.release();
+        let is_cold = !disk_watch::on_file(|| slice.is_cached());
         let (mut position, mut size) = (slice.position, slice.size);
         while size > 0 {
             let mut send_some = || rustix::fs::sendfile(stream, file, Some(&mut position), size);
             let send = || Ok(disk_watch::on_file(|| retry_on_intr(&mut send_some))?);
-            let sent = timeout(stall_max, stream.async_io(Interest::WRITABLE, send)).await;
-            let error = match sent.map_err(io::Error::from)? {
+            timeout(stall_max, stream.writable()).await.map_err(io::Error::from)??;
+            let sent = cold_read::run(is_cold, || stream.try_io(Interest::WRITABLE, send)).await;
+            tokio::task::coop::consume_budget().await;
+            let error = match sent {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => continue,
                 // The file became shorter than it was.
                 Ok(0) => io::ErrorKind::UnexpectedEof.into(),
                 Ok(sent) => {
@@ -213,10 +223,9 @@ mod tests {
         let encoded = Encoded { bytes: vec![7; 1000], gaps: Vec::new() };
         let response = Response { encoded, slices: Vec::new() };
         output.push(&mut stream, response).await.expect("it waits for more");
+        assert_ne!(output.bytes.peak(), 0);
         output.flush(&mut stream).await.expect("the kernel takes it");
-        assert_ne!(output.bytes.capacity(), 0);
-        output.release();
-        assert_eq!(output.bytes.capacity(), 0);
+        assert_eq!(output.bytes.peak(), 0);
     }
 
     /// Else every fetch would end like this, and other partitions of it never reach the client.

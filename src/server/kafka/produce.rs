@@ -79,9 +79,10 @@ fn draft(call: &Call, request: ProduceRequest) -> (Draft, Vec<(TopicIdPartition,
     let refusal = refusal_of_all(call.version, &request).or_else(|| denial_of_all(call, &request));
     let by_id = call.version >= IDS_FROM;
     let has_id = request.transactional_id.is_some();
-    let mut draft =
-        Draft { topics: Vec::with_capacity(request.topic_data.len()), rows: Vec::new() };
-    let mut entries = Vec::new();
+    let count = request.topic_data.iter().map(|data| data.partition_data.len()).sum();
+    let topics = Vec::with_capacity(request.topic_data.len());
+    let mut draft = Draft { topics, rows: Vec::with_capacity(count) };
+    let mut entries = Vec::with_capacity(count);
     for data in request.topic_data {
         let found = view::topic(&image, Write, &data.name, data.topic_id, by_id);
         let name = match &found {

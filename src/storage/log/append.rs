@@ -1,5 +1,6 @@
 //! Writing: as leader, as follower, and the roll to the next segment.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -74,9 +75,18 @@ impl PartitionLog {
         batch: ValidBatch<'_>,
         leader_epoch: LeaderEpoch,
     ) -> Result<Appended, AppendError> {
-        let ValidBatch { bytes, validated, now_ms, admission } = batch;
+        self.append_valid(batch, leader_epoch).map(|(appended, _)| appended)
+    }
+
+    /// As [`PartitionLog::append_as_leader`]. Also returns the bytes that were written, unless it is a duplicate.
+    pub(crate) fn append_valid<'a>(
+        &self,
+        batch: ValidBatch<'a>,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<(Appended, Cow<'a, [u8]>), AppendError> {
+        let ValidBatch { bytes: received, validated, now_ms, admission } = batch;
         let Validated { header, mut rewritten } = validated;
-        let bytes = rewritten.as_deref_mut().unwrap_or(bytes);
+        let bytes = rewritten.as_deref_mut().unwrap_or(&mut *received);
         let mut writer = self.writer.lock();
         self.check_writable(&writer)?;
         self.check_whole()?;
@@ -96,13 +106,14 @@ impl PartitionLog {
             }
         };
         drop(writer);
-        Ok(Appended {
+        let appended = Appended {
             base_offset,
             last_offset,
             log_append_time_ms: if header.is_log_append_time() { timestamp_ms } else { -1 },
             log_start_offset: self.start_offset(),
             duplicate: copy.is_some(),
-        })
+        };
+        Ok((appended, rewritten.map_or(Cow::Borrowed(&*received), Cow::Owned)))
     }
 
     /// Appends batches that another log assigned offsets to, with these offsets, gaps and all: only the leader epoch

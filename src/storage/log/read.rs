@@ -36,7 +36,13 @@ impl PartitionLog {
         self.read_checked(from, read)
     }
 
-    /// The same, and which transactions were aborted that have batches in the slice.
+    /// Whether a read from `from` finds its batches without reading a file. Never blocks.
+    pub(crate) fn is_recent(&self, from: Offset) -> bool {
+        from >= self.end_offset()
+            || self.segments.load().last().is_none_or(|active| active.is_recent(from))
+    }
+
+    /// As [`PartitionLog::read`], and which transactions were aborted that have batches in the slice.
     pub fn read_committed(
         &self,
         from: Offset,

@@ -66,6 +66,11 @@ impl Segment {
         Ok(Some(self.make_slice(range, wanted.from)?))
     }
 
+    /// Whether the batch that holds `offset` is a recent one of this segment. A locked segment counts as recent.
+    pub(in super::super) fn is_recent(&self, offset: Offset) -> bool {
+        offset >= self.base_offset && self.state.try_lock().is_none_or(|it| it.is_recent(offset))
+    }
+
     fn make_slice(self: &Arc<Self>, range: Range, from: Offset) -> Result<Slice> {
         if range.end == range.position {
             return Ok(Slice::empty(from));
@@ -380,10 +385,13 @@ pub(super) struct Range {
 }
 
 impl State {
+    fn is_recent(&self, offset: Offset) -> bool {
+        self.recent.front().is_some_and(|front| front.base_offset <= offset || front.position == 0)
+    }
+
     /// The answer, if the batch that holds `wanted.from` is a recent one. An empty range when nothing may be read.
     fn recent_range(&self, wanted: &Wanted) -> Option<Range> {
-        let front = self.recent.front()?;
-        if front.base_offset > wanted.from && front.position > 0 {
+        if !self.is_recent(wanted.from) {
             return None;
         }
         let first_index = self.recent.partition_point(|batch| batch.next_offset <= wanted.from);
