@@ -29,6 +29,7 @@ mod failover;
 mod growth;
 mod identity;
 #[cfg(target_os = "linux")]
+mod journal;
 mod limits;
 mod listeners;
 mod log_paths;

@@ -55,8 +55,8 @@ impl Disks {
         ids.into_iter().find(|id| !self.cluster.node(*id).is_up()).expect("one is down")
     }
 
-    /// All machines lose power at once, and start again.
-    pub(crate) async fn power_cycle(&mut self) {
+    /// All machines lose power at once, and start again. Returns how long they took to be ready.
+    pub(crate) async fn power_cycle(&mut self) -> std::time::Duration {
         for volume in self.volumes.values() {
             volume.power_off().expect(POSSIBLE);
         }
@@ -67,10 +67,12 @@ impl Disks {
             volume.unmount().expect(POSSIBLE);
             volume.mount().expect(POSSIBLE);
         }
+        let started = kontiki::types::time::now();
         for id in self.cluster.ids() {
             self.cluster.launch(id);
         }
         self.cluster.ready().await;
+        started.elapsed()
     }
 }
 

@@ -1,17 +1,23 @@
 //! Power loss of all nodes at once, under load (reliability.md D1, D3). `make power-loss ROUNDS=50` is the long one.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kontiki::client::{NewTopic, OffsetQuery, ProducerConfig, Record};
+use kontiki::client::{
+    Client, ConsumerConfig, NewTopic, OffsetQuery, ProducerConfig, Record, StartAt,
+};
+use kontiki::types::random::Seeded;
 use kontiki::types::time;
 
 use crate::POSSIBLE;
 use crate::disks::Disks;
-use crate::harness::eventually;
+use crate::harness::{Cluster, DEADLINE, eventually};
 use crate::volume::Volume;
 use crate::workload::Load;
 
 const TOPIC: &str = "orders";
+const PARTITIONS: i32 = 100;
+const SMALL_JOURNAL: (&str, &str) = ("log.journal.bytes", "4194304");
 
 /// The kernel writes nothing back by itself within a round.
 const LAZY: &str = "commit=600";
@@ -48,6 +54,82 @@ async fn power_loss_loses_nothing_that_was_acknowledged() {
     }
     let ledger = load.check(&disks.cluster).await;
     eprintln!("{} power losses: {ledger}", rounds());
+}
+
+/// Small batches go through the journal and large ones past it, in the same partitions.
+#[tokio::test(flavor = "multi_thread")]
+async fn power_loss_over_many_partitions_loses_no_small_or_large_batch() {
+    // The long run fills a journal of the default size.
+    let (disk_mib, settings) =
+        if rounds() > 1 { (2304, vec![]) } else { (512, vec![SMALL_JOURNAL]) };
+    let volume = |_| Volume::new(disk_mib, LAZY, None).expect(POSSIBLE);
+    let mut disks = Disks::whole(volume, &settings).await;
+    let client = disks.cluster.client().await;
+    let (mut random, mut total) = (Seeded(7), 0);
+    for round in 1..=rounds() {
+        let topic = format!("mixed-{round}");
+        disks.cluster.create_topic(&topic, PARTITIONS).await;
+        let producer = client.producer(ProducerConfig::default());
+        let mut acknowledged = BTreeMap::new();
+        // Every tenth round, and the last, ends when a checkpoint is about to begin, or has begun.
+        let fills = round % 10 == 0 || round == rounds();
+        let mut bursts = 1 + random.below(10);
+        while bursts > 0 || (fills && !is_journal_full(&disks.cluster, rounds() > 1)) {
+            bursts = bursts.saturating_sub(1);
+            let mut sent = Vec::new();
+            for partition in 0..PARTITIONS {
+                let size = if random.below(50) == 0 { 40_000 } else { 8 + random.below(8_000) };
+                let value = random.number().to_be_bytes().repeat(size / 8);
+                let key = (partition, crc32c::crc32c(&value));
+                let record = Record::to(&topic).partition(partition).value(value);
+                sent.push((key, producer.send(record).await.expect("taken")));
+            }
+            for ((partition, crc), delivery) in sent {
+                acknowledged.insert((partition, delivery.await.expect("acknowledged").offset), crc);
+            }
+        }
+        let used = journal_gauge(&disks.cluster, "used");
+        let ready_after = disks.power_cycle().await;
+        disks.cluster.in_sync().await;
+        assert_eq!(read_checksums(&client, &topic, acknowledged.len()).await, acknowledged);
+        client.admin().delete_topic(&topic).await.expect("deleted");
+        total += acknowledged.len();
+        eprintln!("power loss {round}: {used} bytes in the journal; ready after {ready_after:?}");
+    }
+    eprintln!("{} power losses: all {total} acknowledged records are there", rounds());
+}
+
+fn journal_gauge(cluster: &Cluster, name: &str) -> u64 {
+    let metrics = cluster.get(1, "/metrics").expect("answered").body;
+    let prefix = format!("kontiki_broker_journal_{name}_bytes ");
+    let value = metrics.lines().find_map(|line| line.strip_prefix(&prefix)?.parse().ok());
+    value.expect("the gauge is there")
+}
+
+fn is_journal_full(cluster: &Cluster, has_default_size: bool) -> bool {
+    let size = if has_default_size { 64 << 20 } else { 4 << 20 };
+    journal_gauge(cluster, "used") > size / 20 * 11
+}
+
+/// The CRC of each value, by partition and offset. The topic must have `count` records.
+async fn read_checksums(client: &Client, topic: &str, count: usize) -> BTreeMap<(i32, i64), u32> {
+    let ends = eventually("every partition has a leader", || async {
+        client.offsets(topic, OffsetQuery::Latest).await.map_err(|error| error.to_string())
+    });
+    let stored: i64 = ends.await.values().map(|listed| listed.offset).sum();
+    assert_eq!(usize::try_from(stored), Ok(count), "records in {topic}");
+    let mut consumer = client.consumer(ConsumerConfig::default());
+    consumer.assign_topic(topic, StartAt::Earliest).await.expect("it exists");
+    let mut read = BTreeMap::new();
+    while read.len() < count {
+        let chunk = tokio::time::timeout(DEADLINE, consumer.next()).await.expect("in time");
+        let chunk = chunk.expect("readable");
+        for record in chunk.records {
+            let crc = crc32c::crc32c(&record.value.expect("it has a value"));
+            read.insert((chunk.partition, record.offset), crc);
+        }
+    }
+    read
 }
 
 /// The same disks, and the mode that says so: this test can see loss.

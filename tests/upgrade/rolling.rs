@@ -108,6 +108,19 @@ impl Upgrade {
         self.restart(id, New).await;
     }
 
+    async fn assert_journal_is_refused_until_replayed(&mut self, id: i32) {
+        self.cluster.expect_errors("unreplayed-journal");
+        let node = self.cluster.node(id);
+        node.set_program(&Old.program());
+        node.start();
+        let exit = node.exit().await;
+        assert!(!exit.status.success() && exit.log.contains("unreplayed-journal"), "{exit:?}");
+        let mut fsck = std::process::Command::new(New.program());
+        let output = fsck.args(["fsck", node.setting("data.dir"), "--repair"]).output();
+        let output = output.expect("it runs");
+        assert!(output.status.success(), "{output:?}");
+    }
+
     async fn finish(self) {
         let ledger = self.load.check(&self.cluster).await;
         New.run(&self.bootstrap, &format!("partition compare {TOPIC}"));
@@ -178,11 +191,12 @@ async fn a_cluster_under_load_is_upgraded_node_by_node_and_finalized() -> Result
 async fn a_cluster_founded_by_both_releases_survives_crashes_at_level_1() -> Result<(), Error> {
     let mut upgrade = Upgrade::start([New, New, Old]).await?;
     upgrade.assert_blocked_by(&[3]);
-    // Each release recovers what the other left behind in a crash.
-    for (id, release) in [(1, Old), (3, New)] {
-        upgrade.cluster.kill(id);
-        upgrade.restart(id, release).await;
-    }
+    // Each release recovers what the other left behind in a crash; the old one after a replay of the journal.
+    upgrade.cluster.kill(1);
+    upgrade.assert_journal_is_refused_until_replayed(1).await;
+    upgrade.restart(1, Old).await;
+    upgrade.cluster.kill(3);
+    upgrade.restart(3, New).await;
     (1..=3).for_each(|id| upgrade.cluster.kill(id));
     (1..=3).for_each(|id| upgrade.cluster.launch(id));
     upgrade.cluster.ready().await;
