@@ -352,10 +352,15 @@ fn body<T: serde::de::DeserializeOwned>(frame: &Frame) -> Result<T, WireError> {
     frame.body().map_err(|error| WireError::Malformed(error.to_string()))
 }
 
+/// Apache Kafka sends most error codes without a message.
+fn or_generic(message: &str) -> &str {
+    if message.is_empty() { "the broker refused the request" } else { message }
+}
+
 fn refusal_of(code: i16, message: Option<&str>) -> Result<(), Refusal> {
     match ErrorCode::from_code(code) {
         ErrorCode::None => Ok(()),
-        code => Err(Refusal::new(code, message.unwrap_or_default())),
+        code => Err(Refusal::new(code, or_generic(message.unwrap_or_default()))),
     }
 }
 
@@ -364,7 +369,7 @@ fn check(code: i16, message: &str, leader: &wire::LeaderIdAndEpoch) -> Result<()
         ErrorCode::None => Ok(()),
         code => Err(PartitionError {
             code,
-            message: message.to_owned(),
+            message: or_generic(message).to_owned(),
             leader: (leader.leader_id >= 0)
                 .then_some((NodeId(leader.leader_id), LeaderEpoch(leader.leader_epoch))),
             record_errors: Vec::new(),

@@ -105,6 +105,7 @@ fn an_error_of_a_partition_says_who_leads() {
     let error = frame.body::<FetchReply>().unwrap().results[0].clone().unwrap_err();
     assert_eq!(error.leader, Some((NodeId(3), LeaderEpoch(8))));
     assert_eq!(error.code, ErrorCode::NotLeaderOrFollower);
+    assert_eq!(error.message, "the broker refused the request");
 }
 
 #[test]
