@@ -110,7 +110,8 @@ fn help(subcommand: &[String]) -> Option<String> {
 #[test]
 fn commands_and_flags_exist() {
     let is_name = |word: &&str| {
-        !word.starts_with('-') && word.chars().all(|c| c.is_ascii_lowercase() || c == '-')
+        word.starts_with(|c: char| c.is_ascii_lowercase())
+            && word.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-')
     };
     let mut helps = BTreeMap::new();
     check(&pages(), r"(?m)(?:^ *|`|\$ |\| |sudo )kontiki ([a-z][^`|&;#'\n]*)", |_, line| {
