@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use kontiki::controller::{ControllerReply, Refusal};
+use kontiki::controller::{ControllerReply, ControllerRequest, CreatableTopic, Refusal};
 use kontiki::protocol::ErrorCode;
-use kontiki::types::NodeId;
+use kontiki::types::{NodeId, Uuid};
 use tokio::task::JoinHandle;
 
 use crate::cluster::{Cluster, Node, eventually, hello, registration};
@@ -53,6 +53,33 @@ async fn a_silent_broker_is_fenced_and_one_that_beats_is_not() {
     again.abort();
     beats.iter().for_each(JoinHandle::abort);
     cluster.converged().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_broker_with_many_replicas_is_fenced_after_several_batches() {
+    let cluster = Cluster::started(3).await;
+    let beats = unfenced(&cluster, &[1, 2, 3]).await;
+    let topic = CreatableTopic {
+        name: "many".to_owned(),
+        topic_id: Uuid([7; 16]),
+        partition_count: 6000,
+        replication_factor: 3,
+        assignments: Default::default(),
+        configs: Vec::new(),
+    };
+    let create = ControllerRequest::CreateTopics { topics: vec![topic], validate_only: false };
+    cluster.node(1).submit(create).await.expect("answered").expect("accepted");
+    let before = cluster.converged().await;
+    beats[2].abort();
+    eventually("node 3 is fenced", async || {
+        (!cluster.node(1).quorum.image().is_active(NodeId(3))).then_some(())
+    })
+    .await;
+    let after = cluster.converged().await;
+    let partitions = &after.topic("many").expect("created").partitions;
+    assert!(partitions.iter().all(|partition| !partition.isr.contains(&NodeId(3))));
+    assert!(after.batch_count >= before.batch_count + 3, "two steps and the fence");
+    beats.iter().for_each(JoinHandle::abort);
 }
 
 /// The ladder: a closed socket starts a probe, and a refused connection is a verdict (replication.md 2.12).
