@@ -3,12 +3,14 @@
 //! These types never change. A field added to the live image fails to compile here, until a new level has a layout
 //! that stores it and this one supplies its default. Maps are lists of pairs in key order.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::OrdMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::shared_states::SharedStates;
 use super::{
     Absence, BrokerImage, LeaderRecovery, MetadataImage, OfflineImage, PartitionImage,
     RegisterBrokerRecord, TopicImage,
@@ -57,7 +59,17 @@ pub(super) struct BrokerV1 {
 struct TopicV1 {
     topic_id: Uuid,
     name: Arc<str>,
+    #[serde(deserialize_with = "deserialize_partitions")]
     partitions: Vec<SharedPartition>,
+}
+
+/// Shares equal states topic by topic, so that the copies of a whole snapshot never exist at once.
+fn deserialize_partitions<'de, D: Deserializer<'de>>(
+    from: D,
+) -> Result<Vec<SharedPartition>, D::Error> {
+    let mut states = SharedStates::default();
+    let partitions = Vec::<SharedPartition>::deserialize(from)?;
+    Ok(partitions.into_iter().map(|it| SharedPartition(states.share(&it.0))).collect())
 }
 
 /// Has the layout of [`PartitionV1`], and converts while it is encoded, so that a snapshot needs no copy of all partitions.
@@ -76,16 +88,16 @@ impl<'de> Deserialize<'de> for SharedPartition {
 }
 
 #[derive(Serialize, Deserialize)]
-struct PartitionV1 {
-    replicas: Vec<NodeId>,
-    isr: Vec<NodeId>,
-    elr: Vec<NodeId>,
-    last_known_elr: Vec<NodeId>,
+struct PartitionV1<'a> {
+    replicas: Cow<'a, [NodeId]>,
+    isr: Cow<'a, [NodeId]>,
+    elr: Cow<'a, [NodeId]>,
+    last_known_elr: Cow<'a, [NodeId]>,
     leader: NodeId,
     leader_epoch: LeaderEpoch,
     partition_epoch: PartitionEpoch,
-    adding: Vec<NodeId>,
-    removing: Vec<NodeId>,
+    adding: Cow<'a, [NodeId]>,
+    removing: Cow<'a, [NodeId]>,
     recovery: LeaderRecovery,
 }
 
@@ -101,7 +113,7 @@ fn to_pairs<K: Ord + Clone, V, W>(map: &OrdMap<K, V>, convert: impl Fn(&V) -> W)
 
 fn to_map<K: Ord + Clone, V: Clone, W>(
     pairs: Vec<(K, W)>,
-    convert: impl Fn(W) -> V,
+    mut convert: impl FnMut(W) -> V,
 ) -> OrdMap<K, V> {
     pairs.into_iter().map(|(key, value)| (key, convert(value))).collect()
 }
@@ -136,6 +148,7 @@ impl ImageV1 {
     }
 
     pub(super) fn thaw(self) -> MetadataImage {
+        let mut states = SharedStates::default();
         MetadataImage {
             index: self.index,
             batch_index: self.batch_index,
@@ -143,7 +156,7 @@ impl ImageV1 {
             time_ms: self.time_ms,
             brokers: to_map(self.brokers, |broker| Arc::new(broker.thaw())),
             topics: to_map(self.topics, |TopicV1 { topic_id, name, partitions }| {
-                let partitions = partitions.into_iter().map(|it| it.0).collect();
+                let partitions = partitions.iter().map(|it| states.share(&it.0)).collect();
                 Arc::new(TopicImage { topic_id, name, partitions })
             }),
             topic_ids: self.topic_ids.into_iter().collect(),
@@ -198,33 +211,33 @@ impl BrokerV1 {
     }
 }
 
-impl PartitionV1 {
-    fn freeze(partition: &PartitionImage) -> Self {
+impl<'a> PartitionV1<'a> {
+    fn freeze(partition: &'a PartitionImage) -> Self {
         Self {
-            replicas: partition.replicas.clone(),
-            isr: partition.isr.clone(),
-            elr: partition.elr.clone(),
-            last_known_elr: partition.last_known_elr.clone(),
+            replicas: Cow::Borrowed(&partition.replicas),
+            isr: Cow::Borrowed(&partition.isr),
+            elr: Cow::Borrowed(&partition.elr),
+            last_known_elr: Cow::Borrowed(&partition.last_known_elr),
             leader: partition.leader,
             leader_epoch: partition.leader_epoch,
             partition_epoch: partition.partition_epoch,
-            adding: partition.adding.clone(),
-            removing: partition.removing.clone(),
+            adding: Cow::Borrowed(&partition.adding),
+            removing: Cow::Borrowed(&partition.removing),
             recovery: partition.recovery,
         }
     }
 
     fn thaw(self) -> PartitionImage {
         PartitionImage {
-            replicas: self.replicas,
-            isr: self.isr,
-            elr: self.elr,
-            last_known_elr: self.last_known_elr,
+            replicas: self.replicas.into_owned(),
+            isr: self.isr.into_owned(),
+            elr: self.elr.into_owned(),
+            last_known_elr: self.last_known_elr.into_owned(),
             leader: self.leader,
             leader_epoch: self.leader_epoch,
             partition_epoch: self.partition_epoch,
-            adding: self.adding,
-            removing: self.removing,
+            adding: self.adding.into_owned(),
+            removing: self.removing.into_owned(),
             recovery: self.recovery,
         }
     }

@@ -21,6 +21,7 @@ mod record;
 mod recovery;
 mod replay;
 pub mod security;
+mod shared_states;
 mod snapshot;
 #[cfg(test)]
 pub(crate) mod test_support;

@@ -10,6 +10,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::frozen::BrokerV1;
 use super::image::{ANSWERS_MAX, ANSWERS_SIZE_MAX};
+use super::shared_states::SharedStates;
 use super::{
     Absence, BATCH_VERSION, BrokerChangeRecord, BrokerImage, LeaderRecovery, MetadataBatch,
     MetadataImage, MetadataRecord, OfflineImage, PartitionChangeRecord, PartitionRecord,
@@ -116,13 +117,15 @@ impl MetadataImage {
         index: MetadataIndex,
         records: &[MetadataRecord],
     ) -> Result<(), ReplayError> {
-        records.iter().try_for_each(|record| self.replay_record(index, record))
+        let mut states = SharedStates::default();
+        records.iter().try_for_each(|record| self.replay_record(index, record, &mut states))
     }
 
     fn replay_record(
         &mut self,
         index: MetadataIndex,
         record: &MetadataRecord,
+        states: &mut SharedStates,
     ) -> Result<(), ReplayError> {
         match record {
             MetadataRecord::RegisterBroker(record) => self.replay_registration(index, record),
@@ -147,8 +150,8 @@ impl MetadataImage {
                 self.configs.remove(&ConfigResource::Topic(topic.name.clone()));
                 Ok(())
             }
-            MetadataRecord::Partition(record) => self.replay_partition(record),
-            MetadataRecord::PartitionChange(record) => self.replay_partition_change(record),
+            MetadataRecord::Partition(record) => self.replay_partition(record, states),
+            MetadataRecord::PartitionChange(record) => self.replay_partition_change(record, states),
             MetadataRecord::Config { resource, key, value } => {
                 self.replay_config(resource, key, value.as_deref())
             }
@@ -276,7 +279,11 @@ impl MetadataImage {
         Ok(())
     }
 
-    fn replay_partition(&mut self, record: &PartitionRecord) -> Result<(), ReplayError> {
+    fn replay_partition(
+        &mut self,
+        record: &PartitionRecord,
+        states: &mut SharedStates,
+    ) -> Result<(), ReplayError> {
         let topic = self.topic_mut(record.topic_id)?;
         if usize::try_from(record.partition) != Ok(topic.partitions.len()) {
             return contradiction(format!(
@@ -292,13 +299,14 @@ impl MetadataImage {
                 topic.name, record.partition
             ));
         }
-        topic.partitions.push(record.state.clone());
+        topic.partitions.push(states.share(&record.state));
         Ok(())
     }
 
     fn replay_partition_change(
         &mut self,
         record: &PartitionChangeRecord,
+        states: &mut SharedStates,
     ) -> Result<(), ReplayError> {
         let topic = self.topic_mut(record.topic_id)?;
         let slot = usize::try_from(record.partition)
@@ -313,7 +321,7 @@ impl MetadataImage {
                 topic.name, record.partition
             ));
         }
-        let (old, new) = (std::mem::replace(slot, record.state.clone()), &record.state);
+        let (old, new) = (std::mem::replace(slot, states.share(&record.state)), &record.state);
         let was_complete = |node| {
             old.isr.contains(&node) || (old.elr.contains(&node) && !self.is_unverified(&old, node))
         };
