@@ -24,6 +24,7 @@ mod credentials;
 mod descriptors;
 mod forwarded;
 mod gate;
+mod heap_trim;
 mod limits;
 mod listener_check;
 mod min_isr_seed;

@@ -155,6 +155,7 @@ impl Node {
             start.policy.acl_guard.clone_from(&acl_guard);
             routes.follow(&parts.quorum);
             super::quotas::connect(&mut start.policy, &parts.quorum, &start.peers);
+            tokio::spawn(super::heap_trim::run(parts.quorum.images()));
             tokio::spawn(super::listener_check::run(parts.quorum.images()));
             let serving = async {
                 let metadata_at_start = parts.quorum.image();

@@ -1,0 +1,74 @@
+//! Returns freed heap memory to the operating system after metadata changes in a large cluster.
+//!
+//! A failover of 100,000 partitions uses tens of megabytes for a few seconds, on several threads. glibc keeps freed pages in
+//! the arena of each thread, where no other thread can reuse them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use crate::metadata::MetadataImage;
+
+/// Smaller clusters have too little to return.
+const PARTITIONS_MIN: usize = 10_000;
+/// A burst of changes has ended after this long without one.
+const QUIET: Duration = Duration::from_secs(1);
+/// Changes after which a burst counts as ended anyway.
+const BURST_MAX: usize = 200;
+
+/// Runs until the quorum stops.
+pub(super) async fn run(mut images: watch::Receiver<Arc<MetadataImage>>) {
+    while is_due(&mut images, QUIET).await {
+        // It fails only when the runtime shuts down.
+        let _ = tokio::task::spawn_blocking(trim).await;
+    }
+}
+
+/// Waits for the end of a burst of changes in a large cluster. False when there will be no more.
+async fn is_due(images: &mut watch::Receiver<Arc<MetadataImage>>, quiet: Duration) -> bool {
+    while images.changed().await.is_ok() {
+        if images.borrow().user_partition_count() < PARTITIONS_MIN {
+            continue;
+        }
+        for _ in 0..BURST_MAX {
+            if !matches!(timeout(quiet, images.changed()).await, Ok(Ok(()))) {
+                break;
+            }
+        }
+        return true;
+    }
+    false
+}
+
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+#[expect(unsafe_code, reason = "no dependency wraps malloc_trim")]
+fn trim() {
+    // SAFETY: This is glibc's signature. The function is thread-safe, accepts any argument and touches only free memory.
+    unsafe extern "C" {
+        safe fn malloc_trim(pad: usize) -> std::ffi::c_int;
+    }
+    malloc_trim(0);
+}
+
+/// Other allocators have no such call.
+#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
+fn trim() {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::test_support::image_with_topic;
+
+    #[tokio::test]
+    async fn a_burst_is_followed_by_one_trim_and_only_in_a_large_cluster() {
+        for (partitions, expected) in [(PARTITIONS_MIN - 1, false), (PARTITIONS_MIN, true)] {
+            let (sender, mut images) = watch::channel(Arc::default());
+            sender.send_replace(Arc::new(image_with_topic("t", partitions)));
+            drop(sender);
+            assert_eq!(is_due(&mut images, Duration::MAX).await, expected);
+            assert!(!is_due(&mut images, Duration::MAX).await);
+        }
+    }
+}
