@@ -144,7 +144,7 @@ impl<'a> Turn<'a> {
         PendingReply { reply: decision.reply, provisional }
     }
 
-    /// Adds the next step that precedes `request`, and ends the turn. False if none is left: decide the request.
+    /// Adds the next step that precedes `request`, and fills the turn. False if none is left: decide the request.
     pub(crate) fn evict(&mut self, request: &DecisionRequest, eviction: &mut Eviction) -> bool {
         let Some(records) = eviction.step(&self.image) else { return false };
         if self.image.replay_records(provisional_index(self.applied), &records).is_err() {

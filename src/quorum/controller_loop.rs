@@ -399,13 +399,13 @@ impl ControllerLoop {
             return;
         }
         // A broker that waits to be unfenced asks with every heartbeat.
-        if answering.is_some() || !self.is_queued(&request) {
+        if answering.is_some() || !self.is_queued(|queued| *queued == request) {
             self.queue.push_back(Waiting { request, answering, eviction: None });
         }
     }
 
-    pub(super) fn is_queued(&self, request: &DecisionRequest) -> bool {
-        self.queue.iter().any(|waiting| waiting.request == *request)
+    pub(super) fn is_queued(&self, is_it: impl Fn(&DecisionRequest) -> bool) -> bool {
+        self.queue.iter().any(|waiting| is_it(&waiting.request))
     }
 
     fn begin_turn(&mut self) {

@@ -175,11 +175,14 @@ impl ControllerLoop {
                     });
                 }
                 LivenessEffect::Fence { node_id, broker_epoch, cause } => {
-                    let fence =
-                        DecisionRequest::Fence { node_id, broker_epoch, cause: cause.clone() };
-                    if !self.is_queued(&fence) {
+                    // A fence in steps stays queued for a while, and the evidence keeps coming.
+                    let is_same = |request: &DecisionRequest| {
+                        matches!(request, DecisionRequest::Fence { node_id: id, broker_epoch: epoch, .. }
+                            if (*id, *epoch) == (node_id, broker_epoch))
+                    };
+                    if !self.is_queued(is_same) {
                         info!(%node_id, %broker_epoch, cause, "fencing a broker");
-                        self.enqueue(fence, None);
+                        self.enqueue(DecisionRequest::Fence { node_id, broker_epoch, cause }, None);
                     }
                 }
             }
