@@ -160,6 +160,11 @@ bench-groups:
 bench-security:
 	cargo bench --locked --bench security -- $(ARGS)
 
+# Produce latency beside a cold reader and beside 5,000 idle connections. ARGS=cold or ARGS=idle runs one part.
+.PHONY: bench-neighbours
+bench-neighbours:
+	cargo bench --locked --bench neighbours -- $(ARGS)
+
 # Compaction of 1 GB with ten million keys: rate beside a plain copy, and memory.
 bench-compaction:
 	cargo bench --locked --bench compaction
