@@ -27,7 +27,7 @@ const TOPIC: &str = "orders";
 const DEADLINE: Duration = Duration::from_secs(120);
 const REQUESTS: usize = 200;
 /// Allocations and reallocations of one request, on all three nodes.
-const PRODUCE_ALLOCATIONS_MAX: usize = 48;
+const PRODUCE_ALLOCATIONS_MAX: usize = 32;
 const FETCH_ALLOCATIONS_MAX: usize = 16;
 /// Less than the larger batch: records pass through reused buffers.
 const BYTES_MAX: usize = 8 << 10;

@@ -158,6 +158,11 @@ impl<E: Entry> Index<E> {
         self.tail.len() >= TAIL_MAX
     }
 
+    /// The last entry, if it is in memory.
+    pub(super) fn cached_last(&self) -> Option<E> {
+        self.last
+    }
+
     /// Writes the tail. Makes the file even when there is nothing to write.
     pub(super) fn spill(&mut self, path: &Path) -> Result<()> {
         let mut bytes = Vec::with_capacity(self.tail.len() * E::SIZE);

@@ -381,7 +381,8 @@ impl Segment {
             return;
         };
         // A time index that cannot be read has no last entry; the next recovery rebuilds it.
-        let last = state.times.last(&self.time_index_path()).ok().flatten();
+        let cached = state.times.cached_last();
+        let last = cached.or_else(|| state.times.last(&self.time_index_path()).ok().flatten());
         if max.timestamp_ms > last.map_or(-1, |last| last.timestamp_ms) {
             state.times.push(TimeEntry {
                 timestamp_ms: max.timestamp_ms,
