@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::task::{self, JoinSet};
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 
@@ -72,9 +72,9 @@ pub struct Consumer {
     errors: VecDeque<(PartitionKey, Error)>,
     /// Fetches, and at most one refresh of the metadata.
     under_way: JoinSet<Event>,
-    /// The latest fetch per broker, over Kafka's protocol only. There a connection serves one request at a time, so a
+    /// The fetch under way per broker, over Kafka's protocol only. There a connection serves one request at a time, so a
     /// second long poll would delay the records of the first.
-    latest_fetches: BTreeMap<HostPort, AbortHandle>,
+    latest_fetches: BTreeMap<HostPort, task::Id>,
     refreshing: bool,
     /// Counts assignments, so that the fetch of an earlier one is not taken for one of the next.
     generation: u64,
@@ -210,10 +210,11 @@ impl Consumer {
                 return Ok(chunk);
             }
             let next_retry = self.start_fetches();
-            let event = tokio::select! {
+            let (task, event) = tokio::select! {
                 event = next_event(&mut self.under_way) => event,
                 () = sleep_until(next_retry.unwrap_or_else(Instant::now)), if next_retry.is_some() => continue,
             };
+            self.latest_fetches.retain(|_, fetch| *fetch != task);
             match event {
                 Event::Refreshed => self.refreshing = false,
                 Event::Fetched { asked, answer, answered_at } => {
@@ -246,7 +247,7 @@ impl Consumer {
                 is_leaderless = true;
                 continue;
             };
-            if self.latest_fetches.get(&leader.address).is_some_and(|it| !it.is_finished()) {
+            if self.latest_fetches.contains_key(&leader.address) {
                 continue;
             }
             position.is_fetching = true;
@@ -305,7 +306,7 @@ impl Consumer {
             };
             Event::Fetched { asked, answer, answered_at: Instant::now() }
         });
-        self.latest_fetches.extend(serial.map(|address| (address, task)));
+        self.latest_fetches.extend(serial.map(|address| (address, task.id())));
     }
 
     fn refresh(&mut self) {
@@ -451,9 +452,9 @@ fn position_of<'a>(
 }
 
 /// Never ends when nothing is under way.
-async fn next_event(under_way: &mut JoinSet<Event>) -> Event {
+async fn next_event(under_way: &mut JoinSet<Event>) -> (task::Id, Event) {
     loop {
-        match under_way.join_next().await {
+        match under_way.join_next_with_id().await {
             Some(Ok(event)) => return event,
             // A task that panicked has aborted the process, or the runtime is going down.
             Some(Err(_)) => {}
