@@ -8,7 +8,7 @@
 use std::cell::OnceCell;
 use std::sync::Arc;
 
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::block_in_place;
 
 use super::disk_watch;
@@ -43,9 +43,19 @@ pub(crate) async fn run<R>(is_cold: bool, read: impl FnOnce() -> R) -> R {
     // With several log directories, one that hangs may hold all permits. The disk watch then protects the workers.
     let permit = match disk_watch::current() {
         Some(_) => permits.try_acquire().ok(),
-        None => permits.acquire().await.ok(),
+        None => acquire(&permits).await,
     };
     run_now(permit.is_some(), read)
+}
+
+/// A connection polls a request once and may then wait for its socket. A permit granted meanwhile would lie unused, so
+/// the first poll does not join the queue.
+async fn acquire(permits: &Semaphore) -> Option<SemaphorePermit<'_>> {
+    if let Ok(permit) = permits.try_acquire() {
+        return Some(permit);
+    }
+    tokio::task::yield_now().await;
+    permits.acquire().await.ok()
 }
 
 /// As [`run`], without a permit. For replica streams, of which there is one per broker.

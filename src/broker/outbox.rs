@@ -163,6 +163,14 @@ impl Outbox {
         }
     }
 
+    /// The task begins long work beside its wait. No wake-up is relayed through it until it polls that wait again.
+    pub(super) fn on_busy(&self) {
+        let mut dirty = self.dirty.lock();
+        let wakers = [dirty.waker.take(), dirty.relayed.take()];
+        drop(dirty);
+        wakers.into_iter().flatten().for_each(wakes::wake);
+    }
+
     /// The slots to look at, if there are any by now.
     pub(super) fn take_due(&self) -> Vec<u32> {
         self.dirty.lock().take_due().unwrap_or_default()

@@ -194,6 +194,7 @@ impl Stream {
     }
 
     pub(super) fn on_subscribe(&self, request: &ReplicaSubscribe) {
+        self.outbox.on_busy();
         for &slot in &request.drop {
             let dropped = self.slots.lock().remove(&slot);
             if let Some(partition) = dropped {
@@ -224,6 +225,9 @@ impl Stream {
 
     pub(super) fn admit_early(&self) {
         let early = std::mem::take(&mut *self.early.lock());
+        if !early.is_empty() {
+            self.outbox.on_busy();
+        }
         early.iter().for_each(|subscription| self.admit(subscription));
     }
 
