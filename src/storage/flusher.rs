@@ -7,14 +7,17 @@ use std::collections::VecDeque;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
 
 use super::log_dir::LogDir;
-use super::progress::Progress;
 use super::{OnDurable, PartitionLog, Result, fs, syncer};
 
 /// With more files and directories than this, one sync of the file system is cheaper.
 const SINGLE_SYNCS_MAX: usize = 8;
+/// Threads that sync the files of one round.
+const THREADS_MAX: usize = 12;
+const STACK_SIZE: usize = 256 << 10;
 
 /// Runs until the queue says `stopping`.
 pub(super) fn run(dir: &LogDir, on_durable: &OnDurable) {
@@ -82,41 +85,63 @@ impl Unsynced {
 
     /// As [`Unsynced::sync`]. `opened` is the log directory `dir`, if its file system holds all the files.
     pub(super) fn sync_in(&self, dir: &Path, opened: Option<&File>) -> Result<()> {
-        if self.files.len() + self.paths.len() + self.dirs.len() > SINGLE_SYNCS_MAX
+        if self.count() > SINGLE_SYNCS_MAX
             && let Some(opened) = opened
             && fs::sync_file_system(opened, dir)?
         {
             return Ok(());
         }
-        self.sync_singly(dir, &Progress::new())
+        (0..self.count()).try_for_each(|index| self.sync_one(index, dir))
     }
 
-    /// Syncs these files and no others.
+    /// Syncs these files and no others. Syncs that run side by side share the flushes of the disk's cache.
     pub(super) fn sync_each(&self, dir: &LogDir) -> Result<()> {
-        self.sync_singly(&dir.path, &dir.syncs)
+        if cfg!(feature = "simulation") {
+            return self.sync_in(&dir.path, None);
+        }
+        self.files.iter().skip(1).for_each(|file| fs::start_write_back(file));
+        let next = AtomicUsize::new(0);
+        let work = || -> Result<()> {
+            loop {
+                let index = next.fetch_add(1, Ordering::Relaxed);
+                if index >= self.count() {
+                    return Ok(());
+                }
+                let _under_way = dir.syncs.begin();
+                // Of several errors only one is returned, so each must count at once.
+                self.sync_one(index, &dir.path).map_err(|error| dir.fail(error))?;
+            }
+        };
+        thread::scope(|scope| {
+            let spawn = |_| {
+                let builder = thread::Builder::new().name("log-sync".to_owned());
+                builder.stack_size(STACK_SIZE).spawn_scoped(scope, work).ok()
+            };
+            let helpers: Vec<_> =
+                (1..(self.count() / 2).min(THREADS_MAX)).map_while(spawn).collect();
+            let own = work();
+            helpers
+                .into_iter()
+                .fold(own, |all, helper| all.and(helper.join().expect("a sync does not panic")))
+        })
     }
 
-    fn sync_singly(&self, dir: &Path, progress: &Progress) -> Result<()> {
-        // The disk gets all writes at once, and the first sync commits the metadata of all of them.
-        for file in self.files.iter().skip(1) {
-            fs::start_write_back(file);
+    fn count(&self) -> usize {
+        self.files.len() + self.paths.len() + self.dirs.len()
+    }
+
+    /// `index` counts through the files, the paths and the directories.
+    fn sync_one(&self, index: usize, dir: &Path) -> Result<()> {
+        let Some(index) = index.checked_sub(self.files.len()) else {
+            return fs::sync(&self.files[index], dir);
+        };
+        let Some(index) = index.checked_sub(self.paths.len()) else {
+            return fs::sync_if_exists(&self.paths[index]);
+        };
+        match fs::sync_dir(&self.dirs[index]) {
+            // The partition was deleted meanwhile.
+            Err(error) if error.is_not_found() => Ok(()),
+            other => other,
         }
-        for file in &self.files {
-            let _under_way = progress.begin();
-            fs::sync(file, dir)?;
-        }
-        for path in &self.paths {
-            let _under_way = progress.begin();
-            fs::sync_if_exists(path)?;
-        }
-        for dir in &self.dirs {
-            let _under_way = progress.begin();
-            match fs::sync_dir(dir) {
-                // The partition was deleted meanwhile.
-                Err(error) if error.is_not_found() => {}
-                other => other?,
-            }
-        }
-        Ok(())
     }
 }

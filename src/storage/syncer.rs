@@ -20,10 +20,10 @@ use crate::types::time::now;
 /// Logs are acknowledged in groups of this size.
 const GROUP_MAX: usize = 32;
 /// A step of a checkpoint syncs at most so many logs, and writes about so many bytes.
-const STEP_LOGS: usize = 4;
-const STEP_BYTES: u64 = 256 << 10;
-/// A checkpoint pauses after a step for as long as the step took, up to this.
-const PAUSE_MAX: Duration = Duration::from_millis(20);
+const STEP_LOGS: usize = 16;
+const STEP_BYTES: u64 = 384 << 10;
+/// The longest pause between two steps.
+const PAUSE_MAX: Duration = Duration::from_millis(40);
 /// Until the next attempt when a file cannot be opened.
 const RETRY_WAIT: Duration = Duration::from_millis(50);
 
@@ -80,9 +80,8 @@ pub(super) fn run(dir: &LogDir, on_durable: &OnDurable) {
             let begun = running.take().map(|(checkpoint, _)| checkpoint);
             let checkpoint = begun.or_else(|| dir.journal.begin_checkpoint());
             running = checkpoint.and_then(|it| advance(dir, it, on_durable)).map(|checkpoint| {
-                let pause_max =
-                    if dir.journal.is_nearly_full() { Duration::ZERO } else { PAUSE_MAX };
-                (checkpoint, now() + started.elapsed().min(pause_max))
+                let pause = started.elapsed() * dir.journal.pause_factor(&checkpoint);
+                (checkpoint, now() + pause.min(PAUSE_MAX))
             });
         }
     }
@@ -123,19 +122,21 @@ fn advance(dir: &LogDir, mut checkpoint: Checkpoint, on_durable: &OnDurable) -> 
     dir.check_online().ok()?;
     let is_hurried = dir.journal.is_nearly_full();
     let large = checkpoint.logs.last().filter(|_| !is_hurried);
-    if let Some((file, range)) = large.and_then(|log| log.next_write_back(STEP_BYTES)) {
+    if let Some((file, range)) = large.and_then(|log| log.next_write_back(dir, STEP_BYTES)) {
         let _under_way = dir.syncs.begin();
         fs::write_back(&file, &dir.path, range).map_err(|error| dir.fail(error)).ok()?;
+        checkpoint.done_bytes += STEP_BYTES;
         return Some(checkpoint);
     }
     let (mut group, mut bytes) = (Vec::new(), 0);
     while let Some(log) = checkpoint.logs.last() {
-        let backlog = log.journal_backlog();
-        bytes += backlog;
+        let (backlog, unwritten) = (log.journal_backlog(), log.unwritten_backlog());
+        bytes += unwritten;
         let is_enough = !group.is_empty() && (group.len() >= STEP_LOGS || bytes > STEP_BYTES);
         if group.len() >= GROUP_MAX || (is_enough && !is_hurried) {
             break;
         }
+        checkpoint.done_bytes += unwritten;
         // Without a backlog, its segments were synced after its last entry.
         group.extend(checkpoint.logs.pop().filter(|_| backlog > 0));
     }

@@ -387,3 +387,51 @@ fn a_restart_writes_journaled_records_again_after_a_failed_sync() {
     let segment = fs::read(crashed.path().join("a/t-0/00000000000000000000.log")).unwrap();
     assert!(segment.starts_with(&first));
 }
+
+#[test]
+fn a_lost_void_entry_does_not_let_old_records_overwrite_synced_ones() {
+    let node = Node::new(AMPLE);
+    let log = node.create(0);
+    (0..6).for_each(|_| write(&log, 0, 100));
+    log.truncate_to(1).unwrap();
+    write(&log, 1, 2_000);
+    log.set_high_watermark_checkpoint(2);
+    log.dir().write_recovery_points().unwrap();
+    write(&node.create(1), 0, 100);
+    let crashed = node.after(Crash::PowerLost);
+    let journal = StoredJournal::find(&crashed.path().join("a")).unwrap().unwrap();
+    let void = journal.entries().find(|(_, _, entry)| matches!(entry, super::Entry::Void(_)));
+    let mut bytes = fs::read(&journal.path).unwrap();
+    bytes[void.unwrap().1 + 60] ^= 1;
+    fs::write(&journal.path, bytes).unwrap();
+    assert!(contents(crashed.path())[0] == read_all(&log, 0));
+    assert!(reports_loss(crashed.path()));
+}
+
+#[test]
+fn the_journal_is_kept_while_the_disk_of_a_linked_partition_is_not_mounted() {
+    let node = Node::new(AMPLE);
+    let log = node.create(0);
+    write(&log, 0, 64 << 10);
+    write(&log, 0, 100);
+    let crashed = node.after(Crash::PowerLost);
+    let [link, away, mount] = ["a/t-0", "away", "mount"].map(|it| crashed.path().join(it));
+    fs::rename(&link, &away).unwrap();
+    std::os::unix::fs::symlink(&mount, &link).unwrap();
+    let on_durable: OnDurable = Arc::new(|_| {});
+    assert_eq!(open(crashed.path(), SMALL, false, &on_durable).0.offline().len(), 1);
+    fs::rename(&away, &mount).unwrap();
+    assert!(contents(crashed.path()) == [read_all(&log, 0)]);
+}
+
+/// Otherwise it would take that directory's write errors for its own.
+#[test]
+fn a_checkpoint_writes_back_nothing_in_another_directory() {
+    let node = Node::new(AMPLE);
+    let log = node.create(0);
+    write(&log, 0, 1_000);
+    node.dirs.prefer(name("t", 1), &node.temp.path().join("b")).unwrap();
+    let other = node.dirs.create(&name("t", 1), TOPIC_ID, Arc::default()).unwrap();
+    assert!(log.next_write_back(&other.dir(), 100).is_none());
+    assert_eq!(log.next_write_back(&log.dir(), 100).map(|(_, range)| range), Some(0..100));
+}

@@ -87,6 +87,8 @@ pub(super) struct Journal {
 #[derive(Default)]
 struct State {
     file: Option<JournalFile>,
+    /// The new file, until the directory names it. Half a mark may name it already, so it is not created again.
+    unmarked: Option<JournalFile>,
     /// Set before the first attempt to create the file.
     id: Option<Uuid>,
     next_attempt: Option<Instant>,
@@ -102,6 +104,10 @@ struct State {
 /// The logs whose segments must be synced before the tail may move to `head`.
 pub(super) struct Checkpoint {
     pub(super) logs: Vec<Arc<PartitionLog>>,
+    /// Segment bytes that it has written so far.
+    pub(super) done_bytes: u64,
+    /// Of the journal, when it began.
+    used_bytes: u64,
     head: Cursor,
 }
 
@@ -123,6 +129,18 @@ impl Journal {
     pub(super) fn is_nearly_full(&self) -> bool {
         let load = |figure: &AtomicU64| figure.load(Ordering::Relaxed);
         load(&self.figures.used_bytes) >= load(&self.figures.size_bytes) / 8 * 7
+    }
+
+    /// How many times as long as its last step a checkpoint may pause, and still end before the journal is nearly full.
+    pub(super) fn pause_factor(&self, checkpoint: &Checkpoint) -> u32 {
+        if self.is_nearly_full() {
+            return 0;
+        }
+        let load = |figure: &AtomicU64| figure.load(Ordering::Relaxed);
+        let room = (load(&self.figures.size_bytes) / 8 * 7).saturating_sub(checkpoint.used_bytes);
+        let taken = load(&self.figures.used_bytes).saturating_sub(checkpoint.used_bytes);
+        let is_ahead = checkpoint.done_bytes.saturating_mul(room) >= taken * checkpoint.used_bytes;
+        if is_ahead { 8 } else { 1 }
     }
 
     /// Writes one frame with the new bytes of as many of `logs` as fit, and returns those that are durable now. The others
@@ -238,16 +256,21 @@ impl Journal {
 
     pub(super) fn begin_checkpoint(&self) -> Option<Checkpoint> {
         let state = &mut *self.state.lock();
-        let head = state.file.as_ref()?.head;
+        let (head, used_bytes) = state.file.as_ref().map(|file| (file.head, file.used()))?;
         (state.listed_from, state.is_checkpoint_requested) = (head.sequence, true);
-        Some(Checkpoint { logs: std::mem::take(&mut state.logs), head })
+        Some(Checkpoint { logs: std::mem::take(&mut state.logs), done_bytes: 0, used_bytes, head })
     }
 
     /// All logs of `checkpoint` are synced.
     pub(super) fn end_checkpoint(&self, dir: &LogDir, checkpoint: &Checkpoint) -> Result<()> {
         let state = &mut *self.state.lock();
         dir.check_online()?;
+        // The checkpoint has skipped deleted segments, whose void entries may still be queued.
+        self.begin_frame(state, dir)?;
         let Some(file) = &mut state.file else { return Ok(()) };
+        if !file.frame.is_empty() {
+            self.write(file, file.tail, dir)?;
+        }
         if checkpoint.head.sequence > file.tail.sequence {
             file.begin();
             self.write(file, checkpoint.head, dir)?;
@@ -313,14 +336,15 @@ impl State {
         }
         let (id, path) = (*self.id.get_or_insert_with(random::uuid), dir.path.join(JOURNAL));
         let _under_way = dir.syncs.begin();
-        let create = || -> Result<JournalFile> {
-            let file = JournalFile::create(path.clone(), id, size)?;
+        let mut create = || -> Result<()> {
+            if self.unmarked.is_none() {
+                self.unmarked = Some(JournalFile::create(path.clone(), id, size)?);
+            }
             fs::sync_dir(&dir.path)?;
-            mark::set(dir, Some(id))?;
-            Ok(file)
+            mark::set(dir, Some(id))
         };
         match create() {
-            Ok(file) => self.file = Some(file),
+            Ok(()) => self.file = self.unmarked.take(),
             Err(error) if error.passes() && is_first => {
                 tracing::warn!(%error, "cannot create the journal yet; syncing segments instead");
             }

@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use super::super::checkpoint::format_topic_id;
+use super::super::checkpoint::{format_topic_id, parse_topic_id};
 use super::super::expectation::Expectation;
 use super::super::flusher::Unsynced;
 use super::super::log::PARTITION_METADATA;
 use super::super::log_dir::partition_dir;
-use super::super::ownership::{find_topic_id, keep_as_stray};
+use super::super::ownership::keep_as_stray;
 use super::super::scan::Scanner;
 use super::super::segment::file_name;
 use super::super::{Error, Result, fs};
@@ -118,6 +118,8 @@ pub(in super::super) fn recover(expected: &Expectation, lock: Option<&File>) -> 
 struct Replay<'a> {
     expected: &'a Expectation,
     writes: bool,
+    /// Other bytes in a segment may be newer than the journal's, so only zeros are overwritten.
+    only_fills: bool,
     unsynced: Unsynced,
     spans_devices: bool,
     result: Replayed,
@@ -126,10 +128,12 @@ struct Replay<'a> {
 impl<'a> Replay<'a> {
     fn new(expected: &'a Expectation, writes: bool) -> Self {
         let (unsynced, result) = Default::default();
-        Self { expected, writes, unsynced, spans_devices: false, result }
+        Self { expected, writes, only_fills: false, unsynced, spans_devices: false, result }
     }
 
     fn run(&mut self, journal: &StoredJournal) -> Result<()> {
+        // A lost frame may have held a void entry.
+        self.only_fills = journal.damage.is_some() || self.expected.kept_page_cache;
         let mut logs: BTreeMap<TopicIdPartition, Redo<'_>> = BTreeMap::new();
         for (_, _, entry) in journal.entries() {
             match entry {
@@ -201,15 +205,25 @@ impl<'a> Replay<'a> {
     }
 
     /// Whether the directory belongs to this log.
-    fn restore_directory(&self, path: &Path, topic_id: TopicId, is_new: bool) -> Result<bool> {
-        if let Some(found) = find_topic_id(path) {
+    fn restore_directory(&mut self, path: &Path, topic_id: TopicId, is_new: bool) -> Result<bool> {
+        if path.is_symlink() && !self.expected.kept_page_cache {
+            // Its disk may not be mounted yet. The error keeps the journal for the next start.
+            path.metadata().map_err(Error::io("replay the journal into the link", path))?;
+        }
+        let stated =
+            if path.is_dir() { fs::read_lossy(&path.join(PARTITION_METADATA))? } else { None };
+        if let Some(found) = stated.as_deref().and_then(parse_topic_id) {
             return Ok(found == topic_id);
         }
         if !is_new {
             // A start restores a lost `partition.metadata` from the manifest.
             let name = path.file_name().and_then(|name| TopicPartition::parse(name.to_str()?));
             let listed = name.and_then(|name| self.expected.find_entry(&name));
-            return Ok(path.is_dir() && listed.is_some_and(|entry| entry.topic_id == topic_id));
+            let is_listed = listed.is_some_and(|entry| entry.topic_id == topic_id);
+            if !is_listed && stated.is_some() {
+                self.result.loss = Some(format!("{} has no readable topic id", path.display()));
+            }
+            return Ok(path.is_dir() && is_listed);
         }
         let exists = path.symlink_metadata().is_ok();
         if exists && !path.is_dir() {
@@ -252,9 +266,12 @@ impl<'a> Replay<'a> {
             if found == Some(placed.batch.bytes) {
                 continue;
             }
-            if file.as_ref().is_some_and(|file| has_other_batch(file, size, placed)) {
+            let mut pairs = found.unwrap_or_default().iter().zip(placed.batch.bytes);
+            if (self.only_fills && pairs.any(|(theirs, ours)| *theirs != 0 && theirs != ours))
+                || file.as_ref().is_some_and(|file| has_other_batch(file, size, placed))
+            {
                 let offset = placed.batch.header.base_offset;
-                return Ok(Err(format!("has another batch at offset {offset} than the journal")));
+                return Ok(Err(format!("differs from the journal at offset {offset}")));
             }
             records += u64::try_from(placed.batch.header.record_count).unwrap_or(0).max(1);
         }

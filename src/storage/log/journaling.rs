@@ -173,10 +173,20 @@ impl PartitionLog {
         self.flush.lock().journal.backlog
     }
 
+    /// Those of them whose write-back has not been started by a checkpoint.
+    pub(in super::super) fn unwritten_backlog(&self) -> u64 {
+        let state = &self.flush.lock().journal;
+        state.backlog.saturating_sub(state.written_back)
+    }
+
     /// The next `size` bytes of the backlog in the active segment, for write-back; `None` when fewer are left.
-    pub(in super::super) fn next_write_back(&self, size: u64) -> Option<(Arc<File>, Range<u64>)> {
+    pub(in super::super) fn next_write_back(
+        &self,
+        dir: &LogDir,
+        size: u64,
+    ) -> Option<(Arc<File>, Range<u64>)> {
         let state = &mut self.flush.lock().journal;
-        let active = self.segments.load().last().cloned()?;
+        let active = self.segments.load().last().filter(|_| self.lies_in(dir)).cloned()?;
         let left = state.backlog.saturating_sub(state.written_back).min(active.size());
         let (file, start) =
             (active.find_open_file().filter(|_| left > size)?, active.size().saturating_sub(left));
@@ -202,7 +212,8 @@ impl PartitionLog {
         let state = &mut self.flush.lock().journal;
         let is_needed = state.sequence.is_some_and(|sequence| dir.journal.needs(sequence));
         if !is_needed || state.end_offset <= offsets.start {
-            return false;
+            // An earlier void entry that covers these offsets may still be queued.
+            return is_needed;
         }
         if offsets.end >= state.end_offset {
             state.end_offset = offsets.start;
