@@ -16,6 +16,7 @@ use super::log_dir::LogDir;
 use super::{OnDurable, PartitionLog, Result, fs};
 use crate::types::probes::mutated;
 use crate::types::time::now;
+use crate::types::wakes;
 
 /// Logs are acknowledged in groups of this size.
 const GROUP_MAX: usize = 32;
@@ -197,9 +198,11 @@ pub(super) fn sync_logs(
     if synced.map_err(|error| dir.fail(error)).and_then(|()| dir.check_online()).is_err() {
         return false;
     }
-    for dirty in begun.iter().filter(|dirty| dirty.log.end_flush(dirty)) {
-        on_durable(&dirty.log);
-    }
+    wakes::batched(|| {
+        for dirty in begun.iter().filter(|dirty| dirty.log.end_flush(dirty)) {
+            on_durable(&dirty.log);
+        }
+    });
     true
 }
 
