@@ -509,7 +509,7 @@ const STARVED: Fault =
 
 #[tokio::test]
 async fn a_damaged_replica_is_repaired_from_the_leader() {
-    let mut nodes = Nodes::start(3, Durability::Fsync).await;
+    let mut nodes = Nodes::start_without_journal(3).await;
     let id = first_of(nodes.create_topic(NodeId(1), "t", 1, 3).await);
     let (damaged, path) = kill_and_damage(&mut nodes, id).await;
     let tape = Tape::record(&path);
@@ -531,7 +531,7 @@ async fn a_damaged_replica_is_repaired_from_the_leader() {
 /// It may be when the leader changes that there is no room, or no free descriptor.
 #[tokio::test]
 async fn a_repair_that_a_failed_cut_has_interrupted_is_taken_up_again() {
-    let mut nodes = Nodes::start(3, Durability::Fsync).await;
+    let mut nodes = Nodes::start_without_journal(3).await;
     let id = first_of(nodes.create_topic(NodeId(1), "t", 1, 2).await);
     let (damaged, path) = kill_and_damage(&mut nodes, id).await;
     // The repair has a leader, and does not come to its end.

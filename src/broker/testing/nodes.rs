@@ -41,6 +41,7 @@ pub(crate) struct Nodes {
     pub(in crate::broker) controller: Arc<MemoryController>,
     nodes: BTreeMap<NodeId, TestNode>,
     durability: Durability,
+    static_configs: BTreeMap<String, String>,
     /// Each has two log directories, `a` and `b`.
     directories: BTreeMap<NodeId, TempDir>,
     /// What those that were stopped have on their metadata disks.
@@ -89,11 +90,26 @@ impl PeerService for Service {
 impl Nodes {
     /// Brokers 1 to `count`, all unfenced.
     pub(crate) async fn start(count: i32, durability: Durability) -> Self {
+        Self::start_with(count, durability, BTreeMap::new()).await
+    }
+
+    /// For tests that damage synced records: a journal would have to be checkpointed first.
+    pub(crate) async fn start_without_journal(count: i32) -> Self {
+        let off = (crate::storage::journal::SIZE_KEY.to_owned(), "0".to_owned());
+        Self::start_with(count, Durability::Fsync, BTreeMap::from([off])).await
+    }
+
+    async fn start_with(
+        count: i32,
+        durability: Durability,
+        static_configs: BTreeMap<String, String>,
+    ) -> Self {
         let controller = MemoryController::new();
         let mut nodes = Self {
             controller,
             nodes: BTreeMap::new(),
             durability,
+            static_configs,
             directories: BTreeMap::new(),
             metadata: BTreeMap::new(),
         };
@@ -136,6 +152,7 @@ impl Nodes {
         let (stop_peers, stopped) = watch::channel(false);
         let (metadata, durability) = (self.controller.clone(), self.durability);
         let metadata_at_start = self.metadata.get(&node_id).cloned().unwrap_or_default();
+        let static_configs = self.static_configs.clone();
         let data_handle = data.handle().clone();
         let starting = control.spawn(async move {
             let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
@@ -161,7 +178,7 @@ impl Nodes {
                 groups: Arc::default(),
                 transactions: Arc::default(),
                 internal_topics: InternalTopicsConfig::default(),
-                static_configs: BTreeMap::new(),
+                static_configs,
                 heartbeat_interval: Duration::from_millis(100),
                 session_timeout: LONG,
                 controlled_shutdown_max: LONG,
