@@ -165,6 +165,11 @@ bench-security:
 bench-neighbours:
 	cargo bench --locked --bench neighbours -- $(ARGS)
 
+# Failover, recovery and memory with 100,000 idle partitions. ARGS=N takes another number.
+.PHONY: bench-scale
+bench-scale:
+	cargo bench --locked --bench scale -- $(ARGS)
+
 # Compaction of 1 GB with ten million keys: rate beside a plain copy, and memory.
 bench-compaction:
 	cargo bench --locked --bench compaction

@@ -78,7 +78,7 @@ mod tests {
     }
 
     async fn read(store: &mut LogStore, index: u64) -> Entry {
-        store.try_get_log_entries(index..=index).await.unwrap().remove(0)
+        store.try_get_log_entries(index..=index).await.expect("readable").remove(0)
     }
 
     #[tokio::test]
