@@ -32,7 +32,7 @@ keys! {
     LOG_DIRS_MIN_FREE "log.dirs.min.free" = "",
         "Free bytes in a log directory below which clients cannot write there; default: 268435456, at most 5 % of the disk.";
     JOURNAL_BYTES "log.journal.bytes" = "67108864",
-        "Size limit of each log directory's journal, which makes small writes to many partitions durable with one sync. At most 1 GiB and 1/32 of the disk; 0 turns it off.";
+        "Size limit of each log directory's journal, which makes small writes to many partitions durable with one sync. From 32 KiB to 1 GiB, and at most 1/32 of the disk is used; 0 turns it off.";
     VOTERS "controller.quorum.voters" = "",
         "Initial voters of the metadata quorum as ID@HOST:PORT of their peer listeners, separated by commas; a node that is not listed joins as a learner. Default: this node alone.";
     BOOTSTRAP_SERVERS "controller.quorum.bootstrap.servers" = "",

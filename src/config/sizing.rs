@@ -59,7 +59,11 @@ impl Reader<'_> {
     pub(super) fn sizing(&mut self) -> Sizing {
         let partitions_max = self.number(MAX_PARTITIONS, 1..=partition_limit::HIGHEST.into());
         // Only validated here; the broker reads it from its static configs.
-        let _: u64 = self.number(JOURNAL_BYTES, 0..=1 << 30);
+        let journal_size: u64 = self.number(JOURNAL_BYTES, 0..=1 << 30);
+        if (1..32 * KIB).contains(&journal_size) {
+            self.problems
+                .push(format!("{JOURNAL_BYTES}={journal_size}: must be 0 or at least 32768"));
+        }
         let mut quota = |key| Quota::new(key, self.number(key, 1..=i64::MAX));
         let quotas = Quotas {
             partitions_max,
@@ -103,6 +107,14 @@ mod tests {
         assert_eq!((config.requests_size_max, config.compaction.memory_max), (64 << 20, 32 << 20));
         let quotas = config.sizing().unwrap().quotas;
         assert_eq!((quotas.partitions_max, quotas.groups.max), (32_768, 7));
+    }
+
+    #[test]
+    fn a_journal_is_off_or_has_a_usable_size() {
+        for (size, is_valid) in [("0", true), ("1", false), ("32768", true), ("2147483648", false)]
+        {
+            assert_eq!(load(&[(JOURNAL_BYTES, size)]).is_ok(), is_valid, "{size}");
+        }
     }
 
     #[test]

@@ -79,7 +79,7 @@ pub(super) fn run(dir: &LogDir, on_durable: &OnDurable) {
         if is_due {
             let started = now();
             let begun = running.take().map(|(checkpoint, _)| checkpoint);
-            let checkpoint = begun.or_else(|| dir.journal.begin_checkpoint());
+            let checkpoint = begun.or_else(|| dir.journal.begin_checkpoint(dir));
             running = checkpoint.and_then(|it| advance(dir, it, on_durable)).map(|checkpoint| {
                 let pause = started.elapsed() * dir.journal.pause_factor(&checkpoint);
                 (checkpoint, now() + pause.min(PAUSE_MAX))
@@ -100,7 +100,7 @@ pub(super) fn round(dir: &LogDir, on_durable: &OnDurable) {
     if grows {
         grow_journal(dir);
     }
-    let mut running = is_due.then(|| dir.journal.begin_checkpoint()).flatten();
+    let mut running = is_due.then(|| dir.journal.begin_checkpoint(dir)).flatten();
     while let Some(checkpoint) = running {
         running = advance(dir, checkpoint, on_durable);
     }

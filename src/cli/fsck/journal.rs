@@ -11,8 +11,9 @@ use crate::storage::survey::Survey;
 
 const WHAT: &str = "journal";
 const REPLAY: &str = "replay the journal, as a start does";
-const REPLAY_REST: &str =
-    "replay its intact frames, as a start does; replicas fetch the rest from their leaders";
+const REPLAY_REST: &str = "replay what is intact, as a start does; the latest records may be lost";
+const LOST: &str = "replayed what was intact, but the latest records of this log directory may be lost; partitions with other \
+    replicas fetch them when the node starts; a damaged file is kept as kontiki-journal.stray";
 const DROP: &str = "replay its intact frames, as a start does; the segments have every record";
 
 /// A journal that a crash has left. That alone is no problem.
@@ -28,7 +29,7 @@ impl Seen {
 
     pub(super) fn to_line(&self) -> String {
         let state = match self.is_replayed {
-            true => "replayed and removed",
+            true => "replayed",
             false => "the node did not stop cleanly; a start or --repair replays it",
         };
         format!("{}: {state}\n", self.path.display())
@@ -47,15 +48,16 @@ impl Report {
             Replayed { restored: find_lacks(&stored, self.kept_page_cache)?, loss: None }
         };
         let plan = Plan::Replay(if self.kept_page_cache { DROP } else { REPLAY_REST });
+        let outcome = || if self.replays { Outcome::Repaired } else { Outcome::Open };
+        let of_damage =
+            if found.loss.is_some() { Outcome::Failed(LOST.to_owned()) } else { outcome() };
         let damage = found.loss.or(damage).map(|reason| Issue::new(WHAT, &path, reason, plan));
+        self.issues.extend(damage.map(|issue| Issue { outcome: of_damage, ..issue }));
         let lacks = found.restored.into_iter().map(|Lack { path, records }| {
             let reason = format!("only the journal has {records} of its records");
             Issue::new(WHAT, &path, reason, Plan::Replay(REPLAY))
         });
-        for issue in damage.into_iter().chain(lacks) {
-            let outcome = if self.replays { Outcome::Repaired } else { Outcome::Open };
-            self.issues.push(Issue { outcome, ..issue });
-        }
+        self.issues.extend(lacks.map(|issue| Issue { outcome: outcome(), ..issue }));
         self.journals.push(Seen { path, is_replayed: self.replays });
         Ok(())
     }

@@ -123,13 +123,9 @@ impl<W: Write> Printer<W> {
         Ok(is_whole)
     }
 
-    /// The entries that a replay would read.
+    /// The entries from the tail on.
     fn journal(&mut self, path: &Path) -> Result<bool, Failure> {
-        let Some(journal) = StoredJournal::find(path.parent().unwrap_or(Path::new("")))? else {
-            let note = "not in use: the meta.properties beside it names no journal";
-            self.line(path, vec![("note", json!(note))], "  ")?;
-            return Ok(true);
-        };
+        let journal = StoredJournal::load(path.to_path_buf(), &[])?;
         let mut is_whole = journal.damage.is_none();
         for (sequence, position, entry) in journal.entries() {
             let mut fields = vec![("frame", json!(sequence)), ("frame_position", json!(position))];

@@ -6,12 +6,15 @@ use std::path::{Path, PathBuf};
 use super::super::error::Failure;
 use crate::broker::previous_life::kept_page_cache;
 use crate::storage::journal::{StoredJournal, find_lacks};
+use crate::storage::repair;
 
 /// Reads the journal of each log directory once.
 #[derive(Default)]
 pub(super) struct Journals {
     /// By log directory and partition directory: the number of records that the segments lack.
     lacks: BTreeMap<PathBuf, BTreeMap<PathBuf, u64>>,
+    /// By log directory: why its journal may have lost records.
+    damages: BTreeMap<PathBuf, String>,
 }
 
 impl Journals {
@@ -27,15 +30,21 @@ impl Journals {
                 lacks.extend(
                     find_lacks(&journal, false)?.into_iter().map(|it| (it.path, it.records)),
                 );
+                // The journal of a running node changes while it is read.
+                let damage = journal.damage.filter(|_| repair::lock(parent).is_ok());
+                self.damages.extend(damage.map(|reason| (parent.to_path_buf(), reason)));
             }
             self.lacks.insert(parent.to_path_buf(), lacks);
         }
         Ok(self.lacks[parent].get(dir).copied().unwrap_or(0))
     }
 
-    /// The same as a sentence, if it lacks any.
+    /// The same as a sentence, if it lacks any or the journal is damaged.
     pub(super) fn find_problem(&mut self, dir: &Path) -> Result<Option<String>, Failure> {
         let records = self.count_lacking(dir)?;
+        if let Some(reason) = dir.parent().and_then(|parent| self.damages.get(parent)) {
+            return Ok(Some(format!("its latest records may be lost with the journal: {reason}")));
+        }
         Ok((records > 0).then(|| {
             format!(
                 "{records} more records are only in the journal; start the node or run `kontiki fsck --repair` to replay it"

@@ -4,7 +4,9 @@
 //! invalid frame that a valid one follows is therefore corruption, and only the last one can be torn.
 
 use std::fs::File;
+use std::io::ErrorKind;
 use std::ops::Range;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use super::super::{Result, fs};
@@ -39,15 +41,28 @@ pub(super) struct JournalFile {
 }
 
 impl JournalFile {
-    /// A new file of `size` bytes with one empty frame. Its name is not synced.
-    pub(super) fn create(path: PathBuf, id: Uuid, size: u64) -> Result<Self> {
+    /// A new file of `size` bytes with one empty frame, which has this sequence number. Its name is not synced.
+    pub(super) fn create(path: PathBuf, id: Uuid, size: u64, sequence: u64) -> Result<Self> {
         let file = fs::create(&path)?;
         let block = choose_block(&file, &path)?;
         write_zeros(&file, &path, 0..size)?;
-        let (head, tail, frame) = (Cursor::default(), Cursor::default(), FrameBuilder::new());
-        let mut journal = Self { file, path, id, block, size, head, tail, frame };
+        let (tail, frame) = (Cursor { sequence, position: 0 }, FrameBuilder::new());
+        let mut journal = Self { file, path, id, block, size, head: tail, tail, frame };
         journal.write(tail)?;
         Ok(journal)
+    }
+
+    /// Whether its name is gone, or leads to another file.
+    pub(super) fn is_unlinked(&self) -> bool {
+        match (self.path.metadata(), self.file.metadata()) {
+            (Ok(named), Ok(open)) => named.ino() != open.ino(),
+            (named, _) => named.is_err_and(|error| error.kind() == ErrorKind::NotFound),
+        }
+    }
+
+    /// A new, empty file that continues this journal.
+    pub(super) fn successor(&self, size: u64) -> Result<Self> {
+        Self::create(self.path.clone(), self.id, size, self.head.sequence)
     }
 
     /// Bytes from the tail to the head.

@@ -435,3 +435,28 @@ fn a_checkpoint_writes_back_nothing_in_another_directory() {
     assert!(log.next_write_back(&other.dir(), 100).is_none());
     assert_eq!(log.next_write_back(&log.dir(), 100).map(|(_, range)| range), Some(0..100));
 }
+
+#[test]
+fn a_journal_is_replayed_though_both_files_that_name_it_are_lost() {
+    let node = Node::new(AMPLE);
+    let log = node.create(0);
+    write(&log, 0, 100);
+    let crashed = node.after(Crash::PowerLost);
+    for lost in ["meta.properties", ".lock"] {
+        fs::remove_file(crashed.path().join("a").join(lost)).unwrap();
+    }
+    assert!(contents(crashed.path()) == [read_all(&log, 0)]);
+}
+
+#[test]
+fn a_journal_that_is_removed_under_a_running_node_is_replaced_at_the_next_checkpoint() {
+    let node = Node::new(AMPLE);
+    let log = node.create(0);
+    (0..3).for_each(|_| write(&log, 0, 100));
+    let dir = log.dir();
+    super::fs::remove_if_exists(&dir.path.join(JOURNAL)).unwrap();
+    super::syncer::checkpoint_by(&dir, crate::types::time::now());
+    wait_until("it has ended", || dir.journal.figures.checkpoints.load(Ordering::Relaxed) == 1);
+    write(&log, 0, 100);
+    node.assert_recovers(&[read_all(&log, 0)]);
+}

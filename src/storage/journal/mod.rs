@@ -152,6 +152,8 @@ impl Journal {
     ) -> Result<Vec<Flushed>> {
         let state = &mut *self.state.lock();
         dir.check_online()?;
+        // Reading the segments can hang too.
+        let _under_way = dir.syncs.begin();
         if state.file.is_none() && logs.iter().any(|log| log.wants_journal()) {
             state.create_file(self.size_max, dir)?;
         }
@@ -254,11 +256,24 @@ impl Journal {
         if self.is_enabled() { self.commit(dir, &mut VecDeque::new()).map(drop) } else { Ok(()) }
     }
 
-    pub(super) fn begin_checkpoint(&self) -> Option<Checkpoint> {
+    pub(super) fn begin_checkpoint(&self, dir: &LogDir) -> Option<Checkpoint> {
         let state = &mut *self.state.lock();
+        dir.check_online().ok()?;
+        if state.file.as_ref()?.is_unlinked() {
+            tracing::warn!(dir = %dir.path.display(), "the journal was removed; syncing its records and creating a new one");
+            // Without room or a descriptor, the next checkpoint tries again.
+            let _ = self.replace_file(state, dir).map_err(|error| dir.fail_unless_full(error));
+        }
         let (head, used_bytes) = state.file.as_ref().map(|file| (file.head, file.used()))?;
         (state.listed_from, state.is_checkpoint_requested) = (head.sequence, true);
         Some(Checkpoint { logs: std::mem::take(&mut state.logs), done_bytes: 0, used_bytes, head })
+    }
+
+    fn replace_file(&self, state: &mut State, dir: &LogDir) -> Result<()> {
+        self.empty(state, dir)?;
+        let Some(file) = &mut state.file else { return Ok(()) };
+        *file = file.successor(state.size_max.min(FIRST_SIZE))?;
+        syncer::sync_patiently(dir, || fs::sync_dir(&dir.path))
     }
 
     /// All logs of `checkpoint` are synced.
@@ -338,7 +353,7 @@ impl State {
         let _under_way = dir.syncs.begin();
         let mut create = || -> Result<()> {
             if self.unmarked.is_none() {
-                self.unmarked = Some(JournalFile::create(path.clone(), id, size)?);
+                self.unmarked = Some(JournalFile::create(path.clone(), id, size, 0)?);
             }
             fs::sync_dir(&dir.path)?;
             mark::set(dir, Some(id))

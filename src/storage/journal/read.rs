@@ -30,9 +30,9 @@ pub(crate) struct StoredJournal {
     pub(crate) damage: Option<String>,
 }
 
-/// Whether `path` has the name of a journal.
+/// Whether `path` has the name of a journal, or of one that was set aside.
 pub(crate) fn is_journal(path: &Path) -> bool {
-    path.ends_with(JOURNAL)
+    path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(JOURNAL))
 }
 
 impl StoredJournal {
@@ -47,7 +47,8 @@ impl StoredJournal {
         (!ids.is_empty()).then(|| Self::load(dir.join(JOURNAL), &ids)).transpose()
     }
 
-    pub(super) fn load(path: PathBuf, ids: &[Uuid]) -> Result<Self> {
+    /// The file at `path`, with the frames of the journals `ids`; of whichever journal it holds if there are none.
+    pub(crate) fn load(path: PathBuf, ids: &[Uuid]) -> Result<Self> {
         let mut journal = Self { path, bytes: Vec::new(), frames: BTreeMap::new(), damage: None };
         journal.read_bytes()?;
         let found = journal.find_frames(ids);
@@ -79,7 +80,9 @@ impl StoredJournal {
         let parse = |position: usize| Some((position, Frame::parse(&self.bytes[position..])?));
         let mut found: Vec<(usize, Frame<'_>)> =
             (0..self.bytes.len()).step_by(ALIGNMENT).filter_map(parse).collect();
-        found.retain(|(_, frame)| ids.contains(&frame.header.journal_id));
+        let first = found.iter().find(|(_, frame)| ids.is_empty() && frame.is_intact());
+        let own = first.map(|(_, frame)| frame.header.journal_id);
+        found.retain(|(_, it)| ids.iter().chain(&own).any(|id| *id == it.header.journal_id));
         found.sort_unstable_by_key(|(_, frame)| frame.header.sequence);
         let last = found.iter().rfind(|(_, frame)| frame.is_intact());
         let last = last.ok_or("it has no valid frame of this directory's journal")?.1.header;

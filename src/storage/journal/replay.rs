@@ -76,13 +76,15 @@ pub(crate) fn find_lacks(journal: &StoredJournal, kept_page_cache: bool) -> Resu
 pub(in super::super) fn recover(expected: &Expectation, lock: Option<&File>) -> Result<Replayed> {
     let (dir, path, started) = (&expected.path, expected.path.join(JOURNAL), now());
     let ids = mark::read(dir, lock)?;
-    if ids.is_empty() {
-        if path.symlink_metadata().is_ok() {
-            fs::remove_if_exists(&path)?;
-        }
+    if ids.is_empty() && path.symlink_metadata().is_err() {
         return Ok(Replayed::default());
     }
+    // A valid manifest vouches for `.lock`, and so for the absence of a journal. Otherwise both marks may be lost.
+    if ids.is_empty() && expected.manifest.is_some() {
+        return fs::remove_if_exists(&path).map(|()| Replayed::default());
+    }
     let mut replay = Replay::new(expected, true);
+    replay.only_fills = ids.is_empty();
     // After a clean stop, only a stale copy of a file can name a journal.
     if !expected.is_complete() {
         let opened = File::open(dir).map_err(Error::io("open", dir))?;
@@ -104,7 +106,7 @@ pub(in super::super) fn recover(expected: &Expectation, lock: Option<&File>) -> 
         fs::sync_dir(dir)?;
         tracing::error!(
             path = %path.display(), reason,
-            "damaged journal: the latest records of partitions in this log directory may be lost; replicas fetch them from their leaders"
+            "damaged journal: the latest records of partitions in this log directory may be lost; those with other replicas fetch them from there"
         );
         if path.exists() {
             keep_as_stray(&path)?;
@@ -112,6 +114,7 @@ pub(in super::super) fn recover(expected: &Expectation, lock: Option<&File>) -> 
     }
     mark::clear(dir, lock)?;
     fs::remove_if_exists(&path)?;
+    fs::sync_dir(dir)?;
     Ok(replay.result)
 }
 
@@ -133,7 +136,7 @@ impl<'a> Replay<'a> {
 
     fn run(&mut self, journal: &StoredJournal) -> Result<()> {
         // A lost frame may have held a void entry.
-        self.only_fills = journal.damage.is_some() || self.expected.kept_page_cache;
+        self.only_fills |= journal.damage.is_some() || self.expected.kept_page_cache;
         let mut logs: BTreeMap<TopicIdPartition, Redo<'_>> = BTreeMap::new();
         for (_, _, entry) in journal.entries() {
             match entry {

@@ -151,7 +151,7 @@ impl PartitionLog {
                 frame.truncate(frame_size);
                 return Journaled::NoRoom;
             };
-            if !segment.find_open_file().is_some_and(|it| fs::read(&it, space, bytes.start).is_ok())
+            if segment.find_open_file().is_none_or(|it| fs::read(&it, space, bytes.start).is_err())
             {
                 frame.truncate(frame_size);
                 return Journaled::NeedsSync;

@@ -4,6 +4,7 @@ use std::fs;
 
 use kontiki::client::NewTopic;
 use kontiki::protocol::ErrorCode;
+use kontiki::protocol::kafka::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use kontiki::types::NodeId;
 use rustix::process::Signal;
 
@@ -75,6 +76,11 @@ async fn other_directories_are_served(flag: &str) {
         kafka.produce(topic, partition, &batch(Some((1, 1))));
         waiting.push(kafka);
     }
+    // Produce requests read nothing on a data thread; a search by time does.
+    let mut searching = servers[0].kafka();
+    let partitions = vec![ListOffsetsPartition { partition_index: bad[0].1, ..Default::default() }];
+    let topics = vec![ListOffsetsTopic { name: bad[0].0.into(), partitions }];
+    searching.send(6, &ListOffsetsRequest { topics, ..Default::default() });
     write(&servers, &good, 1).await;
     servers[0].logs("log directory does not respond").await;
     write(&servers, &good, 2).await;
