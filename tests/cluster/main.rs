@@ -28,8 +28,8 @@ mod failover;
 #[cfg(feature = "long-tests")]
 mod growth;
 mod identity;
-#[cfg(target_os = "linux")]
 mod journal;
+#[cfg(target_os = "linux")]
 mod limits;
 mod listeners;
 mod log_paths;
