@@ -17,7 +17,7 @@ const JSON_MODULES: [&str; 6] = [
     "src/service/inventory",
 ];
 /// `Outcome` never leaves its process, and the wrappers add no bytes.
-const WITHOUT_LAYOUT: [&str; 4] = ["Outcome", "Proposal", "Frozen", "Block"];
+const WITHOUT_LAYOUT: [&str; 3] = ["Outcome", "Proposal", "Frozen"];
 
 #[test]
 fn every_stored_or_sent_type_has_golden_bytes() {
