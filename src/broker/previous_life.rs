@@ -22,7 +22,7 @@ use crate::codec::Envelope;
 use crate::metadata::config::Durability;
 use crate::types::BrokerEpoch;
 
-const FILE: &str = "kontiki-life";
+const FILE: &str = crate::storage::LIFE_FILE;
 const LIFE: Envelope =
     Envelope { what: "broker registration file", magic: *b"KTlf", version: 1, size_max: 1024 };
 

@@ -7,6 +7,7 @@ use super::keys::*;
 use super::{Config, Problems, Reader};
 use crate::broker::Quotas;
 use crate::metadata::partition_limit;
+use crate::storage::journal;
 use crate::types::quota::Quota;
 
 const KIB: u64 = 1 << 10;
@@ -26,7 +27,7 @@ const BY_MEMORY: [(&str, u64, u64, u64); 11] = [
     (FETCH_BYTES, 8, MIB, 55 * MIB),
     (CLEANER_MEMORY, 16, 16 * MIB, 128 * MIB),
     // A replay reads it into memory.
-    (JOURNAL_BYTES, 8, 4 * MIB, 64 * MIB),
+    (JOURNAL_BYTES, 8, 4 * MIB, journal::SIZE_DEFAULT),
 ];
 
 /// The size of a node: its threads and limits.
@@ -59,10 +60,11 @@ impl Reader<'_> {
     pub(super) fn sizing(&mut self) -> Sizing {
         let partitions_max = self.number(MAX_PARTITIONS, 1..=partition_limit::HIGHEST.into());
         // Only validated here; the broker reads it from its static configs.
-        let journal_size: u64 = self.number(JOURNAL_BYTES, 0..=1 << 30);
-        if (1..32 * KIB).contains(&journal_size) {
+        let journal_size: u64 = self.number(JOURNAL_BYTES, 0..=journal::SIZE_MAX.cast_signed());
+        if (1..journal::SIZE_MIN).contains(&journal_size) {
+            let min = journal::SIZE_MIN;
             self.problems
-                .push(format!("{JOURNAL_BYTES}={journal_size}: must be 0 or at least 32768"));
+                .push(format!("{JOURNAL_BYTES}={journal_size}: must be 0 or at least {min}"));
         }
         let mut quota = |key| Quota::new(key, self.number(key, 1..=i64::MAX));
         let quotas = Quotas {

@@ -130,14 +130,7 @@ fn the_same_incarnation_keeps_its_epoch() {
 #[test]
 fn a_node_id_is_taken_while_its_process_lives() {
     let mut world = World::new(1);
-    let request = RegisterBrokerRequest {
-        cluster_id: uuid(CLUSTER),
-        registration: registration(1, 1),
-        previous_broker_epoch: BrokerEpoch::NONE,
-        unread_dirs: 0,
-        accepts_lost_dirs: false,
-        supersede: false,
-    };
+    let request = RegisterBrokerRequest { supersede: false, ..register_request(1, 1) };
     let register = ControllerRequest::RegisterBroker(request);
     assert_eq!(world.refused(register.clone()), ErrorCode::DuplicateBrokerRegistration);
 

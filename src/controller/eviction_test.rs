@@ -1,10 +1,9 @@
 //! Evictions in steps: their size, their order, and that they end as a single batch would.
 
 use super::*;
-use crate::controller::test_support::{CLUSTER, World};
+use crate::controller::test_support::{World, register_request};
 use crate::controller::{ControllerCall, DecisionContext, RegisterBrokerRequest, Turn};
-use crate::metadata::test_support::{registration, uuid};
-use crate::types::BrokerEpoch;
+use crate::metadata::test_support::uuid;
 
 const SPREAD: [&[i32]; 3] = [&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]];
 
@@ -28,14 +27,7 @@ fn shutdown(world: &World) -> DecisionRequest {
 }
 
 fn restart(supersede: bool) -> DecisionRequest {
-    let request = RegisterBrokerRequest {
-        cluster_id: uuid(CLUSTER),
-        registration: registration(1, 1),
-        previous_broker_epoch: BrokerEpoch::NONE,
-        unread_dirs: 0,
-        accepts_lost_dirs: false,
-        supersede,
-    };
+    let request = RegisterBrokerRequest { supersede, ..register_request(1, 1) };
     DecisionRequest::Call(ControllerCall::new("test", ControllerRequest::RegisterBroker(request)))
 }
 

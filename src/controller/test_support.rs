@@ -93,14 +93,8 @@ impl World {
         life: u8,
         previous_broker_epoch: BrokerEpoch,
     ) -> Result<BrokerEpoch, Refusal> {
-        let request = RegisterBrokerRequest {
-            cluster_id: uuid(CLUSTER),
-            registration: registration(node_id, life),
-            previous_broker_epoch,
-            unread_dirs: 0,
-            accepts_lost_dirs: false,
-            supersede: true,
-        };
+        let request =
+            RegisterBrokerRequest { previous_broker_epoch, ..register_request(node_id, life) };
         match self.call(ControllerRequest::RegisterBroker(request))? {
             ControllerReply::RegisterBroker { broker_epoch } => Ok(broker_epoch),
             other => panic!("not the reply to a registration: {other:?}"),
@@ -150,6 +144,17 @@ impl World {
     pub(super) fn partition(&self, id: u8, partition: i32) -> &PartitionImage {
         let partition = TopicIdPartition { topic_id: uuid(id), partition };
         self.image.partition(partition).unwrap()
+    }
+}
+
+pub(super) fn register_request(node_id: i32, life: u8) -> RegisterBrokerRequest {
+    RegisterBrokerRequest {
+        cluster_id: uuid(CLUSTER),
+        registration: registration(node_id, life),
+        previous_broker_epoch: BrokerEpoch::NONE,
+        unread_dirs: 0,
+        accepts_lost_dirs: false,
+        supersede: true,
     }
 }
 

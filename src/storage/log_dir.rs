@@ -40,6 +40,8 @@ pub(super) const LOG_STARTS: &str = "log-start-offset-checkpoint";
 pub(super) const CLEAN_ENDS: &str = "cleaner-offset-checkpoint";
 pub(super) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 pub(super) const LOCK: &str = ".lock";
+/// The broker's record of its last run. Without it, a crash counts as a loss of data.
+pub(crate) const LIFE_FILE: &str = "kontiki-life";
 
 /// A log that must not serve.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

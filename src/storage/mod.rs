@@ -95,6 +95,7 @@ pub use error::{AppendError, Error, ReadError};
 pub use fs::tape;
 pub use identity::Owner;
 pub use log::{Appended, PartitionLog, TimestampedOffset, ValidBatch};
+pub(crate) use log_dir::LIFE_FILE;
 pub use log_dir::{Damages, OfflineLog};
 pub use mover::MoveRefusal;
 pub use recovery_progress::RecoveryProgress;

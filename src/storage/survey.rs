@@ -16,7 +16,7 @@ use super::log_dir::{CLEAN_SHUTDOWN, partition_dir};
 use super::manifest::{Loaded, MANIFEST, Manifest};
 use super::ownership::{Contents, find_topic_id, parse_put_away};
 use super::segment::file_name;
-use super::{Owner, Result};
+use super::{LIFE_FILE, Owner, Result};
 use crate::types::{TopicId, TopicPartition, Uuid};
 
 const UNKNOWN_TOPIC: TopicId = Uuid([0; 16]);
@@ -61,7 +61,7 @@ pub(crate) fn is_checkpoint(path: &Path) -> bool {
 /// Whether `path` is the unfinished version of a file that a node writes in a log directory.
 pub(crate) fn is_temporary(path: &Path) -> bool {
     let finished = path.with_extension("");
-    let others = [CLEAN_SHUTDOWN, IDENTITY, MANIFEST, "kontiki-life"];
+    let others = [CLEAN_SHUTDOWN, IDENTITY, MANIFEST, LIFE_FILE];
     path.extension().is_some_and(|extension| extension == "tmp")
         && (is_checkpoint(&finished) || others.iter().any(|name| finished.ends_with(name)))
 }

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
+use super::translate::body;
 use crate::protocol::kafka::Encoded;
 use crate::protocol::native::{
     Frame, Kind, ProduceEntry, ProduceReply, ProduceRequest, Produced, WireError,
@@ -31,8 +32,7 @@ pub(super) struct Merged {
 
 impl Merged {
     pub(super) fn new(frame: &Frame) -> Result<Self, WireError> {
-        let asked: ProduceRequest =
-            frame.body().map_err(|error| WireError::Malformed(error.to_string()))?;
+        let asked: ProduceRequest = body(frame)?;
         let bytes = frame.payload.len();
         match asked.entries[..] {
             [entry] if entry.size as usize == bytes && bytes > 0 => {

@@ -348,7 +348,7 @@ impl<'a, T> Answers<'a, T> {
     }
 }
 
-fn body<T: serde::de::DeserializeOwned>(frame: &Frame) -> Result<T, WireError> {
+pub(super) fn body<T: serde::de::DeserializeOwned>(frame: &Frame) -> Result<T, WireError> {
     frame.body().map_err(|error| WireError::Malformed(error.to_string()))
 }
 

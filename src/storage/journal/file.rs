@@ -19,7 +19,7 @@ const ZEROS_SIZE: usize = 512 << 10;
 const RESERVED_BLOCKS: u64 = 3;
 
 /// A frame's place in the ring.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy)]
 pub(super) struct Cursor {
     pub(super) sequence: u64,
     pub(super) position: u64,

@@ -13,7 +13,7 @@ use std::ops::Range;
 use bytes::{Buf, BufMut};
 
 use crate::types::{Offset, TopicIdPartition, TopicPartition, Uuid};
-use crc32c::crc32c as checksum;
+use crc32c::crc32c;
 
 const MAGIC: [u8; 4] = *b"KTj1";
 const CHECKSUMMED_FROM: usize = 8;
@@ -161,7 +161,7 @@ impl FrameBuilder {
         out.put_u64(header.tail);
         out.put_u64(header.file_size);
         out.put_u32(u32::try_from(size - HEADER_SIZE).expect("a frame is bounded"));
-        let crc = checksum(&bytes[CHECKSUMMED_FROM..size]);
+        let crc = crc32c(&bytes[CHECKSUMMED_FROM..size]);
         let mut out = &mut bytes[..CHECKSUMMED_FROM];
         out.put_slice(&MAGIC);
         out.put_u32(crc);
@@ -196,7 +196,7 @@ impl<'a> Frame<'a> {
     }
 
     pub(super) fn is_intact(&self) -> bool {
-        checksum(self.checksummed) == self.crc
+        crc32c(self.checksummed) == self.crc
     }
 
     /// `None` if one is malformed.

@@ -44,11 +44,12 @@ use crate::types::{Uuid, random};
 
 pub(super) const JOURNAL: &str = "kontiki-journal";
 
-/// The setting that bounds a journal, and its default.
+/// The setting that bounds a journal, its default and its range.
 pub(crate) const SIZE_KEY: &str = "log.journal.bytes";
 pub(crate) const SIZE_DEFAULT: u64 = 64 << 20;
+pub(crate) const SIZE_MIN: u64 = 32 << 10;
+pub(crate) const SIZE_MAX: u64 = 1 << 30;
 
-const SIZE_MIN: u64 = 32 << 10;
 const FIRST_SIZE: u64 = 512 << 10;
 /// Until it has its full size, the file is kept this many times as large as what was written to it.
 const GROWTH_LEAD: u64 = 16;
@@ -127,8 +128,15 @@ impl Journal {
 
     /// A checkpoint under way should not pause any more.
     pub(super) fn is_nearly_full(&self) -> bool {
-        let load = |figure: &AtomicU64| figure.load(Ordering::Relaxed);
-        load(&self.figures.used_bytes) >= load(&self.figures.size_bytes) / 8 * 7
+        self.used_bytes() >= self.nearly_full_bytes()
+    }
+
+    fn used_bytes(&self) -> u64 {
+        self.figures.used_bytes.load(Ordering::Relaxed)
+    }
+
+    fn nearly_full_bytes(&self) -> u64 {
+        self.figures.size_bytes.load(Ordering::Relaxed) / 8 * 7
     }
 
     /// How many times as long as its last step a checkpoint may pause, and still end before the journal is nearly full.
@@ -136,9 +144,8 @@ impl Journal {
         if self.is_nearly_full() {
             return 0;
         }
-        let load = |figure: &AtomicU64| figure.load(Ordering::Relaxed);
-        let room = (load(&self.figures.size_bytes) / 8 * 7).saturating_sub(checkpoint.used_bytes);
-        let taken = load(&self.figures.used_bytes).saturating_sub(checkpoint.used_bytes);
+        let room = self.nearly_full_bytes().saturating_sub(checkpoint.used_bytes);
+        let taken = self.used_bytes().saturating_sub(checkpoint.used_bytes);
         let is_ahead = checkpoint.done_bytes.saturating_mul(room) >= taken * checkpoint.used_bytes;
         if is_ahead { 8 } else { 1 }
     }

@@ -12,12 +12,10 @@ use std::path::{Path, PathBuf};
 use super::super::log_dir::LOCK;
 use super::super::{Error, Result, fs};
 use super::frame::{ALIGNMENT, Entry, Frame};
-use super::{JOURNAL, mark};
+use super::{JOURNAL, SIZE_MAX, mark};
 use crate::types::Uuid;
 
 const READ_SIZE: usize = 1 << 20;
-/// Nothing beyond is read: `log.journal.bytes` cannot be larger.
-const FILE_SIZE_MAX: u64 = 1 << 30;
 
 /// The content of a journal file.
 #[derive(Debug)]
@@ -65,7 +63,7 @@ impl StoredJournal {
             file => file?,
         };
         let size = file.metadata().map_err(Error::io("stat", &self.path))?.len();
-        self.bytes = vec![0; usize::try_from(size.min(FILE_SIZE_MAX)).unwrap_or(0)];
+        self.bytes = vec![0; usize::try_from(size.min(SIZE_MAX)).unwrap_or(0)];
         for (index, part) in self.bytes.chunks_mut(READ_SIZE).enumerate() {
             let read = fs::read(&file, part, (index * READ_SIZE) as u64);
             match read.map_err(Error::io("read", &self.path)) {

@@ -16,15 +16,12 @@ use super::super::log_dir::partition_dir;
 use super::super::ownership::keep_as_stray;
 use super::super::scan::Scanner;
 use super::super::segment::file_name;
-use super::super::{Error, Result, fs};
+use super::super::{Error, LIFE_FILE, Result, fs};
 use super::{Entry, JOURNAL, StoredJournal, mark};
 use crate::record::{Batch, batches};
 use crate::types::probes::{self, mutated};
 use crate::types::time::now;
 use crate::types::{Offset, TopicId, TopicIdPartition, TopicPartition};
-
-/// The broker's record of its last run. Without it, a crash counts as a loss of data.
-const LIFE: &str = "kontiki-life";
 
 /// The journaled batches of one log that no void entry cancels.
 struct Redo<'a> {
@@ -102,7 +99,7 @@ pub(in super::super) fn recover(expected: &Expectation, lock: Option<&File>) -> 
         tracing::info!(dir = %dir.display(), partitions, records, took = ?started.elapsed(), "journal replayed");
     }
     if let Some(reason) = &replay.result.loss {
-        fs::remove_if_exists(&dir.join(LIFE))?;
+        fs::remove_if_exists(&dir.join(LIFE_FILE))?;
         fs::sync_dir(dir)?;
         tracing::error!(
             path = %path.display(), reason,
@@ -179,7 +176,7 @@ impl<'a> Replay<'a> {
         // With the page cache intact, a missing file was removed on purpose, or is for recovery to report.
         let may_create = !self.expected.kept_page_cache;
         let is_new = redo.is_new && may_create && offsets.recovery_point == 0;
-        if redo.batches.is_empty() || !self.restore_directory(&path, redo.topic_id, is_new)? {
+        if redo.batches.is_empty() || !self.restore_directory(&path, &redo, is_new)? {
             return Ok(());
         }
         let mut records = 0;
@@ -208,7 +205,8 @@ impl<'a> Replay<'a> {
     }
 
     /// Whether the directory belongs to this log.
-    fn restore_directory(&mut self, path: &Path, topic_id: TopicId, is_new: bool) -> Result<bool> {
+    fn restore_directory(&mut self, path: &Path, redo: &Redo<'_>, is_new: bool) -> Result<bool> {
+        let topic_id = redo.topic_id;
         if path.is_symlink() && !self.expected.kept_page_cache {
             // Its disk may not be mounted yet. The error keeps the journal for the next start.
             path.metadata().map_err(Error::io("replay the journal into the link", path))?;
@@ -220,8 +218,7 @@ impl<'a> Replay<'a> {
         }
         if !is_new {
             // A start restores a lost `partition.metadata` from the manifest.
-            let name = path.file_name().and_then(|name| TopicPartition::parse(name.to_str()?));
-            let listed = name.and_then(|name| self.expected.find_entry(&name));
+            let listed = self.expected.find_entry(&redo.name);
             let is_listed = listed.is_some_and(|entry| entry.topic_id == topic_id);
             if !is_listed && stated.is_some() {
                 self.result.loss = Some(format!("{} has no readable topic id", path.display()));

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use super::super::flusher::Unsynced;
-use super::super::journal::{FrameBuilder, Place, Void};
+use super::super::journal::{FrameBuilder, Journal, Place, Void};
 use super::super::log_dir::LogDir;
 use super::super::segment::Segment;
 use super::super::{Result, fs};
@@ -89,6 +89,15 @@ impl JournalState {
         if self.cover.as_ref().is_none_or(|known| key(known) <= key(&cover)) {
             self.cover = Some(cover);
         }
+    }
+
+    /// Whether a replay of `journal` would read an entry of this log.
+    fn has_entries_in(&self, journal: &Journal) -> bool {
+        self.sequence.is_some_and(|sequence| journal.needs(sequence))
+    }
+
+    fn unwritten_backlog(&self) -> u64 {
+        self.backlog.saturating_sub(self.written_back)
     }
 
     /// A sync also writes the backlog. After a pause in a stream of small appends, that would delay them further.
@@ -175,8 +184,7 @@ impl PartitionLog {
 
     /// Those of them whose write-back has not been started by a checkpoint.
     pub(in super::super) fn unwritten_backlog(&self) -> u64 {
-        let state = &self.flush.lock().journal;
-        state.backlog.saturating_sub(state.written_back)
+        self.flush.lock().journal.unwritten_backlog()
     }
 
     /// The next `size` bytes of the backlog in the active segment, for write-back; `None` when fewer are left.
@@ -187,7 +195,7 @@ impl PartitionLog {
     ) -> Option<(Arc<File>, Range<u64>)> {
         let state = &mut self.flush.lock().journal;
         let active = self.segments.load().last().filter(|_| self.lies_in(dir)).cloned()?;
-        let left = state.backlog.saturating_sub(state.written_back).min(active.size());
+        let left = state.unwritten_backlog().min(active.size());
         let (file, start) =
             (active.find_open_file().filter(|_| left > size)?, active.size().saturating_sub(left));
         state.written_back = state.backlog - left + size;
@@ -197,7 +205,7 @@ impl PartitionLog {
     /// Adds every file that a replay might write, whatever a sync under way has taken on.
     pub(in super::super) fn add_journaled_files(&self, unsynced: &mut Unsynced) {
         let (dir, flush) = (self.dir(), self.flush.lock());
-        if flush.journal.sequence.is_some_and(|sequence| dir.journal.needs(sequence)) {
+        if flush.journal.has_entries_in(&dir.journal) {
             let segments = self.segments.load();
             let later = segments.iter().filter(|it| it.next_offset() > flush.synced_end());
             unsynced.paths.extend(later.map(|segment| segment.path().to_path_buf()));
@@ -210,7 +218,7 @@ impl PartitionLog {
     pub(super) fn void_soon(&self, offsets: Range<Offset>) -> bool {
         let dir = self.dir();
         let state = &mut self.flush.lock().journal;
-        let is_needed = state.sequence.is_some_and(|sequence| dir.journal.needs(sequence));
+        let is_needed = state.has_entries_in(&dir.journal);
         if !is_needed || state.end_offset <= offsets.start {
             // An earlier void entry that covers these offsets may still be queued.
             return is_needed;
