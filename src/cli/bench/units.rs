@@ -16,9 +16,9 @@ pub(super) enum Rate {
     BytesPerSecond(u64),
 }
 
-/// A whole number with an optional unit.
+/// A decimal number with an optional unit, which comes to whole bytes.
 fn bytes(text: &str) -> Option<u64> {
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
+    let digits = text.bytes().take_while(|byte| byte.is_ascii_digit() || *byte == b'.').count();
     let unit: u64 = match text[digits..].to_ascii_lowercase().as_str() {
         "" | "b" => 1,
         "kb" => 1000,
@@ -29,7 +29,10 @@ fn bytes(text: &str) -> Option<u64> {
         "gib" => 1 << 30,
         _ => return None,
     };
-    text[..digits].parse::<u64>().ok()?.checked_mul(unit)
+    let (whole, fraction) = text[..digits].split_once('.').unwrap_or((&text[..digits], ""));
+    let scale = 10_u64.checked_pow(fraction.len().try_into().ok()?)?;
+    let scaled = format!("{whole}{fraction}").parse::<u64>().ok()?.checked_mul(unit)?;
+    (scaled.is_multiple_of(scale) && (unit > 1 || scale == 1)).then_some(scaled / scale)
 }
 
 pub(super) fn parse_size(text: &str) -> Result<u32, String> {
@@ -66,7 +69,9 @@ mod tests {
         for (text, size) in [("0", 0), ("100B", 100), ("1KB", 1000), ("16mib", 16 << 20)] {
             assert_eq!(parse_size(text), Ok(size));
         }
-        for text in ["", "KB", "-1", "1.5KB", "1K", "17MiB", "99999999999999999GB", "1é"] {
+        for text in
+            ["", "KB", "-1", "1.5", "1.2.3KB", "0.1KiB", "1K", "17MiB", "99999999999999999GB", "1é"]
+        {
             assert!(parse_size(text).is_err(), "{text}");
         }
     }
@@ -77,7 +82,8 @@ mod tests {
         assert_eq!(parse_rate("5000"), Ok(Rate::RecordsPerSecond(5000)));
         assert_eq!(parse_rate("5000/s"), Ok(Rate::RecordsPerSecond(5000)));
         assert_eq!(parse_rate("5MB/s"), Ok(Rate::BytesPerSecond(5_000_000)));
-        for text in ["", "0", "0MB/s", "-1", "5MB/m", "0.5"] {
+        assert_eq!(parse_rate("2.5MB/s"), Ok(Rate::BytesPerSecond(2_500_000)));
+        for text in ["", "0", "0MB/s", "-1", "5MB/m", "0.5", "5000.0"] {
             assert!(parse_rate(text).is_err(), "{text}");
         }
     }
