@@ -7,7 +7,7 @@
 //!
 //! Invariant: idle partitions cost nothing here, no task, timer or message.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::io;
 use std::net::Shutdown;
 use std::sync::Arc;
@@ -201,7 +201,8 @@ impl Stream {
                 self.unsubscribe(&partition, slot);
             }
         }
-        self.early.lock().retain(|early| !request.drop.contains(&early.slot));
+        let dropped: BTreeSet<_> = request.drop.iter().collect();
+        self.early.lock().retain(|early| !dropped.contains(&early.slot));
         for subscription in &request.add {
             self.admit(subscription);
         }
