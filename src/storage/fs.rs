@@ -20,9 +20,11 @@ pub mod tape;
 #[cfg(test)]
 pub(super) mod spoil;
 
+mod lease;
 mod write_back;
 
-pub(super) use write_back::{set_direct, start_write_back, write_back};
+pub(super) use lease::take_lease;
+pub(super) use write_back::{set_direct, skip_access_times, start_write_back, write_back};
 
 /// What is about to be done.
 #[derive(Debug, Clone, Copy)]

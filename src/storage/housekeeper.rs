@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use super::expectation::Checkpoint;
 use super::log_dir::{Chores, LogDir};
-use super::{AppendError, Error, OnDurable, PartitionLog, Result, ownership};
+use super::room::Space;
+use super::{AppendError, Error, OnDurable, PartitionLog, Result, ownership, release};
 use crate::types::time::{now, wall_ms};
 
 /// Between two writes of the same checkpoint.
@@ -282,11 +283,20 @@ fn remove_doomed(dir: &LogDir, due: &mut Timetable) {
         return;
     }
     due.removals = now() + REMOVAL_PAUSE;
-    let doomed: Vec<_> = {
-        let mut chores = dir.chores.work.lock();
-        std::iter::from_fn(|| chores.take_doomed(now())).take(REMOVALS_AT_ONCE).collect()
-    };
-    for path in doomed {
+    if dir.chores.work.lock().next_removal().is_none_or(|next| next > now()) {
+        return;
+    }
+    // The blocks of an open file would be freed later and all at once, by whichever thread closes it.
+    close_files(dir, |log| log.is_gone() && (log.cool() || log.cool()));
+    let (started, space) = (now(), Space::of(&dir.path).filter(|_| !dir.room.is_full()));
+    for _ in 0..REMOVALS_AT_ONCE {
+        let Some((since, path)) = dir.chores.work.lock().take_doomed(now()) else { return };
+        let factor = space.and_then(|space| release::pause_factor(now() - since, space));
+        if let Some(factor) = factor.filter(|_| release::step(&path)) {
+            dir.chores.work.lock().doom(since, [path]);
+            due.removals = now() + ((now() - started) * factor).min(REMOVAL_PAUSE);
+            return;
+        }
         if let Err(error) = ownership::remove(&path) {
             // It is tried again at the next start; nothing depends on it.
             tracing::warn!(%error, "cannot remove deleted files");

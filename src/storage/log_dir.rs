@@ -186,10 +186,10 @@ impl Chores {
         self.doomed.peek().map(|Reverse((due, _))| *due)
     }
 
-    /// What is due at `now`, if anything.
-    pub(super) fn take_doomed(&mut self, now: Instant) -> Option<PathBuf> {
+    /// What is due at `now`, if anything, and since when.
+    pub(super) fn take_doomed(&mut self, now: Instant) -> Option<(Instant, PathBuf)> {
         self.next_removal().filter(|due| *due <= now)?;
-        self.doomed.pop().map(|Reverse((_, path))| path)
+        self.doomed.pop().map(|Reverse(doomed)| doomed)
     }
 }
 
@@ -367,6 +367,7 @@ impl LogDir {
                 .iter()
                 .filter(|(_, log)| log.is_in_checkpoints())
                 .map(|(offsets, log)| (log.name().clone(), log.manifest_entry(*offsets)));
+            manifest.on_journal_synced(self.journal.synced_sequence());
             manifest.write(&self.path, entries.collect()).map_err(|error| self.fail(error))?;
         }
         for &checkpoint in checkpoints {

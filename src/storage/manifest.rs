@@ -2,7 +2,8 @@
 //!
 //! It is written before each of Kafka's offset checkpoints, so it is never older than they are. Its generation is then
 //! noted in `.lock`. A manifest older than that note is a stale copy. Releases without manifests empty `.lock` when they
-//! start, which invalidates the manifest that they do not maintain. The note ends with the id of the journal, if there is one.
+//! start, which invalidates the manifest that they do not maintain. The note ends with the id of the journal, if there is one,
+//! and the sequence number of a frame that was synced.
 //!
 //! Invariant: a valid manifest lists only synced data, and is rewritten before that data is truncated, compacted or deleted.
 
@@ -149,17 +150,27 @@ fn format_note(series: Uuid, generation: u64) -> String {
     format!("{series} {generation:020}\n")
 }
 
-/// The series, the generation, and the id of the journal.
-fn read_note(lock: &File) -> Option<(Uuid, u64, Option<Uuid>)> {
+/// What the lock file says about the journal.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct JournalNote {
+    pub(super) id: Uuid,
+    /// The frames up to this sequence number were synced.
+    pub(super) synced: u64,
+}
+
+/// The series, the generation, and the journal.
+fn read_note(lock: &File) -> Option<(Uuid, u64, Option<JournalNote>)> {
     let mut note = [0; 128];
     let size = lock.read_at(&mut note, 0).ok()?;
     let line = note[..size].split(|&byte| byte == b'\n').next()?;
     let mut words = std::str::from_utf8(line).ok()?.split(' ');
     let (series, generation) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
-    Some((series, generation, words.next().and_then(|id| id.parse().ok())))
+    let id = words.next().and_then(|id| id.parse().ok());
+    let synced = words.next().and_then(|sequence| sequence.parse().ok()).unwrap_or(0);
+    Some((series, generation, id.map(|id| JournalNote { id, synced })))
 }
 
-pub(super) fn read_journal_note(lock: &File) -> Option<Uuid> {
+pub(super) fn read_journal_note(lock: &File) -> Option<JournalNote> {
     read_note(lock)?.2
 }
 
@@ -182,7 +193,7 @@ pub(super) struct ManifestWriter {
     generation: u64,
     /// The lock file names this series on disk. Later notes need no sync: an old one invalidates nothing.
     is_series_synced: bool,
-    journal_id: Option<Uuid>,
+    journal: Option<JournalNote>,
     lock: Weak<File>,
     /// Logs that are missing and may be on a disk that is offline. They stay listed for the next start.
     pub(super) absent: LogEntries,
@@ -203,7 +214,7 @@ impl ManifestWriter {
             series: previous.map_or_else(random::uuid, |previous| previous.series),
             generation: previous.map_or(0, |previous| previous.generation),
             is_series_synced: false,
-            journal_id: None,
+            journal: None,
             lock: Arc::downgrade(lock),
             absent: LogEntries::new(),
             copies: BTreeSet::new(),
@@ -244,8 +255,15 @@ impl ManifestWriter {
     /// Durably names the directory's journal in the lock file, or none.
     pub(super) fn note_journal(&mut self, dir: &Path, id: Option<Uuid>) -> Result<()> {
         let Some(lock) = self.lock.upgrade() else { return Ok(()) };
-        (self.journal_id, self.is_series_synced) = (id, false);
+        (self.journal, self.is_series_synced) = (id.map(|id| JournalNote { id, synced: 0 }), false);
         self.write_note(&lock, &dir.join(LOCK))
+    }
+
+    /// Has the next manifest's note say durably that the journal's frames up to `sequence` were synced.
+    pub(super) fn on_journal_synced(&mut self, sequence: u64) {
+        if let Some(journal) = self.journal.as_mut().filter(|journal| journal.synced < sequence) {
+            (journal.synced, self.is_series_synced) = (sequence, false);
+        }
     }
 
     /// The same in `meta.properties`.
@@ -256,8 +274,8 @@ impl ManifestWriter {
 
     fn write_note(&mut self, lock: &File, path: &Path) -> Result<()> {
         let mut note = format_note(self.series, self.generation);
-        if let Some(id) = self.journal_id {
-            note = format!("{} {id}\n", note.trim_end());
+        if let Some(JournalNote { id, synced }) = self.journal {
+            note = format!("{} {id} {synced:020}\n", note.trim_end());
         }
         if self.is_series_synced {
             return fs::write(lock, path, note.as_bytes(), 0);

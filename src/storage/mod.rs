@@ -38,6 +38,7 @@ mod placement;
 mod producers;
 mod progress;
 mod recovery_progress;
+mod release;
 pub mod repair;
 mod room;
 mod scan;

@@ -119,8 +119,14 @@ fn grow_journal(dir: &LogDir) {
 }
 
 /// One step of a checkpoint. Gives it back unless it is over.
-fn advance(dir: &LogDir, mut checkpoint: Checkpoint, on_durable: &OnDurable) -> Option<Checkpoint> {
+pub(super) fn advance(
+    dir: &LogDir,
+    mut checkpoint: Checkpoint,
+    on_durable: &OnDurable,
+) -> Option<Checkpoint> {
     dir.check_online().ok()?;
+    // The next log must have a backlog, or a large one behind it would be synced in one step.
+    while checkpoint.logs.pop_if(|log| log.journal_backlog() == 0).is_some() {}
     let is_hurried = dir.journal.is_nearly_full();
     let large = checkpoint.logs.last().filter(|_| !is_hurried);
     if let Some((file, range)) = large.and_then(|log| log.next_write_back(dir, STEP_BYTES)) {

@@ -125,7 +125,7 @@ impl<W: Write> Printer<W> {
 
     /// The entries from the tail on.
     fn journal(&mut self, path: &Path) -> Result<bool, Failure> {
-        let journal = StoredJournal::load(path.to_path_buf(), &[])?;
+        let journal = StoredJournal::load(path.to_path_buf())?;
         let mut is_whole = journal.damage.is_none();
         for (sequence, position, entry) in journal.entries() {
             let mut fields = vec![("frame", json!(sequence)), ("frame_position", json!(position))];

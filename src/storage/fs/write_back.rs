@@ -19,6 +19,14 @@ pub(in super::super) fn set_direct(_file: &File, _is_direct: bool) -> bool {
     false
 }
 
+/// Keeps reads from dirtying the inode. Even with `relatime`, the first read after each append would.
+pub(in super::super) fn skip_access_times(file: File) -> File {
+    // Only the file's owner may ask for this.
+    #[cfg(target_os = "linux")]
+    let _ = rustix::fs::fcntl_setfl(&file, rustix::fs::OFlags::NOATIME);
+    file
+}
+
 /// Begins to write the dirty pages of `file`. Errors are left for the sync that follows.
 pub(in super::super) fn start_write_back(file: &File) {
     let _ = sync_range(file, 0..0, false);

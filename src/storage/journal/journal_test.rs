@@ -255,14 +255,82 @@ fn a_torn_last_frame_is_dropped_and_any_other_damage_is_reported() {
         let mut bytes = fs::read(&path).unwrap();
         spoil(&mut bytes);
         fs::write(&path, bytes).unwrap();
+        // As if the power had failed before the housekeeper noted any frame.
+        let lock = crashed.path().join("a/.lock");
+        let note = fs::read_to_string(&lock).unwrap();
+        fs::write(lock, note.split(' ').take(3).collect::<Vec<_>>().join(" ")).unwrap();
         fs::write(&life, "a crash loses nothing").unwrap();
         let found = reopen(crashed.path()).1.first().map_or(0, |log| log.end_offset());
         assert_eq!((found, reports_loss(crashed.path()), life.exists()), (end, is_loss, !is_loss));
     };
     check(&flip(frames[2]), 2, false);
     check(&flip(frames[1]), 1, true);
+    check(&|bytes| frames[1..].iter().for_each(|&at| flip(at)(bytes)), 1, true);
     check(&|bytes| bytes.truncate(frames[2]), 2, true);
     check(&|bytes| bytes.fill(0), 0, true);
+}
+
+#[test]
+fn the_loss_of_the_last_frames_is_reported_once_the_lock_file_notes_them() {
+    let node = Node::new(AMPLE);
+    let log = node.create(0);
+    (0..3).for_each(|_| write(&log, 0, 100));
+    log.dir().write_recovery_points().unwrap();
+    node.assert_recovers(&[read_all(&log, 0)]);
+    for kept in [1, 2] {
+        let crashed = node.after(Crash::PowerLost);
+        let journal = StoredJournal::find(&crashed.path().join("a")).unwrap().unwrap();
+        let mut bytes = fs::read(&journal.path).unwrap();
+        bytes[journal.entries().nth(kept).unwrap().1..].fill(0);
+        fs::write(&journal.path, bytes).unwrap();
+        drop(reopen(crashed.path()));
+        assert!(reports_loss(crashed.path()), "{kept} frames are left");
+    }
+}
+
+#[test]
+fn a_checkpoint_writes_a_large_backlog_in_steps_whatever_log_comes_first() {
+    const SIZE: u64 = 2 << 20;
+    let node = Node::new(SIZE);
+    let (busy, deleted) = (node.create(0), node.create(1));
+    let dir = busy.dir();
+    for _ in 0..30 {
+        write(&busy, 0, 16_000);
+        let size = || fs::metadata(dir.path.join(JOURNAL)).unwrap().len();
+        wait_until("no checkpoint is near", || size() >= SIZE.min(4 * busy.size()));
+    }
+    write(&deleted, 0, 100);
+    node.dirs.delete(&deleted);
+    let (checkpoint, on_durable): (_, OnDurable) =
+        (dir.journal.begin_checkpoint(&dir).unwrap(), Arc::new(|_| {}));
+    let checkpoint = super::syncer::advance(&dir, checkpoint, &on_durable).expect("a first step");
+    assert_eq!(busy.unwritten_backlog(), busy.size() - (384 << 10));
+    assert!(super::syncer::advance(&dir, checkpoint, &on_durable).is_none());
+    assert_eq!(busy.journal_backlog(), 0);
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_deleted_log_is_closed_before_its_files_are_removed() {
+    let node = Node::new(AMPLE);
+    let config = TopicConfig { file_delete_delay_ms: 0, ..TopicConfig::default() };
+    let (log, other) = (node.create_as(0, TOPIC_ID, config), node.create(1));
+    let _stopped = node.gate.write();
+    write(&other, 0, 64 << 10);
+    append(&log, 0, batch(Compression::None, &[(1_000, 600 << 10)])).unwrap();
+    let name = log.path().canonicalize().unwrap().to_string_lossy().into_owned();
+    let is_segment = |open: &str| open.starts_with(&name) && open.contains(".log");
+    let is_open = || {
+        let descriptors = fs::read_dir("/proc/self/fd").unwrap().flatten();
+        descriptors
+            .filter_map(|fd| fd.path().read_link().ok())
+            .any(|it| is_segment(&it.to_string_lossy()))
+    };
+    assert!(is_open());
+    node.dirs.delete(&log);
+    let is_left = |entry: fs::DirEntry| entry.file_name().to_string_lossy().starts_with("t-0");
+    wait_until("it is removed", || !fs::read_dir(&log.dir().path).unwrap().flatten().any(is_left));
+    assert!(!is_open());
 }
 
 #[test]
@@ -445,6 +513,8 @@ fn a_journal_is_replayed_though_both_files_that_name_it_are_lost() {
     for lost in ["meta.properties", ".lock"] {
         fs::remove_file(crashed.path().join("a").join(lost)).unwrap();
     }
+    let seen_by_tools = StoredJournal::find(&crashed.path().join("a")).unwrap().unwrap();
+    assert_eq!(find_lacks(&seen_by_tools, false).unwrap()[0].records, 1);
     assert!(contents(crashed.path()) == [read_all(&log, 0)]);
 }
 

@@ -6,13 +6,15 @@ use std::fs::File;
 use std::path::Path;
 
 use super::super::log_dir::LogDir;
+use super::super::manifest::JournalNote;
 use super::super::{Result, identity, manifest};
 use crate::types::Uuid;
 
-/// The journal ids that the directory names; they differ only if one of the two files is a stale copy.
-pub(super) fn read(dir: &Path, lock: Option<&File>) -> Result<Vec<Uuid>> {
+/// The journals that the directory names; they differ only if one of the two files is a stale copy.
+pub(super) fn read(dir: &Path, lock: Option<&File>) -> Result<Vec<JournalNote>> {
     let noted = lock.and_then(manifest::read_journal_note);
-    Ok(noted.into_iter().chain(identity::read_journal_id(dir)?).collect())
+    let named = identity::read_journal_id(dir)?.map(|id| JournalNote { id, synced: 0 });
+    Ok(noted.into_iter().chain(named).collect())
 }
 
 /// For a running node. `.lock` comes first and goes last, because a start restores `meta.properties` without the id.

@@ -82,6 +82,8 @@ pub(super) struct Journal {
     voids: Mutex<VecDeque<Void>>,
     /// Frames with a lower sequence number are never replayed.
     tail: AtomicU64,
+    /// The sequence number of the last frame that was synced.
+    synced: AtomicU64,
     pub(super) figures: Arc<JournalFigures>,
 }
 
@@ -124,6 +126,10 @@ impl Journal {
     /// Whether a replay would read the frame with this sequence number.
     pub(super) fn needs(&self, sequence: u64) -> bool {
         sequence >= self.tail.load(Ordering::Acquire)
+    }
+
+    pub(super) fn synced_sequence(&self) -> u64 {
+        self.synced.load(Ordering::Acquire)
     }
 
     /// A checkpoint under way should not pause any more.
@@ -242,6 +248,7 @@ impl Journal {
         let _under_way = dir.syncs.begin();
         let size = file.write(tail).map_err(|error| fail(dir, &error))?;
         self.tail.store(tail.sequence, Ordering::Release);
+        self.synced.store(file.head.sequence - 1, Ordering::Release);
         self.figures.syncs.fetch_add(1, Ordering::Relaxed);
         self.figures.written_bytes.fetch_add(size, Ordering::Relaxed);
         self.figures.used_bytes.store(file.used(), Ordering::Relaxed);

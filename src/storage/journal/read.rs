@@ -1,7 +1,8 @@
 //! Reads the journal that a crash has left: which frames count, and whether any of them is lost.
 //!
 //! The valid frame with the highest sequence number is the last one, and names the tail. Every frame from the tail to it
-//! was synced, so a missing one is corruption. A torn frame after it was never acknowledged.
+//! was synced, so a missing one is corruption. One torn frame after it was never acknowledged, unless `.lock` or the header
+//! of a later frame shows that it was synced.
 //!
 //! Invariant: nothing is written.
 
@@ -10,10 +11,10 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use super::super::log_dir::LOCK;
+use super::super::manifest::{JournalNote, Loaded, Manifest};
 use super::super::{Error, Result, fs};
 use super::frame::{ALIGNMENT, Entry, Frame};
 use super::{JOURNAL, SIZE_MAX, mark};
-use crate::types::Uuid;
 
 const READ_SIZE: usize = 1 << 20;
 
@@ -26,6 +27,8 @@ pub(crate) struct StoredJournal {
     frames: BTreeMap<u64, usize>,
     /// Why entries that were synced may be missing.
     pub(crate) damage: Option<String>,
+    /// The directory names it, so it belongs to the run that crashed.
+    pub(super) is_marked: bool,
 }
 
 /// Whether `path` has the name of a journal, or of one that was set aside.
@@ -41,15 +44,32 @@ impl StoredJournal {
 
     /// As [`StoredJournal::find`], given the lock file.
     pub(crate) fn read(dir: &Path, lock: Option<&File>) -> Result<Option<Self>> {
-        let ids = mark::read(dir, lock)?;
-        (!ids.is_empty()).then(|| Self::load(dir.join(JOURNAL), &ids)).transpose()
+        let (marks, path) = (mark::read(dir, lock)?, dir.join(JOURNAL));
+        if marks.is_empty() {
+            if !path.exists() {
+                return Ok(None);
+            }
+            // As at a start, only a valid manifest shows that the marks were not lost.
+            if let Some(Loaded::Valid(_)) =
+                lock.map(|lock| Manifest::load(dir, lock)).transpose()?
+            {
+                return Ok(None);
+            }
+        }
+        Self::load_marked(path, &marks).map(Some)
     }
 
-    /// The file at `path`, with the frames of the journals `ids`; of whichever journal it holds if there are none.
-    pub(crate) fn load(path: PathBuf, ids: &[Uuid]) -> Result<Self> {
-        let mut journal = Self { path, bytes: Vec::new(), frames: BTreeMap::new(), damage: None };
+    /// The file at `path`, with the frames of whichever journal it holds.
+    pub(crate) fn load(path: PathBuf) -> Result<Self> {
+        Self::load_marked(path, &[])
+    }
+
+    /// With the frames of the journals that `marks` name, if there are any.
+    pub(super) fn load_marked(path: PathBuf, marks: &[JournalNote]) -> Result<Self> {
+        let (bytes, frames, damage) = Default::default();
+        let mut journal = Self { path, bytes, frames, damage, is_marked: !marks.is_empty() };
         journal.read_bytes()?;
-        let found = journal.find_frames(ids);
+        let found = journal.find_frames(marks);
         journal.damage = journal.damage.take().or(found.err());
         Ok(journal)
     }
@@ -74,13 +94,14 @@ impl StoredJournal {
         Ok(())
     }
 
-    fn find_frames(&mut self, ids: &[Uuid]) -> Result<(), String> {
+    fn find_frames(&mut self, marks: &[JournalNote]) -> Result<(), String> {
         let parse = |position: usize| Some((position, Frame::parse(&self.bytes[position..])?));
         let mut found: Vec<(usize, Frame<'_>)> =
             (0..self.bytes.len()).step_by(ALIGNMENT).filter_map(parse).collect();
-        let first = found.iter().find(|(_, frame)| ids.is_empty() && frame.is_intact());
+        let first = found.iter().find(|(_, frame)| marks.is_empty() && frame.is_intact());
         let own = first.map(|(_, frame)| frame.header.journal_id);
-        found.retain(|(_, it)| ids.iter().chain(&own).any(|id| *id == it.header.journal_id));
+        let ids: Vec<_> = marks.iter().map(|mark| mark.id).chain(own).collect();
+        found.retain(|(_, it)| ids.contains(&it.header.journal_id));
         found.sort_unstable_by_key(|(_, frame)| frame.header.sequence);
         let last = found.iter().rfind(|(_, frame)| frame.is_intact());
         let last = last.ok_or("it has no valid frame of this directory's journal")?.1.header;
@@ -90,9 +111,14 @@ impl StoredJournal {
                 self.frames.insert(frame.header.sequence, *position);
             }
         }
-        let mut needed = last.tail..=last.sequence;
-        if let Some(lost) = needed.find(|sequence| !self.frames.contains_key(sequence)) {
-            return Err(format!("frame {lost} is corrupt, and {} was synced", last.sequence));
+        let noted = marks.iter().filter(|mark| mark.id == last.journal_id).map(|mark| mark.synced);
+        // A frame is begun only when the one before it is synced.
+        let is_begun =
+            |it: u64| found.binary_search_by_key(&it, |(_, frame)| frame.header.sequence);
+        let followed = (last.sequence..).take_while(|it| is_begun(it + 1).is_ok()).last();
+        let synced = noted.chain(followed).fold(last.sequence, u64::max);
+        if let Some(lost) = (last.tail..=synced).find(|it| !self.frames.contains_key(it)) {
+            return Err(format!("frame {lost} is corrupt, and {synced} was synced"));
         }
         if (self.bytes.len() as u64) < last.file_size {
             return Err(format!("it has {} bytes instead of {}", self.bytes.len(), last.file_size));

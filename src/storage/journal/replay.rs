@@ -72,20 +72,19 @@ pub(crate) fn find_lacks(journal: &StoredJournal, kept_page_cache: bool) -> Resu
 /// Replays the journal of a directory, syncs the segments and removes the journal. `lock` is the directory's lock file.
 pub(in super::super) fn recover(expected: &Expectation, lock: Option<&File>) -> Result<Replayed> {
     let (dir, path, started) = (&expected.path, expected.path.join(JOURNAL), now());
-    let ids = mark::read(dir, lock)?;
-    if ids.is_empty() && path.symlink_metadata().is_err() {
+    let marks = mark::read(dir, lock)?;
+    if marks.is_empty() && path.symlink_metadata().is_err() {
         return Ok(Replayed::default());
     }
     // A valid manifest vouches for `.lock`, and so for the absence of a journal. Otherwise both marks may be lost.
-    if ids.is_empty() && expected.manifest.is_some() {
+    if marks.is_empty() && expected.manifest.is_some() {
         return fs::remove_if_exists(&path).map(|()| Replayed::default());
     }
     let mut replay = Replay::new(expected, true);
-    replay.only_fills = ids.is_empty();
     // After a clean stop, only a stale copy of a file can name a journal.
     if !expected.is_complete() {
         let opened = File::open(dir).map_err(Error::io("open", dir))?;
-        let journal = StoredJournal::load(path.clone(), &ids)?;
+        let journal = StoredJournal::load_marked(path.clone(), &marks)?;
         replay.run(&journal)?;
         replay.unsynced.sync_in(dir, Some(&opened).filter(|_| !replay.spans_devices))?;
         let Replayed { restored, loss } = &mut replay.result;
@@ -133,7 +132,8 @@ impl<'a> Replay<'a> {
 
     fn run(&mut self, journal: &StoredJournal) -> Result<()> {
         // A lost frame may have held a void entry.
-        self.only_fills |= journal.damage.is_some() || self.expected.kept_page_cache;
+        self.only_fills =
+            journal.damage.is_some() || !journal.is_marked || self.expected.kept_page_cache;
         let mut logs: BTreeMap<TopicIdPartition, Redo<'_>> = BTreeMap::new();
         for (_, _, entry) in journal.entries() {
             match entry {

@@ -379,7 +379,7 @@ impl PartitionLog {
     pub(super) fn cool(&self) -> bool {
         // Whoever opens a file from now on puts the log on the list again.
         self.warm.store(false, Ordering::Release);
-        let waits_for_sync = self.durable_end_offset() < self.end_offset();
+        let waits_for_sync = !self.is_gone() && self.durable_end_offset() < self.end_offset();
         let segments = self.segments.load_full();
         // Each of them is asked, also after one that is in use.
         let in_use = segments.iter().filter(|segment| waits_for_sync || !segment.cool()).count();

@@ -107,7 +107,7 @@ impl Segment {
         now_ms: TimestampMs,
     ) -> Result<Self> {
         let path = dir.join(file_name(base_offset, "log"));
-        let file = fs::create(&path)?;
+        let file = fs::skip_access_times(fs::create(&path)?);
         if config.preallocate {
             fs::truncate(&file, &path, u64::from(config.segment_bytes))?;
         }
@@ -264,7 +264,7 @@ impl Segment {
         if let Some(file) = &*file {
             return Ok(Arc::clone(file));
         }
-        Ok(Arc::clone(file.insert(Arc::new(fs::open(&self.path)?))))
+        Ok(Arc::clone(file.insert(Arc::new(fs::skip_access_times(fs::open(&self.path)?)))))
     }
 
     /// The `.log` file, if it is open.

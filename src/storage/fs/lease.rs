@@ -1,0 +1,36 @@
+//! Finds out whether a file is open anywhere else, with a Linux file lease.
+
+use std::fs::File;
+
+/// True if `file` is the only open description of its file. Until it is closed, other attempts to open the file wait.
+#[cfg(all(
+    target_os = "linux",
+    any(target_arch = "x86_64", target_arch = "aarch64"),
+    not(feature = "simulation")
+))]
+#[expect(unsafe_code, reason = "rustix has no leases")]
+pub(in super::super) fn take_lease(file: &File) -> bool {
+    use std::ffi::c_int;
+    use std::os::fd::AsRawFd;
+
+    const F_SETSIG: c_int = 10;
+    const F_SETLEASE: c_int = 1024;
+    const F_WRLCK: c_int = 1;
+    /// An attempt to open the file signals the holder. This signal is ignored by default; SIGIO would end the process.
+    const SIGURG: c_int = 23;
+    unsafe extern "C" {
+        fn fcntl(fd: c_int, command: c_int, ...) -> c_int;
+    }
+    let fd = file.as_raw_fd();
+    // SAFETY: This is its signature in glibc and musl. Both commands take one integer, and `file` keeps `fd` open.
+    unsafe { fcntl(fd, F_SETSIG, SIGURG) == 0 && fcntl(fd, F_SETLEASE, F_WRLCK) == 0 }
+}
+
+#[cfg(not(all(
+    target_os = "linux",
+    any(target_arch = "x86_64", target_arch = "aarch64"),
+    not(feature = "simulation")
+)))]
+pub(in super::super) fn take_lease(_file: &File) -> bool {
+    false
+}
