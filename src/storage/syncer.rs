@@ -1,10 +1,14 @@
 //! The syncer of a log directory: syncs segments, so that the flusher's rounds never wait for them.
 //!
 //! It serves logs with large appends first. In between it extends the journal, and checkpoints it in small steps with
-//! pauses, which keeps the disk's queue short.
+//! pauses, which keeps the disk's queue short. It also writes journaled bytes back early: another program's `sync` would
+//! write them all at once, ahead of the journal's frames.
 //!
 //! Invariant: one thread at a time is between `begin_flush` and `end_flush` in a directory.
 
+use std::collections::VecDeque;
+use std::fs::File;
+use std::ops::Range;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -31,10 +35,18 @@ const RETRY_WAIT: Duration = Duration::from_millis(50);
 #[derive(Default)]
 pub(super) struct SyncQueue {
     dirty: Vec<Arc<PartitionLog>>,
+    /// Logs with enough journaled bytes to write back.
+    pub(super) write_behind: VecDeque<Arc<PartitionLog>>,
     /// When the next checkpoint begins.
     checkpoint: Option<Instant>,
     pub(super) grows_journal: bool,
     pub(super) stopping: bool,
+}
+
+impl SyncQueue {
+    fn has_work(&self) -> bool {
+        self.grows_journal || !self.dirty.is_empty() || !self.write_behind.is_empty()
+    }
 }
 
 /// Has the segments of `logs` synced.
@@ -61,7 +73,7 @@ pub(super) fn run(dir: &LogDir, on_durable: &OnDurable) {
                 let is_due = due.is_some_and(|due| due <= now());
                 if queue.stopping {
                     return;
-                } else if is_due || queue.grows_journal || !queue.dirty.is_empty() {
+                } else if is_due || queue.has_work() {
                     break is_due;
                 } else if let Some(due) = due {
                     dir.sync.wake.wait_until(&mut queue, due);
@@ -76,6 +88,7 @@ pub(super) fn run(dir: &LogDir, on_durable: &OnDurable) {
         if grows {
             grow_journal(dir);
         }
+        write_behind(dir);
         if is_due {
             let started = now();
             let begun = running.take().map(|(checkpoint, _)| checkpoint);
@@ -100,6 +113,7 @@ pub(super) fn round(dir: &LogDir, on_durable: &OnDurable) {
     if grows {
         grow_journal(dir);
     }
+    while write_behind(dir) {}
     let mut running = is_due.then(|| dir.journal.begin_checkpoint(dir)).flatten();
     while let Some(checkpoint) = running {
         running = advance(dir, checkpoint, on_durable);
@@ -118,6 +132,21 @@ fn grow_journal(dir: &LogDir) {
     }
 }
 
+/// Serves one log. False if none was waiting.
+fn write_behind(dir: &LogDir) -> bool {
+    let Some(log) = dir.sync.work.lock().write_behind.pop_front() else { return false };
+    if let Some((file, range)) = log.take_write_behind(dir, STEP_BYTES) {
+        // After an error the directory is offline.
+        let _ = dir.check_online().and_then(|()| write_back(dir, &file, range));
+    }
+    true
+}
+
+fn write_back(dir: &LogDir, file: &File, range: Range<u64>) -> Result<()> {
+    let _under_way = dir.syncs.begin();
+    fs::write_back(file, &dir.path, range).map_err(|error| dir.fail(error))
+}
+
 /// One step of a checkpoint. Gives it back unless it is over.
 pub(super) fn advance(
     dir: &LogDir,
@@ -130,8 +159,7 @@ pub(super) fn advance(
     let is_hurried = dir.journal.is_nearly_full();
     let large = checkpoint.logs.last().filter(|_| !is_hurried);
     if let Some((file, range)) = large.and_then(|log| log.next_write_back(dir, STEP_BYTES)) {
-        let _under_way = dir.syncs.begin();
-        fs::write_back(&file, &dir.path, range).map_err(|error| dir.fail(error)).ok()?;
+        write_back(dir, &file, range).ok()?;
         checkpoint.done_bytes += STEP_BYTES;
         return Some(checkpoint);
     }
@@ -143,7 +171,7 @@ pub(super) fn advance(
         if group.len() >= GROUP_MAX || (is_enough && !is_hurried) {
             break;
         }
-        checkpoint.done_bytes += unwritten;
+        checkpoint.done_bytes += backlog;
         // Without a backlog, its segments were synced after its last entry.
         group.extend(checkpoint.logs.pop().filter(|_| backlog > 0));
     }

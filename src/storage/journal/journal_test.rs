@@ -289,16 +289,27 @@ fn the_loss_of_the_last_frames_is_reported_once_the_lock_file_notes_them() {
 }
 
 #[test]
+fn journaled_bytes_are_written_back_before_a_checkpoint_but_do_not_count_as_synced() {
+    let node = Node::new(AMPLE);
+    let log = node.create(0);
+    (0..5).for_each(|_| write(&log, 0, 16_000));
+    wait_until("only the last page is left", || log.unwritten_backlog() == 4 << 10);
+    assert_eq!(log.journal_backlog(), log.size());
+    node.assert_recovers(&[read_all(&log, 0)]);
+}
+
+#[test]
 fn a_checkpoint_writes_a_large_backlog_in_steps_whatever_log_comes_first() {
     const SIZE: u64 = 2 << 20;
     let node = Node::new(SIZE);
-    let (busy, deleted) = (node.create(0), node.create(1));
+    let [first, large, busy, deleted] = [0, 1, 2, 3].map(|partition| node.create(partition));
     let dir = busy.dir();
-    for _ in 0..30 {
-        write(&busy, 0, 16_000);
-        let size = || fs::metadata(dir.path.join(JOURNAL)).unwrap().len();
-        wait_until("no checkpoint is near", || size() >= SIZE.min(4 * busy.size()));
-    }
+    (0..10).for_each(|_| write(&first, 0, 16_000));
+    let size = || fs::metadata(dir.path.join(JOURNAL)).unwrap().len();
+    wait_until("the journal has grown", || size() == SIZE);
+    let _stopped = node.gate.write();
+    write(&large, 0, 64 << 10);
+    (0..30).for_each(|_| write(&busy, 0, 16_000));
     write(&deleted, 0, 100);
     node.dirs.delete(&deleted);
     let (checkpoint, on_durable): (_, OnDurable) =

@@ -107,7 +107,7 @@ struct State {
 /// The logs whose segments must be synced before the tail may move to `head`.
 pub(super) struct Checkpoint {
     pub(super) logs: Vec<Arc<PartitionLog>>,
-    /// Segment bytes that it has written so far.
+    /// Its progress, in journaled bytes.
     pub(super) done_bytes: u64,
     /// Of the journal, when it began.
     used_bytes: u64,
@@ -179,7 +179,10 @@ impl Journal {
         let had_logs = !state.logs.is_empty();
         while let Some(log) = logs.pop_front() {
             match log.copy_to_journal(dir, &mut file.frame, file.head.sequence) {
-                Journaled::Done { mark, previous } => {
+                Journaled::Done { mark, previous, wants_write_behind } => {
+                    if wants_write_behind {
+                        dir.sync.add(|queue| queue.write_behind.push_back(Arc::clone(&log)));
+                    }
                     if previous.is_none_or(|sequence| sequence < state.listed_from) {
                         state.logs.push(log);
                     }

@@ -18,6 +18,9 @@ use crate::types::Offset;
 const LARGE_STEP: u64 = 32 << 10;
 /// From this many on, it always does.
 const STEP_MAX: u64 = 512 << 10;
+/// Journaled bytes are written back once a log has so many. They stay behind its last page, which appends still change.
+const WRITE_BEHIND: u64 = 64 << 10;
+const LAST_PAGE: u64 = 4 << 10;
 
 /// The end of the bytes that are durable: synced in their segments, or in the journal.
 #[derive(Debug, Clone)]
@@ -65,6 +68,7 @@ pub(super) struct JournalState {
     backlog: u64,
     large_backlog: u64,
     written_back: u64,
+    is_write_behind_queued: bool,
 }
 
 impl JournalState {
@@ -120,6 +124,8 @@ pub(in super::super) enum Journaled {
     Done {
         mark: Flushed,
         previous: Option<u64>,
+        /// The syncer should call [`PartitionLog::take_write_behind`].
+        wants_write_behind: bool,
     },
     /// All its bytes are durable already.
     Nothing(Flushed),
@@ -174,7 +180,10 @@ impl PartitionLog {
         (state.cover, state.end_offset) = (Some(cover), journaled_end);
         state.backlog += step;
         state.large_backlog += if step >= LARGE_STEP { step } else { 0 };
-        Journaled::Done { mark, previous: state.sequence.replace(sequence) }
+        let wants_write_behind =
+            !state.is_write_behind_queued && state.unwritten_backlog() >= WRITE_BEHIND + LAST_PAGE;
+        state.is_write_behind_queued |= wants_write_behind;
+        Journaled::Done { mark, previous: state.sequence.replace(sequence), wants_write_behind }
     }
 
     /// Bytes that only the journal has on disk.
@@ -200,6 +209,21 @@ impl PartitionLog {
             (active.find_open_file().filter(|_| left > size)?, active.size().saturating_sub(left));
         state.written_back = state.backlog - left + size;
         Some((file, start..start + size))
+    }
+
+    /// As [`PartitionLog::next_write_back`], for the complete pages of the backlog, up to `size_max` bytes.
+    pub(in super::super) fn take_write_behind(
+        &self,
+        dir: &LogDir,
+        size_max: u64,
+    ) -> Option<(Arc<File>, Range<u64>)> {
+        let unwritten = {
+            let state = &mut self.flush.lock().journal;
+            state.is_write_behind_queued = false;
+            state.unwritten_backlog().min(self.segments.load().last()?.size())
+        };
+        let size = unwritten.checked_sub(LAST_PAGE).filter(|size| *size > 0)?;
+        self.next_write_back(dir, size.min(size_max))
     }
 
     /// Adds every file that a replay might write, whatever a sync under way has taken on.
