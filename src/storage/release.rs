@@ -50,7 +50,8 @@ fn shorten(path: &Path) -> bool {
         .is_ok_and(|file| fs::take_lease(&file) && fs::truncate(&file, path, size).is_ok())
 }
 
-#[cfg(all(test, target_os = "linux", not(feature = "simulation")))]
+#[cfg(all(target_os = "linux", not(feature = "simulation")))]
+#[cfg(test)]
 mod tests {
     use std::fs::{File, create_dir, hard_link, write};
     use std::os::unix::fs::symlink;
@@ -64,7 +65,7 @@ mod tests {
     const SIZE: u64 = 2 * STEP + 5;
 
     fn large(path: PathBuf) -> PathBuf {
-        write(&path, vec![1; SIZE as usize]).unwrap();
+        write(&path, vec![1; SIZE.try_into().unwrap()]).unwrap();
         path
     }
 
