@@ -103,6 +103,16 @@ fn torn(synced: &[u8], written: &[u8], random: &mut Seeded) -> Vec<u8> {
     torn
 }
 
+/// sled shortens its file on another thread. A read beside that ends inside a segment, which no crash leaves.
+fn data_file(path: &Path) -> Vec<u8> {
+    loop {
+        let file = fs::read(path.join("db")).unwrap();
+        if fs::metadata(path.join("db")).unwrap().len() == file.len() as u64 {
+            return file;
+        }
+    }
+}
+
 fn recovered(file: &[u8]) -> Option<Content> {
     let crashed = tempfile::tempdir().unwrap();
     fs::write(crashed.path().join("db"), file).unwrap();
@@ -113,7 +123,7 @@ fn recovered(file: &[u8]) -> Option<Content> {
 #[test]
 fn many_batches_between_two_syncs_survive_power_loss() {
     let directory = tempfile::tempdir().unwrap();
-    let file = || fs::read(directory.path().join("db")).unwrap();
+    let file = || data_file(directory.path());
     let (database, tree) = open(directory.path());
     database.write_out(|| Ok(())).unwrap();
     let (mut synced, mut random) = (file(), Seeded(1));
@@ -141,7 +151,7 @@ fn many_batches_between_two_syncs_survive_power_loss() {
 #[test]
 fn a_node_split_before_an_append_survives_power_loss() {
     let directory = tempfile::tempdir().unwrap();
-    let file = || fs::read(directory.path().join("db")).unwrap();
+    let file = || data_file(directory.path());
     let (database, tree) = open(directory.path());
     database.write_out(|| Ok(())).unwrap();
     let (mut synced, mut random, mut syncs) = (file(), Seeded(1), 0);

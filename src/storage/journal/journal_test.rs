@@ -473,8 +473,10 @@ fn a_lost_void_entry_does_not_let_old_records_overwrite_synced_ones() {
     let log = node.create(0);
     (0..6).for_each(|_| write(&log, 0, 100));
     log.truncate_to(1).unwrap();
-    write(&log, 1, 2_000);
+    // A small append would be journaled instead, if the sync after the truncation came first.
+    write(&log, 1, 64 << 10);
     log.set_high_watermark_checkpoint(2);
+    assert_eq!(log.recovery_point(), 2);
     log.dir().write_recovery_points().unwrap();
     write(&node.create(1), 0, 100);
     let crashed = node.after(Crash::PowerLost);
