@@ -158,6 +158,12 @@ pub(super) struct JournalNote {
     pub(super) synced: u64,
 }
 
+impl JournalNote {
+    fn added_to(self, note: &str) -> String {
+        format!("{} {} {:020}\n", note.trim_end(), self.id, self.synced)
+    }
+}
+
 /// The series, the generation, and the journal.
 fn read_note(lock: &File) -> Option<(Uuid, u64, Option<JournalNote>)> {
     let mut note = [0; 128];
@@ -191,8 +197,8 @@ pub(super) struct ManifestWriter {
     directory_id: DirectoryId,
     series: Uuid,
     generation: u64,
-    /// The lock file names this series on disk. Later notes need no sync: an old one invalidates nothing.
-    is_series_synced: bool,
+    /// The note on disk names this series and `journal`. A later generation needs no sync: an old one invalidates nothing.
+    is_note_synced: bool,
     journal: Option<JournalNote>,
     lock: Weak<File>,
     /// Logs that are missing and may be on a disk that is offline. They stay listed for the next start.
@@ -213,7 +219,7 @@ impl ManifestWriter {
             directory_id,
             series: previous.map_or_else(random::uuid, |previous| previous.series),
             generation: previous.map_or(0, |previous| previous.generation),
-            is_series_synced: false,
+            is_note_synced: false,
             journal: None,
             lock: Arc::downgrade(lock),
             absent: LogEntries::new(),
@@ -255,14 +261,14 @@ impl ManifestWriter {
     /// Durably names the directory's journal in the lock file, or none.
     pub(super) fn note_journal(&mut self, dir: &Path, id: Option<Uuid>) -> Result<()> {
         let Some(lock) = self.lock.upgrade() else { return Ok(()) };
-        (self.journal, self.is_series_synced) = (id.map(|id| JournalNote { id, synced: 0 }), false);
+        (self.journal, self.is_note_synced) = (id.map(|id| JournalNote { id, synced: 0 }), false);
         self.write_note(&lock, &dir.join(LOCK))
     }
 
     /// Has the next manifest's note say durably that the journal's frames up to `sequence` were synced.
     pub(super) fn on_journal_synced(&mut self, sequence: u64) {
         if let Some(journal) = self.journal.as_mut().filter(|journal| journal.synced < sequence) {
-            (journal.synced, self.is_series_synced) = (sequence, false);
+            (journal.synced, self.is_note_synced) = (sequence, false);
         }
     }
 
@@ -273,15 +279,13 @@ impl ManifestWriter {
     }
 
     fn write_note(&mut self, lock: &File, path: &Path) -> Result<()> {
-        let mut note = format_note(self.series, self.generation);
-        if let Some(JournalNote { id, synced }) = self.journal {
-            note = format!("{} {id} {synced:020}\n", note.trim_end());
-        }
-        if self.is_series_synced {
+        let note = format_note(self.series, self.generation);
+        let note = self.journal.map(|journal| journal.added_to(&note)).unwrap_or(note);
+        if self.is_note_synced {
             return fs::write(lock, path, note.as_bytes(), 0);
         }
         write_synced_note(lock, path, &note)?;
-        self.is_series_synced = true;
+        self.is_note_synced = true;
         Ok(())
     }
 }
@@ -294,9 +298,11 @@ mod tests {
     #[test]
     fn the_manifest_matches_its_golden_bytes() {
         let note = format_note(Uuid([1; 16]), 7);
+        let journaled = JournalNote { id: Uuid([2; 16]), synced: 9 }.added_to(&note);
         Golden::new("log-manifest")
             .with::<Manifest>("Manifest")
             .with_bytes("lock-note", "series and generation in .lock", note.as_bytes())
+            .with_bytes("lock-note-journal", "the same with a journal", journaled.as_bytes())
             .check();
     }
 }

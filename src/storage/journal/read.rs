@@ -46,7 +46,7 @@ impl StoredJournal {
     pub(crate) fn read(dir: &Path, lock: Option<&File>) -> Result<Option<Self>> {
         let (marks, path) = (mark::read(dir, lock)?, dir.join(JOURNAL));
         if marks.is_empty() {
-            if !path.exists() {
+            if path.symlink_metadata().is_err() {
                 return Ok(None);
             }
             // As at a start, only a valid manifest shows that the marks were not lost.

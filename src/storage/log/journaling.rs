@@ -191,7 +191,7 @@ impl PartitionLog {
         self.flush.lock().journal.backlog
     }
 
-    /// Those of them whose write-back has not been started by a checkpoint.
+    /// Those of them whose write-back has not been started.
     pub(in super::super) fn unwritten_backlog(&self) -> u64 {
         self.flush.lock().journal.unwritten_backlog()
     }
