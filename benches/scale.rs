@@ -64,6 +64,36 @@ async fn main() {
         fail_over(&mut cluster, &producer, victim, is_controller, count + 3).await;
         print_memory(&cluster);
     }
+    println!("kill -9 of all nodes");
+    restart_all(&mut cluster, count + 3).await;
+    print_memory(&cluster);
+}
+
+async fn restart_all(cluster: &mut Cluster, partitions: i32) {
+    let term = |cluster: &Cluster| total(cluster, &NODES[..1], "kontiki_quorum_term");
+    let term_before = term(cluster);
+    for id in NODES {
+        cluster.kill(id);
+    }
+    let restarted = time::now();
+    for id in NODES {
+        cluster.launch(id);
+    }
+    // Until a node has registered again, its gauges show the metadata from before the kill.
+    let is_ready = |id: &i32| cluster.get(*id, "/readyz").is_ok_and(|it| it.status == 200);
+    while !(NODES.iter().all(is_ready) && is_healthy(cluster, partitions)) {
+        assert!(restarted.elapsed() < 3 * DEADLINE, "the cluster did not recover");
+        sleep(POLL).await;
+    }
+    println!("  restart to healthy             {:.2?}", restarted.elapsed());
+    println!("  extra controller epochs        {}", term(cluster) - term_before - 1.0);
+}
+
+fn is_healthy(cluster: &Cluster, partitions: i32) -> bool {
+    let all = f64::from(partitions);
+    total(cluster, &NODES, "kontiki_broker_under_replicated_partitions") == 0.0
+        && total(cluster, &NODES, "kontiki_broker_leaders") == all
+        && total(cluster, &NODES, "kontiki_broker_replicas") == 3.0 * all
 }
 
 async fn fail_over(
@@ -92,12 +122,7 @@ async fn fail_over(
 
     let restarted = time::now();
     cluster.launch(victim);
-    let is_healthy = || {
-        total(cluster, &NODES, "kontiki_broker_under_replicated_partitions") == 0.0
-            && total(cluster, &NODES, "kontiki_broker_leaders") == all
-            && total(cluster, &NODES, "kontiki_broker_replicas") == 3.0 * all
-    };
-    gap = gap.max(wait(producer, is_healthy).await);
+    gap = gap.max(wait(producer, || is_healthy(cluster, partitions)).await);
     println!("  restart to healthy             {:.2?}", restarted.elapsed());
     println!("  slowest later write            {gap:.2?}");
     sleep(REST).await;

@@ -82,6 +82,64 @@ async fn a_broker_with_many_replicas_is_fenced_after_several_batches() {
     beats.iter().for_each(JoinHandle::abort);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_next_controller_finishes_the_elections_of_an_unfencing() {
+    let mut cluster = Cluster::started(3).await;
+    let broker = cluster.follower().await;
+    let node = cluster.node(broker).clone();
+    node.register().await;
+    let is_active = || node.quorum.image().is_active(NodeId(broker));
+    let leaderless = || {
+        let image = node.quorum.image();
+        let partitions = image.topics.values().flat_map(|topic| &topic.partitions);
+        partitions.filter(|partition| partition.leader == NodeId::NONE).count()
+    };
+    let beats = beating(&node);
+    for id in 1..=3 {
+        let topic = CreatableTopic {
+            name: format!("single-{id}"),
+            topic_id: Uuid([id; 16]),
+            partition_count: 8000,
+            replication_factor: 1,
+            assignments: Default::default(),
+            configs: Vec::new(),
+        };
+        let create = ControllerRequest::CreateTopics { topics: vec![topic], validate_only: false };
+        eventually("the topic exists", async || {
+            let _ = node.submit(create.clone()).await;
+            node.quorum.image().topic_by_id(Uuid([id; 16])).map(drop)
+        })
+        .await;
+    }
+    beats.abort();
+    // Again if the steps ended before the controller did.
+    loop {
+        eventually("the broker is fenced", async || (!is_active()).then_some(())).await;
+        assert_eq!(leaderless(), 24_000);
+        let controller = cluster.leader().await;
+        if controller == broker {
+            let node_id = NodeId(cluster.follower().await);
+            let _ = node.submit(ControllerRequest::TransferController { node_id }).await;
+            continue;
+        }
+        eventually("the broker is unfenced", async || {
+            let _ = node.heartbeat().await;
+            is_active().then_some(())
+        })
+        .await;
+        cluster.kill(controller).await;
+        cluster.leader_other_than(controller).await;
+        cluster.converged().await;
+        if is_active() && leaderless() > 0 {
+            break;
+        }
+        cluster.start(controller).await;
+    }
+    let beats = beating(&node);
+    eventually("every partition has a leader", async || (leaderless() == 0).then_some(())).await;
+    beats.abort();
+}
+
 /// The ladder: a closed socket starts a probe, and a refused connection is a verdict (replication.md 2.12).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_killed_broker_is_fenced_by_evidence_long_before_its_session_ends() {

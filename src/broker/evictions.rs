@@ -1,4 +1,4 @@
-//! Brokers that the controller is taking out of their ISRs in steps (`controller::eviction`).
+//! Brokers that the controller is taking out of their ISRs in steps (`controller::steps`).
 //!
 //! Such a broker is active in the image until the last step, and is caught up on every idle partition. Leaders would
 //! propose it again at once, and wait for it until the controller refuses. So they treat it as inactive meanwhile.

@@ -206,7 +206,7 @@ pub(super) fn fence(image: &MetadataImage, node_id: NodeId, broker_epoch: Broker
     // Those that it left in good order, and that nobody may lead but uncleanly.
     records.extend(sweep.all(|partition| {
         let is_left = partition.replicas.contains(&node_id) && !partition.isr.contains(&node_id);
-        (partition.leader == NodeId::NONE && is_left).then(|| partition.clone())
+        partition.leader == NodeId::NONE && is_left
     }));
     // A drained broker stays drained: it has not registered again.
     records.push(change(node_id, broker_epoch, Some(true), None));
@@ -220,10 +220,7 @@ pub(super) fn unfence(
     applied_index: MetadataIndex,
 ) -> Decided {
     let broker = registered_broker(image, node_id, broker_epoch)?;
-    if !broker.fenced {
-        return Ok(Decision::nothing());
-    }
-    if i64::try_from(applied_index).is_ok_and(|index| index < broker_epoch.0) {
+    if broker.fenced && i64::try_from(applied_index).is_ok_and(|index| index < broker_epoch.0) {
         return Err(Refusal::new(
             ErrorCode::OperationNotAttempted,
             format!("node {node_id} has not caught up to its own registration"),
@@ -235,10 +232,11 @@ pub(super) fn unfence(
         false => image.is_active(node),
     };
     let sweep = Sweep::new(image, &acceptable);
-    let mut records = vec![change(node_id, broker_epoch, Some(false), None)];
+    // For a broker that is not fenced, only the elections are left that broken-off steps did not make.
+    let unfenced = broker.fenced.then(|| change(node_id, broker_epoch, Some(false), None));
+    let mut records = Vec::from_iter(unfenced);
     records.extend(sweep.all(|partition| {
-        let concerned = partition.leader == NodeId::NONE && partition.replicas.contains(&node_id);
-        concerned.then(|| partition.clone())
+        partition.leader == NodeId::NONE && partition.replicas.contains(&node_id)
     }));
     Ok(Decision::done(records))
 }

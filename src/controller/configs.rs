@@ -180,19 +180,32 @@ pub(super) fn follow_static_defaults(
     image: &MetadataImage,
     mut decision: Decision,
 ) -> Result<Decision, Refusal> {
-    let mut after = image.clone();
-    after
-        .replay_records(provisional_index(image), &decision.records)
-        .map_err(|error| Refusal::new(ErrorCode::UnknownServerError, error.to_string()))?;
-    decision.records.extend(follow_elections(image, &after));
+    let replayed = |records: &[MetadataRecord]| {
+        let mut after = image.clone();
+        after
+            .replay_records(provisional_index(image), records)
+            .map_err(|error| Refusal::new(ErrorCode::UnknownServerError, error.to_string()))?;
+        Ok::<_, Refusal>(after)
+    };
+    // The partition changes may be many, and the defaults rarely change.
+    let is_other = |it: &&MetadataRecord| !matches!(it, MetadataRecord::PartitionChange(_));
+    let others: Vec<_> = decision.records.iter().filter(is_other).cloned().collect();
+    if !has_same_rules(image, &replayed(&others)?) {
+        let after = replayed(&decision.records)?;
+        decision.records.extend(follow_elections(image, &after));
+    }
     Ok(decision)
+}
+
+fn has_same_rules(image: &MetadataImage, after: &MetadataImage) -> bool {
+    let is_unchanged = |key| image.agreed_default(key) == after.agreed_default(key);
+    image.configs.ptr_eq(&after.configs) && ELECTION_KEYS.into_iter().all(is_unchanged)
 }
 
 /// The minimum ISR decides who is an eligible leader, and the switch for unclean elections whether anybody else may lead:
 /// what follows is in the same batch.
 fn follow_elections(image: &MetadataImage, after: &MetadataImage) -> Vec<MetadataRecord> {
-    let is_unchanged = |key| image.agreed_default(key) == after.agreed_default(key);
-    if image.configs.ptr_eq(&after.configs) && ELECTION_KEYS.into_iter().all(is_unchanged) {
+    if has_same_rules(image, after) {
         return Vec::new();
     }
     let concerned = |topic: &&std::sync::Arc<TopicImage>| {
@@ -202,7 +215,7 @@ fn follow_elections(image: &MetadataImage, after: &MetadataImage) -> Vec<Metadat
     };
     let acceptable = |node| after.is_active(node);
     let sweep = Sweep::new(after, &acceptable);
-    sweep.topics(after.topics.values().filter(concerned), |partition| Some(partition.clone()))
+    sweep.topics(after.topics.values().filter(concerned), None, |_| true)
 }
 
 #[cfg(test)]

@@ -10,7 +10,6 @@ mod brokers;
 mod comparison;
 mod configs;
 mod create_partitions;
-mod eviction;
 pub(crate) mod formats;
 #[cfg(test)]
 mod golden_test;
@@ -30,6 +29,7 @@ mod request;
 mod security;
 #[cfg(test)]
 mod static_defaults_test;
+mod steps;
 mod sweep;
 #[cfg(test)]
 mod test_support;
@@ -39,13 +39,14 @@ mod turn;
 
 pub use comparison::{LogPosition, ReportLogsRequest};
 pub(crate) use comparison::{Provenance, spans_epoch_gap};
-pub(crate) use eviction::{Eviction, STEP_MIN as EVICTION_STEP_MIN};
 pub use heartbeat::heartbeat_reply;
 pub use liveness::{Liveness, LivenessConfig, LivenessEffect, ProbeVerdict};
 pub use preferred::misplaced;
 pub use request::*;
 pub use security::{NewToken, QuotaChange, SecurityReply, SecurityRequest, UserChange, UserSeed};
+pub(crate) use steps::{STEP_MIN as EVICTION_STEP_MIN, stranded};
 pub use topics::{DEFAULT_REPLICATION_FACTOR, check_topic_name};
+pub(crate) use turn::Planned;
 pub use turn::{PendingReply, Turn};
 
 use serde::de::DeserializeOwned;

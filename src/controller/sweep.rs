@@ -1,5 +1,6 @@
 //! One change to all partitions that it concerns, in one pass over the image.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::partition_change::{Rules, partition_change, verified_change};
@@ -8,6 +9,9 @@ use crate::metadata::{
     MetadataImage, MetadataRecord, PartitionChangeRecord, PartitionImage, TopicImage,
 };
 use crate::types::{NodeId, TopicIdPartition};
+
+/// Outcomes that a pass remembers. Then it starts over.
+const OUTCOMES_MAX: usize = 4096;
 
 pub(super) struct Sweep<'a> {
     pub image: &'a MetadataImage,
@@ -50,27 +54,50 @@ impl<'a> Sweep<'a> {
 }
 
 impl Sweep<'_> {
-    /// `wanted` says what a partition shall become, or `None` where the change does not concern it.
+    /// Elects and updates the ELR of the partitions that are concerned.
     pub(super) fn all(
         &self,
-        wanted: impl Fn(&PartitionImage) -> Option<PartitionImage>,
+        is_concerned: impl Fn(&PartitionImage) -> bool,
     ) -> Vec<MetadataRecord> {
-        self.topics(self.image.topics.values(), wanted)
+        self.topics(self.image.topics.values(), None, is_concerned)
     }
 
+    /// As [`Sweep::all`], for these topics, with `leaving` taken out of the ISRs.
     pub(super) fn topics<'t>(
         &self,
         topics: impl Iterator<Item = &'t Arc<TopicImage>>,
-        wanted: impl Fn(&PartitionImage) -> Option<PartitionImage>,
+        leaving: Option<NodeId>,
+        is_concerned: impl Fn(&PartitionImage) -> bool,
     ) -> Vec<MetadataRecord> {
         let mut records = Vec::new();
+        // Thousands of partitions share one state. Under the same rules they also share the outcome.
+        let mut outcomes = BTreeMap::new();
         for topic in topics {
-            let mut min_isr = None;
-            for (partition, old) in (0..).zip(&topic.partitions) {
-                let Some(wanted) = wanted(old) else { continue };
-                let min_isr = *min_isr.get_or_insert_with(|| self.image.min_isr(&topic.name));
+            let mut rules = None;
+            for (partition, old) in (0..).zip(&topic.partitions).filter(|(_, it)| is_concerned(it))
+            {
+                let (min_isr, allows_unclean) = *rules.get_or_insert_with(|| {
+                    (
+                        self.image.min_isr(&topic.name),
+                        self.image.allows_unclean_election(&topic.name),
+                    )
+                });
                 let id = TopicIdPartition { topic_id: topic.topic_id, partition };
-                records.extend(self.change(id, old, wanted, min_isr));
+                let decide = || {
+                    let mut wanted = PartitionImage::clone(old);
+                    wanted.isr.retain(|member| Some(*member) != leaving);
+                    self.next_state(id, old, wanted, min_isr)
+                };
+                if outcomes.len() >= OUTCOMES_MAX {
+                    outcomes.clear();
+                }
+                let state = if old.replicas.iter().all(|node| self.image.is_online(*node, id)) {
+                    let key = (Arc::as_ptr(old), min_isr.0, allows_unclean);
+                    outcomes.entry(key).or_insert_with(decide).clone()
+                } else {
+                    decide()
+                };
+                records.extend(state.map(|state| record(id, state)));
             }
         }
         records
@@ -84,6 +111,16 @@ impl Sweep<'_> {
         wanted: PartitionImage,
         min_isr: MinIsr,
     ) -> Option<MetadataRecord> {
+        self.next_state(id, old, wanted, min_isr).map(|state| record(id, state))
+    }
+
+    fn next_state(
+        &self,
+        id: TopicIdPartition,
+        old: &PartitionImage,
+        wanted: PartitionImage,
+        min_isr: MinIsr,
+    ) -> Option<Arc<PartitionImage>> {
         let rules = Rules {
             acceptable: &|node| (self.acceptable)(node) && self.image.is_online(node, id),
             unclean_shutdown: self.unclean_shutdown,
@@ -106,11 +143,7 @@ impl Sweep<'_> {
             true => verified_change(old, wanted, &rules, self.restarted),
             false => partition_change(old, wanted, &rules),
         }?;
-        Some(MetadataRecord::PartitionChange(PartitionChangeRecord {
-            topic_id: id.topic_id,
-            partition: id.partition,
-            state: Arc::new(state),
-        }))
+        Some(Arc::new(state))
     }
 
     /// Takes a broker out of every ISR, and with it out of every leadership.
@@ -129,12 +162,11 @@ impl Sweep<'_> {
         node_id: NodeId,
         is_concerned: impl Fn(&PartitionImage) -> bool,
     ) -> Vec<MetadataRecord> {
-        self.all(|partition| {
-            is_concerned(partition).then(|| {
-                let mut wanted = partition.clone();
-                wanted.isr.retain(|member| *member != node_id);
-                wanted
-            })
-        })
+        self.topics(self.image.topics.values(), Some(node_id), is_concerned)
     }
+}
+
+fn record(id: TopicIdPartition, state: Arc<PartitionImage>) -> MetadataRecord {
+    let TopicIdPartition { topic_id, partition } = id;
+    MetadataRecord::PartitionChange(PartitionChangeRecord { topic_id, partition, state })
 }

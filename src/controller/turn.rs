@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 
 use super::brokers::{REGISTER_CAUSE, provisional_index};
+use super::steps::Steps;
 use super::{
     ControllerCall, ControllerReply, ControllerRequest, Decision, DecisionContext, DecisionRequest,
-    Eviction, Refusal, decide, formats, throttles,
+    Refusal, decide, formats, throttles,
 };
 use crate::metadata::{Cause, MetadataBatch, MetadataImage, MetadataRecord, batch_version};
 use crate::protocol::ErrorCode;
 use crate::types::random::Seeded;
-use crate::types::{BrokerEpoch, MetadataIndex, NodeId};
+use crate::types::{BrokerEpoch, MetadataIndex, NodeId, TopicIdPartition};
 
 /// Every so many batches one tells the digest of the image, for the others to compare.
 const DIGEST_EVERY: u64 = 256;
@@ -34,7 +35,6 @@ pub struct Turn<'a> {
     causes: Vec<Cause>,
     /// The broker epoch of a new life is the index of its batch, so a batch has room for one.
     has_registration: bool,
-    has_eviction_step: bool,
     members: BTreeSet<NodeId>,
 }
 
@@ -44,6 +44,14 @@ pub struct Turn<'a> {
 pub struct PendingReply {
     reply: Result<ControllerReply, Refusal>,
     provisional: MetadataIndex,
+}
+
+/// A decision whose records are added to one turn after another. It is void if one of their batches is not applied.
+#[derive(Debug)]
+pub(crate) struct Planned {
+    steps: Steps,
+    /// Taken by the last step.
+    reply: Option<PendingReply>,
 }
 
 impl PendingReply {
@@ -97,7 +105,6 @@ impl<'a> Turn<'a> {
             large_size: 0,
             causes: Vec::new(),
             has_registration: false,
-            has_eviction_step: false,
             members: BTreeSet::new(),
         }
     }
@@ -110,6 +117,33 @@ impl<'a> Turn<'a> {
     /// Decides a request against the image and everything that this turn has decided before.
     /// For requests that nobody waits for (fencing), drop the reply.
     pub fn decide(&mut self, request: &DecisionRequest) -> PendingReply {
+        let (records, reply) = self.decision(request);
+        self.add(request, records).map_or_else(|fault| *fault, |()| reply)
+    }
+
+    /// As [`Turn::decide`], but adds nothing yet. Call [`Turn::step`] next, before any other decision.
+    pub(crate) fn plan(
+        &mut self,
+        request: &DecisionRequest,
+        recently_written: impl FnOnce() -> BTreeSet<TopicIdPartition>,
+    ) -> Planned {
+        let (records, reply) = self.decision(request);
+        Planned { steps: Steps::plan(&self.image, records, recently_written), reply: Some(reply) }
+    }
+
+    /// Adds the next step. `None` if more remain: this turn must end, and the next one must begin with them.
+    pub(crate) fn step(
+        &mut self,
+        request: &DecisionRequest,
+        planned: &mut Planned,
+    ) -> Option<PendingReply> {
+        match self.add(request, planned.steps.take()) {
+            Err(fault) => Some(*fault),
+            Ok(()) => planned.reply.take_if(|_| planned.steps.is_done()),
+        }
+    }
+
+    fn decision(&mut self, request: &DecisionRequest) -> (Vec<MetadataRecord>, PendingReply) {
         let provisional = provisional_index(self.applied);
         let context = DecisionContext { seed: self.seeds.number(), ..self.context };
         let ungated = || decide(&self.image, &context, request);
@@ -124,7 +158,17 @@ impl<'a> Turn<'a> {
         };
         let cleared = throttles::cleared(&self.image, asked, &decision.records);
         decision.records.extend(cleared);
-        if let Err(error) = self.image.replay_records(provisional, &decision.records) {
+        (decision.records, PendingReply { reply: decision.reply, provisional })
+    }
+
+    /// `Err` is the reply if the records contradict the image.
+    fn add(
+        &mut self,
+        request: &DecisionRequest,
+        records: Vec<MetadataRecord>,
+    ) -> Result<(), Box<PendingReply>> {
+        let provisional = provisional_index(self.applied);
+        if let Err(error) = self.image.replay_records(provisional, &records) {
             // A bug of ours. In the log these records would stop every node, one after the other, for ever.
             self.roll_back();
             let Cause { request, .. } = cause(request, 0);
@@ -132,37 +176,16 @@ impl<'a> Turn<'a> {
                 "the controller produced inconsistent records for the request to {request}: {error}"
             );
             let reply = Err(Refusal::new(ErrorCode::UnknownServerError, reason));
-            return PendingReply { reply, provisional };
-        }
-        if !decision.records.is_empty() {
-            self.causes.push(cause(request, decision.records.len()));
-        }
-        self.has_registration |=
-            decision.records.iter().any(|it| matches!(it, MetadataRecord::RegisterBroker(_)));
-        self.large_size += decision.records.iter().map(large_size).sum::<usize>();
-        self.records.extend(decision.records);
-        PendingReply { reply: decision.reply, provisional }
-    }
-
-    /// Adds the next step that precedes `request`, and fills the turn. False if none is left: decide the request.
-    pub(crate) fn evict(&mut self, request: &DecisionRequest, eviction: &mut Eviction) -> bool {
-        let Some(records) = eviction.step(&self.image) else { return false };
-        if self.image.replay_records(provisional_index(self.applied), &records).is_err() {
-            // Deciding the request meets the same bug, and reports it.
-            self.roll_back();
-            return false;
+            return Err(Box::new(PendingReply { reply, provisional }));
         }
         if !records.is_empty() {
             self.causes.push(cause(request, records.len()));
         }
+        self.has_registration |=
+            records.iter().any(|it| matches!(it, MetadataRecord::RegisterBroker(_)));
+        self.large_size += records.iter().map(large_size).sum::<usize>();
         self.records.extend(records);
-        self.has_eviction_step = true;
-        true
-    }
-
-    /// The applied image with the records of this turn.
-    pub(crate) fn image(&self) -> &MetadataImage {
-        &self.image
+        Ok(())
     }
 
     /// Undoes a replay that failed half way.
@@ -176,7 +199,6 @@ impl<'a> Turn<'a> {
     /// Whether the next request is better left to the next turn.
     pub fn is_full(&self) -> bool {
         self.has_registration
-            || self.has_eviction_step
             || self.records.len() >= RECORDS_MAX
             || self.large_size >= LARGE_SIZE_MAX
     }

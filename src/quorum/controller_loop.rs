@@ -10,7 +10,7 @@
 //! (replication.md 1.1 R2, R3). A proposal whose fate is not known is answered as unknown, never as failed (R4).
 //! `evidence` has the part that judges who is alive, `propose` the part that waits for Raft.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::future::pending;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
@@ -30,8 +30,8 @@ use super::recent_writes::RecentWrites;
 use super::transport::Transport;
 use crate::controller::{
     ClusterDefaults, ControllerCall, ControllerReply, ControllerRequest, DecisionContext,
-    DecisionRequest, Eviction, Liveness, LivenessConfig, PendingReply, ProbeVerdict, Refusal, Turn,
-    heartbeat_reply,
+    DecisionRequest, HeartbeatRequest, Liveness, LivenessConfig, PendingReply, Planned,
+    ProbeVerdict, Refusal, Turn, heartbeat_reply, stranded,
 };
 use crate::metadata::{MetadataImage, RegisterBrokerRecord};
 use crate::net::{BoxFuture, Identity};
@@ -93,8 +93,8 @@ struct Waiting {
     request: DecisionRequest,
     /// `None` for what the controller's own soft state asks for.
     answering: Option<Answering>,
-    /// Planned when the request first comes up. It stays at the head of the queue until its steps are done.
-    eviction: Option<Eviction>,
+    /// Set once its first step is taken. It stays at the head of the queue until the last one.
+    planned: Option<Planned>,
 }
 
 enum Pending {
@@ -143,6 +143,8 @@ pub(super) struct ControllerLoop {
     /// Refusals of heartbeats, which need no decision but do need confirmed leadership.
     refused: Vec<(Answering, Refusal)>,
     in_flight: Option<InFlight>,
+    /// Brokers that are elected where they can be, once a heartbeat shows that they are alive.
+    stranded: BTreeSet<NodeId>,
 }
 
 impl ControllerLoop {
@@ -166,6 +168,7 @@ impl ControllerLoop {
             queue: VecDeque::new(),
             refused: Vec::new(),
             in_flight: None,
+            stranded: BTreeSet::new(),
         }
     }
 
@@ -260,6 +263,7 @@ impl ControllerLoop {
         });
         self.role = Role::Active { term };
         info!(term, "this node is the active controller");
+        self.stranded = stranded(&self.image());
         let effects = self.liveness.on_elected(&self.image(), self.now());
         self.execute(effects);
     }
@@ -279,6 +283,7 @@ impl ControllerLoop {
                 let _ = answering.send(Err(Unanswered::Unknown));
             }
         }
+        self.break_off_steps();
         for waiting in self.queue.drain(..) {
             if let Some(answering) = waiting.answering {
                 let _ = answering.send(Err(Unanswered::NotController));
@@ -287,6 +292,22 @@ impl ControllerLoop {
         for (answering, _) in self.refused.drain(..) {
             let _ = answering.send(Err(Unanswered::NotController));
         }
+    }
+
+    /// Drops the rest of a decision whose steps have begun.
+    fn break_off_steps(&mut self) {
+        let begun = self.queue.pop_front_if(|waiting| waiting.planned.is_some());
+        if let Some(answering) = begun.and_then(|waiting| waiting.answering) {
+            let _ = answering.send(Err(Unanswered::Unknown));
+        }
+    }
+
+    /// The elections that an unfencing of this broker would make, if steps that were broken off may have left some out.
+    fn missed_elections(&mut self, heartbeat: &HeartbeatRequest) -> Option<DecisionRequest> {
+        let HeartbeatRequest { node_id, broker_epoch, .. } = *heartbeat;
+        // With an index before any registration, it cannot undo a fence that is decided first.
+        let request = DecisionRequest::Unfence { node_id, broker_epoch, applied_index: 0 };
+        self.stranded.remove(&node_id).then_some(request)
     }
 
     fn on_event(&mut self, event: Event) {
@@ -346,7 +367,7 @@ impl ControllerLoop {
                 match heartbeat_reply(&image, &self.liveness, request) {
                     Ok((reply, asked)) => {
                         let _ = answering.send(Ok(Ok(ControllerReply::Heartbeat(reply))));
-                        if let Some(request) = asked {
+                        if let Some(request) = asked.or_else(|| self.missed_elections(request)) {
                             self.enqueue(request, None);
                         }
                     }
@@ -400,7 +421,7 @@ impl ControllerLoop {
         }
         // A broker that waits to be unfenced asks with every heartbeat.
         if answering.is_some() || !self.is_queued(|queued| *queued == request) {
-            self.queue.push_back(Waiting { request, answering, eviction: None });
+            self.queue.push_back(Waiting { request, answering, planned: None });
         }
     }
 
@@ -432,19 +453,19 @@ impl ControllerLoop {
             && let Some(mut waiting) = self.queue.pop_front()
         {
             // Who gave up does not want it done any more.
-            if waiting.answering.as_ref().is_some_and(Answering::is_closed) {
+            let is_given_up = waiting.answering.as_ref().is_some_and(Answering::is_closed);
+            if is_given_up && waiting.planned.is_none() {
                 continue;
             }
-            let eviction = waiting.eviction.get_or_insert_with(|| {
+            let planned = waiting.planned.get_or_insert_with(|| {
                 let writes = self.tools.recent_writes.get();
                 let written = || writes.map(|writes| writes.partitions()).unwrap_or_default();
-                Eviction::plan(turn.image(), &waiting.request, written)
+                turn.plan(&waiting.request, written)
             });
-            if turn.evict(&waiting.request, eviction) {
+            let Some(reply) = turn.step(&waiting.request, planned) else {
                 self.queue.push_front(waiting);
                 break;
-            }
-            let reply = turn.decide(&waiting.request);
+            };
             if let Some(fault) = reply.fault() {
                 error!(%fault, "a request to the controller is dropped");
             }
@@ -467,6 +488,10 @@ impl ControllerLoop {
 
     fn on_turn_end(&mut self, end: TurnEnd) {
         let Some(InFlight { answers, .. }) = self.in_flight.take() else { return };
+        if matches!(end, TurnEnd::Unanswered(_)) {
+            self.break_off_steps();
+            self.stranded = stranded(&self.image());
+        }
         for (answering, pending) in answers {
             let answer = match (end, pending) {
                 (TurnEnd::Unanswered(why), _) => Err(why),
