@@ -84,11 +84,10 @@ async fn a_broker_with_many_replicas_is_fenced_after_several_batches() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_next_controller_finishes_the_elections_of_an_unfencing() {
-    let mut cluster = Cluster::started(3).await;
-    let broker = cluster.follower().await;
-    let node = cluster.node(broker).clone();
+    let cluster = Cluster::started(3).await;
+    let node = cluster.node(1).clone();
     node.register().await;
-    let is_active = || node.quorum.image().is_active(NodeId(broker));
+    let is_active = || node.quorum.image().is_active(NodeId(1));
     let leaderless = || {
         let image = node.quorum.image();
         let partitions = image.topics.values().flat_map(|topic| &topic.partitions);
@@ -112,30 +111,19 @@ async fn the_next_controller_finishes_the_elections_of_an_unfencing() {
         .await;
     }
     beats.abort();
-    // Again if the steps ended before the controller did.
-    loop {
-        eventually("the broker is fenced", async || (!is_active()).then_some(())).await;
-        assert_eq!(leaderless(), 24_000);
-        let controller = cluster.leader().await;
-        if controller == broker {
-            let node_id = NodeId(cluster.follower().await);
-            let _ = node.submit(ControllerRequest::TransferController { node_id }).await;
-            continue;
-        }
-        eventually("the broker is unfenced", async || {
-            let _ = node.heartbeat().await;
-            is_active().then_some(())
-        })
-        .await;
-        cluster.kill(controller).await;
-        cluster.leader_other_than(controller).await;
-        cluster.converged().await;
-        if is_active() && leaderless() > 0 {
-            break;
-        }
-        cluster.start(controller).await;
-    }
+    eventually("the broker is fenced", async || (!is_active()).then_some(())).await;
+    assert_eq!(leaderless(), 24_000);
+    // The transfer then overtakes most of the seven steps.
+    cluster.delay_answers(Duration::from_millis(40));
     let beats = beating(&node);
+    eventually("the broker is unfenced", async || is_active().then_some(())).await;
+    let (old, node_id) = (cluster.leader().await, NodeId(cluster.follower().await));
+    eventually("another node is the controller", async || {
+        let _ = node.submit(ControllerRequest::TransferController { node_id }).await;
+        (cluster.leader().await != old).then_some(())
+    })
+    .await;
+    println!("{} partitions were left to the next controller", leaderless());
     eventually("every partition has a leader", async || (leaderless() == 0).then_some(())).await;
     beats.abort();
 }

@@ -24,15 +24,16 @@ fn world_of(partitions: usize) -> World {
 }
 
 /// Only broker 1 is left in every ISR.
-fn last_member() -> World {
+fn last_member(level: i16) -> World {
     let mut world = world_of(COUNT);
+    world.image.features.insert("metadata.version".to_owned(), level);
     world.fence(3);
     world.fence(2);
     world
 }
 
-fn all_fenced() -> World {
-    let mut world = last_member();
+fn all_fenced(level: i16) -> World {
+    let mut world = last_member(level);
     world.fence(1);
     world
 }
@@ -135,11 +136,6 @@ fn copy(world: &World) -> World {
     World { image: world.image.clone(), ..World::new(0) }
 }
 
-fn at_level(mut world: World, level: i16) -> World {
-    world.image.features.insert("metadata.version".to_owned(), level);
-    world
-}
-
 /// Also when the first step is followed by a new controller, which decides the request again.
 fn assert_ends_as_one_batch(world: &World, request: &DecisionRequest) {
     let [mut stepwise, mut repeated, mut at_once] = [world; 3].map(copy);
@@ -164,7 +160,7 @@ fn assert_ends_as_one_batch(world: &World, request: &DecisionRequest) {
 
 #[test]
 fn a_broker_leaves_in_bounded_steps_even_as_the_last_member_of_its_isrs() {
-    for world in [world_of(COUNT), at_level(last_member(), 1), at_level(last_member(), 2)] {
+    for world in [world_of(COUNT), last_member(1), last_member(2)] {
         for request in [fence, shutdown, restart, unregister] {
             assert_ends_as_one_batch(&world, &request(&world));
         }
@@ -173,7 +169,7 @@ fn a_broker_leaves_in_bounded_steps_even_as_the_last_member_of_its_isrs() {
 
 #[test]
 fn a_fenced_broker_returns_in_bounded_steps() {
-    for world in [at_level(all_fenced(), 1), at_level(all_fenced(), 2)] {
+    for world in [all_fenced(1), all_fenced(2)] {
         for request in [unfence, restart] {
             assert_ends_as_one_batch(&world, &request(&world));
         }
@@ -182,7 +178,7 @@ fn a_fenced_broker_returns_in_bounded_steps() {
 
 #[test]
 fn a_log_directory_fails_and_returns_in_bounded_steps() {
-    let mut world = last_member();
+    let mut world = last_member(1);
     assert_ends_as_one_batch(&world, &report_offline(&world, COUNT));
     world.run(report_offline(&world, COUNT)).unwrap();
     assert_ends_as_one_batch(&world, &report_offline(&world, 0));
@@ -191,7 +187,7 @@ fn a_log_directory_fails_and_returns_in_bounded_steps() {
 /// Once the leader commits alone, a replica that is still listed as eligible would be elected without those records.
 #[test]
 fn the_elrs_are_cleared_before_a_lower_minimum_isr_takes_effect() {
-    let mut world = last_member();
+    let mut world = last_member(1);
     let request = lower_min_isr(&world);
     assert_ends_as_one_batch(&world, &request);
     commit(&mut world, &request, &[], 2);
@@ -201,7 +197,7 @@ fn the_elrs_are_cleared_before_a_lower_minimum_isr_takes_effect() {
 
 #[test]
 fn a_broker_that_stays_after_all_leads_again_unless_it_was_fenced() {
-    let mut world = last_member();
+    let mut world = last_member(1);
     assert!(stranded(&world.image).is_empty());
     let request = fence(&world);
     commit(&mut world, &request, &[], 1);
@@ -229,7 +225,7 @@ fn written_and_internal_partitions_come_first_and_those_without_a_successor_last
 
 #[test]
 fn two_changes_of_one_partition_keep_their_order_and_the_answer_comes_last() {
-    let (world, mut fenced) = (last_member(), last_member());
+    let (world, mut fenced) = (last_member(1), last_member(1));
     fenced.fence(1);
     let mut records = fenced.last_records().to_vec();
     records.retain(|it| matches!(it, MetadataRecord::PartitionChange(_)));
