@@ -269,6 +269,11 @@ impl Liveness {
         contact.is_some_and(Contact::is_stalled)
     }
 
+    /// A copy with what is known of the brokers' sessions, without the log reports.
+    pub(crate) fn sessions(&self) -> Self {
+        Self { brokers: self.brokers.clone(), now: self.now, ..Self::new(self.config.clone()) }
+    }
+
     /// Brokers that have been serving for at least `time`, under this controller.
     pub fn settled(&self, time: Duration) -> BTreeSet<NodeId> {
         let is_settled = |contact: &Contact| {

@@ -188,6 +188,10 @@ impl<'a> Turn<'a> {
         Ok(())
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.records.is_empty()
+    }
+
     /// Undoes a replay that failed half way.
     fn roll_back(&mut self) {
         self.image = self.applied.clone();

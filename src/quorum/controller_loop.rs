@@ -24,6 +24,7 @@ use super::Timing;
 use super::contacts::Contacts;
 use super::evidence::{Patience, log_elections};
 use super::network::Members;
+use super::planning;
 use super::propose::{TurnEnd, confirm, propose};
 use super::raft::Raft;
 use super::recent_writes::RecentWrites;
@@ -93,7 +94,7 @@ struct Waiting {
     request: DecisionRequest,
     /// `None` for what the controller's own soft state asks for.
     answering: Option<Answering>,
-    /// Set once its first step is taken. It stays at the head of the queue until the last one.
+    /// Once it is decided, it stays at the head of the queue until its last step.
     planned: Option<Planned>,
 }
 
@@ -143,6 +144,8 @@ pub(super) struct ControllerLoop {
     /// Refusals of heartbeats, which need no decision but do need confirmed leadership.
     refused: Vec<(Answering, Refusal)>,
     in_flight: Option<InFlight>,
+    /// The decision of the request at the head of the queue.
+    planning: Option<oneshot::Receiver<Planned>>,
     /// Brokers that are elected where they can be, once a heartbeat shows that they are alive.
     stranded: BTreeSet<NodeId>,
 }
@@ -168,6 +171,7 @@ impl ControllerLoop {
             queue: VecDeque::new(),
             refused: Vec::new(),
             in_flight: None,
+            planning: None,
             stranded: BTreeSet::new(),
         }
     }
@@ -190,6 +194,12 @@ impl ControllerLoop {
                 }
                 () = ready(&mut self.role) => self.on_ready(),
                 end = turn_end(&mut self.in_flight) => self.on_turn_end(end),
+                planned = planning_end(&mut self.planning) => {
+                    self.planning = None;
+                    if let Some(waiting) = self.queue.front_mut() {
+                        waiting.planned = planned;
+                    }
+                }
                 event = events.recv(), if self.queue.len() < QUEUE_MAX => match event {
                     Some(event) => self.on_event(event),
                     None => return,
@@ -283,6 +293,7 @@ impl ControllerLoop {
                 let _ = answering.send(Err(Unanswered::Unknown));
             }
         }
+        self.planning = None;
         self.break_off_steps();
         for waiting in self.queue.drain(..) {
             if let Some(answering) = waiting.answering {
@@ -431,7 +442,10 @@ impl ControllerLoop {
 
     fn begin_turn(&mut self) {
         let Role::Active { term } = self.role else { return };
-        if self.in_flight.is_some() || (self.queue.is_empty() && self.refused.is_empty()) {
+        if self.in_flight.is_some()
+            || self.planning.is_some()
+            || (self.queue.is_empty() && self.refused.is_empty())
+        {
             return;
         }
         let Some(defaults) = &self.defaults else { return };
@@ -457,6 +471,16 @@ impl ControllerLoop {
             if is_given_up && waiting.planned.is_none() {
                 continue;
             }
+            if waiting.planned.is_none() && planning::takes_long(&image, &waiting.request) {
+                if turn.is_empty() {
+                    let (members, request) = (self.members_to_register(), waiting.request.clone());
+                    let writes = self.tools.recent_writes.get().cloned();
+                    self.planning =
+                        Some(planning::begin(image.clone(), context, members, request, writes));
+                }
+                self.queue.push_front(waiting);
+                break;
+            }
             let planned = waiting.planned.get_or_insert_with(|| {
                 let writes = self.tools.recent_writes.get();
                 let written = || writes.map(|writes| writes.partitions()).unwrap_or_default();
@@ -480,7 +504,9 @@ impl ControllerLoop {
                 log_elections(&image, &batch);
                 Box::pin(propose(raft, term, Arc::new(batch)))
             }
-            None if answers.is_empty() && self.queue.is_empty() => return,
+            None if answers.is_empty() && (self.queue.is_empty() || self.planning.is_some()) => {
+                return;
+            }
             None => Box::pin(confirm(raft, term, image.index)),
         };
         self.in_flight = Some(InFlight { end, answers });
@@ -508,6 +534,14 @@ async fn ready(role: &mut Role) {
     match role {
         Role::Taking { ready, .. } => ready.await,
         Role::Standby | Role::Active { .. } => pending().await,
+    }
+}
+
+/// `None` if the runtime dropped the work.
+async fn planning_end(planning: &mut Option<oneshot::Receiver<Planned>>) -> Option<Planned> {
+    match planning {
+        Some(planned) => planned.await.ok(),
+        None => pending().await,
     }
 }
 

@@ -47,6 +47,7 @@ mod offload;
 pub(crate) mod peek;
 mod peer_directory;
 mod permissions;
+mod planning;
 mod propose;
 #[doc(hidden)]
 pub mod raft;

@@ -1,0 +1,58 @@
+//! Decides a request that may change every partition on another thread, because Raft shares the controller's.
+//!
+//! Invariant: no batch is proposed meanwhile, so the decision is made on the image that its steps apply to.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use tokio::sync::oneshot;
+
+use super::recent_writes::RecentWrites;
+use crate::controller::{ControllerRequest, DecisionContext, DecisionRequest, Planned, Turn};
+use crate::metadata::MetadataImage;
+use crate::types::{NodeId, tasks};
+
+/// A pass over fewer partitions takes some milliseconds.
+const PARTITIONS_MIN: usize = 20_000;
+
+pub(super) fn takes_long(image: &MetadataImage, request: &DecisionRequest) -> bool {
+    use ControllerRequest as R;
+    let is_sweep = match request {
+        DecisionRequest::Call(call) => matches!(
+            call.request,
+            R::RegisterBroker(_)
+                | R::UnregisterBroker { .. }
+                | R::Drain { .. }
+                | R::AlterConfigs { .. }
+                | R::ReportOffline(_)
+                | R::ElectLeaders { .. }
+                | R::ElectUnclean { .. }
+                | R::Reassign { .. }
+        ),
+        DecisionRequest::ElectPreferred { .. } => false,
+        _ => true,
+    };
+    is_sweep
+        && image.topics.values().map(|topic| topic.partitions.len()).sum::<usize>()
+            >= PARTITIONS_MIN
+}
+
+pub(super) fn begin(
+    image: Arc<MetadataImage>,
+    context: DecisionContext<'_>,
+    members: BTreeSet<NodeId>,
+    request: DecisionRequest,
+    writes: Option<Arc<RecentWrites>>,
+) -> oneshot::Receiver<Planned> {
+    let DecisionContext { now_ms, seed, .. } = context;
+    let (liveness, defaults) = (context.liveness.sessions(), context.defaults.clone());
+    let (sender, planned) = oneshot::channel();
+    tasks::spawn_blocking(move || {
+        let context = DecisionContext { now_ms, seed, liveness: &liveness, defaults: &defaults };
+        let written = || writes.map(|writes| writes.partitions()).unwrap_or_default();
+        // A controller that was deposed meanwhile does not listen.
+        let _ =
+            sender.send(Turn::begin(&image, context).with_members(members).plan(&request, written));
+    });
+    planned
+}
