@@ -41,6 +41,8 @@ pub(crate) struct Access {
     /// Whether passwords and tokens are accepted beyond loopback.
     pub(crate) remote_logins: bool,
     pub(crate) protects_metrics: bool,
+    /// Further names that the `Host` header may have.
+    pub(crate) host_names: Vec<String>,
     pub(crate) audit: Audit,
 }
 
@@ -158,7 +160,7 @@ impl Access {
         schemes.iter().map(|it| format!("{it} realm=\"kontiki\"")).collect::<Vec<_>>().join(", ")
     }
 
-    fn takes_logins(&self, context: &RequestContext) -> bool {
+    pub(super) fn takes_logins(&self, context: &RequestContext) -> bool {
         self.remote_logins || context.address().is_loopback()
     }
 

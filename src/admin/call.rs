@@ -1,18 +1,17 @@
-//! What a route's handler takes and returns.
+//! What every handler is given.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use http_body_util::Full;
-use hyper::header::{CONTENT_TYPE, HeaderValue};
-use hyper::{Response, StatusCode};
+use hyper::Response;
 use prometheus_client::registry::Registry;
-use serde::Serialize;
 
-use super::body::RequestBody;
 use super::problem::Problem;
+use crate::protocol::ErrorCode;
 use crate::service::cluster::ClusterService;
 use crate::service::{RequestContext, Service};
+use crate::types::NodeId;
 
 pub(super) type Answer = Result<Response<Full<Bytes>>, Problem>;
 
@@ -22,24 +21,26 @@ pub(super) struct Call {
     pub(super) cluster: ClusterService,
     pub(super) registry: Arc<Registry>,
     pub(super) context: RequestContext,
-    /// The first path parameter: a topic, group or broker. Empty if the route has none.
+    /// Whether the connection may carry passwords.
+    pub(super) takes_passwords: bool,
+    /// The first path parameter, such as a topic, group or broker. Empty if the route has none.
     pub(super) name: String,
     /// The second path parameter.
     pub(super) partition: String,
-    pub(super) body: RequestBody,
 }
 
-pub(super) fn no_content() -> Response<Full<Bytes>> {
-    let mut response = Response::default();
-    *response.status_mut() = StatusCode::NO_CONTENT;
-    response
-}
+impl Call {
+    pub(super) fn partition(&self) -> Result<i32, Problem> {
+        self.partition.parse().map_err(|_| {
+            let detail = format!("{} has no partition {:?}", self.name, self.partition);
+            Problem::not_found(ErrorCode::UnknownTopicOrPartition, detail)
+        })
+    }
 
-/// A response with status 200.
-pub(super) fn json(view: &impl Serialize) -> Response<Full<Bytes>> {
-    let mut body = serde_json::to_vec_pretty(view).expect("views are JSON");
-    body.push(b'\n');
-    let mut response = Response::new(Full::from(body));
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    response
+    pub(super) fn node_id(&self) -> Result<NodeId, Problem> {
+        self.name.parse().map(NodeId).map_err(|_| {
+            let detail = format!("there is no node {:?}", self.name);
+            Problem::not_found(ErrorCode::BrokerIdNotRegistered, detail)
+        })
+    }
 }

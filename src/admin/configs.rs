@@ -1,42 +1,109 @@
-//! The routes that change the configs of topics and brokers.
+//! The routes that read and change the configs of topics, groups and brokers.
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::call::{Answer, Call, json, no_content};
+use super::call::Call;
+use super::input::{Body, Change, Filtered, Query, contains};
+use super::output::{Json, NoContent, Reply, listing};
 use super::problem::Problem;
 use crate::controller::ConfigOperation;
+use crate::protocol::native::ConfigView;
+use crate::service::inventory::TopicView;
+use crate::types::ConfigResource;
 
-/// The body of a change of configs. Null goes back to the default.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct AlterBody {
+#[schemars(rename = "AlterTopic")]
+pub(super) struct AlterBody {
+    /// Null deletes a key, so that its default applies.
     configs: BTreeMap<String, Option<String>>,
+    /// The same as the parameter `dry_run`.
     #[serde(default)]
     validate_only: bool,
 }
 
+/// The operations, and whether they are only validated.
 fn operations(
-    configs: BTreeMap<String, Option<String>>,
-) -> Result<Vec<(String, ConfigOperation)>, Problem> {
-    if configs.is_empty() {
+    (Body(body), Query(query)): Change<AlterBody>,
+) -> Result<(Vec<(String, ConfigOperation)>, bool), Problem> {
+    if body.configs.is_empty() {
         return Err(Problem::bad_request("`configs` is empty: there is nothing to change"));
     }
-    Ok((configs.into_iter())
-        .map(|(key, value)| (key, value.map_or(ConfigOperation::Delete, ConfigOperation::Set)))
-        .collect())
+    let operations = (body.configs.into_iter())
+        .map(|(key, value)| (key, value.map_or(ConfigOperation::Delete, ConfigOperation::Set)));
+    Ok((operations.collect(), body.validate_only || query.dry_run))
 }
 
-pub(super) async fn alter_topic(call: Call) -> Answer {
-    let AlterBody { configs, validate_only } = call.body.json()?;
-    let operations = operations(configs)?;
-    let topic = call.node.alter_topic(&call.context, &call.name, operations, validate_only).await?;
-    Ok(topic.as_ref().map_or_else(no_content, json))
+/// `None` if the caller may not describe the topic.
+pub(super) async fn alter_topic(
+    call: Call,
+    change: Change<AlterBody>,
+) -> Result<Option<Json<TopicView>>, Problem> {
+    let (operations, dry_run) = operations(change)?;
+    Ok(call.node.alter_topic(&call.context, &call.name, operations, dry_run).await?.map(Json))
 }
 
-pub(super) async fn alter_brokers(call: &Call, id: Option<&str>) -> Answer {
-    let AlterBody { configs, validate_only } = call.body.json()?;
-    call.node.alter_brokers(&call.context, id, operations(configs)?, validate_only).await?;
-    Ok(no_content())
+/// The route of the defaults of all brokers has no path parameter.
+pub(super) async fn alter_brokers(
+    call: Call,
+    change: Change<AlterBody>,
+) -> Result<NoContent, Problem> {
+    let (operations, dry_run) = operations(change)?;
+    let id = Some(call.name.as_str()).filter(|id| !id.is_empty());
+    call.node.alter_brokers(&call.context, id, operations, dry_run).await?;
+    Ok(NoContent)
+}
+
+pub(super) async fn alter_group(
+    call: Call,
+    change: Change<AlterBody>,
+) -> Result<NoContent, Problem> {
+    let (operations, dry_run) = operations(change)?;
+    let group = ConfigResource::Group(call.name.as_str().into());
+    call.node.alter_resource(&call.context, group, operations, dry_run).await?;
+    Ok(NoContent)
+}
+
+listing!(ConfigList { configs: ConfigView });
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct ConfigFilter {
+    /// Only configs whose name contains this text.
+    name: Option<String>,
+    /// Leave out the configs that have their built-in default.
+    #[serde(default)]
+    changed: bool,
+}
+
+fn list(
+    mut configs: Vec<ConfigView>,
+    (Query(filter), Query(page)): Filtered<ConfigFilter>,
+) -> Json<ConfigList> {
+    configs.retain(|it| {
+        contains(&it.name, filter.name.as_ref()) && !(filter.changed && it.source == "default")
+    });
+    configs.sort_by(|left, right| left.name.cmp(&right.name));
+    ConfigList::page(configs, &page)
+}
+
+pub(super) async fn of_topic(call: Call, query: Filtered<ConfigFilter>) -> Reply<ConfigList> {
+    let topic = ConfigResource::Topic(call.name.as_str().into());
+    Ok(list(call.node.describe_configs(&call.context, &topic)?, query))
+}
+
+pub(super) async fn of_group(call: Call, query: Filtered<ConfigFilter>) -> Reply<ConfigList> {
+    let group = ConfigResource::Group(call.name.as_str().into());
+    Ok(list(call.cluster.describe_configs(&call.context, group).await?, query))
+}
+
+pub(super) async fn of_broker(call: Call, query: Filtered<ConfigFilter>) -> Reply<ConfigList> {
+    let broker = ConfigResource::Broker(call.node_id()?);
+    Ok(list(call.cluster.describe_configs(&call.context, broker).await?, query))
+}
+
+pub(super) async fn of_cluster(call: Call, query: Filtered<ConfigFilter>) -> Reply<ConfigList> {
+    Ok(list(call.cluster.describe_configs(&call.context, ConfigResource::Cluster).await?, query))
 }

@@ -32,6 +32,7 @@ impl Front {
 
     pub(super) fn is_own_host(&self, name: &str) -> bool {
         self.host.as_ref().is_some_and(|host| host.eq_ignore_ascii_case(name))
+            || self.access.host_names.iter().any(|host| host.eq_ignore_ascii_case(name))
             || self.service.is_cluster_host(name)
     }
 }

@@ -14,6 +14,8 @@ use tokio::task::JoinSet;
 use super::access::{context_of, is_anonymous};
 use super::body::{self, RequestBody};
 use super::call::{Answer, Call};
+use super::input::Unread;
+use super::output::Output;
 use super::problem::Problem;
 use super::route::{Operation, Routes};
 use super::{Front, health, origin};
@@ -49,18 +51,15 @@ where
         operation => admit(&front, &head, operation).await?,
     };
     let found = found?;
-    if head.uri.query().is_some() {
-        let detail = format!("{} takes no query parameters", head.uri.path());
-        return Err(Problem::bad_request(detail));
-    }
     if found.operation == Operation::Ready && !front.access.serves_anonymous(&context) {
-        return guarded_readiness(&front, &head).await;
+        return guarded_readiness(&front, &head).await.map(Output::into_response);
     }
     let body = match head.method.is_safe() {
         true => RequestBody::default(),
         false => RequestBody::new(&head.headers, body::read(body).await?),
     };
-    let answer = (found.handler)(Call {
+    let call = Call {
+        takes_passwords: front.access.takes_logins(&context),
         cluster: ClusterService::local(
             front.service.clone(),
             front.brokers.map(|it| it.on_behalf_of(&context)),
@@ -70,8 +69,8 @@ where
         context,
         name: found.argument,
         partition: found.partition,
-        body,
-    });
+    };
+    let answer = (found.handler)(call, Unread::new(head.uri.query().unwrap_or_default(), body));
     let Some(runtime) = front.api_runtime.filter(|_| head.uri.path().starts_with("/v1/")) else {
         return answer.await;
     };
@@ -122,7 +121,7 @@ async fn identify(front: &Front, head: &Parts) -> Result<RequestContext, Problem
 }
 
 /// The reason may name nodes, addresses and directories, so it needs the same permission as the metrics.
-async fn guarded_readiness(front: &Front, head: &Parts) -> Answer {
+async fn guarded_readiness(front: &Front, head: &Parts) -> Result<health::Verdict, Problem> {
     let Err(reason) = front.service.readiness() else { return health::ready(Ok(())) };
     let may_know = identify(front, head).await.is_ok_and(|context| {
         !is_anonymous(&context) && front.service.authorize_monitoring(&context).is_ok()

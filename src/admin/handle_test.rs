@@ -62,6 +62,7 @@ fn get(path: &str) -> Answer {
 fn reads() {
     assert_eq!(get("/healthz").status, 200);
     assert_eq!(get("/readyz").status, 200);
+    assert_eq!(get("/readyz?verbose").status, 200);
     assert!(get("/metrics").body.ends_with("# EOF\n"));
 
     let cluster = get("/v1/cluster").json();
@@ -230,8 +231,9 @@ fn bad_requests_never_reach_the_controller() {
         ("DELETE", "/v1/topics/orders", r#"{"really": true}"#, 400, "no body"),
         ("POST", "/v1/brokers/7/drain", "", 404, "1, 2"),
         ("PUT", "/v1/topics", "", 405, "GET, POST"),
-        ("DELETE", "/v1/topics/orders/partitions", "", 405, "GET"),
-        ("GET", "/v1/topics?limit=1", "", 400, "query"),
+        ("DELETE", "/v1/topics/orders/partitions", "", 405, "GET, POST"),
+        ("GET", "/v1/topics?zzzzzzzz=1", "", 400, "query"),
+        ("GET", "/v1/cluster?limit=1", "", 400, "query"),
     ];
     let node = FakeNode::new();
     for (method, path, body, status, mentions) in cases {

@@ -2,32 +2,68 @@
 
 use bytes::Bytes;
 use http_body_util::Full;
-use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::{Response, StatusCode};
 use prometheus_client::encoding::text;
-use prometheus_client::registry::Registry;
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::json;
 
+use super::call::Call;
+use super::input::Query;
+use super::openapi::Description;
+use super::output::{Output, respond};
 use super::problem::Problem;
 
-pub(super) fn health() -> Response<Full<Bytes>> {
-    plain("ok\n".to_owned(), "text/plain; charset=utf-8")
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct Probe {
+    /// Accepted as by Kubernetes' own probes. A failure always gives its reason.
+    #[serde(rename = "verbose")]
+    _verbose: Option<String>,
 }
 
-pub(super) fn ready(readiness: Result<(), String>) -> Result<Response<Full<Bytes>>, Problem> {
+pub(super) struct Verdict(&'static str);
+
+impl Output for Verdict {
+    fn into_response(self) -> Response<Full<Bytes>> {
+        respond(self.0, "text/plain; charset=utf-8")
+    }
+
+    fn describe(description: &mut Description<'_>) {
+        let body = ("text/plain", json!({ "type": "string" }));
+        description.response(StatusCode::OK, "Success", Some(body));
+    }
+}
+
+pub(super) struct Metrics(String);
+
+impl Output for Metrics {
+    fn into_response(self) -> Response<Full<Bytes>> {
+        respond(self.0, "application/openmetrics-text; version=1.0.0; charset=utf-8")
+    }
+
+    fn describe(description: &mut Description<'_>) {
+        let body = ("application/openmetrics-text", json!({ "type": "string" }));
+        description.response(StatusCode::OK, "Success", Some(body));
+    }
+}
+
+pub(super) async fn health(_: Call, _: Query<Probe>) -> Result<Verdict, Problem> {
+    Ok(Verdict("ok\n"))
+}
+
+pub(super) async fn readiness(call: Call, _: Query<Probe>) -> Result<Verdict, Problem> {
+    ready(call.node.readiness())
+}
+
+pub(super) fn ready(readiness: Result<(), String>) -> Result<Verdict, Problem> {
     match readiness {
-        Ok(()) => Ok(plain("ready\n".to_owned(), "text/plain; charset=utf-8")),
+        Ok(()) => Ok(Verdict("ready\n")),
         Err(reason) => Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, reason)),
     }
 }
 
-pub(super) fn metrics(registry: &Registry) -> Response<Full<Bytes>> {
+pub(super) async fn metrics(call: Call, (): ()) -> Result<Metrics, Problem> {
     let mut body = String::new();
-    text::encode(&mut body, registry).expect("writing to a String cannot fail");
-    plain(body, "application/openmetrics-text; version=1.0.0; charset=utf-8")
-}
-
-fn plain(body: String, content_type: &'static str) -> Response<Full<Bytes>> {
-    let mut response = Response::new(Full::from(body));
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
-    response
+    text::encode(&mut body, &call.registry).expect("writing to a String cannot fail");
+    Ok(Metrics(body))
 }

@@ -4,23 +4,32 @@
 //! Every error is a problem document (RFC 9457). The table in `route` lists what is served; the router, the 405 answers and
 //! `/v1/openapi.json` are made from it.
 //!
-//! Invariant: nothing here holds state of the cluster, touches partition data, or waits for a data disk: the port answers
-//! while a disk is stuck.
+//! Invariant: nothing here holds state of the cluster or waits for a data disk: the port answers while a disk is stuck.
+//! Records are read and written over a connection to their broker.
 
 mod access;
+mod acls;
 mod body;
 mod call;
+mod cluster;
 mod configs;
 mod connection;
 pub(crate) mod credentials;
 mod front;
+mod groups;
 mod handle;
 mod health;
+mod input;
+mod moves;
 mod openapi;
 mod origin;
+mod output;
 mod problem;
+mod quotas;
+mod records;
 mod route;
 mod topics;
+mod users;
 
 #[cfg(test)]
 mod access_test;

@@ -1,27 +1,58 @@
-//! `/v1/openapi.json`, made from the table of routes so that it lists what is served and nothing else.
+//! `/v1/openapi.json`, made from the table of routes and the types of their handlers.
 
+use std::borrow::Cow;
+
+use hyper::StatusCode;
+use schemars::generate::SchemaSettings;
+use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
+use super::call::Call;
+use super::output::{Json, Reply};
+use super::problem::ProblemDocument;
 use super::route::{Operation, ROUTES, Route};
+use crate::types::{LeaderEpoch, NodeId, PartitionEpoch};
 
-pub(super) fn document() -> Value {
+pub(super) async fn serve(_: Call, (): ()) -> Reply<Map<String, Value>> {
+    Ok(Json(document()))
+}
+
+fn document() -> Map<String, Value> {
+    let settings = SchemaSettings::draft2020_12()
+        .with(|it| it.definitions_path = "/components/schemas".into());
+    // A field with a default is optional in a request, and always present in a response.
+    let mut requests = settings.clone().for_deserialize().into_generator();
+    let mut responses = settings.for_serialize().into_generator();
     let mut paths = Map::new();
     for route in ROUTES {
+        let mut description = Description {
+            operation: json!({}),
+            requests: &mut requests,
+            responses: &mut responses,
+        };
+        description.route(route);
         let item = paths.entry(route.path).or_insert_with(|| json!({}));
-        item[route.method.as_str().to_lowercase()] = operation(route);
+        item[route.method.as_str().to_lowercase()] = description.operation;
     }
-    json!({
-        "openapi": "3.1.0",
-        "info": {
-            "title": "Kontiki admin",
-            "version": env!("CARGO_PKG_VERSION"),
-            "description": "Any node answers; changes are forwarded to the active controller.",
-        },
-        "paths": paths,
+    let mut schemas = responses.take_definitions(true);
+    for (name, schema) in requests.take_definitions(true) {
+        let other = schemas.insert(name.clone(), schema);
+        debug_assert!(other.is_none_or(|it| it == schemas[&name]), "{name} has two schemas");
+    }
+    let info = json!({
+        "title": "Kontiki admin",
+        "version": env!("CARGO_PKG_VERSION"),
+        "description": "Any node answers; changes are forwarded to the active controller.",
+    });
+    let fields = [
+        ("openapi", json!("3.1.0")),
+        ("info", info),
+        ("paths", paths.into()),
         // The empty requirement stands for a node without security settings.
-        "security": [{ "basic": [] }, { "bearer": [] }, { "certificate": [] }, {}],
-        "components": { "schemas": schemas(), "securitySchemes": security_schemes() },
-    })
+        ("security", json!([{ "basic": [] }, { "bearer": [] }, { "certificate": [] }, {}])),
+        ("components", json!({ "schemas": schemas, "securitySchemes": security_schemes() })),
+    ];
+    fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
 fn security_schemes() -> Value {
@@ -32,125 +63,127 @@ fn security_schemes() -> Value {
     })
 }
 
-fn operation(route: &Route) -> Value {
-    let (status, description) = match route.operation {
-        Operation::CreateTopic => ("201", "Created; 200 where it was only validated"),
-        Operation::DeleteTopic => ("204", "Deleted"),
-        Operation::AlterBrokers | Operation::AlterBroker => ("204", "Changed, or validated"),
-        _ => ("200", "Success"),
-    };
-    let mut responses = json!({ "default": problem_response("A problem document (RFC 9457)") });
-    responses[status] = json!({ "description": description });
-    let mut operation = json!({
-        "operationId": format!("{:?}", route.operation),
-        "summary": route.summary,
-        "responses": responses,
-    });
-    if matches!(route.operation, Operation::Health | Operation::Ready) {
-        operation["security"] = json!([]);
-    } else {
-        operation["responses"]["401"] = problem_response("Missing or invalid credentials");
-        operation["responses"]["403"] = problem_response("Not permitted");
-    }
-    if route.operation == Operation::AlterTopic {
-        operation["responses"]["204"] =
-            json!({ "description": "Changed; the caller may not describe the topic" });
-    }
-    let parameters: Vec<Value> = parameters(route.path)
-        .map(|name| {
-            let is_number = matches!(name, "id" | "partition");
-            let schema = json!({ "type": if is_number { "integer" } else { "string" } });
-            json!({ "name": name, "in": "path", "required": true, "schema": schema })
-        })
-        .collect();
-    if !parameters.is_empty() {
-        operation["parameters"] = parameters.into();
-    }
-    let body = match route.operation {
-        Operation::CreateTopic => Some("CreateTopic"),
-        Operation::AlterTopic => Some("AlterTopic"),
-        Operation::AlterBrokers | Operation::AlterBroker => Some("AlterBroker"),
-        _ => None,
-    };
-    if let Some(schema) = body {
-        operation["requestBody"] =
-            json!({ "required": true, "content": content("application/json", schema) });
-    }
-    operation
+/// The OpenAPI operation of one route, to which its input and output types add themselves.
+pub(super) struct Description<'a> {
+    operation: Value,
+    requests: &'a mut SchemaGenerator,
+    responses: &'a mut SchemaGenerator,
 }
 
-fn parameters(path: &str) -> impl Iterator<Item = &str> {
-    path.split('{').skip(1).filter_map(|rest| Some(rest.split_once('}')?.0))
+impl Description<'_> {
+    fn route(&mut self, route: &Route) {
+        let collection = route.path.strip_prefix("/v1/").and_then(|rest| rest.split('/').next());
+        self.operation = json!({
+            "operationId": format!("{:?}", route.operation),
+            "summary": route.summary,
+            "tags": [collection.filter(|it| !it.contains('.')).unwrap_or("node")],
+        });
+        for (name, _) in route.path.split('{').skip(1).filter_map(|rest| rest.split_once('}')) {
+            let schema = match name {
+                "id" | "partition" => json!({ "type": "integer" }),
+                _ => json!({ "type": "string", "minLength": 1 }),
+            };
+            self.parameter(name, "path", true, schema);
+        }
+        (route.describe)(self);
+        self.problem("default", "A problem document (RFC 9457)");
+        if matches!(route.operation, Operation::Health | Operation::Ready) {
+            self.operation["security"] = json!([]);
+        } else {
+            self.problem("401", "Missing or invalid credentials");
+            self.problem("403", "Not permitted");
+        }
+    }
+
+    pub(super) fn parameter(&mut self, name: &str, place: &str, required: bool, mut schema: Value) {
+        let text = schema.as_object_mut().and_then(|schema| schema.remove("description"));
+        let mut parameter =
+            json!({ "name": name, "in": place, "required": required, "schema": schema });
+        if let Some(text) = text {
+            parameter["description"] = text;
+        }
+        match &mut self.operation["parameters"] {
+            Value::Array(parameters) => parameters.push(parameter),
+            none => *none = json!([parameter]),
+        }
+    }
+
+    pub(super) fn body<T: JsonSchema>(&mut self) {
+        let content =
+            json!({ "application/json": { "schema": self.requests.subschema_for::<T>() } });
+        self.operation["requestBody"] = json!({ "required": true, "content": content });
+    }
+
+    pub(super) fn json<T: JsonSchema>(&mut self, status: StatusCode, text: &str) {
+        let schema = self.responses.subschema_for::<T>().to_value();
+        self.response(status, text, Some(("application/json", schema)));
+    }
+
+    /// `body` is a media type and a schema.
+    pub(super) fn response(&mut self, status: StatusCode, text: &str, body: Option<(&str, Value)>) {
+        self.add_response(status.as_str(), text, body);
+    }
+
+    fn problem(&mut self, status: &str, text: &str) {
+        let schema = self.responses.subschema_for::<ProblemDocument<'_>>().to_value();
+        self.add_response(status, text, Some(("application/problem+json", schema)));
+    }
+
+    fn add_response(&mut self, status: &str, text: &str, body: Option<(&str, Value)>) {
+        let response = &mut self.operation["responses"][status];
+        response["description"] = text.into();
+        if let Some((media_type, schema)) = body {
+            response["content"][media_type]["schema"] = schema;
+        }
+    }
 }
 
-fn problem_response(description: &str) -> Value {
-    json!({
-        "description": description,
-        "content": content("application/problem+json", "Problem"),
-    })
+/// These are plain numbers in JSON.
+macro_rules! numbers {
+    ($($type:ty),*) => {$(
+        impl JsonSchema for $type {
+            fn inline_schema() -> bool {
+                true
+            }
+
+            fn schema_name() -> Cow<'static, str> {
+                i32::schema_name()
+            }
+
+            fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+                i32::json_schema(generator)
+            }
+        }
+    )*};
 }
 
-fn content(media_type: &str, schema: &str) -> Value {
-    json!({ media_type: { "schema": { "$ref": format!("#/components/schemas/{schema}") } } })
-}
-
-fn schemas() -> Value {
-    let text = json!({ "type": "string" });
-    let number = json!({ "type": "integer" });
-    let replicas = json!({ "type": "array", "items": number });
-    json!({
-        "Problem": {
-            "type": "object",
-            "required": ["type", "title", "status", "detail"],
-            "properties": {
-                "type": text, "title": text, "status": number, "detail": text,
-                "code": { "type": "string", "description": "Kafka's error code" },
-            },
-        },
-        "CreateTopic": {
-            "type": "object",
-            "required": ["name"],
-            "additionalProperties": false,
-            "properties": {
-                "name": text,
-                "partition_count": number,
-                "replication_factor": number,
-                "assignments": { "type": "object", "additionalProperties": replicas },
-                "configs": { "type": "object", "additionalProperties": text },
-                "validate_only": { "type": "boolean" },
-            },
-        },
-        "AlterBroker": { "$ref": "#/components/schemas/AlterTopic" },
-        "AlterTopic": {
-            "type": "object",
-            "required": ["configs"],
-            "additionalProperties": false,
-            "properties": {
-                "configs": { "type": "object", "additionalProperties": { "type": ["string", "null"] } },
-                "validate_only": { "type": "boolean" },
-            },
-        },
-    })
-}
+numbers!(NodeId, LeaderEpoch, PartitionEpoch);
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn every_route_and_every_reference_resolves() {
-        let document = document();
+    fn every_route_describes_its_success_and_every_reference_resolves() {
+        let document = Value::from(document());
         for route in ROUTES {
             let method = route.method.as_str().to_lowercase();
             let operation = &document["paths"][route.path][method];
             assert_eq!(operation["summary"], route.summary);
-            assert_eq!(operation["parameters"].is_array(), route.path.contains('{'));
+            let responses = operation["responses"].as_object().unwrap();
+            let successes: Vec<_> = responses.iter().filter(|it| it.0.starts_with('2')).collect();
+            assert!(!successes.is_empty(), "{}", route.path);
+            for (status, response) in successes {
+                assert_eq!(response["content"].is_object(), status != "204", "{}", route.path);
+            }
         }
         let text = document.to_string();
         for (at, prefix) in text.match_indices("#/components/schemas/") {
             let name: String =
                 text[at + prefix.len()..].chars().take_while(|c| *c != '"').collect();
             assert!(document["components"]["schemas"][&name].is_object(), "{name}");
+            // A number is appended when two types have one name, and would change with the order of the routes.
+            assert!(name.chars().all(char::is_alphabetic), "{name} needs a name of its own");
         }
     }
 }

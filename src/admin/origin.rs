@@ -15,7 +15,7 @@ pub(super) fn check(headers: &HeaderMap, is_known: impl Fn(&str) -> bool) -> Res
     if let Some(host) = host
         && !is_ours(host_name(host), is_known)
     {
-        let detail = format!("{host} is not a name of this cluster");
+        let detail = format!("{host} is not a name of this cluster; add it to admin.host.names");
         return Err(Problem::new(StatusCode::MISDIRECTED_REQUEST, detail).and_close());
     }
     if let Some(origin) = text(ORIGIN) {
@@ -46,11 +46,12 @@ mod tests {
     use hyper::header::HeaderValue;
 
     use super::*;
-    use crate::admin::{Front, fake};
+    use crate::admin::{Access, Front, fake};
 
     #[test]
     fn hosts_and_origins() {
-        let front = Front::from(&fake::FakeNode::new().api());
+        let access = Access { host_names: vec!["Alias.test".to_owned()], ..Access::default() };
+        let front = Front { access: access.into(), ..Front::from(&fake::FakeNode::new().api()) };
         let check = |host: &'static str, origin: Option<&'static str>| {
             let mut headers = HeaderMap::new();
             headers.insert(HOST, HeaderValue::from_static(host));
@@ -64,6 +65,7 @@ mod tests {
         {
             assert_eq!(check(ours, None), Ok(()), "{ours}");
         }
+        assert_eq!(check("alias.test:9292", None), Ok(()));
         assert!(check("evil.example:9292", None).is_err());
         assert_eq!(check("localhost:9292", Some("http://localhost:9292")), Ok(()));
         for foreign in ["http://evil.example", "http://localhost:8000", "null"] {

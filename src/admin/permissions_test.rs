@@ -6,10 +6,10 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::Request;
 
-use super::Front;
 use super::fake::FakeNode;
 use super::handle::handle;
 use super::route::{Operation, ROUTES, Routes};
+use super::{Access, Front};
 use crate::service::{AclOperation, Authorizer, Policy, RequestContext, Resource, Service};
 
 #[derive(Debug)]
@@ -21,29 +21,68 @@ impl Authorizer for DenyAll {
     }
 }
 
+/// A valid query and body.
+fn sample(operation: Operation) -> (&'static str, &'static str) {
+    use Operation::*;
+    let body = match operation {
+        ExplainAccess => {
+            return ("principal=User:a&operation=Read&resource_type=Topic&resource_name=t", "");
+        }
+        DeleteQuotas => return ("user=a", ""),
+        CreateTopic => r#"{"name": "new"}"#,
+        AlterTopic | AlterBrokers | AlterBroker | AlterGroup => {
+            r#"{"configs": {"segment.ms": null}}"#
+        }
+        TransferController => r#"{"node_id": 1}"#,
+        AddPartitions => r#"{"partition_count": 2}"#,
+        ProduceRecords => r#"{"records": [{}]}"#,
+        TrimTopic => r#"{"to": "latest"}"#,
+        MoveBroker => r#"{"from": 1, "to": 2}"#,
+        MovePartition => r#"{"replicas": [1]}"#,
+        ElectUnclean => r#"{"topic": "t", "partition": 0}"#,
+        ResetOffsets => r#"{"topic": "t", "to": "latest"}"#,
+        AddAcls => {
+            r#"{"acls": [{"resource_type": "Topic", "resource_name": "t", "pattern_type": "Literal",
+                "principal": "User:a", "host": "*", "operation": "Read", "permission": "Allow"}]}"#
+        }
+        CreateUser => r#"{"name": "a", "credential": {"password": "p"}}"#,
+        SetPassword => r#"{"password": "p"}"#,
+        SetQuotas => r#"{"entity": {"user": "a"}, "quotas": {"producer_byte_rate": 1}}"#,
+        _ => "",
+    };
+    ("", body)
+}
+
 #[tokio::test]
 async fn a_denied_caller_gets_nothing_from_any_route() {
     let node = FakeNode::new();
     let policy = Policy { authorizer: Some(Arc::new(DenyAll)), ..Policy::default() };
-    let front = Front { service: Service::new(node.clone(), policy), ..Front::from(&node.api()) };
+    let access = Arc::new(Access { remote_logins: true, ..Access::default() });
+    let front =
+        Front { service: Service::new(node.clone(), policy), access, ..Front::from(&node.api()) };
     for route in ROUTES {
-        let (body, expected) = match route.operation {
+        let expected = match route.operation {
             Operation::Health
             | Operation::Ready
             | Operation::Metrics
             | Operation::OpenApi
-            | Operation::Topics => ("", 200),
-            Operation::CreateTopic => (r#"{"name": "new"}"#, 403),
-            Operation::AlterTopic | Operation::AlterBrokers | Operation::AlterBroker => {
-                (r#"{"configs": {"segment.ms": null}}"#, 403)
-            }
-            _ => ("", 403),
+            | Operation::Topics => 200,
+            // These ask the brokers, which this node cannot reach, and filter the answer.
+            Operation::Groups | Operation::Transactions => 503,
+            _ => 403,
         };
-        let parameters =
-            [("{id}", "1"), ("{name}", "orders"), ("{partition}", "0"), ("{group}", "g")];
+        let (query, body) = sample(route.operation);
+        let parameters = [
+            ("{id}", "1"),
+            ("{name}", "orders"),
+            ("{partition}", "0"),
+            ("{group}", "g"),
+            ("{user}", "u"),
+            ("{transactional_id}", "x"),
+        ];
         let path = parameters
             .iter()
-            .fold(route.path.to_owned(), |path, (from, to)| path.replace(from, to));
+            .fold(format!("{}?{query}", route.path), |path, (from, to)| path.replace(from, to));
         let request = Request::builder().method(&route.method).uri(&path);
         let request = request.header("content-type", "application/json");
         let request = request.body(Full::new(Bytes::from(body))).unwrap();

@@ -6,6 +6,7 @@ use hyper::header::{
     ALLOW, CONNECTION, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE,
 };
 use hyper::{Response, StatusCode};
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::controller::Refusal;
@@ -22,12 +23,14 @@ pub(super) struct Problem {
     header: Option<(HeaderName, String)>,
 }
 
-#[derive(Serialize)]
-struct Document<'a> {
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "Problem")]
+pub(super) struct ProblemDocument<'a> {
     r#type: String,
     title: &'a str,
     status: u16,
     detail: &'a str,
+    /// Kafka's error name.
     #[serde(skip_serializing_if = "Option::is_none")]
     code: Option<&'static str>,
 }
@@ -65,7 +68,7 @@ impl Problem {
     }
 
     pub(super) fn into_response(self) -> Response<Full<Bytes>> {
-        let document = Document {
+        let document = ProblemDocument {
             r#type: self.code.map_or_else(
                 || "about:blank".to_owned(),
                 |code| format!("urn:kontiki:{}", code.name()),
@@ -101,6 +104,9 @@ impl From<Refusal> for Problem {
 
 impl From<Error> for Problem {
     fn from(mut error: Error) -> Self {
+        if let Error::Partition { error, .. } = error {
+            return (*error).into();
+        }
         // The suggestion was found with the node's permissions, not the caller's.
         if let Error::UnknownTopic { nearest, .. } = &mut error {
             *nearest = None;
@@ -120,6 +126,7 @@ impl From<Error> for Problem {
             }
             Error::Refused(refusal) => return refusal.into(),
             Error::Unreachable { .. } => ErrorCode::LeaderNotAvailable,
+            Error::RecordTooLarge { .. } => ErrorCode::MessageTooLarge,
             Error::Deadline { .. } => ErrorCode::RequestTimedOut,
             _ => error.code().unwrap_or(ErrorCode::UnknownServerError),
         };
@@ -134,16 +141,36 @@ fn status_of(code: ErrorCode) -> StatusCode {
         E::UnknownTopicOrPartition
         | E::UnknownTopicId
         | E::BrokerIdNotRegistered
-        | E::GroupIdNotFound => StatusCode::NOT_FOUND,
-        E::TopicAlreadyExists | E::DuplicateBrokerRegistration | E::InvalidUpdateVersion => {
-            StatusCode::CONFLICT
-        }
+        | E::GroupIdNotFound
+        | E::TransactionalIdNotFound
+        | E::NoReassignmentInProgress
+        | E::ResourceNotFound => StatusCode::NOT_FOUND,
+        E::TopicAlreadyExists
+        | E::DuplicateBrokerRegistration
+        | E::DuplicateResource
+        | E::InvalidUpdateVersion
+        | E::NonEmptyGroup
+        | E::UnknownMemberId
+        | E::RebalanceInProgress
+        | E::ConcurrentTransactions
+        | E::ElectionNotNeeded
+        | E::EligibleLeadersNotAvailable
+        | E::PreferredLeaderNotAvailable
+        | E::IneligibleReplica
+        | E::OffsetOutOfRange
+        | E::SecurityDisabled
+        | E::UnsupportedVersion => StatusCode::CONFLICT,
+        E::MessageTooLarge | E::RecordListTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
         E::InvalidTopicException
         | E::InvalidPartitions
         | E::InvalidReplicationFactor
         | E::InvalidReplicaAssignment
         | E::InvalidConfig
         | E::InvalidGroupId
+        | E::InvalidPrincipalType
+        | E::InvalidRecord
+        | E::InvalidTimestamp
+        | E::UnacceptableCredential
         | E::InvalidRequest => StatusCode::BAD_REQUEST,
         E::PolicyViolation
         | E::TopicDeletionDisabled
@@ -155,6 +182,9 @@ fn status_of(code: ErrorCode) -> StatusCode {
         E::NotController
         | E::NetworkException
         | E::LeaderNotAvailable
+        | E::NotLeaderOrFollower
+        | E::NotEnoughReplicas
+        | E::OperationNotAttempted
         | E::CoordinatorNotAvailable
         | E::CoordinatorLoadInProgress
         | E::NotCoordinator => StatusCode::SERVICE_UNAVAILABLE,

@@ -3,13 +3,16 @@
 use hyper::{Method, StatusCode};
 use matchit::Router;
 
-use super::call::{Answer, Call, json};
+use super::call::{Answer, Call};
+use super::input::{Input, Unread};
+use super::openapi::{self, Description};
+use super::output::Output;
 use super::problem::Problem;
-use super::{configs, health, openapi, topics};
+use super::{acls, cluster, configs, groups, health, moves, quotas, records, topics, users};
 use crate::net::BoxFuture;
 use crate::types::nearest;
 
-type Handler = fn(Call) -> BoxFuture<'static, Answer>;
+type Handler = fn(Call, Unread) -> BoxFuture<'static, Answer>;
 
 #[derive(Debug)]
 pub(super) struct Route {
@@ -18,11 +21,32 @@ pub(super) struct Route {
     pub(super) operation: Operation,
     pub(super) summary: &'static str,
     handler: Handler,
+    /// Adds the handler's input and output types.
+    pub(super) describe: fn(&mut Description<'_>),
 }
 
-/// A row is: method, path, OpenAPI operation id, summary, and the handler, in which `.await` and `?` work.
+fn serve<I: Input, O: Output, F: Future<Output = Result<O, Problem>> + Send + 'static>(
+    handler: fn(Call, I) -> F,
+    call: Call,
+    unread: Unread,
+) -> BoxFuture<'static, Answer> {
+    Box::pin(async move {
+        let input = unread.into_input()?;
+        handler(call, input).await.map(O::into_response)
+    })
+}
+
+fn describe<I: Input, O: Output, F: Future<Output = Result<O, Problem>>>(
+    _: fn(Call, I) -> F,
+    description: &mut Description<'_>,
+) {
+    I::describe(description);
+    O::describe(description);
+}
+
+/// A row is: method, path, OpenAPI operation id, handler and summary.
 macro_rules! routes {
-    ($($method:ident $path:literal $operation:ident $summary:literal |$call:ident| $response:expr,)*) => {
+    ($($method:ident $path:literal $operation:ident $handler:path, $summary:literal;)*) => {
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub(super) enum Operation {
             $($operation,)*
@@ -33,55 +57,85 @@ macro_rules! routes {
             path: $path,
             operation: Operation::$operation,
             summary: $summary,
-            handler: |$call| Box::pin(async move { Ok($response) }),
+            handler: |call, unread| serve($handler, call, unread),
+            describe: |description| describe($handler, description),
         },)*];
     };
 }
 
 routes! {
-    GET "/healthz" Health "Liveness probe: 200 while the process runs"
-        |_call| health::health(),
-    GET "/readyz" Ready "Readiness probe: 200 when the node has current metadata and its broker is unfenced, else 503 with the reason"
-        |call| health::ready(call.node.readiness())?,
-    GET "/metrics" Metrics "Metrics in the OpenMetrics text format; docs/metrics.md lists them"
-        |call| health::metrics(&call.registry),
-    GET "/v1/openapi.json" OpenApi "This document"
-        |_call| json(&openapi::document()),
-    GET "/v1/health" ClusterHealth "Cluster health, as `kontiki cluster status`; the verdict is in `healthy`"
-        |call| json(&call.cluster.health(&call.context).await?),
-    GET "/v1/cluster" Cluster "Counts of brokers, topics and partitions"
-        |call| json(&call.node.cluster_view(&call.context)?),
-    GET "/v1/quorum" Quorum "The metadata quorum as this node sees it"
-        |call| json(&call.node.quorum_view(&call.context)?),
-    GET "/v1/brokers" Brokers "All brokers"
-        |call| json(&call.node.brokers_view(&call.context)?),
-    GET "/v1/brokers/{id}" Broker "One broker"
-        |call| json(&call.node.broker_view(&call.context, &call.name)?),
-    PATCH "/v1/brokers" AlterBrokers "Changes the dynamic defaults of all brokers; null deletes one"
-        |call| configs::alter_brokers(&call, None).await?,
-    PATCH "/v1/brokers/{id}" AlterBroker "Changes the dynamic configs of one broker; null deletes one"
-        |call| configs::alter_brokers(&call, Some(&call.name)).await?,
-    POST "/v1/brokers/{id}/drain" DrainBroker "Moves leaders off the broker and removes it from ISRs until it restarts"
-        |call| {
-            call.body.require_empty()?;
-            json(&call.node.drain_broker(&call.context, &call.name).await?)
-        },
-    GET "/v1/topics" Topics "All topics"
-        |call| json(&call.node.topics_view(&call.context)),
-    POST "/v1/topics" CreateTopic "Creates a topic; when this returns, every live broker serves it"
-        |call| topics::create(call).await?,
-    GET "/v1/topics/{name}" Topic "One topic with its partitions and effective configs"
-        |call| json(&call.node.topic_view(&call.context, &call.name)?),
-    PATCH "/v1/topics/{name}" AlterTopic "Changes configs; null resets one to its default"
-        |call| configs::alter_topic(call).await?,
-    DELETE "/v1/topics/{name}" DeleteTopic "Deletes a topic; when this returns, no live broker serves it"
-        |call| topics::delete(call).await?,
-    GET "/v1/topics/{name}/partitions" Partitions "The partitions of a topic"
-        |call| json(&call.node.partitions_view(&call.context, &call.name)?),
-    GET "/v1/topics/{name}/partitions/{partition}/explain" Explain "A partition's state, its eligible leaders and safe next steps"
-        |call| topics::explain(call).await?,
-    GET "/v1/groups/{group}" Group "A consumer group's members, offsets and lag, as `kontiki group describe`"
-        |call| json(&call.cluster.describe_group(&call.context, &call.name).await?),
+    GET "/healthz" Health health::health, "Liveness probe: 200 while the process runs";
+    GET "/readyz" Ready health::readiness, "Readiness probe: 200 when the node has current metadata and its broker is unfenced, else 503 with the reason";
+    GET "/metrics" Metrics health::metrics, "Metrics in the OpenMetrics text format; docs/metrics.md lists them";
+    GET "/v1/openapi.json" OpenApi openapi::serve, "This document";
+
+    GET "/v1/health" ClusterHealth cluster::health, "Cluster health, as `kontiki cluster status`; the verdict is in `healthy`";
+    GET "/v1/cluster" Cluster cluster::summary, "Counts of brokers, topics and partitions";
+    GET "/v1/cluster/configs" ClusterConfigs configs::of_cluster, "The defaults of all brokers";
+    GET "/v1/cluster/upgrade" Upgrade cluster::upgrade, "The format level, and the levels that each node supports";
+    POST "/v1/cluster/upgrade" FinalizeUpgrade cluster::finalize, "Raises the format level; nodes cannot go back to an older release afterwards";
+    GET "/v1/metadata" Metadata cluster::metadata, "Controller, brokers, configs, assignments and partition state in one document";
+    GET "/v1/metadata/log" MetadataLog cluster::metadata_log, "Who changed what, when and why, newest first";
+
+    GET "/v1/quorum" Quorum cluster::quorum, "The metadata quorum as this node sees it";
+    PUT "/v1/quorum/voters/{id}" AddVoter cluster::add_voter, "Makes a node a voter";
+    DELETE "/v1/quorum/voters/{id}" RemoveVoter cluster::remove_voter, "Makes a voter a learner";
+    POST "/v1/quorum/transfer" TransferController cluster::transfer, "Makes another voter the active controller";
+
+    GET "/v1/brokers" Brokers cluster::brokers, "Lists brokers";
+    PATCH "/v1/brokers" AlterBrokers configs::alter_brokers, "Changes the dynamic defaults of all brokers; null deletes one";
+    GET "/v1/brokers/{id}" Broker cluster::broker, "One broker";
+    PATCH "/v1/brokers/{id}" AlterBroker configs::alter_brokers, "Changes the dynamic configs of one broker; null deletes one";
+    GET "/v1/brokers/{id}/configs" BrokerConfigs configs::of_broker, "The effective configs of one broker";
+    POST "/v1/brokers/{id}/drain" DrainBroker cluster::drain, "Moves leaders off the broker and removes it from ISRs until it restarts";
+
+    GET "/v1/topics" Topics topics::list, "Lists topics";
+    POST "/v1/topics" CreateTopic topics::create, "Creates a topic; when this returns, every live broker serves it";
+    GET "/v1/topics/{name}" Topic topics::describe, "One topic with its partitions and effective configs";
+    PATCH "/v1/topics/{name}" AlterTopic configs::alter_topic, "Changes configs; null resets one to its default";
+    DELETE "/v1/topics/{name}" DeleteTopic topics::delete, "Deletes a topic; when this returns, no live broker serves it";
+    GET "/v1/topics/{name}/configs" TopicConfigs configs::of_topic, "The effective configs of a topic";
+    GET "/v1/topics/{name}/partitions" Partitions topics::partitions, "Lists the partitions of a topic";
+    POST "/v1/topics/{name}/partitions" AddPartitions topics::add_partitions, "Raises the partition count";
+    GET "/v1/topics/{name}/partitions/{partition}/explain" Explain topics::explain, "A partition's state, its eligible leaders and safe next steps";
+    GET "/v1/topics/{name}/partitions/{partition}/compare" CompareReplicas topics::compare, "Compares the replicas of a partition byte for byte";
+    GET "/v1/topics/{name}/records" BrowseRecords records::browse, "Reads a page of records, or waits for new ones";
+    POST "/v1/topics/{name}/records" ProduceRecords records::produce, "Writes records with acks=all";
+    POST "/v1/topics/{name}/trim" TrimTopic topics::trim, "Deletes the records before a position";
+
+    GET "/v1/reassignments" Reassignments moves::progress, "The reassignments in progress, with the bytes and time left";
+    POST "/v1/reassignments" MoveBroker moves::move_broker, "Starts moving the replicas of one broker to another";
+    PUT "/v1/reassignments/{name}/{partition}" MovePartition moves::move_partition, "Starts moving a partition to other replicas";
+    DELETE "/v1/reassignments/{name}/{partition}" CancelMove moves::cancel, "Cancels the reassignment of a partition";
+    POST "/v1/elections/preferred" ElectPreferred moves::elect_preferred, "Moves leaders back to their preferred replicas";
+    POST "/v1/elections/unclean" ElectUnclean moves::elect_unclean, "Elects a replica of a leaderless partition although it may lack acknowledged records";
+
+    GET "/v1/groups" Groups groups::list, "Lists consumer groups";
+    GET "/v1/groups/{group}" Group groups::describe, "A consumer group's members, offsets and lag, as `kontiki group describe`";
+    PATCH "/v1/groups/{group}" AlterGroup configs::alter_group, "Changes the configs of a group; null resets one to its default";
+    DELETE "/v1/groups/{group}" DeleteGroup groups::delete, "Deletes a group without members, and its offsets";
+    GET "/v1/groups/{group}/configs" GroupConfigs configs::of_group, "The effective configs of a group";
+    POST "/v1/groups/{group}/reset-offsets" ResetOffsets groups::reset_offsets, "Sets the offsets of a group without members";
+
+    GET "/v1/transactions" Transactions groups::transactions, "Lists transactional ids";
+    GET "/v1/transactions/{transactional_id}" Transaction groups::transaction, "The state and partitions of a transaction";
+    POST "/v1/transactions/{transactional_id}/abort" AbortTransaction groups::abort, "Aborts the open transaction and fences its producer";
+
+    GET "/v1/acls" Acls acls::list, "Lists ACLs";
+    POST "/v1/acls" AddAcls acls::add, "Adds ACLs";
+    DELETE "/v1/acls" RemoveAcls acls::remove, "Removes the ACLs that match a filter";
+    GET "/v1/acls/explain" ExplainAccess acls::explain, "Why an operation is allowed or denied";
+
+    GET "/v1/users" Users users::list, "Lists SCRAM users";
+    POST "/v1/users" CreateUser users::create, "Creates a SCRAM user";
+    GET "/v1/users/{user}" User users::describe, "The mechanisms of a SCRAM user";
+    PATCH "/v1/users/{user}" SetPassword users::set_password, "Changes the password of a SCRAM user";
+    DELETE "/v1/users/{user}" DeleteUser users::delete, "Deletes a SCRAM user, or one of its credentials; its ACLs and quotas stay";
+
+    GET "/v1/quotas" Quotas quotas::list, "Lists client quotas";
+    PATCH "/v1/quotas" SetQuotas quotas::set, "Sets quotas of one entity";
+    DELETE "/v1/quotas" DeleteQuotas quotas::delete, "Deletes quotas of one entity";
+    GET "/v1/quotas/explain" ExplainQuotas quotas::explain, "The quotas that apply to a client";
 }
 
 /// Room for the longest topic name, each character percent-encoded, and more.

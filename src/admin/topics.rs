@@ -1,32 +1,91 @@
-//! The routes under `/v1/topics` that take a body or a number.
+//! The routes under `/v1/topics`, except those of configs and records.
 
 use std::collections::BTreeMap;
 
 use hyper::StatusCode;
-use hyper::header::{HeaderValue, LOCATION};
+use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::call::{Answer, Call, json, no_content};
+use super::call::Call;
+use super::input::{Body, Change, DryRun, Filtered, Query, contains};
+use super::output::{Created, Json, NoContent, Reply, listing};
 use super::problem::Problem;
+use super::records::position;
 use crate::controller::CreatableTopic;
-use crate::protocol::ErrorCode;
+use crate::metadata::InternalTopic;
+use crate::service::cluster::compare::Comparison;
+use crate::service::cluster::explain::Diagnosis;
+use crate::service::cluster::topics::PartitionIncrease;
+use crate::service::cluster::trim::{Trim, TrimRequest};
+use crate::service::inventory::{CreatedView, PartitionView, TopicSummary, TopicView};
 use crate::types::{NodeId, TopicId};
 
-/// The body of a creation.
-#[derive(Debug, Deserialize)]
+listing!(TopicList { topics: TopicSummary });
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct TopicFilter {
+    /// Only topics whose name contains this text.
+    name: Option<String>,
+    /// Only topics with an under-replicated or leaderless partition.
+    #[serde(default)]
+    under_replicated: bool,
+}
+
+pub(super) async fn list(
+    call: Call,
+    (Query(filter), Query(page)): Filtered<TopicFilter>,
+) -> Reply<TopicList> {
+    let mut topics = call.node.topics_view(&call.context);
+    topics.retain(|topic| {
+        contains(&topic.name, filter.name.as_ref())
+            && (!filter.under_replicated || topic.under_replicated_partitions > 0)
+    });
+    Ok(TopicList::page(topics, &page))
+}
+
+pub(super) async fn describe(call: Call, (): ()) -> Reply<TopicView> {
+    Ok(Json(call.node.topic_view(&call.context, &call.name)?))
+}
+
+listing!(PartitionList { partitions: PartitionView });
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct PartitionFilter {
+    /// Only partitions with a replica on this broker.
+    broker: Option<NodeId>,
+    /// Only partitions that are under-replicated or leaderless.
+    #[serde(default)]
+    under_replicated: bool,
+}
+
+pub(super) async fn partitions(
+    call: Call,
+    (Query(filter), Query(page)): Filtered<PartitionFilter>,
+) -> Reply<PartitionList> {
+    let mut partitions = call.node.partitions_view(&call.context, &call.name)?;
+    partitions.retain(|it| {
+        filter.broker.is_none_or(|broker| it.replicas.contains(&broker))
+            && (!filter.under_replicated || it.isr.len() < it.replicas.len())
+    });
+    Ok(PartitionList::page(partitions, &page))
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct CreateTopicBody {
+#[schemars(rename = "CreateTopic")]
+pub(super) struct CreateTopicBody {
     name: String,
     /// Left out: the cluster's default.
     partition_count: Option<i32>,
     /// Left out: the cluster's default.
     replication_factor: Option<i16>,
-    /// Partition to replicas, preferred leader first, instead of the two above.
+    /// Partition to replicas, preferred leader first, instead of a count and a factor.
     #[serde(default)]
+    #[schemars(with = "BTreeMap<String, Vec<i32>>")]
     assignments: BTreeMap<i32, Vec<i32>>,
     #[serde(default)]
     configs: BTreeMap<String, String>,
-    /// Checks everything and creates nothing.
+    /// The same as the parameter `dry_run`.
     #[serde(default)]
     validate_only: bool,
 }
@@ -46,31 +105,91 @@ impl CreateTopicBody {
     }
 }
 
-pub(super) async fn create(call: Call) -> Answer {
-    let body: CreateTopicBody = call.body.json()?;
-    let validate_only = body.validate_only;
-    let created = call.node.create_topic(&call.context, body.into_request(), validate_only).await?;
-    let mut response = json(&created);
-    if !validate_only {
-        *response.status_mut() = StatusCode::CREATED;
-        // Topic names have no character that a header or a path would have to escape.
-        if let Ok(location) = HeaderValue::from_str(&format!("/v1/topics/{}", created.name)) {
-            response.headers_mut().insert(LOCATION, location);
-        }
+pub(super) async fn create(
+    call: Call,
+    (Body(body), Query(query)): Change<CreateTopicBody>,
+) -> Result<Created<CreatedView>, Problem> {
+    let dry_run = body.validate_only || query.dry_run;
+    let view = call.node.create_topic(&call.context, body.into_request(), dry_run).await?;
+    // Topic names have no character that a header or a path would have to escape.
+    Ok(Created { location: (!dry_run).then(|| format!("/v1/topics/{}", view.name)), view })
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct Force {
+    /// Also delete an internal topic, and with it all groups or all transactions.
+    #[serde(default)]
+    force: bool,
+}
+
+pub(super) async fn delete(
+    call: Call,
+    (Query(Force { force }), Query(DryRun { dry_run })): (Query<Force>, Query<DryRun>),
+) -> Result<NoContent, Problem> {
+    let is_guarded = !force && InternalTopic::of_name(&call.name).is_some();
+    if dry_run || is_guarded {
+        call.node.check_deletion(&call.context, &call.name)?;
     }
-    Ok(response)
+    if is_guarded {
+        let detail = format!(
+            "{} is an internal topic, and its groups or transactions would be lost; add ?force=true to delete it",
+            call.name
+        );
+        return Err(Problem::new(StatusCode::CONFLICT, detail));
+    }
+    if !dry_run {
+        call.node.delete_topic(&call.context, &call.name).await?;
+    }
+    Ok(NoContent)
 }
 
-pub(super) async fn delete(call: Call) -> Answer {
-    call.body.require_empty()?;
-    call.node.delete_topic(&call.context, &call.name).await?;
-    Ok(no_content())
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct AddPartitions {
+    /// The new total.
+    partition_count: i32,
 }
 
-pub(super) async fn explain(call: Call) -> Answer {
-    let partition = call.partition.parse().map_err(|_| {
-        let detail = format!("{} has no partition {:?}", call.name, call.partition);
-        Problem::not_found(ErrorCode::UnknownTopicOrPartition, detail)
-    })?;
-    Ok(json(&call.cluster.explain_partition(&call.context, &call.name, partition).await?))
+pub(super) async fn add_partitions(
+    call: Call,
+    (Body(body), Query(DryRun { dry_run })): Change<AddPartitions>,
+) -> Reply<PartitionIncrease> {
+    let count = body.partition_count;
+    Ok(Json(call.cluster.add_partitions(&call.context, &call.name, count, dry_run).await?))
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct TrimTopic {
+    /// The first position to keep: `latest`, an offset, a time (`2026-03-14T15:09:26Z`) or an age (`7d`).
+    to: String,
+    /// Default: all.
+    partitions: Option<Vec<i32>>,
+}
+
+pub(super) async fn trim(
+    call: Call,
+    (Body(body), Query(DryRun { dry_run })): Change<TrimTopic>,
+) -> Reply<Trim> {
+    let (to, partitions) = (position(&body.to)?, chosen(body.partitions)?);
+    let request = TrimRequest { topic: call.name.clone(), partitions, to, dry_run };
+    Ok(Json(call.cluster.trim(&call.context, request).await?))
+}
+
+/// Operations take an empty list for all partitions. A caller that sends one has not asked for that.
+pub(super) fn chosen(partitions: Option<Vec<i32>>) -> Result<Vec<i32>, Problem> {
+    if partitions.as_ref().is_some_and(Vec::is_empty) {
+        return Err(Problem::bad_request("`partitions` is empty; leave it out to choose all"));
+    }
+    Ok(partitions.unwrap_or_default())
+}
+
+pub(super) async fn explain(call: Call, (): ()) -> Reply<Diagnosis> {
+    Ok(Json(call.cluster.explain_partition(&call.context, &call.name, call.partition()?).await?))
+}
+
+pub(super) async fn compare(call: Call, (): ()) -> Reply<Comparison> {
+    let partition = Some(call.partition()?);
+    let mut all = call.cluster.compare_replicas(&call.context, &call.name, partition, drop).await?;
+    Ok(Json(all.pop().expect("one partition was compared")))
 }

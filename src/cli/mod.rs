@@ -25,7 +25,7 @@ mod generate;
 mod group;
 mod lifeline;
 mod log;
-mod moment;
+mod metadata;
 mod output;
 mod partition;
 mod password;
@@ -49,6 +49,7 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 
 use self::error::Failure;
+use crate::client::moment;
 
 /// A Kafka-compatible replicated log in one binary
 #[derive(Debug, Parser)]
@@ -80,6 +81,7 @@ enum Command {
     Broker(broker::BrokerArgs),
     Quorum(quorum::QuorumArgs),
     Cluster(cluster::ClusterArgs),
+    Metadata(metadata::MetadataArgs),
     Acl(acl::AclArgs),
     Explain(explain::ExplainArgs),
     Bench(bench::BenchArgs),
@@ -110,6 +112,7 @@ pub fn run() -> ExitCode {
         Command::Broker(args) => block_on(broker::run(args)),
         Command::Quorum(args) => block_on(quorum::run(args)),
         Command::Cluster(args) => block_on(cluster::run(args)),
+        Command::Metadata(args) => block_on(metadata::run(args)),
         Command::Acl(args) => block_on(acl::run(args)),
         Command::Explain(args) => block_on(explain::run(args)),
         Command::Bench(args) => bench::run(&args),

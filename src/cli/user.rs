@@ -9,7 +9,7 @@ use super::password::PasswordSource;
 use super::session::Session;
 use super::typos;
 use crate::metadata::security::ScramMechanism;
-use crate::service::cluster::users::{NewPassword, UserView};
+use crate::service::cluster::users::{NewPassword, UserView, check_new_name};
 
 /// Manage SCRAM users and their passwords
 #[derive(Debug, Args)]
@@ -88,17 +88,7 @@ fn parse_mechanism(text: &str) -> Result<ScramMechanism, &'static str> {
 }
 
 fn parse_new_name(text: &str) -> Result<String, &'static str> {
-    if text.starts_with("User:") {
-        Err("give the name without `User:`")
-    } else if text == "*" {
-        Err("in ACLs, * stands for every user; choose another name")
-    } else if text == "ANONYMOUS" {
-        Err("ANONYMOUS is the user of clients that do not authenticate; choose another name")
-    } else if text.is_empty() || text.trim() != text || text.contains(char::is_control) {
-        Err("a name must not be empty, have spaces around it, or contain control characters")
-    } else {
-        Ok(text.to_owned())
-    }
+    check_new_name(text).map(|()| text.to_owned())
 }
 
 pub(super) async fn run(args: UserArgs) -> Result<(), Failure> {

@@ -20,8 +20,8 @@ use crate::metadata::config::IO_THREADS;
 use crate::net;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{
-    ConfigView, DescribeConfigsRequest, ExplainRequest, Kind, ListedOffset, OffsetQuery,
-    QuorumStatus, QuorumStatusRequest, TopicView, WireError,
+    ConfigView, DescribeConfigsRequest, ExplainRequest, Kind, ListedOffset, MetadataLogPage,
+    MetadataLogRequest, OffsetQuery, QuorumStatus, QuorumStatusRequest, TopicView, WireError,
 };
 use crate::types::settings::is_listener_store;
 use crate::types::{ConfigResource, HostPort, NodeId, Offset, TopicId, TopicIdPartition, random};
@@ -348,6 +348,20 @@ impl Admin {
         self.describe_topic(topic).await?;
         let request = ExplainRequest { topic: topic.to_owned(), partition };
         self.cluster.ask_any(Kind::ClientExplain, request).await
+    }
+
+    pub(crate) async fn metadata_log(
+        &self,
+        request: MetadataLogRequest,
+    ) -> Result<MetadataLogPage, Error> {
+        let page: Result<_, Refusal> =
+            self.cluster.ask_any(Kind::ClientMetadataLog, request).await?;
+        Ok(page?)
+    }
+
+    /// A client on the same connections.
+    pub(crate) fn client(&self) -> super::Client {
+        super::Client { cluster: self.cluster.clone() }
     }
 
     /// Gives partitions of a topic other replicas, or cancels what is under way. Returns when it is under way.

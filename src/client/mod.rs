@@ -39,6 +39,7 @@ mod groups;
 mod kafka;
 mod member;
 mod metadata;
+pub(crate) mod moment;
 mod offsets;
 #[cfg(test)]
 mod outage_test;

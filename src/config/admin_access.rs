@@ -32,8 +32,22 @@ impl Reader<'_> {
             anonymous: self.admin_anonymous(topology),
             remote_logins: self.parsed(ADMIN_PLAINTEXT_LOGIN, false) || is_https,
             protects_metrics: !self.parsed(ADMIN_OPEN_METRICS, false),
+            host_names: self.admin_host_names(),
             ..Access::default()
         }
+    }
+
+    fn admin_host_names(&mut self) -> Vec<String> {
+        let names = self.text(ADMIN_HOST_NAMES).split(',').map(str::trim);
+        let names: Vec<String> = names.filter(|it| !it.is_empty()).map(str::to_owned).collect();
+        let is_name =
+            |name: &str| name.chars().all(|it| it.is_ascii_alphanumeric() || "-._".contains(it));
+        if let Some(bad) = names.iter().find(|name| !is_name(name)) {
+            self.problems.push(format!(
+                "{ADMIN_HOST_NAMES}: {bad:?} is not a host name; leave out schemes, ports and wildcards"
+            ));
+        }
+        names
     }
 
     fn admin_anonymous(&mut self, topology: &Topology) -> Anonymous {
@@ -101,6 +115,7 @@ mod tests {
         for (settings, named) in [
             (&[ACLS, "admin.anonymous=loopback"][..], ADMIN_ANONYMOUS),
             (&["admin.anonymous=no"], ADMIN_ANONYMOUS),
+            (&["admin.host.names=a,b:9292"], ADMIN_HOST_NAMES),
             (&["admin.metrics.anonymous=1"], ADMIN_OPEN_METRICS),
             (&[SASL, EXPOSED, "admin.anonymous=true"], ALLOW_UNAUTHENTICATED),
         ] {

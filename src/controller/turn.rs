@@ -6,7 +6,7 @@ use super::brokers::{REGISTER_CAUSE, provisional_index};
 use super::steps::Steps;
 use super::{
     ControllerCall, ControllerReply, ControllerRequest, Decision, DecisionContext, DecisionRequest,
-    Refusal, decide, formats, throttles,
+    Refusal, TopicSelector, decide, formats, throttles,
 };
 use crate::metadata::{Cause, MetadataBatch, MetadataImage, MetadataRecord, batch_version};
 use crate::protocol::ErrorCode;
@@ -171,7 +171,7 @@ impl<'a> Turn<'a> {
         if let Err(error) = self.image.replay_records(provisional, &records) {
             // A bug of ours. In the log these records would stop every node, one after the other, for ever.
             self.roll_back();
-            let Cause { request, .. } = cause(request, 0);
+            let Cause { request, .. } = cause(self.applied, request, 0);
             let reason = format!(
                 "the controller produced inconsistent records for the request to {request}: {error}"
             );
@@ -179,7 +179,7 @@ impl<'a> Turn<'a> {
             return Err(Box::new(PendingReply { reply, provisional }));
         }
         if !records.is_empty() {
-            self.causes.push(cause(request, records.len()));
+            self.causes.push(cause(self.applied, request, records.len()));
         }
         self.has_registration |=
             records.iter().any(|it| matches!(it, MetadataRecord::RegisterBroker(_)));
@@ -241,11 +241,11 @@ fn large_size(record: &MetadataRecord) -> usize {
 }
 
 /// For the audit trail.
-fn cause(request: &DecisionRequest, record_count: usize) -> Cause {
+fn cause(image: &MetadataImage, request: &DecisionRequest, record_count: usize) -> Cause {
     let controller = || "controller".to_owned();
     let (principal, mut request) = match request {
         DecisionRequest::Call(ControllerCall { principal, request, .. }) => {
-            (principal.clone(), describe(request))
+            (principal.clone(), describe(image, request))
         }
         DecisionRequest::Fence { node_id, cause, .. } => {
             (controller(), format!("fence broker {node_id}: {cause}"))
@@ -271,7 +271,7 @@ fn cause(request: &DecisionRequest, record_count: usize) -> Cause {
     Cause { principal, request, record_count: u32::try_from(record_count).unwrap_or(u32::MAX) }
 }
 
-fn describe(request: &ControllerRequest) -> String {
+fn describe(image: &MetadataImage, request: &ControllerRequest) -> String {
     match request {
         ControllerRequest::RegisterBroker(request) => {
             let node_id = request.registration.node_id;
@@ -295,7 +295,15 @@ fn describe(request: &ControllerRequest) -> String {
             let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
             format!("create partitions of {}", names.join(", "))
         }
-        ControllerRequest::DeleteTopics { topics } => format!("delete {} topics", topics.len()),
+        ControllerRequest::DeleteTopics { topics } => {
+            let name = |topic: &TopicSelector| match topic {
+                TopicSelector::Name(name) => name.clone(),
+                TopicSelector::Id(id) => {
+                    image.topic_by_id(*id).map_or_else(|| id.to_string(), |it| it.name.to_string())
+                }
+            };
+            format!("delete topics {}", topics.iter().map(name).collect::<Vec<_>>().join(", "))
+        }
         ControllerRequest::AlterConfigs { changes, .. } => {
             let resources: Vec<String> =
                 changes.iter().map(|change| format!("{:?}", change.resource)).collect();

@@ -173,6 +173,6 @@ fn long_causes_are_cut() {
     let topics = vec![creatable(&"ä".repeat(300), 1)];
     let request = ControllerRequest::CreateTopics { topics, validate_only: false };
     let call = ControllerCall::new("p", request);
-    let cause = cause(&DecisionRequest::Call(call), 1);
+    let cause = cause(&MetadataImage::default(), &DecisionRequest::Call(call), 1);
     assert!(cause.request.len() < 210 && cause.request.ends_with('…'), "{}", cause.request);
 }

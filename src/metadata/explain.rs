@@ -2,13 +2,14 @@
 //!
 //! Everything comes from the image and the voters of the quorum, so any node can say it, and says the same.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{LeaderRecovery, MetadataImage, PartitionImage, RECOVERY_TIMEOUT};
 use crate::types::{NodeId, TimestampMs, TopicIdPartition};
 
 /// One partition, in words.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Explanation {
     pub topic: String,
     pub partition: i32,
@@ -21,7 +22,7 @@ pub struct Explanation {
     pub advice: Vec<String>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum PartitionState {
     Healthy,
@@ -35,7 +36,7 @@ pub enum PartitionState {
     Unknown,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReplicaVerdict {
     pub node_id: NodeId,
     pub is_leader: bool,

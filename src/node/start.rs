@@ -153,6 +153,7 @@ impl Node {
             let parts = start.open_quorum(directory).await?;
             let acl_guard = is_guarded.then(|| AclGuard::new(parts.quorum.images(), roles));
             start.policy.acl_guard.clone_from(&acl_guard);
+            start.policy.quorum = Some(parts.quorum.clone());
             routes.follow(&parts.quorum);
             super::quotas::connect(&mut start.policy, &parts.quorum, &start.peers);
             tokio::spawn(super::heap_trim::run(parts.quorum.images()));

@@ -30,6 +30,7 @@ use super::raft::{Entry, LogId, TypeConfig, Vote};
 use super::slow_disk::ElectionBackoff;
 use super::wire::{Freeze, Frozen};
 use crate::codec::{self, Envelope};
+use crate::metadata::MetadataBatch;
 use crate::types::probes::mutated;
 
 const CHUNK: Envelope =
@@ -120,6 +121,19 @@ impl LogStore {
     /// The last entry that a snapshot must hold, because the log does not any more.
     pub fn purged(&self) -> Option<LogId> {
         self.shared.cached.lock().purged
+    }
+
+    pub(super) fn batch_at(&self, index: u64) -> io::Result<Option<Arc<MetadataBatch>>> {
+        // A purge may remove the entry while it is read.
+        let is_purged = || self.purged().is_some_and(|purged| index <= purged.index);
+        let entry = match self.shared.read(index..=index, 1) {
+            Err(_) if is_purged() => None,
+            entries => entries?.pop(),
+        };
+        Ok(entry.and_then(|entry| match entry.payload {
+            openraft::EntryPayload::Normal(proposal) => Some(proposal.0),
+            _ => None,
+        }))
     }
 
     /// The last durable vote.

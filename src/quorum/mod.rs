@@ -87,13 +87,13 @@ use self::members::Silent;
 use self::network::Moved;
 use self::transport::Transport;
 use crate::controller::{ControllerCall, ControllerReply, Refusal};
-use crate::metadata::MetadataImage;
+use crate::metadata::{MetadataBatch, MetadataImage};
 use crate::net::{Identity, Peers, Reply};
 use crate::protocol::native::{
     FormRequest, Frame, JoinRequest, Kind, NodeHello, QuorumStatus, WireError,
 };
 use crate::types::tasks::{self, JoinHandle, timeout};
-use crate::types::{HostPort, NodeId, RaftNodeId};
+use crate::types::{HostPort, MetadataIndex, NodeId, RaftNodeId};
 
 pub use config::{QuorumConfig, Timing};
 #[cfg(not(feature = "simulation"))]
@@ -239,6 +239,14 @@ impl Quorum {
     /// The applied image.
     pub fn image(&self) -> Arc<MetadataImage> {
         self.inner.images.borrow().clone()
+    }
+
+    /// The batch at this index of the local log; `None` if the entry is purged or holds none.
+    pub(crate) fn batch_at(
+        &self,
+        index: MetadataIndex,
+    ) -> std::io::Result<Option<Arc<MetadataBatch>>> {
+        self.inner.store.batch_at(index)
     }
 
     /// Changes when an image is applied; images may be skipped.

@@ -325,6 +325,9 @@ impl Service {
                 let explanation = operations.explain(context, &topic, partition);
                 Ok(Reply::new(&explanation.map_err(failed)?))
             }
+            Kind::ClientMetadataLog => {
+                Ok(Reply::new(&operations.metadata_log(context, &body(&frame)?)))
+            }
             Kind::ClientDescribeConfigs => {
                 let request: DescribeConfigsRequest = body(&frame)?;
                 Ok(Reply::new(&operations.describe_configs(context, &request.resource)))

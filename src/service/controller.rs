@@ -16,6 +16,10 @@ use crate::protocol::native::{Frame, Kind};
 use crate::types::{MetadataIndex, random};
 
 impl Policy {
+    pub(super) fn require_deletion_enabled(&self) -> Result<(), Refusal> {
+        if self.delete_topic_enable { Ok(()) } else { Err(deletion_disabled()) }
+    }
+
     /// Checks a frame from another node. Kafka reads `delete.topic.enable` on the controller, so brokers may not have it.
     pub(crate) fn refuse_forwarded(&self, frame: &Frame) -> Option<Refusal> {
         if self.delete_topic_enable || frame.kind != Kind::Controller {
@@ -115,9 +119,7 @@ impl Service {
                 }))
             }
             ControllerRequest::DeleteTopics { topics } => {
-                if !self.policy.delete_topic_enable {
-                    return Err(deletion_disabled());
-                }
+                self.policy.require_deletion_enabled()?;
                 if self.allows(context, Delete, Resource::Cluster) {
                     return Ok(Denied::none());
                 }

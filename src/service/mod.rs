@@ -17,6 +17,7 @@ mod controller;
 mod coordinators;
 mod denied;
 mod groups;
+mod history;
 pub(crate) mod inventory;
 mod metadata_view;
 mod mutation_quota;
@@ -53,6 +54,7 @@ pub(crate) use self::transactions::Enlistment;
 use crate::broker::Broker;
 use crate::net::Identity;
 use crate::net::tls::Tls;
+use crate::quorum::Quorum;
 use crate::security::acl::AclGuard;
 use crate::security::audit::Audit;
 use crate::security::initial_users::InitialUsers;
@@ -70,6 +72,8 @@ pub(crate) struct Policy {
     pub(crate) quotas: Arc<ClientQuotas>,
     /// Without it, `controller_mutation_rate` is counted on this node.
     pub(crate) mutation_ledger: Option<Arc<dyn MutationLedger>>,
+    /// For reading the metadata log.
+    pub(crate) quorum: Option<Quorum>,
     /// `delete.topic.enable`
     pub(crate) delete_topic_enable: bool,
     pub(crate) tokens: TokenSettings,
@@ -89,6 +93,7 @@ impl Default for Policy {
             audit: Audit::default(),
             quotas: Arc::default(),
             mutation_ledger: None,
+            quorum: None,
             delete_topic_enable: true,
             tokens: TokenSettings::default(),
             awaited_users: InitialUsers::default(),

@@ -27,6 +27,7 @@ mod environment;
 mod failover;
 #[cfg(feature = "long-tests")]
 mod growth;
+mod http_api;
 mod identity;
 mod journal;
 #[cfg(target_os = "linux")]

@@ -134,6 +134,8 @@ pub struct Producer {
     waiting: Arc<Waiting>,
     topics: Mutex<HashMap<String, TopicQueues>>,
     observer: Option<Arc<dyn Observer>>,
+    /// Batches have a producer id and sequence numbers, so they can be sent again.
+    is_idempotent: bool,
 }
 
 #[derive(Debug)]
@@ -148,7 +150,14 @@ impl Producer {
         config.buffer_bytes = config.buffer_bytes.min(Semaphore::MAX_PERMITS);
         let buffer = Arc::new(Semaphore::new(config.buffer_bytes));
         let (waiting, topics) = Default::default();
-        Self { cluster, config, buffer, waiting, topics, observer: None }
+        let is_idempotent = config.acks != super::Acks::None;
+        Self { cluster, config, buffer, waiting, topics, observer: None, is_idempotent }
+    }
+
+    /// Takes no producer id, and sends each batch only once. Call it before the first send.
+    pub(crate) fn without_retries(mut self) -> Self {
+        self.is_idempotent = false;
+        self
     }
 
     /// Sets the observer of [`Producer::send_tagged`]. Call it before the first send.
@@ -210,6 +219,7 @@ impl Producer {
             PartitionSender::start(
                 self.cluster.clone(),
                 self.config,
+                self.is_idempotent,
                 self.buffer.clone(),
                 (record.topic.clone(), partition),
                 queue.clone(),

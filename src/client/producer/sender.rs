@@ -13,10 +13,10 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use super::queue::{Batch, Queue};
 use super::sequence::{Outcome, Verdict, sequence_after, settle};
 use super::{Delivered, ProducerConfig};
+use crate::client::Error;
 use crate::client::error::{cause, retriable_cause};
 use crate::client::metadata::Cluster;
 use crate::client::retry::{Backoff, is_retriable};
-use crate::client::{Acks, Error};
 use crate::controller::Refusal;
 use crate::net;
 use crate::protocol::ErrorCode;
@@ -35,6 +35,7 @@ const ANSWER_GRACE: Duration = Duration::from_secs(5);
 pub(super) struct PartitionSender {
     cluster: Arc<Cluster>,
     config: ProducerConfig,
+    is_idempotent: bool,
     buffer: Arc<Semaphore>,
     topic: Arc<str>,
     partition: i32,
@@ -89,6 +90,7 @@ impl PartitionSender {
     pub(super) fn start(
         cluster: Arc<Cluster>,
         config: ProducerConfig,
+        is_idempotent: bool,
         buffer: Arc<Semaphore>,
         (topic, partition): (String, i32),
         queue: Arc<Queue>,
@@ -96,6 +98,7 @@ impl PartitionSender {
         let sender = Self {
             cluster,
             config,
+            is_idempotent,
             buffer,
             topic: topic.into(),
             partition,
@@ -156,10 +159,6 @@ impl PartitionSender {
         ordinal - oldest < self.window()
     }
 
-    fn is_idempotent(&self) -> bool {
-        self.config.acks != Acks::None
-    }
-
     async fn dispatch(&mut self, batch: Batch) {
         self.cluster.keep_fresh();
         let deadline = batch.opened_at + self.config.delivery_timeout;
@@ -179,7 +178,7 @@ impl PartitionSender {
     }
 
     async fn ensure_identity(&mut self, deadline: Instant) -> Result<(), Error> {
-        while self.is_idempotent() && self.identity.is_none() {
+        while self.is_idempotent && self.identity.is_none() {
             let asked = self.cluster.ask_any(Kind::ClientInitProducerId, InitProducerIdRequest);
             let answer: Result<InitProducerIdReply, String> = match timeout_at(deadline, asked)
                 .await
@@ -318,8 +317,8 @@ impl PartitionSender {
     /// Tells those who wait, and returns what is to be sent again.
     fn settle(&mut self, ended: Vec<(Sent, Outcome)>) -> (Vec<Sent>, bool) {
         let now = Instant::now();
-        // Nothing but "sent" was promised without acknowledgements, and a resend might duplicate.
-        let expired = |sent: &Sent| sent.deadline <= now || self.config.acks == Acks::None;
+        // Without sequence numbers, a resend might duplicate.
+        let expired = |sent: &Sent| sent.deadline <= now || !self.is_idempotent;
         let (sents, outcomes): (Vec<Sent>, Vec<(Outcome, bool)>) = ended
             .into_iter()
             .map(|(sent, outcome)| {
@@ -340,7 +339,7 @@ impl PartitionSender {
                 Verdict::Failed(error) => self.fail(sent.batch, error),
                 Verdict::Expired(cause) => self.fail(sent.batch, self.out_of_time(cause)),
                 Verdict::Acked(produced) => {
-                    self.is_known = self.is_idempotent();
+                    self.is_known = self.is_idempotent;
                     let partition = self.partition;
                     let stamped = produced.log_append_time_ms;
                     let stamps: Vec<i64> =

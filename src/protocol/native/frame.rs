@@ -78,6 +78,8 @@ kinds! {
     ClientReadReplica = 81,
     /// [`super::DescribeReplicaRequest`], answered by a result with [`super::ReplicaState`].
     ClientDescribeReplica = 82,
+    /// Reads a page of the metadata log, in words.
+    ClientMetadataLog = 83,
 
     /// One round of a SASL login, before the hello. A Kafka request has its version here, which is never this high.
     Sasl = 256,

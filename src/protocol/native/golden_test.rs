@@ -75,5 +75,7 @@ fn client_messages_match_their_golden_bytes() {
         .with::<ReadReplicaReply>("ReadReplicaReply")
         .with::<DescribeReplicaRequest>("DescribeReplicaRequest")
         .with::<ReplicaState>("ReplicaState")
+        .with::<MetadataLogRequest>("MetadataLogRequest")
+        .with::<MetadataLogPage>("MetadataLogPage")
         .check();
 }

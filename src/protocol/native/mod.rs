@@ -13,6 +13,7 @@ mod frame;
 #[cfg(test)]
 mod golden_test;
 mod hello;
+mod history;
 mod peer;
 mod quota;
 mod replica;
@@ -24,6 +25,7 @@ mod version;
 pub use client::*;
 pub use frame::{FRAME_HEADER_SIZE, Frame, FrameHeader, Kind};
 pub use hello::{CLIENT_PREFACE, Hello, HelloReply, NodeHello, PROTOCOL_VERSION, Purpose, Refused};
+pub(crate) use history::*;
 pub use peer::*;
 pub(crate) use quota::*;
 pub use replica::*;

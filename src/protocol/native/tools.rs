@@ -1,5 +1,6 @@
 //! What the tools for operators ask on the clients port.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{PartitionError, Produced};
@@ -39,7 +40,7 @@ pub struct DescribeReplicaRequest {
     pub partition: TopicIdPartition,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReplicaState {
     pub log_start_offset: Offset,
     /// As far as this replica knows.

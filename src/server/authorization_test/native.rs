@@ -28,7 +28,7 @@ async fn every_frame_kind_needs_its_permissions_or_is_not_served() {
             Kind::ClientDescribeConfigs => &[(DescribeConfigs, TOPIC)],
             Kind::ClientInitProducerId => &[(IdempotentWrite, CLUSTER)],
             Kind::ClientQuorumStatus => &[(Describe, CLUSTER)],
-            Kind::Controller => &[(Alter, CLUSTER)],
+            Kind::Controller | Kind::ClientMetadataLog => &[(Alter, CLUSTER)],
             _ => {
                 let reply = fixture.native::<()>(kind, (), &[]).await;
                 let is_refused = matches!(reply, Err(net::Error::Remote(WireError::Unexpected)));
@@ -167,6 +167,10 @@ pub(super) async fn ask(fixture: &Fixture, kind: Kind) -> String {
         }
         Kind::ClientInitProducerId => {
             send!(InitProducerIdRequest, Result<InitProducerIdReply, Refusal>)
+        }
+        Kind::ClientMetadataLog => {
+            let request = MetadataLogRequest { from: None, limit: 1, contains: String::new() };
+            send!(request, Result<MetadataLogPage, Refusal>)
         }
         Kind::ClientQuorumStatus => send!(QuorumStatusRequest, QuorumStatus),
         Kind::Controller => {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::timeout;
 
@@ -16,8 +17,9 @@ use crate::types::{ConfigResource, NodeId, nearest};
 
 const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[schemars(rename = "AccessReason")]
 pub(crate) enum Reason {
     NoAuthorizer,
     SuperUser,
@@ -27,7 +29,7 @@ pub(crate) enum Reason {
     NoMatchingAcl,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct AccessExplanation {
     /// False if any broker denies the access.
     pub(crate) allowed: bool,
@@ -46,6 +48,7 @@ impl ClusterService {
         access: Access<'_>,
         name: &str,
     ) -> Result<AccessExplanation> {
+        self.policy.authorize(context, AclOperation::Describe, Resource::Cluster)?;
         let (mut brokers, mut notes) = (Vec::new(), Vec::new());
         for (id, settings) in self.authorizer_settings(context).await? {
             match settings {

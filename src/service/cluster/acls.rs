@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{ClusterService, Result, refused};
@@ -14,7 +15,7 @@ use crate::types::text::nodes;
 /// The most ACLs that the controller removes in one request.
 const REMOVALS_MAX: usize = 10_000;
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct AclChange {
     /// What was added or removed, or would be in a dry run.
     pub(crate) acls: Vec<AclBinding>,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{ClusterService, Result};
@@ -9,12 +10,12 @@ use crate::client::ClusterView;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::NodeId;
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct BrokerSummary {
     pub(crate) id: NodeId,
     /// `active`, `draining` or `fenced`.
     pub(crate) state: &'static str,
-    epoch: i64,
+    pub(crate) epoch: i64,
     pub(crate) kafka: String,
     peer: String,
     admin: String,

@@ -4,6 +4,7 @@
 
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::difference::{Difference, of_bytes, of_records};
@@ -19,7 +20,7 @@ const CHUNK_SIZE: u32 = 1 << 20;
 const CHUNK_SIZE_MAX: u32 = 8 << 20;
 
 /// The result for one partition.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct Comparison {
     topic: String,
     pub(crate) partition: i32,
@@ -32,7 +33,7 @@ pub(crate) struct Comparison {
     pub(crate) problems: Vec<ReplicaProblem>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 #[serde(untagged)]
 pub(crate) enum ReplicaProblem {
     Differs { replica: NodeId, offset: Offset, difference: String },

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::timeout;
 
@@ -15,7 +16,7 @@ use crate::types::{NodeId, TopicIdPartition};
 /// The broker may be unreachable, and its answer is optional.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct Diagnosis {
     #[serde(flatten)]
     pub(crate) explanation: Explanation,

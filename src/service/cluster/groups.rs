@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 use tokio::task::JoinSet;
 
@@ -16,15 +17,15 @@ use crate::types::{Offset, TopicPartition};
 /// Topics whose end offsets are requested concurrently.
 const TOPICS_IN_FLIGHT_MAX: usize = 32;
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct GroupSummary {
-    name: String,
-    state: String,
+    pub(crate) name: String,
+    pub(crate) state: String,
     r#type: String,
     protocol_type: String,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct GroupDescription {
     pub(crate) name: String,
     pub(crate) r#type: &'static str,
@@ -35,17 +36,19 @@ pub(crate) struct GroupDescription {
     pub(crate) offsets: Vec<PartitionLag>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "GroupMember")]
 pub(crate) struct Member {
     pub(crate) id: String,
     instance: Option<String>,
     pub(crate) client: String,
     pub(crate) host: String,
     #[serde(serialize_with = "partition_names")]
+    #[schemars(with = "Vec<String>")]
     pub(crate) assigned: Vec<TopicPartition>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct PartitionLag {
     topic: Arc<str>,
     partition: i32,
@@ -56,7 +59,7 @@ pub(crate) struct PartitionLag {
     lag: Option<i64>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct GroupDeletion {
     pub(crate) names: Vec<String>,
     deleted: bool,
@@ -72,7 +75,7 @@ pub(crate) struct ResetRequest {
     pub(crate) dry_run: bool,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct OffsetReset {
     name: String,
     topic: String,
@@ -82,7 +85,7 @@ pub(crate) struct OffsetReset {
     pub(crate) warnings: Vec<String>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct NewOffset {
     partition: i32,
     offset: Offset,

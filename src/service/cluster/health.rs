@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
 
@@ -22,7 +23,7 @@ const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
 /// Bounds the delay that a hung broker adds.
 const SETTINGS_TIMEOUT: Duration = Duration::from_secs(2);
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct Health {
     cluster_id: Option<String>,
     pub(crate) healthy: bool,
@@ -43,7 +44,7 @@ pub(crate) struct Health {
 }
 
 /// A voter that is not a registered broker.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct DedicatedController {
     pub(crate) id: NodeId,
     /// `active`, `unresponsive`, or `unknown` if no active controller answers.

@@ -13,21 +13,23 @@ pub(crate) mod brokers;
 pub(crate) mod compare;
 mod configs;
 mod difference;
-mod explain;
+pub(crate) mod explain;
 pub(crate) mod groups;
 pub(crate) mod health;
+pub(crate) mod metadata;
 pub(crate) mod move_progress;
 pub(crate) mod moves;
 #[cfg(test)]
 mod permissions_test;
 pub(crate) mod quorum;
 pub(crate) mod quotas;
+pub(crate) mod records;
 pub(crate) mod recovery;
 mod source;
 pub(crate) mod topics;
 pub(crate) mod transactions;
 pub(crate) mod trim;
-mod upgrade;
+pub(crate) mod upgrade;
 pub(crate) mod users;
 
 use std::net::Ipv4Addr;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::sleep;
 
@@ -15,7 +16,7 @@ use crate::types::{NodeId, TopicIdPartition, time};
 /// Between the two samples that give a rate.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
-#[derive(Debug, Default, Serialize)]
+#[derive(Debug, Default, Serialize, JsonSchema)]
 pub(crate) struct MoveProgress {
     pub(crate) moving: Vec<MovingPartition>,
     pub(crate) bytes_left: u64,
@@ -23,7 +24,7 @@ pub(crate) struct MoveProgress {
     pub(crate) seconds_left: Option<u64>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct MovingPartition {
     pub(crate) topic: String,
     pub(crate) partition: i32,

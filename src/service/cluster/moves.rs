@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{ClusterService, Error, Result, find_partition, refused};
@@ -30,14 +31,14 @@ pub(crate) enum MoveScope {
     Broker { from: NodeId, to: NodeId, topic: Option<String> },
 }
 
-#[derive(Debug, Default, Serialize)]
+#[derive(Debug, Default, Serialize, JsonSchema)]
 pub(crate) struct MovePlan {
     pub(crate) moves: Vec<Move>,
     #[serde(skip)]
     pub(crate) warnings: Vec<String>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct Move {
     pub(crate) topic: String,
     pub(crate) partition: i32,
@@ -50,13 +51,13 @@ pub(crate) struct Move {
     settled: Vec<NodeId>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct CancelledMove {
     topic: String,
     partition: i32,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct Election {
     pub(crate) moved: usize,
     /// The reason for each leader that could not move.
@@ -102,6 +103,9 @@ impl ClusterService {
             MoveScope::Partition { topic, partition, to } => {
                 let topic = self.visible_topic(context, &topic).await?;
                 let view = find_partition(&topic, partition)?;
+                if dry_run {
+                    check_replicas(&self.visible_metadata(context).await?, view, &to)?;
+                }
                 plan.moves.push(Move::new(&topic.name, view, to, dry_run));
                 return Ok(plan);
             }
@@ -178,6 +182,20 @@ impl Move {
 
 pub(super) fn without(nodes: &[NodeId], others: &[NodeId]) -> Vec<NodeId> {
     nodes.iter().copied().filter(|node| !others.contains(node)).collect()
+}
+
+/// For a dry run, which does not reach the controller.
+fn check_replicas(cluster: &ClusterView, view: &PartitionView, to: &[NodeId]) -> Result<()> {
+    let is_unknown =
+        |node: &&NodeId| !cluster.brokers.contains_key(node) && !view.replicas.contains(node);
+    let message = if let Some(node) = to.iter().find(is_unknown) {
+        format!("there is no broker {node}; see `kontiki broker list`")
+    } else if to.is_empty() || BTreeSet::from_iter(to).len() < to.len() {
+        "the replicas must be one or more different brokers".to_owned()
+    } else {
+        return Ok(());
+    };
+    Err(refused(ErrorCode::InvalidReplicaAssignment, message))
 }
 
 /// An unregistered broker may still have replicas.

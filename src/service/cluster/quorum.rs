@@ -1,5 +1,6 @@
 //! The metadata quorum: its status, its voters and its leader.
 
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{ClusterService, Result};
@@ -10,7 +11,7 @@ use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::NodeId;
 use crate::types::text::count;
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct QuorumDescription {
     pub(crate) cluster_id: String,
     pub(crate) leader_id: Option<NodeId>,
@@ -27,7 +28,8 @@ pub(crate) struct QuorumDescription {
     pub(crate) warnings: Vec<String>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "QuorumMember")]
 pub(crate) struct Member {
     pub(crate) id: NodeId,
     raft_node_id: String,

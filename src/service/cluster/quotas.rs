@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{ClusterService, Result, refused};
@@ -12,7 +13,7 @@ use crate::security::quota::{Rules, Subject};
 use crate::service::{AclOperation, RequestContext, Resource};
 
 /// One quota of one entity.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct QuotaView {
     /// Names by Kafka's entity type. `None` is the default entity.
     pub(crate) entity: BTreeMap<&'static str, Option<String>>,
@@ -32,7 +33,7 @@ impl QuotaView {
 }
 
 /// The quotas that were set or deleted.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct QuotaUpdate {
     pub(crate) quotas: Vec<QuotaView>,
     pub(crate) dry_run: bool,

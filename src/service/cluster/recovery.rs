@@ -1,5 +1,6 @@
 //! Unclean leader election in two steps, so that the expected loss is shown even if the election times out.
 
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::explain::find_damage;
@@ -22,7 +23,7 @@ pub(crate) struct RecoveryRequest {
     pub(crate) dry_run: bool,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct RecoveryPlan {
     pub(crate) topic: String,
     pub(crate) partition: i32,
@@ -35,7 +36,7 @@ pub(crate) struct RecoveryPlan {
     id: TopicIdPartition,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct SurvivingReplica {
     pub(crate) node: NodeId,
     #[serde(flatten)]

@@ -27,6 +27,8 @@ const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(3);
 const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Operations of one node that hold broker connections at a time. This bounds their file descriptors.
 const CONNECTED_MAX: usize = 4;
+/// Of those, the ones that may wait for new records. The rest stay free for other requests.
+const WAITING_MAX: usize = 2;
 
 /// How a node connects to brokers.
 #[derive(Debug, Clone)]
@@ -35,6 +37,7 @@ pub(crate) struct BrokerAccess {
     /// The inter-broker listener. A broker without that name is reached at its main address.
     listener: ListenerName,
     slots: Arc<Semaphore>,
+    waits: Arc<Semaphore>,
     caller: Option<OnBehalf>,
 }
 
@@ -50,6 +53,7 @@ impl BrokerAccess {
             connector,
             listener,
             slots: Arc::new(Semaphore::new(CONNECTED_MAX)),
+            waits: Arc::new(Semaphore::new(WAITING_MAX)),
             caller: None,
         })
     }
@@ -114,6 +118,12 @@ impl Source {
                 Ok(&connection.get_or_try_init(|| access.connect(service)).await?.admin)
             }
         }
+    }
+
+    /// Permission to hold the connection while waiting. `None`: answer at once.
+    pub(super) fn begin_wait(&self) -> Option<OwnedSemaphorePermit> {
+        let Self::Local { access: Some(access), .. } = self else { return None };
+        access.waits.clone().try_acquire_owned().ok()
     }
 
     pub(super) async fn is_current(&self, context: &RequestContext) -> bool {

@@ -1,19 +1,20 @@
 //! Transactions: listing, description and abort.
 
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{ClusterService, Result};
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::time;
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct TransactionSummary {
-    id: String,
-    state: String,
+    pub(crate) id: String,
+    pub(crate) state: String,
     producer_id: i64,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct TransactionDescription {
     id: String,
     pub(crate) state: String,
@@ -25,7 +26,7 @@ pub(crate) struct TransactionDescription {
     pub(crate) partitions: Vec<String>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct TransactionAbort {
     id: String,
     open: bool,
@@ -69,6 +70,17 @@ impl ClusterService {
                 .then(|| time::wall_ms().saturating_sub(found.transaction_start_time_ms)),
             partitions: partitions.collect(),
         })
+    }
+
+    /// The dry run of [`ClusterService::abort_transaction`].
+    pub(crate) async fn check_abort(
+        &self,
+        context: &RequestContext,
+        id: &str,
+    ) -> Result<TransactionAbort> {
+        self.policy.authorize(context, AclOperation::Write, Resource::TransactionalId(id))?;
+        let open = self.describe_transaction(context, id).await?.open_ms.is_some();
+        Ok(TransactionAbort { id: id.to_owned(), open, aborted: false })
     }
 
     /// Aborts the open transaction and fences its producer.

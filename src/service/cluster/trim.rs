@@ -1,11 +1,13 @@
 //! Deletes records from the start of partitions.
 
+use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::{ClusterService, Result};
+use super::{ClusterService, Result, refused};
 use crate::client::StartAt;
+use crate::protocol::ErrorCode;
 use crate::service::{AclOperation, RequestContext, Resource};
-use crate::types::Offset;
+use crate::types::{ConfigResource, Offset};
 
 #[derive(Debug)]
 pub(crate) struct TrimRequest {
@@ -17,14 +19,14 @@ pub(crate) struct TrimRequest {
     pub(crate) dry_run: bool,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct Trim {
     name: String,
     trimmed: bool,
     pub(crate) partitions: Vec<TrimmedPartition>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct TrimmedPartition {
     partition: i32,
     /// The previous log start offset.
@@ -42,6 +44,19 @@ impl ClusterService {
         let TrimRequest { topic, partitions, to, dry_run } = request;
         let admin = self.admin_for(context, AclOperation::Delete, Resource::Topic(&topic)).await?;
         let places = admin.find_places(&topic, &partitions, to).await?;
+        // A caller that may not read the configs learns this only from the real request.
+        if dry_run
+            && let Ok(configs) =
+                admin.describe_configs(ConfigResource::Topic(topic.as_str().into())).await
+            && let Some(policy) = configs.iter().find(|config| config.name == "cleanup.policy")
+            && policy
+                .value
+                .as_ref()
+                .is_some_and(|it| it.contains("compact") && !it.contains("delete"))
+        {
+            let message = "cannot delete records by offset from a compacted topic";
+            return Err(refused(ErrorCode::PolicyViolation, message));
+        }
         let targets = places.iter().map(|(partition, place)| (*partition, place.at)).collect();
         let starts = if dry_run { targets } else { admin.delete_records(&topic, &targets).await? };
         let partitions = starts.into_iter().filter_map(|(partition, start)| {

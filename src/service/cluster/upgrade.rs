@@ -1,5 +1,6 @@
 //! The state of a rolling upgrade, and its finalisation.
 
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{ClusterService, Error, Result};
@@ -7,7 +8,7 @@ use crate::metadata::FORMAT_LEVEL_MAX;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::NodeId;
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct UpgradeStatus {
     pub(crate) level: i16,
     pub(crate) newest_level: i16,
@@ -18,7 +19,7 @@ pub(crate) struct UpgradeStatus {
     pub(crate) warning: Option<String>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct NodeLevels {
     node_id: NodeId,
     min_level: Option<i16>,
@@ -26,7 +27,7 @@ pub(crate) struct NodeLevels {
     state: &'static str,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct Finalization {
     pub(crate) previous_level: i16,
     pub(crate) level: i16,

@@ -1,5 +1,6 @@
 //! SCRAM users. Passwords are hashed here, so only the derived keys are sent.
 
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{ClusterService, Result, refused};
@@ -10,7 +11,7 @@ use crate::security::sasl::scram::random_salt;
 use crate::service::AclOperation::{Alter, Describe};
 use crate::service::{RequestContext, Resource};
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct UserView {
     pub(crate) name: String,
     /// The name in ACLs and `super.users`.
@@ -19,7 +20,7 @@ pub(crate) struct UserView {
     pub(crate) credentials: Vec<CredentialView>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct CredentialView {
     pub(crate) mechanism: &'static str,
     pub(crate) iterations: u32,
@@ -41,6 +42,20 @@ impl From<ScramUser> for UserView {
             iterations,
         });
         Self { principal: format!("User:{name}"), name, credentials: credentials.collect() }
+    }
+}
+
+pub(crate) fn check_new_name(text: &str) -> Result<(), &'static str> {
+    if text.starts_with("User:") {
+        Err("give the name without `User:`")
+    } else if text == "*" {
+        Err("in ACLs, * stands for every user; choose another name")
+    } else if text == "ANONYMOUS" {
+        Err("ANONYMOUS is the user of clients that do not authenticate; choose another name")
+    } else if text.is_empty() || text.trim() != text || text.contains(char::is_control) {
+        Err("a name must not be empty, have spaces around it, or contain control characters")
+    } else {
+        Ok(())
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::CHANGE_TIMEOUT;
@@ -16,7 +17,7 @@ use crate::protocol::native::{QuorumMember, QuorumStatus};
 use crate::service::{AclOperation, RequestContext, Resource, Service};
 use crate::types::{ConfigResource, NodeId};
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct ClusterView {
     cluster_id: String,
     /// The node that answered.
@@ -34,13 +35,14 @@ pub(crate) struct ClusterView {
     under_min_isr_partitions: usize,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "BrokerCounts")]
 struct Counts {
     registered: usize,
     active: usize,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct QuorumView {
     cluster_id: String,
     node_id: i32,
@@ -52,7 +54,7 @@ pub(crate) struct QuorumView {
     learners: Vec<MemberView>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 struct MemberView {
     node_id: i32,
     /// As text: it does not fit into a JavaScript number.
@@ -62,16 +64,11 @@ struct MemberView {
     lag: Option<u64>,
 }
 
-#[derive(Debug, Serialize)]
-pub(crate) struct BrokersView {
-    brokers: Vec<BrokerView>,
-}
-
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct BrokerView {
     node_id: i32,
     state: &'static str,
-    rack: Option<String>,
+    pub(crate) rack: Option<String>,
     client: String,
     peer: String,
     admin: String,
@@ -96,10 +93,13 @@ impl Service {
         Ok(quorum(&self.quorum_status(context)?))
     }
 
-    pub(crate) fn brokers_view(&self, context: &RequestContext) -> Result<BrokersView, Refusal> {
+    pub(crate) fn brokers_view(
+        &self,
+        context: &RequestContext,
+    ) -> Result<Vec<BrokerView>, Refusal> {
         self.authorize(context, AclOperation::Describe, Resource::Cluster)?;
         let image = self.visible_image(context);
-        Ok(BrokersView { brokers: image.brokers.values().map(|it| view(&image, it)).collect() })
+        Ok(image.brokers.values().map(|it| view(&image, it)).collect())
     }
 
     pub(crate) fn broker_view(
@@ -137,6 +137,17 @@ impl Service {
             Some(id) => ConfigResource::Broker(find_broker(&self.node.image(), id)?),
             None => ConfigResource::Cluster,
         };
+        self.alter_resource(context, resource, operations, validate_only).await
+    }
+
+    /// Applies all operations or none.
+    pub(crate) async fn alter_resource(
+        &self,
+        context: &RequestContext,
+        resource: ConfigResource,
+        operations: Vec<(String, ConfigOperation)>,
+        validate_only: bool,
+    ) -> Result<(), Refusal> {
         let changes = vec![ConfigChange { resource, operations }];
         let request = ControllerRequest::AlterConfigs { changes, validate_only };
         match self.submit(context, request, CHANGE_TIMEOUT).await? {

@@ -9,7 +9,9 @@ mod topics;
 
 use std::time::Duration;
 
-pub(crate) use self::topics::PartitionView;
+pub(crate) use self::brokers::{BrokerView, ClusterView, QuorumView};
+pub(crate) use self::topic_changes::CreatedView;
+pub(crate) use self::topics::{PartitionView, TopicSummary, TopicView};
 
 /// How long a change may wait for a controller and for the other brokers.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);

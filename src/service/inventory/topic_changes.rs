@@ -1,5 +1,6 @@
 //! Creates, reconfigures and deletes one topic through [`Service::submit`].
 
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::CHANGE_TIMEOUT;
@@ -12,7 +13,7 @@ use crate::protocol::ErrorCode;
 use crate::service::{AclOperation, RequestContext, Resource, Service};
 use crate::types::ConfigResource;
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct CreatedView {
     pub(crate) name: String,
     /// Absent if the request was only validated.
@@ -74,6 +75,22 @@ impl Service {
             return Err(unexpected_reply());
         };
         only(results).map(drop).map_err(|refusal| self.with_suggestion(context, name, refusal))
+    }
+
+    /// The refusal that [`Service::delete_topic`] would get on this node.
+    pub(crate) fn check_deletion(
+        &self,
+        context: &RequestContext,
+        name: &str,
+    ) -> Result<(), Refusal> {
+        self.policy.require_deletion_enabled()?;
+        if !self.allows(context, AclOperation::Delete, Resource::Cluster) {
+            self.authorize(context, AclOperation::Delete, Resource::Topic(name))?;
+        }
+        match self.node.image().topic(name) {
+            Some(_) => Ok(()),
+            None => self.find_topic(context, name).map(drop),
+        }
     }
 
     /// The controller decides whether a topic exists, as this node may lag. A name that neither knows gets a suggestion.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::CONFIGS_HIDDEN;
@@ -12,22 +13,17 @@ use crate::protocol::{ErrorCode, native};
 use crate::service::{AclOperation, RequestContext, Resource, Service};
 use crate::types::{ConfigResource, LeaderEpoch, NodeId, PartitionEpoch, nearest};
 
-#[derive(Debug, Serialize)]
-pub(crate) struct TopicsView {
-    topics: Vec<TopicSummary>,
-}
-
-#[derive(Debug, Serialize)]
-struct TopicSummary {
-    name: String,
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct TopicSummary {
+    pub(crate) name: String,
     topic_id: String,
     partition_count: usize,
     replication_factor: usize,
     leaderless_partitions: usize,
-    under_replicated_partitions: usize,
+    pub(crate) under_replicated_partitions: usize,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct TopicView {
     #[serde(flatten)]
     summary: TopicSummary,
@@ -39,18 +35,13 @@ pub(crate) struct TopicView {
     partitions: Vec<PartitionView>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 struct ConfigValue {
     value: Option<String>,
     source: String,
 }
 
-#[derive(Debug, Serialize)]
-pub(crate) struct PartitionsView {
-    partitions: Vec<PartitionView>,
-}
-
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct PartitionView {
     pub(crate) partition: i32,
     pub(crate) leader: Option<NodeId>,
@@ -77,10 +68,10 @@ impl From<native::PartitionView> for PartitionView {
 
 impl Service {
     /// Sorted by name.
-    pub(crate) fn topics_view(&self, context: &RequestContext) -> TopicsView {
+    pub(crate) fn topics_view(&self, context: &RequestContext) -> Vec<TopicSummary> {
         let image = self.visible_image(context);
         let topics = image.topic_ids.values().filter_map(|id| image.topic_by_id(*id));
-        TopicsView { topics: topics.map(|topic| summary(topic)).collect() }
+        topics.map(|topic| summary(topic)).collect()
     }
 
     pub(crate) fn topic_view(
@@ -108,9 +99,9 @@ impl Service {
         &self,
         context: &RequestContext,
         name: &str,
-    ) -> Result<PartitionsView, Refusal> {
+    ) -> Result<Vec<PartitionView>, Refusal> {
         let topic = self.find_topic(context, name)?;
-        Ok(PartitionsView { partitions: partitions(&topic) })
+        Ok(partitions(&topic))
     }
 
     /// For an unknown name, the error suggests the nearest that the caller may describe.

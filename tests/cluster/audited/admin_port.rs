@@ -5,9 +5,9 @@ use std::io::{Read, Write};
 use kontiki::client::NewTopic;
 use kontiki::controller::UserChange;
 use kontiki::metadata::security::AclOperation::{
-    self, Alter, AlterConfigs, Create, Delete, Describe,
+    self, Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write as Produce,
 };
-use kontiki::metadata::security::ResourceType::{self, Cluster, Group, Topic};
+use kontiki::metadata::security::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
 use kontiki::metadata::security::{AclFilter, ScramCredential, ScramMechanism};
 use serde_json::json;
 
@@ -20,6 +20,8 @@ enum Needs {
     Nothing,
     Login,
     Acl(AclOperation, ResourceType, &'static str),
+    /// For a route that the node passes on to a broker. With these ACLs it may still be refused, for another reason.
+    Passed(&'static [(AclOperation, ResourceType, &'static str)]),
 }
 
 /// The permission of a route, and a valid body.
@@ -27,7 +29,9 @@ fn rule(route: &str) -> (Needs, &'static str) {
     use Needs::*;
     match route {
         "GET /healthz" | "GET /readyz" => (Nothing, ""),
-        "GET /v1/openapi.json" | "GET /v1/topics" => (Login, ""),
+        "GET /v1/openapi.json" | "GET /v1/topics" | "GET /v1/groups" | "GET /v1/transactions" => {
+            (Login, "")
+        }
         "GET /metrics"
         | "GET /v1/health"
         | "GET /v1/cluster"
@@ -49,8 +53,98 @@ fn rule(route: &str) -> (Needs, &'static str) {
         }
         "DELETE /v1/topics/{name}" => (Acl(Delete, Topic, "orders"), ""),
         "GET /v1/groups/{group}" => (Acl(Describe, Group, "billing"), ""),
+        "GET /v1/topics/{name}/configs" => (Acl(DescribeConfigs, Topic, "orders"), ""),
+        "GET /v1/metadata/log" => (Acl(Alter, Cluster, CLUSTER), ""),
+        "PATCH /v1/groups/{group}" => (
+            Acl(AlterConfigs, Group, "billing"),
+            r#"{"configs": {"consumer.session.timeout.ms": "50000"}}"#,
+        ),
+        _ => (Passed(passed_needs(route)), passed_body(route)),
+    }
+}
+
+fn passed_needs(route: &str) -> &'static [(AclOperation, ResourceType, &'static str)] {
+    match route {
+        "GET /v1/cluster/upgrade"
+        | "GET /v1/metadata"
+        | "GET /v1/reassignments"
+        | "GET /v1/acls"
+        | "GET /v1/users"
+        | "GET /v1/users/{user}" => &[(Describe, Cluster, CLUSTER)],
+        "GET /v1/acls/explain" => {
+            &[(Describe, Cluster, CLUSTER), (DescribeConfigs, Cluster, CLUSTER)]
+        }
+        "GET /v1/cluster/configs"
+        | "GET /v1/brokers/{id}/configs"
+        | "GET /v1/quotas"
+        | "GET /v1/quotas/explain" => &[(DescribeConfigs, Cluster, CLUSTER)],
+        "PATCH /v1/quotas" | "DELETE /v1/quotas" => &[(AlterConfigs, Cluster, CLUSTER)],
+        "POST /v1/cluster/upgrade"
+        | "PUT /v1/quorum/voters/{id}"
+        | "DELETE /v1/quorum/voters/{id}"
+        | "POST /v1/quorum/transfer"
+        | "POST /v1/reassignments"
+        | "POST /v1/elections/preferred"
+        | "POST /v1/acls"
+        | "DELETE /v1/acls"
+        | "POST /v1/users"
+        | "PATCH /v1/users/{user}"
+        | "DELETE /v1/users/{user}" => &[(Alter, Cluster, CLUSTER)],
+        "PUT /v1/reassignments/{name}/{partition}"
+        | "DELETE /v1/reassignments/{name}/{partition}"
+        | "POST /v1/elections/unclean" => &[(Alter, Cluster, CLUSTER), (Describe, Topic, "orders")],
+        "POST /v1/topics/{name}/partitions" => &[(Alter, Topic, "orders")],
+        "GET /v1/topics/{name}/records"
+        | "GET /v1/topics/{name}/partitions/{partition}/compare" => &[(Read, Topic, "orders")],
+        "POST /v1/topics/{name}/records" => &[(Produce, Topic, "orders")],
+        "POST /v1/topics/{name}/trim" => &[(Delete, Topic, "orders")],
+        "DELETE /v1/groups/{group}" => &[(Delete, Group, "billing")],
+        "GET /v1/groups/{group}/configs" => &[(DescribeConfigs, Group, "billing")],
+        "POST /v1/groups/{group}/reset-offsets" => {
+            &[(Read, Group, "billing"), (Read, Topic, "orders")]
+        }
+        "GET /v1/transactions/{transactional_id}" => &[(Describe, TransactionalId, "x")],
+        "POST /v1/transactions/{transactional_id}/abort" => &[(Produce, TransactionalId, "x")],
         _ => panic!("{route} has no rule: add it here and to docs/admin-port.md"),
     }
+}
+
+fn passed_body(route: &str) -> &'static str {
+    match route {
+        "POST /v1/quorum/transfer" => r#"{"node_id": 9}"#,
+        "POST /v1/topics/{name}/partitions" => r#"{"partition_count": 2}"#,
+        "POST /v1/topics/{name}/records" => r#"{"records": [{"value": "v"}]}"#,
+        "POST /v1/topics/{name}/trim" => r#"{"to": "earliest"}"#,
+        "POST /v1/reassignments" => r#"{"from": 1, "to": 9}"#,
+        "PUT /v1/reassignments/{name}/{partition}" => r#"{"replicas": [1]}"#,
+        "POST /v1/elections/unclean" => r#"{"topic": "orders", "partition": 0}"#,
+        "POST /v1/groups/{group}/reset-offsets" => r#"{"topic": "orders", "to": "earliest"}"#,
+        "POST /v1/acls" => {
+            r#"{"acls": [{"resource_type": "Topic", "resource_name": "t", "pattern_type": "Literal",
+                "principal": "User:carol", "host": "*", "operation": "Read", "permission": "Allow"}]}"#
+        }
+        "POST /v1/users" => r#"{"name": "carol", "credential": {"password": "p"}}"#,
+        "PATCH /v1/users/{user}" => r#"{"password": "q"}"#,
+        "PATCH /v1/quotas" => {
+            r#"{"entity": {"user": "carol"}, "quotas": {"producer_byte_rate": 1000}}"#
+        }
+        _ => "",
+    }
+}
+
+/// The request line of a route.
+fn target(route: &str) -> String {
+    let query = match route {
+        "GET /v1/acls/explain" => {
+            "?principal=User:carol&operation=Read&resource_type=Topic&resource_name=t"
+        }
+        "GET /v1/metadata/log" => "?contains=orders",
+        "DELETE /v1/acls" => "?principal=User:carol",
+        "DELETE /v1/quotas" => "?user=carol",
+        _ => "",
+    };
+    let route = route.replace("voters/{id}", "voters/9").replace("{user}", "carol");
+    filled(&route.replace("{transactional_id}", "x")) + query
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -65,16 +159,24 @@ async fn every_route_is_called_as_anonymous_denied_and_allowed() {
         let mut routes = site.routes();
         assert!(routes.len() >= 20, "{routes:?}");
         routes.sort_by_key(|route| (route.ends_with("/drain"), route.starts_with("DELETE")));
-        let changes = routes.iter().filter(|route| !route.starts_with("GET")).count();
+        let is_own_change =
+            |route: &&String| !route.starts_with("GET") && matches!(rule(route).0, Needs::Acl(..));
+        let changes = routes.iter().filter(is_own_change).count();
         for route in routes {
             let (needs, body) = rule(&route);
             let call = |caller: Caller| {
-                let (status, text) = site.http(id, &caller, &filled(&route), body);
+                let (status, text) = site.http(id, &caller, &target(&route), body);
                 assert!(!text.contains("\"hidden"), "{route}: {text}");
                 assert_eq!(status == 401, text.contains("www-authenticate: Basic"), "{text}");
                 // The only broker cannot be drained. That refusal follows authorization, and must not name a topic.
                 let is_last_broker = text.contains("the only in-sync replica of a partition");
-                if (200..300).contains(&status) || is_last_broker { 200 } else { status }
+                let is_passed =
+                    matches!(needs, Needs::Passed(_)) && [400, 404, 409].contains(&status);
+                if (200..300).contains(&status) || is_last_broker || is_passed {
+                    200
+                } else {
+                    status
+                }
             };
             let expected = match needs {
                 Needs::Nothing => [200, 200, 200, 200],
@@ -85,6 +187,12 @@ async fn every_route_is_called_as_anonymous_denied_and_allowed() {
                         .create_acls(vec![allow("bob", operation, resource_type, name)])
                         .await
                         .unwrap();
+                    [401, 401, 403, 200]
+                }
+                Needs::Passed(needed) => {
+                    admin.delete_acls(vec![AclFilter::ANY]).await.unwrap();
+                    let acls = needed.iter().map(|it| allow("bob", it.0, it.1, it.2));
+                    admin.create_acls(acls.collect()).await.unwrap();
                     [401, 401, 403, 200]
                 }
             };
@@ -103,6 +211,7 @@ async fn every_route_is_called_as_anonymous_denied_and_allowed() {
         .await;
         let change = json!({ "event": "change", "outcome": "success", "principal": "User:bob", "listener": "ADMIN" });
         assert_eq!(site.events(id, &change).len(), changes - 1, "all but the drain");
+        site.audited(BROKER, json!({ "event": "change", "outcome": "success", "principal": "User:bob", "resource": "carol" })).await;
     }
 }
 

@@ -9,7 +9,7 @@ const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 
 /// `earliest`, `latest`, an offset, or a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct From(pub(super) StartAt);
+pub(crate) struct From(pub(crate) StartAt);
 
 impl FromStr for From {
     type Err = String;
@@ -44,7 +44,7 @@ impl From {
 }
 
 /// `90s`, `10m`, `2h`, `7d`.
-pub(super) fn age_ms(text: &str) -> Option<i64> {
+pub(crate) fn age_ms(text: &str) -> Option<i64> {
     let unit_ms = match text.as_bytes().last()? {
         b's' => 1000,
         b'm' => 60 * 1000,

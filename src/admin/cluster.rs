@@ -1,0 +1,136 @@
+//! The routes of the cluster as a whole: health, brokers, the quorum, upgrades and metadata.
+
+use std::mem::take;
+
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::call::Call;
+use super::input::{Body, DryRun, Filtered, Query};
+use super::output::{Json, Reply, Warned, listing, warned};
+use crate::protocol::native::{METADATA_LOG_LIMIT_MAX, MetadataLogPage, MetadataLogRequest};
+use crate::service::cluster::health::Health;
+use crate::service::cluster::metadata::MetadataSnapshot;
+use crate::service::cluster::quorum::{QuorumChange, QuorumDescription};
+use crate::service::cluster::upgrade::{Finalization, UpgradeStatus};
+use crate::service::inventory::{BrokerView, ClusterView, QuorumView};
+use crate::types::NodeId;
+
+pub(super) async fn health(call: Call, (): ()) -> Reply<Health> {
+    Ok(Json(call.cluster.health(&call.context).await?))
+}
+
+pub(super) async fn summary(call: Call, (): ()) -> Reply<ClusterView> {
+    Ok(Json(call.node.cluster_view(&call.context)?))
+}
+
+listing!(BrokerList { brokers: BrokerView });
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct BrokerFilter {
+    /// Only brokers of this rack.
+    rack: Option<String>,
+}
+
+pub(super) async fn brokers(
+    call: Call,
+    (Query(filter), Query(page)): Filtered<BrokerFilter>,
+) -> Reply<BrokerList> {
+    let mut brokers = call.node.brokers_view(&call.context)?;
+    brokers.retain(|broker| filter.rack.is_none() || broker.rack == filter.rack);
+    Ok(BrokerList::page(brokers, &page))
+}
+
+pub(super) async fn broker(call: Call, (): ()) -> Reply<BrokerView> {
+    Ok(Json(call.node.broker_view(&call.context, &call.name)?))
+}
+
+pub(super) async fn drain(call: Call, (): ()) -> Reply<BrokerView> {
+    Ok(Json(call.node.drain_broker(&call.context, &call.name).await?))
+}
+
+pub(super) async fn quorum(call: Call, (): ()) -> Reply<QuorumView> {
+    Ok(Json(call.node.quorum_view(&call.context)?))
+}
+
+async fn change_quorum(call: &Call, change: QuorumChange) -> Reply<Warned<QuorumDescription>> {
+    Ok(warned(call.cluster.change_quorum(&call.context, change).await?, |it| {
+        take(&mut it.warnings)
+    }))
+}
+
+pub(super) async fn add_voter(call: Call, (): ()) -> Reply<Warned<QuorumDescription>> {
+    change_quorum(&call, QuorumChange::AddVoter(call.node_id()?)).await
+}
+
+pub(super) async fn remove_voter(call: Call, (): ()) -> Reply<Warned<QuorumDescription>> {
+    change_quorum(&call, QuorumChange::RemoveVoter(call.node_id()?)).await
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ControllerTransfer {
+    /// The voter that becomes the active controller.
+    node_id: NodeId,
+}
+
+pub(super) async fn transfer(
+    call: Call,
+    Body(to): Body<ControllerTransfer>,
+) -> Reply<Warned<QuorumDescription>> {
+    change_quorum(&call, QuorumChange::TransferLeadership(to.node_id)).await
+}
+
+pub(super) async fn upgrade(call: Call, (): ()) -> Reply<Warned<UpgradeStatus>> {
+    Ok(warned(call.cluster.upgrade_status(&call.context).await?, |it| it.warning.take()))
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct Level {
+    /// The format level. Default: the newest.
+    level: Option<i16>,
+}
+
+pub(super) async fn finalize(
+    call: Call,
+    (Query(Level { level }), Query(DryRun { dry_run })): (Query<Level>, Query<DryRun>),
+) -> Reply<Finalization> {
+    Ok(Json(call.cluster.finalize_upgrade(&call.context, level, dry_run).await?))
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct TopicChoice {
+    /// Only this topic. Default: all.
+    pub(super) topic: Option<String>,
+}
+
+pub(super) async fn metadata(
+    call: Call,
+    Query(TopicChoice { topic }): Query<TopicChoice>,
+) -> Reply<Warned<MetadataSnapshot>> {
+    let snapshot = call.cluster.metadata_snapshot(&call.context, topic.as_deref()).await?;
+    Ok(warned(snapshot, |it| take(&mut it.warnings)))
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct LogQuery {
+    /// The `next` of the previous page. Default: the newest change.
+    from: Option<u64>,
+    /// A page ends with the batch that reaches this many entries. Default: 100.
+    #[schemars(range(min = 1, max = METADATA_LOG_LIMIT_MAX))]
+    limit: Option<u32>,
+    /// Only entries whose principal, request or changes contain this text.
+    contains: Option<String>,
+}
+
+pub(super) async fn metadata_log(
+    call: Call,
+    Query(query): Query<LogQuery>,
+) -> Reply<MetadataLogPage> {
+    let request = MetadataLogRequest {
+        from: query.from,
+        limit: query.limit.unwrap_or(100),
+        contains: query.contains.unwrap_or_default(),
+    };
+    Ok(Json(call.node.metadata_log(&call.context, &request)?))
+}

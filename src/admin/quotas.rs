@@ -1,0 +1,128 @@
+//! The routes under `/v1/quotas`.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::call::Call;
+use super::input::{Body, Change, DryRun, Filtered, Query};
+use super::output::{Json, Reply, listing};
+use super::problem::Problem;
+use crate::metadata::security::{QuotaEntity, QuotaKey, QuotaName};
+use crate::security::quota::Subject;
+use crate::service::cluster::quotas::{QuotaUpdate, QuotaView};
+
+/// An entity in a query.
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct Entity {
+    /// Without `User:`.
+    user: Option<String>,
+    client_id: Option<String>,
+    ip: Option<String>,
+    /// The entity types whose default is meant: `user`, `client-id` or `ip`.
+    #[serde(default)]
+    default: Vec<String>,
+}
+
+impl Entity {
+    fn parse(&self) -> Result<QuotaEntity, Problem> {
+        let named = [("user", &self.user), ("client-id", &self.client_id), ("ip", &self.ip)];
+        let named =
+            named.into_iter().filter_map(|(kind, name)| Some((kind, Some(name.as_deref()?))));
+        let defaults = self.default.iter().map(|kind| (kind.as_str(), None));
+        QuotaEntity::from_parts(named.chain(defaults)).map_err(Problem::bad_request)
+    }
+}
+
+fn required(entity: QuotaEntity) -> Result<QuotaEntity, Problem> {
+    Some(entity).filter(|entity| *entity != QuotaEntity::default()).ok_or_else(|| {
+        Problem::bad_request("name a user, a client id or an IP address, or a default")
+    })
+}
+
+fn key(name: &str) -> Result<QuotaKey, Problem> {
+    QuotaKey::from_name(name).ok_or_else(|| {
+        let names: Vec<_> = QuotaKey::VARIANTS.iter().map(|key| key.name()).collect();
+        Problem::bad_request(format!(
+            "unknown quota {name:?}; expected one of {}",
+            names.join(", ")
+        ))
+    })
+}
+
+listing!(QuotaList { quotas: QuotaView });
+
+pub(super) async fn list(
+    call: Call,
+    (Query(entity), Query(page)): Filtered<Entity>,
+) -> Reply<QuotaList> {
+    Ok(QuotaList::page(call.cluster.list_quotas(&call.context, &entity.parse()?).await?, &page))
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct SetQuotas {
+    /// Names by entity type: `user`, `client-id` or `ip`. Null is the default entity.
+    entity: BTreeMap<String, Option<String>>,
+    /// Values by Kafka's name, such as `producer_byte_rate`.
+    quotas: BTreeMap<String, f64>,
+}
+
+pub(super) async fn set(
+    call: Call,
+    (Body(body), Query(DryRun { dry_run })): Change<SetQuotas>,
+) -> Reply<QuotaUpdate> {
+    let parts = body.entity.iter().map(|(kind, name)| (kind.as_str(), name.as_deref()));
+    let entity = required(QuotaEntity::from_parts(parts).map_err(Problem::bad_request)?)?;
+    if entity.user.as_ref().and_then(QuotaName::name).is_some_and(|it| it.starts_with("User:")) {
+        return Err(Problem::bad_request("quotas name users without `User:`"));
+    }
+    let values = body.quotas.iter().map(|(name, value)| Ok((key(name)?, *value)));
+    let values = values.collect::<Result<Vec<_>, Problem>>()?;
+    if values.is_empty() {
+        return Err(Problem::bad_request("`quotas` is empty: there is nothing to set"));
+    }
+    Ok(Json(call.cluster.set_quotas(&call.context, entity, &values, dry_run).await?))
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct Keys {
+    /// The quotas to delete. Default: all of the entity.
+    #[serde(default)]
+    key: Vec<String>,
+}
+
+pub(super) async fn delete(
+    call: Call,
+    (Query(entity), (Query(keys), Query(DryRun { dry_run }))): (
+        Query<Entity>,
+        (Query<Keys>, Query<DryRun>),
+    ),
+) -> Reply<QuotaUpdate> {
+    let entity = required(entity.parse()?)?;
+    let keys = keys.key.iter().map(|name| key(name)).collect::<Result<Vec<_>, _>>()?;
+    Ok(Json(call.cluster.delete_quotas(&call.context, entity, &keys, dry_run).await?))
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct Client {
+    /// Without `User:`. Default: `ANONYMOUS`.
+    user: Option<String>,
+    /// Default: one that has no quota of its own.
+    client_id: Option<String>,
+    /// Also show the quota of this address.
+    ip: Option<IpAddr>,
+}
+
+pub(super) async fn explain(
+    call: Call,
+    (Query(client), Query(page)): Filtered<Client>,
+) -> Reply<QuotaList> {
+    let user = client.user.as_deref().unwrap_or("ANONYMOUS");
+    let client_id = client.client_id.as_deref().unwrap_or_default();
+    let mut subjects = vec![Subject::Client { user, client_id }];
+    subjects.extend(client.ip.map(Subject::Address));
+    Ok(QuotaList::page(call.cluster.effective_quotas(&call.context, &subjects).await?, &page))
+}

@@ -1,0 +1,131 @@
+//! The routes under `/v1/users`.
+
+use hyper::StatusCode;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::call::Call;
+use super::input::{Body, Filtered, Query, contains};
+use super::output::{Created, Json, Reply, listing};
+use super::problem::Problem;
+use crate::metadata::security::{ScramMechanism, SecretBytes};
+use crate::service::cluster::users::{NewPassword, UserView, check_new_name};
+
+/// Kafka's range. It is checked before a password is hashed.
+const ITERATIONS_MIN: u32 = 4096;
+const ITERATIONS_MAX: u32 = 16384;
+
+#[derive(Clone, Copy, Deserialize, JsonSchema)]
+enum Mechanism {
+    #[serde(rename = "SCRAM-SHA-256")]
+    Sha256,
+    #[serde(rename = "SCRAM-SHA-512")]
+    Sha512,
+}
+
+impl From<Mechanism> for ScramMechanism {
+    fn from(mechanism: Mechanism) -> Self {
+        match mechanism {
+            Mechanism::Sha256 => Self::Sha256,
+            Mechanism::Sha512 => Self::Sha512,
+        }
+    }
+}
+
+listing!(UserList { users: UserView });
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct Filter {
+    /// Only users whose name contains this text.
+    name: Option<String>,
+}
+
+pub(super) async fn list(
+    call: Call,
+    (Query(filter), Query(page)): Filtered<Filter>,
+) -> Reply<UserList> {
+    let mut users = call.cluster.list_users(&call.context).await?;
+    users.retain(|user| contains(&user.name, filter.name.as_ref()));
+    Ok(UserList::page(users, &page))
+}
+
+pub(super) async fn describe(call: Call, (): ()) -> Reply<UserView> {
+    Ok(Json(call.cluster.describe_user(&call.context, &call.name).await?))
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Password {
+    #[schemars(length(min = 1), extend("format" = "password"))]
+    password: String,
+    /// Default: both for a new user, else those that the user has.
+    mechanism: Option<Mechanism>,
+    /// Rounds of password hashing. Default: the current count, or 4096.
+    #[schemars(range(min = ITERATIONS_MIN, max = ITERATIONS_MAX))]
+    iterations: Option<u32>,
+}
+
+impl Password {
+    fn checked(self, call: &Call) -> Result<NewPassword, Problem> {
+        if !call.takes_passwords {
+            let detail = "passwords are not accepted over plain HTTP beyond loopback; \
+                use admin.listener=https://HOST:PORT, or set admin.plaintext.login=true";
+            return Err(Problem::new(StatusCode::FORBIDDEN, detail));
+        }
+        if self.password.is_empty() {
+            return Err(Problem::bad_request("the password is empty"));
+        }
+        if self.iterations.is_some_and(|it| !(ITERATIONS_MIN..=ITERATIONS_MAX).contains(&it)) {
+            let detail = format!("`iterations` must be from {ITERATIONS_MIN} to {ITERATIONS_MAX}");
+            return Err(Problem::bad_request(detail));
+        }
+        Ok(NewPassword {
+            password: SecretBytes::new(self.password),
+            mechanism: self.mechanism.map(Into::into),
+            iterations: self.iterations,
+        })
+    }
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct CreateUser {
+    /// Without `User:`.
+    name: String,
+    credential: Password,
+}
+
+pub(super) async fn create(
+    call: Call,
+    Body(body): Body<CreateUser>,
+) -> Result<Created<UserView>, Problem> {
+    check_new_name(&body.name).map_err(Problem::bad_request)?;
+    let password = body.credential.checked(&call)?;
+    let view = call.cluster.create_user(&call.context, &body.name, &password).await?;
+    let encoded: String = form_urlencoded::byte_serialize(body.name.as_bytes()).collect();
+    Ok(Created { view, location: Some(format!("/v1/users/{}", encoded.replace('+', "%20"))) })
+}
+
+pub(super) async fn set_password(call: Call, Body(body): Body<Password>) -> Reply<UserView> {
+    let password = body.checked(&call)?;
+    Ok(Json(call.cluster.set_password(&call.context, &call.name, &password).await?))
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct Deletion {
+    /// Delete only this credential.
+    mechanism: Option<Mechanism>,
+    /// Also delete the caller's own user.
+    #[serde(default)]
+    force: bool,
+}
+
+pub(super) async fn delete(call: Call, Query(query): Query<Deletion>) -> Reply<UserView> {
+    if !query.force && call.context.principal().as_str().strip_prefix("User:") == Some(&call.name) {
+        let detail =
+            "this is your own user, so the deletion may lock you out; add ?force=true to confirm";
+        return Err(Problem::new(StatusCode::CONFLICT, detail));
+    }
+    let mechanism = query.mechanism.map(Into::into);
+    Ok(Json(call.cluster.delete_user(&call.context, &call.name, mechanism).await?))
+}
