@@ -1,11 +1,11 @@
 //! Logins and permissions on the admin port of a broker and of a dedicated controller.
 
-use std::io::{Read, Write};
+use std::io::{Read as _, Write as _};
 
 use kontiki::client::NewTopic;
 use kontiki::controller::UserChange;
 use kontiki::metadata::security::AclOperation::{
-    self, Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write as Produce,
+    self, Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
 };
 use kontiki::metadata::security::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
 use kontiki::metadata::security::{AclFilter, ScramCredential, ScramMechanism};
@@ -96,7 +96,7 @@ fn passed_needs(route: &str) -> &'static [(AclOperation, ResourceType, &'static 
         "POST /v1/topics/{name}/partitions" => &[(Alter, Topic, "orders")],
         "GET /v1/topics/{name}/records"
         | "GET /v1/topics/{name}/partitions/{partition}/compare" => &[(Read, Topic, "orders")],
-        "POST /v1/topics/{name}/records" => &[(Produce, Topic, "orders")],
+        "POST /v1/topics/{name}/records" => &[(Write, Topic, "orders")],
         "POST /v1/topics/{name}/trim" => &[(Delete, Topic, "orders")],
         "DELETE /v1/groups/{group}" => &[(Delete, Group, "billing")],
         "GET /v1/groups/{group}/configs" => &[(DescribeConfigs, Group, "billing")],
@@ -104,7 +104,7 @@ fn passed_needs(route: &str) -> &'static [(AclOperation, ResourceType, &'static 
             &[(Read, Group, "billing"), (Read, Topic, "orders")]
         }
         "GET /v1/transactions/{transactional_id}" => &[(Describe, TransactionalId, "x")],
-        "POST /v1/transactions/{transactional_id}/abort" => &[(Produce, TransactionalId, "x")],
+        "POST /v1/transactions/{transactional_id}/abort" => &[(Write, TransactionalId, "x")],
         _ => panic!("{route} has no rule: add it here and to docs/admin-port.md"),
     }
 }
