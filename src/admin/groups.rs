@@ -8,6 +8,7 @@ use serde::Deserialize;
 use super::call::Call;
 use super::input::{Body, Change, DryRun, Filtered, Query, contains};
 use super::output::{Json, Reply, Warned, listing, warned};
+use super::problem::Problem;
 use super::records::position;
 use super::topics::chosen;
 use crate::service::cluster::groups::{
@@ -25,7 +26,39 @@ pub(super) struct Filter {
     state: Option<String>,
 }
 
+const GROUP_STATES: [&str; 7] = [
+    "Empty",
+    "Stable",
+    "PreparingRebalance",
+    "CompletingRebalance",
+    "Assigning",
+    "Reconciling",
+    "Dead",
+];
+const TRANSACTION_STATES: [&str; 8] = [
+    "Empty",
+    "Ongoing",
+    "PrepareCommit",
+    "PrepareAbort",
+    "CompleteCommit",
+    "CompleteAbort",
+    "PrepareEpochFence",
+    "Dead",
+];
+
 impl Filter {
+    fn check(&self, states: &[&str]) -> Result<(), Problem> {
+        match &self.state {
+            Some(state) if !states.iter().any(|it| it.eq_ignore_ascii_case(state)) => {
+                Err(Problem::bad_request(format!(
+                    "unknown state {state:?}; expected one of {}",
+                    states.join(", ")
+                )))
+            }
+            _ => Ok(()),
+        }
+    }
+
     fn passes(&self, name: &str, state: &str) -> bool {
         contains(name, self.name.as_ref())
             && self.state.as_ref().is_none_or(|wanted| wanted.eq_ignore_ascii_case(state))
@@ -38,6 +71,7 @@ pub(super) async fn list(
     call: Call,
     (Query(filter), Query(page)): Filtered<Filter>,
 ) -> Reply<GroupList> {
+    filter.check(&GROUP_STATES)?;
     let mut groups = call.cluster.list_groups(&call.context).await?;
     groups.retain(|group| filter.passes(&group.name, &group.state));
     groups.sort_by(|left, right| left.name.cmp(&right.name));
@@ -83,6 +117,7 @@ pub(super) async fn transactions(
     call: Call,
     (Query(filter), Query(page)): Filtered<Filter>,
 ) -> Reply<TransactionList> {
+    filter.check(&TRANSACTION_STATES)?;
     let mut transactions = call.cluster.list_transactions(&call.context).await?;
     transactions.retain(|it| filter.passes(&it.id, &it.state));
     transactions.sort_by(|left, right| left.id.cmp(&right.id));

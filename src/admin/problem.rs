@@ -157,6 +157,7 @@ fn status_of(code: ErrorCode) -> StatusCode {
         | E::EligibleLeadersNotAvailable
         | E::PreferredLeaderNotAvailable
         | E::IneligibleReplica
+        | E::InconsistentTopicId
         | E::OffsetOutOfRange
         | E::SecurityDisabled
         | E::UnsupportedVersion => StatusCode::CONFLICT,

@@ -79,6 +79,9 @@ pub(super) async fn set(
     if entity.user.as_ref().and_then(QuotaName::name).is_some_and(|it| it.starts_with("User:")) {
         return Err(Problem::bad_request("quotas name users without `User:`"));
     }
+    if entity.user == Some(QuotaName::Named(String::new())) {
+        return Err(Problem::bad_request("the user name is empty; null stands for the default"));
+    }
     let values = body.quotas.iter().map(|(name, value)| Ok((key(name)?, *value)));
     let values = values.collect::<Result<Vec<_>, Problem>>()?;
     if values.is_empty() {

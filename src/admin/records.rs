@@ -1,6 +1,5 @@
 //! The routes that produce, browse and tail records, and the JSON form of a record.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use base64::Engine;
@@ -43,6 +42,8 @@ pub(super) struct Browse {
     limit: Option<usize>,
     /// Only records with exactly this key.
     key: Option<String>,
+    /// The same, for a key that is not text.
+    key_base64: Option<String>,
     /// Skip aborted transactions, and stop before open ones.
     #[serde(default)]
     read_committed: bool,
@@ -102,7 +103,7 @@ fn decode(
     base64: Option<String>,
 ) -> Result<Option<Bytes>, String> {
     match (text, base64) {
-        (Some(_), Some(_)) => Err(format!("it has both {field} and {field}_base64")),
+        (Some(_), Some(_)) => Err(format!("give either {field} or {field}_base64")),
         (text, None) => Ok(text.map(Bytes::from)),
         (None, Some(base64)) => (STANDARD.decode(base64).map(|bytes| Some(bytes.into())))
             .map_err(|error| format!("{field}_base64 is not base64: {error}")),
@@ -120,20 +121,24 @@ fn stored((partition, record): (i32, ConsumedRecord)) -> StoredRecord {
     StoredRecord { partition, offset, timestamp_ms, key, key_base64, value, value_base64, headers }
 }
 
-/// `0-15.1-7` continues partition 0 at offset 15, and partition 1 at 7.
-fn parse_cursor(text: &str) -> Option<BTreeMap<i32, Offset>> {
+/// `TOPIC_ID.0-15.1-7` continues partition 0 at offset 15, and partition 1 at 7.
+fn parse_cursor(text: &str) -> Option<Start> {
     let pair = |pair: &str| {
         let (partition, offset) = pair.split_once('-')?;
         Some((partition.parse().ok()?, offset.parse().ok()?))
     };
-    text.split('.').map(pair).collect()
+    let (topic_id, pairs) = text.split_once('.')?;
+    Some(Start::Continued(
+        topic_id.parse().ok()?,
+        pairs.split('.').map(pair).collect::<Option<_>>()?,
+    ))
 }
 
 pub(super) async fn browse(call: Call, Query(query): Query<Browse>) -> Reply<RecordPage> {
     let start = match (query.cursor, query.from, query.back) {
-        (Some(cursor), None, None) => Start::Continued(parse_cursor(&cursor).ok_or_else(|| {
+        (Some(cursor), None, None) => parse_cursor(&cursor).ok_or_else(|| {
             Problem::bad_request("the cursor is not one that this route has returned")
-        })?),
+        })?,
         (Some(_), ..) => return Err(Problem::bad_request("give either cursor, or from and back")),
         (None, from, back) => Start::At {
             position: from.as_deref().map_or(Ok(StartAt::Earliest), position)?,
@@ -144,7 +149,7 @@ pub(super) async fn browse(call: Call, Query(query): Query<Browse>) -> Reply<Rec
         partitions: query.partition,
         start,
         limit: query.limit.unwrap_or(100),
-        key: query.key.map(Bytes::from),
+        key: decode("key", query.key, query.key_base64).map_err(Problem::bad_request)?,
         committed_only: query.read_committed,
         wait: Duration::from_millis(query.wait_ms),
     };
@@ -152,7 +157,11 @@ pub(super) async fn browse(call: Call, Query(query): Query<Browse>) -> Reply<Rec
     let pairs: Vec<_> =
         page.positions.iter().map(|(at, offset)| format!("{at}-{offset}")).collect();
     let records = page.records.into_iter().map(stored).collect();
-    Ok(Json(RecordPage { records, cursor: pairs.join("."), at_end: page.at_end }))
+    Ok(Json(RecordPage {
+        records,
+        cursor: format!("{}.{}", page.topic_id, pairs.join(".")),
+        at_end: page.at_end,
+    }))
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -207,7 +216,7 @@ pub(super) struct ProducedRecords {
 struct ProducedRecord {
     partition: Option<i32>,
     offset: Option<Offset>,
-    /// After a timeout, the record may still have been written.
+    /// The records of a partition fail together, and a record number in the text counts among those.
     error: Option<String>,
 }
 
@@ -238,15 +247,16 @@ pub(super) async fn produce(
         (record.into_record(&call.name))
             .map_err(|reason| Problem::bad_request(format!("records[{index}]: {reason}")))
     });
-    let records = records.collect::<Result<_, _>>()?;
+    let records = records.collect::<Result<Vec<_>, _>>()?;
+    let chosen: Vec<_> = records.iter().map(|record| record.partition).collect();
     let mut results = call.cluster.produce(&call.context, &call.name, records).await?;
     if results.iter().all(Result::is_err)
         && let Some(Err(error)) = results.pop()
     {
         return Err(error.into());
     }
-    let records = results.into_iter().map(|result| ProducedRecord {
-        partition: result.as_ref().ok().map(|it| it.partition),
+    let records = results.into_iter().zip(chosen).map(|(result, chosen)| ProducedRecord {
+        partition: result.as_ref().ok().map(|it| it.partition).or(chosen),
         offset: result.as_ref().ok().map(|it| it.offset),
         error: result.err().map(|error| error.to_string()),
     });

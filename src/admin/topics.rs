@@ -139,6 +139,8 @@ pub(super) async fn delete(
     }
     if !dry_run {
         call.node.delete_topic(&call.context, &call.name).await?;
+    } else if let Some(stale) = call.cluster.staleness_warning(&call.context).await {
+        return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, stale));
     }
     Ok(NoContent)
 }
@@ -173,6 +175,7 @@ pub(super) async fn trim(
 ) -> Reply<Trim> {
     let (to, partitions) = (position(&body.to)?, chosen(body.partitions)?);
     let request = TrimRequest { topic: call.name.clone(), partitions, to, dry_run };
+    call.cluster.check_trim_offset(&call.context, &request).await?;
     Ok(Json(call.cluster.trim(&call.context, request).await?))
 }
 

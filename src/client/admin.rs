@@ -410,7 +410,16 @@ impl Admin {
         match self.submit(ControllerRequest::ElectLeaders { partitions }).await?.reply {
             ControllerReply::ElectLeaders { results, .. } => {
                 let moved = results.iter().filter(|(_, result)| result.is_ok()).count();
-                let refusals = results.into_iter().filter_map(|(_, result)| result.err());
+                let view = self.cluster.view();
+                let names: BTreeMap<_, _> =
+                    view.topics.values().map(|it| (it.topic_id, &it.name)).collect();
+                let refusals = results.into_iter().filter_map(|(id, result)| {
+                    let mut refusal = result.err()?;
+                    if let Some(name) = names.get(&id.topic_id) {
+                        refusal.message = format!("{name}-{}: {}", id.partition, refusal.message);
+                    }
+                    Some(refusal)
+                });
                 let needed = |refusal: &Refusal| refusal.code != ErrorCode::ElectionNotNeeded;
                 Ok((moved, refusals.filter(needed).collect()))
             }

@@ -4,8 +4,10 @@
 //!
 //! Invariant: no password, key or token appears in an entry.
 
+use super::cluster::acls::sentence;
 use super::{AclOperation, RequestContext, Resource, Service};
 use crate::controller::Refusal;
+use crate::metadata::security::SecurityRecord;
 use crate::metadata::{MetadataBatch, MetadataImage, MetadataRecord, PartitionImage};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{
@@ -52,7 +54,7 @@ impl Service {
     }
 }
 
-/// One entry per request of the batch that matches `wanted`.
+/// One entry per request of the batch that changed something and matches `wanted`.
 fn entries_of(
     image: &MetadataImage,
     index: MetadataIndex,
@@ -67,7 +69,8 @@ fn entries_of(
         let mut matching = described.filter(|change| is_match || change.contains(wanted));
         let changes: Vec<String> = matching.by_ref().take(CHANGES_MAX).collect();
         let more_changes = matching.count() as u64;
-        (is_match || !changes.is_empty()).then(|| MetadataLogEntry {
+        // A refused request leaves only its stored answer.
+        (!changes.is_empty()).then(|| MetadataLogEntry {
             index,
             time_ms: batch.time_ms,
             controller_epoch: batch.controller_epoch,
@@ -80,7 +83,7 @@ fn entries_of(
     entries.collect()
 }
 
-/// `None` for bookkeeping, and for security records, which their request summarises.
+/// `None` for bookkeeping.
 fn describe(image: &MetadataImage, record: &MetadataRecord) -> Option<String> {
     let name = |id: &TopicId| match image.topic_by_id(*id) {
         Some(topic) => topic.name.to_string(),
@@ -103,7 +106,7 @@ fn describe(image: &MetadataImage, record: &MetadataRecord) -> Option<String> {
         MetadataRecord::Topic(it) => format!("topic {} created with id {}", it.name, it.topic_id),
         MetadataRecord::RemoveTopic { topic_id } => format!("topic with id {topic_id} deleted"),
         MetadataRecord::Partition(it) => {
-            format!("{}-{} created: {}", name(&it.topic_id), it.partition, state(&it.state))
+            format!("{}-{}: created, {}", name(&it.topic_id), it.partition, state(&it.state))
         }
         MetadataRecord::PartitionChange(it) => {
             format!("{}-{}: {}", name(&it.topic_id), it.partition, state(&it.state))
@@ -114,10 +117,37 @@ fn describe(image: &MetadataImage, record: &MetadataRecord) -> Option<String> {
         MetadataRecord::Offline { node_id, offline, .. } => {
             format!("broker {node_id} has {} offline replicas", offline.replicas.len())
         }
+        MetadataRecord::Security(record) => security(record)?,
         MetadataRecord::BrokerSequence { .. }
         | MetadataRecord::Digest { .. }
-        | MetadataRecord::Answer { .. }
-        | MetadataRecord::Security(_) => return None,
+        | MetadataRecord::Answer { .. } => return None,
+    })
+}
+
+fn security(record: &SecurityRecord) -> Option<String> {
+    Some(match record {
+        SecurityRecord::Acl(acl) => format!("ACL added: {}", sentence(acl)),
+        SecurityRecord::RemoveAcl(acl) => format!("ACL removed: {}", sentence(acl)),
+        SecurityRecord::Scram { user, mechanism, credential } => {
+            let change = if credential.is_some() { "set" } else { "deleted" };
+            format!("user {user}: {} password {change}", mechanism.name())
+        }
+        SecurityRecord::Quota { entity, values } => {
+            let parts = entity
+                .parts()
+                .map(|(kind, name)| format!("{kind} {}", name.unwrap_or("(default)")));
+            let values =
+                values.iter().map(|(key, value)| format!("{}={}", key.name(), value.get()));
+            let values = Some(Vec::from_iter(values).join(", ")).filter(|it| !it.is_empty());
+            format!(
+                "quotas of {}: {}",
+                Vec::from_iter(parts).join(", "),
+                values.as_deref().unwrap_or("none")
+            )
+        }
+        SecurityRecord::Token(_) => "delegation token created or renewed".to_owned(),
+        SecurityRecord::RemoveToken { .. } => "delegation token removed".to_owned(),
+        SecurityRecord::Seeded { .. } => return None,
     })
 }
 

@@ -81,6 +81,7 @@ async fn records_are_produced_browsed_and_tailed() {
         ("partition=0&from=latest&back=1", json!(["8"])),
         ("partition=0&from=@1005", json!(["6", "8"])),
         ("partition=1&key=k2", json!(["7"])),
+        ("partition=1&key_base64=azI%3D", json!(["7"])),
         ("from=latest", json!([])),
     ] {
         let found = get(&cluster, &format!("{RECORDS}?{query}")).await;
@@ -114,7 +115,15 @@ async fn records_are_produced_browsed_and_tailed() {
     ] {
         refused(&cluster, PRODUCE, json!({ "records": [small, bad] }), status, mentions).await;
     }
-    assert_eq!(get(&cluster, &format!("{RECORDS}?from=latest")).await["cursor"], "0-5.1-6");
+    let id = get(&cluster, "/v1/topics/t").await["topic_id"].as_str().unwrap().to_owned();
+    assert_eq!(
+        get(&cluster, &format!("{RECORDS}?from=latest")).await["cursor"],
+        format!("{id}.0-5.1-6")
+    );
+    let foreign = format!("GET {RECORDS}?cursor=AAAAAAAAAAAAAAAAAAAAAQ.0-1");
+    refused(&cluster, &foreign, Value::Null, 409, "another topic").await;
+    refused(&cluster, "POST /v1/topics/t/trim", json!({ "to": "6" }), 409, "t-0 ends at offset 5")
+        .await;
     let large = json!({ "partition": 1, "value": "x".repeat(3000) });
     assert_eq!(call(&cluster, PRODUCE, json!({ "records": [large] })).await.0, 413);
     let (status, partial) = call(&cluster, PRODUCE, json!({ "records": [small, large] })).await;
@@ -131,7 +140,7 @@ async fn records_are_produced_browsed_and_tailed() {
     for (query, first) in [("?dry_run=true", 0), ("", 4)] {
         ok(&cluster, &format!("POST /v1/topics/t/trim{query}"), json!({ "to": "4" })).await;
         assert_eq!(
-            get(&cluster, &format!("{RECORDS}?cursor=0-0.1-0")).await["records"][0]["offset"],
+            get(&cluster, &format!("{RECORDS}?cursor={id}.0-0.1-0")).await["records"][0]["offset"],
             first
         );
     }
@@ -155,6 +164,7 @@ async fn groups_and_transactions_are_listed_and_changed() {
         let done = ok(&cluster, &format!("POST /v1/groups/{group}/reset-offsets"), reset).await;
         assert!(done["warnings"][0].to_string().contains("out of range"), "{done}");
     }
+    refused(&cluster, "GET /v1/groups?state=emty", Value::Null, 400, "Empty").await;
     let page = get(&cluster, "/v1/groups?name=A&offset=1&limit=5").await;
     assert_eq!((column(&page["groups"], "name"), &page["total"]), (json!(["a2"]), &json!(2)));
     ok(
@@ -233,7 +243,7 @@ async fn a_move_is_planned_carried_out_and_found_in_the_metadata_log() {
     assert_eq!(get(&cluster, "/v1/reassignments").await["moving"], json!([]));
     refused(&cluster, "DELETE /v1/reassignments/t/0", Value::Null, 404, "").await;
 
-    let history = cli(&["log", "--contains", "t-0"]);
+    let history = cli(&["log", "--contains", "t-0:"]);
     let requests = column(&history, "request");
     let requests = requests.as_array().unwrap();
     assert_eq!(
@@ -251,4 +261,12 @@ async fn a_move_is_planned_carried_out_and_found_in_the_metadata_log() {
         (column(&rest["entries"], "request"), &rest["next"]),
         (json!(["create topics gone"]), &Value::Null)
     );
+
+    let quota =
+        |rate: i32| json!({ "entity": { "user": "a" }, "quotas": { "producer_byte_rate": rate } });
+    ok(&cluster, "PATCH /v1/quotas", quota(1000)).await;
+    refused(&cluster, "PATCH /v1/quotas", quota(-1), 400, "").await;
+    let changes =
+        column(&get(&cluster, "/v1/metadata/log?contains=quotas").await["entries"], "changes");
+    assert_eq!(changes, json!([["quotas of user a: producer_byte_rate=1000"]]));
 }

@@ -103,9 +103,16 @@ impl ClusterService {
             MoveScope::Partition { topic, partition, to } => {
                 let topic = self.visible_topic(context, &topic).await?;
                 let view = find_partition(&topic, partition)?;
+                let cluster = self.visible_metadata(context).await?;
                 if dry_run {
-                    check_replicas(&self.visible_metadata(context).await?, view, &to)?;
+                    check_replicas(&cluster, view, &to)?;
+                    plan.warnings.extend(self.staleness_warning(context).await);
                 }
+                plan.warnings.extend(
+                    without(&to, &view.replicas)
+                        .into_iter()
+                        .filter_map(|node| fenced_target(&cluster, node)),
+                );
                 plan.moves.push(Move::new(&topic.name, view, to, dry_run));
                 return Ok(plan);
             }
@@ -117,6 +124,7 @@ impl ClusterService {
             let message = format!("there is no broker {node}; see `kontiki broker list`");
             return Err(refused(ErrorCode::BrokerIdNotRegistered, message));
         }
+        plan.warnings.extend(fenced_target(&cluster, to));
         let topics = match topic {
             Some(name) => vec![Arc::new(self.visible_topic(context, &name).await?)],
             None => cluster.topics.into_values().collect(),
@@ -165,6 +173,9 @@ impl ClusterService {
         let admin = self.admin_for(context, AclOperation::Alter, Resource::Cluster).await?;
         if let Some(topic) = topic {
             self.policy.authorize(context, AclOperation::Describe, Resource::Topic(topic))?;
+        } else {
+            // Refusals name their topics, if the client knows them.
+            admin.describe_cluster().await?;
         }
         let (moved, refusals) = admin.elect_preferred(topic).await?;
         Ok(Election { moved, refused: refusals.into_iter().map(|it| it.message).collect() })
@@ -182,6 +193,11 @@ impl Move {
 
 pub(super) fn without(nodes: &[NodeId], others: &[NodeId]) -> Vec<NodeId> {
     nodes.iter().copied().filter(|node| !others.contains(node)).collect()
+}
+
+fn fenced_target(cluster: &ClusterView, node: NodeId) -> Option<String> {
+    let is_fenced = cluster.brokers.get(&node).is_some_and(|broker| broker.fenced);
+    is_fenced.then(|| format!("broker {node} is fenced; a move to it waits until it returns"))
 }
 
 /// For a dry run, which does not reach the controller.

@@ -1,15 +1,21 @@
 //! The metadata quorum: its status, its voters and its leader.
 
+use std::time::Duration;
+
 use schemars::JsonSchema;
 use serde::Serialize;
+use tokio::time::sleep;
 
 use super::{ClusterService, Result};
 use crate::client::ClusterView;
 use crate::controller::ControllerRequest;
 use crate::protocol::native::{QuorumMember, QuorumStatus};
 use crate::service::{AclOperation, RequestContext, Resource};
-use crate::types::NodeId;
 use crate::types::text::count;
+use crate::types::{NodeId, time};
+
+/// A transfer is accepted before its election. This is how long its result is waited for.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct QuorumDescription {
@@ -90,7 +96,15 @@ impl ClusterService {
             }
         };
         admin.change_quorum(request).await?;
-        self.describe_quorum(context).await
+        let deadline = time::now() + TRANSFER_TIMEOUT;
+        loop {
+            let quorum = self.describe_quorum(context).await?;
+            let is_under_way = matches!(change, QuorumChange::TransferLeadership(to) if quorum.leader_id != Some(to));
+            if !is_under_way || time::now() >= deadline {
+                return Ok(quorum);
+            }
+            sleep(TRANSFER_TIMEOUT / 40).await;
+        }
     }
 }
 

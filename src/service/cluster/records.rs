@@ -6,12 +6,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::timeout;
 
-use super::{ClusterService, Result, find_partition};
+use super::{ClusterService, Error, Result, find_partition, refused};
 use crate::client::{
     ConsumedRecord, ConsumerConfig, Delivered, OffsetQuery, ProducerConfig, Record, StartAt,
 };
+use crate::protocol::ErrorCode;
 use crate::service::{AclOperation, RequestContext, Resource};
-use crate::types::{Offset, time};
+use crate::types::{Offset, TopicId, time};
 
 /// A page ends once its records have this many bytes.
 const PAGE_SIZE_MAX: usize = 4 << 20;
@@ -27,7 +28,7 @@ pub(crate) enum Start {
         back: Offset,
     },
     /// A partition that is not listed was added since, and is read from its start.
-    Continued(BTreeMap<i32, Offset>),
+    Continued(TopicId, BTreeMap<i32, Offset>),
 }
 
 #[derive(Debug)]
@@ -44,6 +45,7 @@ pub(crate) struct BrowseRequest {
 
 #[derive(Debug)]
 pub(crate) struct BrowsedPage {
+    pub(crate) topic_id: TopicId,
     /// Each with its partition.
     pub(crate) records: Vec<(i32, ConsumedRecord)>,
     /// The next offset of each partition.
@@ -60,9 +62,15 @@ impl ClusterService {
     ) -> Result<BrowsedPage> {
         let admin = self.admin_for(context, AclOperation::Read, Resource::Topic(topic)).await?;
         let BrowseRequest { partitions, start, limit, key, committed_only, wait } = request;
+        let topic_id = admin.describe_topic(topic).await?.topic_id;
         let position = match start {
             Start::At { position, .. } => position,
-            Start::Continued(_) => StartAt::Earliest,
+            Start::Continued(id, _) if id == topic_id => StartAt::Earliest,
+            Start::Continued(..) => {
+                let message =
+                    "the cursor belongs to another topic, or to a deleted one of this name";
+                return Err(refused(ErrorCode::InconsistentTopicId, message));
+            }
         };
         let places = admin.find_places(topic, &partitions, position).await?;
         let mut unread: BTreeMap<_, _> = places.iter().map(|(at, it)| (*at, it.end)).collect();
@@ -74,9 +82,10 @@ impl ClusterService {
         let positions = places.iter().map(|(partition, place)| {
             let wanted = match &start {
                 Start::At { back, .. } => place.at - back,
-                Start::Continued(offsets) => offsets.get(partition).copied().unwrap_or(place.at),
+                Start::Continued(_, offsets) => offsets.get(partition).copied().unwrap_or(place.at),
             };
-            (*partition, wanted.min(place.end).max(place.start))
+            // A new leader's high watermark may be behind the cursor for a moment.
+            (*partition, wanted.max(place.start))
         });
         let mut positions: BTreeMap<i32, Offset> = positions.collect();
         unread.retain(|partition, end| positions.get(partition).is_some_and(|at| at < end));
@@ -119,7 +128,7 @@ impl ClusterService {
                 unread.remove(&chunk.partition);
             }
         }
-        Ok(BrowsedPage { records, positions, at_end: unread.is_empty() })
+        Ok(BrowsedPage { topic_id, records, positions, at_end: unread.is_empty() })
     }
 
     /// Writes with `acks=all` and returns a result per record. Nothing is written if a partition does not exist.
@@ -145,9 +154,23 @@ impl ClusterService {
         producer.flush().await;
         let mut results = Vec::with_capacity(deliveries.len());
         for delivery in deliveries {
-            results.push(async { delivery?.await }.await);
+            results.push(async { delivery?.await }.await.map_err(of_one_attempt));
         }
         Ok(results)
+    }
+}
+
+/// The producer reports a batch that it may not send again as out of time.
+fn of_one_attempt(error: Error) -> Error {
+    match error {
+        Error::Deadline { cause, .. } if cause.ends_with("has no leader") => {
+            refused(ErrorCode::LeaderNotAvailable, cause)
+        }
+        Error::Deadline { cause, .. } => refused(
+            ErrorCode::RequestTimedOut,
+            format!("not acknowledged, and perhaps written: {cause}"),
+        ),
+        error => error,
     }
 }
 

@@ -36,6 +36,28 @@ pub(crate) struct TrimmedPartition {
 }
 
 impl ClusterService {
+    /// Refuses an offset beyond the end of a partition, which [`ClusterService::trim`] takes for that end.
+    pub(crate) async fn check_trim_offset(
+        &self,
+        context: &RequestContext,
+        request: &TrimRequest,
+    ) -> Result<()> {
+        let TrimRequest { topic, partitions, to: to @ StartAt::Offset(offset), .. } = request
+        else {
+            return Ok(());
+        };
+        let admin = self.admin_for(context, AclOperation::Delete, Resource::Topic(topic)).await?;
+        let places = admin.find_places(topic, partitions, *to).await?;
+        let Some((partition, place)) = places.iter().find(|(_, place)| place.end < *offset) else {
+            return Ok(());
+        };
+        let message = format!(
+            "{topic}-{partition} ends at offset {}, before {offset}; use `latest` to delete all records, or @{offset} for a time",
+            place.end
+        );
+        Err(refused(ErrorCode::OffsetOutOfRange, message))
+    }
+
     pub(crate) async fn trim(
         &self,
         context: &RequestContext,
