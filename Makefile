@@ -119,6 +119,11 @@ compat:
 security-test:
 	tests/security/run $(ARGS)
 
+# Prometheus scrapes a real cluster, and the shipped alerts must fire. Needs root and prometheus. BIN skips the build.
+.PHONY: alerts-test
+alerts-test:
+	tests/alerts/run
+
 # Exactly once, while a node is killed every EVERY seconds: kafka-clients copy RECORDS, Kafka Streams counts words. Needs Java
 # and Maven.
 exactly-once:

@@ -15,6 +15,7 @@ pub mod controller;
 pub mod coordinator;
 pub mod replication;
 
+mod logging;
 pub mod net;
 mod security;
 pub mod storage;

@@ -4,36 +4,17 @@
 //! tests fail on one that they did not provoke. Metrics live in one registry that `node` makes, every module registers
 //! with, and `admin` prints; their names are stable and listed in `docs/metrics.md`.
 
-use std::io::IsTerminal;
-
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::{Registry, Unit};
-use tracing_subscriber::EnvFilter;
 
-use crate::security::audit::LOG_TARGET;
+use crate::logging;
 
-/// What is logged when `RUST_LOG` says nothing. The quorum's libraries report each peer that they cannot reach as an
-/// error of their own; what matters of that, `quorum` says itself.
-const DEFAULT_FILTER: &str = "info,openraft=off,sled=warn,hyper=warn";
-
-/// Starts logging for the whole process. A second call changes nothing.
+/// Starts logging for the whole process, as text. A second call changes nothing.
 pub fn init_logging() {
-    let mut filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| DEFAULT_FILTER.into());
-    // A quieter log must not turn the audit trail off by accident.
-    let audit = format!("{LOG_TARGET}=");
-    if !filter.to_string().split(',').any(|directive| directive.starts_with(&audit)) {
-        filter = filter.add_directive((audit + "info").parse().expect("a valid directive"));
-    }
-    let _ = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_ansi(std::io::stderr().is_terminal())
-        .with_writer(std::io::stderr)
-        // They would go to standard error as well, by a call that panics when it cannot be written either.
-        .log_internal_errors(false)
-        .try_init();
+    logging::init(logging::Format::Text);
 }
 
 /// A registry that holds the metrics of the process itself. Modules add theirs.

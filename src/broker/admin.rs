@@ -79,6 +79,14 @@ impl Broker {
                     self.data.spawn(async move { broker.on_transaction_call(frame).await });
                 served.await.map_err(|error| WireError::Failed(error.to_string()))?
             }
+            Kind::ClientListOffsets => {
+                let request =
+                    frame.body().map_err(|error| WireError::Malformed(error.to_string()))?;
+                let broker = self.clone();
+                let served = self.data.spawn(async move { broker.high_watermarks(&request) });
+                let reply = served.await.map_err(|error| WireError::Failed(error.to_string()))?;
+                Ok(Reply::new(&reply?))
+            }
             _ => Err(WireError::Unexpected),
         }
     }

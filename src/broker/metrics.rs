@@ -16,6 +16,7 @@ use super::publication::Publication;
 use super::quotas::Quotas;
 use crate::storage::LogDirs;
 use crate::types::NodeId;
+use crate::types::metrics::gauge;
 
 /// Cheap to clone: all clones count together.
 #[derive(Debug, Clone, Default)]
@@ -34,6 +35,7 @@ pub struct Metrics {
     observed: Arc<OnceLock<Observed>>,
     compaction: CompactionMetrics,
     pub(super) journal: super::journal_metrics::JournalMetrics,
+    pub(super) workload: super::workload_metrics::WorkloadMetrics,
 }
 
 impl Metrics {
@@ -43,6 +45,7 @@ impl Metrics {
 
     /// Adds all of them to the registry of the process.
     pub fn register(&self, registry: &mut Registry) {
+        registry.register_collector(Box::new(self.workload.clone()));
         let registry = registry.sub_registry_with_prefix("kontiki_broker");
         let mut count = |name: &str, help: &str, counter: &Counter| {
             registry.register(name, help, counter.clone());
@@ -199,6 +202,8 @@ impl Collector for FromImage {
             let gauge = ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX));
             gauge.encode(encoder.encode_descriptor(name, help, None, gauge.metric_type())?)?;
         }
+        let (stall, help) = (observed.logs.stall(), "Duration of the longest current I/O stall");
+        gauge(&mut encoder, "disk_stall_seconds", help, Some(stall.as_secs_f64()))?;
         let (damages, repairs) = observed.logs.damages().found_and_repaired();
         for (name, help, value) in [
             ("damaged_logs", "Logs with damage in synced data", damages),

@@ -10,6 +10,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::partition::{FetchLimits, FetchedSlice, Partition, ProduceOutcome, TrimResult};
 use super::purgatory::FetchWaiter;
+use super::topic_metrics::BatchSize;
 use super::{Broker, Enlisting, FetchQuery, cold_read, disk_watch, producer_limit};
 use crate::coordinator::InternalTopic;
 use crate::metadata::BrokerImage;
@@ -137,7 +138,14 @@ impl Broker {
             Ok(partition)
         });
         match admitted {
-            Ok(partition) => partition.produce(batch, acks, deadline, admission),
+            Ok(partition) => {
+                let size = BatchSize::of(&batch);
+                let outcome = partition.produce(batch, acks, deadline, admission);
+                if !matches!(outcome, ProduceOutcome::Done(Err(_))) {
+                    self.metrics.workload.traffic(&partition).on_produced(size);
+                }
+                outcome
+            }
             Err(error) => ProduceOutcome::Done(Err(error)),
         }
     }
@@ -164,6 +172,13 @@ impl Broker {
             let may_wait = read.size < query.bytes_min && !read.is_final && !wait.is_zero();
             if !may_wait || Instant::now() >= deadline {
                 self.metrics.fetched_bytes.inc_by(read.size as u64);
+                for pair in partitions.iter().zip(&read.results) {
+                    if let (Ok(partition), Ok(fetched)) = pair
+                        && !fetched.slice.is_empty()
+                    {
+                        self.metrics.workload.traffic(partition).on_fetched(fetched.slice.size);
+                    }
+                }
                 return read.results;
             }
             // A new one each time: the partitions that did not wake the last one forget it once it is gone.

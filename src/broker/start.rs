@@ -120,7 +120,7 @@ impl Broker {
             publication.clone(),
             (config.groups, commit_timeout_ms.and_then(|text| text.parse().ok())),
             (config.transactions, markers.clone()),
-            metrics.quotas.clone(),
+            &metrics,
         ));
         let reconciler = Reconciler {
             coordinators: coordinators.clone(),
@@ -204,6 +204,7 @@ impl Broker {
             clean_broker_epoch,
             partitions_thread: Mutex::new(Some(thread)),
         });
+        broker.metrics.workload.start(&broker);
         config.control.spawn(lifecycle.run());
         config.control.spawn(reporter.run());
         config.control.spawn(keep_producer_ids(Arc::downgrade(&broker)));

@@ -57,7 +57,7 @@ pub(super) fn run(args: &ConfigArgs) -> Result<(), Failure> {
 }
 
 /// What a node finds out after it has loaded its settings.
-fn check_start(config: &Config, warnings: &mut Vec<String>) -> Result<(), String> {
+pub(super) fn check_start(config: &Config, warnings: &mut Vec<String>) -> Result<(), String> {
     let topology = config.topology().map_err(|problems| problems.to_string())?;
     let tls = config.tls(&topology).map_err(|problems| problems.to_string())?;
     let sasl = config.sasl(&topology).map_err(|problems| problems.to_string())?;

@@ -17,6 +17,7 @@ mod configs;
 mod connect;
 mod consume;
 mod dev;
+mod doctor;
 mod error;
 mod escape;
 mod explain;
@@ -84,6 +85,7 @@ enum Command {
     Metadata(metadata::MetadataArgs),
     Acl(acl::AclArgs),
     Explain(explain::ExplainArgs),
+    Doctor(doctor::DoctorArgs),
     Bench(bench::BenchArgs),
     Chaos(chaos::ChaosArgs),
     Check(check::CheckArgs),
@@ -115,6 +117,7 @@ pub fn run() -> ExitCode {
         Command::Metadata(args) => block_on(metadata::run(args)),
         Command::Acl(args) => block_on(acl::run(args)),
         Command::Explain(args) => block_on(explain::run(args)),
+        Command::Doctor(args) => block_on(doctor::run(args)),
         Command::Bench(args) => bench::run(&args),
         Command::Chaos(args) => block_on(chaos::run(args)),
         Command::Check(args) => check::run(&args),

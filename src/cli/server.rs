@@ -9,7 +9,7 @@ use super::configs::parse_pair;
 use super::error::Failure;
 use super::lifeline;
 use crate::config::{Config, KEYS, Problems, Review, Sources};
-use crate::{node, telemetry};
+use crate::{logging, node};
 
 const EXAMPLE: &str = "Examples:
   kontiki server /etc/kafka/server.properties --override log.dirs=/var/lib/kontiki
@@ -66,6 +66,11 @@ pub(super) struct SettingsArgs {
 }
 
 impl SettingsArgs {
+    /// Whether no file and no flag gives a setting.
+    pub(super) fn is_empty(&self) -> bool {
+        self.file.is_none() && self.config.is_none() && overrides(self).is_empty()
+    }
+
     pub(super) fn review(&self) -> Result<(Review, Result<Config, Problems>), Failure> {
         let variables = if self.no_env { Vec::new() } else { variables()? };
         let file = self.file.as_deref().or(self.config.as_deref());
@@ -108,7 +113,7 @@ pub(super) fn run(args: ServerArgs) -> Result<(), Failure> {
         lifeline::hold();
     }
     let (review, config) = args.settings.review()?;
-    telemetry::init_logging();
+    logging::init(config.as_ref().map(Config::log_format).unwrap_or_default());
     review.log();
     let config = config.map_err(|problems| Failure::usage(problems.to_string()))?;
     #[cfg(not(feature = "simulation"))]

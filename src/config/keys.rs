@@ -87,6 +87,9 @@ keys! {
     AUDIT_FILE "audit.log.file" = "", "File for audit events; default: the log.";
     AUDIT_FILE_SIZE "audit.log.max.bytes" = "104857600", "Size at which audit.log.file is rotated; 0 disables rotation.";
     AUDIT_FILES "audit.log.max.files" = "10", "Number of rotated audit files to keep.";
+    LOG_FORMAT "logging.format" = "text", "Format of the node's own log on standard error: text or json.";
+    METRICS_SERIES "metrics.max.series" = "1000",
+        "Maximum number of topics, and of pairs of group and topic, that get their own series in this broker's metrics.";
     RACK "broker.rack" = "", "Rack of this node: replicas of a partition are spread over racks.";
     REPLICA_SELECTOR "replica.selector.class" = "",
         "org.apache.kafka.common.replica.RackAwareReplicaSelector: consumers that name a rack (client.rack) read from a replica there. Default: from the leader.";

@@ -3,9 +3,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::keys::{COMMIT_TIMEOUT, DELETE_TOPICS, KEYS, LOGIN_TIMEOUT, PARTITIONS_PER_RESPONSE};
+use super::keys::{
+    COMMIT_TIMEOUT, DELETE_TOPICS, KEYS, LOG_FORMAT, LOGIN_TIMEOUT, METRICS_SERIES,
+    PARTITIONS_PER_RESPONSE,
+};
 use super::ranges::INT_MAX;
 use super::{Config, Problems, Reader};
+use crate::logging::Format;
 use crate::types::settings::{self, EXPLICIT, is_secret};
 
 impl Reader<'_> {
@@ -14,6 +18,8 @@ impl Reader<'_> {
         const TRANSACTIONS_MIN_ISR: &str = "transaction.state.log.min.isr";
         self.parsed(DELETE_TOPICS, true);
         self.number::<i32>(LOGIN_TIMEOUT, 1..=INT_MAX);
+        self.parsed(LOG_FORMAT, Format::Text);
+        self.number::<i32>(METRICS_SERIES, 0..=1_000_000);
         self.quota_settings();
         self.tokens();
         self.check_initial_users();
@@ -67,6 +73,10 @@ impl Config {
         let mut reader = Reader { set, problems: Vec::new() };
         let value = read(&mut reader);
         if reader.problems.is_empty() { Ok(value) } else { Err(Problems(reader.problems)) }
+    }
+
+    pub(crate) fn log_format(&self) -> Format {
+        self.read(|reader| reader.parsed(LOG_FORMAT, Format::Text)).unwrap_or_default()
     }
 
     pub(crate) fn delete_topic_enable(&self) -> bool {

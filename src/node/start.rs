@@ -11,6 +11,7 @@ use tracing::info;
 use super::control_thread::ControlThread;
 use super::controller::DedicatedController;
 use super::descriptors::Connections;
+use super::disk_metrics::DiskMetrics;
 use super::forwarded::WithPolicy;
 use super::gate::Gates;
 use super::limits::LimitsFollower;
@@ -268,6 +269,10 @@ impl Start<'_> {
         }
         self.gates.register(&mut registry);
         registry.register_collector(Box::new(QuorumMetrics(parts.quorum.clone())));
+        let has_broker = self.topology.roles != Roles::Controller;
+        let log_dirs = if has_broker { &self.config.log_dirs[..] } else { &[] };
+        let disks = DiskMetrics::new(&self.config.metadata_dir(), log_dirs);
+        registry.register_collector(Box::new(disks));
         self.policy.audit.register(&mut registry);
         self.policy.quotas.metrics.register(&mut registry);
         let access = self.config.admin_access(&self.topology, self.sasl, self.policy.audit.clone());

@@ -20,6 +20,7 @@ use tracing::warn;
 
 use super::database::Db;
 use super::raft::TypeConfig;
+use crate::types::metrics::METADATA_SYNCS;
 use crate::types::time;
 
 /// Who waits for writes that are done already to become durable.
@@ -98,6 +99,7 @@ impl Latency {
 
     fn record(&mut self, start: Instant, end: Instant) {
         let took = end - start;
+        METADATA_SYNCS.observe(took);
         let is_slow = took >= Self::STALL || took.min(self.last) >= Self::SLOW;
         self.last = took;
         if is_slow && self.warned.is_none_or(|at| end >= at + Self::WARN_INTERVAL) {

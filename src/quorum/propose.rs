@@ -10,8 +10,9 @@ use openraft::{LinearizerOption, ReadPolicy};
 use super::controller_loop::Unanswered;
 use super::raft::{Proposal, Raft};
 use crate::metadata::MetadataBatch;
+use crate::types::metrics::CONTROLLER_COMMITS;
 use crate::types::probes::mark;
-use crate::types::{MetadataIndex, tasks};
+use crate::types::{MetadataIndex, tasks, time};
 
 /// Between attempts at what only time can change.
 pub(super) const RETRY: Duration = Duration::from_millis(10);
@@ -25,6 +26,7 @@ pub(super) enum TurnEnd {
 
 /// Ends when the batch is applied, or when it is certain that it will not be, or when nobody can say.
 pub(super) async fn propose(raft: Raft, term: u64, batch: Arc<MetadataBatch>) -> TurnEnd {
+    let start = time::now();
     loop {
         let (responder, applied) = ProgressResponder::complete_only();
         let proposed =
@@ -34,6 +36,7 @@ pub(super) async fn propose(raft: Raft, term: u64, batch: Arc<MetadataBatch>) ->
         }
         match applied.await {
             Ok(Ok(response)) if response.data.applied => {
+                CONTROLLER_COMMITS.observe_since(start);
                 return TurnEnd::Settled(response.data.index);
             }
             // Dropped by everybody, for another basis.

@@ -5,6 +5,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
 
+use super::request_latency::RequestLatency;
 use crate::protocol::kafka::Api;
 
 /// Cheap to clone: all clones count together.
@@ -14,6 +15,7 @@ pub struct Metrics {
     pub(super) connections_refused: Counter,
     pub(super) requests_unreadable: Counter,
     pub(super) request_bytes: Counter,
+    pub(super) latency: RequestLatency,
     requests: Family<[(&'static str, &'static str); 1], Counter>,
     /// The members of `requests`, so that counting takes no look-up.
     by_api: Vec<(Api, Counter)>,
@@ -29,6 +31,7 @@ impl Default for Metrics {
             connections_refused: Counter::default(),
             requests_unreadable: Counter::default(),
             request_bytes: Counter::default(),
+            latency: RequestLatency::default(),
             requests,
             by_api,
         }
@@ -57,6 +60,7 @@ impl Metrics {
             Unit::Bytes,
             self.request_bytes.clone(),
         );
+        registry.register_collector(Box::new(self.latency.clone()));
     }
 
     pub(super) fn count_request(&self, api: Api, size: usize) {

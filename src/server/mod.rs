@@ -14,6 +14,7 @@ mod metrics;
 mod native;
 #[cfg(test)]
 mod quota_test;
+mod request_latency;
 #[cfg(test)]
 mod sasl_test;
 mod sniff;

@@ -20,6 +20,7 @@ use tokio::time::timeout;
 use tracing::debug;
 
 use super::memory::{Share, SharedMemory};
+use super::request_latency::RequestLatency;
 use super::{HALF_CLOSE_WAIT, ServerConfig};
 use crate::broker::{FetchPartition, FetchQuery, FetchedSlice, cold_read, disk_watch};
 use crate::controller::{ControllerCall, Refusal};
@@ -110,6 +111,7 @@ async fn serve_calls(
         fetch_size_max: config.fetch_size_max,
         fetches: Arc::new(Semaphore::new(FETCHES_IN_MEMORY_MAX)),
         memory: config.reply_memory.clone(),
+        latency: config.metrics.latency.clone(),
         replies,
         shutdown: shutdown.clone(),
     };
@@ -187,6 +189,7 @@ struct Service {
     fetches: Arc<Semaphore>,
     /// For the records in the replies of all connections.
     memory: SharedMemory,
+    latency: RequestLatency,
     replies: mpsc::Sender<Outgoing>,
     shutdown: watch::Receiver<bool>,
 }
@@ -205,6 +208,7 @@ impl Service {
     fn start(self, frame: Frame, share: Share, calls: &mut JoinSet<()>) {
         let (kind, request_id) = (frame.kind, frame.request_id);
         let service = self;
+        let stopwatch = service.latency.start_native(kind);
         if kind == Kind::ClientProduce {
             let produced = start_produce(&service, &frame);
             drop((frame, share));
@@ -213,6 +217,7 @@ impl Service {
                     Ok(produced) => Ok(Reply::new(&ProduceReply { results: produced.await })),
                     Err(error) => Err(error),
                 };
+                drop(stopwatch);
                 service.answer(kind, request_id, answer, None).await;
             });
             return;
@@ -229,7 +234,7 @@ impl Service {
                     service.answer(kind, request_id, answer, None).await;
                 }
             }
-            drop(share);
+            drop((share, stopwatch));
         });
     }
 

@@ -19,6 +19,7 @@ mod denied;
 mod groups;
 mod history;
 pub(crate) mod inventory;
+mod loggers;
 mod metadata_view;
 mod mutation_quota;
 mod native_metadata;

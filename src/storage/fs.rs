@@ -12,6 +12,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
 use super::{Error, Result};
+use crate::types::metrics::LOG_SYNCS;
 
 #[cfg(any(test, feature = "simulation"))]
 #[expect(clippy::unwrap_used, clippy::len_without_is_empty, reason = "it serves tests only")]
@@ -156,7 +157,9 @@ pub(super) fn copy_time(original: &File, path: &Path) -> Result<()> {
 
 /// Makes the content of the file at `path` durable; its name is [`sync_dir`]'s.
 pub(super) fn sync(file: &File, path: &Path) -> Result<()> {
-    door(path, Op::Sync(file), || file.sync_data()).map_err(Error::io("sync", path))
+    LOG_SYNCS
+        .time(|| door(path, Op::Sync(file), || file.sync_data()))
+        .map_err(Error::io("sync", path))
 }
 
 /// As [`sync`]; the file may be gone, when the log was cut off or deleted meanwhile.
@@ -185,7 +188,9 @@ pub(super) fn sync_file_system(dir: &File, path: &Path) -> Result<bool> {
         return Ok(false);
     }
     let act = || rustix::fs::syncfs(dir).map_err(io::Error::from);
-    door(path, Op::SyncFileSystem, act).map_err(Error::io("sync the file system of", path))?;
+    LOG_SYNCS
+        .time(|| door(path, Op::SyncFileSystem, act))
+        .map_err(Error::io("sync the file system of", path))?;
     Ok(true)
 }
 

@@ -39,7 +39,12 @@ pub struct Space {
 }
 
 impl Space {
-    pub(super) fn of(dir: &Path) -> Option<Self> {
+    /// The free bytes below which clients are refused, given `log.dirs.min.free`.
+    pub(crate) fn floor(total: u64, min_free: Option<u64>) -> u64 {
+        min_free.unwrap_or(FLOOR.min(total / FLOOR_SHARE))
+    }
+
+    pub(crate) fn of(dir: &Path) -> Option<Self> {
         let disk = rustix::fs::statvfs(dir).ok()?;
         Some(Self { free: disk.f_bavail * disk.f_frsize, total: disk.f_blocks * disk.f_frsize })
     }
@@ -56,7 +61,7 @@ impl Room {
     }
 
     fn floor(&self, total: u64) -> u64 {
-        self.min_free.unwrap_or(FLOOR.min(total / FLOOR_SHARE))
+        Space::floor(total, self.min_free)
     }
 
     /// Whether there is room for `size` bytes of compaction.

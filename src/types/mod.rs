@@ -7,6 +7,7 @@ mod epoch;
 mod ids;
 pub(crate) mod java_double;
 pub(crate) mod listener;
+pub(crate) mod metrics;
 #[cfg(feature = "mutants")]
 pub mod mutants;
 mod nearest;

@@ -5,6 +5,7 @@
 //! generous deadlines, never for time to pass. Logs of a failed scenario are kept, and their place is printed.
 
 mod harness;
+mod observability;
 #[cfg(target_os = "linux")]
 mod shim;
 mod workload;

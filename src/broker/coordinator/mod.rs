@@ -30,8 +30,8 @@ pub(super) use self::internal_topics::keep_replicated;
 pub use self::internal_topics::{InternalTopicConfig, InternalTopicsConfig};
 use self::operation::Operation;
 use self::shard::{COMMIT_TIMEOUT, Shard};
+use super::Metrics;
 use super::publication::Publication;
-use super::quotas::Quotas;
 use super::registry::Registry;
 use crate::broker::transactions::{Demand, Markers};
 use crate::coordinator::group::{GroupConfig, GroupShard};
@@ -63,8 +63,9 @@ impl Coordinators {
         publication: Arc<Publication>,
         (groups, commit_timeout_ms): (Arc<GroupConfig>, Option<u64>),
         (transactions, markers): (Arc<TransactionConfig>, Arc<Markers>),
-        quotas: Option<Quotas>,
+        metrics: &Metrics,
     ) -> Self {
+        let (quotas, rebalances) = (metrics.quotas.clone(), metrics.workload.rebalances.clone());
         let surroundings = Arc::new(Surroundings {
             node_id,
             data,
@@ -76,6 +77,7 @@ impl Coordinators {
         let ids = quotas.as_ref().map(|quotas| quotas.transactional_ids.clone());
         let make = move || {
             let mut shard = GroupShard::new(groups.clone());
+            shard.observe_rebalances(rebalances.clone());
             if let Some(quotas) = &quotas {
                 shard.limit(&quotas.groups, &quotas.offsets);
             }

@@ -26,8 +26,8 @@ mod trim;
 
 use std::fmt;
 use std::slice;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 pub use error::{FollowerError, NextStep};
@@ -41,6 +41,7 @@ pub use trim::TrimResult;
 use self::blocked::StateLock;
 use self::state::{AfterUnlock, State};
 use super::disk_watch;
+use super::topic_metrics::Traffic;
 use crate::metadata::PartitionImage;
 use crate::metadata::config::TopicConfig;
 use crate::replication::{Context, LogEnds, Replica, Role, RoleChange, Settings, Timing};
@@ -56,6 +57,8 @@ pub struct Partition {
     /// Set while the broker ticks this partition.
     ticking: AtomicBool,
     state: StateLock,
+    /// The counters of its topic, from its first traffic on.
+    pub(super) traffic: OnceLock<Arc<Traffic>>,
 }
 
 /// A partition as this broker sees it, for display and metrics.
@@ -90,7 +93,8 @@ impl Partition {
             log.high_watermark_checkpoint().min(log.end_offset()).max(log.start_offset());
         let replica = Replica::new(me, id, high_watermark, Settings { topic, timing });
         let state = StateLock::new(State::new(replica));
-        Arc::new(Self { id, me, log, events, ticking: AtomicBool::new(false), state })
+        let traffic = OnceLock::new();
+        Arc::new(Self { id, me, log, events, ticking: AtomicBool::new(false), state, traffic })
     }
 
     pub fn id(&self) -> TopicIdPartition {

@@ -11,6 +11,8 @@ mod expiry;
 mod manage;
 mod modern;
 mod offsets;
+pub(crate) mod positions;
+pub(crate) mod rebalance;
 mod record;
 #[cfg(test)]
 mod simulation_test;
@@ -29,6 +31,7 @@ pub use config::{GroupConfig, MigrationPolicy};
 use self::classic::{Classic, Turn};
 use self::consumer::ConsumerGroups;
 use self::offsets::Offsets;
+use self::rebalance::{Cause, RebalanceObserver};
 use self::record::{GroupRecord, offset_in_place};
 use super::{Changes, Context, Malformed, Producer, RecordView, StateMachine, Ticket};
 use crate::protocol::ErrorCode;
@@ -54,6 +57,7 @@ pub struct GroupShard {
     /// When offsets are to be looked at; `None` before the shard is loaded.
     expiry_due_ms: Option<TimestampMs>,
     usage: Option<usage::Usage>,
+    observer: Option<Arc<dyn RebalanceObserver>>,
 }
 
 #[derive(Debug, Default)]
@@ -85,6 +89,7 @@ impl GroupShard {
             wakes: BTreeSet::new(),
             expiry_due_ms: None,
             usage: None,
+            observer: None,
         }
     }
 
@@ -204,6 +209,8 @@ impl GroupShard {
 
     /// Sees to it that the group hears of the time, or forgets it if nothing is left of it.
     fn arm(&mut self, id: &str) {
+        let begun = self.groups.get_mut(id).and_then(|group| group.classic.unreported.take());
+        self.report(id, begun.map(|begun| *begun));
         let Some((id, group)) = self.groups.get_key_value(id) else { return };
         let wake_ms = group.classic.wake_ms;
         let is_over = group.classic.is_vacant() && !group.classic.is_recorded;
@@ -293,6 +300,7 @@ impl StateMachine for GroupShard {
             let mut classic = Classic::load(&stored, context.now_ms);
             if classic.is_leaderless() {
                 let mut turn = Turn::new(&id, &config, context);
+                classic.note_cause(Cause::ProtocolChanged, None, None);
                 classic.rebalance(&mut turn);
                 all = all.and(turn.changes);
             }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::classic::{Caller, Classic, KNOWN_ID_FROM, Turn, new_member_id};
 use super::consumer::{Client, ConsumerGroup, Decision, RegexScope, Told, check_heartbeat};
+use super::rebalance::Cause;
 use super::record::group_record;
 use super::{Group, GroupShard};
 use crate::controller::Refusal;
@@ -93,6 +94,7 @@ impl GroupShard {
             self.consumer.on_seen(&name, context);
             self.consumer.on_resolved(&name, &decision.after, &request.member_id, context);
         }
+        self.report(&name, group.rebalance_to(&decision.after, &[]));
         Ok(self.take(&name, decision, turn).0)
     }
 
@@ -168,6 +170,7 @@ impl GroupShard {
         self.consumer.stop_all(name);
         let mut classic = Classic::load(&stored, context.now_ms);
         if classic.is_leaderless() {
+            classic.note_cause(Cause::ProtocolChanged, None, None);
             classic.rebalance(turn);
         }
         self.groups.insert(name.clone(), Group { classic, ..Group::default() });
@@ -237,6 +240,7 @@ impl GroupShard {
         );
         let decision = joined.map_err(|refusal| refusal.code)?;
         check_size(decision.records.iter(), context).map_err(|refusal| refusal.code)?;
+        self.report(&name, group.rebalance_to(&decision.after, &[]));
         self.consumer.on_seen(&name, context);
         match self.take(&name, decision, turn) {
             (response, false) => Ok(response),
@@ -301,6 +305,7 @@ impl GroupShard {
         let settings = turn.config.consumer_settings(&name, turn.context.image);
         let decision = group.remove(&name, &ids, turn.context, &settings);
         if !ids.is_empty() {
+            self.report(&name, group.rebalance_to(&decision.after, &[]));
             self.take(&name, decision, turn);
         }
         leaving.into_iter().map(|result| result.map(|_| ())).collect()
@@ -329,6 +334,7 @@ impl GroupShard {
             let Some(group) = self.consumer.find(&name) else { continue };
             let settings = config.consumer_settings(&name, context.image);
             let decision = group.expire(&name, &expired, context, &settings);
+            self.report(&name, group.rebalance_to(&decision.after, &expired));
             let mut turn = Turn::new(&name, &config, context);
             self.take(&name, decision, &mut turn);
             let changes = turn.changes;

@@ -93,6 +93,10 @@ impl Offsets {
         self.of(group)?.get(topic)?.partitions.get(&partition)
     }
 
+    pub(super) fn committed(&self) -> &BTreeMap<Arc<str>, GroupOffsets> {
+        &self.groups
+    }
+
     /// How many a group has.
     pub(super) fn count(&self, group: &str) -> usize {
         let topics = self.of(group).into_iter().flat_map(BTreeMap::values);

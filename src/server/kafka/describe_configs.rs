@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use super::broker_loggers::{self, RESOURCE_BROKER_LOGGER};
 use super::dispatch::{Call, Reply};
 use super::refusal::outcome_of;
 use crate::controller::{Refusal, check_topic_name};
@@ -28,8 +29,12 @@ pub(super) async fn handle(
             resource_name: asked.resource_name.clone(),
             ..Default::default()
         };
-        match entries(&call, asked) {
-            Ok(entries) => result.configs = configs(entries, asked, &request),
+        let described = match asked.resource_type {
+            RESOURCE_BROKER_LOGGER => broker_loggers::describe(&call, asked),
+            _ => entries(&call, asked).map(|entries| configs(entries, asked, &request)),
+        };
+        match described {
+            Ok(configs) => result.configs = configs,
             Err(refusal) => (result.error_code, result.error_message) = outcome_of(&refusal),
         }
         result
@@ -63,8 +68,11 @@ pub(super) fn resource(kind: i8, name: &str) -> Result<ConfigResource, Refusal> 
         },
         RESOURCE_GROUP if name.is_empty() => refuse("the group name must not be empty".to_owned()),
         RESOURCE_GROUP => Ok(ConfigResource::Group(name.into())),
+        RESOURCE_BROKER_LOGGER => {
+            refuse("change log levels with IncrementalAlterConfigs".to_owned())
+        }
         _ => refuse(format!(
-            "unsupported resource type {kind}; use 2 (topic), 4 (broker) or 32 (group)"
+            "unsupported resource type {kind}; use 2 (topic), 4 (broker), 8 (broker logger) or 32 (group)"
         )),
     }
 }

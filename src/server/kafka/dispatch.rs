@@ -283,6 +283,7 @@ where
     F: Handled<Q::Response>,
 {
     let version = call.version;
+    let stopwatch = call.front.config.metrics.latency.start_kafka(Q::API);
     let request = Q::read(&mut reader)?;
     if let Err(error) = reader.finish() {
         // Kafka does not mind either.
@@ -294,7 +295,13 @@ where
         if let Some(meter) = &meter {
             reply = with_throttle_time(reply, meter.clone());
         }
-        timed(meter.as_deref(), || encode::<Q>(version, correlation_id, reply))
+        match timed(meter.as_deref(), || encode::<Q>(version, correlation_id, reply)) {
+            Answer::Later(answer) => Answer::Later(Box::pin(async move {
+                let _stopwatch = stopwatch;
+                answer.await
+            })),
+            answer => answer,
+        }
     }))
 }
 

@@ -1,5 +1,6 @@
 //! IncrementalAlterConfigs.
 
+use super::broker_loggers::{self, RESOURCE_BROKER_LOGGER};
 use super::describe_configs::resource;
 use super::dispatch::{Call, Reply};
 use super::refusal::{each, filled_in, outcome, results_of};
@@ -18,11 +19,19 @@ pub(super) async fn handle(
     call: Call,
     request: IncrementalAlterConfigsRequest,
 ) -> Reply<IncrementalAlterConfigsResponse> {
-    let changes = request.resources.into_iter().map(|asked| {
-        let change = change(&asked);
-        (asked.resource_type, asked.resource_name, change)
-    });
-    let responses = alter(&call, changes, request.validate_only).await;
+    let changes = request
+        .resources
+        .iter()
+        .map(|asked| (asked.resource_type, asked.resource_name.clone(), change(asked)));
+    let mut responses =
+        alter(&call, changes.collect::<Vec<_>>().into_iter(), request.validate_only).await;
+    // Loggers are no configs of the controller, so `change` has refused them.
+    for (asked, response) in request.resources.iter().zip(&mut responses) {
+        if asked.resource_type == RESOURCE_BROKER_LOGGER {
+            let altered = broker_loggers::alter(&call, asked, request.validate_only);
+            (response.error_code, response.error_message) = outcome(altered);
+        }
+    }
     IncrementalAlterConfigsResponse { responses, ..Default::default() }.into()
 }
 

@@ -57,6 +57,9 @@ impl Search {
     }
 }
 
+/// The most that can be logged.
+const LEVELS: &str = "trace,openraft=trace,sled=debug";
+
 /// The exit code and both output streams.
 fn run(arguments: &[&str]) -> (Option<i32>, String) {
     let output = kontiki().args(arguments).env("RUST_LOG", "trace").output().expect("it runs");
@@ -69,7 +72,7 @@ fn run(arguments: &[&str]) -> (Option<i32>, String) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_cluster_shows_and_stores_no_secret() {
     let mut site = Site::prepare();
-    site.nodes.iter_mut().for_each(|it| it.variables.push(("RUST_LOG", "trace".to_owned())));
+    site.nodes.iter_mut().for_each(|it| it.variables.push(("RUST_LOG", LEVELS.to_owned())));
     let (spare, broker) = (site.address(BROKER, 3), &mut site.nodes[BROKER]);
     broker.set("listeners", &format!("{},SSL://{spare}", broker.setting("listeners")));
     for (key, value) in [

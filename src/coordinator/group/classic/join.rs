@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::{Caller, Classic, Member, Phase, Turn};
 use crate::coordinator::Ticket;
+use crate::coordinator::group::rebalance::Cause;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{JoinGroupMember, JoinGroupRequest, JoinGroupResponse, Text};
 use crate::types::TimestampMs;
@@ -96,6 +97,9 @@ impl Classic {
                 self.tell_generation(id, ticket, turn);
             }
             Phase::Preparing { .. } | Phase::Completing | Phase::Stable => {
+                let cause =
+                    if is_unchanged { Cause::LeaderRejoined } else { Cause::SubscriptionChanged };
+                self.note_cause(cause, Some(id), request.reason.as_deref());
                 self.update(id, ticket, request, turn);
                 self.rebalance(turn);
             }
@@ -156,6 +160,7 @@ impl Classic {
         if let Phase::Preparing { has_new_members, .. } = &mut self.phase {
             *has_new_members = true;
         }
+        self.note_cause(Cause::MemberJoined, Some(&id), request.reason.as_deref());
         self.rebalance(turn);
     }
 
@@ -215,6 +220,7 @@ impl Classic {
         self.update(&new_id, ticket, request, turn);
         let (is_stable, record) = (self.phase == Phase::Stable, self.record(turn.group));
         if !is_stable || self.elect_protocol() != self.protocol || !record.fits(turn.context) {
+            self.note_cause(Cause::StaticMemberReplaced, Some(&new_id), request.reason.as_deref());
             return self.rebalance(turn);
         }
         // Nothing changes for anybody; but after a fail-over, too, the member must be known by its new id.

@@ -1,6 +1,7 @@
 //! LeaveGroup, and every other way to lose a member.
 
 use super::{Classic, Phase, Turn};
+use crate::coordinator::group::rebalance::Cause;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{LeavingMember, Text};
 
@@ -27,6 +28,7 @@ impl Classic {
             return Ok(());
         }
         self.check_member(&id, instance_id)?;
+        self.note_cause(Cause::MemberLeft, Some(&id), leaving.reason.as_deref());
         self.remove(&id, turn);
         Ok(())
     }

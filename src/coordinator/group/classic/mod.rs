@@ -12,6 +12,7 @@
 //!
 //! Invariant: members of one generation have one protocol, and each gets its assignment from one sync of one leader (24).
 
+mod cause;
 mod join;
 mod leave;
 mod sync;
@@ -26,6 +27,7 @@ use bytes::Bytes;
 pub(super) use self::join::{KNOWN_ID_FROM, new_member_id};
 pub(super) use self::turn::Turn;
 use super::consumer::{CONSUMER_PROTOCOL, read_subscription};
+use super::rebalance::Rebalance;
 use crate::coordinator::{CoordinatorRecord, Ticket};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
@@ -86,6 +88,8 @@ pub(super) struct Classic {
     is_short: bool,
     /// Whether the log has a record of it, or will have as soon as what is decided is written.
     pub(super) is_recorded: bool,
+    /// A rebalance that has begun, until the shard reports it.
+    pub(super) unreported: Option<Box<Rebalance>>,
 }
 
 #[derive(Debug)]
@@ -134,6 +138,7 @@ impl Default for Classic {
             next_rank: 0,
             is_short: false,
             is_recorded: false,
+            unreported: None,
         }
     }
 }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::{Classic, Phase, Turn};
 use crate::coordinator::Ticket;
+use crate::coordinator::group::rebalance::Cause;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{HeartbeatRequest, SyncGroupRequest, SyncGroupResponse};
 
@@ -101,6 +102,7 @@ impl Classic {
                 turn.refuse_sync(ticket, ErrorCode::UnknownServerError);
             }
         }
+        self.note_cause(Cause::AssignmentTooLarge, None, None);
         self.rebalance(turn);
     }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::{Classic, NEVER, Phase, Turn};
+use crate::coordinator::group::rebalance::Cause;
 use crate::types::TimestampMs;
 
 impl Classic {
@@ -15,6 +16,7 @@ impl Classic {
             late.map(|(id, _)| id.clone()).collect::<Vec<Arc<str>>>()
         };
         let mut gone = is_late(self, &|member| member.deadline_ms() <= now_ms);
+        let cause = if gone.is_empty() { Cause::RebalanceTimeout } else { Cause::SessionTimeout };
         if self.sync_due_ms <= now_ms {
             self.sync_due_ms = NEVER;
             if matches!(self.phase, Phase::Completing | Phase::Stable) {
@@ -22,6 +24,7 @@ impl Classic {
             }
         }
         for id in gone {
+            self.note_cause(cause, Some(&id), None);
             self.remove(&id, turn);
         }
         self.rebalance_without(turn);

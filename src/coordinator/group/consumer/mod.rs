@@ -18,6 +18,7 @@
 //! Invariant: a partition is assigned to, or being revoked from, at most one member at a time (replication.md 7.24).
 
 mod assignor;
+mod cause;
 mod classic;
 #[cfg(test)]
 mod classic_test;

@@ -1,0 +1,51 @@
+//! A value that is too slow to compute during a scrape. A task refreshes it, but only while metrics are being scraped.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+
+use crate::types::time;
+
+/// A refresh follows each scrape, and comes at least this often.
+const INTERVAL: Duration = Duration::from_secs(10);
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+/// Refreshing stops this long after the last scrape.
+const IDLE_AFTER: Duration = Duration::from_secs(600);
+/// An older value is not reported.
+const AGE_MAX: Duration = Duration::from_secs(120);
+
+#[derive(Debug, Default)]
+pub(super) struct Sampled<T> {
+    latest: Mutex<Option<(Instant, Arc<T>)>>,
+    scraped: Notify,
+}
+
+impl<T> Sampled<T> {
+    /// The latest value, if it is recent. Asks for the next one.
+    pub(super) fn scrape(&self) -> Option<Arc<T>> {
+        self.scraped.notify_one();
+        let latest = self.latest.lock().clone();
+        latest.filter(|(at, _)| time::now() < *at + AGE_MAX).map(|(_, value)| value)
+    }
+
+    /// Runs until `sample` returns `None`.
+    pub(super) async fn refresh<F: Future<Output = Option<T>>>(&self, sample: impl Fn() -> F) {
+        loop {
+            self.scraped.notified().await;
+            let mut last_scrape = time::now();
+            while time::now() < last_scrape + IDLE_AFTER {
+                let start = time::now();
+                let Some(value) = sample().await else { return };
+                *self.latest.lock() = Some((time::now(), Arc::new(value)));
+                // A large broker spends at most a tenth of the time on this.
+                sleep((start.elapsed() * 9).clamp(PAUSE_MIN, 3 * INTERVAL)).await;
+                if timeout(INTERVAL - PAUSE_MIN, self.scraped.notified()).await.is_ok() {
+                    last_scrape = time::now();
+                }
+            }
+        }
+    }
+}

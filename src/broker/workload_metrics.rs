@@ -1,0 +1,52 @@
+//! The metrics of topics and groups, whose labels clients choose, and the limit on their series.
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::DescriptorEncoder;
+
+use super::Broker;
+use super::group_lag::GroupLag;
+use super::partition::Partition;
+use super::rebalances::Rebalances;
+use super::topic_metrics::{TopicMetrics, Traffic};
+use crate::types::metrics::{SERIES_MAX_DEFAULT, SERIES_MAX_KEY};
+
+/// Cheap to clone: all clones count together.
+#[derive(Debug, Clone, Default)]
+pub(super) struct WorkloadMetrics {
+    pub(super) rebalances: Arc<Rebalances>,
+    topics: Arc<TopicMetrics>,
+    lag: Arc<GroupLag>,
+    series_max: Arc<AtomicUsize>,
+}
+
+impl WorkloadMetrics {
+    /// Reads the limit and starts the samplers. Call it before the broker serves clients.
+    pub(super) fn start(&self, broker: &Arc<Broker>) {
+        let setting = broker.static_config().explicit(SERIES_MAX_KEY);
+        let series_max =
+            setting.and_then(|it| it.trim().parse().ok()).unwrap_or(SERIES_MAX_DEFAULT);
+        self.series_max.store(series_max, Ordering::Relaxed);
+        let (topics, registry) = (self.topics.clone(), Arc::downgrade(&broker.registry));
+        broker.data.spawn(async move { topics.keep_sizes(registry, series_max).await });
+        if series_max > 0 {
+            let (lag, weak) = (self.lag.clone(), Arc::downgrade(broker));
+            broker.data.spawn(async move { lag.keep(weak, series_max).await });
+        }
+    }
+
+    pub(super) fn traffic<'a>(&self, partition: &'a Partition) -> &'a Traffic {
+        self.topics.traffic(partition, self.series_max.load(Ordering::Relaxed))
+    }
+}
+
+impl Collector for WorkloadMetrics {
+    fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
+        self.topics.encode(&mut encoder)?;
+        self.lag.encode(&mut encoder)?;
+        self.rebalances.encode(&mut encoder)
+    }
+}

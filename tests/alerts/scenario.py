@@ -1,0 +1,148 @@
+"""Breaks a cluster step by step and waits for the shipped alerts. tests/alerts/run starts this in its own namespaces."""
+
+import json
+import os
+import pathlib
+import re
+import subprocess
+import tempfile
+import time
+import urllib.parse
+import urllib.request
+
+BIN = os.environ["BIN"]
+NODES = (1, 2, 3)
+PROMETHEUS = "127.0.0.1:9090"
+DEADLINE = 600
+STARTED = time.monotonic()
+HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+
+def get(address, path):
+    with HTTP.open(f"http://{address}{path}", timeout=20) as response:
+        return response.read().decode()
+
+
+def query(expression):
+    path = "/api/v1/query?" + urllib.parse.urlencode({"query": expression})
+    return json.loads(get(PROMETHEUS, path))["data"]["result"]
+
+
+def alerts(name=".+", state="firing"):
+    return [it["metric"] for it in query(f'ALERTS{{alertname=~"{name}",alertstate=~"{state}"}}')]
+
+
+def wait(what, condition, meanwhile=lambda: None):
+    deadline = time.monotonic() + DEADLINE
+    while True:
+        try:
+            result = condition()
+        except OSError:
+            result = None
+        if result:
+            print(f"{time.monotonic() - STARTED:4.0f} s  {what}", flush=True)
+            return result
+        assert time.monotonic() < deadline, f"not within {DEADLINE} s: {what}"
+        meanwhile()
+        time.sleep(2)
+
+
+def kontiki(line, stdin=""):
+    command = [BIN, *line.split(), "--bootstrap", "127.0.0.1:9091"]
+    subprocess.run(command, input=stdin, text=True, check=True, stdout=subprocess.DEVNULL)
+
+
+def start(root, name, command):
+    with open(root / f"{name}.log", "w") as log:
+        return subprocess.Popen(command, stdout=log, stderr=log)
+
+
+def start_node(root, node):
+    peers = ",".join(f"{it}@127.0.0.1:919{it}" for it in NODES)
+    flags = f"--node-id {node} --peers {peers} --listen 127.0.0.1:909{node} --admin-listen 127.0.0.1:929{node}"
+    return start(root, f"node-{node}", [BIN, "server", "--no-env", *flags.split(), "--data", root / str(node)])
+
+
+def start_prometheus(root):
+    config = pathlib.Path("deploy/prometheus/prometheus.yml").read_text()
+    config = re.sub(r"node(\d):9292", r"127.0.0.1:929\1", config).replace("15s", "5s")
+    config = config.replace("alerts.yml", os.path.abspath("deploy/prometheus/alerts.yml"))
+    (root / "prometheus.yml").write_text(config)
+    flags = [f"--config.file={root}/prometheus.yml", f"--storage.tsdb.path={root}/tsdb", f"--web.listen-address={PROMETHEUS}"]
+    start(root, "prometheus", ["prometheus", *flags])
+
+
+def check_dashboard():
+    for panel in json.loads(pathlib.Path("deploy/grafana/kontiki.json").read_text())["panels"]:
+        for target in panel.get("targets", []):
+            expression = target["expr"].replace("$job", "kontiki").replace("$__rate_interval", "1m")
+            assert query(expression), f"the panel {panel['title']!r} has no data"
+
+
+def check_names():
+    # promtool reads the older text format, in which a counter is declared with its suffix.
+    text = get("127.0.0.1:9291", "/metrics")
+    for name in re.findall(r"^# TYPE (\S+) counter$", text, re.M):
+        text = re.sub(rf"^(# (?:HELP|TYPE) {name}) ", r"\1_total ", text, flags=re.M)
+    linted = subprocess.run(["promtool", "check", "metrics"], input=text, text=True, capture_output=True)
+    remarks = (linted.stdout + linted.stderr).splitlines()
+    assert all("disk_stall_milliseconds" in it for it in remarks), remarks
+
+
+def scenario(root):
+    for node in NODES:
+        (root / str(node)).mkdir()
+        subprocess.run(["mount", "-t", "tmpfs", "-o", "size=128m", "tmpfs", root / str(node)], check=True)
+    nodes = {node: start_node(root, node) for node in NODES}
+    wait("the nodes are ready", lambda: all(get(f"127.0.0.1:929{node}", "/readyz") for node in NODES))
+    kontiki("topic create orders --partitions 3")
+    kontiki("topic create strict --partitions 1")
+    kontiki("topic config strict --set min.insync.replicas=3")
+    kontiki("group reset-offsets stalled --topic orders --to earliest")
+    start_prometheus(root)
+    wait("Prometheus has all nodes and the lag", lambda: len(query("up == 1")) == 3 and query("kontiki_group_lag"))
+    assert not alerts(state="firing|pending"), alerts(state="firing|pending")
+
+    def produce():
+        kontiki("produce orders", "record\n" * 500)
+
+    disk = os.statvfs(root / "1")
+    (root / "1" / "filler").write_bytes(bytes((disk.f_bavail - disk.f_blocks // 8) * disk.f_frsize))
+    found = wait("KontikiDiskFilling fires", lambda: alerts("KontikiDiskFilling"), produce)
+    assert {it["instance"] for it in found} == {"127.0.0.1:9291"}, found
+    check_dashboard()
+    check_names()
+
+    nodes[3].kill()
+    wait("KontikiUnderMinIsr fires", lambda: alerts("KontikiUnderMinIsr"), produce)
+    found = wait("KontikiConsumerLagGrowing fires", lambda: alerts("KontikiConsumerLagGrowing"), produce)
+    assert [(it["group"], it["topic"]) for it in found] == [("stalled", "orders")], found
+    assert not alerts("KontikiQuorumLost|KontikiOfflinePartitions"), alerts()
+
+    nodes[2].kill()
+    wait("KontikiQuorumLost fires", lambda: alerts("KontikiQuorumLost"))
+    wait("KontikiNodeDown fires", lambda: alerts("KontikiNodeDown"))
+
+    for node in (2, 3):
+        start_node(root, node)
+    wait("the alerts resolve", lambda: not alerts("KontikiQuorumLost|KontikiUnderMinIsr|KontikiNodeDown", "firing|pending"))
+    rules = [rule for group in json.loads(get(PROMETHEUS, "/api/v1/rules"))["data"]["groups"] for rule in group["rules"]]
+    assert all(rule["health"] == "ok" for rule in rules), rules
+
+
+def main():
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    # The mount ends with the namespace, so nothing is left to delete.
+    root = pathlib.Path(tempfile.gettempdir()) / "kontiki-alerts"
+    root.mkdir(exist_ok=True)
+    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", root], check=True)
+    try:
+        scenario(root)
+    except BaseException:
+        for log in sorted(root.glob("*.log")):
+            print(f"--- {log.name}", *log.read_text().splitlines()[-15:], sep="\n")
+        raise
+    print("alerts-test passed")
+
+
+main()

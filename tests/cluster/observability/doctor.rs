@@ -1,0 +1,73 @@
+//! `kontiki doctor` on this host and against a cluster.
+
+use std::future::ready;
+
+use kontiki::client::NewTopic;
+use serde_json::Value;
+
+use crate::harness::{Cluster, Ports, eventually, kontiki};
+
+/// The exit code and the findings.
+fn doctor(line: &str) -> (Option<i32>, Vec<Value>) {
+    let arguments = ["doctor", "--no-env", "--output", "json"];
+    let output = kontiki().args(arguments).args(line.split(' ')).output().expect("it runs");
+    let report: Value =
+        serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
+    (output.status.code(), report["findings"].as_array().expect("a list").clone())
+}
+
+fn has(findings: &[Value], check: &str, status: &str, text: &str) -> bool {
+    let matches = |it: &Value| it["check"] == check && it["status"] == status;
+    findings.iter().any(|it| matches(it) && it.to_string().contains(text))
+}
+
+#[test]
+fn settings_and_disks_are_checked_without_leaving_a_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = format!("--only host --node-id 1 --data {}/new", directory.path().display());
+    let (code, findings) = doctor(&format!("{node} --set log.dirs.min.free=1000000000000000000"));
+    assert_eq!(code, Some(10));
+    assert!(has(&findings, "disk-space", "problem", "log.dirs.min.free"), "{findings:?}");
+    assert!(has(&findings, "settings", "ok", "node 1 can start"), "{findings:?}");
+    assert!(findings.iter().any(|it| it["check"] == "sync"), "{findings:?}");
+    assert_eq!(directory.path().read_dir().unwrap().count(), 0);
+
+    let (code, findings) = doctor(&format!("{node} --set logging.format=xml"));
+    assert!(
+        code == Some(10) && has(&findings, "settings", "problem", "text or json"),
+        "{findings:?}"
+    );
+
+    let ports = Ports::reserve();
+    let (code, findings) = doctor(&format!("--timeout 1 --bootstrap 127.0.0.1:{}", ports.port(0)));
+    assert!(
+        code == Some(10) && has(&findings, "connection", "problem", "--bootstrap"),
+        "{findings:?}"
+    );
+    assert!(has(&findings, "settings", "skipped", "doctor FILE"), "{findings:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_risky_topic_is_a_warning_and_a_dead_broker_a_problem() {
+    let mut cluster = Cluster::start().await;
+    let admin = cluster.client().await.admin();
+    admin.create_topic(NewTopic::new("single").replication_factor(1)).await.unwrap();
+    let strict = NewTopic::new("strict").replication_factor(3).config("min.insync.replicas", "3");
+    admin.create_topic(strict).await.unwrap();
+    let line = format!("--only cluster --bootstrap {}", cluster.bootstrap()[0]);
+    let until = |code, check: &'static str, status: &'static str, text: &'static str| {
+        let line = &line;
+        eventually(text, move || {
+            let (exit, findings) = doctor(line);
+            let is_right = exit == Some(code) && has(&findings, check, status, text);
+            ready(if is_right { Ok(findings) } else { Err(format!("{findings:?}")) })
+        })
+    };
+    let findings = until(0, "quorum", "ok", "3 voters").await;
+    assert!(has(&findings, "replication", "warning", "its disk: single"), "{findings:?}");
+    assert!(has(&findings, "replication", "warning", "writes: strict"), "{findings:?}");
+    assert!(has(&findings, "upgrade", "ok", "format level"), "{findings:?}");
+    cluster.kill(3);
+    until(10, "health", "problem", "start the broker").await;
+    cluster.finish();
+}
