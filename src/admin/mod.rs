@@ -20,6 +20,7 @@ mod groups;
 mod handle;
 mod health;
 mod input;
+mod loggers;
 mod moves;
 mod openapi;
 mod origin;

@@ -33,6 +33,7 @@ fn sample(operation: Operation) -> (&'static str, &'static str) {
         AlterTopic | AlterBrokers | AlterBroker | AlterGroup => {
             r#"{"configs": {"segment.ms": null}}"#
         }
+        AlterLoggers => r#"{"loggers": {"root": "WARN"}}"#,
         TransferController => r#"{"node_id": 1}"#,
         AddPartitions => r#"{"partition_count": 2}"#,
         ProduceRecords => r#"{"records": [{}]}"#,

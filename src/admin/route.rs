@@ -8,7 +8,9 @@ use super::input::{Input, Unread};
 use super::openapi::{self, Description};
 use super::output::Output;
 use super::problem::Problem;
-use super::{acls, cluster, configs, groups, health, moves, quotas, records, topics, users};
+use super::{
+    acls, cluster, configs, groups, health, loggers, moves, quotas, records, topics, users,
+};
 use crate::net::BoxFuture;
 use crate::types::nearest;
 
@@ -68,6 +70,8 @@ routes! {
     GET "/readyz" Ready health::readiness, "Readiness probe: 200 when the node has current metadata and its broker is unfenced, else 503 with the reason";
     GET "/metrics" Metrics health::metrics, "Metrics in the OpenMetrics text format; docs/metrics.md lists them";
     GET "/v1/openapi.json" OpenApi openapi::serve, "This document";
+    GET "/v1/loggers" Loggers loggers::list, "The log levels of this node";
+    PATCH "/v1/loggers" AlterLoggers loggers::alter, "Changes log levels of this node until it stops";
 
     GET "/v1/health" ClusterHealth cluster::health, "Cluster health, as `kontiki cluster status`; the verdict is in `healthy`";
     GET "/v1/cluster" Cluster cluster::summary, "Counts of brokers, topics and partitions";

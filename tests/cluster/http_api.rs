@@ -270,3 +270,28 @@ async fn a_move_is_planned_carried_out_and_found_in_the_metadata_log() {
         column(&get(&cluster, "/v1/metadata/log?contains=quotas").await["entries"], "changes");
     assert_eq!(changes, json!([["quotas of user a: producer_byte_rate=1000"]]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_without_a_quorum_says_so_and_still_changes_its_log_level() {
+    let mut cluster = Cluster::start().await;
+    cluster.create_topic("t", 1).await;
+    let is_stale = async |cluster: &Cluster, expected: bool| {
+        let stale = || async { get(cluster, "/v1/cluster").await["stale"].as_bool() };
+        eventually("the mark changes", || async {
+            stale().await.filter(|it| *it == expected).ok_or_else(|| format!("not {expected}"))
+        })
+        .await
+    };
+    is_stale(&cluster, false).await;
+    cluster.kill(1);
+    cluster.kill(3);
+    is_stale(&cluster, true).await;
+    let answer = cluster.http(2, "DELETE", "/v1/topics/t?dry_run=true", None).unwrap();
+    assert_eq!(answer.status, 503, "{answer:?}");
+    assert_ne!(get(&cluster, "/v1/metadata/log").await["entries"], json!([]));
+    for (query, level) in [("?dry_run=true", "INFO"), ("", "WARN")] {
+        let change = json!({ "loggers": { "kontiki.server": "WARN" } });
+        ok(&cluster, &format!("PATCH /v1/loggers{query}"), change).await;
+        assert_eq!(get(&cluster, "/v1/loggers").await["loggers"]["kontiki.server"], level);
+    }
+}

@@ -24,6 +24,8 @@ pub(crate) struct ClusterView {
     node_id: i32,
     controller_id: Option<i32>,
     metadata_index: u64,
+    /// This node has no contact with an active controller, so the other fields may be out of date.
+    stale: bool,
     brokers: Counts,
     topics: usize,
     partitions: usize,
@@ -86,7 +88,8 @@ pub(crate) struct BrokerView {
 impl Service {
     pub(crate) fn cluster_view(&self, context: &RequestContext) -> Result<ClusterView, Refusal> {
         let status = self.quorum_status(context)?;
-        Ok(cluster(&self.visible_image(context), &status))
+        let stale = self.policy.quorum.as_ref().is_some_and(|quorum| quorum.readiness().is_err());
+        Ok(cluster(&self.visible_image(context), &status, stale))
     }
 
     pub(crate) fn quorum_view(&self, context: &RequestContext) -> Result<QuorumView, Refusal> {
@@ -170,12 +173,13 @@ impl Service {
     }
 }
 
-fn cluster(image: &MetadataImage, status: &QuorumStatus) -> ClusterView {
+fn cluster(image: &MetadataImage, status: &QuorumStatus, stale: bool) -> ClusterView {
     let mut view = ClusterView {
         cluster_id: status.cluster_id.to_string(),
         node_id: status.node_id.0,
         controller_id: status.leader_id.map(|id| id.0),
         metadata_index: image.index,
+        stale,
         brokers: Counts {
             registered: image.brokers.len(),
             active: image.brokers.values().filter(|broker| broker.is_active()).count(),

@@ -54,6 +54,10 @@ fn rule(route: &str) -> (Needs, &'static str) {
         "DELETE /v1/topics/{name}" => (Acl(Delete, Topic, "orders"), ""),
         "GET /v1/groups/{group}" => (Acl(Describe, Group, "billing"), ""),
         "GET /v1/topics/{name}/configs" => (Acl(DescribeConfigs, Topic, "orders"), ""),
+        "GET /v1/loggers" => (Acl(DescribeConfigs, Cluster, CLUSTER), ""),
+        "PATCH /v1/loggers" => {
+            (Acl(AlterConfigs, Cluster, CLUSTER), r#"{"loggers": {"kontiki.server": "INFO"}}"#)
+        }
         "GET /v1/metadata/log" => (Acl(Alter, Cluster, CLUSTER), ""),
         "PATCH /v1/groups/{group}" => (
             Acl(AlterConfigs, Group, "billing"),
