@@ -6,6 +6,7 @@
 //! `fsck`) are clients like any other.
 
 mod acl;
+mod backup;
 mod bench;
 mod broker;
 mod chaos;
@@ -35,6 +36,7 @@ mod quorum;
 mod quota;
 mod report_html;
 mod reset;
+mod restore;
 mod server;
 mod session;
 mod topic;
@@ -86,6 +88,8 @@ enum Command {
     Acl(acl::AclArgs),
     Explain(explain::ExplainArgs),
     Doctor(doctor::DoctorArgs),
+    Backup(backup::BackupArgs),
+    Restore(restore::RestoreArgs),
     Bench(bench::BenchArgs),
     Chaos(chaos::ChaosArgs),
     Check(check::CheckArgs),
@@ -118,6 +122,8 @@ pub fn run() -> ExitCode {
         Command::Acl(args) => block_on(acl::run(args)),
         Command::Explain(args) => block_on(explain::run(args)),
         Command::Doctor(args) => block_on(doctor::run(args)),
+        Command::Backup(args) => block_on(backup::run(args)),
+        Command::Restore(args) => block_on(restore::run(args)),
         Command::Bench(args) => bench::run(&args),
         Command::Chaos(args) => block_on(chaos::run(args)),
         Command::Check(args) => check::run(&args),

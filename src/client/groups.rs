@@ -162,6 +162,35 @@ impl Admin {
         self.ask_group(group, 9, &request, refused).await.map(drop)
     }
 
+    /// As [`Admin::reset_group_offsets`], with the metadata string of each offset.
+    pub(crate) async fn commit_group_offsets(
+        &self,
+        group: &str,
+        topic: &str,
+        offsets: &[(i32, Offset, &str)],
+    ) -> Result<(), Error> {
+        let partitions =
+            offsets.iter().map(|&(partition, offset, metadata)| OffsetCommitPartition {
+                partition_index: partition,
+                committed_offset: offset,
+                committed_metadata: Some(metadata.to_owned().into()),
+                ..Default::default()
+            });
+        let request = OffsetCommitRequest {
+            group_id: group.to_owned().into(),
+            topics: vec![OffsetCommitTopic {
+                name: topic.to_owned().into(),
+                partitions: partitions.collect(),
+                ..Default::default()
+            }],
+            ..Default::default()
+        };
+        let refused = |it: &OffsetCommitResponse| {
+            first_error(it.topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code))
+        };
+        self.ask_group(group, 9, &request, refused).await.map(drop)
+    }
+
     pub async fn delete_group(&self, group: &str) -> Result<(), Error> {
         let request = DeleteGroupsRequest { groups_names: vec![group.to_owned().into()] };
         let deleted = self.ask_group(group, 2, &request, |it| {

@@ -230,6 +230,12 @@ pub fn set_log_append_time(bytes: &mut [u8], now_ms: TimestampMs) -> Result<(), 
     Ok(())
 }
 
+/// Replaces the producer id of `batch`, which is exactly one batch.
+pub(crate) fn set_producer_id(batch: &mut [u8], producer_id: ProducerId) {
+    batch[43..51].copy_from_slice(&producer_id.to_be_bytes());
+    write_crc(batch);
+}
+
 fn write_crc(batch: &mut [u8]) {
     let crc = crc32c::crc32c(&batch[CHECKSUMMED_FROM..]);
     batch[17..21].copy_from_slice(&crc.to_be_bytes());

@@ -22,6 +22,7 @@ mod validate;
 mod varint;
 mod zstd_memory;
 
+pub(crate) use batch::set_producer_id;
 pub use batch::{
     Batch, BatchHeader, HEADER_SIZE, LENGTH_OVERHEAD, assign_offset, batches, set_log_append_time,
 };

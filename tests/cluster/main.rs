@@ -13,6 +13,7 @@ mod workload;
 mod acls;
 mod admin_views;
 mod audited;
+mod backup;
 mod bad_input;
 mod bad_start;
 mod bench;

@@ -9,6 +9,7 @@
 
 pub(crate) mod access;
 pub(crate) mod acls;
+pub(crate) mod backup;
 pub(crate) mod brokers;
 pub(crate) mod compare;
 mod configs;

@@ -1,0 +1,237 @@
+//! `kontiki backup`, and the options and output that it shares with `kontiki restore`.
+
+use std::cell::RefCell;
+use std::path::PathBuf;
+
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::{Args, Subcommand};
+use indicatif::HumanBytes;
+
+use super::connect::Connect;
+use super::error::Failure;
+use super::output::{Output, Progress, count, escape, table, warn};
+use super::session::Session;
+use crate::service::cluster::backup::{self, BackupRequest, Observer, Part, Selection, Summary};
+use crate::types::TimestampMs;
+
+/// Back up a running cluster to a directory, and inspect backups
+#[derive(Debug, Args)]
+pub(super) struct BackupArgs {
+    #[command(subcommand)]
+    command: BackupCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum BackupCommand {
+    /// Add a generation with records, configs, group offsets, ACLs and quotas; copies only new records
+    #[command(
+        after_help = "Examples:\n  kontiki backup create /backups/prod --keep 14\n  kontiki backup create /backups/orders --topic 'orders-*' --skip acls,quotas"
+    )]
+    Create(CreateArgs),
+    /// List the generations in a directory
+    #[command(after_help = "Example:\n  kontiki backup list /backups/prod")]
+    List {
+        /// The backup directory
+        dir: PathBuf,
+        /// Output format
+        #[arg(long, value_enum, default_value_t = Output::Table)]
+        output: Output,
+    },
+    /// Read every file and check its checksums; needs no cluster
+    #[command(
+        after_help = "Example:\n  kontiki backup verify /backups/prod\n\nExit codes: 0 intact, 10 damaged or incomplete."
+    )]
+    Verify {
+        /// The backup directory
+        dir: PathBuf,
+        /// Only this generation [default: all]
+        #[arg(long, value_name = "NUMBER")]
+        generation: Option<u32>,
+        /// Output format
+        #[arg(long, value_enum, default_value_t = Output::Table)]
+        output: Output,
+    },
+}
+
+#[derive(Debug, Args)]
+struct CreateArgs {
+    /// A new or empty directory, or one with backups of this cluster
+    dir: PathBuf,
+    #[command(flatten)]
+    selection: SelectionArgs,
+    /// Copy all records again, and reuse no file of an earlier generation
+    #[arg(long)]
+    full: bool,
+    /// Afterwards, remove all but this many newest generations [default: keep all]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
+    keep: Option<u16>,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct SelectionArgs {
+    /// Only this topic, or those with a prefix, as in 'orders-*'; may be repeated [default: all]
+    #[arg(long = "topic", value_name = "NAME", value_delimiter = ',')]
+    topics: Vec<String>,
+    /// Leave out this topic or prefix; may be repeated
+    #[arg(long = "exclude-topic", value_name = "NAME", value_delimiter = ',')]
+    excluded: Vec<String>,
+    /// Leave out these parts
+    #[arg(long, value_name = "PART,...", value_delimiter = ',', value_parser = part_parser())]
+    skip: Vec<Part>,
+}
+
+fn part_parser() -> impl TypedValueParser<Value = Part> {
+    PossibleValuesParser::new(Part::ALL.map(Part::name))
+        .try_map(|name| Part::ALL.into_iter().find(|it| it.name() == name).ok_or("unknown part"))
+}
+
+impl From<SelectionArgs> for Selection {
+    fn from(args: SelectionArgs) -> Self {
+        Self { topics: args.topics, excluded: args.excluded, skipped: args.skip }
+    }
+}
+
+impl From<backup::Error> for Failure {
+    fn from(error: backup::Error) -> Self {
+        match error {
+            backup::Error::Cluster(error) => error.into(),
+            other => Self::refused(escape(&other.to_string())),
+        }
+    }
+}
+
+/// One progress bar for each step. Dropping it clears the bar.
+#[derive(Debug, Default)]
+pub(super) struct Bars(RefCell<Option<Progress>>);
+
+impl Observer for Bars {
+    fn begin(&self, step: &'static str, size: Option<u64>) {
+        self.0.replace(Some(Progress::start(size, &format!("bytes {step}"))));
+    }
+
+    fn advance(&self, bytes: u64) {
+        if let Some(progress) = &*self.0.borrow() {
+            progress.advance(bytes);
+        }
+    }
+}
+
+pub(super) async fn run(args: BackupArgs) -> Result<(), Failure> {
+    let problems = match args.command {
+        BackupCommand::Create(args) => return create(args).await,
+        BackupCommand::List { dir, output } => {
+            let listing = backup::list(&dir)?;
+            output.print(&listing, || {
+                with_problems(to_table(&listing.generations), &listing.problems)
+            })?;
+            listing.problems
+        }
+        BackupCommand::Verify { dir, generation, output } => {
+            let found = backup::verify(&dir, generation, &Bars::default())?;
+            output.print(&found, || {
+                let text = format!(
+                    "checked {} ({})\nintact generations: {}\ndamaged generations: {}",
+                    count(found.files, "data file"),
+                    HumanBytes(found.size),
+                    numbers(&found.intact),
+                    numbers(&found.damaged)
+                );
+                with_problems(text, &found.problems)
+            })?;
+            found.problems
+        }
+    };
+    if problems.is_empty() { Ok(()) } else { Err(Failure::unhealthy()) }
+}
+
+async fn create(args: CreateArgs) -> Result<(), Failure> {
+    let CreateArgs { dir, selection, full, keep, connect } = args;
+    let Session { service, context, output } = &Session::open(&connect).await?;
+    let request =
+        BackupRequest { dir, selection: selection.into(), full, keep: keep.map(Into::into) };
+    let report = service.back_up(context, &request, &Bars::default()).await?;
+    warn(&report.warnings);
+    output.print(&report, || {
+        let mut text =
+            format!("wrote {}\ncopied {}", describe(&report.summary), HumanBytes(report.copied));
+        if report.recopied_partitions > 0 {
+            text += &format!(", {} from the start", count(report.recopied_partitions, "partition"));
+        }
+        if !report.removed_generations.is_empty() {
+            text += &format!("\nremoved generations: {}", numbers(&report.removed_generations));
+        }
+        text
+    })
+}
+
+pub(super) fn describe(summary: &Summary) -> String {
+    format!(
+        "generation {} of {}: {} ({}), {}, {}, {}, {}",
+        summary.generation,
+        utc(summary.taken_ms),
+        count(summary.topics, "topic"),
+        HumanBytes(summary.size),
+        count(summary.groups, "group"),
+        count(summary.broker_configs, "broker config"),
+        count(summary.acls, "ACL"),
+        count(summary.quotas, "quota"),
+    )
+}
+
+fn to_table(generations: &[Summary]) -> String {
+    let rows = generations.iter().map(|it| {
+        [
+            it.generation.to_string(),
+            utc(it.taken_ms),
+            it.cluster_id.clone(),
+            it.topics.to_string(),
+            it.groups.to_string(),
+            HumanBytes(it.size).to_string(),
+        ]
+    });
+    table(["generation", "taken", "cluster", "topics", "groups", "size"], rows)
+}
+
+fn with_problems(text: String, problems: &[String]) -> String {
+    problems.iter().fold(text, |text, problem| format!("{text}\nproblem: {}", escape(problem)))
+}
+
+fn numbers(generations: &[u32]) -> String {
+    let all: Vec<_> = generations.iter().map(ToString::to_string).collect();
+    if all.is_empty() { "none".to_owned() } else { all.join(", ") }
+}
+
+/// RFC 3339, in whole seconds. The date arithmetic uses years that begin in March.
+fn utc(ms: TimestampMs) -> String {
+    let (days, seconds) = (ms.div_euclid(86_400_000) + 719_468, ms.rem_euclid(86_400_000) / 1000);
+    let (era, day) = (days.div_euclid(146_097), days.rem_euclid(146_097));
+    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
+    let day = day - (365 * year + year / 4 - year / 100);
+    let month = (5 * day + 2) / 153;
+    format!(
+        "{:04}-{:02}-{:02}T{:02}:{:02}:{:02}Z",
+        era * 400 + year + month / 10,
+        (month + 2) % 12 + 1,
+        day - (153 * month + 2) / 5 + 1,
+        seconds / 3600,
+        seconds / 60 % 60,
+        seconds % 60
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::moment;
+    use crate::client::StartAt;
+
+    #[test]
+    fn times_are_printed_as_they_are_parsed() {
+        assert_eq!(utc(1_709_251_199_999), "2024-02-29T23:59:59Z");
+        for ms in (0..2000).map(|step| step * 1_234_567_000) {
+            assert_eq!(utc(ms).parse(), Ok(moment::From(StartAt::Time(ms))));
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! `kontiki restore`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use indicatif::HumanBytes;
+
+use super::backup::{Bars, SelectionArgs, describe};
+use super::configs::parse_pair;
+use super::connect::Connect;
+use super::error::Failure;
+use super::output::{say, table, warn};
+use super::session::Session;
+use crate::service::cluster::backup::{RestoreReport, RestoreRequest};
+
+/// Restore a backup into a new cluster, with every record at its offset
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Examples:\n  kontiki restore /backups/prod --bootstrap new1:9092 --dry-run\n  kontiki restore /backups/prod --bootstrap new1:9092\n  kontiki restore /backups/prod --generation 12 --topic orders\n\nWith --topic, only topics and their group offsets are restored."
+)]
+pub(super) struct RestoreArgs {
+    /// The directory that `kontiki backup create` wrote
+    dir: PathBuf,
+    /// The generation to restore [default: the newest]
+    #[arg(long, value_name = "NUMBER")]
+    generation: Option<u32>,
+    #[command(flatten)]
+    selection: SelectionArgs,
+    /// Replicas of every topic that is created [default: as in the backup]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(i16).range(1..))]
+    replication_factor: Option<i16>,
+    /// Set this config on every restored topic; may be repeated
+    #[arg(long = "config", value_name = "KEY=VALUE", value_parser = parse_pair)]
+    configs: Vec<(String, String)>,
+    /// Continue into topics that exist, if they are empty or hold only the beginning of this backup
+    #[arg(long)]
+    resume: bool,
+    /// Verify the backup, check the cluster and show the plan, but write nothing
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+pub(super) async fn run(args: RestoreArgs) -> Result<(), Failure> {
+    let RestoreArgs { dir, generation, selection, replication_factor, configs, resume, .. } = args;
+    let selection = selection.into();
+    let request =
+        RestoreRequest { dir, generation, selection, replication_factor, configs, resume };
+    let Session { service, context, output } = &Session::open(&args.connect).await?;
+    let plan = service.plan_restore(context, &request, &Bars::default()).await?;
+    warn(&plan.report.warnings);
+    let warned = plan.report.warnings.len();
+    let report = if args.dry_run {
+        plan.report
+    } else {
+        let restored = service.restore(context, plan, &Bars::default()).await;
+        restored.inspect_err(|_| say("The restore is incomplete. To continue it, add --resume."))?
+    };
+    warn(&report.warnings[warned..]);
+    output.print(&report, || to_text(&report))
+}
+
+fn to_text(report: &RestoreReport) -> String {
+    let rows = report.topic_details.iter().map(|topic| {
+        [
+            topic.name.clone(),
+            topic.partitions.to_string(),
+            topic.replication_factor.to_string(),
+            HumanBytes(topic.size).to_string(),
+            if topic.existed { "resume" } else { "create" }.to_owned(),
+        ]
+    });
+    format!(
+        "{}\n\n{} {}",
+        table(["topic", "partitions", "replicas", "size", "action"], rows),
+        if report.restored { "restored" } else { "would restore" },
+        describe(&report.summary)
+    )
+}

@@ -1,0 +1,297 @@
+//! Copies one partition from its leader: into data files, or for `__consumer_offsets` into memory.
+//!
+//! A copy advances in passes. Without a cut, everything that it reads is final. With one, it also notes what the cut
+//! excludes, and whatever makes the cut unusable.
+
+use std::collections::BTreeSet;
+
+use xxhash_rust::xxh3::Xxh3;
+
+use super::cut::Cut;
+use super::manifest::{BatchId, OpenTransaction, Partition, format_checksum};
+use super::offsets::{Key, OffsetsLog};
+use super::store::Store;
+use super::{Error, Observer, Result};
+use crate::client::{LogRead, LogReader, OffsetQuery};
+use crate::record::{Batch, BatchHeader, batches, end_marker};
+use crate::types::{LeaderEpoch, Offset, TopicIdPartition};
+
+/// Retention frees space in a backup by whole files.
+const FILE_SIZE_MAX: u64 = 256 << 20;
+/// How often one pass starts over before it gives up.
+const RESTARTS_MAX: usize = 10;
+
+/// What all partitions of one pass share.
+pub(super) struct Pass<'a> {
+    pub(super) reader: &'a LogReader,
+    pub(super) store: &'a Store,
+    pub(super) observer: &'a dyn Observer,
+    pub(super) cut: Option<&'a Cut>,
+}
+
+/// What the last pass found out about its cut.
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    /// Why the cut cannot be used.
+    pub(super) spoiled: Option<String>,
+    /// The first offset of a transaction that is rolled back.
+    pub(super) first_rolled_back: Option<Offset>,
+    /// Group offsets at the cut, if they differ from the final ones.
+    offsets: Option<OffsetsLog>,
+    /// Group offsets that transactions inside the cut committed.
+    pub(super) consumed: Vec<(Key, Offset)>,
+    /// Those that transactions outside it committed.
+    lost: BTreeSet<Key>,
+}
+
+pub(super) struct PartitionCopy {
+    id: TopicIdPartition,
+    /// `TOPIC-PARTITION`.
+    name: String,
+    pub(super) state: Partition,
+    /// Set for a partition of `__consumer_offsets`.
+    offsets: Option<OffsetsLog>,
+    /// Of the last file, while this backup appends to it.
+    hasher: Option<Box<Xxh3>>,
+    /// The state is an earlier generation's, and has not been compared with the log.
+    is_inherited: bool,
+    /// The earlier generation's records could not be reused.
+    pub(super) is_recopied: bool,
+    pub(super) findings: Findings,
+}
+
+impl PartitionCopy {
+    pub(super) fn new(id: TopicIdPartition, name: String, earlier: Option<Partition>) -> Self {
+        Self {
+            id,
+            name,
+            is_inherited: earlier.is_some(),
+            state: earlier.unwrap_or_default(),
+            offsets: None,
+            hasher: None,
+            is_recopied: false,
+            findings: Findings::default(),
+        }
+    }
+
+    pub(super) fn of_group_offsets(id: TopicIdPartition, name: String) -> Self {
+        Self { offsets: Some(OffsetsLog::default()), ..Self::new(id, name, None) }
+    }
+
+    /// As of the last pass and its cut.
+    pub(super) fn group_offsets(&self) -> Option<&OffsetsLog> {
+        self.findings.offsets.as_ref().or(self.offsets.as_ref())
+    }
+
+    /// Copies up to `end`. `start` is the log start offset, if it was looked up.
+    pub(super) async fn advance(
+        &mut self,
+        pass: &Pass<'_>,
+        start: Option<Offset>,
+        end: Offset,
+    ) -> Result<()> {
+        self.findings = Findings::default();
+        self.state.rolled_back.clear();
+        if let Some(start) = start {
+            self.trim(start);
+        }
+        let is_inherited = std::mem::take(&mut self.is_inherited);
+        if is_inherited && !self.is_continued(pass, end).await? {
+            self.restart(pass).await?;
+        }
+        let mut restarts = 0;
+        while self.state.end_offset < end {
+            let last_epoch = self.state.last_batch.map(|it| LeaderEpoch(it.leader_epoch));
+            let (position, last_epoch) =
+                (self.state.end_offset, last_epoch.unwrap_or(LeaderEpoch::NONE));
+            let is_continued = match pass.reader.read(self.id, position, last_epoch).await? {
+                LogRead::TopicDeleted => return Ok(()),
+                LogRead::Discontinued => false,
+                LogRead::Batches(bytes) => {
+                    let is_whole = self.take(pass, &bytes, end)?;
+                    if !is_whole {
+                        self.spoil(pass, "was compacted");
+                    }
+                    // Compaction may have removed tombstones and abort markers that the earlier files depend on.
+                    is_whole || !is_inherited || !self.has_earlier_files(pass)
+                }
+            };
+            if !is_continued {
+                restarts += 1;
+                if restarts > RESTARTS_MAX {
+                    return Err(Error::Refused(format!(
+                        "records of {} are deleted faster than they can be copied",
+                        self.name
+                    )));
+                }
+                self.restart(pass).await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn has_earlier_files(&self, pass: &Pass<'_>) -> bool {
+        self.state.files.first().is_some_and(|it| it.generation < pass.store.next_generation())
+    }
+
+    /// Follows the log start offset, and drops the files below it.
+    fn trim(&mut self, start: Offset) {
+        // A start that went back means that the log was replaced by an older one.
+        if start >= self.state.end_offset || (start < self.state.start_offset && self.is_inherited)
+        {
+            self.reset(start);
+        } else if start > self.state.start_offset {
+            self.state.start_offset = start;
+            self.state.files.retain(|file| file.end_offset > start);
+        }
+    }
+
+    /// Whether the earlier generation's files are there, and its last batch is still in the log.
+    async fn is_continued(&self, pass: &Pass<'_>, end: Offset) -> Result<bool> {
+        if end < self.state.end_offset || !self.state.files.iter().all(|it| pass.store.has(it)) {
+            return Ok(false);
+        }
+        let Some(last) = self.state.last_batch else { return Ok(true) };
+        match pass.reader.read_one(self.id, last.last_offset).await? {
+            LogRead::Batches(bytes) => Ok(BatchId::of(&BatchHeader::parse(&bytes)?) == last),
+            LogRead::Discontinued | LogRead::TopicDeleted => Ok(false),
+        }
+    }
+
+    async fn restart(&mut self, pass: &Pass<'_>) -> Result<()> {
+        let starts = pass.reader.offsets(&[self.id], OffsetQuery::Earliest).await?;
+        self.is_recopied |= self.has_earlier_files(pass);
+        self.reset(starts.get(&self.id).copied().unwrap_or(0));
+        self.spoil(pass, "was trimmed or truncated");
+        Ok(())
+    }
+
+    fn reset(&mut self, start: Offset) {
+        self.state = Partition { start_offset: start, end_offset: start, ..Partition::default() };
+        self.offsets = self.offsets.as_ref().map(|_| OffsetsLog::default());
+        self.hasher = None;
+    }
+
+    fn spoil(&mut self, pass: &Pass<'_>, what: &str) {
+        if pass.cut.is_some() {
+            self.findings.spoiled = Some(format!("{} {what} while it was read", self.name));
+        }
+    }
+
+    /// Takes the batches that begin below `end`. Returns whether they hold a record for every offset.
+    fn take(&mut self, pass: &Pass<'_>, bytes: &[u8], end: Offset) -> Result<bool> {
+        let (mut size, mut is_whole, mut oldest_ms) = (0, true, None);
+        for batch in batches(bytes) {
+            let batch = batch?;
+            let header = &batch.header;
+            is_whole &= header.base_offset <= self.state.end_offset;
+            if header.base_offset >= end {
+                self.state.end_offset = end;
+                break;
+            }
+            batch.check_crc().map_err(|error| {
+                let offset = header.base_offset;
+                Error::Refused(format!("{} is damaged at offset {offset}: {error}", self.name))
+            })?;
+            is_whole &= header.record_count > header.last_offset_delta;
+            self.follow(pass.cut, &batch)?;
+            self.state.end_offset = header.next_offset();
+            self.state.last_batch = Some(BatchId::of(header));
+            let timestamp_ms = Some(header.max_timestamp_ms).filter(|ms| *ms >= 0);
+            oldest_ms = oldest_ms.into_iter().chain(timestamp_ms).min();
+            size += header.size;
+            if self.state.end_offset >= end {
+                break;
+            }
+        }
+        if size > 0 && self.offsets.is_none() {
+            self.write(pass.store, &bytes[..size], oldest_ms)?;
+        }
+        pass.observer.advance(size as u64);
+        Ok(is_whole)
+    }
+
+    fn write(&mut self, store: &Store, bytes: &[u8], oldest_ms: Option<i64>) -> Result<()> {
+        let files = &mut self.state.files;
+        if self.hasher.is_none() || files.last().is_none_or(|file| file.size >= FILE_SIZE_MAX) {
+            files.push(store.new_file()?);
+            self.hasher = None;
+        }
+        let (last, hasher) = (files.len() - 1, self.hasher.get_or_insert_default());
+        let file = &mut files[last];
+        store.append(file, bytes)?;
+        hasher.update(bytes);
+        file.size += bytes.len() as u64;
+        file.checksum = format_checksum(hasher.digest());
+        file.end_offset = self.state.end_offset;
+        file.oldest_ms = file.oldest_ms.into_iter().chain(oldest_ms).min();
+        Ok(())
+    }
+
+    /// Tracks transactions and group offsets.
+    fn follow(&mut self, cut: Option<&Cut>, batch: &Batch<'_>) -> Result<()> {
+        let header = &batch.header;
+        if cut.is_some() && self.findings.offsets.is_none() {
+            self.findings.offsets.clone_from(&self.offsets);
+        }
+        if let Some(marker) = end_marker(batch)? {
+            self.end_transaction(cut, header, marker.commits);
+            return Ok(());
+        }
+        if header.is_control() {
+            return Ok(());
+        }
+        if header.is_transactional() {
+            let BatchHeader { producer_id, producer_epoch, base_offset: first_offset, .. } =
+                *header;
+            match self.state.open.iter_mut().find(|it| it.producer_id == producer_id) {
+                Some(open) => open.producer_epoch = producer_epoch,
+                None => {
+                    self.state.open.push(OpenTransaction {
+                        producer_id,
+                        producer_epoch,
+                        first_offset,
+                    });
+                }
+            }
+        }
+        // A later commit could cover records, or results of processing them, that are beyond the cut.
+        let counts = header.is_transactional()
+            || cut.is_some_and(|cut| cut.precedes(self.id, header.base_offset));
+        let at_cut = self.findings.offsets.as_mut().filter(|_| counts);
+        self.offsets.iter_mut().chain(at_cut).try_for_each(|log| log.add(batch))
+    }
+
+    fn end_transaction(&mut self, cut: Option<&Cut>, marker: &BatchHeader, commits: bool) {
+        let producer_id = marker.producer_id;
+        let Some(index) = self.state.open.iter().position(|it| it.producer_id == producer_id)
+        else {
+            return;
+        };
+        let first_offset = self.state.open.remove(index).first_offset;
+        if let Some(log) = &mut self.offsets {
+            log.end(producer_id, commits);
+        }
+        let Some(cut) = cut else { return };
+        let findings = &mut self.findings;
+        let is_held = commits
+            && cut.holds(self.id, marker).unwrap_or_else(|reason| {
+                findings.spoiled = Some(reason);
+                false
+            });
+        let written = findings.offsets.as_mut().map(|log| log.end(producer_id, is_held));
+        let written = written.unwrap_or_default();
+        if is_held {
+            if written.iter().any(|(key, _)| findings.lost.contains(key)) {
+                findings.spoiled =
+                    Some("a partition moved between the members of a group".to_owned());
+            }
+            findings.consumed.extend(written);
+        } else if commits {
+            self.state.rolled_back.push(marker.base_offset);
+            findings.first_rolled_back =
+                findings.first_rolled_back.into_iter().chain([first_offset]).min();
+            findings.lost.extend(written.into_iter().map(|(key, _)| key));
+        }
+    }
+}

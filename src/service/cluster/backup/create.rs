@@ -1,0 +1,334 @@
+//! Takes a backup: copies the bulk of the records, takes a cut, copies the short tail, and commits a generation.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use serde::Serialize;
+
+use super::super::ClusterService;
+use super::copy::{PartitionCopy, Pass};
+use super::cut::Cut;
+use super::manifest::{Group, GroupOffset, Manifest, Partition, Summary, Topic};
+use super::store::Store;
+use super::{Error, Observer, Part, Result, Selection, concurrently, settings, some_of};
+use crate::client::{Admin, LogReader, OffsetQuery};
+use crate::metadata::InternalTopic;
+use crate::protocol::native::TopicView;
+use crate::service::{AclOperation, RequestContext, Resource};
+use crate::types::{LeaderEpoch, TopicIdPartition};
+
+/// Cuts that are tried before the backup fails.
+const CUTS_MAX: usize = 50;
+
+#[derive(Debug)]
+pub(crate) struct BackupRequest {
+    pub(crate) dir: PathBuf,
+    pub(crate) selection: Selection,
+    /// Reuse no file of an earlier generation.
+    pub(crate) full: bool,
+    /// Generations to keep, including the new one. `None` keeps all.
+    pub(crate) keep: Option<usize>,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct BackupReport {
+    #[serde(flatten)]
+    pub(crate) summary: Summary,
+    /// Bytes of records that this generation added to the directory.
+    pub(crate) copied: u64,
+    /// Partitions that no longer continued the previous generation, and were copied from their start.
+    pub(crate) recopied_partitions: usize,
+    pub(crate) removed_generations: Vec<u32>,
+    pub(crate) warnings: Vec<String>,
+}
+
+impl ClusterService {
+    pub(crate) async fn back_up(
+        &self,
+        context: &RequestContext,
+        request: &BackupRequest,
+        observer: &dyn Observer,
+    ) -> Result<BackupReport> {
+        let admin = self.admin_for(context, AclOperation::Describe, Resource::Cluster).await?;
+        let (reader, selection) = (LogReader::new(admin), &request.selection);
+        let view = reader.refresh().await?;
+        let names = view.topics.keys().map(String::as_str);
+        let names: Vec<_> = names.filter(|name| InternalTopic::of_name(name).is_none()).collect();
+        let mut warnings = selection.check(&names, "the cluster")?;
+        let cluster_id = view.cluster_id.map(|id| id.to_string()).unwrap_or_default();
+        let mut store = Store::open_to_write(&request.dir, &cluster_id)?;
+        let previous = match store.generations().last().map(|it| store.manifest(*it)) {
+            Some(Err(Error::Damaged(_))) if request.full => None,
+            Some(Err(Error::Damaged(problem))) => {
+                return Err(Error::Damaged(format!(
+                    "{problem}; pass --full to copy everything again"
+                )));
+            }
+            previous => previous.transpose()?,
+        };
+
+        let mut job = Job {
+            admin,
+            reader,
+            store: &store,
+            observer,
+            selection,
+            earlier: previous.iter().filter(|_| !request.full).flat_map(partitions_of).collect(),
+            topics: BTreeMap::new(),
+            copies: BTreeMap::new(),
+        };
+        let taken = job.run(cluster_id, &mut warnings).await;
+        let recopied_partitions = job.copies.values().filter(|copy| copy.is_recopied).count();
+        drop(job);
+        let committed = taken.and_then(|manifest| store.commit(&manifest).map(|()| manifest));
+        // The next backup removes what this cannot.
+        let manifest = committed.inspect_err(|_| _ = store.discard_unfinished())?;
+
+        warnings.extend(previous.and_then(|previous| warn_of_lost_topics(&previous, &manifest)));
+        let removed_generations = match request.keep {
+            Some(keep) => store.prune(keep).map_err(|error| {
+                let generation = manifest.generation;
+                Error::Refused(format!(
+                    "generation {generation} is complete, but --keep failed: {error}"
+                ))
+            })?,
+            None => Vec::new(),
+        };
+        let own = manifest.files().filter(|file| file.generation == manifest.generation);
+        Ok(BackupReport {
+            summary: manifest.summary(),
+            copied: own.map(|file| file.size).sum(),
+            recopied_partitions,
+            removed_generations,
+            warnings,
+        })
+    }
+}
+
+/// By topic id and partition number.
+fn partitions_of(manifest: &Manifest) -> Vec<((String, i32), Partition)> {
+    let mut partitions = Vec::new();
+    for topic in &manifest.topics {
+        let numbered = (0..).zip(topic.partitions.iter().cloned());
+        partitions.extend(numbered.map(|(number, it)| ((topic.id.clone(), number), it)));
+    }
+    partitions
+}
+
+fn warn_of_lost_topics(previous: &Manifest, new: &Manifest) -> Option<String> {
+    let ids: BTreeMap<_, _> = new.topics.iter().map(|it| (&it.name, &it.id)).collect();
+    let lost = previous.topics.iter().filter(|it| ids.get(&it.name) != Some(&&it.id));
+    let lost: Vec<_> = lost.map(|it| it.name.as_str()).collect();
+    (!lost.is_empty()).then(|| {
+        format!(
+            "generation {} is the last with the records of these deleted, re-created or unselected topics: {}",
+            previous.generation,
+            some_of(&lost)
+        )
+    })
+}
+
+struct Job<'a> {
+    admin: &'a Admin,
+    reader: LogReader,
+    store: &'a Store,
+    observer: &'a dyn Observer,
+    selection: &'a Selection,
+    earlier: BTreeMap<(String, i32), Partition>,
+    /// The selected topics, by name.
+    topics: BTreeMap<String, Arc<TopicView>>,
+    copies: BTreeMap<TopicIdPartition, PartitionCopy>,
+}
+
+impl Job<'_> {
+    async fn run(&mut self, cluster_id: String, warnings: &mut Vec<String>) -> Result<Manifest> {
+        // First, so that a missing permission shows before the records are copied.
+        let settings = settings::read(self.admin, self.selection, warnings).await?;
+        self.observer.begin("copied", None);
+        self.pass(None).await?;
+        let cut = self.find_cut().await?;
+        let topics = self.describe_topics().await?;
+        let groups = self.describe_groups(&topics).await?;
+        Ok(Manifest {
+            generation: self.store.next_generation(),
+            cluster_id,
+            taken_ms: cut.taken_ms,
+            skipped: Part::ALL.into_iter().filter(|part| !self.selection.has(*part)).collect(),
+            topics,
+            groups,
+            settings,
+        })
+    }
+
+    async fn find_cut(&mut self) -> Result<Cut> {
+        let mut reason = String::new();
+        for _ in 0..CUTS_MAX {
+            // Keeps the tail short, so that compaction and retention are unlikely to reach it.
+            self.pass(None).await?;
+            let ids: Vec<_> = self.copies.keys().copied().collect();
+            let epochs = self.leader_epochs().await?;
+            let cut = Cut::take(self.admin, &self.reader, &ids).await?;
+            self.pass(Some(&cut)).await?;
+            // A deposed leader or coordinator may have answered with an old state.
+            let now = self.leader_epochs().await?;
+            let has_moved = epochs.iter().any(|(id, old)| now.get(id).is_some_and(|it| it != old));
+            match self.objection().or_else(|| has_moved.then(|| "a leader changed".to_owned())) {
+                Some(objection) => reason = objection,
+                None => return Ok(cut),
+            }
+        }
+        Err(Error::Refused(format!(
+            "found no consistent point in {CUTS_MAX} attempts; in the last, {reason}"
+        )))
+    }
+
+    /// Of the copied partitions and the transaction coordinators. Waits for the latter, which list nothing without a leader.
+    async fn leader_epochs(&self) -> Result<BTreeMap<TopicIdPartition, LeaderEpoch>> {
+        let (mut epochs, mut coordinators) = (BTreeMap::new(), Vec::new());
+        for (name, topic) in self.reader.refresh().await?.topics {
+            let is_coordinator = name == InternalTopic::TransactionState.name();
+            for it in &topic.partitions {
+                let id = TopicIdPartition { topic_id: topic.topic_id, partition: it.partition };
+                coordinators.extend(is_coordinator.then_some(id));
+                if is_coordinator || self.copies.contains_key(&id) {
+                    epochs.insert(id, it.leader_epoch);
+                }
+            }
+        }
+        self.reader.offsets(&coordinators, OffsetQuery::Earliest).await?;
+        Ok(epochs)
+    }
+
+    /// Copies every partition up to its current high watermark.
+    async fn pass(&mut self, cut: Option<&Cut>) -> Result<()> {
+        self.follow_topics().await?;
+        let ids: Vec<_> = self.copies.keys().copied().collect();
+        // Records that are deleted after the cut still belong to it.
+        let starts = match cut {
+            None => self.reader.offsets(&ids, OffsetQuery::Earliest).await?,
+            Some(_) => BTreeMap::new(),
+        };
+        let ends = self.reader.offsets(&ids, OffsetQuery::Latest).await?;
+        let pass = Pass { reader: &self.reader, store: self.store, observer: self.observer, cut };
+        let copies = self.copies.iter_mut().filter_map(|(id, copy)| {
+            let end = *ends.get(id)?;
+            Some(copy.advance(&pass, starts.get(id).copied(), end))
+        });
+        concurrently(copies).await.map(drop)
+    }
+
+    /// Adds new partitions and forgets those of deleted topics.
+    async fn follow_topics(&mut self) -> Result<()> {
+        let view = self.reader.refresh().await?;
+        let mut known = std::mem::take(&mut self.copies);
+        self.topics.clear();
+        for (name, topic) in view.topics {
+            let is_internal = match InternalTopic::of_name(&name) {
+                Some(InternalTopic::ConsumerOffsets) if self.selection.has(Part::Groups) => true,
+                None if self.selection.has_topic(&name) => false,
+                _ => continue,
+            };
+            for partition in topic.partitions.iter().map(|it| it.partition) {
+                let id = TopicIdPartition { topic_id: topic.topic_id, partition };
+                let copy = known.remove(&id).unwrap_or_else(|| {
+                    let name = format!("{name}-{partition}");
+                    if is_internal {
+                        return PartitionCopy::of_group_offsets(id, name);
+                    }
+                    let earlier = self.earlier.remove(&(id.topic_id.to_string(), partition));
+                    PartitionCopy::new(id, name, earlier)
+                });
+                self.copies.insert(id, copy);
+            }
+            if !is_internal {
+                self.topics.insert(name, topic);
+            }
+        }
+        Ok(())
+    }
+
+    fn copy_of(&self, topic: &str, partition: i32) -> Option<&PartitionCopy> {
+        self.copies.get(&TopicIdPartition { topic_id: self.topics.get(topic)?.topic_id, partition })
+    }
+
+    /// Why the cut of the last pass cannot be used.
+    fn objection(&self) -> Option<String> {
+        let findings = || self.copies.values().map(|copy| &copy.findings);
+        findings().find_map(|it| it.spoiled.clone()).or_else(|| {
+            findings().flat_map(|it| &it.consumed).find_map(|((group, topic, partition), offset)| {
+                let first = self.copy_of(topic, *partition)?.findings.first_rolled_back?;
+                (first < *offset).then(|| {
+                    format!("group {group:?} had consumed a later transaction in {topic}-{partition}")
+                })
+            })
+        })
+    }
+
+    /// Leaves out the topics that were deleted meanwhile, whose copy may be partial.
+    async fn describe_topics(&self) -> Result<Vec<Topic>> {
+        let described = self.topics.values().map(|view| async move {
+            let configs = settings::of_topic(self.admin, &view.name).await?;
+            Ok(configs.map(|configs| (view, configs)))
+        });
+        let described = concurrently(described).await?;
+        let current = self.reader.refresh().await?.topics;
+        let mut topics = Vec::new();
+        for (view, (configs, retention)) in described.into_iter().flatten() {
+            if current.get(&view.name).is_none_or(|it| it.topic_id != view.topic_id) {
+                continue;
+            }
+            let copies =
+                view.partitions.iter().filter_map(|it| self.copy_of(&view.name, it.partition));
+            let replicas = view.partitions.first().map(|it| it.replicas.len() - it.adding.len());
+            topics.push(Topic {
+                name: view.name.clone(),
+                id: view.topic_id.to_string(),
+                replication_factor: i16::try_from(replicas.unwrap_or(1).max(1)).unwrap_or(i16::MAX),
+                configs,
+                retention,
+                partitions: copies.map(|copy| copy.state.clone()).collect(),
+            });
+        }
+        topics.sort_by(|left, right| left.name.cmp(&right.name));
+        Ok(topics)
+    }
+
+    async fn describe_groups(&self, topics: &[Topic]) -> Result<BTreeMap<String, Group>> {
+        let topics: BTreeMap<_, _> = topics.iter().map(|topic| (&topic.name, topic)).collect();
+        let logs: Vec<_> = self.copies.values().filter_map(PartitionCopy::group_offsets).collect();
+        if logs.is_empty()
+            && self.selection.has(Part::Groups)
+            && !self.admin.list_groups().await?.is_empty()
+        {
+            // Either it is hidden, or the first group has only just created it.
+            self.admin.describe_topic(InternalTopic::ConsumerOffsets.name()).await.map_err(
+                |error| {
+                    Error::Refused(format!(
+                        "cannot read group offsets: {error}; or pass --skip groups"
+                    ))
+                },
+            )?;
+        }
+        let mut groups: BTreeMap<String, Group> = BTreeMap::new();
+        for ((group, name, partition), commit) in logs.into_iter().flat_map(|log| log.commits()) {
+            let Some(topic) = topics.get(name) else { continue };
+            let is_stale = !commit.topic_id.is_zero() && commit.topic_id.to_string() != topic.id;
+            let found = usize::try_from(*partition).ok().and_then(|it| topic.partitions.get(it));
+            let Some(found) = found.filter(|_| !is_stale && commit.offset >= 0) else { continue };
+            let offsets = groups.entry(group.clone()).or_default().offsets.entry(name.clone());
+            offsets.or_default().push(GroupOffset {
+                partition: *partition,
+                // Clients may commit any number.
+                offset: commit.offset.min(found.end_offset),
+                metadata: commit.metadata.clone(),
+            });
+        }
+        let configured = groups.iter_mut().map(|(name, group)| async move {
+            group.configs = settings::of_group(self.admin, name).await?;
+            Ok(())
+        });
+        concurrently(configured).await?;
+        Ok(groups)
+    }
+}

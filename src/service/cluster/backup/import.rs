@@ -1,0 +1,172 @@
+//! Restores one partition: turns its data files into the batches to import, and finds where an earlier restore stopped.
+//!
+//! The batches are a function of the generation alone, so a restore can resume without keeping any state.
+
+use std::slice;
+
+use super::manifest::{DataFile, Partition};
+use super::store::Store;
+use super::verify::FileReader;
+use super::{Observer, Result};
+use crate::client::{Admin, LogRead, LogReader};
+use crate::record::{
+    Batch, BatchBuilder, BatchHeader, Compression, EndMarker, assign_offset, batches, end_marker,
+    set_producer_id,
+};
+use crate::types::{LeaderEpoch, Offset, ProducerId, TimestampMs, TopicIdPartition};
+
+/// Set in every restored producer id. Clusters count their ids from the clock in microseconds, and never reach it.
+const RESTORED_PRODUCER: ProducerId = 1 << 62;
+/// Bytes of one request, unless a batch is larger.
+const REQUEST_SIZE: usize = 1 << 20;
+
+/// The end offset after a restore: each open transaction takes one more offset for its abort marker.
+pub(super) fn restored_end(partition: &Partition) -> Offset {
+    partition.end_offset.saturating_add(Offset::try_from(partition.open.len()).unwrap_or(0))
+}
+
+/// The batches of a restored partition, in order.
+pub(super) struct Batches<'a> {
+    store: &'a Store,
+    partition: &'a Partition,
+    taken_ms: TimestampMs,
+    files: slice::Iter<'a, DataFile>,
+    file: Option<FileReader>,
+    next_offset: Offset,
+}
+
+impl<'a> Batches<'a> {
+    pub(super) fn new(store: &'a Store, partition: &'a Partition, taken_ms: TimestampMs) -> Self {
+        Self {
+            store,
+            partition,
+            taken_ms,
+            files: partition.files.iter(),
+            file: None,
+            next_offset: 0,
+        }
+    }
+
+    fn next_batch(&mut self) -> Result<Option<(BatchHeader, Vec<u8>)>> {
+        let stored = self.next_stored()?;
+        let Some(mut bytes) = stored.or_else(|| self.next_closing()) else { return Ok(None) };
+        let producer_id = BatchHeader::parse(&bytes)?.producer_id;
+        if producer_id >= 0 {
+            set_producer_id(&mut bytes, producer_id | RESTORED_PRODUCER);
+        }
+        let header = BatchHeader::parse(&bytes)?;
+        self.next_offset = header.next_offset();
+        Ok(Some((header, bytes)))
+    }
+
+    fn next_stored(&mut self) -> Result<Option<Vec<u8>>> {
+        let (header, bytes) = loop {
+            if let Some(file) = &mut self.file
+                && let Some(batch) = file.next_batch()?
+            {
+                break batch;
+            }
+            self.file = self.files.next().map(|it| FileReader::open(self.store, it)).transpose()?;
+            if self.file.is_none() {
+                return Ok(None);
+            }
+        };
+        if self.partition.rolled_back.binary_search(&header.base_offset).is_ok()
+            && let Some(marker) = end_marker(&Batch { header, bytes: &bytes })?
+        {
+            let abort = EndMarker { commits: false, ..marker };
+            let abort =
+                abort.batch(header.producer_id, header.producer_epoch, header.max_timestamp_ms);
+            return Ok(Some(at_offset(abort, header.base_offset)));
+        }
+        Ok(Some(bytes))
+    }
+
+    /// After the files: an empty batch if they end below the end offset, then the abort markers.
+    fn next_closing(&self) -> Option<Vec<u8>> {
+        let end = self.partition.end_offset;
+        let Ok(index) = usize::try_from(self.next_offset - end) else {
+            return Some(at_offset(BatchBuilder::new(Compression::None).build(), end - 1));
+        };
+        let open = self.partition.open.get(index)?;
+        let abort = EndMarker { commits: false, coordinator_epoch: 0 };
+        let abort = abort.batch(open.producer_id, open.producer_epoch, self.taken_ms);
+        Some(at_offset(abort, self.next_offset))
+    }
+
+    /// Imports the batches from `end` on into a partition that ends there.
+    pub(super) async fn import(
+        mut self,
+        admin: &Admin,
+        (topic, partition): (&str, i32),
+        mut end: Offset,
+        observer: &dyn Observer,
+    ) -> Result<()> {
+        let (mut request, mut request_end) = (Vec::new(), end);
+        loop {
+            let next = self.next_batch()?;
+            let is_due = next.as_ref().is_none_or(|it| request.len() + it.0.size > REQUEST_SIZE);
+            if is_due && !request.is_empty() {
+                admin.import(topic, partition, std::mem::take(&mut request).into(), end).await?;
+                end = request_end;
+            }
+            let Some((header, bytes)) = next else { return Ok(()) };
+            observer.advance(header.size as u64);
+            if header.next_offset() > end {
+                request.extend_from_slice(&bytes);
+                request_end = header.next_offset();
+            }
+        }
+    }
+
+    /// Whether a partition with the offsets `start` to `end` holds nothing but a beginning of these batches.
+    pub(super) async fn begin_with(
+        mut self,
+        reader: &LogReader,
+        id: TopicIdPartition,
+        (start, end): (Offset, Offset),
+        observer: &dyn Observer,
+    ) -> Result<bool> {
+        let expected_end = restored_end(self.partition);
+        // Retention and compaction begin only when a topic is complete.
+        if end > expected_end || (end < expected_end && start > self.partition.start_offset) {
+            return Ok(false);
+        }
+        let mut position = start;
+        while position < end {
+            let LogRead::Batches(bytes) = reader.read(id, position, LeaderEpoch::NONE).await?
+            else {
+                return Ok(false);
+            };
+            for found in batches(&bytes) {
+                let found = found?.header;
+                let expected = loop {
+                    match self.next_batch()? {
+                        Some((header, _)) if header.base_offset < found.base_offset => {}
+                        Some((header, _)) => break header,
+                        None => return Ok(false),
+                    }
+                };
+                if !is_copy_of(&found, &expected) {
+                    return Ok(false);
+                }
+                position = found.next_offset();
+            }
+            observer.advance(bytes.len() as u64);
+        }
+        Ok(true)
+    }
+}
+
+fn at_offset(mut batch: Vec<u8>, offset: Offset) -> Vec<u8> {
+    assign_offset(&mut batch, offset, LeaderEpoch::NONE);
+    batch
+}
+
+/// The same batch, or what compaction has left of it.
+fn is_copy_of(found: &BatchHeader, expected: &BatchHeader) -> bool {
+    let is_compacted = found.record_count < expected.record_count
+        || (found.has_delete_horizon() && found.producer_id == expected.producer_id);
+    (found.base_offset, found.last_offset()) == (expected.base_offset, expected.last_offset())
+        && (found.crc == expected.crc || is_compacted)
+}

@@ -1,0 +1,242 @@
+//! The stored format of a backup's index and manifests: a header line with version and checksum, then JSON.
+//!
+//! Version 1 is frozen by `tests/golden/backup-1`. Any change that an older reader must not ignore raises the version.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{Error, Part, Result};
+use crate::metadata::security::AclBinding;
+use crate::record::BatchHeader;
+use crate::types::{Offset, ProducerId, TimestampMs};
+
+const MAGIC: &str = "kontiki-backup";
+const VERSION: u32 = 1;
+
+pub(super) type Configs = BTreeMap<String, String>;
+
+/// Names the complete generations. Replacing it commits a backup.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Index {
+    pub(super) cluster_id: String,
+    /// Ascending.
+    pub(super) generations: Vec<u32>,
+}
+
+/// One generation: the cluster at one point in time.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Manifest {
+    pub(super) generation: u32,
+    pub(super) cluster_id: String,
+    pub(super) taken_ms: TimestampMs,
+    pub(super) skipped: Vec<Part>,
+    pub(super) topics: Vec<Topic>,
+    pub(super) groups: BTreeMap<String, Group>,
+    pub(super) settings: Settings,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Topic {
+    pub(super) name: String,
+    pub(super) id: String,
+    pub(super) replication_factor: i16,
+    /// Those set on the topic.
+    pub(super) configs: Configs,
+    /// Effective values of the configs that delete records, wherever they were set.
+    pub(super) retention: Configs,
+    pub(super) partitions: Vec<Partition>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Partition {
+    pub(super) start_offset: Offset,
+    pub(super) end_offset: Offset,
+    /// In offset order. The first may begin below the start offset.
+    pub(super) files: Vec<DataFile>,
+    /// The next backup continues only if the log still has this batch.
+    pub(super) last_batch: Option<BatchId>,
+    /// Transactions without a marker below the end offset. A restore aborts them.
+    pub(super) open: Vec<OpenTransaction>,
+    /// Offsets of commit markers that came after the cut. A restore writes abort markers there.
+    pub(super) rolled_back: Vec<Offset>,
+}
+
+/// Record batches as the leader stored them, in `data/GENERATION/NUMBER.log`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct DataFile {
+    pub(super) generation: u32,
+    pub(super) number: u32,
+    pub(super) size: u64,
+    pub(super) checksum: String,
+    pub(super) end_offset: Offset,
+    /// The smallest of its batches' largest timestamps.
+    pub(super) oldest_ms: Option<TimestampMs>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct BatchId {
+    pub(super) last_offset: Offset,
+    pub(super) leader_epoch: i32,
+    pub(super) crc: u32,
+}
+
+impl BatchId {
+    pub(super) fn of(header: &BatchHeader) -> Self {
+        Self {
+            last_offset: header.last_offset(),
+            leader_epoch: header.leader_epoch.0,
+            crc: header.crc,
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct OpenTransaction {
+    pub(super) producer_id: ProducerId,
+    pub(super) producer_epoch: i16,
+    pub(super) first_offset: Offset,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Group {
+    pub(super) configs: Configs,
+    /// By topic.
+    pub(super) offsets: BTreeMap<String, Vec<GroupOffset>>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct GroupOffset {
+    pub(super) partition: i32,
+    pub(super) offset: Offset,
+    pub(super) metadata: String,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Settings {
+    pub(super) cluster_configs: Configs,
+    /// By node id.
+    pub(super) broker_configs: BTreeMap<i32, Configs>,
+    pub(super) acls: Vec<AclBinding>,
+    pub(super) quotas: Vec<Quota>,
+    /// Names of SCRAM users, as a reminder. Brokers never disclose credentials.
+    pub(super) users: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Quota {
+    /// Names by Kafka's entity type. `None` is the default entity.
+    pub(super) entity: BTreeMap<String, Option<String>>,
+    pub(super) values: BTreeMap<String, f64>,
+}
+
+/// What a generation holds, for output.
+#[derive(Debug, Clone, Serialize)]
+pub(crate) struct Summary {
+    pub(crate) generation: u32,
+    pub(crate) cluster_id: String,
+    pub(crate) taken_ms: TimestampMs,
+    pub(crate) topics: usize,
+    pub(crate) partitions: usize,
+    /// Bytes of records, including files shared with other generations.
+    pub(crate) size: u64,
+    pub(crate) groups: usize,
+    pub(crate) broker_configs: usize,
+    pub(crate) acls: usize,
+    pub(crate) quotas: usize,
+}
+
+impl Topic {
+    pub(super) fn files(&self) -> impl Iterator<Item = &DataFile> {
+        self.partitions.iter().flat_map(|partition| &partition.files)
+    }
+}
+
+impl Manifest {
+    pub(super) fn files(&self) -> impl Iterator<Item = &DataFile> {
+        self.topics.iter().flat_map(Topic::files)
+    }
+
+    pub(super) fn summary(&self) -> Summary {
+        let settings = &self.settings;
+        let configs = settings.broker_configs.values().chain([&settings.cluster_configs]);
+        Summary {
+            generation: self.generation,
+            cluster_id: self.cluster_id.clone(),
+            taken_ms: self.taken_ms,
+            topics: self.topics.len(),
+            partitions: self.topics.iter().map(|topic| topic.partitions.len()).sum(),
+            size: self.files().map(|file| file.size).sum(),
+            groups: self.groups.len(),
+            broker_configs: configs.map(BTreeMap::len).sum(),
+            acls: settings.acls.len(),
+            quotas: settings.quotas.len(),
+        }
+    }
+}
+
+pub(super) fn format_checksum(hash: u64) -> String {
+    format!("{hash:016x}")
+}
+
+pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
+    let json = serde_json::to_string(value).expect("keys are strings or numbers") + "\n";
+    format!("{MAGIC} {VERSION} {}\n{json}", format_checksum(xxh3_64(json.as_bytes()))).into_bytes()
+}
+
+pub(super) fn decode<T: DeserializeOwned>(path: &Path, bytes: &[u8]) -> Result<T> {
+    let no_header = || Error::damaged(path, "it has no valid header");
+    let text = std::str::from_utf8(bytes).map_err(|_| Error::damaged(path, "it is not UTF-8"))?;
+    let (header, json) = text.split_once('\n').ok_or_else(no_header)?;
+    let mut words = header.splitn(3, ' ');
+    let version = match (words.next(), words.next().map(str::parse::<u32>)) {
+        (Some(MAGIC), Some(Ok(version))) => version,
+        _ => return Err(no_header()),
+    };
+    if version != VERSION {
+        return Err(Error::Refused(format!(
+            "{} has backup format {version}, and this release reads format {VERSION}; use the release that wrote it",
+            path.display()
+        )));
+    }
+    if words.next() != Some(&*format_checksum(xxh3_64(json.as_bytes()))) {
+        return Err(Error::damaged(path, "its checksum does not match"));
+    }
+    serde_json::from_str(json).map_err(|error| Error::damaged(path, error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn golden(name: &str) -> Vec<u8> {
+        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/backup-1");
+        std::fs::read(dir.join(name)).unwrap()
+    }
+
+    #[test]
+    fn golden_files_are_written_as_they_are_read() {
+        let path = Path::new("golden");
+        let index = golden("kontiki-backup");
+        assert_eq!(encode(&decode::<Index>(path, &index).unwrap()), index);
+        for manifest in [golden("manifest-1"), golden("manifest-2")] {
+            assert_eq!(encode(&decode::<Manifest>(path, &manifest).unwrap()), manifest);
+        }
+    }
+
+    #[test]
+    fn every_flipped_bit_and_every_truncation_is_refused() {
+        let (path, bytes) = (Path::new("index"), golden("kontiki-backup"));
+        for at in 0..bytes.len() {
+            assert!(decode::<Index>(path, &bytes[..at]).is_err(), "cut at {at}");
+            for bit in 0..8 {
+                let mut flipped = bytes.clone();
+                flipped[at] ^= 1 << bit;
+                assert!(decode::<Index>(path, &flipped).is_err(), "bit {bit} of byte {at}");
+            }
+        }
+    }
+}

@@ -1,0 +1,309 @@
+//! Everything that a restore checks before it writes: the backup's bytes, and that the cluster can take them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use serde::Serialize;
+
+use super::super::ClusterService;
+use super::import::{Batches, restored_end};
+use super::manifest::{Configs, Manifest, Settings, Summary, Topic};
+use super::store::Store;
+use super::verify::check_file;
+use super::{Error, Observer, Part, Result, Selection, concurrently, settings, some_of};
+use crate::client::{Admin, ClusterView, LogReader, NewTopic, OffsetQuery};
+use crate::protocol::native::TopicView;
+use crate::service::{AclOperation, RequestContext, Resource};
+use crate::types::text::count;
+use crate::types::{ConfigResource, Offset, TopicIdPartition, time};
+
+#[derive(Debug)]
+pub(crate) struct RestoreRequest {
+    pub(crate) dir: PathBuf,
+    /// `None` for the newest.
+    pub(crate) generation: Option<u32>,
+    pub(crate) selection: Selection,
+    pub(crate) replication_factor: Option<i16>,
+    /// Set on every topic, over its own.
+    pub(crate) configs: Vec<(String, String)>,
+    /// Accept topics that exist, if they hold nothing but a beginning of the backup.
+    pub(crate) resume: bool,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct RestoreReport {
+    /// Counts only what is restored.
+    #[serde(flatten)]
+    pub(crate) summary: Summary,
+    /// False in a dry run.
+    pub(crate) restored: bool,
+    pub(crate) topic_details: Vec<RestoredTopic>,
+    pub(crate) warnings: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct RestoredTopic {
+    pub(crate) name: String,
+    pub(crate) partitions: usize,
+    pub(crate) replication_factor: i16,
+    pub(crate) size: u64,
+    pub(crate) existed: bool,
+    /// Transactions that the restore aborts, counted once in each of their partitions.
+    pub(crate) aborted_transactions: usize,
+}
+
+/// A restore that has passed its checks. Holds the backup's lock.
+#[derive(Debug)]
+pub(crate) struct RestorePlan {
+    pub(super) store: Store,
+    /// Reduced and adapted to what is restored.
+    pub(super) manifest: Manifest,
+    /// Start and end offsets of the partitions of topics that exist.
+    pub(super) existing: BTreeMap<String, Vec<(Offset, Offset)>>,
+    pub(crate) report: RestoreReport,
+}
+
+impl ClusterService {
+    /// Changes nothing.
+    pub(crate) async fn plan_restore(
+        &self,
+        context: &RequestContext,
+        request: &RestoreRequest,
+        observer: &dyn Observer,
+    ) -> Result<RestorePlan> {
+        let admin = self.admin_for(context, AclOperation::Describe, Resource::Cluster).await?;
+        let store = Store::open(&request.dir)?;
+        let mut manifest = store.manifest(store.choose(request.generation)?)?;
+        let mut warnings = narrow(&mut manifest, request)?;
+        let reader = LogReader::new(admin);
+        let view = reader.refresh().await?;
+        let brokers = view.brokers.values().filter(|broker| !broker.fenced);
+        let brokers: Vec<_> = brokers.map(|broker| broker.node_id).collect();
+        check_topics(&manifest, &view, brokers.len(), request)?;
+        check_groups(admin, &manifest).await?;
+        settings::adapt(admin, &mut manifest.settings, &brokers, &mut warnings).await?;
+        let validated = manifest.topics.iter().map(|topic| validate(admin, topic, &view));
+        concurrently(validated).await?;
+
+        observer.begin("verified", Some(manifest.summary().size));
+        manifest.files().try_for_each(|file| check_file(&store, file, observer))?;
+        observer.begin("compared", None);
+        let mut existing = BTreeMap::new();
+        for topic in &manifest.topics {
+            if let Some(found) = view.topics.get(&topic.name) {
+                let ranges = compare(&reader, &store, &manifest, topic, found, observer).await?;
+                existing.insert(topic.name.clone(), ranges);
+            }
+        }
+        warnings.extend(warn_of_expiry(&manifest));
+        let details = manifest.topics.iter().map(|topic| RestoredTopic {
+            name: topic.name.clone(),
+            partitions: topic.partitions.len(),
+            replication_factor: view.topics.get(&topic.name).map_or(
+                topic.replication_factor,
+                |it| {
+                    let replicas = it.partitions.first().map_or(0, |first| first.replicas.len());
+                    i16::try_from(replicas).unwrap_or(i16::MAX)
+                },
+            ),
+            size: topic.files().map(|file| file.size).sum(),
+            existed: existing.contains_key(&topic.name),
+            aborted_transactions: (topic.partitions.iter())
+                .map(|it| it.open.len() + it.rolled_back.len())
+                .sum(),
+        });
+        let report = RestoreReport {
+            summary: manifest.summary(),
+            restored: false,
+            topic_details: details.collect(),
+            warnings,
+        };
+        Ok(RestorePlan { store, manifest, existing, report })
+    }
+}
+
+/// Applies the request's selection and overrides. Returns warnings.
+fn narrow(manifest: &mut Manifest, request: &RestoreRequest) -> Result<Vec<String>> {
+    let selection = &request.selection;
+    let names: Vec<_> = manifest.topics.iter().map(|topic| topic.name.as_str()).collect();
+    let mut warnings = selection.check(&names, "the backup")?;
+    let absent = manifest.skipped.iter().filter(|part| selection.has(**part));
+    warnings.extend(absent.map(|part| format!("the backup was taken with --skip {}", part.name())));
+    manifest.topics.retain(|topic| selection.has_topic(&topic.name));
+    for topic in &mut manifest.topics {
+        topic.configs.extend(request.configs.iter().cloned());
+        topic.replication_factor = request.replication_factor.unwrap_or(topic.replication_factor);
+    }
+    manifest.groups.retain(|_, group| {
+        group.offsets.retain(|topic, _| selection.has_topic(topic));
+        selection.has(Part::Groups) && !group.offsets.is_empty()
+    });
+    let settings = &mut manifest.settings;
+    if !selection.has(Part::BrokerConfigs) {
+        (settings.cluster_configs, settings.broker_configs) = (Configs::new(), BTreeMap::new());
+    }
+    if !selection.has(Part::Acls) {
+        (settings.acls, settings.users) = (Vec::new(), Vec::new());
+    }
+    if !selection.has(Part::Quotas) {
+        settings.quotas.clear();
+    }
+    // Single topics usually go into a cluster that is in use, where old ACLs must not return.
+    if !selection.topics.is_empty() {
+        let had_configs = manifest.groups.values().any(|group| !group.configs.is_empty());
+        if std::mem::take(settings) != Settings::default() || had_configs {
+            warnings.push(
+                "with --topic, broker and group configs, ACLs and quotas are not restored"
+                    .to_owned(),
+            );
+        }
+        manifest.groups.values_mut().for_each(|group| group.configs.clear());
+    }
+    Ok(warnings)
+}
+
+fn check_topics(
+    manifest: &Manifest,
+    view: &ClusterView,
+    brokers: usize,
+    request: &RestoreRequest,
+) -> Result<()> {
+    let refuse = |message: String| Err(Error::Refused(message));
+    let names = |test: &dyn Fn(&Topic, Option<&TopicView>) -> bool| {
+        let found = |topic: &&Topic| test(topic, view.topics.get(&topic.name).map(|it| &**it));
+        let names: Vec<_> =
+            manifest.topics.iter().filter(found).map(|it| it.name.as_str()).collect();
+        (!names.is_empty()).then(|| some_of(&names))
+    };
+    let is_origin = view.cluster_id.is_some_and(|id| id.to_string() == manifest.cluster_id);
+    if is_origin && request.selection.topics.is_empty() {
+        return refuse(
+            "this is the cluster that was backed up; restore into a new cluster, or name deleted topics with --topic".to_owned(),
+        );
+    }
+    if let Some(names) =
+        names(&|topic, found| found.is_some_and(|it| it.topic_id.to_string() == topic.id))
+    {
+        return refuse(format!(
+            "these topics are the originals of the backup, and still exist: {names}"
+        ));
+    }
+    if let Some(names) = names(&|_, found| found.is_some() && !request.resume) {
+        return refuse(format!(
+            "these topics already exist: {names}. Pass --resume if they are empty or from an interrupted restore; otherwise delete them, or pass --exclude-topic"
+        ));
+    }
+    if let Some(names) =
+        names(&|topic, found| found.is_some_and(|it| it.partitions.len() != topic.partitions.len()))
+    {
+        return refuse(format!(
+            "these topics exist with another number of partitions than in the backup: {names}"
+        ));
+    }
+    let is_too_wide =
+        |topic: &Topic| usize::try_from(topic.replication_factor).is_ok_and(|it| it > brokers);
+    if let Some(names) = names(&|topic, found| found.is_none() && is_too_wide(topic)) {
+        return refuse(format!(
+            "the cluster has {}, too few for the replicas of {names}; start more, or pass --replication-factor {brokers}",
+            count(brokers, "live broker")
+        ));
+    }
+    Ok(())
+}
+
+/// Offsets can be set only for a group without members.
+async fn check_groups(admin: &Admin, manifest: &Manifest) -> Result<()> {
+    if manifest.groups.is_empty() {
+        return Ok(());
+    }
+    let listed = admin.list_groups().await?;
+    let active = listed.iter().filter(|it| !["Empty", "Dead"].contains(&it.group_state.as_str()));
+    let active =
+        active.map(|it| it.group_id.as_str()).filter(|id| manifest.groups.contains_key(*id));
+    let active: Vec<_> = active.map(|id| format!("{id:?}")).collect();
+    if active.is_empty() {
+        return Ok(());
+    }
+    Err(Error::Refused(format!(
+        "these groups have members: {}; stop them, or pass --skip groups",
+        some_of(&active)
+    )))
+}
+
+pub(super) fn new_topic(topic: &Topic, configs: Configs) -> NewTopic {
+    let partitions = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
+    let new = NewTopic::new(topic.name.clone()).partitions(partitions);
+    NewTopic {
+        configs: configs.into_iter().collect(),
+        ..new.replication_factor(topic.replication_factor)
+    }
+}
+
+/// Has the controller check the topic and its configs.
+async fn validate(admin: &Admin, topic: &Topic, view: &ClusterView) -> Result<()> {
+    let mut configs = topic.retention.clone();
+    configs.extend(topic.configs.clone());
+    if view.topics.contains_key(&topic.name) {
+        let resource = ConfigResource::Topic(topic.name.as_str().into());
+        admin.alter_configs(resource, settings::to_operations(&configs), true).await?;
+    } else {
+        admin.check_topic(new_topic(topic, configs)).await?;
+    }
+    Ok(())
+}
+
+/// The offsets of an existing topic's partitions, if each holds a beginning of the backup.
+async fn compare(
+    reader: &LogReader,
+    store: &Store,
+    manifest: &Manifest,
+    topic: &Topic,
+    found: &TopicView,
+    observer: &dyn Observer,
+) -> Result<Vec<(Offset, Offset)>> {
+    let id = |partition| TopicIdPartition { topic_id: found.topic_id, partition };
+    let ids: Vec<_> = found.partitions.iter().map(|it| id(it.partition)).collect();
+    let starts = reader.offsets(&ids, OffsetQuery::Earliest).await?;
+    let ends = reader.offsets(&ids, OffsetQuery::Latest).await?;
+    let ranges: Option<Vec<_>> =
+        ids.iter().map(|id| Some((*starts.get(id)?, *ends.get(id)?))).collect();
+    let ranges =
+        ranges.ok_or_else(|| Error::Refused(format!("topic {} was just deleted", topic.name)))?;
+    let compared = ids.iter().zip(&ranges).zip(&topic.partitions).map(|((id, range), partition)| async move {
+        let batches = Batches::new(store, partition, manifest.taken_ms);
+        if batches.begin_with(reader, *id, *range, observer).await? {
+            return Ok(());
+        }
+        Err(Error::Refused(format!(
+            "{}-{} holds other records than generation {} (it ends at offset {}, the backup at {}); delete the topic, or pass --exclude-topic",
+            topic.name,
+            id.partition,
+            manifest.generation,
+            range.1,
+            restored_end(partition)
+        )))
+    });
+    concurrently(compared).await?;
+    Ok(ranges)
+}
+
+fn warn_of_expiry(manifest: &Manifest) -> Option<String> {
+    let now_ms = time::wall_ms();
+    let expires = |topic: &&Topic| {
+        let value = |key: &str| topic.configs.get(key).or_else(|| topic.retention.get(key));
+        let retention_ms = value("retention.ms").and_then(|it| it.parse::<i64>().ok());
+        let oldest_ms = topic.files().filter_map(|file| file.oldest_ms).min();
+        value("cleanup.policy").is_some_and(|policy| policy.contains("delete"))
+            && retention_ms
+                .zip(oldest_ms)
+                .is_some_and(|(ms, oldest)| ms >= 0 && now_ms - oldest > ms)
+    };
+    let names: BTreeSet<_> =
+        manifest.topics.iter().filter(expires).map(|it| it.name.as_str()).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "records older than retention.ms will be deleted after the restore, unless you pass --config retention.ms=-1: {}",
+            some_of(&Vec::from_iter(names))
+        )
+    })
+}

@@ -1,0 +1,148 @@
+//! Topics that change between backups, and restores into clusters that are not empty.
+
+use std::fs;
+use std::path::Path;
+
+use kontiki::client::NewTopic;
+use kontiki::record::BatchHeader;
+use serde_json::json;
+
+use super::site::{AUTHORIZER, Server, Site, files_under, records};
+use crate::harness::{DEADLINE, eventually};
+
+fn topic(name: &str) -> NewTopic {
+    NewTopic::new(name).partitions(1)
+}
+
+fn copy_dir(from: &Path, to: &Path) {
+    for file in files_under(from) {
+        let copy = to.join(file.strip_prefix(from).expect("copied"));
+        fs::create_dir_all(copy.parent().expect("copied")).expect("copied");
+        fs::copy(file, copy).expect("copied");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn increments_follow_deleted_trimmed_compacted_and_truncated_topics() {
+    let (site, mut source) = (Site::new(), Server::start(&[]).await);
+    let names = ["compacted", "emptied", "grown", "recreated", "trimmed", "truncated"];
+    for name in names {
+        source.create(topic(name)).await;
+        source.write(name, &["a1", "b1"]).await;
+    }
+    let old = site.path("old");
+    source.restart(|data| copy_dir(data, &old)).await;
+    source.write("truncated", &["lost"]).await;
+    site.ok(&source, "backup create b");
+    let again = site.ok(&source, "backup create b");
+    assert_eq!((&again["copied"], &again["recopied_partitions"]), (&json!(0), &json!(0)));
+
+    // The node returns to an older disk, and reuses an offset and its leader epoch.
+    let go_back = |data: &Path| {
+        fs::remove_dir_all(data).unwrap();
+        copy_dir(&old, data);
+    };
+    source.restart(go_back).await;
+    source.write("truncated", &["other", "more"]).await;
+    let admin = source.client.admin();
+    admin.delete_topic("recreated").await.unwrap();
+    source.create(topic("recreated")).await;
+    source.write("recreated", &["x", "y", "z"]).await;
+    admin.create_partitions("grown", 2, false).await.unwrap();
+    for (name, start) in [("grown", 0), ("trimmed", 1), ("emptied", 3)] {
+        source.write(name, &["c1"]).await;
+        admin.delete_records(name, &[(0, start)].into()).await.unwrap();
+    }
+    let compact =
+        "cleanup.policy=compact --set min.cleanable.dirty.ratio=0 --set max.compaction.lag.ms=1";
+    source.write("compacted", &["a2", "a3"]).await;
+    site.ok(&source, &format!("topic config compacted --set {compact}"));
+    source.write("compacted", &["c1"]).await;
+    let compacted = records(&[(1, "b1"), (3, "a3"), (4, "c1")]);
+    eventually("the topic is compacted", || async {
+        let found = source.read("compacted", 0).await.2;
+        if found == compacted { Ok(()) } else { Err(format!("{found:?}")) }
+    })
+    .await;
+    let third = site.ok(&source, "backup create b");
+    assert_eq!(third["recopied_partitions"], 2, "{third}");
+    assert!(third["warnings"][0].as_str().unwrap().ends_with(": recreated"), "{third}");
+
+    let target = Server::start(&[]).await;
+    site.ok(&target, "restore b");
+    site.ok(&target, "restore b --resume");
+    for name in names {
+        assert_eq!(target.read(name, 0).await, source.read(name, 0).await, "{name}");
+    }
+    assert_eq!(target.read("emptied", 0).await, (3, 3, Vec::new()));
+    assert_eq!(target.read("grown", 1).await, (0, 0, Vec::new()));
+
+    // A deleted topic returns to its own cluster from an earlier generation.
+    admin.delete_topic("recreated").await.unwrap();
+    site.ok(&source, "restore b --generation 2 --topic recr*");
+    assert_eq!(source.read("recreated", 0).await.2, records(&[(0, "a1"), (1, "b1")]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_resumes_and_overwrites_nothing() {
+    const GROUP: &str = "../g\u{1b}[31m";
+    let forever = [AUTHORIZER[0], AUTHORIZER[1], ("log.retention.ms", "-1")];
+    let (site, source, target) =
+        (Site::new(), Server::start(&forever).await, Server::start(&[]).await);
+    for name in ["half", "taken", "wider"] {
+        source.create(topic(name).config("segment.bytes", "2000000")).await;
+        source.write(name, &["a", "b", "c"]).await;
+    }
+    let admin = source.client.admin();
+    admin.delete_records("half", &[(0, 1)].into()).await.unwrap();
+    site.ok(&source, "backup create part --topic half");
+    let mut open = source.client.transactional("open", DEADLINE).await.unwrap();
+    source.write("half", &["d"]).await;
+    open.send("half", 0, &[(None, Some(b"open"))]).await.unwrap();
+    source.write("half", &["behind"]).await;
+    admin.reset_group_offsets(GROUP, "half", &[(0, 99)].into()).await.unwrap();
+    admin.reset_group_offsets(GROUP, "wider", &[(0, 2)].into()).await.unwrap();
+    site.ok(&source, "acl add --user alice --operation read --topic half");
+    site.ok(&source, "backup create b");
+
+    // As an interrupted restore leaves it.
+    site.ok(&target, "restore part --topic half");
+    target.create(topic("taken")).await;
+    target.write("taken", &["mine"]).await;
+    target.create(topic("wider").partitions(2)).await;
+    site.refused(&target, "restore b", "already exist: half, taken, wider");
+    site.refused(&target, "restore b --resume", "another number of partitions");
+    target.client.admin().delete_topic("wider").await.unwrap();
+    site.refused(&target, "restore b --resume", "--skip acls");
+    site.refused(&target, "restore b --resume --skip acls", "taken-0 holds other records");
+    let resume = "restore b --resume --skip acls --exclude-topic taken";
+    let member = target.client.member(GROUP, "taken", DEADLINE).await.unwrap();
+    site.refused(&target, resume, r#"have members: "../g\u{1b}[31m""#);
+    member.leave().await.unwrap();
+    assert_eq!(target.topics().await, ["half", "taken"]);
+
+    let report = site.ok(&target, resume);
+    assert_eq!(report["topic_details"][0]["aborted_transactions"], 1, "{report}");
+    let expected = records(&[(1, "b"), (2, "c"), (3, "d"), (5, "behind")]);
+    assert_eq!(target.read("half", 0).await, (1, 7, expected));
+    assert_eq!(target.read("taken", 0).await.2, records(&[(0, "mine")]));
+    let admin = target.client.admin();
+    let offsets = async || Vec::from_iter(admin.group_offsets(GROUP).await.unwrap().into_values());
+    assert_eq!(offsets().await, [6, 2]);
+    // The source kept records forever by a static setting, which the target lacks.
+    let configs = admin.describe_topic("wider").await.unwrap().configs;
+    assert_eq!(json!(configs), json!({"retention.ms": "-1", "segment.bytes": "2000000"}));
+
+    admin.reset_group_offsets(GROUP, "wider", &[(0, 3)].into()).await.unwrap();
+    assert!(site.ok(&target, resume)["warnings"].to_string().contains("keep the other offsets"));
+    assert_eq!(offsets().await, [6, 3]);
+
+    // Restored producer ids are in a range that the cluster does not hand out.
+    target.write("wider", &["new"]).await;
+    site.ok(&target, "backup create again --topic wider");
+    let bytes = fs::read(site.path("again/data/1/0.log")).unwrap();
+    let is_restored = |header: BatchHeader| header.producer_id >= 1 << 62;
+    let restored: Vec<_> =
+        kontiki::record::batches(&bytes).map(|it| is_restored(it.unwrap().header)).collect();
+    assert_eq!(restored, [true, true, true, false]);
+}
