@@ -11,8 +11,8 @@ use super::connect::Connect;
 use super::error::Failure;
 use super::output::{Output, Progress, count, escape, table, warn};
 use super::session::Session;
+use super::utc::utc;
 use crate::service::cluster::backup::{self, BackupRequest, Observer, Part, Selection, Summary};
-use crate::types::TimestampMs;
 
 /// Back up a running cluster to a directory, and inspect backups
 #[derive(Debug, Args)]
@@ -201,37 +201,4 @@ fn with_problems(text: String, problems: &[String]) -> String {
 fn numbers(generations: &[u32]) -> String {
     let all: Vec<_> = generations.iter().map(ToString::to_string).collect();
     if all.is_empty() { "none".to_owned() } else { all.join(", ") }
-}
-
-/// RFC 3339, in whole seconds. The date arithmetic uses years that begin in March.
-fn utc(ms: TimestampMs) -> String {
-    let (days, seconds) = (ms.div_euclid(86_400_000) + 719_468, ms.rem_euclid(86_400_000) / 1000);
-    let (era, day) = (days.div_euclid(146_097), days.rem_euclid(146_097));
-    let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    format!(
-        "{:04}-{:02}-{:02}T{:02}:{:02}:{:02}Z",
-        era * 400 + year + month / 10,
-        (month + 2) % 12 + 1,
-        day - (153 * month + 2) / 5 + 1,
-        seconds / 3600,
-        seconds / 60 % 60,
-        seconds % 60
-    )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::cli::moment;
-    use crate::client::StartAt;
-
-    #[test]
-    fn times_are_printed_as_they_are_parsed() {
-        assert_eq!(utc(1_709_251_199_999), "2024-02-29T23:59:59Z");
-        for ms in (0..2000).map(|step| step * 1_234_567_000) {
-            assert_eq!(utc(ms).parse(), Ok(moment::From(StartAt::Time(ms))));
-        }
-    }
 }

@@ -6,10 +6,11 @@ use super::connect::Connect;
 use super::error::Failure;
 use super::output::{escape, table, warn};
 use super::session::Session;
+use super::utc::utc;
 use crate::protocol::native::{METADATA_LOG_LIMIT_MAX, MetadataLogEntry, MetadataLogRequest};
 use crate::service::cluster::metadata::{MetadataSnapshot, TopicMetadata};
+use crate::types::NodeId;
 use crate::types::text::nodes;
-use crate::types::{NodeId, TimestampMs};
 
 /// Show the cluster's metadata and its history
 #[derive(Debug, Args)]
@@ -124,17 +125,9 @@ fn topic_text(topic: &TopicMetadata) -> String {
     lines.join("\n")
 }
 
-/// In UTC, as `kontiki consume --from` reads it.
-fn rfc3339(time_ms: TimestampMs) -> String {
-    let Ok(time) = time::UtcDateTime::from_unix_timestamp(time_ms.div_euclid(1000)) else {
-        return format!("@{time_ms}");
-    };
-    let (hour, minute, second) = time.as_hms();
-    format!("{}T{hour:02}:{minute:02}:{second:02}.{:03}Z", time.date(), time_ms.rem_euclid(1000))
-}
-
 fn entry_text(entry: &MetadataLogEntry) -> String {
-    let (time, principal) = (rfc3339(entry.time_ms), escape(&entry.principal));
+    let time = utc(entry.time_ms).replace('Z', &format!(".{:03}Z", entry.time_ms.rem_euclid(1000)));
+    let principal = escape(&entry.principal);
     let mut lines =
         vec![format!("{time}  #{}  {principal}: {}", entry.index, escape(&entry.request))];
     lines.extend(entry.changes.iter().map(|change| format!("    {}", escape(change))));

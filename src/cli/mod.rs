@@ -45,6 +45,7 @@ mod txn;
 mod typos;
 mod upgrade;
 mod user;
+mod utc;
 
 use std::future::Future;
 use std::process::ExitCode;

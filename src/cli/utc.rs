@@ -1,0 +1,28 @@
+//! Prints times as `kontiki consume --from` reads them.
+
+use time::UtcDateTime;
+
+use crate::types::TimestampMs;
+
+/// RFC 3339, in whole seconds.
+pub(super) fn utc(ms: TimestampMs) -> String {
+    let Ok(time) = UtcDateTime::from_unix_timestamp(ms.div_euclid(1000)) else {
+        return format!("@{ms}");
+    };
+    let (hour, minute, second) = time.as_hms();
+    format!("{}T{hour:02}:{minute:02}:{second:02}Z", time.date())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::{StartAt, moment};
+
+    #[test]
+    fn times_are_printed_as_they_are_parsed() {
+        assert_eq!(utc(1_709_251_199_999), "2024-02-29T23:59:59Z");
+        for ms in (0..2000).map(|step| step * 1_234_567_000) {
+            assert_eq!(utc(ms).parse(), Ok(moment::From(StartAt::Time(ms))));
+        }
+    }
+}
