@@ -146,3 +146,30 @@ async fn a_restore_resumes_and_overwrites_nothing() {
         kontiki::record::batches(&bytes).map(|it| is_restored(it.unwrap().header)).collect();
     assert_eq!(restored, [true, true, true, false]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repeated_commands_lose_no_records() {
+    let (site, source, target) = (Site::new(), Server::start(&[]).await, Server::start(&[]).await);
+    for name in ["t", "u"] {
+        source.create(topic(name).config("retention.ms", "3600000")).await;
+        source.write(name, &["a"]).await;
+    }
+    site.ok(&source, "backup create b");
+    site.ok(&target, "restore b --config retention.ms=-1");
+    site.ok(&target, "restore b --resume");
+    let admin = target.client.admin();
+    assert_eq!(site.ok(&target, "topic describe t")["configs"], json!({"retention.ms": "-1"}));
+    admin.delete_records("t", &[(0, 1)].into()).await.unwrap();
+    site.refused(&target, "restore b --resume", "has lost some");
+
+    source.write("t", &["b"]).await;
+    let narrow = "backup create b --topic t --keep 1";
+    assert_eq!(site.ok(&source, narrow)["removed_generations"], json!([]));
+    let path = site.path("b/data/2/0.log");
+    let mut bytes = fs::read(&path).unwrap();
+    bytes[30] ^= 1;
+    fs::write(path, bytes).unwrap();
+    source.write("t", &["c"]).await;
+    site.refused(&source, narrow, "--keep failed");
+    assert_eq!(site.run("", "backup verify b", 10).0["intact"], json!([1]));
+}

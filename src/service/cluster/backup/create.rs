@@ -11,6 +11,7 @@ use super::copy::{PartitionCopy, Pass};
 use super::cut::Cut;
 use super::manifest::{Group, GroupOffset, Manifest, Partition, Summary, Topic};
 use super::store::Store;
+use super::verify::check_file;
 use super::{Error, Observer, Part, Result, Selection, concurrently, settings, some_of};
 use crate::client::{Admin, LogReader, OffsetQuery};
 use crate::metadata::InternalTopic;
@@ -85,12 +86,15 @@ impl ClusterService {
         // The next backup removes what this cannot.
         let manifest = committed.inspect_err(|_| _ = store.discard_unfinished())?;
 
-        warnings.extend(previous.and_then(|previous| warn_of_lost_topics(&previous, &manifest)));
-        let removed_generations = match request.keep {
-            Some(keep) => store.prune(keep).map_err(|error| {
+        let lost = previous.and_then(|previous| warn_of_lost_topics(&previous, &manifest));
+        // The run that warns of a generation does not remove it.
+        let keep = request.keep.map(|keep| if lost.is_some() { keep.max(2) } else { keep });
+        warnings.extend(lost);
+        let removed_generations = match keep {
+            Some(keep) => prune(&mut store, &manifest, keep, observer).map_err(|error| {
                 let generation = manifest.generation;
                 Error::Refused(format!(
-                    "generation {generation} is complete, but --keep failed: {error}"
+                    "generation {generation} was written, but --keep failed: {error}"
                 ))
             })?,
             None => Vec::new(),
@@ -104,6 +108,21 @@ impl ClusterService {
             warnings,
         })
     }
+}
+
+/// Older generations may be the only intact ones, so they go only if the files that `newest` has inherited are intact.
+fn prune(
+    store: &mut Store,
+    newest: &Manifest,
+    keep: usize,
+    observer: &dyn Observer,
+) -> Result<Vec<u32>> {
+    if store.generations().len() > keep {
+        observer.begin("verified", None);
+        let mut inherited = newest.files().filter(|file| file.generation != newest.generation);
+        inherited.try_for_each(|file| check_file(store, file, observer))?;
+    }
+    store.prune(keep)
 }
 
 /// By topic id and partition number.

@@ -127,9 +127,8 @@ impl<'a> Batches<'a> {
         (start, end): (Offset, Offset),
         observer: &dyn Observer,
     ) -> Result<bool> {
-        let expected_end = restored_end(self.partition);
-        // Retention and compaction begin only when a topic is complete.
-        if end > expected_end || (end < expected_end && start > self.partition.start_offset) {
+        // Records below the log start cannot be imported again.
+        if end > restored_end(self.partition) || start > self.partition.start_offset {
             return Ok(false);
         }
         let mut position = start;

@@ -95,6 +95,22 @@ impl ClusterService {
                 existing.insert(topic.name.clone(), ranges);
             }
         }
+        let mut finished = Vec::new();
+        for topic in &mut manifest.topics {
+            if let Some((found, ranges)) =
+                view.topics.get(&topic.name).zip(existing.get(&topic.name))
+                && is_finished(topic, found, ranges)
+            {
+                topic.configs = found.configs.clone();
+                topic.configs.extend(request.configs.iter().cloned());
+                topic.retention.clear();
+                finished.push(topic.name.clone());
+            }
+        }
+        if !finished.is_empty() {
+            let finished = some_of(&finished);
+            warnings.push(format!("these topics are complete, and keep their configs: {finished}"));
+        }
         warnings.extend(warn_of_expiry(&manifest));
         let details = manifest.topics.iter().map(|topic| RestoredTopic {
             name: topic.name.clone(),
@@ -275,16 +291,26 @@ async fn compare(
             return Ok(());
         }
         Err(Error::Refused(format!(
-            "{}-{} holds other records than generation {} (it ends at offset {}, the backup at {}); delete the topic, or pass --exclude-topic",
+            "{}-{} holds other records than generation {}, or has lost some (offsets {} to {} here, {} to {} in the backup); delete the topic, or pass --exclude-topic",
             topic.name,
             id.partition,
             manifest.generation,
+            range.0,
             range.1,
+            partition.start_offset,
             restored_end(partition)
         )))
     });
     concurrently(compared).await?;
     Ok(ranges)
+}
+
+/// Whether the topic has all its records, and no longer the configs of a restore in progress.
+fn is_finished(topic: &Topic, found: &TopicView, ranges: &[(Offset, Offset)]) -> bool {
+    let is_set =
+        |(key, value): &(&str, &str)| found.configs.get(*key).is_some_and(|it| it == value);
+    let complete = topic.partitions.iter().map(|it| (it.start_offset, restored_end(it)));
+    complete.eq(ranges.iter().copied()) && !settings::KEEP_ALL.iter().all(is_set)
 }
 
 fn warn_of_expiry(manifest: &Manifest) -> Option<String> {
