@@ -158,7 +158,8 @@ async fn repeated_commands_lose_no_records() {
     site.ok(&target, "restore b --config retention.ms=-1");
     site.ok(&target, "restore b --resume");
     let admin = target.client.admin();
-    assert_eq!(site.ok(&target, "topic describe t")["configs"], json!({"retention.ms": "-1"}));
+    let configs = admin.describe_topic("t").await.unwrap().configs;
+    assert_eq!(json!(configs), json!({"retention.ms": "-1"}));
     admin.delete_records("t", &[(0, 1)].into()).await.unwrap();
     site.refused(&target, "restore b --resume", "has lost some");
 
