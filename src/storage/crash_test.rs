@@ -430,6 +430,36 @@ fn what_the_recovery_point_covers_belongs_to_somebody() {
     }
 }
 
+/// Retention deleted the first segment before it was synced, and the name of the second was not synced either.
+#[test]
+fn a_deleted_segment_that_a_power_loss_brings_back_in_part_is_no_damage() {
+    let mut run = Run::new(Durability::PageCache);
+    let segments = |run: &Run| run.disk.files("t").iter().filter(|it| it.ends_with(".log")).count();
+    let mut start = 0;
+    while segments(&run) < 2 {
+        start = run.version.end;
+        run.take(&Step::Append { records: 3 });
+    }
+    run.log.raise_start_offset(start).unwrap();
+    wait_until("the first segment is deleted", || segments(&run) == 1);
+    run.take(&Step::Restart { is_clean: false });
+    run.log.dir().write_recovery_points().unwrap();
+    let whole = &run.version.batches[0];
+    for kept in [&whole[..], &whole[..20]] {
+        let temp = memory_dir();
+        run.tape.restore(run.tape.len(), Crash::PowerLost, temp.path());
+        let mut disk = Disk::new_in_unopened(temp, Durability::PageCache);
+        let dir = disk.partition_path("t");
+        for name in disk.files("t").iter().filter(|name| name.starts_with('0')) {
+            std::fs::remove_file(dir.join(name)).unwrap();
+        }
+        std::fs::write(dir.join("00000000000000000000.log"), kept).unwrap();
+        let log = disk.open().remove(0);
+        assert!(!log.is_damaged());
+        assert_eq!((log.start_offset(), log.end_offset()), (start, start));
+    }
+}
+
 /// Flushes end and recovery points are written while the files go.
 #[test]
 fn a_log_that_begins_anew_counts_nothing_as_stored_until_its_files_are_gone() {

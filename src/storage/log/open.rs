@@ -247,13 +247,25 @@ impl<'a> Opening<'a> {
         self.replay.on_batch(header, marker)
     }
 
+    /// Whether no power loss can have taken what was not synced.
+    fn is_believed(&self) -> bool {
+        self.found.is_trusted || self.found.kept_page_cache || self.distrusted.is_some()
+    }
+
+    /// How far the files must reach if `claimed` was synced. Segments below the log start are deleted without a sync, so
+    /// a power loss may bring a part of them back, and a claim that ends there vouches for none of it.
+    fn vouched_end(&self, claimed: Offset) -> Offset {
+        let is_deleted = claimed <= self.found.entry.offsets.log_start && !self.is_believed();
+        if is_deleted { 0 } else { claimed }
+    }
+
     fn open_segments(&mut self) -> Result<()> {
         let bases = self.bases.clone();
-        let (from, synced) = (self.found.entry.offsets.log_start, self.found.end_min());
+        let from = self.found.entry.offsets.log_start;
+        let synced = self.vouched_end(self.found.end_min());
         // Without syncs, a power loss may take a segment that was new, and leave what the checkpoints say of it.
         let durability = self.log.dir().durability_of(&self.log.config.load());
-        let is_believed =
-            self.found.is_trusted || self.found.kept_page_cache || self.distrusted.is_some();
+        let is_believed = self.is_believed();
         if bases.is_empty() && from < synced && (is_believed || durability == Durability::Fsync) {
             let reason = format!("no segment is left, and offsets up to {synced} were synced");
             self.damage = Some(Damage { from, segment: from, reason });
@@ -324,7 +336,7 @@ impl<'a> Opening<'a> {
     /// the end of the log.
     fn what_is_missing(&self, end: Offset, later: &[Offset]) -> Option<String> {
         match later.first() {
-            None if end < self.found.end_min() => {
+            None if end < self.vouched_end(self.found.end_min()) => {
                 Some(format!("ends at {end}, before the recovery point ({})", self.found.end_min()))
             }
             None => None,
@@ -416,7 +428,7 @@ impl<'a> Opening<'a> {
         // What a crash has torn can be read.
         let is_readable = matches!(error, ReadError::Corrupt(_));
         // Bad bytes are cut off only if neither the manifest nor the checkpoint vouches for them.
-        let vouched = self.found.end_min().max(self.found.claimed.recovery_point);
+        let vouched = self.vouched_end(self.found.end_min().max(self.found.claimed.recovery_point));
         let is_followed = self.found.kept_page_cache && !later.is_empty();
         let is_synced =
             from < vouched || is_followed || !is_suspect || self.distrusted == Some(base);
