@@ -124,6 +124,11 @@ security-test:
 alerts-test:
 	tests/alerts/run
 
+# A generated Python client scales a cluster under load, and schemathesis checks the API. Needs Python. BIN skips the build.
+.PHONY: api-test
+api-test:
+	tests/api/run $(ARGS)
+
 # Exactly once, while a node is killed every EVERY seconds: kafka-clients copy RECORDS, Kafka Streams counts words. Needs Java
 # and Maven.
 exactly-once:

@@ -17,11 +17,13 @@ mod acl_guard;
 #[cfg(test)]
 mod admin_test;
 mod authorizer;
+mod balancer;
 mod certificates;
 mod control_thread;
 mod controller;
 mod controller_metrics;
 mod credentials;
+mod decommission;
 mod descriptors;
 mod disk_metrics;
 mod forwarded;
@@ -61,6 +63,7 @@ use parts::Parts;
 pub(crate) use signals::{Runner, StopSignals};
 
 use crate::config::Config;
+use crate::net::Identity;
 use crate::security::acl::AclGuard;
 use crate::security::audit::Audit;
 use crate::security::initial_users::InitialUsers;
@@ -88,6 +91,7 @@ pub struct Node {
     control: Option<ControlThread>,
     data: Option<Runtime>,
     parts: Arc<Parts>,
+    identity: Arc<Identity>,
     stop: watch::Sender<bool>,
     endpoints: Endpoints,
     roles: Roles,
@@ -182,7 +186,7 @@ mod tests {
     use super::ports::{Listeners, Port};
     use super::wiring::quorum_config;
     use super::*;
-    use crate::net::{Identity, Limits, Peers};
+    use crate::net::{Limits, Peers};
     use crate::protocol::ErrorCode;
     use crate::quorum::{MetaDirectory, Quorum};
     use crate::types::ConfigResource;

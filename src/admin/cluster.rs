@@ -45,10 +45,6 @@ pub(super) async fn broker(call: Call, (): ()) -> Reply<BrokerView> {
     Ok(Json(call.node.broker_view(&call.context, &call.name)?))
 }
 
-pub(super) async fn drain(call: Call, (): ()) -> Reply<BrokerView> {
-    Ok(Json(call.node.drain_broker(&call.context, &call.name).await?))
-}
-
 pub(super) async fn quorum(call: Call, (): ()) -> Reply<QuorumView> {
     Ok(Json(call.node.quorum_view(&call.context)?))
 }

@@ -15,10 +15,9 @@ use super::access::{context_of, is_anonymous};
 use super::body::{self, RequestBody};
 use super::call::{Answer, Call};
 use super::input::Unread;
-use super::output::Output;
 use super::problem::Problem;
 use super::route::{Operation, Routes};
-use super::{Front, health, origin};
+use super::{Front, origin};
 use crate::net::Place;
 use crate::service::RequestContext;
 use crate::service::cluster::ClusterService;
@@ -47,13 +46,11 @@ where
     let found = routes.find(&head.method, head.uri.path());
     let context = match found.as_ref().ok().map(|it| it.operation) {
         // Probes come by any name, also before the cluster knows its own, and need no login.
-        Some(Operation::Health | Operation::Ready) => context_of(head.extensions.get()),
+        Some(operation) if operation.is_probe() => context_of(head.extensions.get()),
         operation => admit(&front, &head, operation).await?,
     };
     let found = found?;
-    if found.operation == Operation::Ready && !front.access.serves_anonymous(&context) {
-        return guarded_readiness(&front, &head).await.map(Output::into_response);
-    }
+    let guard = (found.operation.is_probe() && !front.access.serves_anonymous(&context)).then(|| front.clone());
     let body = match head.method.is_safe() {
         true => RequestBody::default(),
         false => RequestBody::new(&head.headers, body::read(body).await?),
@@ -71,6 +68,9 @@ where
         partition: found.partition,
     };
     let answer = (found.handler)(call, Unread::new(head.uri.query().unwrap_or_default(), body));
+    if let Some(front) = guard {
+        return guard_reason(&front, &head, answer.await).await;
+    }
     let Some(runtime) = front.api_runtime.filter(|_| head.uri.path().starts_with("/v1/")) else {
         return answer.await;
     };
@@ -121,10 +121,12 @@ async fn identify(front: &Front, head: &Parts) -> Result<RequestContext, Problem
 }
 
 /// The reason may name nodes, addresses and directories, so it needs the same permission as the metrics.
-async fn guarded_readiness(front: &Front, head: &Parts) -> Result<health::Verdict, Problem> {
-    let Err(reason) = front.service.readiness() else { return health::ready(Ok(())) };
+async fn guard_reason(front: &Front, head: &Parts, answer: Answer) -> Answer {
+    if !answer.as_ref().is_err_and(Problem::is_unavailable) {
+        return answer;
+    }
     let may_know = identify(front, head).await.is_ok_and(|context| {
         !is_anonymous(&context) && front.service.authorize_monitoring(&context).is_ok()
     });
-    health::ready(Err(if may_know { reason } else { "not ready".to_owned() }))
+    if may_know { answer } else { Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not ready")) }
 }

@@ -1,4 +1,4 @@
-//! `/healthz`, `/readyz` and `/metrics`.
+//! The probes `/healthz`, `/readyz` and `/safe-to-stop`, and `/metrics`.
 
 use bytes::Bytes;
 use http_body_util::Full;
@@ -51,15 +51,25 @@ pub(super) async fn health(_: Call, _: Query<Probe>) -> Result<Verdict, Problem>
     Ok(Verdict("ok\n"))
 }
 
-pub(super) async fn readiness(call: Call, _: Query<Probe>) -> Result<Verdict, Problem> {
-    ready(call.node.readiness())
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct Readiness {
+    /// Also require that this broker's replicas are in their ISRs.
+    #[serde(default)]
+    in_sync: bool,
 }
 
-pub(super) fn ready(readiness: Result<(), String>) -> Result<Verdict, Problem> {
-    match readiness {
-        Ok(()) => Ok(Verdict("ready\n")),
-        Err(reason) => Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, reason)),
-    }
+pub(super) async fn readiness(call: Call, (_, Query(Readiness { in_sync })): (Query<Probe>, Query<Readiness>)) -> Result<Verdict, Problem> {
+    let readiness = if in_sync { call.node.in_sync_readiness() } else { call.node.readiness() };
+    readiness.map(|()| Verdict("ready\n")).map_err(unavailable)
+}
+
+pub(super) async fn safe_to_stop(call: Call, _: Query<Probe>) -> Result<Verdict, Problem> {
+    let check = call.node.check_stop(None).await.map_err(|it| unavailable(it.message))?;
+    if check.safe { Ok(Verdict("safe\n")) } else { Err(unavailable(check.reasons.join("; "))) }
+}
+
+fn unavailable(reason: String) -> Problem {
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, reason)
 }
 
 pub(super) async fn metrics(call: Call, (): ()) -> Result<Metrics, Problem> {

@@ -136,7 +136,21 @@ impl<T: DeserializeOwned + JsonSchema + Send + 'static> Input for Body<T> {
     }
 
     fn describe(description: &mut Description<'_>) {
-        description.body::<T>();
+        description.body::<T>(true);
+    }
+}
+
+/// A request body that may be left out.
+pub(super) struct OptionalBody<T>(pub(super) T);
+
+impl<T: DeserializeOwned + JsonSchema + Default + Send + 'static> Input for OptionalBody<T> {
+    fn read(unread: &mut Unread) -> Result<Self, Problem> {
+        let body = unread.body.take().unwrap_or_default();
+        body.require_empty().map(|()| T::default()).or_else(|_| body.json()).map(Self)
+    }
+
+    fn describe(description: &mut Description<'_>) {
+        description.body::<T>(false);
     }
 }
 

@@ -10,6 +10,7 @@
 mod access;
 mod acls;
 mod body;
+mod brokers;
 mod call;
 mod cluster;
 mod configs;
@@ -23,6 +24,7 @@ mod input;
 mod loggers;
 mod moves;
 mod openapi;
+mod operations;
 mod origin;
 mod output;
 mod problem;

@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 use super::call::Call;
 use super::output::{Json, Reply};
 use super::problem::ProblemDocument;
-use super::route::{Operation, ROUTES, Route};
+use super::route::{ROUTES, Route};
 use crate::types::{LeaderEpoch, NodeId, PartitionEpoch};
 
 pub(super) async fn serve(_: Call, (): ()) -> Reply<Map<String, Value>> {
@@ -87,7 +87,7 @@ impl Description<'_> {
         }
         (route.describe)(self);
         self.problem("default", "A problem document (RFC 9457)");
-        if matches!(route.operation, Operation::Health | Operation::Ready) {
+        if route.operation.is_probe() {
             self.operation["security"] = json!([]);
         } else {
             self.problem("401", "Missing or invalid credentials");
@@ -108,10 +108,10 @@ impl Description<'_> {
         }
     }
 
-    pub(super) fn body<T: JsonSchema>(&mut self) {
+    pub(super) fn body<T: JsonSchema>(&mut self, is_required: bool) {
         let content =
             json!({ "application/json": { "schema": self.requests.subschema_for::<T>() } });
-        self.operation["requestBody"] = json!({ "required": true, "content": content });
+        self.operation["requestBody"] = json!({ "required": is_required, "content": content });
     }
 
     pub(super) fn json<T: JsonSchema>(&mut self, status: StatusCode, text: &str) {

@@ -10,6 +10,7 @@ use super::fake::FakeNode;
 use super::handle::handle;
 use super::route::{Operation, ROUTES, Routes};
 use super::{Access, Front};
+use crate::controller::ControllerRequest;
 use crate::service::{AclOperation, Authorizer, Policy, RequestContext, Resource, Service};
 
 #[derive(Debug)]
@@ -38,6 +39,11 @@ fn sample(operation: Operation) -> (&'static str, &'static str) {
         AddPartitions => r#"{"partition_count": 2}"#,
         ProduceRecords => r#"{"records": [{}]}"#,
         TrimTopic => r#"{"to": "latest"}"#,
+        ThrottleOperation => "{}",
+        SetBalancer => r#"{"enabled": true}"#,
+        SetReplicationFactor => r#"{"replication_factor": 1}"#,
+        ApplyPlan => r#"{"partitions": []}"#,
+        MoveLogs => r#"{"to": "/a", "from": "/b"}"#,
         MoveBroker => r#"{"from": 1, "to": 2}"#,
         MovePartition => r#"{"replicas": [1]}"#,
         ElectUnclean => r#"{"topic": "t", "partition": 0}"#,
@@ -70,6 +76,8 @@ async fn a_denied_caller_gets_nothing_from_any_route() {
             | Operation::Topics => 200,
             // These ask the brokers, which this node cannot reach, and filter the answer.
             Operation::Groups | Operation::Transactions => 503,
+            // This node has no active controller.
+            Operation::SafeToStop => 503,
             _ => 403,
         };
         let (query, body) = sample(route.operation);
@@ -92,5 +100,5 @@ async fn a_denied_caller_gets_nothing_from_any_route() {
         let body = response.into_body().collect().await.unwrap().to_bytes();
         assert!(!String::from_utf8_lossy(&body).contains("orders"), "{path}");
     }
-    assert!(node.asked.lock().is_empty());
+    assert_eq!(node.asked.lock()[..], [("probe".to_owned(), ControllerRequest::DescribeQuorum)]);
 }

@@ -62,6 +62,10 @@ impl Problem {
         Self { header, ..Self::new(StatusCode::METHOD_NOT_ALLOWED, detail) }
     }
 
+    pub(super) fn is_unavailable(&self) -> bool {
+        self.status == StatusCode::SERVICE_UNAVAILABLE
+    }
+
     /// The rest of the request was not read, so the connection cannot go on.
     pub(super) fn and_close(self) -> Self {
         Self { header: Some((CONNECTION, "close".to_owned())), ..self }

@@ -9,7 +9,7 @@ use super::openapi::{self, Description};
 use super::output::Output;
 use super::problem::Problem;
 use super::{
-    acls, cluster, configs, groups, health, loggers, moves, quotas, records, topics, users,
+    acls, brokers, cluster, configs, groups, health, loggers, moves, operations, quotas, records, topics, users,
 };
 use crate::net::BoxFuture;
 use crate::types::nearest;
@@ -68,6 +68,7 @@ macro_rules! routes {
 routes! {
     GET "/healthz" Health health::health, "Liveness probe: 200 while the process runs";
     GET "/readyz" Ready health::readiness, "Readiness probe: 200 when the node has current metadata and its broker is unfenced, else 503 with the reason";
+    GET "/safe-to-stop" SafeToStop health::safe_to_stop, "Probe for rolling restarts: 200 when stopping this node stops neither writes nor the quorum, else 503 with the reason";
     GET "/metrics" Metrics health::metrics, "Metrics in the OpenMetrics text format; docs/metrics.md lists them";
     GET "/v1/openapi.json" OpenApi openapi::serve, "This document";
     GET "/v1/loggers" Loggers loggers::list, "The log levels of this node";
@@ -91,7 +92,23 @@ routes! {
     GET "/v1/brokers/{id}" Broker cluster::broker, "One broker";
     PATCH "/v1/brokers/{id}" AlterBroker configs::alter_brokers, "Changes the dynamic configs of one broker; null deletes one";
     GET "/v1/brokers/{id}/configs" BrokerConfigs configs::of_broker, "The effective configs of one broker";
-    POST "/v1/brokers/{id}/drain" DrainBroker cluster::drain, "Moves leaders off the broker and removes it from ISRs until it restarts";
+    POST "/v1/brokers/{id}/drain" DrainBroker brokers::drain, "Moves leaders off the broker and removes it from ISRs until it is undrained or restarts";
+    DELETE "/v1/brokers/{id}/drain" UndrainBroker brokers::undrain, "Ends a drain";
+    GET "/v1/brokers/{id}/safe-to-stop" CheckStop brokers::check_stop, "Whether stopping the node stops neither writes nor the quorum";
+    GET "/v1/brokers/{id}/log-dirs" LogDirs brokers::log_dirs, "The broker's log directories, and the moves between them";
+    POST "/v1/brokers/{id}/log-dirs/moves" MoveLogs brokers::move_logs, "Starts moving replicas to another log directory";
+    DELETE "/v1/brokers/{id}/log-dirs/moves" CancelLogMoves brokers::cancel_log_moves, "Cancels the moves between log directories";
+
+    GET "/v1/operations" Operations operations::list, "The running operation and the latest ended ones, newest first";
+    GET "/v1/operations/{id}" DescribeOperation operations::describe, "The progress of an operation";
+    PATCH "/v1/operations/{id}" ThrottleOperation operations::throttle, "Changes the throttle of the running operation";
+    DELETE "/v1/operations/{id}" CancelOperation operations::cancel, "Cancels the running operation; finished moves stay";
+    POST "/v1/cluster/balance" Balance operations::balance, "Starts an operation that evens out racks, bytes, replicas and leaders";
+    GET "/v1/cluster/balancer" Balancer operations::balancer, "The settings of continuous balancing";
+    PUT "/v1/cluster/balancer" SetBalancer operations::set_balancer, "Turns continuous balancing on or off";
+    POST "/v1/brokers/{id}/decommission" Decommission operations::decommission, "Starts an operation that empties the broker and removes it from the cluster";
+    PUT "/v1/topics/{name}/replication-factor" SetReplicationFactor operations::set_replication_factor, "Starts an operation that changes the replication factor";
+    POST "/v1/reassignments/plan" ApplyPlan operations::apply_plan, "Starts an operation from Kafka's reassignment JSON";
 
     GET "/v1/topics" Topics topics::list, "Lists topics";
     POST "/v1/topics" CreateTopic topics::create, "Creates a topic; when this returns, every live broker serves it";
@@ -140,6 +157,13 @@ routes! {
     PATCH "/v1/quotas" SetQuotas quotas::set, "Sets quotas of one entity";
     DELETE "/v1/quotas" DeleteQuotas quotas::delete, "Deletes quotas of one entity";
     GET "/v1/quotas/explain" ExplainQuotas quotas::explain, "The quotas that apply to a client";
+}
+
+impl Operation {
+    /// Probes need no login, and are answered under any host name.
+    pub(super) fn is_probe(self) -> bool {
+        matches!(self, Self::Health | Self::Ready | Self::SafeToStop)
+    }
 }
 
 /// Room for the longest topic name, each character percent-encoded, and more.

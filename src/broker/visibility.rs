@@ -138,6 +138,7 @@ pub(super) fn reply_index(reply: &ControllerReply) -> Option<MetadataIndex> {
         | ControllerReply::Drain { index }
         | ControllerReply::FinalizeFormat { index }
         | ControllerReply::Security { index, .. }
+        | ControllerReply::Operation { index, .. }
         | ControllerReply::UnregisterBroker { index }
         | ControllerReply::ElectLeaders { index, .. }
         | ControllerReply::Reassign { index, .. } => Some(*index),

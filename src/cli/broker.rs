@@ -7,10 +7,12 @@ use super::connect::Connect;
 use super::error::Failure;
 use super::output::table;
 use super::session::Session;
+use super::{drain, log_dirs, plan};
 use crate::service::cluster::brokers::BrokerSummary;
+use crate::service::cluster::plans::Goal;
 use crate::types::{ConfigResource, NodeId};
 
-/// List and configure brokers
+/// List, configure, drain and decommission brokers
 #[derive(Debug, Args)]
 pub(super) struct BrokerArgs {
     #[command(flatten)]
@@ -36,6 +38,49 @@ enum BrokerCommand {
         #[command(flatten)]
         changes: ConfigChanges,
     },
+    /// Move all leaders off a broker and take it out of the ISRs, until it is undrained or restarts
+    ///
+    /// Refused if that would stop writes to a partition. No data moves.
+    #[command(after_help = "Example:\n  kontiki broker drain 3")]
+    Drain(drain::DrainArgs),
+    /// End a drain
+    #[command(after_help = "Example:\n  kontiki broker undrain 3")]
+    Undrain {
+        /// Broker id
+        id: i32,
+        /// Validate without applying
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Check that stopping a node stops neither writes nor the metadata quorum; exit code 10 if it would
+    #[command(after_help = "Example:\n  kontiki broker safe-to-stop 3 --wait && systemctl restart kontiki")]
+    SafeToStop {
+        /// Id of a broker or controller
+        id: i32,
+        /// Wait until it is safe
+        #[arg(long)]
+        wait: bool,
+    },
+    /// Move all replicas off brokers and remove them from the cluster and its quorum
+    ///
+    /// The brokers may be down. A running one stops by itself at the end, and can rejoin only with empty directories.
+    #[command(after_help = "Examples:\n  kontiki broker decommission 4 5 --dry-run\n  kontiki broker decommission 4 5 --throttle 50000000 --wait")]
+    Decommission {
+        /// Broker ids
+        #[arg(required = true, value_delimiter = ',')]
+        ids: Vec<i32>,
+        #[command(flatten)]
+        start: plan::StartArgs,
+    },
+    /// Show a broker's log directories, and the moves between them
+    #[command(after_help = "Example:\n  kontiki broker log-dirs 1")]
+    LogDirs {
+        /// Broker id
+        id: i32,
+    },
+    /// Move replicas between the log directories of one broker
+    #[command(after_help = "Examples:\n  kontiki broker move-logs 1 --from /disk1/kontiki --to /disk2/kontiki\n  kontiki broker move-logs 1 --topic orders --partition 3 --to /disk2/kontiki\n  kontiki broker move-logs 1 --cancel")]
+    MoveLogs(log_dirs::MoveLogsArgs),
 }
 
 pub(super) async fn run(args: BrokerArgs) -> Result<(), Failure> {
@@ -52,6 +97,15 @@ pub(super) async fn run(args: BrokerArgs) -> Result<(), Failure> {
             let resource = id.map(NodeId).map_or(ConfigResource::Cluster, ConfigResource::Broker);
             configs::run(&session, resource, changes).await
         }
+        BrokerCommand::Drain(args) => drain::drain(&session, args).await,
+        BrokerCommand::Undrain { id, dry_run } => drain::undrain(&session, id, dry_run).await,
+        BrokerCommand::SafeToStop { id, wait } => drain::safe_to_stop(&session, id, wait).await,
+        BrokerCommand::Decommission { ids, start } => {
+            let goal = Goal::Decommission(ids.into_iter().map(NodeId).collect());
+            plan::start(&session, goal, start).await
+        }
+        BrokerCommand::LogDirs { id } => log_dirs::list(&session, id).await,
+        BrokerCommand::MoveLogs(args) => log_dirs::move_logs(&session, args).await,
     }
 }
 

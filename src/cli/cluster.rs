@@ -6,11 +6,12 @@ use super::clone::{self, CloneArgs};
 use super::connect::Connect;
 use super::error::Failure;
 use super::output::{count, escape, table};
+use super::plan::{self, BalanceArgs};
 use super::session::Session;
 use super::upgrade::{self, UpgradeCommand};
 use crate::service::cluster::health::Health;
 
-/// Check health, finalize upgrades and clone clusters
+/// Check health, balance load, finalize upgrades and clone clusters
 #[derive(Debug, Args)]
 pub(super) struct ClusterArgs {
     #[command(flatten)]
@@ -27,6 +28,9 @@ enum ClusterCommand {
         after_help = "Example:\n  kontiki cluster status || echo unhealthy"
     )]
     Status,
+    /// Even out racks, bytes, replicas and leaders over the brokers, with few moves
+    #[command(after_help = "Examples:\n  kontiki cluster balance --dry-run\n  kontiki cluster balance --throttle 50000000 --wait\n  kontiki cluster balance --continuous on --throttle 50000000")]
+    Balance(BalanceArgs),
     /// Follow a rolling upgrade, and finalize it
     #[command(subcommand)]
     Upgrade(UpgradeCommand),
@@ -38,6 +42,9 @@ pub(super) async fn run(args: ClusterArgs) -> Result<(), Failure> {
     match args.command {
         ClusterCommand::Upgrade(command) => return upgrade::run(&args.connect, command).await,
         ClusterCommand::Clone(copy) => return clone::run(&args.connect, &copy).await,
+        ClusterCommand::Balance(balance) => {
+            return plan::balance(&Session::open(&args.connect).await?, balance).await;
+        }
         ClusterCommand::Status => {}
     }
     let Session { service, context, output } = &Session::open(&args.connect).await?;

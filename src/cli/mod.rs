@@ -19,6 +19,7 @@ mod connect;
 mod consume;
 mod dev;
 mod doctor;
+mod drain;
 mod error;
 mod escape;
 mod explain;
@@ -27,10 +28,13 @@ mod generate;
 mod group;
 mod lifeline;
 mod log;
+mod log_dirs;
 mod metadata;
+mod operation;
 mod output;
 mod partition;
 mod password;
+mod plan;
 mod produce;
 mod quorum;
 mod quota;
@@ -85,6 +89,7 @@ enum Command {
     Broker(broker::BrokerArgs),
     Quorum(quorum::QuorumArgs),
     Cluster(cluster::ClusterArgs),
+    Operation(operation::OperationArgs),
     Metadata(metadata::MetadataArgs),
     Acl(acl::AclArgs),
     Explain(explain::ExplainArgs),
@@ -119,6 +124,7 @@ pub fn run() -> ExitCode {
         Command::Broker(args) => block_on(broker::run(args)),
         Command::Quorum(args) => block_on(quorum::run(args)),
         Command::Cluster(args) => block_on(cluster::run(args)),
+        Command::Operation(args) => block_on(operation::run(args)),
         Command::Metadata(args) => block_on(metadata::run(args)),
         Command::Acl(args) => block_on(acl::run(args)),
         Command::Explain(args) => block_on(explain::run(args)),

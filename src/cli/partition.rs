@@ -4,12 +4,16 @@ mod compare;
 mod moves;
 mod recover;
 
+use std::path::PathBuf;
+
 use clap::{Args, Subcommand};
 
 use super::connect::Connect;
 use super::error::Failure;
 use super::output::count;
+use super::plan;
 use super::session::Session;
+use crate::service::cluster::plans::Goal;
 
 /// Reassign, compare and recover replicas, and elect leaders
 #[derive(Debug, Args)]
@@ -27,6 +31,14 @@ enum PartitionCommand {
         after_help = "Examples:\n  kontiki partition move orders 3 --to 4,1,2\n  kontiki partition move --from 2 --to 6 --throttle 50000000\n\nThe first broker is the preferred leader. New replicas catch up before old ones are removed; `kontiki partition status` shows progress."
     )]
     Move(moves::MoveArgs),
+    /// Apply a plan in the JSON format of kafka-reassign-partitions, log directories included
+    #[command(after_help = "Examples:\n  kontiki partition reassign plan.json --dry-run\n  kontiki partition reassign plan.json --throttle 50000000 --wait")]
+    Reassign {
+        /// A reassignment JSON file
+        file: PathBuf,
+        #[command(flatten)]
+        start: plan::StartArgs,
+    },
     /// Show reassignments in progress, with the bytes and time left
     #[command(
         after_help = "Examples:\n  kontiki partition status --output json\n  kontiki partition status --wait"
@@ -71,6 +83,9 @@ pub(super) async fn run(args: PartitionArgs) -> Result<(), Failure> {
         PartitionCommand::Recover(recover) => recover::run(&session, recover).await,
         PartitionCommand::Compare(compare) => compare::run(&session, compare).await,
         PartitionCommand::Move(moved) => moves::run(&session, moved).await,
+        PartitionCommand::Reassign { file, start } => {
+            plan::start(&session, Goal::Reassignment(plan::read_reassignment(&file)?), start).await
+        }
         PartitionCommand::Status { wait } => moves::status(&session, wait).await,
         PartitionCommand::Cancel { topic, partition } => {
             let cancelled = service.cancel_move(context, &topic, partition).await?;

@@ -8,9 +8,11 @@ use super::configs::{self, ConfigChanges};
 use super::connect::Connect;
 use super::error::Failure;
 use super::output::{columns, count, escape, nodes, table, warn};
+use super::plan;
 use super::session::Session;
 use super::trim::{self, TrimArgs};
 use crate::client::NewTopic;
+use crate::service::cluster::plans::Goal;
 use crate::service::cluster::topics::{CreateRequest, DeleteRequest, TopicDescription};
 use crate::service::inventory::PartitionView;
 use crate::types::{ConfigResource, NodeId};
@@ -59,10 +61,12 @@ enum TopicCommand {
         after_help = "Examples:\n  kontiki topic config orders\n  kontiki topic config orders --set max.message.bytes=4194304 --unset segment.bytes"
     )]
     Config(ConfigArgs),
-    /// Increase the partition count of a topic
+    /// Increase the partition count of a topic, or change its replication factor
     ///
-    /// Keys may map to different partitions afterwards.
-    #[command(after_help = "Example:\n  kontiki topic alter orders --partitions 24")]
+    /// With more partitions, keys may map to different ones. A new replication factor is applied by an operation.
+    #[command(
+        after_help = "Examples:\n  kontiki topic alter orders --partitions 24\n  kontiki topic alter orders --replication-factor 3 --wait"
+    )]
     Alter(AlterArgs),
     /// Delete records at the beginning of a topic
     #[command(
@@ -113,11 +117,19 @@ struct AlterArgs {
     /// Topic name
     name: String,
     /// New partition count, greater than the current one
+    #[arg(
+        long,
+        short,
+        value_name = "COUNT",
+        required_unless_present = "replication_factor",
+        conflicts_with_all = ["replication_factor", "throttle", "wait"]
+    )]
+    partitions: Option<i32>,
+    /// New number of replicas per partition
     #[arg(long, short, value_name = "COUNT")]
-    partitions: i32,
-    /// Validate without applying
-    #[arg(long)]
-    dry_run: bool,
+    replication_factor: Option<u16>,
+    #[command(flatten)]
+    start: plan::StartArgs,
 }
 
 fn parse_assignment(text: &str) -> Result<(i32, Vec<NodeId>), String> {
@@ -242,10 +254,15 @@ async fn delete(session: &Session, request: DeleteRequest) -> Result<(), Failure
 
 async fn alter(session: &Session, args: AlterArgs) -> Result<(), Failure> {
     let Session { service, context, output } = session;
-    let grown = service.add_partitions(context, &args.name, args.partitions, args.dry_run).await?;
+    if let Some(factor) = args.replication_factor {
+        let goal = Goal::ReplicationFactor { topic: args.name, factor };
+        return plan::start(session, goal, args.start).await;
+    }
+    let (partitions, dry_run) = (args.partitions.unwrap_or_default(), args.start.dry_run);
+    let grown = service.add_partitions(context, &args.name, partitions, dry_run).await?;
     output.print(&grown, || {
-        let verb = if args.dry_run { "would have" } else { "has" };
-        let partitions = count(usize::try_from(args.partitions).unwrap_or(0), "partition");
+        let verb = if dry_run { "would have" } else { "has" };
+        let partitions = count(usize::try_from(partitions).unwrap_or(0), "partition");
         let replicas = count(grown.replication_factor, "replica");
         format!("{} {verb} {partitions}, the new ones with {replicas} each", args.name)
     })

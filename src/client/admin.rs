@@ -502,11 +502,13 @@ impl Admin {
             if let Some(error) = refused_login.filter(|_| !is_there && !is_uncertain) {
                 return Err(error);
             }
-            if matches!(call.request, ControllerRequest::Security(_))
-                && not_understood == tried.len().max(1)
-            {
-                let message =
-                    "the brokers run a release without users, ACLs and quotas; upgrade them";
+            let feature = match call.request {
+                ControllerRequest::Security(_) => Some("users, ACLs and quotas"),
+                ControllerRequest::Operation(_) => Some("this operation"),
+                _ => None,
+            };
+            if let Some(feature) = feature.filter(|_| not_understood == tried.len().max(1)) {
+                let message = format!("the brokers run a release without {feature}; upgrade them");
                 return Err(Refusal::new(ErrorCode::UnsupportedVersion, message).into());
             }
             let is_there = is_there || is_uncertain || !self.cluster.view().brokers.is_empty();

@@ -42,6 +42,7 @@ mod member;
 mod metadata;
 pub(crate) mod moment;
 mod offsets;
+mod operations;
 #[cfg(test)]
 mod outage_test;
 mod partitioner;

@@ -43,7 +43,9 @@ pub(super) fn register(
     check_directories(image, request)?;
     let register = MetadataRecord::RegisterBroker(registration.clone());
     let Some(known) = image.broker(node_id) else {
-        return Ok(registered(vec![register], provisional_epoch(image)));
+        let mut records = super::operations::readmit(image, registration)?;
+        records.push(register);
+        return Ok(registered(records, provisional_epoch(image)));
     };
     if known.registration.incarnation == registration.incarnation {
         let amended = known.registration != *registration;
@@ -254,7 +256,11 @@ pub(super) fn begin_controlled_shutdown(
     Ok(Decision::done(leave(image, node_id, broker_epoch)))
 }
 
-fn leave(image: &MetadataImage, node_id: NodeId, broker_epoch: BrokerEpoch) -> Vec<MetadataRecord> {
+pub(super) fn leave(
+    image: &MetadataImage,
+    node_id: NodeId,
+    broker_epoch: BrokerEpoch,
+) -> Vec<MetadataRecord> {
     let others = others(image, node_id);
     let sweep = Sweep { unclean: Unclean::Never, ..Sweep::new(image, &others) };
     let mut records = vec![change(node_id, broker_epoch, None, Some(true))];
@@ -280,33 +286,6 @@ pub(super) fn relieve(
 /// A partition that nobody leads after this.
 pub(super) fn is_leaderless(record: &MetadataRecord) -> bool {
     matches!(record, MetadataRecord::PartitionChange(change) if change.state.leader == NodeId::NONE)
-}
-
-/// Like a controlled shutdown, but asked for by an operator, so it refuses where that would stop a partition.
-pub(super) fn drain(image: &MetadataImage, node_id: NodeId) -> Decided {
-    let broker = image.broker(node_id).ok_or_else(|| unregistered(node_id))?;
-    let reply = Ok(ControllerReply::Drain { index: image.index });
-    if broker.in_controlled_shutdown {
-        return Ok(Decision { records: Vec::new(), reply });
-    }
-    let records = leave(image, node_id, broker.broker_epoch);
-    let stopped = records.iter().find_map(|record| match record {
-        MetadataRecord::PartitionChange(change) if is_leaderless(record) => {
-            let topic = image.topic_by_id(change.topic_id)?;
-            Some(format!("{}-{}", topic.name, change.partition))
-        }
-        _ => None,
-    });
-    if let Some(partition) = stopped {
-        return Err(Refusal::new(
-            ErrorCode::PolicyViolation,
-            format!(
-                "node {node_id} is the only in-sync replica of {partition}, which would have no leader; \
-                 wait for another replica, or stop the node if that is acceptable"
-            ),
-        ));
-    }
-    Ok(Decision { records, reply })
 }
 
 pub(super) fn unregister(image: &MetadataImage, node_id: NodeId) -> Decided {
@@ -344,7 +323,7 @@ pub(super) fn unregistered(node_id: NodeId) -> Refusal {
     Refusal::new(ErrorCode::BrokerIdNotRegistered, format!("no broker is registered as {node_id}"))
 }
 
-fn change(
+pub(super) fn change(
     node_id: NodeId,
     broker_epoch: BrokerEpoch,
     fenced: Option<bool>,

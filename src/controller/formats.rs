@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use super::request::refuse;
 use super::{ControllerReply, ControllerRequest, Decision, DecisionRequest, Refusal};
+use crate::metadata::operations::OPERATIONS_LEVEL;
 use crate::metadata::security::SECURITY_LEVEL;
 use crate::metadata::{
     FORMAT_FEATURE, FORMAT_LEVEL_MAX, MetadataImage, MetadataRecord, RegisterBrokerRecord,
@@ -47,6 +48,7 @@ impl ControllerRequest {
             Self::FinalizeFormat { .. } => 1,
             Self::ReportLogs(_) => 2,
             Self::Security(_) => SECURITY_LEVEL,
+            Self::Operation(_) => OPERATIONS_LEVEL,
         }
     }
 }

@@ -10,6 +10,7 @@ mod brokers;
 mod comparison;
 mod configs;
 mod create_partitions;
+mod drain;
 pub(crate) mod formats;
 #[cfg(test)]
 mod golden_test;
@@ -18,6 +19,7 @@ mod heartbeat;
 mod history_test;
 mod liveness;
 mod offline;
+mod operations;
 mod partition_budget;
 mod partition_change;
 mod partitions;
@@ -41,6 +43,10 @@ pub use comparison::{LogPosition, ReportLogsRequest};
 pub(crate) use comparison::{Provenance, spans_epoch_gap};
 pub use heartbeat::heartbeat_reply;
 pub use liveness::{Liveness, LivenessConfig, LivenessEffect, ProbeVerdict};
+pub use operations::{
+    BrokerLoad, BrokerOutlook, DiskUsage, NewOperation, OperationPlan, OperationReply,
+    OperationRequest, StopCheck,
+};
 pub use preferred::misplaced;
 pub use request::*;
 pub use security::{NewToken, QuotaChange, SecurityReply, SecurityRequest, UserChange, UserSeed};
@@ -222,7 +228,10 @@ fn decide_call(
         ControllerRequest::FinalizeFormat { level, validate_only } => {
             formats::finalize(image, *level, *validate_only)
         }
-        ControllerRequest::Drain { node_id } => brokers::drain(image, *node_id),
+        ControllerRequest::Drain { node_id } => Ok(Decision {
+            records: drain::drain(image, *node_id, false)?,
+            reply: Ok(ControllerReply::Drain { index: image.index }),
+        }),
         ControllerRequest::UnregisterBroker { node_id } => {
             configs::follow_static_defaults(image, brokers::unregister(image, *node_id)?)
         }
@@ -244,6 +253,9 @@ fn decide_call(
             comparison::on_report(image, &context.liveness.log_reports, request)
         }
         ControllerRequest::ReportOffline(request) => offline::report(image, request),
+        ControllerRequest::Operation(request) => {
+            operations::decide(image, context.now_ms, &call.principal, request)
+        }
         ControllerRequest::Security(request) => {
             security::decide(image, context.now_ms, &call.principal, request)
         }

@@ -65,7 +65,7 @@ impl Rack {
 
 /// Brokers that may get replicas: all that are registered and not about to leave.
 pub(super) fn usable_brokers(image: &MetadataImage) -> usize {
-    image.brokers.values().filter(|broker| !broker.in_controlled_shutdown).count()
+    image.placeable_brokers().count()
 }
 
 /// Replicas of `partition_count` partitions, preferred leader first.
@@ -76,12 +76,10 @@ pub(super) fn place(
     seed: u64,
 ) -> Result<Vec<Vec<NodeId>>, Refusal> {
     let mut by_rack: BTreeMap<Option<&str>, Rack> = BTreeMap::new();
-    for (node_id, broker) in &image.brokers {
-        if !broker.in_controlled_shutdown {
-            let rack = by_rack.entry(broker.registration.rack.as_deref()).or_default();
-            let wheel = if broker.fenced { &mut rack.fenced } else { &mut rack.live };
-            wheel.brokers.push(*node_id);
-        }
+    for broker in image.placeable_brokers() {
+        let rack = by_rack.entry(broker.registration.rack.as_deref()).or_default();
+        let wheel = if broker.is_active() { &mut rack.live } else { &mut rack.fenced };
+        wheel.brokers.push(broker.registration.node_id);
     }
     let mut racks: Vec<Rack> = by_rack.into_values().collect();
     let live_count: usize = racks.iter().map(|rack| rack.live.brokers.len()).sum();

@@ -28,7 +28,7 @@ pub(super) fn reassign(image: &MetadataImage, asked: &[Reassignment]) -> Decisio
     Decision { records, reply }
 }
 
-fn reassign_one(
+pub(super) fn reassign_one(
     image: &MetadataImage,
     asked: &Reassignment,
 ) -> Result<Option<MetadataRecord>, Refusal> {
@@ -68,6 +68,7 @@ fn start(
     let settled = without(&old.replicas, &old.adding);
     let removing = without(&settled, target);
     let adding = without(target, &settled);
+    super::operations::check_not_leaving(image, &adding)?;
     Ok(PartitionImage {
         replicas: target.iter().chain(&removing).copied().collect(),
         adding,
@@ -110,7 +111,7 @@ fn keep_copies(
     Ok(wanted)
 }
 
-fn without(nodes: &[NodeId], others: &[NodeId]) -> Vec<NodeId> {
+pub(super) fn without(nodes: &[NodeId], others: &[NodeId]) -> Vec<NodeId> {
     nodes.iter().copied().filter(|node| !others.contains(node)).collect()
 }
 

@@ -118,6 +118,8 @@ pub enum ControllerRequest {
     ReportLogs(super::ReportLogsRequest),
     /// Changes need format level 3.
     Security(super::SecurityRequest),
+    /// Changes need format level 4.
+    Operation(super::OperationRequest),
 }
 
 impl ControllerRequest {
@@ -135,6 +137,7 @@ impl ControllerRequest {
             | Self::FinalizeFormat { validate_only, .. }
             | Self::AlterConfigs { validate_only, .. } => *validate_only,
             Self::Security(request) => request.is_validate_only(),
+            Self::Operation(request) => request.is_validate_only(),
             _ => false,
         }
     }
@@ -151,7 +154,8 @@ impl ControllerRequest {
                 | Self::UnregisterBroker { .. }
                 | Self::ElectUnclean { .. }
                 | Self::Reassign { .. }
-        ) || matches!(self, Self::Security(request) if !request.is_describe());
+        ) || matches!(self, Self::Security(request) if !request.is_describe())
+            || matches!(self, Self::Operation(request) if !request.is_describe());
         is_change && !self.is_validate_only()
     }
 }
@@ -210,6 +214,10 @@ pub enum ControllerReply {
     },
     Security {
         reply: super::SecurityReply,
+        index: MetadataIndex,
+    },
+    Operation {
+        reply: super::OperationReply,
         index: MetadataIndex,
     },
 }

@@ -229,6 +229,7 @@ pub(super) fn check_replicas(
             return invalid(format!("broker {replica} is not registered"));
         }
     }
+    super::operations::check_not_leaving(image, replicas)?;
     if !replicas.iter().any(|replica| image.is_active(*replica)) {
         return invalid(format!("no replica of partition {partition} is active"));
     }

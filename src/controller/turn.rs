@@ -77,6 +77,7 @@ impl PendingReply {
                 | ControllerReply::Drain { index }
                 | ControllerReply::FinalizeFormat { index }
                 | ControllerReply::Security { index, .. }
+                | ControllerReply::Operation { index, .. }
                 | ControllerReply::UnregisterBroker { index }
                 | ControllerReply::ElectLeaders { index, .. }
                 | ControllerReply::Reassign { index, .. },
@@ -236,6 +237,7 @@ fn large_size(record: &MetadataRecord) -> usize {
         MetadataRecord::BrokerSequence { reply, .. } => reply.len(),
         MetadataRecord::Config { value, .. } => value.as_ref().map_or(0, String::len),
         MetadataRecord::Security(record) => crate::codec::encode(record).len(),
+        MetadataRecord::Operation(record) => crate::codec::encode(record).len(),
         _ => 0,
     }
 }
@@ -327,6 +329,7 @@ fn describe(image: &MetadataImage, request: &ControllerRequest) -> String {
             format!("reassign {} partitions", partitions.len())
         }
         ControllerRequest::Security(request) => request.summary(),
+        ControllerRequest::Operation(request) => request.summary(),
         ControllerRequest::ReportLogs(_) => "elect by comparing logs".to_owned(),
         ControllerRequest::ReportOffline(request) => format!(
             "broker {} cannot serve {} replicas; directories {:?}",

@@ -15,7 +15,7 @@ pub(crate) const KAFKA_FORMAT_FEATURE: &str = "kontiki.format.version";
 /// The oldest format level that this build reads and writes.
 pub const FORMAT_LEVEL_MIN: i16 = 1;
 /// The newest format level that this build reads and writes.
-pub const FORMAT_LEVEL_MAX: i16 = 3;
+pub const FORMAT_LEVEL_MAX: i16 = 4;
 
 /// What this build advertises in [`RegisterBrokerRecord::features`].
 pub fn supported_features() -> BTreeMap<String, (i16, i16)> {
@@ -55,6 +55,7 @@ impl MetadataRecord {
             | Self::Offline { .. }
             | Self::Answer { .. } => 1,
             Self::Security(_) => super::security::SECURITY_LEVEL,
+            Self::Operation(_) => super::operations::OPERATIONS_LEVEL,
         }
     }
 }

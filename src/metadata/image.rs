@@ -8,7 +8,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::record::{OfflineImage, PartitionImage, RegisterBrokerRecord};
-use super::security::{serialize_configs, without_tables};
+use super::tables::{serialize_configs, without_tables};
 use crate::types::{
     BrokerEpoch, ConfigResource, LeaderEpoch, MetadataIndex, NodeId, TimestampMs, TopicId,
     TopicIdPartition, Uuid,

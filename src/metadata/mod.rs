@@ -16,6 +16,7 @@ mod golden_test;
 mod image;
 mod internal_topic;
 mod listeners;
+pub mod operations;
 pub(crate) mod partition_limit;
 mod record;
 mod recovery;
@@ -23,6 +24,8 @@ mod replay;
 pub mod security;
 mod shared_states;
 mod snapshot;
+mod stop_impact;
+mod tables;
 #[cfg(test)]
 pub(crate) mod test_support;
 mod well_formed;

@@ -92,6 +92,8 @@ pub enum MetadataRecord {
     },
     /// Needs format level 3.
     Security(super::security::SecurityRecord),
+    /// Needs format level 4.
+    Operation(super::operations::OperationRecord),
 }
 
 /// What a broker cannot serve although it is alive.

@@ -201,6 +201,10 @@ impl MetadataImage {
                 self.replay_security(record);
                 Ok(())
             }
+            MetadataRecord::Operation(record) => {
+                self.replay_operation(record);
+                Ok(())
+            }
             MetadataRecord::Answer { id, reply } => {
                 let answers = Arc::make_mut(&mut self.answers);
                 answers.truncate(ANSWERS_MAX - 1);

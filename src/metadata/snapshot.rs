@@ -9,8 +9,9 @@ use crate::codec::{self, Envelope};
 /// 1 GiB is far above the image of a million partitions. Version 1 ends before `offline`, version 2 before `unclean` and
 /// `absences`, version 3 before `answers`. Format level 1 writes version 4. Level 2 writes the same layout as
 /// version 5, which level-1 binaries refuse. Level 3 writes it as version 6, with the security tables among the configs.
+/// Level 4 writes it as version 7, with the tables of operations.
 const SNAPSHOT: Envelope =
-    Envelope { what: "metadata snapshot", magic: *b"KTsn", version: 6, size_max: 1 << 30 };
+    Envelope { what: "metadata snapshot", magic: *b"KTsn", version: 7, size_max: 1 << 30 };
 
 impl MetadataImage {
     /// The bytes of a snapshot.
@@ -18,6 +19,7 @@ impl MetadataImage {
         let version = match self.format_level() {
             1 => 4,
             2 => 5,
+            3 => 6,
             _ => SNAPSHOT.version,
         };
         Envelope { version, ..SNAPSHOT }.seal(&ImageV1::freeze(self))

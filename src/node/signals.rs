@@ -91,6 +91,7 @@ impl Runner {
                         tokio::select! {
                             signal = signals.recv() => info!(%signal, "stopping"),
                             error = node.late_refusal() => outcome = Err(error),
+                            end = node.decommissioned() => outcome = end,
                         }
                     }
                     return Ok(node);

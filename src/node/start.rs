@@ -166,6 +166,9 @@ impl Node {
                 tokio::select! {
                     biased; // A node that is told to stop opens no logs.
                     _ = cancelled => return Ok(false),
+                    () = super::decommission::wait(&parts.quorum, &start.identity) => {
+                        return Err(super::decommission::refusal());
+                    }
                     joined = parts.quorum.enter(&config.voters) => joined?,
                 }
                 if let Some(guard) = &acl_guard {
@@ -205,9 +208,10 @@ impl Node {
             if !matches!(is_serving, Ok(true)) {
                 parts.quorum.shut_down().await;
             }
-            is_serving.map(|is_serving| is_serving.then_some((parts, acl_guard)))
+            is_serving
+                .map(|is_serving| is_serving.then_some((parts, acl_guard, start.identity.clone())))
         })?;
-        let Some((parts, acl_guard)) = started else {
+        let Some((parts, acl_guard, identity)) = started else {
             control.stop(RUNTIME_STOP_MAX);
             return Ok(None);
         };
@@ -215,6 +219,7 @@ impl Node {
             control: Some(control),
             data: Some(data),
             parts,
+            identity,
             stop,
             endpoints,
             roles,
@@ -292,11 +297,21 @@ impl Start<'_> {
         let inter_broker = self.topology.inter_broker.0.clone();
         let connector =
             Connector::of_client().with_routes(Arc::new(self.peer_security.to_brokers.clone()));
+        let brokers = BrokerAccess::new(connector, inter_broker);
+        let unrestricted = Service::new(
+            node.clone(),
+            Policy { audit: self.policy.audit.clone(), ..Policy::default() },
+        );
+        self.control.admin_api().spawn(super::balancer::run(
+            parts.quorum.clone(),
+            unrestricted,
+            brokers.clone(),
+        ));
         let front = admin::Front {
             service: Service::new(node, self.policy.clone()),
             access: Arc::new(access.map_err(io::Error::other)?),
             registry: Arc::new(registry),
-            brokers: Some(BrokerAccess::new(connector, inter_broker)),
+            brokers: Some(brokers),
             host: Some(self.endpoints.admin.host.as_str().into()),
             api_runtime: Some(self.control.admin_api().clone()),
         };

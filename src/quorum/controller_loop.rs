@@ -131,6 +131,8 @@ pub(super) struct ControllerLoop {
     pub(super) elected: Instant,
     /// When leaders are looked at that are not where they should be.
     pub(super) next_balance: Instant,
+    /// When the running operation takes its next step.
+    pub(super) next_advance: Instant,
     /// The last heartbeat of a leader that hears no majority, and has fallen silent.
     pub(super) last_sign: Option<Instant>,
     pub(super) patience: Patience,
@@ -162,6 +164,7 @@ impl ControllerLoop {
             last_tick: now,
             elected: now,
             next_balance: now,
+            next_advance: now,
             last_sign: None,
             patience: Patience::new(now),
             membership_change: Weak::new(),

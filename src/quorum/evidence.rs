@@ -92,6 +92,7 @@ impl ControllerLoop {
         self.execute(effects);
         self.tend_voters();
         self.finish_forming();
+        self.tend_operation(now);
         if let Some(interval) = self.tools.balance
             && now >= self.next_balance
         {

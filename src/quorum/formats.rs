@@ -21,7 +21,7 @@ use crate::protocol::ErrorCode;
 use crate::types::roles::Roles;
 use crate::types::{NodeId, RaftNodeId, tasks};
 
-/// A decommissioned node stays a learner, so a learner counts only while it answers the leader.
+/// An unregistered node stays a learner, so a learner counts only while it answers the leader.
 const LEARNER_SILENCE_MAX: Duration = Duration::from_secs(10);
 
 const FORMING_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -82,7 +82,7 @@ pub(super) fn not_understood(image: &MetadataImage, request: &ControllerRequest)
 }
 
 impl Inner {
-    /// A new cluster serves clients a moment before it has its format level. Their first security changes wait for it.
+    /// A new cluster serves clients a moment before it has its format level. Their first security changes and operations wait for it.
     pub(super) async fn wait_until_formed(&self, within: Duration) {
         let mut images = self.images.clone();
         // After a timeout, the check of the level refuses the request.

@@ -195,12 +195,12 @@ impl ControllerLoop {
         }
     }
 
-    fn is_changing_members(&self) -> bool {
+    pub(super) fn is_changing_members(&self) -> bool {
         self.membership_change.strong_count() > 0
     }
 
     /// No other change begins until this is dropped.
-    fn begin_change(&mut self) -> Arc<()> {
+    pub(super) fn begin_change(&mut self) -> Arc<()> {
         let under_way = Arc::new(());
         self.membership_change = Arc::downgrade(&under_way);
         under_way
@@ -403,7 +403,7 @@ fn node_ids(raft: &Raft, disks: &BTreeSet<RaftNodeId>) -> String {
     ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
-async fn carry_out(raft: &Raft, present: &Present, change: Planned) -> Answer {
+pub(super) async fn carry_out(raft: &Raft, present: &Present, change: Planned) -> Answer {
     let checked = match &change {
         Planned::Nothing => Ok(()),
         Planned::Voters(voters) => present.check_majorities(voters).await,
@@ -433,7 +433,7 @@ async fn carry_out(raft: &Raft, present: &Present, change: Planned) -> Answer {
     }
 }
 
-enum Planned {
+pub(super) enum Planned {
     Nothing,
     /// Who shall vote.
     Voters(BTreeSet<RaftNodeId>),
@@ -441,17 +441,17 @@ enum Planned {
 }
 
 /// The quorum as the active controller sees it at one moment.
-struct Present {
-    me: RaftNodeId,
-    members: Arc<StoredMembershipOf<TypeConfig>>,
-    voters: BTreeSet<RaftNodeId>,
+pub(super) struct Present {
+    pub(super) me: RaftNodeId,
+    pub(super) members: Arc<StoredMembershipOf<TypeConfig>>,
+    pub(super) voters: BTreeSet<RaftNodeId>,
     heard: BTreeSet<RaftNodeId>,
     caught_up: BTreeSet<RaftNodeId>,
     transport: Transport,
 }
 
 impl ControllerLoop {
-    fn present(&self) -> Present {
+    pub(super) fn present(&self) -> Present {
         let (me, members) = {
             let server = self.server.borrow_watched();
             (server.id, server.membership_config.clone())
@@ -475,11 +475,11 @@ impl ControllerLoop {
 }
 
 impl Present {
-    fn is_heard(&self, id: RaftNodeId) -> bool {
+    pub(super) fn is_heard(&self, id: RaftNodeId) -> bool {
         self.heard.contains(&id)
     }
 
-    fn has_caught_up(&self, id: RaftNodeId) -> bool {
+    pub(super) fn has_caught_up(&self, id: RaftNodeId) -> bool {
         self.caught_up.contains(&id)
     }
 

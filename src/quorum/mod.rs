@@ -44,6 +44,7 @@ mod member_names;
 mod members;
 mod network;
 mod offload;
+mod operations;
 pub(crate) mod peek;
 mod peer_directory;
 mod permissions;

@@ -8,7 +8,10 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 
 use super::recent_writes::RecentWrites;
-use crate::controller::{ControllerRequest, DecisionContext, DecisionRequest, Planned, Turn};
+use crate::controller::{
+    ControllerCall, ControllerRequest, DecisionContext, DecisionRequest, OperationRequest, Planned,
+    Turn,
+};
 use crate::metadata::MetadataImage;
 use crate::types::{NodeId, tasks};
 
@@ -18,6 +21,11 @@ const PARTITIONS_MIN: usize = 20_000;
 pub(super) fn takes_long(image: &MetadataImage, request: &DecisionRequest) -> bool {
     use ControllerRequest as R;
     let is_sweep = match request {
+        // Planning looks at each partition many times.
+        DecisionRequest::Call(ControllerCall {
+            request: R::Operation(OperationRequest::Start(_)),
+            ..
+        }) => return true,
         DecisionRequest::Call(call) => matches!(
             call.request,
             R::RegisterBroker(_)
@@ -28,6 +36,7 @@ pub(super) fn takes_long(image: &MetadataImage, request: &DecisionRequest) -> bo
                 | R::ElectLeaders { .. }
                 | R::ElectUnclean { .. }
                 | R::Reassign { .. }
+                | R::Operation(_)
         ),
         DecisionRequest::ElectPreferred { .. } => false,
         _ => true,

@@ -93,7 +93,7 @@ impl Inner {
         within: Duration,
     ) -> Result<Reply, Error> {
         let deadline = time::now() + within;
-        if matches!(call.request, ControllerRequest::Security(_)) {
+        if matches!(call.request, ControllerRequest::Security(_) | ControllerRequest::Operation(_)) {
             self.wait_until_formed(within).await;
         }
         if let Err(refusal) = require_level(&self.images.borrow(), call.request.format_level()) {

@@ -19,6 +19,11 @@ impl Principal {
         Self::user("ANONYMOUS")
     }
 
+    /// For a task of the node itself. Every user's principal has a prefix, so none can be taken for it.
+    pub(crate) fn own(task: &str) -> Self {
+        Self(task.into())
+    }
+
     pub(crate) fn user(name: &str) -> Self {
         Self(format!("User:{name}").into())
     }

@@ -9,7 +9,7 @@ use super::AclOperation::{Alter, Create, Delete, Describe};
 use super::denied::Denied;
 use super::{Policy, RequestContext, Resource, Service};
 use crate::controller::{
-    ControllerCall, ControllerReply, ControllerRequest, Refusal, TopicSelector,
+    ControllerCall, ControllerReply, ControllerRequest, OperationRequest, Refusal, TopicSelector,
 };
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{Frame, Kind};
@@ -61,6 +61,11 @@ impl Service {
     ) -> Result<ControllerReply, Refusal> {
         if let Some(described) = self.describe_security(context, &call.request).await {
             return described;
+        }
+        if let ControllerRequest::Operation(request) = &call.request
+            && request.is_describe()
+        {
+            return Box::pin(self.describe_operations(context, request)).await;
         }
         context.principal().as_str().clone_into(&mut call.principal);
         let mut trail = self.trail(context, || self.changes_of(&call.request));
@@ -146,6 +151,8 @@ impl Service {
             ControllerRequest::Security(request) => {
                 self.admit_security(context, request).map(|()| Denied::none())
             }
+            ControllerRequest::Operation(OperationRequest::Advance { .. }) => Err(for_nodes_only()),
+            ControllerRequest::Operation(_) => on_cluster(Alter),
             // No permission makes a client a node.
             ControllerRequest::RegisterBroker(_)
             | ControllerRequest::Heartbeat(_)

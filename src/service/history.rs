@@ -5,15 +5,17 @@
 //! Invariant: no password, key or token appears in an entry.
 
 use super::cluster::acls::sentence;
+use super::cluster::operations::state_name;
 use super::{AclOperation, RequestContext, Resource, Service};
 use crate::controller::Refusal;
+use crate::metadata::operations::OperationRecord;
 use crate::metadata::security::SecurityRecord;
 use crate::metadata::{MetadataBatch, MetadataImage, MetadataRecord, PartitionImage};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{
     METADATA_LOG_LIMIT_MAX, MetadataLogEntry, MetadataLogPage, MetadataLogRequest,
 };
-use crate::types::text::nodes;
+use crate::types::text::{count, nodes};
 use crate::types::{ConfigResource, MetadataIndex, TopicId, settings};
 
 /// A page ends after this many records, so that a search does not hold its thread for long.
@@ -118,10 +120,27 @@ fn describe(image: &MetadataImage, record: &MetadataRecord) -> Option<String> {
             format!("broker {node_id} has {} offline replicas", offline.replicas.len())
         }
         MetadataRecord::Security(record) => security(record)?,
+        MetadataRecord::Operation(record) => operation(record),
         MetadataRecord::BrokerSequence { .. }
         | MetadataRecord::Digest { .. }
         | MetadataRecord::Answer { .. } => return None,
     })
+}
+
+fn operation(record: &OperationRecord) -> String {
+    match record {
+        OperationRecord::State(it) => {
+            let (state, done, total) = (state_name(&it.state), it.moves_done, it.moves_total);
+            format!("operation {} {state}: {done} of {total} moves done", it.id)
+        }
+        OperationRecord::Plan(moves) => format!("{} planned", count(moves.len(), "move")),
+        OperationRecord::Removed { node_id, .. } => format!("broker {node_id} decommissioned"),
+        OperationRecord::Readmitted { node_id } => format!("broker id {node_id} is in use again"),
+        OperationRecord::Balancer(None) => "continuous balancing off".to_owned(),
+        OperationRecord::Balancer(Some(it)) => {
+            format!("continuous balancing every {} s", it.interval_seconds)
+        }
+    }
 }
 
 fn security(record: &SecurityRecord) -> Option<String> {

@@ -26,6 +26,7 @@ mod native_metadata;
 mod node;
 mod offsets;
 mod on_behalf;
+mod operations;
 mod records;
 mod replicas;
 mod security;

@@ -42,6 +42,7 @@ mod metadata_disk;
 #[cfg(target_os = "linux")]
 mod network;
 mod one_bad_file;
+mod operations;
 mod packaging;
 mod produce_input;
 mod quotas;

@@ -231,6 +231,7 @@ class Start(unittest.TestCase):
                 request = container[kind]["httpGet"]
                 # The kubelet verifies no certificate.
                 http_get(f"{request['scheme']}://{node.address}:{ports[request['port']]}{request['path']}", "--insecure")
+            self.assertEqual(run(*node.inside(*container["lifecycle"]["preStop"]["exec"]["command"])), "safe\n")
 
         nodes = list(pods.values())
         self.start(nodes, probe)

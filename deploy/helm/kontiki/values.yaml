@@ -58,9 +58,10 @@ resources:
     cpu: 250m
     memory: 512Mi
 
-# Pause between pods in a rolling update, in which the restarted pod's replicas catch up.
-minReadySeconds: 30
-terminationGracePeriodSeconds: 60
+# Pause between pods in a rolling update, after the restarted pod's replicas have caught up.
+minReadySeconds: 10
+# Up to half of it is spent waiting until the pod is safe to stop.
+terminationGracePeriodSeconds: 120
 
 podSecurityContext:
   runAsNonRoot: true

@@ -94,7 +94,7 @@ impl Broker {
         image: &MetadataImage,
     ) -> Result<(), Refusal> {
         let config = self.internal_topics.of(topic);
-        let brokers = image.brokers.values().filter(|broker| broker.is_active()).count();
+        let brokers = image.placeable_brokers().filter(|broker| !broker.fenced).count();
         let brokers = i16::try_from(brokers).unwrap_or(i16::MAX);
         let mut configs = vec![
             ("cleanup.policy", "compact".to_owned()),

@@ -161,7 +161,7 @@ impl MetadataImage {
 
     /// The replication factor of a new topic when no setting names one.
     pub(super) fn automatic_factor(&self) -> usize {
-        self.brokers.values().filter(|broker| !broker.in_controlled_shutdown).count().clamp(1, 3)
+        self.placeable_brokers().count().clamp(1, 3)
     }
 }
 

@@ -11,14 +11,13 @@ mod token;
 
 use serde::{Deserialize, Serialize};
 
+pub(crate) use super::tables::Table;
 pub use acl::{
     AclBinding, AclFilter, AclOperation, AclPermission, PatternFilter, PatternType, ResourceType,
 };
 pub use quota::{QuotaEntity, QuotaKey, QuotaName, QuotaValue, QuotaValues};
 pub use scram::{ScramCredential, ScramMechanism, ScramUser};
 pub use secret::SecretBytes;
-pub(crate) use tables::Table;
-pub(super) use tables::{serialize_configs, without_tables};
 pub use token::DelegationToken;
 
 /// The format level that introduced this metadata.

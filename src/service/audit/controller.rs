@@ -6,14 +6,16 @@ use serde_json::{Map, Value, json};
 
 use super::{CLUSTER, Trail};
 use crate::controller::{
-    ConfigChange, ConfigOperation, ControllerReply, ControllerRequest, CreatableTopic, Refusal,
-    TopicSelector,
+    ConfigChange, ConfigOperation, ControllerReply, ControllerRequest, CreatableTopic,
+    NewOperation, OperationRequest, Refusal, TopicSelector,
 };
 use crate::metadata::config::{cluster_def, topic_def};
+use crate::metadata::operations::OperationGoal;
 use crate::protocol::ErrorCode;
 use crate::security::audit::Change;
 use crate::service::Service;
 use crate::service::denied::Denied;
+use crate::types::text::nodes;
 use crate::types::{ConfigResource, NodeId, TopicIdPartition, settings};
 
 impl Service {
@@ -61,6 +63,7 @@ impl Service {
                 ]
             }
             R::Security(request) => super::security::changes_of(request),
+            R::Operation(request) => Vec::from_iter(self.operation_change(request)),
             R::DescribeQuorum => Vec::new(),
             // These are always refused when a client sends them.
             R::RegisterBroker(_)
@@ -70,6 +73,44 @@ impl Service {
             | R::ReportLogs(_)
             | R::AllocateProducerIds { .. } => vec![Change::new("NodeRequest", "Cluster", CLUSTER)],
         }
+    }
+
+    fn operation_change(&self, request: &OperationRequest) -> Option<Change> {
+        use OperationRequest as R;
+        let of_cluster = |operation| Change::new(operation, "Cluster", CLUSTER);
+        Some(match request {
+            R::Start(NewOperation { goal, assignments, throttle, .. }) => match goal {
+                OperationGoal::Balance => {
+                    of_cluster("Balance").with(json!({ "throttle": throttle }))
+                }
+                OperationGoal::Decommission { brokers } => {
+                    Change::new("DecommissionBroker", "Node", &nodes(brokers))
+                        .with(json!({ "throttle": throttle }))
+                }
+                OperationGoal::ReplicationFactor { topic_id, factor } => {
+                    Change::new("AlterReplicationFactor", "Topic", &self.topic_label(*topic_id))
+                        .with(json!({ "replication_factor": factor, "throttle": throttle }))
+                }
+                OperationGoal::Reassignment => of_cluster("StartReassignment")
+                    .with(json!({ "partitions": assignments.len(), "throttle": throttle })),
+            },
+            R::Cancel { id, .. } => of_cluster("CancelOperation").with(json!({ "id": id })),
+            R::SetThrottle { id, throttle, .. } => {
+                of_cluster("ThrottleOperation").with(json!({ "id": id, "throttle": throttle }))
+            }
+            R::SetBalancer { balancer, .. } => {
+                of_cluster("AlterBalancer").with(json!({ "balancer": balancer }))
+            }
+            R::Drain { node_id, force, .. } => {
+                Change::new("DrainBroker", "Node", &node_id.to_string())
+                    .with(json!({ "force": force }))
+            }
+            R::Undrain { node_id, .. } => {
+                Change::new("UndrainBroker", "Node", &node_id.to_string())
+            }
+            R::Advance { .. } => of_cluster("NodeRequest"),
+            R::List | R::CheckStop { .. } | R::ListUnderMinIsr => return None,
+        })
     }
 
     fn elections(

@@ -11,15 +11,17 @@ use super::brokers::{self, BrokerSummary};
 use super::source::Source;
 use super::{ClusterService, Result, quorum};
 use crate::client::ClusterView;
+use crate::controller::{OperationReply, OperationRequest};
 use crate::protocol::native::{PartitionView, QuorumMember, QuorumStatus};
 use crate::security::acl::AclSettings;
 use crate::service::{AclOperation, RequestContext, Resource};
-use crate::types::NodeId;
 use crate::types::text::{count, nodes};
+use crate::types::{NodeId, TopicIdPartition};
 
 /// How often, and at what interval, a dedicated controller that lags is checked again.
 const CATCH_UP_CHECKS: usize = 10;
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
+const OUT_OF_SYNC: &str = "with replicas out of sync";
 /// Bounds the delay that a hung broker adds.
 const SETTINGS_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -92,12 +94,23 @@ impl ClusterService {
             &status,
             &unresponsive,
         ));
-        let problems: Vec<String> = stale.into_iter().chain(no_broker).chain(problems).collect();
+        let mut problems: Vec<String> =
+            stale.into_iter().chain(no_broker).chain(problems).collect();
+        if let Some(place) = problems.iter().position(|it| it.contains(OUT_OF_SYNC)) {
+            problems.splice(place..place, self.refused_writes(context, &view).await);
+        }
+        let drained = view.brokers.values().filter(|it| it.in_controlled_shutdown && !it.fenced);
+        let drained = drained.map(|it| {
+            format!(
+                "broker {0} is drained or stopping; `kontiki broker undrain {0}` ends a drain",
+                it.node_id
+            )
+        });
         Ok(Health {
             cluster_id: view.cluster_id.map(|id| id.to_string()),
             healthy: problems.is_empty(),
             problems,
-            warnings: Vec::from_iter(authorizer_warning(authorizers)),
+            warnings: drained.chain(authorizer_warning(authorizers)).collect(),
             remark: quorum::remark(&status, &view),
             controller: view.controller,
             topics: view.topics.len(),
@@ -105,6 +118,29 @@ impl ClusterService {
             brokers: brokers::summaries(&view),
             dedicated_controllers: controllers.collect(),
         })
+    }
+
+    /// Brokers of the first release cannot tell.
+    async fn refused_writes(&self, context: &RequestContext, view: &ClusterView) -> Option<String> {
+        let asked =
+            timeout(SETTINGS_TIMEOUT, self.operate(context, OperationRequest::ListUnderMinIsr));
+        let Ok(Ok(OperationReply::Partitions(ids))) = asked.await else { return None };
+        let ids = BTreeSet::from_iter(ids);
+        let names = view.topics.values().flat_map(|topic| {
+            let is_short = |it: &&PartitionView| {
+                let id = TopicIdPartition { topic_id: topic.topic_id, partition: it.partition };
+                it.leader.known().is_some() && ids.contains(&id)
+            };
+            topic
+                .partitions
+                .iter()
+                .filter(is_short)
+                .map(|it| format!("{}-{}", topic.name, it.partition))
+        });
+        partitions_line(
+            &Vec::from_iter(names),
+            "below min.insync.replicas (acks=all writes are refused)",
+        )
     }
 
     /// The authorizer fingerprints of the live brokers. A remote caller gets those whose configs it can read.
@@ -185,6 +221,23 @@ fn listener_problems(view: &ClusterView, unlisted: &BTreeSet<NodeId>) -> Vec<Str
     shared.chain(unlisted).collect()
 }
 
+/// A replica that a reassignment is adding is expected to be behind.
+fn is_out_of_sync(partition: &PartitionView) -> bool {
+    partition
+        .replicas
+        .iter()
+        .any(|it| !partition.isr.contains(it) && !partition.adding.contains(it))
+}
+
+fn partitions_line(names: &[String], what: &str) -> Option<String> {
+    const NAMES_MAX: usize = 5;
+    let more = names.len().saturating_sub(NAMES_MAX);
+    let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+    let shown = names[..names.len().min(NAMES_MAX)].join(", ");
+    (!names.is_empty())
+        .then(|| format!("{} {what}: {shown}{more}", count(names.len(), "partition")))
+}
+
 fn problems(view: &ClusterView, quorum: &QuorumStatus, unresponsive: &[NodeId]) -> Vec<String> {
     let mut problems = Vec::new();
     if quorum.leader_id.is_none() {
@@ -197,20 +250,9 @@ fn problems(view: &ClusterView, quorum: &QuorumStatus, unresponsive: &[NodeId]) 
         });
         named.collect()
     };
-    let mut say = |names: Vec<String>, what: &str| {
-        const NAMES_MAX: usize = 5;
-        if !names.is_empty() {
-            let more = names.len().saturating_sub(NAMES_MAX);
-            let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-            let shown = names[..names.len().min(NAMES_MAX)].join(", ");
-            problems.push(format!("{} {what}: {shown}{more}", count(names.len(), "partition")));
-        }
-    };
+    let mut say = |names: Vec<String>, what: &str| problems.extend(partitions_line(&names, what));
     say(partitions(|p| p.leader.known().is_none()), "without a leader (unavailable)");
-    say(
-        partitions(|p| p.leader.known().is_some() && p.isr.len() < p.replicas.len()),
-        "with replicas out of sync",
-    );
+    say(partitions(|p| p.leader.known().is_some() && is_out_of_sync(p)), OUT_OF_SYNC);
     for broker in view.brokers.values().filter(|broker| broker.fenced) {
         problems.push(format!("broker {} is fenced: it is down or cut off", broker.node_id));
     }

@@ -14,14 +14,18 @@ pub(crate) mod brokers;
 pub(crate) mod compare;
 mod configs;
 mod difference;
+pub(crate) mod drain;
 pub(crate) mod explain;
 pub(crate) mod groups;
 pub(crate) mod health;
+pub(crate) mod log_dirs;
 pub(crate) mod metadata;
 pub(crate) mod move_progress;
 pub(crate) mod moves;
+pub(crate) mod operations;
 #[cfg(test)]
 mod permissions_test;
+pub(crate) mod plans;
 pub(crate) mod quorum;
 pub(crate) mod quotas;
 pub(crate) mod records;

@@ -146,7 +146,7 @@ impl ClusterService {
         if skipped > 0 {
             plan.warnings.push(format!(
                 "broker {from} keeps {skipped} of its replicas because broker {to} already holds \
-                 those partitions; move them to another broker"
+                 those partitions; move them to another broker, or use `kontiki broker decommission`"
             ));
         }
         Ok(plan)

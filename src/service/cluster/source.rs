@@ -23,6 +23,8 @@ use crate::types::listener::ListenerName;
 
 /// An active controller answers within milliseconds, and an election takes less than this.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a change may wait for the controller and for the other brokers.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a node retries one call to a broker.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Operations of one node that hold broker connections at a time. This bounds their file descriptors.
@@ -135,6 +137,20 @@ impl Source {
                 .submit(context, ControllerRequest::nothing(), CONTROLLER_TIMEOUT)
                 .await
                 .is_ok(),
+        }
+    }
+
+    /// The node that takes the request authorizes it.
+    pub(super) async fn submit(
+        &self,
+        context: &RequestContext,
+        request: ControllerRequest,
+    ) -> Result<ControllerReply> {
+        match self {
+            Self::Remote(admin) => admin.call_controller(request).await,
+            Self::Local { service, .. } => {
+                Ok(service.submit(context, request, CHANGE_TIMEOUT).await?)
+            }
         }
     }
 

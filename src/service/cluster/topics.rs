@@ -14,7 +14,7 @@ use crate::controller::{CreatedTopic, DEFAULT_REPLICATION_FACTOR};
 use crate::protocol::ErrorCode;
 use crate::service::inventory::{CONFIGS_HIDDEN, PartitionView};
 use crate::service::{AclOperation, RequestContext, Resource};
-use crate::types::text::{count, nodes};
+use crate::types::text::count;
 use crate::types::{ConfigResource, NodeId};
 
 #[derive(Debug)]
@@ -253,8 +253,9 @@ async fn voting_brokers(admin: &Admin, voters: Vec<NodeId>) -> Vec<NodeId> {
 
 /// Warns if stopped or not yet registered brokers lowered the default replication factor.
 fn fewer_replicas(view: &ClusterView, voters: &[NodeId], created: &CreatedTopic) -> Option<String> {
-    let is_there =
-        |id: &NodeId| view.brokers.get(id).is_some_and(|broker| !broker.in_controlled_shutdown);
+    let is_there = |id: &NodeId| {
+        view.brokers.get(id).is_some_and(|it| !(it.in_controlled_shutdown && it.fenced))
+    };
     let voters = if has_separate_roles(view, voters) { &[] } else { voters };
     let known: BTreeSet<NodeId> = view.brokers.keys().chain(voters).copied().collect();
     let (there, away): (Vec<NodeId>, Vec<NodeId>) = known.into_iter().partition(is_there);
@@ -262,16 +263,14 @@ fn fewer_replicas(view: &ClusterView, voters: &[NodeId], created: &CreatedTopic)
     if away.is_empty() || replicas >= DEFAULT_REPLICATION_FACTOR || replicas < there.len() {
         return None;
     }
-    let all = there.iter().chain(&away).copied().take(DEFAULT_REPLICATION_FACTOR);
-    let all: Vec<NodeId> = all.collect();
     Some(format!(
         "with {} of {} away, partitions have only {}, and none is added later; \
-         `kontiki partition move {} 0 --to {}` adds replicas to partition 0",
+         run `kontiki topic alter {} --replication-factor {}` when they are back",
         away.len(),
         count(there.len() + away.len(), "broker"),
         count(replicas, "replica"),
         created.name,
-        nodes(&all),
+        DEFAULT_REPLICATION_FACTOR.min(there.len() + away.len()),
     ))
 }
 
@@ -303,7 +302,7 @@ mod tests {
         let mut view = ClusterView::default();
         view.brokers.extend((1..=3).map(|id| (NodeId(id), broker(id))));
         let warning = fewer_replicas(&view, &[], &created(2)).expect("one is missing");
-        assert!(warning.contains("partition move arch 0 --to 1,3,2`"), "{warning}");
+        assert!(warning.contains("topic alter arch --replication-factor 3`"), "{warning}");
         assert_eq!(fewer_replicas(&view, &[], &created(1)), None);
         view.brokers.insert(NodeId(4), broker(4));
         assert_eq!(fewer_replicas(&view, &[], &created(3)), None);

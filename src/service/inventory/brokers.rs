@@ -69,6 +69,7 @@ struct MemberView {
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct BrokerView {
     node_id: i32,
+    /// `active`, `fenced`, or `shutting-down` for a broker that is drained or stopping.
     state: &'static str,
     pub(crate) rack: Option<String>,
     client: String,
@@ -113,17 +114,6 @@ impl Service {
         self.authorize(context, AclOperation::Describe, Resource::Cluster)?;
         let image = self.visible_image(context);
         Ok(view(&image, &image.brokers[&find_broker(&image, id)?]))
-    }
-
-    /// Puts a broker into controlled shutdown until it registers again.
-    pub(crate) async fn drain_broker(
-        &self,
-        context: &RequestContext,
-        id: &str,
-    ) -> Result<BrokerView, Refusal> {
-        let node_id = NodeId(self.broker_view(context, id)?.node_id);
-        self.submit(context, ControllerRequest::Drain { node_id }, CHANGE_TIMEOUT).await?;
-        self.broker_view(context, id)
     }
 
     /// Changes the dynamic configs of one broker, or without `id` the defaults of all. Uses no client connection, so it
@@ -243,8 +233,8 @@ fn view(image: &MetadataImage, broker: &BrokerImage) -> BrokerView {
     BrokerView {
         node_id: id.0,
         state: match broker {
-            _ if broker.in_controlled_shutdown => "shutting-down",
             _ if broker.fenced => "fenced",
+            _ if broker.in_controlled_shutdown => "shutting-down",
             _ => "active",
         },
         rack: registration.rack.clone(),

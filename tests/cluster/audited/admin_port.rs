@@ -28,7 +28,7 @@ enum Needs {
 fn rule(route: &str) -> (Needs, &'static str) {
     use Needs::*;
     match route {
-        "GET /healthz" | "GET /readyz" => (Nothing, ""),
+        "GET /healthz" | "GET /readyz" | "GET /safe-to-stop" => (Nothing, ""),
         "GET /v1/openapi.json" | "GET /v1/topics" | "GET /v1/groups" | "GET /v1/transactions" => {
             (Login, "")
         }
@@ -72,6 +72,11 @@ fn passed_needs(route: &str) -> &'static [(AclOperation, ResourceType, &'static 
         "GET /v1/cluster/upgrade"
         | "GET /v1/metadata"
         | "GET /v1/reassignments"
+        | "GET /v1/operations"
+        | "GET /v1/operations/{id}"
+        | "GET /v1/cluster/balancer"
+        | "GET /v1/brokers/{id}/safe-to-stop"
+        | "GET /v1/brokers/{id}/log-dirs"
         | "GET /v1/acls"
         | "GET /v1/users"
         | "GET /v1/users/{user}" => &[(Describe, Cluster, CLUSTER)],
@@ -88,6 +93,15 @@ fn passed_needs(route: &str) -> &'static [(AclOperation, ResourceType, &'static 
         | "DELETE /v1/quorum/voters/{id}"
         | "POST /v1/quorum/transfer"
         | "POST /v1/reassignments"
+        | "POST /v1/reassignments/plan"
+        | "POST /v1/cluster/balance"
+        | "PUT /v1/cluster/balancer"
+        | "PATCH /v1/operations/{id}"
+        | "DELETE /v1/operations/{id}"
+        | "POST /v1/brokers/{id}/decommission"
+        | "DELETE /v1/brokers/{id}/drain"
+        | "POST /v1/brokers/{id}/log-dirs/moves"
+        | "DELETE /v1/brokers/{id}/log-dirs/moves"
         | "POST /v1/elections/preferred"
         | "POST /v1/acls"
         | "DELETE /v1/acls"
@@ -96,6 +110,7 @@ fn passed_needs(route: &str) -> &'static [(AclOperation, ResourceType, &'static 
         | "DELETE /v1/users/{user}" => &[(Alter, Cluster, CLUSTER)],
         "PUT /v1/reassignments/{name}/{partition}"
         | "DELETE /v1/reassignments/{name}/{partition}"
+        | "PUT /v1/topics/{name}/replication-factor"
         | "POST /v1/elections/unclean" => &[(Alter, Cluster, CLUSTER), (Describe, Topic, "orders")],
         "POST /v1/topics/{name}/partitions" => &[(Alter, Topic, "orders")],
         "GET /v1/topics/{name}/records"
@@ -115,6 +130,11 @@ fn passed_needs(route: &str) -> &'static [(AclOperation, ResourceType, &'static 
 
 fn passed_body(route: &str) -> &'static str {
     match route {
+        "POST /v1/reassignments/plan" => r#"{"partitions": []}"#,
+        "PUT /v1/cluster/balancer" => r#"{"enabled": false}"#,
+        "PATCH /v1/operations/{id}" => "{}",
+        "POST /v1/brokers/{id}/log-dirs/moves" => r#"{"to": "/a", "from": "/b"}"#,
+        "PUT /v1/topics/{name}/replication-factor" => r#"{"replication_factor": 1}"#,
         "POST /v1/quorum/transfer" => r#"{"node_id": 9}"#,
         "POST /v1/topics/{name}/partitions" => r#"{"partition_count": 2}"#,
         "POST /v1/topics/{name}/records" => r#"{"records": [{"value": "v"}]}"#,
@@ -145,6 +165,11 @@ fn target(route: &str) -> String {
         "GET /v1/metadata/log" => "?contains=orders",
         "DELETE /v1/acls" => "?principal=User:carol",
         "DELETE /v1/quotas" => "?user=carol",
+        // Each change of the routes that a node serves itself is counted below.
+        "PUT /v1/cluster/balancer"
+        | "DELETE /v1/brokers/{id}/drain"
+        | "POST /v1/cluster/balance"
+        | "PUT /v1/topics/{name}/replication-factor" => "?dry_run=true",
         _ => "",
     };
     let route = route.replace("voters/{id}", "voters/9").replace("{user}", "carol");

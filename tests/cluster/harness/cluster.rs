@@ -74,13 +74,17 @@ impl Cluster {
         Self { nodes, ports, directory, expected_errors: Vec::new(), _permit: permit }
     }
 
-    #[cfg(feature = "long-tests")]
     /// A fourth node, which is told the address of one other and nothing else. Ready.
     pub(crate) async fn grow(&mut self) -> i32 {
+        self.grow_with(&[]).await
+    }
+
+    pub(crate) async fn grow_with(&mut self, settings: &[(&str, &str)]) -> i32 {
         let (id, known) = (4, 3);
         let peer = format!("{known}@127.0.0.1:{}", self.peer_port(known));
         let own = placement(self.directory(), &self.ports, id, peer);
-        let node = Node::new(own, &self.directory().join(format!("node-{id}.log")));
+        let mut node = Node::new(own, &self.directory().join(format!("node-{id}.log")));
+        settings.iter().for_each(|(key, value)| node.set(key, value));
         assert!(self.nodes.insert(id, node).is_none(), "there is one already");
         self.restart(id).await;
         id

@@ -69,11 +69,18 @@ spec:
             {{- if .Values.external.enabled }}
             - { name: external, containerPort: 9094 }
             {{- end }}
-          # Allows 30 minutes for log recovery.
+          # Holds back a rolling update for up to a week, while the pod recovers its logs and catches up.
           startupProbe:
-            httpGet: { path: /healthz, port: admin, scheme: {{ $scheme }} }
+            httpGet: { path: "/readyz?in_sync=true", port: admin, scheme: {{ $scheme }} }
             periodSeconds: 2
-            failureThreshold: 900
+            timeoutSeconds: 5
+            failureThreshold: 302400
+          lifecycle:
+            preStop:
+              exec:
+                command: [curl, --fail, --silent, --show-error, --insecure, --noproxy, "*", --max-time, "5",
+                  --retry, "100000", --retry-delay, "1", --retry-max-time, "{{ max 1 (div .Values.terminationGracePeriodSeconds 2) }}",
+                  "{{ lower $scheme }}://127.0.0.1:9292/safe-to-stop"]
           livenessProbe:
             httpGet: { path: /healthz, port: admin, scheme: {{ $scheme }} }
             timeoutSeconds: 5

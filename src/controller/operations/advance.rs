@@ -1,0 +1,194 @@
+//! One step of the running operation: notes the moves that have ended, starts the next ones, and finishes.
+
+use std::collections::BTreeSet;
+
+use super::draft::Draft;
+use super::{DiskUsage, plan};
+use crate::controller::reassignment::{reassign_one, without};
+use crate::controller::{Reassignment, Refusal, brokers, configs, preferred};
+use crate::metadata::operations::{
+    Operation, OperationGoal, OperationRecord, OperationState, PlannedMove, total_bytes,
+};
+use crate::metadata::{MetadataImage, PartitionImage};
+use crate::types::NodeId;
+
+/// Moves in progress at a time. Their throttle lists must fit into a config value.
+pub(super) const ACTIVE_MAX: usize = 128;
+/// Beyond [`ACTIVE_MIN`] moves, another one starts only while those in progress copy less than this. Old and new replicas
+/// both take disk space until a move ends, and a cancelled one loses what it has copied.
+const ACTIVE_BYTES_MAX: u64 = 16 << 30;
+const ACTIVE_MIN: usize = 8;
+
+pub(super) fn advance(
+    draft: &mut Draft,
+    voters: &BTreeSet<NodeId>,
+    members: &BTreeSet<NodeId>,
+) -> Result<(), Refusal> {
+    let Some(before) = draft.image.running_operation() else { return Ok(()) };
+    let mut operation = before.clone();
+    settle(draft, &mut operation)?;
+    start_next(draft, &mut operation)?;
+    if operation.active.is_empty() && operation.moves_queued == 0 {
+        conclude(draft, &mut operation, voters, members)?;
+    }
+    if operation != before {
+        draft.note(OperationRecord::State(operation))?;
+    }
+    Ok(())
+}
+
+pub(super) fn cancel(draft: &mut Draft, mut operation: Operation) -> Result<(), Refusal> {
+    settle(draft, &mut operation)?;
+    for planned in std::mem::take(&mut operation.active) {
+        let back = Reassignment { partition: planned.partition, replicas: Some(planned.from) };
+        // A refused move goes on: its new replicas are needed, because old ones have fallen out of sync.
+        if let Ok(record) = reassign_one(&draft.image, &back) {
+            draft.extend(Vec::from_iter(record))?;
+        }
+    }
+    end(draft, &mut operation, OperationState::Cancelled);
+    draft.note(OperationRecord::State(operation))
+}
+
+fn end(draft: &Draft, operation: &mut Operation, state: OperationState) {
+    operation.state = state;
+    operation.ended_ms = Some(draft.now_ms);
+}
+
+pub(super) fn is_moving(state: &PartitionImage) -> bool {
+    !state.adding.is_empty() || !state.removing.is_empty()
+}
+
+/// Takes the moves that have ended off the active list, and elects their preferred leaders.
+fn settle(draft: &mut Draft, operation: &mut Operation) -> Result<(), Refusal> {
+    let mut done = Vec::new();
+    for planned in std::mem::take(&mut operation.active) {
+        let state = draft.image.partition(planned.partition);
+        match state.filter(|it| without(&it.replicas, &it.removing) == planned.to) {
+            Some(state) if is_moving(state) => {
+                operation.active.push(planned);
+                continue;
+            }
+            Some(_) => done.push(planned.partition),
+            None => operation.moves_skipped += 1,
+        }
+        operation.bytes_left = operation.bytes_left.saturating_sub(planned.bytes());
+    }
+    operation.moves_done += done.len();
+    draft.extend(preferred::elect(&draft.image, Some(&done)).records)
+}
+
+fn start_next(draft: &mut Draft, operation: &mut Operation) -> Result<(), Refusal> {
+    let has_room = |active: &[PlannedMove]| {
+        active.len() < ACTIVE_MIN
+            || (active.len() < ACTIVE_MAX && total_bytes(active) < ACTIVE_BYTES_MAX)
+    };
+    if operation.moves_queued == 0 || !has_room(&operation.active) {
+        return Ok(());
+    }
+    let plan = draft.image.operation_plan();
+    let started = plan.len().saturating_sub(operation.moves_queued);
+    let known = operation.active.len();
+    for planned in plan.into_iter().skip(started) {
+        if !has_room(&operation.active) {
+            break;
+        }
+        operation.moves_queued -= 1;
+        let wanted =
+            Reassignment { partition: planned.partition, replicas: Some(planned.to.clone()) };
+        match is_as_planned(&draft.image, &planned).then(|| reassign_one(&draft.image, &wanted)) {
+            Some(Ok(record)) => {
+                draft.extend(Vec::from_iter(record))?;
+                operation.active.push(planned);
+            }
+            _ => {
+                operation.moves_skipped += 1;
+                operation.bytes_left = operation.bytes_left.saturating_sub(planned.bytes());
+            }
+        }
+    }
+    match operation.throttle {
+        Some(rate) => draft.throttle(&operation.active[known..], Some(rate)),
+        None => Ok(()),
+    }
+}
+
+/// A reassignment that an operator made since the planning wins.
+fn is_as_planned(image: &MetadataImage, planned: &PlannedMove) -> bool {
+    image
+        .partition(planned.partition)
+        .is_some_and(|it| !is_moving(it) && it.replicas == planned.from)
+}
+
+/// Called when no move is left. Plans again for partitions that still miss the goal.
+fn conclude(
+    draft: &mut Draft,
+    operation: &mut Operation,
+    voters: &BTreeSet<NodeId>,
+    members: &BTreeSet<NodeId>,
+) -> Result<(), Refusal> {
+    let is_reached = match &operation.goal {
+        OperationGoal::Balance | OperationGoal::Reassignment => true,
+        OperationGoal::Decommission { brokers } => {
+            draft.image.emptied(brokers).len() == brokers.len()
+        }
+        OperationGoal::ReplicationFactor { topic_id, factor } => {
+            let mut partitions =
+                draft.image.topic_by_id(*topic_id).into_iter().flat_map(|it| &it.partitions);
+            partitions.all(|it| !is_moving(it) && it.replicas.len() == usize::from(*factor))
+        }
+    };
+    if !is_reached {
+        match plan::plan(&draft.image, &operation.goal, &[], &DiskUsage::default()) {
+            // The remaining partitions are being reassigned by other requests.
+            Ok(plan) if plan.moves.is_empty() => {}
+            Ok(plan) => {
+                operation.moves_total += plan.moves.len();
+                operation.moves_queued = plan.moves.len();
+                draft.note(OperationRecord::Plan(plan.moves))?;
+            }
+            // A broker that is restarting may be the missing target.
+            Err(_)
+                if draft.image.brokers.values().any(|it| !it.is_active())
+                    && could_finish(&draft.image, &operation.goal) => {}
+            Err(refusal) => {
+                end(draft, operation, OperationState::Failed { reason: refusal.message })
+            }
+        }
+        return Ok(());
+    }
+    if let OperationGoal::Decommission { brokers } = &operation.goal {
+        for node in brokers.iter().filter(|node| !voters.contains(node)) {
+            remove(draft, *node)?;
+        }
+        if brokers.iter().any(|node| members.contains(node) || draft.image.broker(*node).is_some())
+        {
+            return Ok(());
+        }
+    }
+    end(draft, operation, OperationState::Done);
+    Ok(())
+}
+
+/// Whether the brokers that stay are enough, once all of them are active.
+fn could_finish(image: &MetadataImage, goal: &OperationGoal) -> bool {
+    let leaving = image.decommissioning();
+    let staying = image.brokers.keys().filter(|node| !leaving.contains(node)).count();
+    let needed = match goal {
+        OperationGoal::ReplicationFactor { factor, .. } => Some(usize::from(*factor)),
+        _ => image.topics.values().flat_map(|it| &it.partitions).map(|it| it.settled_count()).max(),
+    };
+    needed.is_none_or(|needed| needed <= staying)
+}
+
+/// Unregisters an empty broker. Its process stops when it sees the record.
+fn remove(draft: &mut Draft, node_id: NodeId) -> Result<(), Refusal> {
+    let disk = draft.image.broker(node_id).map(|it| it.registration.raft_node_id);
+    if disk.is_some() {
+        let unregistered = brokers::unregister(&draft.image, node_id)?;
+        draft.extend(configs::follow_static_defaults(&draft.image, unregistered)?.records)?;
+    } else if draft.image.removed_brokers().get(&node_id).is_some() {
+        return Ok(());
+    }
+    draft.note(OperationRecord::Removed { node_id, disk })
+}

@@ -1,0 +1,246 @@
+//! Evens out a layout with few moves. In order of priority: racks, bytes, replica counts and preferred leaders.
+//!
+//! Replica counts are evened first, each move choosing the size that also brings both brokers' bytes towards the mean.
+//! Swaps then even the bytes and keep the counts. A result is taken only if it is clearly better, so that balancing a
+//! balanced cluster moves nothing. Every broker of the layout is a target.
+
+use std::collections::BTreeSet;
+
+use super::BrokerLoad;
+use super::layout::Layout;
+use super::plan::by_size;
+use crate::types::random::Seeded;
+
+/// Brokers are balanced while the largest and the smallest load differ by no more than the mean divided by this.
+const TOLERANCE: u64 = 10;
+/// Smaller differences in bytes are ignored.
+const BYTES_MIN: u64 = 1 << 20;
+/// The least gain in [`Spread::variance`] that is worth moving replicas.
+const GAIN_MIN: f64 = 0.002;
+/// Candidates that one search may look at. The controller decides nothing else meanwhile.
+const STEPS_MAX: u64 = 3_000_000;
+const LEADER_PASSES: usize = 16;
+
+type Measure = fn(&BrokerLoad) -> u64;
+const BYTES: Measure = |load| load.bytes;
+const REPLICAS: Measure = |load| load.replicas;
+
+/// Returns a warning if the bytes stay uneven.
+pub(super) fn balance(layout: &mut Layout<'_>) -> Option<String> {
+    spread_over_racks(layout);
+    let (bytes, replicas) = (Spread::of(layout, BYTES, BYTES_MIN), Spread::of(layout, REPLICAS, 1));
+    for evens_counts in [true, false].into_iter().filter(|_| bytes.is_uneven || replicas.is_uneven)
+    {
+        let mut search = Search::new(layout.clone());
+        if evens_counts {
+            search.even_out(REPLICAS, 1, Search::move_for_count);
+        }
+        // Half the tolerance leaves room for growth during the moves.
+        search.even_out(
+            BYTES,
+            (bytes.mean / (2 * TOLERANCE)).max(BYTES_MIN),
+            Search::move_for_bytes,
+        );
+        let new_bytes = Spread::of(&search.layout, BYTES, BYTES_MIN);
+        let spares_bytes = !new_bytes.is_uneven || new_bytes.variance <= bytes.variance;
+        if new_bytes.improves(&bytes)
+            || (spares_bytes && Spread::of(&search.layout, REPLICAS, 1).improves(&replicas))
+        {
+            *layout = search.layout;
+            break;
+        }
+    }
+    even_leaders(layout);
+    Spread::of(layout, BYTES, BYTES_MIN).is_uneven.then(|| {
+        "bytes will still differ by more than 10% between brokers, because of racks or large partitions".to_owned()
+    })
+}
+
+struct Spread {
+    mean: u64,
+    is_uneven: bool,
+    /// The sum of the squared deviations, relative to the mean.
+    variance: f64,
+}
+
+impl Spread {
+    fn of(layout: &Layout<'_>, measure: Measure, ignored: u64) -> Self {
+        let loads = || layout.brokers.iter().map(|it| measure(&it.load));
+        let count = layout.brokers.len().max(1) as u64;
+        let total = loads().fold(0, u64::saturating_add);
+        let (mean, exact) = (total / count, total.max(1) as f64 / count as f64);
+        let range = loads().max().unwrap_or(0) - loads().min().unwrap_or(0);
+        Self {
+            mean,
+            is_uneven: range > (mean / TOLERANCE).max(ignored),
+            variance: loads().map(|load| (load as f64 / exact - 1.0).powi(2)).sum(),
+        }
+    }
+
+    fn improves(&self, before: &Self) -> bool {
+        before.is_uneven && self.variance + GAIN_MIN <= before.variance
+    }
+}
+
+fn spread_over_racks(layout: &mut Layout<'_>) {
+    if layout.brokers.windows(2).all(|pair| pair[0].rack == pair[1].rack) {
+        return;
+    }
+    for index in by_size(layout) {
+        // Followers first, so that the leader stays if it can.
+        for from in layout.partitions[index].replicas.clone().into_iter().rev() {
+            let partition = &layout.partitions[index];
+            let mates = |broker| layout.rack_mates(&partition.replicas, from, broker);
+            if mates(from) == 0 {
+                continue;
+            }
+            let others: Vec<_> =
+                partition.replicas.iter().copied().filter(|it| *it != from).collect();
+            if let Some(to) =
+                layout.best_target(&others, partition.size).filter(|to| mates(*to) < mates(from))
+            {
+                layout.replace(index, from, to);
+            }
+        }
+    }
+}
+
+/// Reordering replicas copies nothing. Partitions that move anyway come first.
+fn even_leaders(layout: &mut Layout<'_>) {
+    if !Spread::of(layout, |load| load.leaders, 1).is_uneven {
+        return;
+    }
+    let (changed, others): (Vec<_>, Vec<_>) =
+        by_size(layout).into_iter().partition(|it| layout.is_changed(*it));
+    for order in [changed.clone(), [changed, others].concat()] {
+        for _ in 0..LEADER_PASSES {
+            if order.iter().filter(|index| layout.lead_evenly(**index, 2)).count() == 0 {
+                break;
+            }
+        }
+    }
+}
+
+/// A replica's size, a pseudo-random number that spreads equal sizes over the topics, and its partition.
+type Entry = (u64, u64, usize);
+
+struct Search<'a> {
+    layout: Layout<'a>,
+    /// The movable replicas of each broker.
+    held: Vec<BTreeSet<Entry>>,
+    mean_bytes: u64,
+    mean_replicas: u64,
+    random: Seeded,
+    steps: u64,
+}
+
+impl<'a> Search<'a> {
+    fn new(layout: Layout<'a>) -> Self {
+        let mut search = Self {
+            held: vec![BTreeSet::new(); layout.brokers.len()],
+            mean_bytes: Spread::of(&layout, BYTES, 0).mean,
+            mean_replicas: Spread::of(&layout, REPLICAS, 0).mean,
+            layout,
+            random: Seeded(0),
+            steps: 0,
+        };
+        for (index, partition) in search.layout.partitions.iter().enumerate() {
+            for broker in partition.replicas.iter().filter(|_| partition.is_movable()) {
+                search.held[*broker].insert(entry(partition.size, index, *broker));
+            }
+        }
+        search
+    }
+
+    fn load(&self, broker: usize) -> BrokerLoad {
+        self.layout.brokers[broker].load
+    }
+
+    /// Applies `step` from fuller to emptier brokers, until no pair that is more than `gap_max` apart allows one.
+    fn even_out(
+        &mut self,
+        measure: Measure,
+        gap_max: u64,
+        step: fn(&mut Self, usize, usize) -> bool,
+    ) {
+        let mut order: Vec<usize> = (0..self.held.len()).collect();
+        let mut blocked = vec![vec![false; order.len()]; order.len()];
+        while self.steps < STEPS_MAX {
+            let load = |broker: usize| measure(&self.layout.brokers[broker].load);
+            order.sort_by_key(|it| load(*it));
+            let pair = order.iter().rev().find_map(|&from| {
+                let mut emptier = order
+                    .iter()
+                    .copied()
+                    .take_while(|to| load(*to).saturating_add(gap_max) < load(from));
+                Some((from, emptier.find(|to| !blocked[from][*to])?))
+            });
+            let Some((from, to)) = pair else { return };
+            self.steps += order.len() as u64;
+            blocked[from][to] = !step(self, from, to);
+        }
+    }
+
+    fn move_for_count(&mut self, from: usize, to: usize) -> bool {
+        let (source, target) = (self.load(from), self.load(to));
+        let (bytes, count) = (self.mean_bytes, self.mean_replicas);
+        let surplus =
+            source.bytes.saturating_sub(bytes) / source.replicas.saturating_sub(count).max(1);
+        let deficit =
+            bytes.saturating_sub(target.bytes) / count.saturating_sub(target.replicas).max(1);
+        let found = self.nearest(from, to, surplus.midpoint(deficit));
+        found.map(|(_, index)| self.shift(index, from, to)).is_some()
+    }
+
+    fn move_for_bytes(&mut self, from: usize, to: usize) -> bool {
+        let gap = self.load(from).bytes - self.load(to).bytes;
+        let least = (gap / 8).min(self.mean_bytes / self.mean_replicas.max(1) / 2).max(1);
+        let helps = |shifted: u64| shifted >= least && shifted <= gap - least;
+        let single = self.nearest(from, to, gap / 2).filter(|(size, _)| helps(*size));
+        if single.is_none() || self.load(from).replicas <= self.load(to).replicas {
+            let smallest = self.nearest(to, from, 0).map_or(0, |(size, _)| size);
+            let swaps = [smallest.saturating_add(gap / 2), u64::MAX].map(|wanted| {
+                let (size, given) = self.nearest(from, to, wanted)?;
+                let (back, taken) = self.nearest(to, from, size.saturating_sub(gap / 2))?;
+                let shifted = size.checked_sub(back).filter(|it| helps(*it))?;
+                Some((shifted.abs_diff(gap / 2), given, taken))
+            });
+            if let Some((_, given, taken)) = swaps.into_iter().flatten().min() {
+                self.shift(given, from, to);
+                self.shift(taken, to, from);
+                return true;
+            }
+        }
+        single.map(|(_, index)| self.shift(index, from, to)).is_some()
+    }
+
+    /// The size and partition of the replica on `from` that is closest to `size` and may go to `to`.
+    fn nearest(&mut self, from: usize, to: usize, size: u64) -> Option<(u64, usize)> {
+        let (held, layout) = (&self.held[from], &self.layout);
+        let neighbours =
+            [held.range(..(size, 0, 0)).next_back(), held.range((size, 0, 0)..).next()];
+        let (closest, ..) =
+            neighbours.into_iter().flatten().min_by_key(|it| it.0.abs_diff(size))?;
+        let start = (*closest, self.random.number(), 0);
+        let mut may_move = |(_, _, index): &&Entry| {
+            self.steps += 1;
+            let replicas = &layout.partitions[*index].replicas;
+            !replicas.contains(&to)
+                && layout.rack_mates(replicas, from, to) <= layout.rack_mates(replicas, from, from)
+        };
+        let found =
+            [held.range(start..).find(&mut may_move), held.range(..start).rfind(&mut may_move)];
+        found.into_iter().flatten().min_by_key(|it| it.0.abs_diff(size)).map(|it| (it.0, it.2))
+    }
+
+    fn shift(&mut self, index: usize, from: usize, to: usize) {
+        let size = self.layout.partitions[index].size;
+        self.held[from].remove(&entry(size, index, from));
+        self.held[to].insert(entry(size, index, to));
+        self.layout.replace(index, from, to);
+    }
+}
+
+fn entry(size: u64, index: usize, broker: usize) -> Entry {
+    (size, Seeded(((broker as u64) << 32) ^ index as u64).number(), index)
+}

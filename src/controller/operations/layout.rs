@@ -1,0 +1,169 @@
+//! The assignment that the planner works on: which brokers hold each partition, and the load that follows from it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::advance::is_moving;
+use super::{BrokerLoad, BrokerOutlook, DiskUsage};
+use crate::controller::reassignment::without;
+use crate::metadata::operations::PlannedMove;
+use crate::metadata::{MetadataImage, PartitionImage};
+use crate::types::{NodeId, TopicIdPartition};
+
+/// Keeps the sums of reported sizes far from overflowing.
+const SIZE_MAX: u64 = 1 << 44;
+
+#[derive(Clone)]
+pub(super) struct Broker<'a> {
+    pub(super) id: NodeId,
+    pub(super) rack: Option<&'a str>,
+    /// Active and not leaving, so it may get replicas.
+    pub(super) is_target: bool,
+    pub(super) load: BrokerLoad,
+}
+
+#[derive(Clone)]
+pub(super) struct Partition<'a> {
+    pub(super) id: TopicIdPartition,
+    pub(super) state: &'a PartitionImage,
+    pub(super) size: u64,
+    /// Indexes of [`Layout::brokers`], the preferred leader first. Changed only by [`Layout::assign`].
+    pub(super) replicas: Vec<usize>,
+}
+
+impl Partition<'_> {
+    /// A partition that is being reassigned counts with its target replicas, and is left alone.
+    pub(super) fn is_movable(&self) -> bool {
+        !is_moving(self.state)
+    }
+}
+
+#[derive(Clone)]
+pub(super) struct Layout<'a> {
+    /// By id. Includes unregistered brokers that hold replicas.
+    pub(super) brokers: Vec<Broker<'a>>,
+    /// By id.
+    pub(super) partitions: Vec<Partition<'a>>,
+}
+
+impl<'a> Layout<'a> {
+    pub(super) fn new(image: &'a MetadataImage, usage: &DiskUsage, leaving: &[NodeId]) -> Self {
+        let holders =
+            image.topics.values().flat_map(|it| &it.partitions).flat_map(|it| &it.replicas);
+        let mut ids: BTreeSet<NodeId> = image.brokers.keys().copied().collect();
+        ids.extend(holders);
+        let places: BTreeMap<_, _> = ids.iter().copied().zip(0..).collect();
+        let brokers = ids.into_iter().map(|id| Broker {
+            id,
+            rack: image.broker(id).and_then(|it| it.registration.rack.as_deref()),
+            is_target: image.is_active(id) && !leaving.contains(&id),
+            load: BrokerLoad::default(),
+        });
+        let mut layout = Self { brokers: brokers.collect(), partitions: Vec::new() };
+        for topic in image.topics.values() {
+            let sizes = usage.sizes.get(&*topic.name);
+            for (partition, state) in (0..).zip(&topic.partitions) {
+                let size =
+                    sizes.and_then(|it| it.get(&partition)).map_or(0, |it| SIZE_MAX.min(*it));
+                let id = TopicIdPartition { topic_id: topic.topic_id, partition };
+                layout.partitions.push(Partition { id, state, size, replicas: Vec::new() });
+                let replicas = without(&state.replicas, &state.removing);
+                layout.assign(
+                    layout.partitions.len() - 1,
+                    replicas.iter().map(|it| places[it]).collect(),
+                );
+            }
+        }
+        layout
+    }
+
+    pub(super) fn assign(&mut self, index: usize, replicas: Vec<usize>) {
+        let partition = &mut self.partitions[index];
+        for (position, broker) in partition.replicas.iter().enumerate() {
+            let load = &mut self.brokers[*broker].load;
+            load.replicas -= 1;
+            load.leaders -= u64::from(position == 0);
+            load.bytes = load.bytes.saturating_sub(partition.size);
+        }
+        for (position, broker) in replicas.iter().enumerate() {
+            let load = &mut self.brokers[*broker].load;
+            load.replicas += 1;
+            load.leaders += u64::from(position == 0);
+            load.bytes = load.bytes.saturating_add(partition.size);
+        }
+        partition.replicas = replicas;
+    }
+
+    pub(super) fn replace(&mut self, index: usize, from: usize, to: usize) {
+        let replicas = self.partitions[index].replicas.iter();
+        self.assign(index, replicas.map(|it| if *it == from { to } else { *it }).collect());
+    }
+
+    /// Makes the replica with the fewest leaders the preferred one, if it has at least `margin` fewer than the first.
+    pub(super) fn lead_evenly(&mut self, index: usize, margin: u64) -> bool {
+        let mut replicas = self.partitions[index].replicas.clone();
+        let leaders = |position: &usize| self.brokers[replicas[*position]].load.leaders;
+        let candidates = (1..replicas.len()).filter(|it| self.brokers[replicas[*it]].is_target);
+        let best = candidates.min_by_key(leaders).filter(|it| leaders(it) + margin <= leaders(&0));
+        let Some(best) = best else { return false };
+        replicas[..=best].rotate_right(1);
+        self.assign(index, replicas);
+        true
+    }
+
+    /// How many of `replicas`, apart from `except`, are in the rack of `broker`.
+    pub(super) fn rack_mates(&self, replicas: &[usize], except: usize, broker: usize) -> usize {
+        let rack = self.brokers[broker].rack;
+        replicas.iter().filter(|it| **it != except && self.brokers[**it].rack == rack).count()
+    }
+
+    /// The target for another replica beside `replicas`: in the rack with the fewest of them, then the least loaded.
+    pub(super) fn best_target(&self, replicas: &[usize], size: u64) -> Option<usize> {
+        let cost = self.cost(size);
+        let free = (0..self.brokers.len())
+            .filter(|it| self.brokers[*it].is_target && !replicas.contains(it));
+        free.min_by_key(|it| (self.rack_mates(replicas, *it, *it), cost(*it)))
+    }
+
+    /// What a replica of `size` adds to the variance of bytes and of replica counts, each relative to its total.
+    /// Large partitions thus go by bytes, and empty ones by count.
+    pub(super) fn cost(&self, size: u64) -> impl Fn(usize) -> u64 {
+        let total = |of: fn(&BrokerLoad) -> u64| {
+            self.brokers.iter().map(|it| of(&it.load) as f64).sum::<f64>().max(1.0)
+        };
+        let (bytes, replicas) = (total(|it| it.bytes), total(|it| it.replicas));
+        move |broker| {
+            let load = self.brokers[broker].load;
+            let of_bytes = size as f64 * load.bytes as f64 / (bytes * bytes);
+            // Positive floats are ordered as their bits.
+            (of_bytes + load.replicas as f64 / (replicas * replicas)).to_bits()
+        }
+    }
+
+    pub(super) fn nodes(&self, index: usize) -> Vec<NodeId> {
+        self.partitions[index].replicas.iter().map(|it| self.brokers[*it].id).collect()
+    }
+
+    pub(super) fn is_changed(&self, index: usize) -> bool {
+        let partition = &self.partitions[index];
+        partition.is_movable() && self.nodes(index) != partition.state.replicas
+    }
+
+    pub(super) fn moves(&self) -> Vec<PlannedMove> {
+        let changed = (0..self.partitions.len()).filter(|index| self.is_changed(*index));
+        let planned = |index: usize| {
+            let Partition { id, state, size, .. } = self.partitions[index];
+            PlannedMove { partition: id, from: state.replicas.clone(), to: self.nodes(index), size }
+        };
+        changed.map(planned).collect()
+    }
+
+    pub(super) fn outlook(&self, before: &Self) -> Vec<BrokerOutlook> {
+        let outlook = |(before, after): (&Broker<'_>, &Broker<'_>)| BrokerOutlook {
+            id: before.id,
+            rack: before.rack.map(str::to_owned),
+            before: before.load,
+            after: after.load,
+        };
+        before.brokers.iter().zip(&self.brokers).map(outlook).collect()
+    }
+}

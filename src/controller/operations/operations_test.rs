@@ -1,0 +1,239 @@
+//! Operations and drains from request to end.
+
+use super::advance::ACTIVE_MAX;
+use super::{DiskUsage, NewOperation, OperationRequest};
+use crate::controller::test_support::{World, creatable, register_request};
+use crate::controller::{
+    AlterPartition, AlterPartitionRequest, ControllerReply, ControllerRequest, Reassignment,
+    Refusal,
+};
+use crate::metadata::operations::{OPERATIONS_LEVEL, Operation, OperationGoal, OperationState};
+use crate::metadata::test_support::{nodes, uuid};
+use crate::metadata::{FORMAT_FEATURE, MetadataImage, supported_features};
+use crate::protocol::ErrorCode;
+use crate::types::{BrokerEpoch, NodeId, TopicIdPartition};
+
+fn world(brokers: i32, replicas: &[&[i32]]) -> World {
+    let mut world = World::new(brokers);
+    world.image.features.insert(FORMAT_FEATURE.to_owned(), OPERATIONS_LEVEL);
+    world.create("a", 1, replicas);
+    world
+}
+
+fn id(partition: i32) -> TopicIdPartition {
+    TopicIdPartition { topic_id: uuid(1), partition }
+}
+
+impl World {
+    fn operate(&mut self, request: OperationRequest) -> Result<ControllerReply, Refusal> {
+        self.call(ControllerRequest::Operation(request))
+    }
+
+    fn start(
+        &mut self,
+        goal: OperationGoal,
+        throttle: Option<u64>,
+    ) -> Result<ControllerReply, Refusal> {
+        let (assignments, usage) = (Vec::new(), DiskUsage::default());
+        self.operate(OperationRequest::Start(NewOperation {
+            goal,
+            assignments,
+            usage,
+            throttle,
+            validate_only: false,
+        }))
+    }
+
+    fn decommission(&mut self, broker: i32, throttle: Option<u64>) {
+        self.start(OperationGoal::Decommission { brokers: nodes(&[broker]) }, throttle).unwrap();
+    }
+
+    /// As a new controller that has only a snapshot would.
+    fn advance(&mut self, voters: &[i32], members: &[i32]) -> Operation {
+        self.image = MetadataImage::from_snapshot(&self.image.to_snapshot()).unwrap();
+        let [voters, members] = [voters, members].map(|it| nodes(it).into_iter().collect());
+        self.operate(OperationRequest::Advance { voters, members }).unwrap();
+        self.image.operations().remove(0)
+    }
+
+    /// Leaders report that all new replicas are in sync.
+    fn catch_up(&mut self) {
+        for (partition, state) in (0..).zip(self.image.topic("a").unwrap().partitions.clone()) {
+            if state.adding.is_empty() {
+                continue;
+            }
+            let proposal = AlterPartition {
+                partition: id(partition),
+                leader_epoch: state.leader_epoch,
+                partition_epoch: state.partition_epoch,
+                isr: state
+                    .isr
+                    .iter()
+                    .chain(&state.adding)
+                    .map(|it| (*it, BrokerEpoch::NONE))
+                    .collect(),
+                recovered: true,
+            };
+            let request = AlterPartitionRequest {
+                node_id: state.leader,
+                broker_epoch: self.epoch(state.leader.0),
+                sequence: self.image.index,
+                partitions: vec![proposal],
+            };
+            self.call(ControllerRequest::AlterPartition(request)).unwrap();
+        }
+    }
+
+    fn throttles(&self) -> Vec<String> {
+        let image = self.image.without_security();
+        image.configs.values().flatten().map(|(_, value)| value.clone()).collect()
+    }
+}
+
+#[test]
+fn a_decommission_moves_in_waves_and_ends_when_the_node_has_left_the_quorum() {
+    let mut world = world(4, &[&[1, 2, 3][..]; ACTIVE_MAX + 2]);
+    world.decommission(1, None);
+    assert_eq!(
+        world.start(OperationGoal::Balance, None).unwrap_err().code,
+        ErrorCode::DuplicateResource
+    );
+    assert_eq!(world.advance(&[1], &[1]).active.len(), ACTIVE_MAX);
+    let batches = world.log.len();
+    world.advance(&[1], &[1]);
+    assert_eq!(world.log.len(), batches, "waiting writes nothing");
+    world.catch_up();
+    let operation = world.advance(&[1], &[1]);
+    assert_eq!((operation.moves_done, operation.active.len()), (ACTIVE_MAX, 2));
+    world.catch_up();
+    world.advance(&[1], &[1]);
+    assert!(world.image.broker(NodeId(1)).is_some(), "it still votes");
+    assert!(
+        world.image.topic("a").unwrap().partitions.iter().all(|it| it.leader == it.replicas[0])
+    );
+    assert_eq!(world.advance(&[], &[1]).state, OperationState::Running);
+    assert!(world.image.broker(NodeId(1)).is_none());
+    assert_eq!(world.advance(&[], &[]).state, OperationState::Done);
+
+    let mut request = register_request(1, 1);
+    request.registration.features = supported_features();
+    assert_eq!(
+        world.refused(ControllerRequest::RegisterBroker(request.clone())),
+        ErrorCode::InvalidRegistration
+    );
+    request.registration.raft_node_id += 1;
+    world.call(ControllerRequest::RegisterBroker(request)).unwrap();
+    assert!(world.image.removed_brokers().is_empty());
+}
+
+#[test]
+fn a_leaving_broker_gets_no_new_replicas_until_the_operation_is_cancelled() {
+    let mut world = world(4, &[&[1, 2, 3], &[2, 3, 4]]);
+    world.decommission(1, None);
+    let topic = crate::controller::CreatableTopic { partition_count: 20, ..creatable("b", 2) };
+    world
+        .call(ControllerRequest::CreateTopics { topics: vec![topic], validate_only: false })
+        .unwrap();
+    assert!(
+        world
+            .image
+            .topic("b")
+            .unwrap()
+            .partitions
+            .iter()
+            .all(|it| !it.replicas.contains(&NodeId(1)))
+    );
+    let onto_it = ControllerRequest::Reassign {
+        partitions: vec![Reassignment { partition: id(1), replicas: Some(nodes(&[1, 3, 4])) }],
+    };
+    assert!(
+        format!("{:?}", world.call(onto_it.clone())).contains("broker 1 is being decommissioned")
+    );
+    world.operate(OperationRequest::Cancel { id: 1, validate_only: false }).unwrap();
+    world.call(onto_it).unwrap();
+    assert_eq!(world.partition(1, 1).adding, nodes(&[1]));
+}
+
+#[test]
+fn throttles_follow_the_operation_and_a_cancel_restores_the_replicas() {
+    let mut world = world(4, &[&[1, 2, 3]]);
+    world.decommission(1, Some(1000));
+    world.advance(&[], &[]);
+    let expected = |rate: &str| {
+        [vec!["0:4".to_owned(), "0:1,0:2,0:3".to_owned()], vec![rate.to_owned(); 8]].concat()
+    };
+    let sorted = |mut values: Vec<String>| {
+        values.sort();
+        values
+    };
+    assert_eq!(sorted(world.throttles()), sorted(expected("1000")));
+    world
+        .operate(OperationRequest::SetThrottle { id: 1, throttle: Some(7), validate_only: false })
+        .unwrap();
+    assert_eq!(sorted(world.throttles()), sorted(expected("7")));
+    world.operate(OperationRequest::Cancel { id: 1, validate_only: false }).unwrap();
+    assert_eq!(
+        (&world.partition(1, 0).replicas, world.throttles()),
+        (&nodes(&[1, 2, 3]), Vec::new())
+    );
+    assert_eq!(world.advance(&[], &[]).state, OperationState::Cancelled);
+    let again = world.operate(OperationRequest::Cancel { id: 1, validate_only: false });
+    assert_eq!(again.unwrap_err().message, "operation 1 has ended");
+}
+
+#[test]
+fn a_move_that_another_request_cancels_is_planned_again() {
+    let mut world = world(3, &[&[1]]);
+    world.start(OperationGoal::ReplicationFactor { topic_id: uuid(1), factor: 3 }, None).unwrap();
+    world.advance(&[], &[]);
+    world
+        .call(ControllerRequest::Reassign {
+            partitions: vec![Reassignment { partition: id(0), replicas: None }],
+        })
+        .unwrap();
+    assert_eq!(world.advance(&[], &[]).moves_skipped, 1);
+    world.advance(&[], &[]);
+    world.catch_up();
+    assert_eq!(world.advance(&[], &[]).state, OperationState::Done);
+    assert_eq!(world.partition(1, 0).isr.len(), 3);
+}
+
+#[test]
+fn the_only_copy_on_a_dead_broker_is_never_given_up() {
+    let mut world = world(2, &[&[1]]);
+    world.fence(1);
+    world.decommission(1, None);
+    for _ in 0..3 {
+        assert_eq!(world.advance(&[], &[]).state, OperationState::Running);
+    }
+    let state = world.partition(1, 0);
+    assert_eq!((state.leader, &state.replicas), (NodeId::NONE, &nodes(&[2, 1])));
+}
+
+#[test]
+fn a_second_drain_is_refused_unless_forced_and_can_be_undone() {
+    let mut world = world(3, &[&[1, 2, 3]]);
+    world.call(ControllerRequest::Drain { node_id: NodeId(3) }).unwrap();
+    let refusal = world.call(ControllerRequest::Drain { node_id: NodeId(2) }).unwrap_err();
+    assert!(
+        refusal.message.contains("stop writes to 1 partition")
+            && refusal.message.contains("broker 3"),
+        "{refusal}"
+    );
+    world
+        .call(ControllerRequest::CreateTopics {
+            topics: vec![creatable("b", 2)],
+            validate_only: false,
+        })
+        .unwrap();
+    assert_eq!((world.partition(2, 0).replicas.len(), world.partition(2, 0).isr.len()), (3, 2));
+
+    for (node, validate_only, isr) in [(2, true, 2), (2, false, 1), (1, false, 0)] {
+        world
+            .operate(OperationRequest::Drain { node_id: NodeId(node), force: true, validate_only })
+            .unwrap();
+        assert_eq!(world.partition(1, 0).isr.len(), isr);
+    }
+    world.operate(OperationRequest::Undrain { node_id: NodeId(1), validate_only: false }).unwrap();
+    assert_eq!(world.partition(1, 0).leader, NodeId(1));
+}

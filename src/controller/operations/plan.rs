@@ -1,0 +1,217 @@
+//! Turns the goal of an operation into moves, or says why it cannot be reached.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use super::layout::Layout;
+use super::{DiskUsage, OperationPlan, balance};
+use crate::controller::reassignment::reassign_one;
+use crate::controller::request::refuse;
+use crate::controller::{Reassignment, Refusal};
+use crate::metadata::MetadataImage;
+use crate::metadata::operations::OperationGoal;
+use crate::protocol::ErrorCode;
+use crate::types::text::{count, nodes};
+use crate::types::{NodeId, TopicId, TopicIdPartition};
+
+/// Keeps the plan within one metadata record and one stored reply.
+pub(super) const MOVES_MAX: usize = 20_000;
+
+pub(super) fn plan(
+    image: &MetadataImage,
+    goal: &OperationGoal,
+    assignments: &[(TopicIdPartition, Vec<NodeId>)],
+    usage: &DiskUsage,
+) -> Result<OperationPlan, Refusal> {
+    if !assignments.is_empty() && *goal != OperationGoal::Reassignment {
+        return refuse(ErrorCode::InvalidRequest, "only a reassignment takes assignments");
+    }
+    let leaving = match goal {
+        OperationGoal::Decommission { brokers } => &brokers[..],
+        _ => &[],
+    };
+    let before = Layout::new(image, usage, leaving);
+    let mut layout = before.clone();
+    let mut warnings = Vec::new();
+    let inactive = layout.brokers.iter().filter(|it| !it.is_target && !leaving.contains(&it.id));
+    let inactive: Vec<_> = inactive.map(|it| it.id).collect();
+    match goal {
+        OperationGoal::Balance if !inactive.is_empty() => {
+            let message = format!(
+                "broker {} is down or drained; start, undrain or decommission it before balancing",
+                nodes(&inactive)
+            );
+            return refuse(ErrorCode::IneligibleReplica, message);
+        }
+        OperationGoal::Balance => warnings.extend(balance::balance(&mut layout)),
+        OperationGoal::Decommission { brokers } => warnings.extend(evacuate(&mut layout, brokers)?),
+        OperationGoal::ReplicationFactor { topic_id, factor } => {
+            warnings.extend(set_factor(image, &mut layout, *topic_id, usize::from(*factor))?);
+        }
+        OperationGoal::Reassignment => reassign(image, &mut layout, assignments)?,
+    }
+    let changed = (0..layout.partitions.len()).filter(|index| layout.is_changed(*index));
+    let surplus: Vec<_> = changed.skip(MOVES_MAX).collect();
+    if !surplus.is_empty() {
+        let rest = match goal {
+            OperationGoal::Balance => "balance again afterwards",
+            _ => "the rest is planned when they are done",
+        };
+        warnings.push(format!("a plan holds {MOVES_MAX} moves; {rest}"));
+    }
+    for index in surplus {
+        layout.assign(index, before.partitions[index].replicas.clone());
+    }
+    let moves = layout.moves();
+    if let Some(node) = inactive.iter().find(|node| moves.iter().any(|it| it.to.contains(node))) {
+        warnings
+            .push(format!("broker {node} is down or drained; moves of its partitions wait for it"));
+    }
+    let brokers = layout.outlook(&before);
+    for broker in &brokers {
+        let growth = broker.after.bytes.saturating_sub(broker.before.bytes);
+        if let Some(free) = usage.free.get(&broker.id).filter(|free| growth > **free) {
+            let message =
+                format!("broker {} would gain {growth} bytes, and has {free} free", broker.id);
+            return refuse(ErrorCode::InvalidReplicaAssignment, message);
+        }
+    }
+    Ok(OperationPlan { id: None, moves, brokers, warnings })
+}
+
+/// The movable partitions, largest first, so that small ones even out the rest.
+pub(super) fn by_size(layout: &Layout<'_>) -> Vec<usize> {
+    let movable = (0..layout.partitions.len()).filter(|it| layout.partitions[*it].is_movable());
+    let mut order: Vec<_> = movable.collect();
+    order.sort_by_key(|index| Reverse(layout.partitions[*index].size));
+    order
+}
+
+fn evacuate(layout: &mut Layout<'_>, brokers: &[NodeId]) -> Result<Option<String>, Refusal> {
+    let is_valid = |node: &NodeId| node.0 >= 0;
+    if brokers.is_empty()
+        || !brokers.iter().all(is_valid)
+        || BTreeSet::from_iter(brokers).len() < brokers.len()
+    {
+        return refuse(ErrorCode::InvalidRequest, "name one or more different brokers");
+    }
+    let staying = layout.brokers.iter().filter(|it| it.is_target).count();
+    if staying == 0 {
+        return refuse(ErrorCode::InvalidReplicationFactor, "no active broker would remain");
+    }
+    let mut crowded = 0;
+    for index in by_size(layout) {
+        let old = layout.partitions[index].replicas.clone();
+        let (gone, mut kept): (Vec<usize>, Vec<usize>) =
+            old.iter().partition(|it| brokers.contains(&layout.brokers[**it].id));
+        for from in &gone {
+            let Some(to) = layout.best_target(&kept, layout.partitions[index].size) else {
+                let message = format!(
+                    "partitions with {} need as many brokers, and {staying} would remain active; add or \
+                     start a broker, or lower their number with `kontiki topic alter --replication-factor`",
+                    count(old.len(), "replica")
+                );
+                return refuse(ErrorCode::InvalidReplicationFactor, message);
+            };
+            kept.push(to);
+            layout.replace(index, *from, to);
+        }
+        if gone.first() == old.first() {
+            layout.lead_evenly(index, 2);
+        }
+        let racks = |replicas: &[usize]| {
+            BTreeSet::from_iter(replicas.iter().map(|it| layout.brokers[*it].rack)).len()
+        };
+        crowded += usize::from(!gone.is_empty() && racks(&kept) < racks(&old));
+    }
+    Ok((crowded > 0).then(|| format!("{} will span fewer racks", count(crowded, "partition"))))
+}
+
+fn set_factor(
+    image: &MetadataImage,
+    layout: &mut Layout<'_>,
+    topic_id: TopicId,
+    factor: usize,
+) -> Result<Option<String>, Refusal> {
+    let Some(topic) = image.topic_by_id(topic_id) else {
+        return refuse(ErrorCode::UnknownTopicId, format!("there is no topic with id {topic_id}"));
+    };
+    let active = layout.brokers.iter().filter(|it| it.is_target).count();
+    let invalid = || {
+        let message = format!(
+            "the replication factor must be from 1 to the number of active brokers ({active})"
+        );
+        Refusal::new(ErrorCode::InvalidReplicationFactor, message)
+    };
+    if factor == 0 {
+        return Err(invalid());
+    }
+    for index in by_size(layout) {
+        let partition = layout.partitions[index].clone();
+        if partition.id.topic_id != topic_id {
+            continue;
+        }
+        let mut replicas = partition.replicas;
+        while replicas.len() < factor {
+            replicas.push(layout.best_target(&replicas, partition.size).ok_or_else(invalid)?);
+        }
+        while replicas.len() > factor {
+            let cost = layout.cost(partition.size);
+            let dispensable = |position: &usize| {
+                let broker = replicas[*position];
+                let is_behind = !partition.state.isr.contains(&layout.brokers[broker].id);
+                (
+                    is_behind,
+                    *position > 0,
+                    layout.rack_mates(&replicas, broker, broker),
+                    cost(broker),
+                )
+            };
+            let position = (0..replicas.len()).max_by_key(dispensable).unwrap_or(0);
+            replicas.remove(position);
+        }
+        layout.assign(index, replicas);
+    }
+    let min_isr = image.min_isr(&topic.name);
+    let (old, new) = (min_isr.of(topic.replication_factor()), min_isr.of(factor));
+    Ok(if new < old {
+        Some(format!("acks=all will wait for {} instead of {old}", count(new, "in-sync replica")))
+    } else if new == factor && factor > 1 {
+        Some(format!(
+            "with min.insync.replicas={new}, writes will stop whenever one replica is down"
+        ))
+    } else {
+        None
+    })
+}
+
+fn reassign(
+    image: &MetadataImage,
+    layout: &mut Layout<'_>,
+    assignments: &[(TopicIdPartition, Vec<NodeId>)],
+) -> Result<(), Refusal> {
+    if assignments.len() > MOVES_MAX {
+        let message = format!("a plan holds at most {MOVES_MAX} partitions; split it");
+        return refuse(ErrorCode::InvalidRequest, message);
+    }
+    let mut named = BTreeSet::new();
+    for (number, (id, replicas)) in (1..).zip(assignments) {
+        let of_entry =
+            |it: Refusal| Refusal::new(it.code, format!("entry {number}: {}", it.message));
+        reassign_one(image, &Reassignment { partition: *id, replicas: Some(replicas.clone()) })
+            .map_err(of_entry)?;
+        let index = layout.partitions.partition_point(|it| it.id < *id);
+        if !named.insert(index) {
+            return refuse(ErrorCode::InvalidRequest, "the partition is listed twice")
+                .map_err(of_entry);
+        }
+        if !layout.partitions[index].is_movable() {
+            let message =
+                "the partition is being reassigned; wait, or run `kontiki partition cancel`";
+            return refuse(ErrorCode::DuplicateResource, message).map_err(of_entry);
+        }
+        let places = replicas.iter().map(|node| layout.brokers.partition_point(|it| it.id < *node));
+        layout.assign(index, places.collect());
+    }
+    Ok(())
+}

@@ -1,0 +1,136 @@
+//! Drives the running operation on the active controller, and takes decommissioned brokers out of the quorum.
+//!
+//! ```text
+//! no replicas left -> controller role handed over -> vote given to a learner -> unregistered -> process gone -> no member
+//! ```
+//! Each step follows from the image and the membership alone, so a new controller continues where the last one was.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use openraft::ChangeMembers;
+use tracing::{debug, info};
+
+use super::controller_loop::ControllerLoop;
+use super::members::{Planned, Present, carry_out};
+use crate::controller::{ControllerCall, ControllerRequest, DecisionRequest, OperationRequest};
+use crate::metadata::MetadataImage;
+use crate::types::{NodeId, RaftNodeId, tasks};
+
+const INTERVAL: Duration = Duration::from_millis(200);
+/// A new controller has heard from no member yet.
+const FIRST_HEARTBEATS: Duration = Duration::from_secs(2);
+
+impl ControllerLoop {
+    pub(super) fn tend_operation(&mut self, now: Instant) {
+        if now < self.next_advance {
+            return;
+        }
+        self.next_advance = now + INTERVAL;
+        let image = self.image();
+        let running = image.running_operation();
+        if running.is_none() && image.removed_brokers().is_empty() {
+            return;
+        }
+        let present = self.present();
+        if let Some(operation) = running {
+            let ids = |only_voters: bool| {
+                let members = present.members.nodes();
+                let voters: BTreeSet<_> = present.members.voter_ids().collect();
+                members
+                    .filter(|(id, _)| !only_voters || voters.contains(id))
+                    .map(|(_, it)| it.node_id)
+                    .collect()
+            };
+            let advance = OperationRequest::Advance { voters: ids(true), members: ids(false) };
+            let call = ControllerCall::new("controller", ControllerRequest::Operation(advance));
+            self.enqueue(DecisionRequest::Call(call), None);
+            if !operation.active.is_empty() || operation.moves_queued > 0 {
+                return;
+            }
+        }
+        if self.is_changing_members() {
+            return;
+        }
+        match self.vote_change(&image, &present) {
+            Some(change) => self.hand_over_votes(present, change),
+            None if now >= self.elected + FIRST_HEARTBEATS => self.forget_removed(&image, &present),
+            None => {}
+        }
+    }
+
+    /// The next step that takes the votes from brokers that are being decommissioned, once all of them are empty.
+    fn vote_change(&self, image: &MetadataImage, present: &Present) -> Option<Planned> {
+        let leaving = image.decommissioning();
+        let node_of =
+            |id: &RaftNodeId| present.members.get_node(id).map_or(NodeId::NONE, |it| it.node_id);
+        let mut voters = present.voters.clone();
+        voters.retain(|id| !leaving.contains(&node_of(id)));
+        if voters == present.voters || image.emptied(&leaving).len() < leaving.len() {
+            return None;
+        }
+        let is_current = |id: &RaftNodeId| present.is_heard(*id) && present.has_caught_up(*id);
+        let mut learners = present.members.nodes().map(|(id, _)| *id).filter(|id| {
+            let node = node_of(id);
+            is_current(id)
+                && image.is_active(node)
+                && !leaving.contains(&node)
+                && !self.is_known_broker_only(node)
+                && !present.voters.iter().any(|voter| node_of(voter) == node)
+        });
+        if !voters.contains(&present.me) {
+            return match voters.iter().copied().find(is_current) {
+                Some(successor) => Some(Planned::Leader(successor)),
+                None => {
+                    Some(Planned::Voters(&present.voters | &BTreeSet::from([learners.next()?])))
+                }
+            };
+        }
+        // An even number of voters tolerates no more failures than one fewer.
+        let wanted = present.voters.len() - usize::from(present.voters.len().is_multiple_of(2));
+        voters.extend(learners.take(wanted.saturating_sub(voters.len())));
+        Some(Planned::Voters(voters))
+    }
+
+    fn hand_over_votes(&mut self, present: Present, change: Planned) {
+        let may_vote = self.check_may_vote(&match &change {
+            Planned::Voters(voters) => Vec::from_iter(voters - &present.voters),
+            Planned::Nothing | Planned::Leader(_) => Vec::new(),
+        });
+        let (raft, under_way) = (self.tools.raft.clone(), self.begin_change());
+        tasks::spawn(async move {
+            match may_vote.await {
+                Ok(()) => {
+                    let outcome = carry_out(&raft, &present, change).await;
+                    debug!(?outcome, "changed the quorum for a decommission");
+                }
+                Err(reason) => debug!(reason, "cannot promote a learner for a decommission"),
+            }
+            drop(under_way);
+        });
+    }
+
+    /// A running learner stays until it has read that it is decommissioned, and has stopped.
+    fn forget_removed(&mut self, image: &MetadataImage, present: &Present) {
+        let removed = image.removed_brokers();
+        let gone = present.members.nodes().filter(|(id, member)| {
+            let is_meant = |disk: Option<RaftNodeId>| {
+                disk == Some(**id) || image.decommissioning().contains(&member.node_id)
+            };
+            !present.voters.contains(id)
+                && !present.is_heard(**id)
+                && removed.get(&member.node_id).is_some_and(is_meant)
+        });
+        let gone: BTreeSet<_> = gone.map(|(id, _)| *id).collect();
+        if gone.is_empty() {
+            return;
+        }
+        let (raft, under_way) = (self.tools.raft.clone(), self.begin_change());
+        tasks::spawn(async move {
+            if raft.change_membership(ChangeMembers::RemoveNodes(gone), true).await.is_ok() {
+                info!("removed a decommissioned node from the quorum");
+            }
+            drop(under_way);
+        });
+    }
+}

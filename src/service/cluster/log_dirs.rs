@@ -1,0 +1,273 @@
+//! The log directories of brokers, and moving replicas between those of one broker.
+//!
+//! The broker carries such a move out by itself, and continues it after a restart. The controller has no part in it.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroU64;
+use std::path::Path;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tokio::task::JoinSet;
+
+use super::{ClusterService, Error, Result, find_partition, refused};
+use crate::client::ClusterView;
+use crate::controller::ConfigOperation;
+use crate::metadata::config::MOVE_RATE;
+use crate::protocol::ErrorCode;
+use crate::protocol::kafka::DescribeLogDirsResult;
+use crate::service::{AclOperation, RequestContext, Resource};
+use crate::types::{ConfigResource, HostPort, NodeId};
+
+pub(super) struct BrokerDirs {
+    pub(super) address: HostPort,
+    pub(super) dirs: Vec<DescribeLogDirsResult>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct LogDirs {
+    pub(crate) directories: Vec<LogDir>,
+    /// Moves between them that are queued or in progress.
+    pub(crate) moves: Vec<LogMove>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct LogDir {
+    pub(crate) path: String,
+    pub(crate) offline: bool,
+    pub(crate) replicas: usize,
+    pub(crate) bytes: u64,
+    /// Of its file system.
+    pub(crate) free_bytes: Option<u64>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct LogMove {
+    pub(crate) topic: String,
+    pub(crate) partition: i32,
+    pub(crate) from: String,
+    pub(crate) to: String,
+    pub(crate) bytes_left: u64,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct LogMoves {
+    dry_run: bool,
+    pub(crate) moves: Vec<LogMove>,
+}
+
+/// Needs `from`, `topic`, or both.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct LogMoveRequest {
+    pub(crate) to: String,
+    /// Only replicas in this directory.
+    pub(crate) from: Option<String>,
+    pub(crate) topic: Option<String>,
+    pub(crate) partition: Option<i32>,
+    /// Bytes per second. Sets the broker's `replica.alter.log.dirs.io.max.bytes.per.second`, which stays set.
+    pub(crate) throttle: Option<NonZeroU64>,
+}
+
+/// A replica, or the copy of it that a move is making.
+struct Log<'a> {
+    dir: &'a str,
+    topic: &'a str,
+    partition: i32,
+    size: u64,
+    is_copy: bool,
+}
+
+impl BrokerDirs {
+    fn logs(&self) -> impl Iterator<Item = Log<'_>> {
+        let topics =
+            self.dirs.iter().flat_map(|dir| dir.topics.iter().map(move |topic| (dir, topic)));
+        topics.flat_map(|(dir, topic)| {
+            topic.partitions.iter().map(|it| Log {
+                dir: &dir.log_dir,
+                topic: &topic.name,
+                partition: it.partition_index,
+                size: u64::try_from(it.partition_size).unwrap_or(0),
+                is_copy: it.is_future_key,
+            })
+        })
+    }
+
+    fn moves(&self) -> Vec<LogMove> {
+        let copies = self.logs().filter(|it| it.is_copy);
+        let copies: BTreeMap<_, _> = copies.map(|it| ((it.topic, it.partition), it)).collect();
+        let moving = self.logs().filter(|it| !it.is_copy).filter_map(|log| {
+            let copy = copies.get(&(log.topic, log.partition))?;
+            Some(LogMove {
+                bytes_left: log.size.saturating_sub(copy.size),
+                ..log.moved_to(copy.dir)
+            })
+        });
+        moving.collect()
+    }
+}
+
+impl Log<'_> {
+    fn moved_to(&self, dir: &str) -> LogMove {
+        let (topic, from, to) = (self.topic.to_owned(), self.dir.to_owned(), dir.to_owned());
+        LogMove { topic, partition: self.partition, from, to, bytes_left: self.size }
+    }
+}
+
+impl ClusterService {
+    /// Of every unfenced broker, or the error that it gave.
+    pub(super) async fn all_log_dirs(
+        &self,
+        cluster: &ClusterView,
+    ) -> Result<(BTreeMap<NodeId, BrokerDirs>, Vec<(NodeId, Error)>)> {
+        let admin = self.source.admin().await?;
+        // Inside a node, only the client knows the addresses on the inter-broker listener.
+        let reachable = admin.refresh().await?;
+        let mut asked = JoinSet::new();
+        for broker in cluster.brokers.values().filter(|it| !it.fenced) {
+            let known = reachable.brokers.get(&broker.node_id).unwrap_or(broker);
+            let (admin, node, address) =
+                (admin.clone(), broker.node_id, known.endpoints.client.clone());
+            asked.spawn(async move { (node, admin.log_dirs(&address).await, address) });
+        }
+        let (mut found, mut failures) = (BTreeMap::new(), Vec::new());
+        for (node, answer, address) in asked.join_all().await {
+            match answer {
+                Ok(dirs) => drop(found.insert(node, BrokerDirs { address, dirs })),
+                Err(error) => failures.push((node, error)),
+            }
+        }
+        Ok((found, failures))
+    }
+
+    async fn dirs_of(
+        &self,
+        context: &RequestContext,
+        needed: AclOperation,
+        node: NodeId,
+    ) -> Result<BrokerDirs> {
+        let admin = self.admin_for(context, needed, Resource::Cluster).await?;
+        let address = match admin.refresh().await?.brokers.get(&node) {
+            Some(broker) if broker.fenced => {
+                return Err(refused(
+                    ErrorCode::IneligibleReplica,
+                    format!("broker {node} is down"),
+                ));
+            }
+            Some(broker) => broker.endpoints.client.clone(),
+            None => {
+                let message = format!("there is no broker {node}; see `kontiki broker list`");
+                return Err(refused(ErrorCode::BrokerIdNotRegistered, message));
+            }
+        };
+        let mut dirs = admin.log_dirs(&address).await?;
+        for dir in &mut dirs {
+            dir.topics.retain(|topic| self.may_describe(context, Resource::Topic(&topic.name)));
+        }
+        Ok(BrokerDirs { address, dirs })
+    }
+
+    pub(crate) async fn log_dirs(&self, context: &RequestContext, node: NodeId) -> Result<LogDirs> {
+        let broker = self.dirs_of(context, AclOperation::Describe, node).await?;
+        let directories = broker.dirs.iter().map(|dir| {
+            let logs = || broker.logs().filter(|it| it.dir == &*dir.log_dir);
+            LogDir {
+                path: dir.log_dir.to_string(),
+                offline: dir.error_code != 0,
+                replicas: logs().filter(|it| !it.is_copy).count(),
+                bytes: logs().map(|it| it.size).sum(),
+                free_bytes: u64::try_from(dir.usable_bytes).ok(),
+            }
+        });
+        Ok(LogDirs { directories: directories.collect(), moves: broker.moves() })
+    }
+
+    pub(crate) async fn move_logs(
+        &self,
+        context: &RequestContext,
+        node: NodeId,
+        request: LogMoveRequest,
+        dry_run: bool,
+    ) -> Result<LogMoves> {
+        let LogMoveRequest { to, from, topic, partition, throttle } = request;
+        let broker = self.dirs_of(context, AclOperation::Alter, node).await?;
+        if topic.is_none() && (from.is_none() || partition.is_some()) {
+            return Err(refused(
+                ErrorCode::InvalidRequest,
+                "name a topic, or the directory to empty",
+            ));
+        }
+        if let Some(topic) = &topic {
+            let topic = self.visible_topic(context, topic).await?;
+            partition.map(|partition| find_partition(&topic, partition)).transpose()?;
+        }
+        let target = find_dir(node, &broker, &to)?;
+        let source = from.map(|from| find_dir(node, &broker, &from)).transpose()?;
+        let chosen = broker.logs().filter(|log| {
+            !log.is_copy
+                && log.dir != &*target.log_dir
+                && source.is_none_or(|source| log.dir == &*source.log_dir)
+                && topic.as_ref().is_none_or(|topic| log.topic == topic)
+                && partition.is_none_or(|partition| log.partition == partition)
+        });
+        let moves: Vec<_> = chosen.map(|log| log.moved_to(&target.log_dir)).collect();
+        let bytes: u64 = moves.iter().map(|it| it.bytes_left).sum();
+        if u64::try_from(target.usable_bytes).is_ok_and(|free| bytes > free) {
+            let message = format!(
+                "{to} has {} bytes free, and the replicas take {bytes}",
+                target.usable_bytes
+            );
+            return Err(refused(ErrorCode::InvalidRequest, message));
+        }
+        if let Some(rate) = throttle {
+            let admin =
+                self.admin_for(context, AclOperation::AlterConfigs, Resource::Cluster).await?;
+            let set = vec![(MOVE_RATE.to_owned(), ConfigOperation::Set(rate.to_string()))];
+            admin.alter_configs(ConfigResource::Broker(node), set, dry_run).await?;
+        }
+        self.send_logs(&broker, moves, |it| &it.to, dry_run).await
+    }
+
+    /// Leaves each replica that is being moved where it is.
+    pub(crate) async fn cancel_log_moves(
+        &self,
+        context: &RequestContext,
+        node: NodeId,
+        dry_run: bool,
+    ) -> Result<LogMoves> {
+        let broker = self.dirs_of(context, AclOperation::Alter, node).await?;
+        self.send_logs(&broker, broker.moves(), |it| &it.from, dry_run).await
+    }
+
+    async fn send_logs(
+        &self,
+        broker: &BrokerDirs,
+        moves: Vec<LogMove>,
+        dir: fn(&LogMove) -> &str,
+        dry_run: bool,
+    ) -> Result<LogMoves> {
+        if !dry_run && !moves.is_empty() {
+            let wanted: Vec<_> =
+                moves.iter().map(|it| (dir(it), &*it.topic, it.partition)).collect();
+            self.source.admin().await?.alter_log_dirs(&broker.address, wanted).await?;
+        }
+        Ok(LogMoves { dry_run, moves })
+    }
+}
+
+/// The online log directory at `path`.
+pub(super) fn find_dir<'a>(
+    node: NodeId,
+    broker: &'a BrokerDirs,
+    path: &str,
+) -> Result<&'a DescribeLogDirsResult> {
+    let message = match broker.dirs.iter().find(|dir| Path::new(&*dir.log_dir) == Path::new(path)) {
+        Some(dir) if dir.error_code == 0 => return Ok(dir),
+        Some(_) => format!("log directory {path} of broker {node} is offline"),
+        None => {
+            let known: Vec<&str> = broker.dirs.iter().map(|dir| &*dir.log_dir).collect();
+            format!("broker {node} has no log directory {path:?}; it has {}", known.join(", "))
+        }
+    };
+    Err(refused(ErrorCode::InvalidRequest, message))
+}

@@ -1,0 +1,263 @@
+//! Starts operations: checks the request, gathers the partition sizes, and has the controller plan the moves.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroU64;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::log_dirs::{BrokerDirs, find_dir};
+use super::operations::{unexpected, unnamed};
+use super::{ClusterService, Error, Result, find_partition, refused};
+use crate::client::ClusterView;
+use crate::controller::{BrokerOutlook, DiskUsage, NewOperation, OperationReply, OperationRequest};
+use crate::metadata::operations::{OperationGoal, total_bytes};
+use crate::protocol::ErrorCode;
+use crate::service::{AclOperation, RequestContext, Resource};
+use crate::types::text::count;
+use crate::types::{NodeId, TopicIdPartition};
+
+/// In `log_dirs`: the broker chooses.
+const ANY_DIR: &str = "any";
+
+#[derive(Debug)]
+pub(crate) enum Goal {
+    Balance,
+    Decommission(Vec<NodeId>),
+    ReplicationFactor { topic: String, factor: u16 },
+    Reassignment(ReassignmentFile),
+}
+
+/// The format of `kafka-reassign-partitions --reassignment-json-file`.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ReassignmentFile {
+    /// Always 1.
+    version: Option<i32>,
+    partitions: Vec<ReassignmentEntry>,
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct ReassignmentEntry {
+    topic: String,
+    partition: i32,
+    /// The preferred leader first.
+    replicas: Vec<NodeId>,
+    /// For each replica, an absolute path or `any`.
+    log_dirs: Option<Vec<String>>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct Plan {
+    /// Null after a dry run, or if no replica has to move to another broker.
+    pub(crate) operation_id: Option<u64>,
+    pub(crate) dry_run: bool,
+    /// To be copied between brokers.
+    pub(crate) bytes: u64,
+    pub(crate) moves: Vec<PlanMove>,
+    /// Replicas that a reassignment plan places in a named log directory.
+    pub(crate) log_dir_placements: usize,
+    pub(crate) brokers: Vec<BrokerOutlook>,
+    pub(crate) warnings: Vec<String>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct PlanMove {
+    pub(crate) topic: String,
+    pub(crate) partition: i32,
+    pub(crate) from: Vec<NodeId>,
+    pub(crate) to: Vec<NodeId>,
+    pub(crate) bytes: u64,
+}
+
+type Assignments = Vec<(TopicIdPartition, Vec<NodeId>)>;
+/// Directory, topic and partition, by broker.
+type Placements = BTreeMap<NodeId, Vec<(String, String, i32)>>;
+
+impl ClusterService {
+    /// Returns once the operation is stored. It then runs without the caller.
+    pub(crate) async fn start_operation(
+        &self,
+        context: &RequestContext,
+        goal: Goal,
+        throttle: Option<NonZeroU64>,
+        dry_run: bool,
+    ) -> Result<Plan> {
+        self.policy.authorize(context, AclOperation::Alter, Resource::Cluster)?;
+        if throttle.is_some() {
+            self.policy.authorize(context, AclOperation::AlterConfigs, Resource::Cluster)?;
+        }
+        let cluster = self.visible_metadata(context).await?;
+        let (dirs, failures) = self.all_log_dirs(&cluster).await?;
+        let mut warnings = Vec::new();
+        for (node, error) in failures {
+            if matches!(goal, Goal::Balance) {
+                return Err(error);
+            }
+            warnings.push(format!("the partition sizes of broker {node} are unknown: {error}"));
+        }
+        let (mut assignments, mut placements) = (Vec::new(), Placements::new());
+        let goal = match goal {
+            Goal::Balance => OperationGoal::Balance,
+            Goal::Decommission(brokers) => {
+                warnings.extend(self.check_decommission(context, &cluster, &brokers).await?);
+                OperationGoal::Decommission { brokers }
+            }
+            Goal::ReplicationFactor { topic, factor } => {
+                let topic_id = self.visible_topic(context, &topic).await?.topic_id;
+                OperationGoal::ReplicationFactor { topic_id, factor }
+            }
+            Goal::Reassignment(file) => {
+                (assignments, placements) = self.resolve(context, &cluster, &dirs, file)?;
+                OperationGoal::Reassignment
+            }
+        };
+        let throttle = throttle.map(NonZeroU64::get);
+        let new = NewOperation {
+            goal,
+            assignments,
+            usage: usage(&dirs),
+            throttle,
+            validate_only: dry_run,
+        };
+        if !dry_run && !placements.is_empty() {
+            // Brokers must know the directories before the replicas arrive, and only of a plan that is valid.
+            let check = NewOperation { validate_only: true, ..new.clone() };
+            self.operate(context, OperationRequest::Start(check)).await?;
+            for (node, moves) in &placements {
+                let moves: Vec<_> = moves
+                    .iter()
+                    .map(|(dir, topic, partition)| (&**dir, &**topic, *partition))
+                    .collect();
+                self.source.admin().await?.alter_log_dirs(&dirs[node].address, moves).await?;
+            }
+        }
+        let OperationReply::Plan(plan) =
+            self.operate(context, OperationRequest::Start(new)).await?
+        else {
+            return Err(unexpected());
+        };
+        let names: BTreeMap<_, _> =
+            cluster.topics.values().map(|it| (it.topic_id, &it.name)).collect();
+        let moves = plan.moves.iter().map(|it| PlanMove {
+            topic: names
+                .get(&it.partition.topic_id)
+                .map_or_else(|| unnamed(it.partition.topic_id), |it| (*it).clone()),
+            partition: it.partition.partition,
+            from: it.from.clone(),
+            to: it.to.clone(),
+            bytes: it.bytes(),
+        });
+        let mut moves: Vec<_> = moves.collect();
+        moves.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        warnings.extend(plan.warnings);
+        Ok(Plan {
+            operation_id: plan.id,
+            dry_run,
+            bytes: total_bytes(&plan.moves),
+            moves,
+            log_dir_placements: placements.values().map(Vec::len).sum(),
+            brokers: plan.brokers,
+            warnings,
+        })
+    }
+
+    /// Returns a warning if the quorum gets weaker.
+    async fn check_decommission(
+        &self,
+        context: &RequestContext,
+        cluster: &ClusterView,
+        leaving: &[NodeId],
+    ) -> Result<Option<String>> {
+        let quorum = self.source.quorum(context).await?;
+        let voters = quorum.voter_ids();
+        let learners: Vec<_> = quorum.learners.iter().map(|it| it.node_id).collect();
+        for node in leaving.iter().filter(|node| !cluster.brokers.contains_key(node)) {
+            let mut partitions = cluster.topics.values().flat_map(|topic| &topic.partitions);
+            if partitions.any(|it| it.replicas.contains(node)) || learners.contains(node) {
+                continue;
+            }
+            let message = match voters.contains(node) {
+                true => format!(
+                    "node {node} is a voter and no broker; run `kontiki quorum remove {node}` first"
+                ),
+                false => format!("there is no broker {node}; see `kontiki broker list`"),
+            };
+            return Err(refused(ErrorCode::BrokerIdNotRegistered, message));
+        }
+        let staying = voters.iter().filter(|node| !leaving.contains(node)).count();
+        let is_spare = |node: &&NodeId| {
+            !leaving.contains(node) && cluster.brokers.get(node).is_some_and(|it| !it.fenced)
+        };
+        let most = staying + learners.iter().filter(is_spare).count();
+        let tolerated = |voters: usize| voters.saturating_sub(1) / 2;
+        Ok((tolerated(most) < tolerated(voters.len())).then(|| {
+            format!(
+                "the metadata quorum will shrink to {}, and tolerate {} instead of {}",
+                count(most, "voter"),
+                count(tolerated(most), "failure"),
+                tolerated(voters.len())
+            )
+        }))
+    }
+
+    fn resolve(
+        &self,
+        context: &RequestContext,
+        cluster: &ClusterView,
+        dirs: &BTreeMap<NodeId, BrokerDirs>,
+        file: ReassignmentFile,
+    ) -> Result<(Assignments, Placements)> {
+        let invalid = |message: String| Err(refused(ErrorCode::InvalidRequest, message));
+        if let Some(version) = file.version.filter(|version| *version != 1) {
+            return invalid(format!("the plan has version {version}, and only version 1 is known"));
+        }
+        if file.partitions.is_empty() {
+            return invalid("the plan lists no partitions".to_owned());
+        }
+        let (mut assignments, mut placements) = (Vec::new(), Placements::new());
+        for ReassignmentEntry { topic: name, partition, replicas, log_dirs } in file.partitions {
+            self.policy.authorize(context, AclOperation::Describe, Resource::Topic(&name))?;
+            let Some(topic) = cluster.topics.get(&*name) else {
+                return Err(Error::UnknownTopic { name, nearest: None });
+            };
+            find_partition(topic, partition)?;
+            if log_dirs.as_ref().is_some_and(|it| it.len() != replicas.len()) {
+                return invalid(format!(
+                    "{name}-{partition}: log_dirs must have one entry for each replica"
+                ));
+            }
+            for (node, path) in
+                replicas.iter().zip(log_dirs.unwrap_or_default()).filter(|it| it.1 != ANY_DIR)
+            {
+                let Some(broker) = dirs.get(node) else {
+                    return invalid(format!(
+                        "{name}-{partition}: broker {node} must be running to take a log directory"
+                    ));
+                };
+                let path = find_dir(*node, broker, &path)?.log_dir.to_string();
+                placements.entry(*node).or_default().push((path, name.clone(), partition));
+            }
+            assignments.push((TopicIdPartition { topic_id: topic.topic_id, partition }, replicas));
+        }
+        Ok((assignments, placements))
+    }
+}
+
+fn usage(brokers: &BTreeMap<NodeId, BrokerDirs>) -> DiskUsage {
+    let mut usage = DiskUsage::default();
+    for (node, broker) in brokers {
+        let online = || broker.dirs.iter().filter(|dir| dir.error_code == 0);
+        let free: Option<u64> = online().map(|dir| u64::try_from(dir.usable_bytes).ok()).sum();
+        usage.free.extend(free.map(|free| (*node, free)));
+        for topic in online().flat_map(|dir| &dir.topics) {
+            let sizes = usage.sizes.entry(topic.name.to_string()).or_default();
+            for partition in topic.partitions.iter().filter(|it| it.partition_size > 0) {
+                let size = sizes.entry(partition.partition_index).or_default();
+                *size = partition.partition_size.unsigned_abs().max(*size);
+            }
+        }
+    }
+    usage
+}
