@@ -175,7 +175,6 @@ pub(super) async fn trim(
 ) -> Reply<Trim> {
     let (to, partitions) = (position(&body.to)?, chosen(body.partitions)?);
     let request = TrimRequest { topic: call.name.clone(), partitions, to, dry_run };
-    call.cluster.check_trim_offset(&call.context, &request).await?;
     Ok(Json(call.cluster.trim(&call.context, request).await?))
 }
 

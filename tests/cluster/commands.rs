@@ -83,6 +83,11 @@ async fn commands_do_with_the_partitions_that_are_there() {
     }
     let (code, said) = ask(&["topic", "trim", "uneven", "--partition", "0", "--to", "4"]);
     assert_eq!(code, 0, "{said}");
+    let (code, said) = ask(&["topic", "trim", "uneven", "--to", "5"]);
+    assert!(code == 1 && said.to_string().contains("uneven-1 ends at offset 2"), "{said}");
+    let (_, said) = ask(&["topic", "trim", "uneven", "--to", "0", "--dry-run"]);
+    let starts = [0, 1].map(|index| said["partitions"][index]["from"].as_i64());
+    assert_eq!(starts, [Some(4), Some(0)], "{said}");
 
     for unknown in [
         &["partition", "move", "typo", "--from", "1", "--to", "2"][..],

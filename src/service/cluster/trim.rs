@@ -36,28 +36,7 @@ pub(crate) struct TrimmedPartition {
 }
 
 impl ClusterService {
-    /// Refuses an offset beyond the end of a partition, which [`ClusterService::trim`] takes for that end.
-    pub(crate) async fn check_trim_offset(
-        &self,
-        context: &RequestContext,
-        request: &TrimRequest,
-    ) -> Result<()> {
-        let TrimRequest { topic, partitions, to: to @ StartAt::Offset(offset), .. } = request
-        else {
-            return Ok(());
-        };
-        let admin = self.admin_for(context, AclOperation::Delete, Resource::Topic(topic)).await?;
-        let places = admin.find_places(topic, partitions, *to).await?;
-        let Some((partition, place)) = places.iter().find(|(_, place)| place.end < *offset) else {
-            return Ok(());
-        };
-        let message = format!(
-            "{topic}-{partition} ends at offset {}, before {offset}; use `latest` to delete all records, or @{offset} for a time",
-            place.end
-        );
-        Err(refused(ErrorCode::OffsetOutOfRange, message))
-    }
-
+    /// Refuses an offset beyond the end of a partition: a mistyped one would delete every record.
     pub(crate) async fn trim(
         &self,
         context: &RequestContext,
@@ -66,6 +45,15 @@ impl ClusterService {
         let TrimRequest { topic, partitions, to, dry_run } = request;
         let admin = self.admin_for(context, AclOperation::Delete, Resource::Topic(&topic)).await?;
         let places = admin.find_places(&topic, &partitions, to).await?;
+        if let StartAt::Offset(offset) = to
+            && let Some((partition, place)) = places.iter().find(|(_, place)| place.end < offset)
+        {
+            let message = format!(
+                "{topic}-{partition} ends at offset {}, before {offset}; to delete all records use `--to end` (HTTP: `latest`), or for a time `--before @{offset}` (HTTP: `@{offset}`)",
+                place.end
+            );
+            return Err(refused(ErrorCode::OffsetOutOfRange, message));
+        }
         // A caller that may not read the configs learns this only from the real request.
         if dry_run
             && let Ok(configs) =
