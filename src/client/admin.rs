@@ -21,7 +21,8 @@ use crate::net;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{
     ConfigView, DescribeConfigsRequest, ExplainRequest, Kind, ListedOffset, MetadataLogPage,
-    MetadataLogRequest, OffsetQuery, QuorumStatus, QuorumStatusRequest, TopicView, WireError,
+    MetadataLogRequest, MetadataReply, MetadataRequest, OffsetQuery, QuorumStatus,
+    QuorumStatusRequest, TopicView, WireError,
 };
 use crate::types::settings::is_listener_store;
 use crate::types::{ConfigResource, HostPort, NodeId, Offset, TopicId, TopicIdPartition, random};
@@ -425,6 +426,12 @@ impl Admin {
             }
             _ => Err(unexpected()),
         }
+    }
+
+    /// Returns when the broker at this address has answered a request that needs no permission and no other node.
+    pub(crate) async fn ping(&self, address: &HostPort) -> Result<(), Error> {
+        let question = MetadataRequest { topics: Some(Vec::new()) };
+        self.ask_at::<_, MetadataReply>(address, Kind::ClientMetadata, &question).await.map(drop)
     }
 
     pub(super) async fn ask_at<Q: serde::Serialize, R: serde::de::DeserializeOwned>(

@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use futures_util::future::join;
+use futures_util::future::{join, join_all};
 use tokio::net::TcpStream;
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::{Finding, Status};
@@ -14,13 +13,14 @@ use crate::cli::connect::Connect;
 use crate::cli::error::Failure;
 use crate::cli::output::{count, nodes};
 use crate::cli::session::Session;
-use crate::client::{self, Client, ClusterView};
+use crate::client::{self, Admin, Client, ClusterView};
 use crate::metadata::config::{MIN_ISR, MinIsr};
 use crate::protocol::native::{BrokerView, PartitionView, TopicView};
 use crate::service::cluster::health::Health;
 use crate::types::{ConfigResource, NodeId};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 const NAMES_MAX: usize = 5;
 
 pub(super) async fn check(connect: &Connect) -> Result<Vec<Finding>, Failure> {
@@ -51,9 +51,16 @@ async fn examine(
     let (admin, Session { service, context, .. }) =
         (client.admin(), Session::over(client, connect.output));
     let view = admin.describe_cluster().await?;
-    let (found, unreachable) = join(service.health(&context), unreachable(&view)).await;
+    let (found, Probed { unreachable, silent }) =
+        join(service.health(&context), probe(&admin, &view)).await;
+    findings.extend(silent.iter().map(|text| {
+        let advice = "check that its process runs and is not overloaded; restart it if it hangs";
+        Finding::ok("health", text).advising(Status::Problem, advice)
+    }));
     let found = found?;
-    findings.extend(health(&found));
+    findings.extend(
+        health(&found).into_iter().filter(|it| silent.is_empty() || it.status != Status::Ok),
+    );
     findings.push(addresses(&view, &unreachable));
     let voters = admin.quorum_status().await?.voters.len();
     findings.push(match &found.remark {
@@ -65,7 +72,7 @@ async fn examine(
     let default = defaults.iter().find(|it| it.name == MIN_ISR && it.source != "default");
     findings.extend(replication(&view, default.and_then(|it| it.value.as_ref()?.parse().ok())));
     findings.extend([racks(&view), balance(&view)]);
-    if found.healthy {
+    if found.healthy && silent.is_empty() {
         let upgrade = service.upgrade_status(&context).await?;
         let (level, newest) = (upgrade.level, upgrade.newest_level);
         findings.push(Finding::ok("upgrade", format!("format level {level} of {newest}")).warn_if(
@@ -101,19 +108,41 @@ fn live(view: &ClusterView) -> impl Iterator<Item = &BrokerView> {
     view.brokers.values().filter(|broker| !broker.fenced)
 }
 
-/// The live brokers whose advertised address accepts no connection from here.
-async fn unreachable(view: &ClusterView) -> Vec<String> {
-    let mut probes = JoinSet::new();
-    for broker in live(view) {
-        let (id, address) = (broker.node_id, broker.endpoints.client.clone());
-        probes.spawn(async move {
-            let connecting = TcpStream::connect((address.host.as_str(), address.port));
-            let is_open = matches!(timeout(CONNECT_TIMEOUT, connecting).await, Ok(Ok(_)));
-            (!is_open).then(|| format!("broker {id} at {address}"))
-        });
+/// The brokers that the metadata calls live, and that do not serve this host.
+#[derive(Default)]
+struct Probed {
+    /// Their advertised address accepts no connection.
+    unreachable: Vec<String>,
+    /// They accept a connection but do not answer. The kernel does that for a frozen process.
+    silent: Vec<String>,
+}
+
+async fn probe(admin: &Admin, view: &ClusterView) -> Probed {
+    let probes = live(view).map(|broker| async move {
+        let address = &broker.endpoints.client;
+        let connecting = TcpStream::connect((address.host.as_str(), address.port));
+        let is_open = matches!(timeout(CONNECT_TIMEOUT, connecting).await, Ok(Ok(_)));
+        let answer = match is_open {
+            true => Some(timeout(ANSWER_TIMEOUT, admin.ping(address)).await),
+            false => None,
+        };
+        (format!("broker {} at {address}", broker.node_id), answer)
+    });
+    let mut probed = Probed::default();
+    for (broker, answer) in join_all(probes).await {
+        let reason = match answer {
+            None => {
+                probed.unreachable.push(broker);
+                continue;
+            }
+            Some(Ok(Ok(()))) => continue,
+            Some(Ok(Err(client::Error::Unreachable { cause, .. }))) => cause,
+            Some(Ok(Err(error))) => error.to_string(),
+            Some(Err(_)) => format!("timed out after {} s", ANSWER_TIMEOUT.as_secs()),
+        };
+        probed.silent.push(format!("{broker} accepts connections but does not answer: {reason}"));
     }
-    let failed: BTreeSet<String> = probes.join_all().await.into_iter().flatten().collect();
-    failed.into_iter().collect()
+    probed
 }
 
 fn addresses(view: &ClusterView, unreachable: &[String]) -> Finding {

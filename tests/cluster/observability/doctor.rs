@@ -71,3 +71,19 @@ async fn a_risky_topic_is_a_warning_and_a_dead_broker_a_problem() {
     until(10, "health", "problem", "start the broker").await;
     cluster.finish();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_frozen_broker_is_a_problem_before_it_is_fenced() {
+    let mut cluster = Cluster::start_with(&[("broker.session.timeout.ms", "600000")]).await;
+    let controller = cluster.controller().await;
+    let frozen = controller % 3 + 1;
+    cluster.pause(frozen);
+    let port = cluster.client_port(controller);
+    let (code, findings) = doctor(&format!("--only cluster --bootstrap 127.0.0.1:{port}"));
+    let address = format!("127.0.0.1:{}", cluster.client_port(frozen));
+    let problem = format!("broker {frozen} at {address} accepts connections but does not answer");
+    assert!(code == Some(10) && has(&findings, "health", "problem", &problem), "{findings:?}");
+    assert!(!has(&findings, "health", "ok", ""), "{findings:?}");
+    cluster.resume(frozen);
+    cluster.finish();
+}
