@@ -23,6 +23,8 @@ pub(super) struct Call {
     pub(super) context: RequestContext,
     /// Whether the connection may carry passwords.
     pub(super) takes_passwords: bool,
+    /// Whether the `Accept` header names OpenMetrics.
+    pub(super) accepts_openmetrics: bool,
     /// The first path parameter, such as a topic, group or broker. Empty if the route has none.
     pub(super) name: String,
     /// The second path parameter.

@@ -18,10 +18,10 @@ use super::input::Unread;
 use super::output::Output;
 use super::problem::Problem;
 use super::route::{Operation, Routes};
-use super::{Front, health, origin};
+use super::{Front, exposition, health, origin};
 use crate::net::Place;
-use crate::service::RequestContext;
 use crate::service::cluster::ClusterService;
+use crate::service::{NO_CONTROLLER, RequestContext};
 
 /// Serves one request. Never fails: what goes wrong is a problem document.
 pub(super) async fn handle<B>(
@@ -58,7 +58,9 @@ where
         true => RequestBody::default(),
         false => RequestBody::new(&head.headers, body::read(body).await?),
     };
+    let node = front.service.clone();
     let call = Call {
+        accepts_openmetrics: exposition::accepts_openmetrics(&head.headers),
         takes_passwords: front.access.takes_logins(&context),
         cluster: ClusterService::local(
             front.service.clone(),
@@ -78,6 +80,9 @@ where
     let mut task = JoinSet::new();
     task.spawn_on(answer, &runtime);
     match task.join_next().await {
+        Some(Ok(Err(problem))) if problem.may_be_outage() && node.lacks_controller() => {
+            Err(problem.caused_by(NO_CONTROLLER))
+        }
         Some(Ok(answer)) => answer,
         _ => Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "the node is shutting down")),
     }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use http_body_util::Full;
+use hyper::header::{HeaderValue, VARY};
 use hyper::{Response, StatusCode};
 use prometheus_client::encoding::text;
 use schemars::JsonSchema;
@@ -9,6 +10,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::call::Call;
+use super::exposition::to_prometheus_text;
 use super::input::Query;
 use super::openapi::Description;
 use super::output::{Output, respond};
@@ -34,16 +36,28 @@ impl Output for Verdict {
     }
 }
 
-pub(super) struct Metrics(String);
+pub(super) enum Metrics {
+    OpenMetrics(String),
+    Prometheus(String),
+}
 
 impl Output for Metrics {
     fn into_response(self) -> Response<Full<Bytes>> {
-        respond(self.0, "application/openmetrics-text; version=1.0.0; charset=utf-8")
+        let mut response = match self {
+            Self::OpenMetrics(body) => {
+                respond(body, "application/openmetrics-text; version=1.0.0; charset=utf-8")
+            }
+            Self::Prometheus(body) => respond(body, "text/plain; version=0.0.4; charset=utf-8"),
+        };
+        response.headers_mut().insert(VARY, HeaderValue::from_static("Accept"));
+        response
     }
 
     fn describe(description: &mut Description<'_>) {
-        let body = ("application/openmetrics-text", json!({ "type": "string" }));
-        description.response(StatusCode::OK, "Success", Some(body));
+        for media_type in ["application/openmetrics-text", "text/plain"] {
+            let body = (media_type, json!({ "type": "string" }));
+            description.response(StatusCode::OK, "Success", Some(body));
+        }
     }
 }
 
@@ -65,5 +79,8 @@ pub(super) fn ready(readiness: Result<(), String>) -> Result<Verdict, Problem> {
 pub(super) async fn metrics(call: Call, (): ()) -> Result<Metrics, Problem> {
     let mut body = String::new();
     text::encode(&mut body, &call.registry).expect("writing to a String cannot fail");
-    Ok(Metrics(body))
+    Ok(match call.accepts_openmetrics {
+        true => Metrics::OpenMetrics(body),
+        false => Metrics::Prometheus(to_prometheus_text(&body)),
+    })
 }

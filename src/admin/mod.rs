@@ -15,6 +15,7 @@ mod cluster;
 mod configs;
 mod connection;
 pub(crate) mod credentials;
+mod exposition;
 mod front;
 mod groups;
 mod handle;

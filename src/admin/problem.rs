@@ -62,6 +62,15 @@ impl Problem {
         Self { header, ..Self::new(StatusCode::METHOD_NOT_ALLOWED, detail) }
     }
 
+    /// The cluster was unavailable or too slow, which a lost quorum could explain.
+    pub(super) fn may_be_outage(&self) -> bool {
+        matches!(self.status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT)
+    }
+
+    pub(super) fn caused_by(self, cause: &str) -> Self {
+        Self { detail: format!("{}; cause: {cause}", self.detail), ..self }
+    }
+
     /// The rest of the request was not read, so the connection cannot go on.
     pub(super) fn and_close(self) -> Self {
         Self { header: Some((CONNECTION, "close".to_owned())), ..self }

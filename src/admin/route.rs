@@ -68,7 +68,7 @@ macro_rules! routes {
 routes! {
     GET "/healthz" Health health::health, "Liveness probe: 200 while the process runs";
     GET "/readyz" Ready health::readiness, "Readiness probe: 200 when the node has current metadata and its broker is unfenced, else 503 with the reason";
-    GET "/metrics" Metrics health::metrics, "Metrics in the OpenMetrics text format; docs/metrics.md lists them";
+    GET "/metrics" Metrics health::metrics, "Metrics in the Prometheus text format, or in OpenMetrics if Accept names it; docs/metrics.md lists them";
     GET "/v1/openapi.json" OpenApi openapi::serve, "This document";
     GET "/v1/loggers" Loggers loggers::list, "The log levels of this node";
     PATCH "/v1/loggers" AlterLoggers loggers::alter, "Changes log levels of this node until it stops";

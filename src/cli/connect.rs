@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::Args;
+use clap::{ArgMatches, Args, Command, FromArgMatches};
+use tokio::time::timeout;
 
 use super::error::Failure;
 use super::output::{Output, say};
@@ -11,6 +12,8 @@ use crate::client::{Client, ClientConfig, Security};
 use crate::config::read_properties;
 
 const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
+/// Bounds the check of the quorum after a failed command. An election takes less.
+const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct Connect {
@@ -41,6 +44,33 @@ pub(super) struct Connect {
 }
 
 impl Connect {
+    /// The options of the subcommand that was chosen, if it or a parent has them.
+    pub(super) fn find(mut command: &Command, mut matches: &ArgMatches) -> Option<Self> {
+        while command.get_groups().all(|group| Some(group.get_id()) != Self::group_id().as_ref()) {
+            let (name, inner) = matches.subcommand()?;
+            (command, matches) = (command.find_subcommand(name)?, inner);
+        }
+        Self::from_arg_matches(matches).ok()
+    }
+
+    /// True if a broker answers and no active controller does.
+    pub(super) async fn finds_no_controller(&self) -> bool {
+        // A pipe cannot be read again.
+        if self.command_config().is_some_and(|path| !path.is_file()) {
+            return false;
+        }
+        let Ok((mut config, security)) = self.settings_with(drop) else { return false };
+        config.deadline = config.deadline.min(DIAGNOSIS_TIMEOUT);
+        let deadline = config.deadline;
+        let Ok(Ok(client)) = timeout(deadline, Client::connect_secured(config, &security)).await else {
+            return false;
+        };
+        match timeout(deadline, client.admin().check_quorum()).await {
+            Ok(checked) => checked.is_err_and(|error| error.may_be_outage()),
+            Err(_) => true,
+        }
+    }
+
     pub(super) fn timeout(&self) -> Duration {
         Duration::from_secs(self.timeout)
     }
@@ -51,18 +81,26 @@ impl Connect {
 
     pub(super) async fn client_and_security(&self) -> Result<(Client, Security), Failure> {
         let (config, security) = self.settings()?;
-        Ok((Client::connect_secured(config, &security).await?, security))
+        let connected = Client::connect_secured(config, &security).await;
+        Ok((connected.map_err(Failure::of_first_contact)?, security))
     }
 
     /// Reads `--command-config` and the environment, without connecting.
     pub(super) fn settings(&self) -> Result<(ClientConfig, Security), Failure> {
+        self.settings_with(say)
+    }
+
+    fn command_config(&self) -> Option<PathBuf> {
         let from_variable = std::env::var_os("KONTIKI_COMMAND_CONFIG").filter(|it| !it.is_empty());
-        let (security, servers) =
-            match self.command_config.clone().or(from_variable.map(Into::into)) {
-                Some(path) => read_command_config(&path)
-                    .map_err(|problem| Failure::usage(format!("--command-config: {problem}")))?,
-                None => (Security::default(), None),
-            };
+        self.command_config.clone().or(from_variable.map(Into::into))
+    }
+
+    fn settings_with(&self, warn: fn(String)) -> Result<(ClientConfig, Security), Failure> {
+        let (security, servers) = match self.command_config() {
+            Some(path) => read_command_config_with(&path, warn)
+                .map_err(|problem| Failure::usage(format!("--command-config: {problem}")))?,
+            None => (Security::default(), None),
+        };
         let bootstrap = self.bootstrap.clone().or_else(|| std::env::var("KONTIKI_BOOTSTRAP").ok());
         let bootstrap = bootstrap.as_deref().or(servers.as_deref()).unwrap_or("127.0.0.1:9092");
         let mut config = ClientConfig::new(&[bootstrap])?;
@@ -73,6 +111,13 @@ impl Connect {
 
 /// Returns the file's security settings and its `bootstrap.servers`.
 pub(super) fn read_command_config(path: &Path) -> Result<(Security, Option<String>), String> {
+    read_command_config_with(path, say)
+}
+
+fn read_command_config_with(
+    path: &Path,
+    warn: fn(String),
+) -> Result<(Security, Option<String>), String> {
     let mut properties = read_properties(path).map_err(|problems| problems.to_string())?;
     let security = Security::from_properties(&properties).map_err(|error| error.to_string())?;
     let servers = properties.remove(BOOTSTRAP_SERVERS);
@@ -83,11 +128,8 @@ pub(super) fn read_command_config(path: &Path) -> Result<(Security, Option<Strin
         .map(|key| if is_name(key) { key.as_str() } else { "(malformed key)" })
         .collect();
     if !unused.is_empty() {
-        say(format_args!(
-            "warning: settings in {} with no effect: {}",
-            path.display(),
-            unused.join(", ")
-        ));
+        let unused = unused.join(", ");
+        warn(format!("warning: settings in {} with no effect: {unused}", path.display()));
     }
     // Kafka's clients ignore a scheme.
     let schemes = ["SASL_SSL://", "SASL_PLAINTEXT://", "SSL://", "PLAINTEXT://"];

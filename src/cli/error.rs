@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use super::output::{escape, say};
 use crate::client;
+use crate::service::NO_CONTROLLER;
 
 /// The cluster, or the system, said no.
 const REFUSED: u8 = 1;
@@ -21,24 +22,51 @@ pub(super) struct Failure {
     code: u8,
     /// `None` when everything was said already.
     sentence: Option<String>,
+    /// The error without its hint, if a lost quorum could explain it.
+    outage: Option<String>,
 }
 
 impl Failure {
     pub(super) fn refused(sentence: impl Into<String>) -> Self {
-        Self { code: REFUSED, sentence: Some(sentence.into()) }
+        Self { code: REFUSED, sentence: Some(sentence.into()), outage: None }
     }
 
     pub(super) fn usage(sentence: impl Into<String>) -> Self {
-        Self { code: USAGE, sentence: Some(sentence.into()) }
+        Self { code: USAGE, sentence: Some(sentence.into()), outage: None }
     }
 
     pub(super) fn unreachable(sentence: impl Into<String>) -> Self {
-        Self { code: UNREACHABLE, sentence: Some(sentence.into()) }
+        Self { code: UNREACHABLE, sentence: Some(sentence.into()), outage: None }
     }
 
     /// The output has said what is wrong.
     pub(super) fn unhealthy() -> Self {
-        Self { code: UNHEALTHY, sentence: None }
+        Self { code: UNHEALTHY, sentence: None, outage: None }
+    }
+
+    /// Has the code that a shell reports for a process which this signal has ended.
+    pub(super) fn interrupted(signal: &str) -> Self {
+        let number = match signal {
+            "SIGHUP" => 1,
+            "SIGINT" => 2,
+            _ => 15,
+        };
+        Self { code: 128 + number, ..Self::refused(format!("interrupted by {signal}")) }
+    }
+
+    /// For a first connection that failed: there is no broker to ask about the quorum.
+    pub(super) fn of_first_contact(error: client::Error) -> Self {
+        Self { outage: None, ..error.into() }
+    }
+
+    /// Names a lost quorum as the cause. `is_lost` is called only if that could explain the failure.
+    pub(super) fn blaming_quorum_if(mut self, is_lost: impl FnOnce() -> bool) -> Self {
+        if let Some(error) = self.outage.take()
+            && is_lost()
+        {
+            self.sentence = Some(format!("{error}\ncause: {NO_CONTROLLER}"));
+        }
+        self
     }
 
     /// Prints the sentence and gives the code.
@@ -72,7 +100,9 @@ impl From<client::Error> for Failure {
             error if error.is_unreachable() => UNREACHABLE,
             _ => REFUSED,
         };
-        Self { code, sentence: Some(escape(&error.to_string()) + hint) }
+        let text = escape(&error.to_string());
+        let outage = error.may_be_outage().then(|| text.clone());
+        Self { code, sentence: Some(text + hint), outage }
     }
 }
 
@@ -80,7 +110,7 @@ impl From<io::Error> for Failure {
     /// Of a stream of our own output. A reader that has seen enough is no failure.
     fn from(error: io::Error) -> Self {
         if error.kind() == io::ErrorKind::BrokenPipe {
-            return Self { code: 0, sentence: None };
+            return Self { code: 0, sentence: None, outage: None };
         }
         Self::refused(format!("cannot write the output: {error}"))
     }

@@ -50,8 +50,9 @@ mod utc;
 use std::future::Future;
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
+use self::connect::Connect;
 use self::error::Failure;
 use crate::client::moment;
 
@@ -103,7 +104,9 @@ enum Command {
 /// Parses the command line of this process, does what it says, and returns the code to exit with.
 pub fn run() -> ExitCode {
     crate::security::sasl::gssapi::export_krb5_config();
-    let cli = Cli::parse();
+    let matches = Cli::command().get_matches();
+    let cli = Cli::from_arg_matches(&matches)
+        .unwrap_or_else(|error| error.format(&mut Cli::command()).exit());
     let done = match cli.command {
         Command::Server(args) => server::run(args),
         Command::Config(args) => config_check::run(&args),
@@ -135,8 +138,19 @@ pub fn run() -> ExitCode {
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => failure.report(),
+        Err(failure) => failure.blaming_quorum_if(|| is_quorum_lost(&matches)).report(),
     }
+}
+
+/// Without a quorum, a command fails with a timeout or at a dead broker. Neither names the cause, so it is asked for.
+fn is_quorum_lost(matches: &ArgMatches) -> bool {
+    let Some(connect) = Connect::find(&Cli::command(), matches) else { return false };
+    let mut is_lost = false;
+    let asked = block_on(async {
+        is_lost = Box::pin(connect.finds_no_controller()).await;
+        Ok(())
+    });
+    asked.is_ok() && is_lost
 }
 
 /// Runs a command that is a client.
@@ -154,13 +168,26 @@ fn block_on(command: impl Future<Output = Result<(), Failure>>) -> Result<(), Fa
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
 
     #[test]
     fn the_definition_is_consistent() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn connection_options_are_found_in_any_subcommand() {
+        let timeout = |line: &str| {
+            let matches = Cli::command().get_matches_from(line.split(' '));
+            Connect::find(&Cli::command(), &matches).map(|it| it.timeout().as_secs())
+        };
+        assert_eq!(timeout("kontiki topic --timeout 7 create t"), Some(7));
+        assert_eq!(timeout("kontiki topic create t --timeout 6"), Some(6));
+        assert_eq!(timeout("kontiki backup create dir --timeout 8"), Some(8));
+        assert_eq!(timeout("kontiki cluster upgrade finalize"), Some(30));
+        for line in ["kontiki backup list dir", "kontiki dev", "kontiki chaos"] {
+            assert_eq!(timeout(line), None, "{line}");
+        }
     }
 
     #[test]

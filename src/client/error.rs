@@ -61,6 +61,27 @@ impl Error {
         matches!(self, Self::Unreachable { cause, .. } if means_no_listener(cause))
     }
 
+    /// Nodes that are down could explain it, as opposed to a request that is wrong.
+    pub(crate) fn may_be_outage(&self) -> bool {
+        use ErrorCode as E;
+        self.is_unreachable()
+            || matches!(
+                self.code(),
+                Some(
+                    E::RequestTimedOut
+                        | E::NetworkException
+                        | E::NotController
+                        | E::LeaderNotAvailable
+                        | E::NotLeaderOrFollower
+                        | E::NotEnoughReplicas
+                        | E::NotEnoughReplicasAfterAppend
+                        | E::NotCoordinator
+                        | E::CoordinatorNotAvailable
+                        | E::CoordinatorLoadInProgress
+                )
+            )
+    }
+
     /// A login or a permission was refused.
     pub(crate) fn is_access_denied(&self) -> bool {
         use ErrorCode as E;

@@ -51,6 +51,7 @@ pub(crate) use self::offsets::{OffsetTransaction, failed_offset_fetch};
 pub(crate) use self::on_behalf::{Claim, NodeRule};
 pub(crate) use self::records::TransactionalWrite;
 pub(crate) use self::standard_authorizer::StandardAuthorizer;
+pub(crate) use self::status::NO_CONTROLLER;
 pub(crate) use self::transactions::Enlistment;
 use crate::broker::Broker;
 use crate::net::Identity;

@@ -7,7 +7,17 @@ use crate::metadata::Explanation;
 use crate::protocol::native::QuorumStatus;
 use crate::types::{ClusterId, NodeId};
 
+/// The cause and the remedy, for an operation that failed without a quorum.
+pub(crate) const NO_CONTROLLER: &str = "no active controller answers; start a majority of the voters, or check the network \
+    between them (`kontiki quorum status` lists them)";
+
 impl Service {
+    /// Whether this node has lost contact with the active controller. Asks no other node.
+    pub(crate) fn lacks_controller(&self) -> bool {
+        let readiness = self.policy.quorum.as_ref().map(|quorum| quorum.readiness());
+        readiness.is_some_and(|it| it.is_err_and(|why| why.contains("no active controller")))
+    }
+
     /// Whether clients can be sent here. Needs no permission, as probes have no credentials.
     pub(crate) fn readiness(&self) -> Result<(), String> {
         self.node.readiness()?;

@@ -80,10 +80,7 @@ def check_dashboard():
 
 
 def check_names():
-    # promtool reads the older text format, in which a counter is declared with its suffix.
     text = get("127.0.0.1:9291", "/metrics")
-    for name in re.findall(r"^# TYPE (\S+) counter$", text, re.M):
-        text = re.sub(rf"^(# (?:HELP|TYPE) {name}) ", r"\1_total ", text, flags=re.M)
     linted = subprocess.run(["promtool", "check", "metrics"], input=text, text=True, capture_output=True)
     remarks = (linted.stdout + linted.stderr).splitlines()
     assert all("disk_stall_milliseconds" in it for it in remarks), remarks

@@ -288,6 +288,16 @@ async fn a_node_without_a_quorum_says_so_and_still_changes_its_log_level() {
     is_stale(&cluster, true).await;
     let answer = cluster.http(2, "DELETE", "/v1/topics/t?dry_run=true", None).unwrap();
     assert_eq!(answer.status, 503, "{answer:?}");
+    assert!(answer.body.contains("start a majority of the voters"), "{answer:?}");
+    let bootstrap = cluster.bootstrap().join(",");
+    eventually("the CLI names the cause", || {
+        let (code, said) =
+            run(&["topic", "create", "u", "--timeout", "1", "--bootstrap", &bootstrap]);
+        let is_named =
+            code == 3 && said.to_string().contains("cause: no active controller answers");
+        ready(if is_named { Ok(()) } else { Err(said.to_string()) })
+    })
+    .await;
     assert_ne!(get(&cluster, "/v1/metadata/log").await["entries"], json!([]));
     for (query, level) in [("?dry_run=true", "INFO"), ("", "WARN")] {
         let change = json!({ "loggers": { "kontiki.server": "WARN" } });

@@ -185,7 +185,8 @@ async fn every_metric_is_documented_and_every_documented_metric_is_there() {
         .filter_map(|line| line.strip_prefix("# TYPE "))
         .filter_map(|rest| {
             let (name, kind) = rest.split_once(' ')?;
-            Some(if kind == "counter" { format!("{name}_total") } else { name.to_owned() })
+            assert_eq!(kind == "counter", name.ends_with("_total"), "{rest}");
+            Some(name.to_owned())
         })
         .collect();
     let documented: BTreeSet<String> = include_str!("../../docs/metrics.md")
