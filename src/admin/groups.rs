@@ -12,7 +12,7 @@ use super::problem::Problem;
 use super::records::position;
 use super::topics::chosen;
 use crate::service::cluster::groups::{
-    GroupDeletion, GroupDescription, GroupSummary, OffsetReset, ResetRequest,
+    GroupDeletion, GroupDescription, GroupSummary, OffsetReset, ResetRequest, ResetTarget,
 };
 use crate::service::cluster::transactions::{
     TransactionAbort, TransactionDescription, TransactionSummary,
@@ -67,15 +67,26 @@ impl Filter {
 
 listing!(GroupList { groups: GroupSummary });
 
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct WithLag {
+    /// Add the total lag of each group on the page.
+    #[serde(default)]
+    lag: bool,
+}
+
 pub(super) async fn list(
     call: Call,
-    (Query(filter), Query(page)): Filtered<Filter>,
+    ((Query(filter), Query(page)), Query(WithLag { lag })): (Filtered<Filter>, Query<WithLag>),
 ) -> Reply<GroupList> {
     filter.check(&GROUP_STATES)?;
     let mut groups = call.cluster.list_groups(&call.context).await?;
     groups.retain(|group| filter.passes(&group.name, &group.state));
     groups.sort_by(|left, right| left.name.cmp(&right.name));
-    Ok(GroupList::page(groups, &page))
+    let Json(mut list) = GroupList::page(groups, &page);
+    if lag {
+        call.cluster.add_lag(&call.context, &mut list.groups).await?;
+    }
+    Ok(Json(list))
 }
 
 pub(super) async fn describe(call: Call, (): ()) -> Reply<GroupDescription> {
@@ -92,10 +103,18 @@ pub(super) async fn delete(
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ResetOffsets {
-    topic: String,
+    /// Give one of `topic`, `topics` and `all_topics`.
+    topic: Option<String>,
+    #[schemars(length(min = 1))]
+    topics: Option<Vec<String>>,
+    /// Every partition in which the group has an offset.
+    #[serde(default)]
+    all_topics: bool,
     /// `earliest`, `latest`, an offset, a time (`2026-03-14T15:09:26Z`) or an age (`10m`).
-    to: String,
-    /// Default: all.
+    to: Option<String>,
+    /// Instead of `to`: add this to each committed offset. A negative number rewinds.
+    shift_by: Option<i64>,
+    /// Of each topic. Default: all.
     partitions: Option<Vec<i32>>,
 }
 
@@ -103,9 +122,26 @@ pub(super) async fn reset_offsets(
     call: Call,
     (Body(body), Query(DryRun { dry_run })): Change<ResetOffsets>,
 ) -> Reply<Warned<OffsetReset>> {
-    let (to, partitions) = (position(&body.to)?, chosen(body.partitions)?);
-    let request =
-        ResetRequest { group: call.name.clone(), topic: body.topic, partitions, to, dry_run };
+    let to = match (body.to, body.shift_by) {
+        (Some(to), None) => ResetTarget::Position(position(&to)?),
+        (None, Some(by)) => ResetTarget::Shift(by),
+        _ => return Err(Problem::bad_request("give either `to` or `shift_by`")),
+    };
+    let topics = match (body.topic, body.topics, body.all_topics) {
+        (Some(topic), None, false) => vec![topic],
+        (None, Some(topics), false) if !topics.is_empty() => topics,
+        (None, None, true) if body.partitions.is_none() => Vec::new(),
+        (None, None, true) => {
+            return Err(Problem::bad_request("`all_topics` takes no `partitions`"));
+        }
+        _ => {
+            return Err(Problem::bad_request(
+                "give one of `topic`, a non-empty `topics` and `all_topics`",
+            ));
+        }
+    };
+    let partitions = chosen(body.partitions)?;
+    let request = ResetRequest { group: call.name.clone(), topics, partitions, to, dry_run };
     Ok(warned(call.cluster.reset_offsets(&call.context, request).await?, |it| {
         take(&mut it.warnings)
     }))

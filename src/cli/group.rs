@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 
 use super::configs::{self, ConfigChanges};
 use super::connect::Connect;
@@ -10,7 +10,7 @@ use super::error::Failure;
 use super::moment::From;
 use super::output::{columns, escape, table, warn};
 use super::session::Session;
-use crate::service::cluster::groups::{GroupDescription, Member, ResetRequest};
+use crate::service::cluster::groups::{GroupDescription, Member, ResetRequest, ResetTarget};
 use crate::types::{ConfigResource, TopicPartition};
 
 /// Manage consumer groups, their offsets and lag
@@ -25,8 +25,12 @@ pub(super) struct GroupArgs {
 #[derive(Debug, Subcommand)]
 enum GroupCommand {
     /// List groups with their state and type
-    #[command(after_help = "Example:\n  kontiki group list --output json")]
-    List,
+    #[command(after_help = "Example:\n  kontiki group list --lag")]
+    List {
+        /// Also show the total lag of each group, at the cost of one request for each
+        #[arg(long)]
+        lag: bool,
+    },
     /// Show the members, committed offsets and lag of a group
     #[command(after_help = "Example:\n  kontiki group describe billing")]
     Describe {
@@ -55,24 +59,32 @@ enum GroupCommand {
     },
     /// Reset the committed offsets of an empty group
     #[command(
-        after_help = "Examples:\n  kontiki group reset-offsets billing --topic orders --to earliest\n  kontiki group reset-offsets billing --topic orders --partition 3 --to 1000\n  kontiki group reset-offsets billing --topic orders --to 2h --dry-run"
+        after_help = "Examples:\n  kontiki group reset-offsets billing --topic orders --to earliest\n  kontiki group reset-offsets billing --topic orders --partition 3 --to 1000\n  kontiki group reset-offsets billing --topic orders --to 2h --dry-run\n  kontiki group reset-offsets billing --all-topics --shift-by -100"
     )]
     ResetOffsets(ResetArgs),
 }
 
 #[derive(Debug, Args)]
+#[command(group(ArgGroup::new("scope").required(true).args(["topics", "all_topics"])))]
+#[command(group(ArgGroup::new("target").required(true).args(["to", "shift_by"])))]
 struct ResetArgs {
     /// Group id
     name: String,
-    /// Topic whose offsets to reset
-    #[arg(long)]
-    topic: String,
-    /// Only this partition; may be repeated [default: all]
+    /// Topic whose offsets to reset; may be repeated
+    #[arg(long = "topic", value_name = "TOPIC", value_delimiter = ',')]
+    topics: Vec<String>,
+    /// Every partition in which the group has an offset
+    #[arg(long, conflicts_with = "partitions")]
+    all_topics: bool,
+    /// Only this partition of each topic; may be repeated [default: all]
     #[arg(long = "partition", value_name = "PARTITION")]
     partitions: Vec<i32>,
     /// earliest, latest, an offset, a time (2026-03-14T15:09:26Z) or an age (2h)
     #[arg(long)]
-    to: From,
+    to: Option<From>,
+    /// Add this to each committed offset; a negative number rewinds
+    #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
+    shift_by: Option<i64>,
     /// Show the new offsets without committing them
     #[arg(long)]
     dry_run: bool,
@@ -82,7 +94,13 @@ pub(super) async fn run(args: GroupArgs) -> Result<(), Failure> {
     let session = Session::open(&args.connect).await?;
     let Session { service, context, output } = &session;
     match args.command {
-        GroupCommand::List => {
+        GroupCommand::List { lag: true } => {
+            let mut groups = service.list_groups(context).await?;
+            service.add_lag(context, &mut groups).await?;
+            let shown = ["name", "state", "type", "lag"].map(|field| (field, field));
+            output.print(&groups, || columns(&groups, shown))
+        }
+        GroupCommand::List { lag: false } => {
             let groups = service.list_groups(context).await?;
             let shown = ["name", "state", "type"].map(|field| (field, field));
             output.print(&groups, || columns(&groups, shown))
@@ -99,15 +117,26 @@ pub(super) async fn run(args: GroupArgs) -> Result<(), Failure> {
             let verb = if dry_run { "would delete" } else { "deleted" };
             output.print(&deletion, || format!("{verb} {}", escape(&deletion.names.join(", "))))
         }
-        GroupCommand::ResetOffsets(ResetArgs { name, topic, partitions, to, dry_run }) => {
-            let request = ResetRequest { group: name, topic, partitions, to: to.0, dry_run };
-            let reset = service.reset_offsets(context, request).await?;
-            warn(&reset.warnings);
-            let heading = if dry_run { "new offset (dry run)" } else { "new offset" };
-            let shown = [("partition", "partition"), (heading, "offset")];
-            output.print(&reset, || columns(&reset.offsets, shown))
-        }
+        GroupCommand::ResetOffsets(args) => reset_offsets(&session, args).await,
     }
+}
+
+async fn reset_offsets(session: &Session, args: ResetArgs) -> Result<(), Failure> {
+    // With --all-topics, `topics` is empty, which is how the request says it.
+    let ResetArgs { name, topics, all_topics: _, partitions, to, shift_by, dry_run } = args;
+    let to = to.map(|to| ResetTarget::Position(to.0)).or(shift_by.map(ResetTarget::Shift));
+    let to = to.expect("clap requires one of them");
+    let request = ResetRequest { group: name, topics, partitions, to, dry_run };
+    let reset = session.service.reset_offsets(&session.context, request).await?;
+    warn(&reset.warnings);
+    let heading = if dry_run { "new offset (dry run)" } else { "new offset" };
+    let shown = [
+        ("topic", "topic"),
+        ("partition", "partition"),
+        ("old offset", "previous"),
+        (heading, "offset"),
+    ];
+    session.output.print(&reset, || columns(&reset.offsets, shown))
 }
 
 fn to_text(group: &GroupDescription) -> String {
@@ -116,12 +145,13 @@ fn to_text(group: &GroupDescription) -> String {
     });
     let shown = ["topic", "partition", "offset", "end", "lag"].map(|field| (field, field));
     format!(
-        "{}: {} ({})\n\n{}\n\n{}",
+        "{}: {} ({})\n\n{}\n\n{}\n\ntotal lag: {}",
         escape(&group.name),
         group.state,
         group.r#type.to_lowercase(),
         table(["member", "client", "host", "partitions"], members),
         columns(&group.offsets, shown),
+        group.lag.map_or_else(|| "-".to_owned(), |lag| lag.to_string()),
     )
 }
 

@@ -15,6 +15,9 @@ use crate::protocol::kafka::{
 };
 use crate::types::{Offset, TopicPartition};
 
+/// A partition, its offset and the metadata string.
+type Commit<'a> = (i32, Offset, Option<&'a str>);
+
 /// A group and its members.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupView {
@@ -144,45 +147,34 @@ impl Admin {
         topic: &str,
         offsets: &BTreeMap<i32, Offset>,
     ) -> Result<(), Error> {
-        let partitions = offsets.iter().map(|(&partition_index, &committed_offset)| {
-            OffsetCommitPartition { partition_index, committed_offset, ..Default::default() }
-        });
-        let request = OffsetCommitRequest {
-            group_id: group.to_owned().into(),
-            topics: vec![OffsetCommitTopic {
-                name: topic.to_owned().into(),
-                partitions: partitions.collect(),
-                ..Default::default()
-            }],
-            ..Default::default()
-        };
-        let refused = |it: &OffsetCommitResponse| {
-            first_error(it.topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code))
-        };
-        self.ask_group(group, 9, &request, refused).await.map(drop)
+        let offsets = offsets.iter().map(|(&partition, &offset)| (partition, offset, None));
+        let topics = [(topic, offsets.collect())].into();
+        self.commit_group_offsets(group, &topics).await
     }
 
-    /// As [`Admin::reset_group_offsets`], with the metadata string of each offset.
+    /// As [`Admin::reset_group_offsets`], for several topics in one request.
     pub(crate) async fn commit_group_offsets(
         &self,
         group: &str,
-        topic: &str,
-        offsets: &[(i32, Offset, &str)],
+        topics: &BTreeMap<&str, Vec<Commit<'_>>>,
     ) -> Result<(), Error> {
-        let partitions =
-            offsets.iter().map(|&(partition, offset, metadata)| OffsetCommitPartition {
-                partition_index: partition,
-                committed_offset: offset,
-                committed_metadata: Some(metadata.to_owned().into()),
-                ..Default::default()
-            });
-        let request = OffsetCommitRequest {
-            group_id: group.to_owned().into(),
-            topics: vec![OffsetCommitTopic {
+        let topics = topics.iter().map(|(&topic, offsets)| {
+            let partitions =
+                offsets.iter().map(|&(partition, offset, metadata)| OffsetCommitPartition {
+                    partition_index: partition,
+                    committed_offset: offset,
+                    committed_metadata: metadata.map(|it| it.to_owned().into()),
+                    ..Default::default()
+                });
+            OffsetCommitTopic {
                 name: topic.to_owned().into(),
                 partitions: partitions.collect(),
                 ..Default::default()
-            }],
+            }
+        });
+        let request = OffsetCommitRequest {
+            group_id: group.to_owned().into(),
+            topics: topics.collect(),
             ..Default::default()
         };
         let refused = |it: &OffsetCommitResponse| {

@@ -45,12 +45,18 @@ async fn health_and_lag_are_the_same_over_http_and_the_cli() {
         sent.await.expect("acknowledged");
     }
     let reset = cli(&cluster, &["group", "reset-offsets", GROUP, "--topic", "orders", "--to", "4"]);
-    assert_eq!(reset.1["offsets"], json!([{ "partition": 0, "offset": 4 }]), "{reset:?}");
+    let first = json!([{ "topic": "orders", "partition": 0, "previous": null, "offset": 4 }]);
+    assert_eq!((&reset.1["offsets"], &reset.1["topic"]), (&first, &json!("orders")), "{reset:?}");
+    let shift = ["group", "reset-offsets", GROUP, "--all-topics", "--shift-by", "-3", "--dry-run"];
+    let shifted = json!([{ "topic": "orders", "partition": 0, "previous": 4, "offset": 1 }]);
+    assert_eq!(cli(&cluster, &shift).1["offsets"], shifted);
+    assert_eq!(cli(&cluster, &["group", "list", "--lag"]).1[0]["lag"], 6);
     let _member = client.member(GROUP, "orders", Duration::from_secs(600)).await.expect("joined");
 
     let (status, describe) = (["cluster", "status"], ["group", "describe", GROUP]);
     let offsets = json!([{ "topic": "orders", "partition": 0, "offset": 4, "end": 10, "lag": 6 }]);
-    let has_lag = |code, group: &Value| code == 0 && group["offsets"] == offsets;
+    let has_lag =
+        |code, group: &Value| code == 0 && group["offsets"] == offsets && group["lag"] == 6;
     let group = agree(&cluster, &describe, (&[1, 2, 3], PATH), has_lag).await;
     assert_eq!(group["members"][0]["assigned"], json!(["orders-0"]));
     let health = agree(&cluster, &status, (&[1, 2, 3], "/v1/health"), |code, _| code == 0).await;

@@ -1,14 +1,18 @@
-//! Consumer groups: listing, lag, deletion and offset reset.
+//! Consumer groups: listing, lag and deletion.
+
+mod reset;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use futures_util::{StreamExt, TryStreamExt, stream};
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 use tokio::task::JoinSet;
 
+pub(crate) use self::reset::{OffsetReset, ResetRequest, ResetTarget};
 use super::{ClusterService, Result, refused};
-use crate::client::{Admin, OffsetQuery, StartAt};
+use crate::client::{Admin, OffsetQuery};
 use crate::protocol::ErrorCode;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::text::count;
@@ -16,6 +20,8 @@ use crate::types::{Offset, TopicPartition};
 
 /// Topics whose end offsets are requested concurrently.
 const TOPICS_IN_FLIGHT_MAX: usize = 32;
+/// Groups whose offsets are requested concurrently. Each request has its own connection.
+const GROUPS_IN_FLIGHT_MAX: usize = 8;
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct GroupSummary {
@@ -23,6 +29,9 @@ pub(crate) struct GroupSummary {
     pub(crate) state: String,
     r#type: String,
     protocol_type: String,
+    /// The total lag, as in the description of the group. Present only if it was asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lag: Option<Option<i64>>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -34,6 +43,8 @@ pub(crate) struct GroupDescription {
     protocol: String,
     pub(crate) members: Vec<Member>,
     pub(crate) offsets: Vec<PartitionLag>,
+    /// The sum over the partitions with a committed offset; `None` if there is none, or if a leader does not answer.
+    pub(crate) lag: Option<i64>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -65,32 +76,6 @@ pub(crate) struct GroupDeletion {
     deleted: bool,
 }
 
-#[derive(Debug)]
-pub(crate) struct ResetRequest {
-    pub(crate) group: String,
-    pub(crate) topic: String,
-    /// Empty for all partitions.
-    pub(crate) partitions: Vec<i32>,
-    pub(crate) to: StartAt,
-    pub(crate) dry_run: bool,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct OffsetReset {
-    name: String,
-    topic: String,
-    reset: bool,
-    pub(crate) offsets: Vec<NewOffset>,
-    #[serde(skip)]
-    pub(crate) warnings: Vec<String>,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct NewOffset {
-    partition: i32,
-    offset: Offset,
-}
-
 impl ClusterService {
     /// As in Kafka, Describe on the cluster shows every group.
     pub(crate) async fn list_groups(&self, context: &RequestContext) -> Result<Vec<GroupSummary>> {
@@ -103,8 +88,38 @@ impl ClusterService {
             state: group.group_state.to_string(),
             r#type: group.group_type.to_string(),
             protocol_type: group.protocol_type.to_string(),
+            lag: None,
         });
         Ok(summaries.collect())
+    }
+
+    /// Fills in the total lag, over the topics that the caller may describe. Costs one request for each group.
+    pub(crate) async fn add_lag(
+        &self,
+        context: &RequestContext,
+        groups: &mut [GroupSummary],
+    ) -> Result<()> {
+        let admin = self.source.admin().await?;
+        let fetch = |name: String| async move {
+            if !self.may_describe(context, Resource::Group(&name)) {
+                return Ok(BTreeMap::new());
+            }
+            let mut committed = match admin.group_offsets(&name).await {
+                Err(error) if error.is_access_denied() => BTreeMap::new(),
+                committed => committed?,
+            };
+            committed.retain(|id, _| self.may_describe(context, Resource::Topic(&id.topic)));
+            Result::<_>::Ok(committed)
+        };
+        let fetches: Vec<_> = groups.iter().map(|group| fetch(group.name.clone())).collect();
+        let committed: Vec<_> =
+            stream::iter(fetches).buffered(GROUPS_IN_FLIGHT_MAX).try_collect().await?;
+        let consumed = committed.iter().flat_map(BTreeMap::keys).cloned().collect();
+        let ends = end_offsets(admin, &consumed).await?;
+        for (group, committed) in groups.iter_mut().zip(&committed) {
+            group.lag = Some(total_lag(committed, &ends));
+        }
+        Ok(())
     }
 
     /// Members, committed offsets and lag, of the topics that the caller may describe.
@@ -149,6 +164,7 @@ impl ClusterService {
             protocol: group.assignor,
             members: members.collect(),
             offsets: offsets.collect(),
+            lag: total_lag(&committed, &ends),
         })
     }
 
@@ -175,41 +191,16 @@ impl ClusterService {
         }
         Ok(GroupDeletion { names, deleted: !dry_run })
     }
+}
 
-    /// Commits offsets for an empty group. An offset out of range is clamped, with a warning.
-    pub(crate) async fn reset_offsets(
-        &self,
-        context: &RequestContext,
-        request: ResetRequest,
-    ) -> Result<OffsetReset> {
-        let ResetRequest { group, topic, partitions, to, dry_run } = request;
-        self.policy.authorize(context, AclOperation::Read, Resource::Group(&group))?;
-        let admin = self.admin_for(context, AclOperation::Read, Resource::Topic(&topic)).await?;
-        let (mut targets, mut warnings) = (BTreeMap::new(), Vec::new());
-        for (partition, place) in admin.find_places(&topic, &partitions, to).await? {
-            targets.insert(partition, place.at);
-            if let StartAt::Offset(wanted) = to
-                && wanted != place.at
-            {
-                warnings.push(format!(
-                    "offset {wanted} is out of range for {topic}-{partition} ({} to {}); using {}",
-                    place.start, place.end, place.at
-                ));
-            }
-        }
-        if !dry_run {
-            admin.reset_group_offsets(&group, &topic, &targets).await?;
-        }
-        let offsets =
-            targets.into_iter().map(|(partition, offset)| NewOffset { partition, offset });
-        Ok(OffsetReset {
-            name: group,
-            topic,
-            reset: !dry_run,
-            offsets: offsets.collect(),
-            warnings,
-        })
-    }
+/// The sum over the partitions that have a committed offset. `None` if there is none, or if the end of one is unknown.
+fn total_lag(
+    committed: &BTreeMap<TopicPartition, Offset>,
+    ends: &BTreeMap<TopicPartition, Offset>,
+) -> Option<i64> {
+    let committed = committed.iter().filter(|(_, offset)| **offset >= 0);
+    let lags = committed.map(|(id, offset)| lag(Some(*offset), ends.get(id).copied()));
+    lags.reduce(|sum, lag| Some(sum?.saturating_add(lag?)))?
 }
 
 /// A client may commit any number. Consumers treat a negative one as "no offset".
@@ -269,5 +260,18 @@ mod tests {
             assert_eq!(lag(Some(committed), Some(10)), expected, "{committed}");
         }
         assert_eq!((lag(None, Some(1)), lag(Some(1), None)), (None, None));
+    }
+
+    #[test]
+    fn a_total_is_never_a_partial_sum() {
+        let of = |offsets: &[Offset]| -> BTreeMap<_, _> {
+            let id = |partition| TopicPartition { topic: "t".into(), partition };
+            (0..).map(id).zip(offsets.iter().copied()).collect()
+        };
+        let ends = of(&[10, 20]);
+        assert_eq!(total_lag(&of(&[4, 15]), &ends), Some(11));
+        assert_eq!(total_lag(&of(&[4, -1]), &ends), Some(6));
+        assert_eq!(total_lag(&of(&[4, 15, 0]), &ends), None);
+        assert_eq!(total_lag(&of(&[]), &ends), None);
     }
 }

@@ -1,6 +1,6 @@
 //! Each cluster-wide operation requires its permission before it contacts a broker.
 
-use super::groups::ResetRequest;
+use super::groups::{ResetRequest, ResetTarget};
 use super::moves::{MoveRequest, MoveScope};
 use super::quorum::QuorumChange;
 use super::recovery::RecoveryRequest;
@@ -73,8 +73,8 @@ async fn changes_need_their_permission_even_in_a_dry_run() {
 
     let request = CreateRequest { topic: NewTopic::new("t"), if_not_exists: true, dry_run };
     denied("TOPIC", without(AclOperation::Create).create_topic(context, request)).await;
-    let request =
-        ResetRequest { group: "g".into(), topic: "t".into(), partitions: vec![], to, dry_run };
+    let (topics, to) = (vec!["t".into()], ResetTarget::Position(to));
+    let request = ResetRequest { group: "g".into(), topics, partitions: vec![], to, dry_run };
     denied("GROUP", without(AclOperation::Read).reset_offsets(context, request)).await;
     denied("TRANSACTIONAL_ID", without(AclOperation::Write).abort_transaction(context, "x")).await;
     let (service, topic) = (without(AclOperation::AlterConfigs), ConfigResource::Topic("t".into()));

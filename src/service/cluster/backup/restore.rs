@@ -142,11 +142,11 @@ async fn restore_group(admin: &Admin, name: &str, group: &Group) -> Result<Optio
             let id = TopicPartition { topic: topic.as_str().into(), partition: it.partition };
             match committed.get(&id).filter(|offset| **offset >= 0) {
                 Some(offset) => differs |= *offset != it.offset,
-                None => missing.push((it.partition, it.offset, it.metadata.as_str())),
+                None => missing.push((it.partition, it.offset, Some(it.metadata.as_str()))),
             }
         }
         if !missing.is_empty() {
-            admin.commit_group_offsets(name, topic, &missing).await?;
+            admin.commit_group_offsets(name, &[(topic.as_str(), missing)].into()).await?;
         }
     }
     Ok(differs.then(|| format!("{name:?}")))
