@@ -1,7 +1,7 @@
 //! `kontiki backup`, and the options and output that it shares with `kontiki restore`.
 
 use std::cell::RefCell;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
@@ -51,6 +51,18 @@ enum BackupCommand {
         #[arg(long, value_enum, default_value_t = Output::Table)]
         output: Output,
     },
+    /// Rebuild a lost or damaged index from the manifests; needs no cluster and removes nothing
+    #[command(after_help = "Example:\n  kontiki backup repair /backups/prod --dry-run")]
+    Repair {
+        /// The backup directory
+        dir: PathBuf,
+        /// Show the generations that are found, but write nothing
+        #[arg(long)]
+        dry_run: bool,
+        /// Output format
+        #[arg(long, value_enum, default_value_t = Output::Table)]
+        output: Output,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -62,9 +74,12 @@ struct CreateArgs {
     /// Copy all records again, and reuse no file of an earlier generation
     #[arg(long)]
     full: bool,
-    /// Afterwards, remove all but this many newest generations [default: keep all]
+    /// Afterwards, remove all but this many newest generations and the last one of each dropped topic [default: keep all]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     keep: Option<u16>,
+    /// Let --keep remove the last generation of a deleted, re-created or unselected topic
+    #[arg(long, requires = "keep")]
+    prune_dropped: bool,
     #[command(flatten)]
     connect: Connect,
 }
@@ -121,6 +136,7 @@ impl Observer for Bars {
 pub(super) async fn run(args: BackupArgs) -> Result<(), Failure> {
     let problems = match args.command {
         BackupCommand::Create(args) => return create(args).await,
+        BackupCommand::Repair { dir, dry_run, output } => return repair(&dir, dry_run, output),
         BackupCommand::List { dir, output } => {
             let listing = backup::list(&dir)?;
             output.print(&listing, || {
@@ -147,10 +163,15 @@ pub(super) async fn run(args: BackupArgs) -> Result<(), Failure> {
 }
 
 async fn create(args: CreateArgs) -> Result<(), Failure> {
-    let CreateArgs { dir, selection, full, keep, connect } = args;
+    let CreateArgs { dir, selection, full, keep, prune_dropped, connect } = args;
     let Session { service, context, output } = &Session::open(&connect).await?;
-    let request =
-        BackupRequest { dir, selection: selection.into(), full, keep: keep.map(Into::into) };
+    let request = BackupRequest {
+        dir,
+        selection: selection.into(),
+        full,
+        keep: keep.map(Into::into),
+        prune_dropped,
+    };
     let report = service.back_up(context, &request, &Bars::default()).await?;
     warn(&report.warnings);
     output.print(&report, || {
@@ -163,6 +184,19 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
             text += &format!("\nremoved generations: {}", numbers(&report.removed_generations));
         }
         text
+    })
+}
+
+fn repair(dir: &Path, dry_run: bool, output: Output) -> Result<(), Failure> {
+    let repair = backup::repair(dir, dry_run)?;
+    warn(&repair.warnings);
+    output.print(&repair, || {
+        let outcome = match (repair.needed, repair.repaired) {
+            (false, _) => "the index is intact",
+            (true, false) => "would rebuild the index",
+            (true, true) => "rebuilt the index; check the data with `kontiki backup verify`",
+        };
+        format!("{outcome}\ngenerations: {}", numbers(&repair.generations))
     })
 }
 

@@ -11,6 +11,7 @@ use super::connect::Connect;
 use super::error::Failure;
 use super::output::{say, table, warn};
 use super::session::Session;
+use crate::node::StopSignals;
 use crate::service::cluster::backup::{RestoreReport, RestoreRequest};
 
 /// Restore a backup into a new cluster, with every record at its offset
@@ -54,8 +55,21 @@ pub(super) async fn run(args: RestoreArgs) -> Result<(), Failure> {
     let report = if args.dry_run {
         plan.report
     } else {
-        let restored = service.restore(context, plan, &Bars::default()).await;
-        restored.inspect_err(|_| say("The restore is incomplete. To continue it, add --resume."))?
+        let generation = plan.report.summary.generation;
+        let mut signals = StopSignals::new()
+            .map_err(|error| Failure::refused(format!("cannot handle signals: {error}")))?;
+        let bars = Bars::default();
+        let restored = tokio::select! {
+            biased; // A restore that has finished is not reported as interrupted.
+            restored = Box::pin(service.restore(context, plan, &bars)) => restored.map_err(Failure::from),
+            signal = signals.recv() => Err(Failure::interrupted(signal)),
+        };
+        drop(bars);
+        restored.inspect_err(|_| {
+            say(format_args!(
+                "The restore is incomplete. To continue it, repeat the command with --resume --generation {generation}."
+            ));
+        })?
     };
     warn(&report.warnings[warned..]);
     output.print(&report, || to_text(&report))

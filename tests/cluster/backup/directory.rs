@@ -64,6 +64,9 @@ async fn a_failed_backup_leaves_the_previous_one_and_a_damaged_one_is_refused() 
         }
         fs::write(&path, bytes).unwrap();
     }
+    fs::remove_file(site.path("b/kontiki-backup")).unwrap();
+    site.refused(&source, "backup create b", "kontiki backup repair");
+    assert_eq!(site.run("", "backup repair b", 0).0["generations"], json!([1, 2]));
     assert_eq!(site.ok(&target, "restore b --dry-run")["restored"], false);
     site.refused(&target, "restore b --config retention.ms=soon", "retention.ms");
     site.refused(&target, "restore b --generation 3", "no generation 3");

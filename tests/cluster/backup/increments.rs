@@ -2,13 +2,15 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Stdio;
 
 use kontiki::client::NewTopic;
 use kontiki::record::BatchHeader;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
 use super::site::{AUTHORIZER, Server, Site, files_under, records};
-use crate::harness::{DEADLINE, eventually};
+use crate::harness::{DEADLINE, eventually, kontiki};
 
 fn topic(name: &str) -> NewTopic {
     NewTopic::new(name).partitions(1)
@@ -173,4 +175,52 @@ async fn repeated_commands_lose_no_records() {
     source.write("t", &["c"]).await;
     site.refused(&source, narrow, "--keep failed");
     assert_eq!(site.run("", "backup verify b", 10).0["intact"], json!([1]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keep_spares_the_last_generation_of_a_dropped_topic() {
+    let (site, source) = (Site::new(), Server::start(&[]).await);
+    for name in ["dropped", "t"] {
+        source.create(topic(name)).await;
+    }
+    source.write("dropped", &["a"]).await;
+    site.ok(&source, "backup create b");
+    site.ok(&source, "backup create b --full");
+    source.client.admin().delete_topic("dropped").await.unwrap();
+
+    // Generation 1 stays while it has the only intact copy.
+    let path = site.path("b/data/2/0.log");
+    let bytes = fs::read(&path).unwrap();
+    fs::write(&path, vec![0; bytes.len()]).unwrap();
+    site.refused(&source, "backup create b --keep 1", "--keep failed");
+    fs::write(&path, bytes).unwrap();
+    for removed in [json!([1, 3]), json!([4])] {
+        let report = site.ok(&source, "backup create b --keep 1");
+        assert_eq!(report["removed_generations"], removed);
+        assert_eq!(report["spared_generations"], json!([2]));
+        assert!(report["warnings"][0].as_str().unwrap().contains(": dropped; --keep"), "{report}");
+    }
+    assert_eq!(site.run("", "backup verify b", 0).0["intact"], json!([2, 5]));
+    let report = site.ok(&source, "backup create b --keep 1 --prune-dropped");
+    assert_eq!((&report["removed_generations"], &report["warnings"]), (&json!([2, 5]), &json!([])));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_signal_during_a_restore_names_the_way_to_resume() {
+    // This cluster has no room for records, so the restore retries its first write until it is stopped.
+    let target = Server::start(&[("log.dirs.min.free", "1000000000000000000")]).await;
+    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/backup-1");
+    let options = ["--topic", "orders", "--timeout", "120", "--bootstrap", &target.address];
+    let mut command = kontiki();
+    command.arg("restore").arg(golden).args(options).stdout(Stdio::null()).stderr(Stdio::piped());
+    let restore = command.spawn().unwrap();
+    eventually("the restore has begun", || async {
+        target.topics().await.pop().ok_or_else(|| "no topic".to_owned())
+    })
+    .await;
+    kill_process(Pid::from_child(&restore), Signal::TERM).unwrap();
+    let output = restore.wait_with_output().unwrap();
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(said.contains("--resume --generation 2"), "{said}");
+    assert_eq!(output.status.code(), Some(143), "{said}");
 }

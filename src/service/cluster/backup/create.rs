@@ -10,8 +10,8 @@ use super::super::ClusterService;
 use super::copy::{PartitionCopy, Pass};
 use super::cut::Cut;
 use super::manifest::{Group, GroupOffset, Manifest, Partition, Summary, Topic};
+use super::prune::{Pruned, prune};
 use super::store::Store;
-use super::verify::check_file;
 use super::{Error, Observer, Part, Result, Selection, concurrently, settings, some_of};
 use crate::client::{Admin, LogReader, OffsetQuery};
 use crate::metadata::InternalTopic;
@@ -30,6 +30,8 @@ pub(crate) struct BackupRequest {
     pub(crate) full: bool,
     /// Generations to keep, including the new one. `None` keeps all.
     pub(crate) keep: Option<usize>,
+    /// `keep` also removes the last generation of a topic that later ones lack.
+    pub(crate) prune_dropped: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -41,6 +43,8 @@ pub(crate) struct BackupReport {
     /// Partitions that no longer continued the previous generation, and were copied from their start.
     pub(crate) recopied_partitions: usize,
     pub(crate) removed_generations: Vec<u32>,
+    /// Older than `keep` allows, but the last with the records of a topic.
+    pub(crate) spared_generations: Vec<u32>,
     pub(crate) warnings: Vec<String>,
 }
 
@@ -86,43 +90,34 @@ impl ClusterService {
         // The next backup removes what this cannot.
         let manifest = committed.inspect_err(|_| _ = store.discard_unfinished())?;
 
-        let lost = previous.and_then(|previous| warn_of_lost_topics(&previous, &manifest));
-        // The run that warns of a generation does not remove it.
-        let keep = request.keep.map(|keep| if lost.is_some() { keep.max(2) } else { keep });
-        warnings.extend(lost);
-        let removed_generations = match keep {
-            Some(keep) => prune(&mut store, &manifest, keep, observer).map_err(|error| {
-                let generation = manifest.generation;
-                Error::Refused(format!(
-                    "generation {generation} was written, but --keep failed: {error}"
-                ))
-            })?,
-            None => Vec::new(),
+        let pruned = match request.keep {
+            Some(keep) => prune(&mut store, &manifest, keep, !request.prune_dropped, observer)
+                .map_err(|error| {
+                    let generation = manifest.generation;
+                    Error::Refused(format!(
+                        "generation {generation} was written, but --keep failed: {error}"
+                    ))
+                })?,
+            None => Pruned::default(),
         };
+        let spared_generations: Vec<_> = pruned.spared.iter().map(|it| it.0).collect();
+        let is_reported = |it| pruned.removed.contains(&it) || spared_generations.contains(&it);
+        let previous = previous.filter(|it| !is_reported(it.generation));
+        warnings.extend(previous.and_then(|previous| warn_of_lost_topics(&previous, &manifest)));
+        warnings.extend(pruned.spared.iter().map(|(generation, topics)| {
+            let reason = last_with(*generation, topics);
+            format!("{reason}; --keep spares it until you add --prune-dropped")
+        }));
         let own = manifest.files().filter(|file| file.generation == manifest.generation);
         Ok(BackupReport {
             summary: manifest.summary(),
             copied: own.map(|file| file.size).sum(),
             recopied_partitions,
-            removed_generations,
+            removed_generations: pruned.removed,
+            spared_generations,
             warnings,
         })
     }
-}
-
-/// Older generations may be the only intact ones, so they go only if the files that `newest` has inherited are intact.
-fn prune(
-    store: &mut Store,
-    newest: &Manifest,
-    keep: usize,
-    observer: &dyn Observer,
-) -> Result<Vec<u32>> {
-    if store.generations().len() > keep {
-        observer.begin("verified", None);
-        let mut inherited = newest.files().filter(|file| file.generation != newest.generation);
-        inherited.try_for_each(|file| check_file(store, file, observer))?;
-    }
-    store.prune(keep)
 }
 
 /// By topic id and partition number.
@@ -139,13 +134,14 @@ fn warn_of_lost_topics(previous: &Manifest, new: &Manifest) -> Option<String> {
     let ids: BTreeMap<_, _> = new.topics.iter().map(|it| (&it.name, &it.id)).collect();
     let lost = previous.topics.iter().filter(|it| ids.get(&it.name) != Some(&&it.id));
     let lost: Vec<_> = lost.map(|it| it.name.as_str()).collect();
-    (!lost.is_empty()).then(|| {
-        format!(
-            "generation {} is the last with the records of these deleted, re-created or unselected topics: {}",
-            previous.generation,
-            some_of(&lost)
-        )
-    })
+    (!lost.is_empty()).then(|| last_with(previous.generation, &lost))
+}
+
+fn last_with(generation: u32, topics: &[impl AsRef<str>]) -> String {
+    format!(
+        "generation {generation} is the last with the records of these deleted, re-created or unselected topics: {}",
+        some_of(topics)
+    )
 }
 
 struct Job<'a> {

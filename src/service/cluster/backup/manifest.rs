@@ -19,7 +19,7 @@ const VERSION: u32 = 1;
 
 pub(super) type Configs = BTreeMap<String, String>;
 
-/// Names the complete generations. Replacing it commits a backup.
+/// Names the generations that should exist, so that the loss of a manifest is noticed.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Index {
     pub(super) cluster_id: String,

@@ -1,12 +1,12 @@
 //! Online, incremental backups to a directory, and restoring them into a cluster (`docs/backup.md`).
 //!
 //! ```text
-//! create --> copy (one partition), cut (which transactions count), offsets (groups), settings --> store, manifest
+//! create --> copy (one partition), cut (which transactions count), offsets (groups), settings --> store, manifest --> prune
 //! plan   --> verify, import (one partition), settings --> restore
 //! ```
 //! Both are ordinary clients, and use blocking file I/O: they are for a process outside the cluster.
 //!
-//! Invariants: a generation is immutable once the index names it, and a restore writes nothing before all its checks pass.
+//! Invariants: a generation is immutable once its manifest exists, and a restore writes nothing before all its checks pass.
 
 mod copy;
 mod create;
@@ -15,6 +15,7 @@ mod import;
 mod manifest;
 mod offsets;
 mod plan;
+mod prune;
 mod restore;
 mod selection;
 mod settings;
@@ -30,6 +31,7 @@ pub(crate) use self::create::BackupRequest;
 pub(crate) use self::manifest::Summary;
 pub(crate) use self::plan::{RestoreReport, RestoreRequest};
 pub(crate) use self::selection::{Part, Selection};
+pub(crate) use self::store::repair;
 pub(crate) use self::verify::{list, verify};
 use crate::{client, record};
 
