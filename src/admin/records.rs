@@ -11,7 +11,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::call::Call;
-use super::input::{Body, Query};
+use super::input::{Body, Change, DryRun, Query};
 use super::openapi::Description;
 use super::output::{Json, Output, Reply};
 use super::problem::Problem;
@@ -215,6 +215,7 @@ pub(super) struct ProducedRecords {
 #[derive(Serialize, JsonSchema)]
 struct ProducedRecord {
     partition: Option<i32>,
+    /// Null in a dry run.
     offset: Option<Offset>,
     /// The records of a partition fail together, and a record number in the text counts among those.
     error: Option<String>,
@@ -238,7 +239,7 @@ impl Output for ProducedRecords {
 
 pub(super) async fn produce(
     call: Call,
-    Body(body): Body<ProduceRecords>,
+    (Body(body), Query(DryRun { dry_run })): Change<ProduceRecords>,
 ) -> Result<ProducedRecords, Problem> {
     if !(1..=LIMIT_MAX).contains(&body.records.len()) {
         return Err(Problem::bad_request(format!("`records` must hold 1 to {LIMIT_MAX} records")));
@@ -249,15 +250,22 @@ pub(super) async fn produce(
     });
     let records = records.collect::<Result<Vec<_>, _>>()?;
     let chosen: Vec<_> = records.iter().map(|record| record.partition).collect();
-    let mut results = call.cluster.produce(&call.context, &call.name, records).await?;
+    // The partition and the offset of each record.
+    let mut results: Vec<_> = if dry_run {
+        let checked = call.node.check_produce(&call.context, &call.name, &records).await?;
+        checked.into_iter().map(|result| result.map(|partition| (partition, None))).collect()
+    } else {
+        let sent = call.cluster.produce(&call.context, &call.name, records).await?;
+        sent.into_iter().map(|sent| sent.map(|it| (Some(it.partition), Some(it.offset)))).collect()
+    };
     if results.iter().all(Result::is_err)
         && let Some(Err(error)) = results.pop()
     {
         return Err(error.into());
     }
     let records = results.into_iter().zip(chosen).map(|(result, chosen)| ProducedRecord {
-        partition: result.as_ref().ok().map(|it| it.partition).or(chosen),
-        offset: result.as_ref().ok().map(|it| it.offset),
+        partition: result.as_ref().ok().and_then(|it| it.0).or(chosen),
+        offset: result.as_ref().ok().and_then(|it| it.1),
         error: result.err().map(|error| error.to_string()),
     });
     Ok(ProducedRecords { records: records.collect() })

@@ -5,11 +5,11 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::call::Call;
-use super::input::{Body, Filtered, Query, contains};
+use super::input::{Body, Change, DryRun, Filtered, Query, contains};
 use super::output::{Created, Json, Reply, listing};
 use super::problem::Problem;
 use crate::metadata::security::{ScramMechanism, SecretBytes};
-use crate::service::cluster::users::{NewPassword, UserView, check_new_name};
+use crate::service::cluster::users::{NewPassword, UserEdit, UserView, check_new_name};
 
 /// Kafka's range. It is checked before a password is hashed.
 const ITERATIONS_MIN: u32 = 4096;
@@ -97,17 +97,29 @@ pub(super) struct CreateUser {
 
 pub(super) async fn create(
     call: Call,
-    Body(body): Body<CreateUser>,
+    (Body(body), Query(DryRun { dry_run })): Change<CreateUser>,
 ) -> Result<Created<UserView>, Problem> {
     check_new_name(&body.name).map_err(Problem::bad_request)?;
     let password = body.credential.checked(&call)?;
+    if dry_run {
+        let edit = UserEdit::Create(&password);
+        let view = call.node.check_user_edit(&call.context, &body.name, edit).await?;
+        return Ok(Created { view, location: None });
+    }
     let view = call.cluster.create_user(&call.context, &body.name, &password).await?;
     let encoded: String = form_urlencoded::byte_serialize(body.name.as_bytes()).collect();
     Ok(Created { view, location: Some(format!("/v1/users/{}", encoded.replace('+', "%20"))) })
 }
 
-pub(super) async fn set_password(call: Call, Body(body): Body<Password>) -> Reply<UserView> {
+pub(super) async fn set_password(
+    call: Call,
+    (Body(body), Query(DryRun { dry_run })): Change<Password>,
+) -> Reply<UserView> {
     let password = body.checked(&call)?;
+    if dry_run {
+        let edit = UserEdit::SetPassword(&password);
+        return Ok(Json(call.node.check_user_edit(&call.context, &call.name, edit).await?));
+    }
     Ok(Json(call.cluster.set_password(&call.context, &call.name, &password).await?))
 }
 
@@ -120,12 +132,19 @@ pub(super) struct Deletion {
     force: bool,
 }
 
-pub(super) async fn delete(call: Call, Query(query): Query<Deletion>) -> Reply<UserView> {
+pub(super) async fn delete(
+    call: Call,
+    (Query(query), Query(DryRun { dry_run })): (Query<Deletion>, Query<DryRun>),
+) -> Reply<UserView> {
     if !query.force && call.context.principal().as_str().strip_prefix("User:") == Some(&call.name) {
         let detail =
             "this is your own user, so the deletion may lock you out; add ?force=true to confirm";
         return Err(Problem::new(StatusCode::CONFLICT, detail));
     }
     let mechanism = query.mechanism.map(Into::into);
+    if dry_run {
+        let edit = UserEdit::Delete(mechanism);
+        return Ok(Json(call.node.check_user_edit(&call.context, &call.name, edit).await?));
+    }
     Ok(Json(call.cluster.delete_user(&call.context, &call.name, mechanism).await?))
 }

@@ -68,6 +68,7 @@ pub use groups::{GroupMember, GroupView};
 pub(crate) use log_reader::{LogRead, LogReader};
 pub use member::Member;
 pub use metadata::ClusterView;
+pub(crate) use partitioner::partition_of_key;
 pub(crate) use producer::Observer;
 pub use producer::{Delivered, Delivery, Producer, Record};
 pub use security::{InvalidSecurity, Security};

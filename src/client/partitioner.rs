@@ -1,7 +1,7 @@
 //! Which partition a record goes to, as Kafka's own clients decide it.
 
 /// The partition of a key: the one that the Java client chooses. librdkafka uses CRC-32 by default.
-pub(super) fn partition_of_key(key: &[u8], partition_count: usize) -> i32 {
+pub(crate) fn partition_of_key(key: &[u8], partition_count: usize) -> i32 {
     let hash = murmur2(key) & 0x7fff_ffff;
     let count = u32::try_from(partition_count.max(1)).expect("partition numbers are 32 bits");
     i32::try_from(hash % count).expect("less than a partition count")

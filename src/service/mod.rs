@@ -16,6 +16,7 @@ mod context;
 mod controller;
 mod coordinators;
 mod denied;
+mod dry_run;
 mod groups;
 mod history;
 pub(crate) mod inventory;

@@ -125,7 +125,19 @@ async fn records_are_produced_browsed_and_tailed() {
     refused(&cluster, "POST /v1/topics/t/trim", json!({ "to": "6" }), 409, "t-0 ends at offset 5")
         .await;
     let large = json!({ "partition": 1, "value": "x".repeat(3000) });
-    assert_eq!(call(&cluster, PRODUCE, json!({ "records": [large] })).await.0, 413);
+    let check = format!("{PRODUCE}?dry_run=true");
+    for request in [&check, PRODUCE] {
+        assert_eq!(call(&cluster, request, json!({ "records": [large] })).await.0, 413);
+        let future = json!({ "records": [{ "timestamp_ms": 1_i64 << 50 }] });
+        refused(&cluster, request, future, 400, "imestamp").await;
+        refused(&cluster, request, json!({ "records": [{ "partition": 2 }] }), 404, "partition 2")
+            .await;
+    }
+    // The offset of `small` below shows that this writes nothing.
+    let records = json!({ "records": [small, large, { "key": "abc" }, {}] });
+    let (status, checked) = call(&cluster, &check, records).await;
+    assert_eq!((status, column(&checked["records"], "partition")), (207, json!([0, 1, 1, null])));
+    assert_eq!(column(&checked["records"], "offset"), json!([null, null, null, null]));
     let (status, partial) = call(&cluster, PRODUCE, json!({ "records": [small, large] })).await;
     assert_eq!((status, column(&partial["records"], "offset")), (207, json!([5, null])));
 
@@ -153,6 +165,7 @@ async fn records_are_produced_browsed_and_tailed() {
         "compacted",
     )
     .await;
+    refused(&cluster, &check, json!({ "records": [small] }), 400, "key").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -162,8 +175,10 @@ async fn groups_and_transactions_are_listed_and_changed() {
     for group in ["b", "a1", "a2"] {
         let reset = json!({ "topic": "t", "to": "7" });
         let done = ok(&cluster, &format!("POST /v1/groups/{group}/reset-offsets"), reset).await;
-        assert!(done["warnings"][0].to_string().contains("out of range"), "{done}");
+        assert!(done["warnings"][0].to_string().contains("is new"), "{done}");
+        assert!(done["warnings"][1].to_string().contains("out of range"), "{done}");
     }
+    several_topics_are_reset_and_shifted(&cluster).await;
     refused(&cluster, "GET /v1/groups?state=emty", Value::Null, 400, "Empty").await;
     let page = get(&cluster, "/v1/groups?name=A&offset=1&limit=5").await;
     assert_eq!((column(&page["groups"], "name"), &page["total"]), (json!(["a2"]), &json!(2)));
@@ -202,6 +217,63 @@ async fn groups_and_transactions_are_listed_and_changed() {
         assert_eq!((column(&page["records"], "value"), &page["at_end"]), (values, &json!(true)));
     }
     refused(&cluster, "GET /v1/transactions/y", Value::Null, 404, "").await;
+}
+
+/// Group `b` has offset 0 in the empty topic `t`.
+async fn several_topics_are_reset_and_shifted(cluster: &Cluster) {
+    const RESET: &str = "POST /v1/groups/b/reset-offsets";
+    cluster.create_topic("u", 2).await;
+    let records = vec![json!({ "partition": 0, "value": "v" }); 5];
+    ok(cluster, "POST /v1/topics/u/records", json!({ "records": records })).await;
+    let offsets = async |body| {
+        let done = ok(cluster, RESET, body).await;
+        ["topic", "previous", "offset"].map(|field| column(&done["offsets"], field))
+    };
+    refused(cluster, RESET, json!({ "topic": "u", "shift_by": 1 }), 400, "no committed").await;
+    refused(cluster, RESET, json!({ "topics": ["u", "v"], "to": "1" }), 404, "not exist").await;
+    refused(cluster, RESET, json!({ "topics": [], "to": "1" }), 400, "non-empty").await;
+    assert_eq!(
+        offsets(json!({ "topics": ["t", "u"], "partitions": [0], "to": "latest" })).await,
+        [json!(["t", "u"]), json!([0, null]), json!([0, 5])]
+    );
+    assert_eq!(
+        offsets(json!({ "all_topics": true, "shift_by": -2 })).await,
+        [json!(["t", "u"]), json!([0, 5]), json!([0, 3])]
+    );
+    let groups = get(cluster, "/v1/groups?lag=true").await;
+    assert_eq!(column(&groups["groups"], "lag"), json!([0, 0, 2]));
+    let body = json!({ "all_topics": true, "to": "earliest" });
+    // The suggestion is left out if the brokers are slow.
+    eventually("a similar group is suggested", || async {
+        let (status, answer) =
+            call(cluster, "POST /v1/groups/bb/reset-offsets", body.clone()).await;
+        assert_eq!(status, 404, "{answer}");
+        answer.to_string().contains("did you mean").then_some(()).ok_or(answer.to_string())
+    })
+    .await;
+}
+
+/// Each request is answered the same with and without `dry_run`, and only the latter changes the user.
+async fn user_changes_have_a_dry_run(cluster: &Cluster) {
+    let password = json!({ "password": "secret", "mechanism": "SCRAM-SHA-256" });
+    let user = |name: &str| json!({ "name": name, "credential": password });
+    let stronger = json!({ "password": "other", "iterations": 5000 });
+    for (request, body, expected) in [
+        ("PATCH /v1/users/a?", stronger.clone(), 404),
+        ("POST /v1/users?", user(&"a".repeat(40_000)), 400),
+        ("POST /v1/users?", user("a"), 200),
+        ("POST /v1/users?", user("a"), 409),
+        ("PATCH /v1/users/a?", stronger, 200),
+        ("DELETE /v1/users/a?mechanism=SCRAM-SHA-512&", Value::Null, 404),
+        ("DELETE /v1/users/a?", Value::Null, 200),
+    ] {
+        let before = get(cluster, "/v1/users").await;
+        let (status, checked) =
+            call(cluster, &format!("{request}dry_run=true"), body.clone()).await;
+        assert_eq!(status, expected, "{request}: {checked}");
+        assert_eq!(get(cluster, "/v1/users").await, before, "{request}");
+        assert_eq!(call(cluster, request, body).await.1, checked, "{request}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -269,6 +341,7 @@ async fn a_move_is_planned_carried_out_and_found_in_the_metadata_log() {
     let changes =
         column(&get(&cluster, "/v1/metadata/log?contains=quotas").await["entries"], "changes");
     assert_eq!(changes, json!([["quotas of user a: producer_byte_rate=1000"]]));
+    user_changes_have_a_dry_run(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

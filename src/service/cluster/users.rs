@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::{ClusterService, Result, refused};
+use super::{ClusterService, Error, Result, refused};
 use crate::controller::UserChange;
 use crate::metadata::security::{ScramCredential, ScramMechanism, ScramUser, SecretBytes};
 use crate::protocol::ErrorCode::{DuplicateResource, ResourceNotFound};
@@ -33,6 +33,14 @@ pub(crate) struct NewPassword {
     pub(crate) mechanism: Option<ScramMechanism>,
     /// `None` keeps the current count.
     pub(crate) iterations: Option<u32>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum UserEdit<'a> {
+    Create(&'a NewPassword),
+    SetPassword(&'a NewPassword),
+    /// One credential, or all.
+    Delete(Option<ScramMechanism>),
 }
 
 impl From<ScramUser> for UserView {
@@ -79,7 +87,7 @@ impl ClusterService {
         new: &NewPassword,
     ) -> Result<UserView> {
         let user = ScramUser { name: name.to_owned(), iterations: Default::default() };
-        self.change_user(context, user, new.mechanism, Some(new)).await
+        self.change_user(context, user, UserEdit::Create(new)).await
     }
 
     pub(crate) async fn set_password(
@@ -89,7 +97,7 @@ impl ClusterService {
         new: &NewPassword,
     ) -> Result<UserView> {
         let user = self.user(context, name).await?;
-        self.change_user(context, user, new.mechanism, Some(new)).await
+        self.change_user(context, user, UserEdit::SetPassword(new)).await
     }
 
     /// Deletes one credential of a user, or all. ACLs, quotas and tokens stay.
@@ -100,7 +108,7 @@ impl ClusterService {
         mechanism: Option<ScramMechanism>,
     ) -> Result<UserView> {
         let user = self.user(context, name).await?;
-        self.change_user(context, user, mechanism, None).await
+        self.change_user(context, user, UserEdit::Delete(mechanism)).await
     }
 
     async fn users(&self, context: &RequestContext) -> Result<Vec<ScramUser>> {
@@ -108,55 +116,62 @@ impl ClusterService {
     }
 
     async fn user(&self, context: &RequestContext, name: &str) -> Result<ScramUser> {
-        self.users(context).await?.into_iter().find(|user| user.name == name).ok_or_else(|| {
-            let message =
-                format!("user {name} does not exist; `kontiki user list` shows the SCRAM users");
-            refused(ResourceNotFound, message)
-        })
+        let found = self.users(context).await?.into_iter().find(|user| user.name == name);
+        found.ok_or_else(|| not_found(name))
     }
 
-    /// Sets credentials, or without a password deletes them. Returns the user after the change.
+    /// Returns the user after the change.
     async fn change_user(
         &self,
         context: &RequestContext,
-        mut user: ScramUser,
-        mechanism: Option<ScramMechanism>,
-        new: Option<&NewPassword>,
+        user: ScramUser,
+        edit: UserEdit<'_>,
     ) -> Result<UserView> {
         let admin = self.admin_for(context, Alter, Resource::Cluster).await?;
-        let exists = !user.iterations.is_empty();
-        let mechanisms = match mechanism {
-            Some(mechanism) => vec![mechanism],
-            None if exists => user.iterations.keys().copied().collect(),
-            None => ScramMechanism::VARIANTS.to_vec(),
-        };
-        let mut credentials = Vec::new();
-        for mechanism in mechanisms {
-            let current = user.iterations.remove(&mechanism);
-            let credential = new.map(|new| {
-                let count =
-                    new.iterations.or(current).unwrap_or(ScramCredential::DEFAULT_ITERATIONS);
-                user.iterations.insert(mechanism, count);
-                ScramCredential::from_password(
-                    mechanism,
-                    new.password.expose(),
-                    &random_salt(),
-                    count,
-                )
-            });
-            credentials.push((mechanism, credential));
-        }
-        let change = UserChange { name: user.name.clone(), credentials, exists: Some(exists) };
+        let (change, user) = plan_change(user, edit);
         match admin.alter_users(vec![change]).await?.into_iter().find_map(|result| result.err()) {
             None => Ok(user.into()),
-            Some(refusal) if refusal.code == DuplicateResource => {
-                let name = user.name;
-                let message = format!(
-                    "user {name} already exists; `kontiki user set-password` changes its password"
-                );
-                Err(refused(DuplicateResource, message))
-            }
+            Some(refusal) if refusal.code == DuplicateResource => Err(already_exists(&user.name)),
             Some(refusal) => Err(refusal.into()),
         }
     }
+}
+
+/// The request for the controller, and the user after it.
+pub(in crate::service) fn plan_change(
+    mut user: ScramUser,
+    edit: UserEdit<'_>,
+) -> (UserChange, ScramUser) {
+    let (mechanism, new) = match edit {
+        UserEdit::Create(new) | UserEdit::SetPassword(new) => (new.mechanism, Some(new)),
+        UserEdit::Delete(mechanism) => (mechanism, None),
+    };
+    let exists = !user.iterations.is_empty();
+    let mechanisms = match mechanism {
+        Some(mechanism) => vec![mechanism],
+        None if exists => user.iterations.keys().copied().collect(),
+        None => ScramMechanism::VARIANTS.to_vec(),
+    };
+    let mut credentials = Vec::new();
+    for mechanism in mechanisms {
+        let current = user.iterations.remove(&mechanism);
+        let credential = new.map(|new| {
+            let count = new.iterations.or(current).unwrap_or(ScramCredential::DEFAULT_ITERATIONS);
+            user.iterations.insert(mechanism, count);
+            ScramCredential::from_password(mechanism, new.password.expose(), &random_salt(), count)
+        });
+        credentials.push((mechanism, credential));
+    }
+    (UserChange { name: user.name.clone(), credentials, exists: Some(exists) }, user)
+}
+
+pub(in crate::service) fn not_found(name: &str) -> Error {
+    let message = format!("user {name} does not exist; `kontiki user list` shows the SCRAM users");
+    refused(ResourceNotFound, message)
+}
+
+pub(in crate::service) fn already_exists(name: &str) -> Error {
+    let message =
+        format!("user {name} already exists; `kontiki user set-password` changes its password");
+    refused(DuplicateResource, message)
 }

@@ -39,6 +39,33 @@ pub struct Appended {
     pub duplicate: bool,
 }
 
+/// Checks a batch against the configs of its topic.
+pub(crate) fn check_batch(
+    config: &TopicConfig,
+    batch: &mut [u8],
+    now_ms: TimestampMs,
+    by_coordinator: bool,
+) -> Result<Validated, AppendError> {
+    let log_append_time = config.message_timestamp_type == TimestampType::LogAppendTime;
+    let rules = ProduceRules {
+        now_ms,
+        size_max: config.max_message_bytes,
+        record_size_max: config.max_decompressed_message_bytes,
+        by_coordinator,
+        compacted: config.cleanup_policy.compact,
+        log_append_time,
+        timestamp_before_max_ms: config.message_timestamp_before_max_ms,
+        timestamp_after_max_ms: config.message_timestamp_after_max_ms,
+        compression: config.compression(),
+    };
+    let validated = record::validate(batch, &rules)?;
+    let (size, limit) = (validated.header.size as u64, u64::from(config.segment_bytes));
+    if size > limit {
+        return Err(AppendError::LargerThanSegment { size, limit });
+    }
+    Ok(validated)
+}
+
 impl PartitionLog {
     /// Validates one batch (kafka-protocol.md 3.4). Takes no lock: opening a batch, and compressing it anew where the
     /// topic wants that, is the long part of an append.
@@ -48,24 +75,7 @@ impl PartitionLog {
         now_ms: TimestampMs,
         admission: Admission,
     ) -> Result<ValidBatch<'a>, AppendError> {
-        let config = self.config.load();
-        let log_append_time = config.message_timestamp_type == TimestampType::LogAppendTime;
-        let rules = ProduceRules {
-            now_ms,
-            size_max: config.max_message_bytes,
-            record_size_max: config.max_decompressed_message_bytes,
-            by_coordinator: admission.by_coordinator,
-            compacted: config.cleanup_policy.compact,
-            log_append_time,
-            timestamp_before_max_ms: config.message_timestamp_before_max_ms,
-            timestamp_after_max_ms: config.message_timestamp_after_max_ms,
-            compression: config.compression(),
-        };
-        let validated = record::validate(batch, &rules)?;
-        let (size, limit) = (validated.header.size as u64, u64::from(config.segment_bytes));
-        if size > limit {
-            return Err(AppendError::LargerThanSegment { size, limit });
-        }
+        let validated = check_batch(&self.config.load(), batch, now_ms, admission.by_coordinator)?;
         Ok(ValidBatch { bytes: batch, validated, now_ms, admission })
     }
 

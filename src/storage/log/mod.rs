@@ -35,6 +35,7 @@ use std::sync::{Arc, Weak};
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 
+pub(crate) use append::check_batch;
 pub use append::{Appended, ValidBatch};
 pub(super) use audit::audit;
 pub(super) use damage::{DAMAGE_MARK, REPAIR_MARK};
