@@ -48,7 +48,7 @@ impl Ranks {
 }
 
 impl Steps {
-    pub(super) fn whole(records: Vec<MetadataRecord>) -> Self {
+    fn whole(records: Vec<MetadataRecord>) -> Self {
         Self { others: records, ..Self::default() }
     }
 
