@@ -10,7 +10,7 @@ use super::input::{Body, Change, DryRun, Filtered, OptionalBody, Query};
 use super::output::{Json, Reply, listing};
 use super::problem::Problem;
 use crate::protocol::ErrorCode;
-use crate::service::cluster::operations::{BalancerSettings, OperationView};
+use crate::service::cluster::operations::{BalancerChange, BalancerSettings, OperationView};
 use crate::service::cluster::plans::{Goal, Plan, ReassignmentFile};
 use crate::types::NodeId;
 
@@ -136,7 +136,7 @@ pub(super) async fn balancer(call: Call, (): ()) -> Reply<BalancerSettings> {
 
 pub(super) async fn set_balancer(
     call: Call,
-    (Body(settings), Query(DryRun { dry_run })): Change<BalancerSettings>,
+    (Body(settings), Query(DryRun { dry_run })): Change<BalancerChange>,
 ) -> Reply<BalancerSettings> {
     Ok(Json(call.cluster.set_balancer(&call.context, settings, dry_run).await?))
 }

@@ -12,7 +12,7 @@ use super::operation;
 use super::output::{Output, count, escape, nodes, table, warn};
 use super::session::Session;
 use crate::controller::BrokerLoad;
-use crate::service::cluster::operations::BalancerSettings;
+use crate::service::cluster::operations::BalancerChange;
 use crate::service::cluster::plans::{Goal, Plan, ReassignmentFile};
 use crate::types::text_file::read_text;
 
@@ -141,7 +141,7 @@ pub(super) async fn balance(session: &Session, args: BalanceArgs) -> Result<(), 
         }
         Some(mode) => {
             let settings =
-                BalancerSettings { enabled: mode == Continuous::On, interval_seconds, throttle };
+                BalancerChange { enabled: mode == Continuous::On, interval_seconds, throttle };
             service.set_balancer(context, settings, dry_run).await?
         }
     };

@@ -435,6 +435,7 @@ fn what_the_recovery_point_covers_belongs_to_somebody() {
 fn a_deleted_segment_that_a_power_loss_brings_back_in_part_is_no_damage() {
     let mut run = Run::new(Durability::PageCache);
     let segments = |run: &Run| run.disk.files("t").iter().filter(|it| it.ends_with(".log")).count();
+    run.take(&Step::Append { records: 3 });
     let mut start = 0;
     while segments(&run) < 2 {
         start = run.version.end;

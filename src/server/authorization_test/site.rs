@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::*;
 use crate::client::Security;
 use crate::controller::ControllerRequest;
-use crate::metadata::security::{AclPermission, SECURITY_LEVEL};
+use crate::metadata::FORMAT_LEVEL_MAX;
+use crate::metadata::security::AclPermission;
 use crate::protocol::kafka::{AclCreation, DescribeAclsRequest};
 use crate::security::acl::AclSettings;
 use crate::security::sasl::Authenticator;
@@ -35,7 +36,7 @@ impl Fixture {
     pub(super) async fn starting() -> (Self, Arc<StandardAuthorizer>) {
         let (mut fixture, properties) = (Self::start().await, properties());
         let finalize =
-            ControllerRequest::FinalizeFormat { level: SECURITY_LEVEL, validate_only: false };
+            ControllerRequest::FinalizeFormat { level: FORMAT_LEVEL_MAX, validate_only: false };
         fixture.broker().admin("", finalize, DEADLINE).await.unwrap();
         fixture.load_coordinators().await;
         let settings = AclSettings::parse(|key| properties.get(key).map(String::as_str));

@@ -48,9 +48,17 @@ pub(crate) struct OperationView {
     pub(crate) detail: Option<String>,
 }
 
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct BalancerSettings {
+    enabled: bool,
+    pub(crate) interval_seconds: Option<u32>,
+    /// Bytes per second and broker.
+    pub(crate) throttle: Option<u64>,
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct BalancerChange {
     /// Whether the active controller balances the cluster by itself.
     pub(crate) enabled: bool,
     /// Between checks. Default: 300.
@@ -63,8 +71,8 @@ impl From<Option<Balancer>> for BalancerSettings {
     fn from(balancer: Option<Balancer>) -> Self {
         Self {
             enabled: balancer.is_some(),
-            interval_seconds: balancer.and_then(|it| NonZeroU32::new(it.interval_seconds)),
-            throttle: balancer.and_then(|it| NonZeroU64::new(it.throttle?)),
+            interval_seconds: balancer.map(|it| it.interval_seconds),
+            throttle: balancer.and_then(|it| it.throttle),
         }
     }
 }
@@ -177,10 +185,10 @@ impl ClusterService {
     pub(crate) async fn set_balancer(
         &self,
         context: &RequestContext,
-        settings: BalancerSettings,
+        change: BalancerChange,
         dry_run: bool,
     ) -> Result<BalancerSettings> {
-        let BalancerSettings { enabled, interval_seconds, throttle } = settings;
+        let BalancerChange { enabled, interval_seconds, throttle } = change;
         if !enabled && (interval_seconds.is_some() || throttle.is_some()) {
             let message = "an interval or a throttle needs continuous balancing to be on";
             return Err(refused(ErrorCode::InvalidRequest, message));
