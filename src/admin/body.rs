@@ -3,6 +3,7 @@
 use std::error::Error as StdError;
 
 use bytes::{Buf, Bytes};
+use encoding_rs::Encoding;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::StatusCode;
 use hyper::body::Body;
@@ -33,7 +34,11 @@ impl RequestBody {
             let detail = "the body must be JSON, sent with Content-Type: application/json";
             return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, detail).and_close());
         }
-        serde_json::from_slice(&self.bytes)
+        // Windows editors save files with a byte order mark.
+        let decoded = Encoding::for_bom(&self.bytes).and_then(|(encoding, mark_size)| {
+            encoding.decode_without_bom_handling_and_without_replacement(&self.bytes[mark_size..])
+        });
+        serde_json::from_slice(decoded.as_ref().map_or(&self.bytes[..], |text| text.as_bytes()))
             .map_err(|error| Problem::bad_request(format!("invalid request body: {error}")))
     }
 
@@ -63,5 +68,19 @@ where
         Err(error) => {
             Err(Problem::bad_request(format!("the body could not be read: {error}")).and_close())
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_byte_order_mark_gives_the_encoding() {
+        let read = |bytes| RequestBody { bytes: Bytes::from_static(bytes), is_json: true }.json::<String>().ok();
+        for bytes in [&b"\xef\xbb\xbf\"\xc3\xa9\""[..], b"\xff\xfe\"\0\xe9\0\"\0"] {
+            assert_eq!(read(bytes).as_deref(), Some("é"));
+        }
+        assert_eq!(read(b"\"\xe9\""), None);
     }
 }

@@ -51,9 +51,17 @@ pub(super) struct Throttle {
     throttle: Option<NonZeroU64>,
 }
 
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ThrottleChange {
+    /// Bytes per second and broker; null removes the limit. Must be present.
+    #[serde(deserialize_with = "Option::deserialize")]
+    throttle: Option<NonZeroU64>,
+}
+
 pub(super) async fn throttle(
     call: Call,
-    (Body(Throttle { throttle }), Query(DryRun { dry_run })): Change<Throttle>,
+    (Body(ThrottleChange { throttle }), Query(DryRun { dry_run })): Change<ThrottleChange>,
 ) -> Reply<OperationView> {
     Ok(Json(call.cluster.throttle_operation(&call.context, id(&call)?, throttle, dry_run).await?))
 }

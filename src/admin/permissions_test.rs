@@ -39,7 +39,7 @@ fn sample(operation: Operation) -> (&'static str, &'static str) {
         AddPartitions => r#"{"partition_count": 2}"#,
         ProduceRecords => r#"{"records": [{}]}"#,
         TrimTopic => r#"{"to": "latest"}"#,
-        ThrottleOperation => "{}",
+        ThrottleOperation => r#"{"throttle": null}"#,
         SetBalancer => r#"{"enabled": true}"#,
         SetReplicationFactor => r#"{"replication_factor": 1}"#,
         ApplyPlan => r#"{"partitions": []}"#,

@@ -5,7 +5,7 @@ use clap::{Args, Subcommand};
 use super::configs::{self, ConfigChanges};
 use super::connect::Connect;
 use super::error::Failure;
-use super::output::table;
+use super::output::{table, warn};
 use super::session::Session;
 use super::{drain, log_dirs, plan};
 use crate::service::cluster::brokers::BrokerSummary;
@@ -90,6 +90,10 @@ pub(super) async fn run(args: BrokerArgs) -> Result<(), Failure> {
         BrokerCommand::List => {
             session.warn_if_stale().await;
             let brokers = service.list_brokers(context).await?;
+            // Brokers of the first release have no operations.
+            let latest = service.describe_operation(context, None).await.ok();
+            let running = latest.filter(|it| it.ended_ms.is_none());
+            warn(running.map(|it| format!("operation {} is running: {}", it.id, it.description)));
             let heading = ["id", "state", "address", "rack", "leads", "replicas", "offline"];
             output.print(&brokers, || table(heading, brokers.iter().map(to_row)))
         }

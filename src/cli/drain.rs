@@ -27,7 +27,11 @@ pub(super) struct DrainArgs {
 pub(super) async fn drain(session: &Session, args: DrainArgs) -> Result<(), Failure> {
     let DrainArgs { id, force, dry_run } = args;
     let drain = session.service.drain(&session.context, NodeId(id), force, dry_run).await?;
+    warn(drain.fenced.then(|| format!("broker {id} is down, and its next start ends the drain")));
     session.output.print(&drain, || {
+        if drain.was_drained {
+            return format!("broker {id} is drained already");
+        }
         let verb = if dry_run { "would drain" } else { "drained" };
         let (leaders, replicas) = (count(drain.leaders, "partition"), count(drain.replicas, "replica"));
         format!("{verb} broker {id}: it stops leading {leaders}, and keeps its {replicas} outside their ISRs")
@@ -36,7 +40,11 @@ pub(super) async fn drain(session: &Session, args: DrainArgs) -> Result<(), Fail
 
 pub(super) async fn undrain(session: &Session, id: i32, dry_run: bool) -> Result<(), Failure> {
     let drain = session.service.undrain(&session.context, NodeId(id), dry_run).await?;
+    warn(drain.fenced.then(|| format!("broker {id} is down")));
     session.output.print(&drain, || {
+        if !drain.was_drained {
+            return format!("broker {id} is not drained; nothing changed");
+        }
         let verb = if dry_run { "would undrain" } else { "undrained" };
         format!(
             "{verb} broker {id}: its {} may rejoin their ISRs",

@@ -5,6 +5,7 @@ use std::num::NonZeroU64;
 use clap::{ArgGroup, Args};
 use indicatif::HumanBytes;
 
+use super::bench::units::parse_throttle;
 use super::error::Failure;
 use super::output::{count, table};
 use super::session::Session;
@@ -29,7 +30,7 @@ pub(super) struct MoveLogsArgs {
     #[arg(long, requires = "topic")]
     partition: Option<i32>,
     /// Bytes per second; sets the broker's replica.alter.log.dirs.io.max.bytes.per.second, which stays set
-    #[arg(long, value_name = "BYTES")]
+    #[arg(long, value_name = "BYTES", value_parser = parse_throttle)]
     throttle: Option<NonZeroU64>,
     /// Cancel all moves between the broker's directories
     #[arg(long, conflicts_with_all = ["to", "from", "topic", "partition", "throttle"])]

@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use indicatif::HumanBytes;
 use tokio::time::sleep;
 
+use super::bench::units::parse_throttle;
 use super::connect::Connect;
 use super::error::Failure;
 use super::output::{Progress, escape, say, table};
@@ -52,7 +53,7 @@ enum OperationCommand {
         /// Operation id
         id: u64,
         /// Bytes per second and broker
-        #[arg(required_unless_present = "off")]
+        #[arg(required_unless_present = "off", value_parser = parse_throttle)]
         bytes: Option<NonZeroU64>,
         /// Remove the limit
         #[arg(long, conflicts_with = "bytes")]

@@ -6,6 +6,7 @@ use std::path::Path;
 use clap::{Args, ValueEnum};
 use indicatif::HumanBytes;
 
+use super::bench::units::parse_throttle;
 use super::error::Failure;
 use super::moment::age_ms;
 use super::operation;
@@ -22,7 +23,7 @@ const MOVES_SHOWN: usize = 20;
 #[derive(Debug, Args)]
 pub(super) struct StartArgs {
     /// Replication limit per broker in bytes per second
-    #[arg(long, value_name = "BYTES")]
+    #[arg(long, value_name = "BYTES", value_parser = parse_throttle)]
     pub(super) throttle: Option<NonZeroU64>,
     /// Show the plan without starting it
     #[arg(long)]

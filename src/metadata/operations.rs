@@ -106,6 +106,8 @@ pub enum OperationRecord {
     Readmitted { node_id: NodeId },
     /// `None` turns continuous balancing off.
     Balancer(Option<Balancer>),
+    /// An operator has set the replication factor of this internal topic, so brokers no longer raise it.
+    FactorChosen { topic_id: TopicId },
 }
 
 impl MetadataImage {
@@ -128,6 +130,10 @@ impl MetadataImage {
 
     pub(crate) fn balancer(&self) -> Option<Balancer> {
         self.table(Name::Balancer).get(&())
+    }
+
+    pub(crate) fn has_chosen_factor(&self, topic_id: TopicId) -> bool {
+        self.table::<_, ()>(Name::ChosenFactors).get(&topic_id).is_some()
     }
 
     /// Decommissioned brokers, each with its metadata directory if it was registered.
@@ -184,6 +190,9 @@ impl MetadataImage {
             OperationRecord::Readmitted { node_id } => {
                 self.set_row(Name::RemovedBrokers, node_id, None::<()>);
             }
+            OperationRecord::FactorChosen { topic_id } => {
+                self.set_row(Name::ChosenFactors, topic_id, Some(()))
+            }
             OperationRecord::Balancer(balancer) => self.set_row(Name::Balancer, &(), *balancer),
         }
     }
@@ -200,10 +209,12 @@ mod tests {
         let mut image = MetadataImage::default();
         image.features.insert(FORMAT_FEATURE.to_owned(), OPERATIONS_LEVEL);
         let samples = samples::<OperationRecord>("r");
-        for label in ["r/2.Done", "r", "r/0.Plan", "r/0.Removed", "r/0.Balancer"] {
+        for label in
+            ["r/2.Done", "r", "r/0.Plan", "r/0.Removed", "r/0.Balancer", "r/0.FactorChosen"]
+        {
             image.replay_operation(&samples.iter().find(|it| it.label == label).unwrap().value);
         }
-        assert_eq!(image.configs.len(), 5);
+        assert_eq!(image.configs.len(), 6);
         let bytes = image.to_snapshot();
         assert_eq!(MetadataImage::from_snapshot(&bytes).unwrap().operations(), image.operations());
         Golden::new("operations").with_bytes("Snapshot", "one row in each table", &bytes).check();

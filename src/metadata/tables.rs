@@ -37,9 +37,10 @@ pub(super) enum Name {
     EndedOperations,
     RemovedBrokers,
     Balancer,
+    ChosenFactors,
 }
 
-static RESOURCES: LazyLock<[ConfigResource; 11]> = LazyLock::new(|| {
+static RESOURCES: LazyLock<[ConfigResource; 12]> = LazyLock::new(|| {
     [
         "/acls",
         "/users",
@@ -52,6 +53,7 @@ static RESOURCES: LazyLock<[ConfigResource; 11]> = LazyLock::new(|| {
         "/ended-operations",
         "/removed-brokers",
         "/balancer",
+        "/chosen-factors",
     ]
     .map(|it| ConfigResource::Topic(it.into()))
 });

@@ -136,6 +136,9 @@ fn operation(record: &OperationRecord) -> String {
         OperationRecord::Plan(moves) => format!("{} planned", count(moves.len(), "move")),
         OperationRecord::Removed { node_id, .. } => format!("broker {node_id} decommissioned"),
         OperationRecord::Readmitted { node_id } => format!("broker id {node_id} is in use again"),
+        OperationRecord::FactorChosen { topic_id } => {
+            format!("the replication factor of topic {topic_id} is no longer raised automatically")
+        }
         OperationRecord::Balancer(None) => "continuous balancing off".to_owned(),
         OperationRecord::Balancer(Some(it)) => {
             format!("continuous balancing every {} s", it.interval_seconds)

@@ -148,17 +148,20 @@ fn waits_for(
         planned.to.iter().filter(|node| !image.can_serve(**node, planned.partition))
     });
     let unable = Vec::from_iter(unable.copied().collect::<BTreeSet<_>>());
-    let leaderless = moving().filter(|(_, state)| state.leader == NodeId::NONE).count();
+    let leaderless: Vec<_> = moving().filter(|(_, state)| state.leader == NodeId::NONE).collect();
+    if !leaderless.is_empty() {
+        let holders: BTreeSet<_> =
+            leaderless.iter().flat_map(|(planned, _)| planned.from.iter().copied()).collect();
+        return Some(format!(
+            "waiting for broker {} to lead {}; see `kontiki cluster status` and `kontiki explain partition`",
+            nodes(&Vec::from_iter(holders)),
+            count(leaderless.len(), "partition")
+        ));
+    }
     if !unable.is_empty() {
         return Some(format!(
             "waiting for broker {}, which is down, drained or has offline replicas",
             nodes(&unable)
-        ));
-    }
-    if leaderless > 0 {
-        return Some(format!(
-            "waiting for a leader of {}; see `kontiki cluster status`",
-            count(leaderless, "partition")
         ));
     }
     if !operation.active.is_empty() || operation.moves_queued > 0 {
@@ -168,8 +171,15 @@ fn waits_for(
     Some(if leaving.is_empty() || image.emptied(&leaving).len() < leaving.len() {
         "waiting for other reassignments to end, or for a broker that is down".to_owned()
     } else if quorum.voters.iter().any(|voter| leaving.contains(&voter.node_id)) {
-        "handing over the vote in the metadata quorum, which needs a majority of the new voters"
-            .to_owned()
+        let mut down = quorum.voter_ids();
+        down.retain(|id| !leaving.contains(id) && image.broker(*id).is_some_and(|it| it.fenced));
+        match down.is_empty() {
+            true => "handing over the vote in the metadata quorum".to_owned(),
+            false => format!(
+                "handing over the vote in the metadata quorum, which may need voter {} to be back",
+                nodes(&down)
+            ),
+        }
     } else {
         "waiting for the decommissioned node to stop".to_owned()
     })

@@ -165,7 +165,7 @@ def balance(cluster):
 
 def scale(cluster):
     for name, (partitions, _) in TOPICS.items():
-        assert cluster.call(1, "create_topic", body=model("NewTopic", name=name, partition_count=partitions))
+        assert cluster.call(1, "create_topic", body=model("CreateTopic", name=name, partition_count=partitions))
     load = Load(cluster.bootstrap())
     load.start()
     wait("the topics are filled", lambda: len(load.acknowledged) > 300 * 60)

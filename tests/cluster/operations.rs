@@ -169,3 +169,15 @@ async fn replicas_follow_a_replication_factor_a_kafka_plan_and_a_log_directory()
     command(&cluster, "partition compare t");
     cluster.finish();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_plan_relies_on_an_unfenced_broker_that_does_not_answer() {
+    let mut cluster = Cluster::start().await;
+    let nowhere = format!("127.0.0.2:{}", cluster.client_port(4));
+    cluster.grow_with(&[("advertised.listeners", &nowhere)]).await;
+    command(&cluster, "topic create t --assign 0=4,1");
+    let is_refused = |it: &Value| it.to_string().contains("broker 4 does not answer");
+    wait_for(&cluster, "topic alter t --replication-factor 1", is_refused).await;
+    assert_eq!(command(&cluster, "operation list"), json!([]));
+    cluster.finish();
+}

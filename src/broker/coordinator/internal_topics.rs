@@ -181,11 +181,13 @@ impl Broker {
 
 /// New replicas go to the brokers that have the fewest of the topic, of racks that have none of the partition first.
 fn raise(image: &MetadataImage, topic: &str, factor: i16) -> Vec<Reassignment> {
-    let Some(topic) = image.topic(topic) else { return Vec::new() };
+    let topic = image.topic(topic).filter(|topic| !image.has_chosen_factor(topic.topic_id));
+    let Some(topic) = topic else { return Vec::new() };
+    let leaving = image.decommissioning();
     let mut held: BTreeMap<NodeId, usize> = image
         .brokers
         .iter()
-        .filter(|(_, broker)| broker.is_active())
+        .filter(|(node, broker)| broker.is_active() && !leaving.contains(node))
         .map(|(node, _)| (*node, 0))
         .collect();
     let factor = usize::try_from(factor).unwrap_or(0).min(held.len());
@@ -218,6 +220,8 @@ fn raise(image: &MetadataImage, topic: &str, factor: i16) -> Vec<Reassignment> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metadata::MetadataRecord;
+    use crate::metadata::operations::OperationRecord;
     use crate::metadata::test_support::*;
 
     #[test]
@@ -233,5 +237,8 @@ mod tests {
         }
         assert_eq!(added, BTreeMap::from([(NodeId(2), 3), (NodeId(3), 3)]));
         assert_eq!(raise(&image, "t", 9).len(), 6, "as many as there are brokers");
+        let chosen = OperationRecord::FactorChosen { topic_id: uuid(1) };
+        apply(&mut image, vec![MetadataRecord::Operation(chosen)]);
+        assert!(raise(&image, "t", 3).is_empty(), "an operator's choice stands");
     }
 }

@@ -17,7 +17,7 @@ mod report;
 mod run;
 mod schedule;
 mod tally;
-mod units;
+pub(super) mod units;
 
 pub(super) use self::args::BenchArgs;
 use self::plan::{Plan, Topic};

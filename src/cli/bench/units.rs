@@ -1,5 +1,6 @@
 //! Parses the sizes, rates and durations of the command line.
 
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use crate::cli::moment::age_ms;
@@ -39,6 +40,11 @@ pub(super) fn parse_size(text: &str) -> Result<u32, String> {
     let size = bytes(text).ok_or("expected a size such as 100, 1KB, 16KiB or 1MiB")?;
     let size = u32::try_from(size).ok().filter(|size| u64::from(*size) <= SIZE_MAX);
     size.ok_or_else(|| "the maximum is 16MiB".to_owned())
+}
+
+pub(in crate::cli) fn parse_throttle(text: &str) -> Result<NonZeroU64, &'static str> {
+    let rate = bytes(text.strip_suffix("/s").unwrap_or(text)).and_then(NonZeroU64::new);
+    rate.ok_or("expected bytes per second above 0, such as 50000000, 50MB or 64MiB")
 }
 
 pub(super) fn parse_rate(text: &str) -> Result<Rate, String> {

@@ -25,7 +25,7 @@ use super::{ControllerReply, Decision, Refusal, drain};
 use crate::metadata::operations::{
     Operation, OperationGoal, OperationRecord, OperationState, total_bytes,
 };
-use crate::metadata::{MetadataImage, MetadataRecord, RegisterBrokerRecord};
+use crate::metadata::{InternalTopic, MetadataImage, MetadataRecord, RegisterBrokerRecord};
 use crate::protocol::ErrorCode;
 use crate::types::{NodeId, TimestampMs};
 
@@ -83,6 +83,14 @@ fn start(draft: &mut Draft, principal: &str, new: &NewOperation) -> Result<Opera
     }
     let throttle = checked(new.throttle)?;
     let mut plan = plan::plan(&draft.image, &new.goal, &new.assignments, &new.usage)?;
+    if let OperationGoal::ReplicationFactor { topic_id, .. } = new.goal
+        && draft
+            .image
+            .topic_by_id(topic_id)
+            .is_some_and(|it| InternalTopic::of_name(&it.name).is_some())
+    {
+        draft.note(OperationRecord::FactorChosen { topic_id })?;
+    }
     let has_work = !plan.moves.is_empty() || matches!(new.goal, OperationGoal::Decommission { .. });
     if new.validate_only || !has_work {
         return Ok(plan);

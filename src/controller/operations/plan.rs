@@ -8,8 +8,8 @@ use super::{DiskUsage, OperationPlan, balance};
 use crate::controller::reassignment::reassign_one;
 use crate::controller::request::refuse;
 use crate::controller::{Reassignment, Refusal};
-use crate::metadata::MetadataImage;
 use crate::metadata::operations::OperationGoal;
+use crate::metadata::{InternalTopic, MetadataImage};
 use crate::protocol::ErrorCode;
 use crate::types::text::{count, nodes};
 use crate::types::{NodeId, TopicId, TopicIdPartition};
@@ -44,7 +44,9 @@ pub(super) fn plan(
             return refuse(ErrorCode::IneligibleReplica, message);
         }
         OperationGoal::Balance => warnings.extend(balance::balance(&mut layout)),
-        OperationGoal::Decommission { brokers } => warnings.extend(evacuate(&mut layout, brokers)?),
+        OperationGoal::Decommission { brokers } => {
+            warnings.extend(evacuate(image, &mut layout, brokers)?)
+        }
         OperationGoal::ReplicationFactor { topic_id, factor } => {
             warnings.extend(set_factor(image, &mut layout, *topic_id, usize::from(*factor))?);
         }
@@ -67,6 +69,19 @@ pub(super) fn plan(
         warnings
             .push(format!("broker {node} is down or drained; moves of its partitions wait for it"));
     }
+    let leaderless = moves
+        .iter()
+        .filter(|it| image.partition(it.partition).is_some_and(|it| it.leader == NodeId::NONE));
+    if let leaderless @ 1.. = leaderless.count() {
+        warnings.push(format!(
+            "{} without a leader will not move until a replica with all records is back; the plan cannot show their size",
+            count(leaderless, "partition")
+        ));
+    }
+    let thinned = moves.iter().filter(|it| it.to.len() < it.from.len());
+    if let (OperationGoal::Reassignment, thinned @ 1..) = (goal, thinned.count()) {
+        warnings.push(format!("{} will have fewer replicas than now", count(thinned, "partition")));
+    }
     let brokers = layout.outlook(&before);
     for broker in &brokers {
         let growth = broker.after.bytes.saturating_sub(broker.before.bytes);
@@ -87,13 +102,17 @@ pub(super) fn by_size(layout: &Layout<'_>) -> Vec<usize> {
     order
 }
 
-fn evacuate(layout: &mut Layout<'_>, brokers: &[NodeId]) -> Result<Option<String>, Refusal> {
+fn evacuate(
+    image: &MetadataImage,
+    layout: &mut Layout<'_>,
+    brokers: &[NodeId],
+) -> Result<Option<String>, Refusal> {
     let is_valid = |node: &NodeId| node.0 >= 0;
     if brokers.is_empty()
         || !brokers.iter().all(is_valid)
         || BTreeSet::from_iter(brokers).len() < brokers.len()
     {
-        return refuse(ErrorCode::InvalidRequest, "name one or more different brokers");
+        return refuse(ErrorCode::InvalidRequest, "name at least one broker, each once");
     }
     let staying = layout.brokers.iter().filter(|it| it.is_target).count();
     if staying == 0 {
@@ -106,10 +125,16 @@ fn evacuate(layout: &mut Layout<'_>, brokers: &[NodeId]) -> Result<Option<String
             old.iter().partition(|it| brokers.contains(&layout.brokers[**it].id));
         for from in &gone {
             let Some(to) = layout.best_target(&kept, layout.partitions[index].size) else {
+                // Other topics may be hidden from the caller.
+                let topic = image.topic_by_id(layout.partitions[index].id.topic_id);
+                let name =
+                    topic.map(|it| &*it.name).filter(|name| InternalTopic::of_name(name).is_some());
                 let message = format!(
-                    "partitions with {} need as many brokers, and {staying} would remain active; add or \
-                     start a broker, or lower their number with `kontiki topic alter --replication-factor`",
-                    count(old.len(), "replica")
+                    "{} has {} per partition, and {} would remain active; add or start a broker, \
+                     or use `kontiki topic list` and `kontiki topic alter --replication-factor`",
+                    name.unwrap_or("a topic"),
+                    count(old.len(), "replica"),
+                    count(staying, "broker")
                 );
                 return refuse(ErrorCode::InvalidReplicationFactor, message);
             };
@@ -139,7 +164,7 @@ fn set_factor(
     let active = layout.brokers.iter().filter(|it| it.is_target).count();
     let invalid = || {
         let message = format!(
-            "the replication factor must be from 1 to the number of active brokers ({active})"
+            "the replication factor must be from 1 to the number of brokers that are running and not drained ({active})"
         );
         Refusal::new(ErrorCode::InvalidReplicationFactor, message)
     };

@@ -147,7 +147,7 @@ fn impossible_goals_are_refused() {
     let site = Site::grown("----", vec![100 * MB; 3]);
     let refusal = |goal, free| site.plan_with(&goal, free).unwrap_err();
     let leave = |ids| OperationGoal::Decommission { brokers: nodes(ids) };
-    assert!(refusal(leave(&[1, 2]), None).message.contains("2 would remain"));
+    assert!(refusal(leave(&[1, 2]), None).message.contains("2 brokers would remain"));
     assert!(refusal(leave(&[1]), Some(299 * MB)).message.starts_with("broker 4 would gain"));
     assert_eq!(refusal(leave(&[1, 1]), None).code, ErrorCode::InvalidRequest);
     for factor in [0, 5] {

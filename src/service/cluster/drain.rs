@@ -13,6 +13,8 @@ use crate::types::NodeId;
 pub(crate) struct Drain {
     id: NodeId,
     dry_run: bool,
+    pub(crate) was_drained: bool,
+    pub(crate) fenced: bool,
     /// Partitions that it led before.
     pub(crate) leaders: usize,
     pub(crate) replicas: usize,
@@ -62,6 +64,8 @@ impl ClusterService {
         Ok(Drain {
             id,
             dry_run,
+            was_drained: before.brokers.get(&id).is_some_and(|it| it.in_controlled_shutdown),
+            fenced: before.brokers.get(&id).is_some_and(|it| it.fenced),
             leaders: partitions().filter(|it| it.leader == id).count(),
             replicas: partitions().filter(|it| it.replicas.contains(&id)).count(),
         })

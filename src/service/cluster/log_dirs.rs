@@ -203,6 +203,12 @@ impl ClusterService {
         }
         let target = find_dir(node, &broker, &to)?;
         let source = from.map(|from| find_dir(node, &broker, &from)).transpose()?;
+        if source.is_some_and(|source| source.log_dir == target.log_dir) {
+            return Err(refused(
+                ErrorCode::InvalidRequest,
+                "the source and the target are the same directory",
+            ));
+        }
         let chosen = broker.logs().filter(|log| {
             !log.is_copy
                 && log.dir != &*target.log_dir

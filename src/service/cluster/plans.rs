@@ -92,8 +92,12 @@ impl ClusterService {
         let (dirs, failures) = self.all_log_dirs(&cluster).await?;
         let mut warnings = Vec::new();
         for (node, error) in failures {
-            if matches!(goal, Goal::Balance) {
-                return Err(error);
+            // It may be dead and not fenced yet, and a plan could then keep its replica and drop live ones.
+            if !matches!(&goal, Goal::Decommission(leaving) if leaving.contains(&node)) {
+                let message = format!(
+                    "broker {node} does not answer; retry when it is back or fenced: {error}"
+                );
+                return Err(refused(ErrorCode::IneligibleReplica, message));
             }
             warnings.push(format!("the partition sizes of broker {node} are unknown: {error}"));
         }

@@ -132,7 +132,7 @@ fn passed_body(route: &str) -> &'static str {
     match route {
         "POST /v1/reassignments/plan" => r#"{"partitions": []}"#,
         "PUT /v1/cluster/balancer" => r#"{"enabled": false}"#,
-        "PATCH /v1/operations/{id}" => "{}",
+        "PATCH /v1/operations/{id}" => r#"{"throttle": null}"#,
         "POST /v1/brokers/{id}/log-dirs/moves" => r#"{"to": "/a", "from": "/b"}"#,
         "PUT /v1/topics/{name}/replication-factor" => r#"{"replication_factor": 1}"#,
         "POST /v1/quorum/transfer" => r#"{"node_id": 9}"#,
