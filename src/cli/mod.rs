@@ -39,6 +39,7 @@ mod produce;
 mod quorum;
 mod quota;
 mod report_html;
+mod report_timeline;
 mod reset;
 mod restore;
 mod server;

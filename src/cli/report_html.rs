@@ -2,23 +2,20 @@
 
 use std::fmt::Write;
 
+use super::chaos::FIRST_REGISTER_KEY;
 use super::check::{figures, sentence};
+use super::report_timeline;
 use crate::checker::{AnomalyKind, Availability, Report, Verdict};
 
 const STYLE: &str = "body{font:14px/1.5 system-ui,sans-serif;margin:2em auto;max-width:70em;color:#222}\
     table{border-collapse:collapse;margin:1em 0}td,th{text-align:left;padding:.2em 1em .2em 0;vertical-align:top}\
     .clean{color:#176b2c}.violated{color:#b00020}.unknown{color:#8a5a00}svg{width:100%;background:#fafafa}\
-    svg text{font-size:10px;fill:#555}code{font-size:12px}";
+    svg text{font-size:11px;fill:#444}code{font-size:12px}\
+    .legend{display:flex;flex-wrap:wrap;gap:.2em 1.5em;padding:0;list-style:none}\
+    .legend i{display:inline-block;width:.8em;height:.8em;margin-right:.4em}";
 
-const LEGEND: &str = "<p>Blue bars: acknowledged records per second. Purple dots: the highest latency of each second. \
-    Green marks: new partition leaders. Grey marks: new active controllers. Orange bars: faults. \
-    Red areas: no acknowledgements for a partition.\
-    <p>Key N is partition N of the queue topic, and key 10000+N is partition N of the register topic.";
-
-/// Pixels.
-const WIDTH: u64 = 1000;
-const BARS_HEIGHT: u64 = 120;
-const ROW_HEIGHT: u64 = 12;
+const KEYS: &str = "<p>Hover over a bar or mark for its figures. The history names partitions by keys: \
+    key N is partition N of the queue topic, and key 10000+N is partition N of the register topic.";
 
 /// The whole page.
 pub(super) fn page(report: &Report) -> String {
@@ -54,8 +51,8 @@ fn write_page(report: &Report, out: &mut String) -> std::fmt::Result {
         write!(out, "<tr><th>{name}<td>{value}")?;
     }
     out.push_str("</table><h3>Timeline</h3>");
-    write_timeline(availability, out)?;
-    out.push_str(LEGEND);
+    report_timeline::write(availability, out)?;
+    out.push_str(KEYS);
     write_faults(availability, out)?;
     out.push_str("<h3>Anomalies</h3>");
     if report.anomalies.is_empty() {
@@ -72,83 +69,6 @@ fn write_page(report: &Report, out: &mut String) -> std::fmt::Result {
     Ok(())
 }
 
-/// Bars: acknowledged records of each second, and dots over them for the worst latency. Below: marks for new leaders and
-/// controllers; then what was broken, one row a fault, and in red where nothing of some key was acknowledged.
-fn write_timeline(availability: &Availability, out: &mut String) -> std::fmt::Result {
-    let seconds = availability.seconds.len().max(1) as u64;
-    let x = |us: u64| us * WIDTH / (seconds * 1_000_000);
-    let most = availability.seconds.iter().map(|second| second.acknowledged).max().unwrap_or(0);
-    let slowest = availability.seconds.iter().map(|second| second.max_us).max().unwrap_or(0);
-    let rows_top = BARS_HEIGHT + 18 + 2 * ROW_HEIGHT;
-    let height = rows_top + 2 + ROW_HEIGHT * availability.faults.len() as u64;
-    write!(out, "<svg viewBox=\"0 0 {WIDTH} {height}\">")?;
-    for window in &availability.windows {
-        let (left, width) = (x(window.begin_us), x(window.end_us - window.begin_us).max(1));
-        write!(
-            out,
-            "<rect x=\"{left}\" y=\"0\" width=\"{width}\" height=\"{height}\" fill=\"#f6c6cc\"/>"
-        )?;
-    }
-    for (number, second) in (0_u64..).zip(&availability.seconds) {
-        let bar = second.acknowledged * BARS_HEIGHT / most.max(1);
-        write!(
-            out,
-            "<rect x=\"{}\" y=\"{}\" width=\"{}\" height=\"{bar}\" fill=\"#4a7ebb\"><title>second {number}: {} acknowledged, {} failed, {} unknown, median {}, worst {}</title></rect>",
-            number * WIDTH / seconds,
-            BARS_HEIGHT - bar,
-            (WIDTH / seconds).max(1),
-            second.acknowledged,
-            second.failed,
-            second.unknown,
-            milliseconds(second.median_us),
-            milliseconds(second.max_us),
-        )?;
-        if second.acknowledged > 0 {
-            let dot = BARS_HEIGHT - second.max_us * BARS_HEIGHT / slowest.max(1);
-            let left = number * WIDTH / seconds;
-            write!(out, "<circle cx=\"{left}\" cy=\"{dot}\" r=\"2\" fill=\"#7a3db8\"/>")?;
-        }
-    }
-    let labels = BARS_HEIGHT + 12;
-    write!(
-        out,
-        "<text x=\"0\" y=\"{labels}\">0 s</text><text x=\"{}\" y=\"{labels}\" text-anchor=\"end\">{seconds} s, at most {most} a second, slowest {}</text>",
-        WIDTH,
-        milliseconds(slowest)
-    )?;
-    let leaders = availability.leaders.iter().map(|it| {
-        let what = format!("key {}: node {} leads in epoch {}", it.key, it.node, it.epoch);
-        (it.at_us, 0, "#2b8a5a", what)
-    });
-    let controllers = availability.controllers.iter();
-    let controllers = controllers
-        .map(|(node, at_us)| (*at_us, 1, "#444", format!("node {node} is the active controller")));
-    for (at_us, row, colour, what) in leaders.chain(controllers) {
-        let (left, top) = (x(at_us), BARS_HEIGHT + 18 + row * ROW_HEIGHT);
-        write!(
-            out,
-            "<rect x=\"{left}\" y=\"{top}\" width=\"2\" height=\"8\" fill=\"{colour}\"><title>{what}</title></rect>"
-        )?;
-    }
-    for (row, fault) in (0_u64..).zip(&availability.faults) {
-        let (left, top) = (x(fault.begin_us), rows_top + row * ROW_HEIGHT);
-        let width = x(fault.end_us.saturating_sub(fault.begin_us)).max(2);
-        let name = escape(&fault.to_string());
-        write!(
-            out,
-            "<rect x=\"{left}\" y=\"{top}\" width=\"{width}\" height=\"8\" fill=\"#d98e04\"><title>{name}</title></rect>"
-        )?;
-        let (at, anchor) = if left > WIDTH / 2 {
-            (left.saturating_sub(3), "end")
-        } else {
-            (left + width + 3, "start")
-        };
-        write!(out, "<text x=\"{at}\" y=\"{}\" text-anchor=\"{anchor}\">{name}</text>", top + 8)?;
-    }
-    out.push_str("</svg>");
-    Ok(())
-}
-
 fn write_faults(availability: &Availability, out: &mut String) -> std::fmt::Result {
     out.push_str("<h3>Faults</h3><table><tr><th>fault<th>times<th>median write gap<th>worst");
     for it in &availability.disturbances {
@@ -161,12 +81,12 @@ fn write_faults(availability: &Availability, out: &mut String) -> std::fmt::Resu
         out.push_str("<p>None longer than one second.");
         return Ok(());
     }
-    out.push_str("<table><tr><th>key<th>at<th>for<th>during");
+    out.push_str("<table><tr><th>partition<th>at<th>for<th>during");
     for window in &availability.windows {
         write!(
             out,
             "<tr><td>{}<td>{}<td>{}<td>{}",
-            window.key,
+            key_name(window.key),
             milliseconds(window.begin_us),
             milliseconds(window.end_us - window.begin_us),
             escape(&availability.faults_of(window))
@@ -180,7 +100,15 @@ pub(super) fn milliseconds(us: u64) -> String {
     format!("{}.{} ms", us / 1000, us % 1000 / 100)
 }
 
-fn escape(text: &str) -> String {
+/// The partition that a key of the history stands for.
+pub(super) fn key_name(key: u32) -> String {
+    match key.checked_sub(FIRST_REGISTER_KEY) {
+        Some(partition) => format!("register partition {partition} (key {key})"),
+        None => format!("queue partition {key} (key {key})"),
+    }
+}
+
+pub(super) fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
@@ -212,5 +140,6 @@ mod tests {
             assert!(page.contains(expected), "{expected} is missing from {page}");
         }
         assert!(!page.contains("a<b"));
+        assert_eq!(key_name(10_002), "register partition 2 (key 10002)");
     }
 }

@@ -37,6 +37,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use self::act::{Act, name_of, names_of};
 use self::disks::Disks;
 use self::faults::{Dice, FaultKind, by_turns};
+pub(super) use self::load::FIRST_REGISTER_KEY;
 use self::load::{FINISH_MAX, Load, Plan, Workload};
 use self::mishaps::Mishaps;
 use self::network::Network;

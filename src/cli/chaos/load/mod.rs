@@ -36,7 +36,7 @@ const FIRST_ADMIN: u32 = 5_000;
 const FIRST_COPIER: u32 = 6_000;
 const FIRST_BANK: u32 = 7_000;
 /// Partitions of the registers are keys from here on.
-const FIRST_REGISTER_KEY: u32 = 10_000;
+pub(in crate::cli) const FIRST_REGISTER_KEY: u32 = 10_000;
 /// Of each kind but producers and consumers.
 const PROCESSES: u32 = 3;
 /// Values of one process lie between multiples of this.
