@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use super::problem::Problem;
 
 /// Largest body that is read. A topic with 10,000 assigned partitions takes less than half of it.
-pub(super) const BODY_SIZE_MAX: usize = 1 << 20;
+pub(crate) const BODY_SIZE_MAX: usize = 1 << 20;
 
 /// A request body that has been read whole.
 #[derive(Debug, Default)]

@@ -17,7 +17,7 @@ use super::call::{Answer, Call};
 use super::input::Unread;
 use super::problem::Problem;
 use super::route::{Operation, Routes};
-use super::{Front, exposition, origin};
+use super::{Front, console, exposition, origin};
 use crate::net::Place;
 use crate::service::cluster::ClusterService;
 use crate::service::{NO_CONTROLLER, RequestContext};
@@ -33,7 +33,13 @@ where
     B::Data: Send,
     B::Error: Into<Box<dyn StdError + Send + Sync>>,
 {
-    answer(front.into(), routes, request).await.unwrap_or_else(Problem::into_response)
+    let is_from_console = console::is_sender_of(request.headers());
+    let mut response =
+        answer(front.into(), routes, request).await.unwrap_or_else(Problem::into_response);
+    if is_from_console {
+        console::rename_challenge(response.headers_mut());
+    }
+    response
 }
 
 async fn answer<B>(front: Front, routes: &Routes, request: Request<B>) -> Answer
@@ -43,6 +49,9 @@ where
     B::Error: Into<Box<dyn StdError + Send + Sync>>,
 {
     let (head, body) = request.into_parts();
+    if let Some(file) = console::file(&head) {
+        return origin::check(&head.headers, |name| front.is_own_host(name)).map(|()| file);
+    }
     let found = routes.find(&head.method, head.uri.path());
     let context = match found.as_ref().ok().map(|it| it.operation) {
         // Probes come by any name, also before the cluster knows its own, and need no login.

@@ -15,6 +15,7 @@ mod call;
 mod cluster;
 mod configs;
 mod connection;
+pub(crate) mod console;
 pub(crate) mod credentials;
 mod exposition;
 mod front;
@@ -50,6 +51,7 @@ use std::sync::Arc;
 use prometheus_client::registry::Registry;
 
 pub(crate) use access::{Access, Anonymous};
+pub(crate) use body::BODY_SIZE_MAX;
 pub use connection::serve;
 pub(crate) use connection::{CONNECTIONS_MAX, serve_at_most};
 pub(crate) use front::Front;

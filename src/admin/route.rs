@@ -74,6 +74,8 @@ routes! {
     GET "/v1/loggers" Loggers loggers::list, "The log levels of this node";
     PATCH "/v1/loggers" AlterLoggers loggers::alter, "Changes log levels of this node until it stops";
 
+    GET "/v1/whoami" Whoami super::console::whoami, "The caller's principal and permissions on the cluster, and the node that answers";
+
     GET "/v1/health" ClusterHealth cluster::health, "Cluster health, as `kontiki cluster status`; the verdict is in `healthy`";
     GET "/v1/cluster" Cluster cluster::summary, "Counts of brokers, topics and partitions";
     GET "/v1/cluster/configs" ClusterConfigs configs::of_cluster, "The defaults of all brokers";

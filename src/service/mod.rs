@@ -19,6 +19,7 @@ mod denied;
 mod dry_run;
 mod groups;
 mod history;
+pub(crate) mod identity;
 pub(crate) mod inventory;
 mod loggers;
 mod metadata_view;

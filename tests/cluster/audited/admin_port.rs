@@ -29,6 +29,7 @@ fn rule(route: &str) -> (Needs, &'static str) {
     use Needs::*;
     match route {
         "GET /healthz" | "GET /readyz" | "GET /safe-to-stop" => (Nothing, ""),
+        "GET /v1/whoami" => (Login, ""),
         "GET /v1/openapi.json" | "GET /v1/topics" | "GET /v1/groups" | "GET /v1/transactions" => {
             (Login, "")
         }

@@ -1,0 +1,56 @@
+// Numbers, sizes and times as text.
+
+const INTEGER = new Intl.NumberFormat("en-US", { maximumFractionDigits: 0 });
+const SHORT = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 3 });
+const UNKNOWN = "–";
+
+/** @param {number | null | undefined} value */
+export const number = (value) => (typeof value === "number" ? INTEGER.format(value) : UNKNOWN);
+
+/**
+ * @param {number} value
+ * @param {string} noun
+ */
+export const count = (value, noun) => `${number(value)} ${noun}${value === 1 ? "" : "s"}`;
+
+/** @param {number | null | undefined} value */
+export function bytes(value) {
+  if (typeof value !== "number") return UNKNOWN;
+  const units = ["B", "kB", "MB", "GB", "TB", "PB"];
+  const power = Math.min(Math.floor(Math.log10(Math.max(value, 1)) / 3), units.length - 1);
+  return `${SHORT.format(value / 1000 ** power)} ${units[power]}`;
+}
+
+/** @param {number | null | undefined} value */
+export const byteRate = (value) => (typeof value === "number" ? `${bytes(value)}/s` : UNKNOWN);
+
+/** @param {number | null | undefined} ms */
+export function duration(ms) {
+  if (typeof ms !== "number") return UNKNOWN;
+  if (ms < 1000) return `${SHORT.format(ms)} ms`;
+  if (ms < 120_000) return `${SHORT.format(ms / 1000)} s`;
+  if (ms < 7_200_000) return `${number(ms / 60_000)} min`;
+  return `${number(ms / 3_600_000)} h`;
+}
+
+/**
+ * In the browser's time zone, as `2026-03-14 15:09:26.535`. A producer can set a timestamp that is no date.
+ * @param {number} ms
+ */
+export function preciseTime(ms) {
+  const local = new Date(ms - new Date(ms).getTimezoneOffset() * 60_000);
+  if (ms < 0 || !(local.getUTCFullYear() < 10_000)) return String(ms);
+  return local.toISOString().replace("T", " ").slice(0, -1);
+}
+
+/** @param {number} ms */
+export const time = (ms) => preciseTime(ms).slice(0, 19);
+
+/** @param {number} ms */
+export const clock = (ms) => preciseTime(ms).slice(11, 19);
+
+/**
+ * The server's messages begin in lower case. One that begins with a name is left alone.
+ * @param {string} text
+ */
+export const sentence = (text) => text.replace(/^[a-z](?=[a-z]* )/, (first) => first.toUpperCase());

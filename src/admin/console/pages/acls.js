@@ -1,0 +1,166 @@
+// ACLs: the list, adding and removing one, and why an access is allowed or denied.
+
+import { get, request } from "../api.js";
+import { count, sentence } from "../format.js";
+import { confirmChange, openDialog } from "../ui/dialog.js";
+import { h, patch } from "../ui/dom.js";
+import { input, options, select, valuesOf } from "../ui/fields.js";
+import { listing } from "../ui/table.js";
+import { badge, button, code, failure, list, muted, notice, warnings } from "../ui/widgets.js";
+import { securityFrame } from "./users.js";
+
+/** @import {Column} from "../ui/table.js" */
+/** @import {Acl} from "../views.js" */
+
+const CLUSTER_NAME = "kafka-cluster";
+
+/** @type {Record<string, string[]>} */
+const OPERATIONS = {
+  Topic: ["Read", "Write", "Create", "Delete", "Alter", "Describe", "DescribeConfigs", "AlterConfigs"],
+  Group: ["Read", "Delete", "Describe", "DescribeConfigs", "AlterConfigs"],
+  Cluster: ["Describe", "Alter", "Create", "ClusterAction", "DescribeConfigs", "AlterConfigs", "IdempotentWrite"],
+  TransactionalId: ["Write", "Describe", "TwoPhaseCommit"],
+  DelegationToken: ["Describe"],
+  User: ["CreateTokens", "DescribeTokens"],
+};
+
+/** @type {Record<string, string>} */
+const REASONS = {
+  no_authorizer: "The cluster has no authorizer.",
+  super_user: "The principal is a super user.",
+  allow_acl: "An ACL allows it.",
+  allowed_by_default: "The resource has no ACL, and allow.everyone.if.no.acl.found is set.",
+  deny_acl: "An ACL denies it.",
+  no_matching_acl: "No ACL allows it.",
+};
+
+/** @param {Acl} acl */
+const describe = (acl) =>
+  `${acl.permission} ${acl.principal} to ${acl.operation} ${acl.resource_type} ${acl.resource_name}` +
+  ` (${acl.pattern_type.toLowerCase()}) from ${acl.host === "*" ? "any host" : acl.host}`;
+
+/**
+ * The operations follow the resource type.
+ * @param {string[]} more Operations of every type.
+ */
+function accessFields(more) {
+  const type = select("Resource type", "resource_type", Object.keys(OPERATIONS));
+  type.onchange = () => {
+    const form = /** @type {HTMLFormElement} */ (type.closest("form"));
+    const { resource_type, resource_name } = valuesOf(form);
+    form.operation.replaceChildren(...options([...OPERATIONS[resource_type], ...more]));
+    form.resource_name.value = resource_type === "Cluster" ? CLUSTER_NAME : resource_name.replace(CLUSTER_NAME, "");
+  };
+  return [
+    input("Principal", "principal", { required: true, placeholder: "User:alice" }),
+    select("Operation", "operation", [...OPERATIONS.Topic, ...more]),
+    type,
+    input("Resource name", "resource_name", { required: true }),
+  ];
+}
+
+function addAcl() {
+  confirmChange({
+    title: "Add an ACL",
+    verb: "Add",
+    fields: h(
+      "div",
+      { class: "pairs" },
+      accessFields(["All"]),
+      select("Pattern", "pattern_type", ["Literal", "Prefixed"]),
+      select("Permission", "permission", ["Allow", "Deny"]),
+      input("Host", "host", { required: true, value: "*" }),
+    ),
+    preview: async (acl) => {
+      const plan = await request("POST", "v1/acls", { query: { dry_run: true }, body: { acls: [acl] } });
+      return [notice("info", describe(/** @type {Acl} */ (acl))), warnings(plan.warnings)];
+    },
+    apply: async (acl) => {
+      await request("POST", "v1/acls", { body: { acls: [acl] } });
+      return "Added the ACL.";
+    },
+  });
+}
+
+/** @param {Acl} acl */
+function removeAcl(acl) {
+  confirmChange({
+    title: "Remove an ACL",
+    verb: "Remove",
+    isDestructive: true,
+    preview: async () => {
+      /** @type {{acls: Acl[], warnings: string[]}} */
+      const plan = await request("DELETE", "v1/acls", { query: { ...acl, dry_run: true } });
+      return [list(plan.acls.map(describe)), warnings(plan.warnings)];
+    },
+    // The user has seen the warnings that `force` overrides.
+    apply: async () =>
+      `Removed ${count((await request("DELETE", "v1/acls", { query: { ...acl, force: true } })).acls.length, "ACL")}.`,
+  });
+}
+
+function checkAccess() {
+  const result = h("div", { class: "stack" });
+  /** @param {SubmitEvent} event */
+  const onsubmit = async (event) => {
+    event.preventDefault();
+    try {
+      /** @type {{allowed: boolean, reason: string, acls: Acl[], notes: string[]}} */
+      const { allowed, reason, acls, notes } = await get("v1/acls/explain", undefined, valuesOf(form));
+      const verdict = h("strong", {}, allowed ? "Allowed. " : "Denied. ");
+      patch(
+        result,
+        notice(
+          allowed ? "good" : "bad",
+          verdict,
+          REASONS[reason],
+          list([...acls.map(describe), ...notes.map(sentence)]),
+        ),
+      );
+    } catch (error) {
+      patch(result, failure(error));
+    }
+  };
+  /** @type {HTMLFormElement} */
+  const form = h(
+    "form",
+    { class: "stack", onsubmit, oninput: () => patch(result) },
+    h("div", { class: "pairs" }, accessFields([]), input("Client address", "host", { placeholder: "Any" })),
+    result,
+    h("footer", {}, h("button", { type: "submit", class: "primary" }, "Check")),
+  );
+  openDialog("Check an access", form, "wide");
+  form.principal.focus();
+}
+
+/** @type {Column<Acl>[]} */
+const COLUMNS = [
+  { title: "Principal", kind: "name", cell: (it) => it.principal, order: (it) => it.principal },
+  { title: "Permission", cell: (it) => badge(it.permission), order: (it) => it.permission },
+  { title: "Operation", cell: (it) => it.operation, order: (it) => it.operation },
+  {
+    title: "Resource",
+    kind: "wide",
+    cell: (it) => [muted(`${it.resource_type} `), code(it.resource_name)],
+    order: (it) => `${it.resource_type} ${it.resource_name}`,
+  },
+  { title: "Pattern", cell: (it) => it.pattern_type },
+  { title: "Host", cell: (it) => it.host },
+  {
+    title: "Actions",
+    kind: "actions",
+    cell: (it) => button("Remove", () => removeAcl(it), { kind: "small danger", label: `Remove: ${describe(it)}` }),
+  },
+];
+
+/** @param {AbortSignal} signal */
+export const aclsPage = (signal) => [
+  securityFrame([button("Check access", checkAccess), button("Add ACL", addAcl, { kind: "primary", symbol: "plus" })]),
+  listing(signal, {
+    noun: "ACLs",
+    columns: COLUMNS,
+    key: describe,
+    load: async () => (await get("v1/acls", signal)).acls,
+    hint: "Super users need none.",
+  }),
+];

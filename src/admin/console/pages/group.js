@@ -1,0 +1,184 @@
+// One consumer group: lag by partition, members, resetting offsets and deleting it.
+
+import { get, path, request } from "../api.js";
+import { count, number } from "../format.js";
+import { refresh } from "../poll.js";
+import { navigate } from "../router.js";
+import { confirmChange } from "../ui/dialog.js";
+import { h, patch } from "../ui/dom.js";
+import { input, options } from "../ui/fields.js";
+import { numberColumn, PAGE_SIZE, pager, pageStart, table } from "../ui/table.js";
+import {
+  badge,
+  button,
+  card,
+  code,
+  empty,
+  heading,
+  link,
+  live,
+  meter,
+  muted,
+  row,
+  stats,
+  warnings,
+} from "../ui/widgets.js";
+import { parsePartitions } from "../reader.js";
+import { topicsOf, totalLag } from "./groups.js";
+
+/** @import {Values} from "../ui/dialog.js" */
+/** @import {Column} from "../ui/table.js" */
+/** @import {Group, Member, PartitionLag} from "../views.js" */
+/** @typedef {{partition: number, offset: number}} NewOffset */
+
+const ASSIGNED_SHOWN = 8;
+
+/** @param {Group} group */
+function resetOffsets(group) {
+  /** @type {(values: Values, dry_run: boolean) => Promise<{offsets: NewOffset[], warnings: string[]}>} */
+  const send = ({ topic, to, partitions }, dry_run) => {
+    const body = { topic, to, partitions: partitions.trim() ? parsePartitions(partitions) : undefined };
+    return request("POST", path`v1/groups/${group.name}/reset-offsets`, { query: { dry_run }, body });
+  };
+  /** @param {Values} values */
+  const preview = async (values) => {
+    const plan = await send(values, true);
+    /** @type {Column<NewOffset>[]} */
+    const columns = [
+      { title: "Partition", kind: "wide", cell: (it) => it.partition },
+      numberColumn(
+        "Committed",
+        (it) =>
+          group.offsets.find(({ topic, partition }) => topic === values.topic && partition === it.partition)?.offset,
+      ),
+      numberColumn("New offset", (it) => it.offset),
+    ];
+    const hidden = plan.offsets.length - PAGE_SIZE;
+    return [
+      warnings(plan.warnings),
+      h(
+        "div",
+        { class: "card" },
+        table(columns, plan.offsets.slice(0, PAGE_SIZE), (it) => it.partition),
+      ),
+      hidden > 0 && muted(`and ${count(hidden, "more partition")}`),
+    ];
+  };
+  confirmChange({
+    title: `Reset the offsets of ${group.name}`,
+    verb: "Reset offsets",
+    about: "Its consumers will read records again, or skip them. The group must have no members.",
+    fields: [
+      input("Topic", "topic", { required: true, list: "group-topics", value: topicsOf(group)[0] }),
+      h("datalist", { id: "group-topics" }, options(topicsOf(group))),
+      input(
+        "Position",
+        "to",
+        { required: true, value: "earliest" },
+        "earliest, latest, an offset, an age (10m) or a time (2026-03-14T15:09:26Z).",
+      ),
+      input("Partitions", "partitions", { placeholder: "All, or 0, 4-7" }),
+    ],
+    isDestructive: true,
+    preview,
+    apply: async (values) => `Reset the offsets of ${count((await send(values, false)).offsets.length, "partition")}.`,
+  });
+}
+
+/** @param {string} name */
+function remove(name) {
+  confirmChange({
+    title: `Delete ${name}`,
+    verb: "Delete group",
+    about: "Deletes the group and its committed offsets. This cannot be undone.",
+    isDestructive: true,
+    apply: async () => {
+      await request("DELETE", path`v1/groups/${name}`);
+      navigate("/groups");
+      return `Deleted ${name}.`;
+    },
+  });
+}
+
+/** @param {Group} group */
+function lagTable({ offsets, members }) {
+  if (offsets.length === 0) return empty("The group has no offsets and no assignment.");
+  const owners = new Map(members.flatMap((member) => member.assigned.map((partition) => [partition, member])));
+  const lagMax = offsets.reduce((max, { lag }) => Math.max(max, lag ?? 0), 0);
+  /** @param {PartitionLag} it */
+  const key = (it) => `${it.topic}-${it.partition}`;
+  /** @param {PartitionLag} it */
+  const unread = (it) =>
+    path`/topics/${it.topic}/records?partitions=${it.partition}&start=offset&offset=${it.offset ?? 0}`;
+  /** @type {Column<PartitionLag>[]} */
+  const columns = [
+    { title: "Topic", kind: "wide", cell: (it) => link(path`/topics/${it.topic}`, it.topic) },
+    numberColumn("Partition", (it) => it.partition),
+    { title: "Client", kind: "name", cell: (it) => owners.get(key(it))?.client ?? muted("none") },
+    numberColumn("Committed", (it) => it.offset),
+    numberColumn("End", (it) => it.end),
+    {
+      title: "Lag",
+      kind: "number",
+      cell: (it) => row(number(it.lag), meter(it.lag ?? 0, lagMax, "Lag, relative to the largest")),
+    },
+    { title: "Actions", kind: "actions", cell: (it) => link(unread(it), "Unread records") },
+  ];
+  const start = pageStart(offsets.length);
+  return [table(columns, offsets.slice(start, start + PAGE_SIZE), key), pager(offsets.length, refresh)];
+}
+
+/** @param {Member[]} members */
+function memberTable(members) {
+  if (members.length === 0) return empty("The group has no members.");
+  /** @param {Member} member */
+  const assignment = ({ assigned }) => [
+    assigned.slice(0, ASSIGNED_SHOWN).join(", "),
+    assigned.length > ASSIGNED_SHOWN && muted(` and ${number(assigned.length - ASSIGNED_SHOWN)} more`),
+  ];
+  /** @type {Column<Member>[]} */
+  const columns = [
+    {
+      title: "Member",
+      kind: "name",
+      cell: (it) => [code(it.id), it.instance && h("small", {}, `Instance ${it.instance}`)],
+    },
+    { title: "Client", kind: "name", cell: (it) => it.client },
+    { title: "Host", cell: (it) => it.host },
+    { title: "Assignment", kind: "wide", cell: assignment },
+  ];
+  const start = pageStart(members.length, "members");
+  return [
+    table(columns, members.slice(start, start + PAGE_SIZE), (it) => it.id),
+    pager(members.length, refresh, "members"),
+  ];
+}
+
+/**
+ * @param {AbortSignal} signal
+ * @param {string} name
+ */
+export function groupPage(signal, name) {
+  const actions = row();
+  const load = async () => {
+    /** @type {Group} */
+    const group = await get(path`v1/groups/${name}`, signal);
+    patch(
+      actions,
+      button("Reset offsets", () => resetOffsets(group)),
+      button("Delete", () => remove(name), { kind: "danger" }),
+    );
+    return [
+      stats([
+        ["State", badge(group.state)],
+        ["Total lag", totalLag(group.offsets)],
+        ["Members", number(group.members.length)],
+        ["Protocol", group.type],
+        ["Assignor", group.protocol || "None"],
+      ]),
+      card("Offsets", null, lagTable(group)),
+      card("Members", null, memberTable(group.members)),
+    ];
+  };
+  return [heading(name, { parents: [["/groups", "Consumer groups"]], actions }), live(signal, 2000, load)];
+}

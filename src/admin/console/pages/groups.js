@@ -1,0 +1,69 @@
+// The list of consumer groups, with the lag of those that are shown.
+
+import { get, path } from "../api.js";
+import { number } from "../format.js";
+import { listing } from "../ui/table.js";
+import { badge, heading, link, muted } from "../ui/widgets.js";
+
+/** @import {Column} from "../ui/table.js" */
+/** @import {Group, GroupSummary, PartitionLag} from "../views.js" */
+
+/**
+ * A lower bound is marked as one: a partition without a leader has no known lag.
+ * @param {PartitionLag[]} offsets
+ */
+export function totalLag(offsets) {
+  if (offsets.every((it) => it.offset === null)) return number(null);
+  const lag = number(offsets.reduce((sum, it) => sum + (it.lag ?? 0), 0));
+  return offsets.some((it) => it.offset !== null && it.lag === null) ? `at least ${lag}` : lag;
+}
+
+/** @param {Group} group */
+export const topicsOf = (group) => [...new Set(group.offsets.map(({ topic }) => topic))];
+
+/** @param {AbortSignal} signal */
+export function groupsPage(signal) {
+  /**
+   * Null for a group that could not be described; its page gives the reason.
+   * @type {Map<string, Group | null>}
+   */
+  const details = new Map();
+  /** @type {(title: string, kind: string, text: (group: Group) => string) => Column<GroupSummary>} */
+  const detail = (title, kind, text) => ({
+    title,
+    kind,
+    cell: ({ name }) => {
+      const group = details.get(name);
+      return group ? text(group) : muted(group === null ? "unknown" : "…");
+    },
+  });
+  /** @type {Column<GroupSummary>[]} */
+  const columns = [
+    { title: "Group", kind: "wide", cell: (it) => link(path`/groups/${it.name}`, it.name), order: (it) => it.name },
+    { title: "State", cell: (it) => badge(it.state), order: (it) => it.state },
+    { title: "Protocol", cell: (it) => it.type, order: (it) => it.type },
+    detail("Topics", "number", (it) => number(topicsOf(it).length)),
+    detail("Members", "number", (it) => number(it.members.length)),
+    detail("Lag", "number", (it) => totalLag(it.offsets)),
+  ];
+  /** @type {(shown: GroupSummary[], draw: () => void) => Promise<void>} */
+  const enrich = async (shown, draw) => {
+    // One at a time: a node has four broker connections for all its callers.
+    for (const { name } of shown) {
+      if (signal.aborted) return;
+      details.set(name, await get(path`v1/groups/${name}`, signal).catch(() => null));
+      draw();
+    }
+  };
+  return [
+    heading("Consumer groups"),
+    listing(signal, {
+      noun: "groups",
+      columns,
+      key: (it) => it.name,
+      load: async () => (await get("v1/groups", signal)).groups,
+      enrich,
+      hint: "A group appears when a consumer joins it or commits an offset.",
+    }),
+  ];
+}

@@ -1,0 +1,152 @@
+// The first page: health, counts, nodes, live charts and the latest changes.
+
+import { connection, get } from "../api.js";
+import { activeController, state, subscribe } from "../cluster.js";
+import { byteRate, count, duration, number } from "../format.js";
+import { poll } from "../poll.js";
+import { parameter, setParameters } from "../router.js";
+import { HISTORY_MS, traffic } from "../traffic.js";
+import { chart } from "../ui/chart.js";
+import { h, patch } from "../ui/dom.js";
+import { options } from "../ui/fields.js";
+import { card, failure, heading, link, list, live, loading, notice, prose, stats } from "../ui/widgets.js";
+import { historyTable } from "./history.js";
+import { nodesCard } from "./nodes.js";
+
+/** @import {Child} from "../ui/dom.js" */
+/** @import {Health, LogPage} from "../views.js" */
+
+const SPANS_MIN = [1, 5, HISTORY_MS / 60_000].map(String);
+const RECENT_CHANGES = 6;
+
+/**
+ * The summary is newer than the health check, which waits for a controller.
+ * @param {Health} health
+ */
+function verdict({ healthy, problems, warnings = [], remark }) {
+  const { summary, error } = state;
+  if (!summary || error || summary.stale) return null;
+  const isDown = summary.leaderless_partitions + summary.under_min_isr_partitions > 0;
+  const isWell = healthy && !isDown && summary.under_replicated_partitions === 0;
+  const notes = [...problems, ...warnings, ...(remark ? [remark] : [])].map((note) => [prose(note), ". "]);
+  if (isWell && notes.length === 0) notes.push(["Every broker is active and every replica is in sync."]);
+  const title = h("strong", {}, isWell ? "Healthy. " : isDown ? "Unhealthy. " : "Degraded. ");
+  return notice(isWell ? "good" : isDown ? "bad" : "warn", title, notes.length > 2 ? list(notes) : notes);
+}
+
+/** @param {AbortSignal} signal */
+function healthNotice(signal) {
+  const element = h("div", { class: "stack" });
+  /** @type {() => Child} */
+  let view = loading;
+  const draw = () => patch(element, !state.error && view());
+  const step = async () => {
+    const health = await get("v1/health", signal);
+    view = () => verdict(health);
+    draw();
+  };
+  poll(signal, 2000, step, (error) => {
+    view = () => failure(error);
+    draw();
+  });
+  subscribe(signal, draw);
+  return element;
+}
+
+function counts() {
+  if (!state.summary) return null;
+  const { brokers, topics, partitions } = state.summary;
+  const controller = activeController();
+  const {
+    under_replicated_partitions: behind,
+    under_min_isr_partitions: refusing,
+    leaderless_partitions: offline,
+  } = state.summary;
+  /** @param {number} value */
+  const troubled = (value) => (value > 0 ? link("/topics?problems=true&internal=true", number(value)) : "0");
+  return stats([
+    ["Active brokers", `${brokers.active} of ${brokers.registered}`, brokers.active < brokers.registered && "warn"],
+    ["Controller", controller === null ? "None" : `Node ${controller}`, controller === null && "bad"],
+    ["Topics", number(topics)],
+    ["Partitions", number(partitions)],
+    ["Under-replicated", troubled(behind), behind > 0 && "warn"],
+    ["Below min. ISR", troubled(refusing), refusing > 0 && "bad"],
+    ["Offline", troubled(offline), offline > 0 && "bad"],
+  ]);
+}
+
+function scope() {
+  if (!connection.isDev) return `Node ${state.summary?.node_id ?? state.identity?.node_id} only`;
+  if (traffic.samples.length === 0) return "Whole cluster";
+  return `Whole cluster, ${count(traffic.nodes.length, "node")} reporting`;
+}
+
+const spanMin = () => SPANS_MIN.find((it) => it === parameter("minutes")) ?? SPANS_MIN[0];
+
+/**
+ * @param {AbortSignal} signal
+ * @param {string} title
+ * @param {(value: number | null | undefined) => string} format
+ * @param {Record<string, "produced" | "fetched" | "p50" | "p99">} lines
+ */
+function chartCard(signal, title, format, lines) {
+  const { element, draw } = chart(signal, `${title} over time`, format, () => {
+    const spanMs = Number(spanMin()) * 60_000;
+    const end = traffic.samples.at(-1)?.time ?? 0;
+    const samples = traffic.samples.filter(({ time }) => end - spanMs <= time);
+    const series = Object.entries(lines).map(([name, field]) => ({ name, values: samples.map((it) => it[field]) }));
+    return { times: samples.map(({ time }) => time), series, marks: state.events, spanMs };
+  });
+  const whose = h("span", { class: "muted" });
+  subscribe(signal, () => {
+    patch(whose, scope());
+    draw();
+  });
+  return card(title, whose, element);
+}
+
+/** @param {AbortSignal} signal */
+export function overviewPage(signal) {
+  if (state.identity?.may_describe_cluster === false) {
+    const advice = [
+      "The overview needs Describe on the cluster. You can open your ",
+      link("/topics", "topics"),
+      " and ",
+      link("/groups", "groups"),
+      ".",
+    ];
+    return [heading("Overview"), notice("info", advice)];
+  }
+  const figures = h("div", { class: "stack" });
+  subscribe(signal, () => {
+    patch(figures, counts());
+    figures.classList.toggle("outdated", Boolean(state.error || state.summary?.stale));
+  });
+  const span = h(
+    "select",
+    { "aria-label": "Time span of the charts", onchange: (event) => setParameters({ minutes: event.target.value }) },
+    options(
+      SPANS_MIN.map((it) => [it, it === "1" ? "Last minute" : `Last ${it} minutes`]),
+      spanMin(),
+    ),
+  );
+  const changes = async () => {
+    /** @type {LogPage} */
+    const { entries } = await get("v1/metadata/log", signal, { limit: RECENT_CHANGES });
+    return historyTable(entries.slice(0, RECENT_CHANGES), 2);
+  };
+  return [
+    heading("Overview", { actions: span }),
+    healthNotice(signal),
+    figures,
+    nodesCard(signal),
+    h(
+      "div",
+      { class: "columns" },
+      chartCard(signal, "Throughput", byteRate, { Produced: "produced", Fetched: "fetched" }),
+      chartCard(signal, "Produce latency", duration, { p50: "p50", p99: "p99" }),
+    ),
+    state.identity?.may_alter_cluster &&
+      card("Latest changes", link("/history", "All history"), live(signal, 2000, changes)),
+  ];
+}

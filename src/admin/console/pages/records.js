@@ -1,0 +1,232 @@
+// The record browser: by offset, time or key, or as a live tail. Its form is kept in the address.
+
+import { get, path } from "../api.js";
+import { count, number, preciseTime } from "../format.js";
+import { parsePartitions, PARTITIONS_MAX, readForward, readNewest, tail } from "../reader.js";
+import { parameter, setParameters } from "../router.js";
+import { h, patch } from "../ui/dom.js";
+import { input, select, valuesOf } from "../ui/fields.js";
+import { preview } from "../ui/payload.js";
+import { table } from "../ui/table.js";
+import { badge, button, empty, failure, loading, muted, row } from "../ui/widgets.js";
+import { produceRecord, showRecord } from "./record.js";
+import { topicFrame } from "./topic.js";
+
+/** @import {Query} from "../api.js" */
+/** @import {Selection} from "../reader.js" */
+/** @import {Child} from "../ui/dom.js" */
+/** @import {Column} from "../ui/table.js" */
+/** @import {StoredRecord} from "../views.js" */
+/** @typedef {(records: StoredRecord[], ...footer: Child[]) => void} Show */
+
+const LIMITS = ["50", "200", "500"];
+/** Of a topic that has too many to read all. */
+const FIRST_PARTITIONS = "0-19";
+
+/**
+ * @param {string} topic
+ * @param {StoredRecord[]} records
+ */
+function recordTable(topic, records) {
+  /** @param {StoredRecord} it */
+  const open = (it) =>
+    button(String(it.offset), () => showRecord(topic, it), {
+      kind: "link",
+      label: `Open offset ${it.offset} of partition ${it.partition}`,
+    });
+  /** @type {Column<StoredRecord>[]} */
+  const columns = [
+    { title: "Offset", kind: "number", cell: open },
+    { title: "Partition", kind: "number", cell: (it) => it.partition },
+    { title: "Timestamp", cell: (it) => preciseTime(it.timestamp_ms) },
+    { title: "Key", kind: "key", cell: (it) => preview({ text: it.key, base64: it.key_base64 }) },
+    { title: "Value", kind: "value", cell: (it) => preview({ text: it.value, base64: it.value_base64 }) },
+  ];
+  return table(columns, records, (it) => `${it.partition}-${it.offset}`);
+}
+
+/** @type {(selection: Selection, signal: AbortSignal, show: Show) => Promise<void>} */
+async function showTail(selection, signal, show) {
+  /** @type {StoredRecord[]} */
+  let shown = [];
+  let [total, hasEverSkipped] = [0, false];
+  await tail(selection, signal, ({ records, hasSkipped, error }) => {
+    shown = [...records, ...shown].slice(0, selection.limit);
+    total += records.length;
+    hasEverSkipped ||= hasSkipped ?? false;
+    const skipped = hasEverSkipped && " Some were skipped to keep up.";
+    show(
+      shown,
+      row(
+        error ? badge("reconnecting", "warn") : badge("live", "good"),
+        muted(error?.message ?? `${count(total, "new record")}, newest first.`, skipped),
+      ),
+    );
+  });
+}
+
+/** @type {(selection: Selection, position: Query, signal: AbortSignal, show: Show) => Promise<void>} */
+async function showForward(selection, position, signal, show) {
+  const { records, cursor, at_end } = await readForward(selection, position, signal);
+  const next = button("Next page", () => showForward(selection, { cursor }, signal, show), {
+    kind: "small",
+    disabled: at_end,
+  });
+  show(
+    records,
+    muted(`${count(records.length, "record")}, in the order of each partition.`, at_end && " This is the end."),
+    next,
+  );
+  if (parameter("open")) {
+    setParameters({ open: null });
+    if (String(records[0]?.offset) === parameter("offset")) showRecord(selection.topic, records[0]);
+  }
+}
+
+/** @type {(selection: Selection, signal: AbortSignal, show: Show) => Promise<void>} */
+async function showSelection(selection, signal, show) {
+  if (parameter("tail")) return showTail(selection, signal, show);
+  const start = parameter("start");
+  if (start === "oldest") return showForward(selection, { from: "earliest" }, signal, show);
+  if (start === "offset" || start === "time") return showForward(selection, { from: parameter(start) }, signal, show);
+  const { records, back } = await readNewest(selection, signal);
+  const depth = back !== selection.limit && ` From the last ${number(back)} offsets of each partition.`;
+  return show(records, muted(`${count(records.length, "record")}, newest first.`, depth));
+}
+
+/** @param {() => void} onsubmit */
+function filterForm(onsubmit) {
+  // The address has the time in UTC, so that a link means the same in every time zone.
+  const time = Date.parse(parameter("time"));
+  const positions = {
+    offset: input("Offset", "offset", { type: "number", min: 0, required: true, value: parameter("offset") || 0 }),
+    time: input("Local time", "time", {
+      type: "datetime-local",
+      step: 1,
+      required: true,
+      value: preciseTime(time || Date.now() - 600_000).slice(0, 19),
+    }),
+  };
+  const showPosition = () => {
+    for (const [name, field] of Object.entries(positions)) {
+      field.hidden = valuesOf(form).start !== name;
+      field.control?.toggleAttribute("disabled", field.hidden);
+    }
+  };
+  /** @param {SubmitEvent} event */
+  const submit = (event) => {
+    event.preventDefault();
+    const { time, offset, ...rest } = valuesOf(form);
+    setParameters({ ...rest, offset, time: time && new Date(time).toISOString().replace(".000", "") });
+    onsubmit();
+  };
+  /** @type {HTMLFormElement} */
+  const form = h(
+    "form",
+    { class: "filters", oninput: showPosition, onsubmit: submit },
+    select(
+      "Start",
+      "start",
+      [
+        ["", "Newest"],
+        ["oldest", "Oldest"],
+        ["offset", "At an offset"],
+        ["time", "At a time"],
+      ],
+      parameter("start"),
+    ),
+    Object.values(positions),
+    input("Partitions", "partitions", { placeholder: "All, or 0, 4-7", size: 12, value: parameter("partitions") }),
+    input("Key", "key", { type: "search", placeholder: "Exact key", value: parameter("key") }),
+    select("Rows", "limit", LIMITS, parameter("limit")),
+    h("button", { type: "submit", class: "primary" }, "Read"),
+  );
+  showPosition();
+  return form;
+}
+
+/**
+ * @param {AbortSignal} pageSignal
+ * @param {string} topic
+ */
+export function recordsPage(pageSignal, topic) {
+  const [results, actions] = [h("div", { class: "records" }), row()];
+  let reading = new AbortController();
+  pageSignal.addEventListener("abort", () => reading.abort());
+
+  /** @type {Show} */
+  const show = (records, ...footer) => {
+    const nothing = parameter("tail") ? "Waiting for new records…" : "No records here.";
+    patch(
+      results,
+      h("div", { class: "summary" }, footer),
+      records.length > 0 ? recordTable(topic, records) : empty(nothing),
+    );
+  };
+
+  /**
+   * @param {AbortSignal} signal
+   * @returns {Promise<Selection>}
+   */
+  async function currentSelection(signal) {
+    const { total } = await get(path`v1/topics/${topic}/partitions`, signal, { limit: 1 });
+    if (total > PARTITIONS_MAX && parsePartitions(parameter("partitions")).length === 0) {
+      setParameters({ partitions: FIRST_PARTITIONS });
+      form.partitions.value = FIRST_PARTITIONS;
+    }
+    const partitions = parsePartitions(parameter("partitions"));
+    const limit = Number(LIMITS.find((it) => it === parameter("limit")) ?? LIMITS[0]);
+    return { topic, partitions, partitionCount: partitions.length || total, key: parameter("key"), limit };
+  }
+
+  async function read() {
+    reading.abort();
+    const { signal } = (reading = new AbortController());
+    drawActions();
+    patch(results, loading());
+    try {
+      await showSelection(await currentSelection(signal), signal, show);
+    } catch (error) {
+      if (!signal.aborted) patch(results, h("div", { class: "stack" }, failure(error)));
+    }
+  }
+
+  function stopTail() {
+    reading.abort();
+    setParameters({ tail: null });
+    drawActions();
+    patch(results.querySelector(".summary") ?? results, muted("The tail is stopped."));
+  }
+
+  function startTail() {
+    setParameters({ tail: true });
+    form.requestSubmit();
+  }
+
+  function drawActions() {
+    patch(
+      actions,
+      parameter("tail")
+        ? button("Stop tail", stopTail, { symbol: "stop" })
+        : button("Live tail", startTail, { symbol: "play" }),
+      button("Produce record", () => produceRecord(topic, () => parameter("tail") || read()), { symbol: "plus" }),
+    );
+  }
+
+  const form = filterForm(read);
+  // A click anywhere in a row opens its record, unless it ends a selection of text.
+  results.onclick = ({ target }) => {
+    if (target instanceof Element && !target.closest("button") && getSelection()?.isCollapsed)
+      target.closest("tbody tr")?.querySelector("button")?.click();
+  };
+  read();
+  return [
+    topicFrame(pageSignal, topic),
+    h(
+      "section",
+      { class: "card", "aria-label": "Records" },
+      h("header", { class: "baseline" }, form, actions),
+      results,
+    ),
+  ];
+}

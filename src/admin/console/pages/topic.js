@@ -1,0 +1,145 @@
+// What the pages of one topic share: its heading, figures, tabs and changes. Also the tab of its configs.
+
+import { get, path, request } from "../api.js";
+import { count, number } from "../format.js";
+import { navigate } from "../router.js";
+import { confirmChange } from "../ui/dialog.js";
+import { patch } from "../ui/dom.js";
+import { input } from "../ui/fields.js";
+import { button, code, heading, live, notice, row, stats, tabs } from "../ui/widgets.js";
+import { configsCard } from "./configs.js";
+import { confirmPlan } from "./plan.js";
+import { isInternal, topicHealth } from "./topics.js";
+
+/** @import {Topic} from "../views.js" */
+
+/**
+ * The list has the summary without the partitions, which can be megabytes.
+ * @param {string} name
+ * @param {AbortSignal} signal
+ * @returns {Promise<Topic>}
+ */
+async function findTopic(name, signal) {
+  /** @type {{topics: Topic[]}} */
+  const { topics } = await get("v1/topics", signal, { name });
+  return topics.find((topic) => topic.name === name) ?? get(path`v1/topics/${name}`, signal);
+}
+
+/** @param {Topic} topic */
+function addPartitions({ name, partition_count }) {
+  confirmChange({
+    title: `Add partitions to ${name}`,
+    verb: "Add partitions",
+    about: "Keys will map to other partitions than before, and partitions cannot be removed.",
+    fields: input("New total", "total", {
+      type: "number",
+      min: partition_count + 1,
+      value: partition_count + 1,
+      required: true,
+    }),
+    apply: async ({ total }) => {
+      await request("POST", path`v1/topics/${name}/partitions`, { body: { partition_count: Number(total) } });
+      return `${name} has ${count(Number(total), "partition")}.`;
+    },
+  });
+}
+
+/** @param {Topic} topic */
+function changeReplication({ name, replication_factor }) {
+  const fields = input("Replication factor", "factor", {
+    type: "number",
+    min: 1,
+    value: replication_factor,
+    required: true,
+  });
+  const change = { title: `Change the replication factor of ${name}`, verb: "Change", fields };
+  confirmPlan(change, "PUT", path`v1/topics/${name}/replication-factor`, ({ factor }) => ({
+    replication_factor: Number(factor),
+  }));
+}
+
+/** @param {Topic} topic */
+function trim({ name }) {
+  /** @type {(to: string, dry_run: boolean) => Promise<number>} */
+  const send = async (to, dry_run) => {
+    /** @type {{partitions: {from: number, start: number}[]}} */
+    const { partitions } = await request("POST", path`v1/topics/${name}/trim`, { query: { dry_run }, body: { to } });
+    return partitions.reduce((sum, { from, start }) => sum + start - from, 0);
+  };
+  confirmChange({
+    title: `Trim ${name}`,
+    verb: "Delete records",
+    about: "Deletes the records before a position in every partition. This cannot be undone.",
+    fields: input(
+      "Delete before",
+      "to",
+      { required: true },
+      "An age (7d), a time (2026-03-14T15:09:26Z), an offset, or latest for all records.",
+    ),
+    isDestructive: true,
+    typed: name,
+    preview: async ({ to }) => notice("warn", `Up to ${count(await send(to, true), "record")} will be deleted.`),
+    apply: async ({ to }) => `Trimmed ${count(await send(to, false), "offset")} from ${name}.`,
+  });
+}
+
+/** @param {Topic} topic */
+function remove({ name, partition_count }) {
+  confirmChange({
+    title: `Delete ${name}`,
+    verb: "Delete topic",
+    about: `Deletes ${count(partition_count, "partition")} with all records. This cannot be undone.`,
+    isDestructive: true,
+    typed: name,
+    apply: async () => {
+      await request("DELETE", path`v1/topics/${name}`);
+      navigate("/topics");
+      return `Deleted ${name}.`;
+    },
+  });
+}
+
+/**
+ * @param {AbortSignal} signal
+ * @param {string} name
+ */
+export function topicFrame(signal, name) {
+  const actions = row();
+  const summary = async () => {
+    const topic = await findTopic(name, signal);
+    patch(
+      actions,
+      button("Change replication", () => changeReplication(topic)),
+      !isInternal(name) && [
+        button("Add partitions", () => addPartitions(topic)),
+        button("Trim", () => trim(topic), { kind: "danger" }),
+        button("Delete", () => remove(topic), { kind: "danger" }),
+      ],
+    );
+    return stats([
+      ["Health", topicHealth(topic)],
+      ["Partitions", number(topic.partition_count)],
+      ["Replication factor", number(topic.replication_factor)],
+      ["Topic id", code(topic.topic_id)],
+    ]);
+  };
+  const route = path`/topics/${name}`;
+  return [
+    heading(name, { parents: [["/topics", "Topics"]], actions }),
+    live(signal, 2000, summary),
+    tabs([
+      [route, "Partitions"],
+      [`${route}/records`, "Records"],
+      [`${route}/configs`, "Configs"],
+    ]),
+  ];
+}
+
+/**
+ * @param {AbortSignal} signal
+ * @param {string} name
+ */
+export const topicConfigsPage = (signal, name) => [
+  topicFrame(signal, name),
+  configsCard(signal, path`v1/topics/${name}`),
+];

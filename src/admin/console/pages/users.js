@@ -1,0 +1,95 @@
+// SCRAM users: the list, new users, passwords and deletion.
+
+import { get, path, request } from "../api.js";
+import { state } from "../cluster.js";
+import { confirmChange } from "../ui/dialog.js";
+import { input } from "../ui/fields.js";
+import { listing } from "../ui/table.js";
+import { badge, button, heading, link, row, tabs } from "../ui/widgets.js";
+
+/** @import {Child} from "../ui/dom.js" */
+/** @import {Column} from "../ui/table.js" */
+/** @import {User} from "../views.js" */
+
+/** @param {Child} actions */
+export const securityFrame = (actions) => [
+  heading("Users and ACLs", { actions }),
+  tabs([
+    ["/security", "Users"],
+    ["/security/acls", "ACLs"],
+  ]),
+];
+
+const passwordField = () =>
+  input("Password", "password", { type: "password", autocomplete: "new-password", required: true });
+
+function createUser() {
+  confirmChange({
+    title: "Create a user",
+    verb: "Create",
+    about: "The user can log in with SCRAM-SHA-256 and SCRAM-SHA-512.",
+    fields: [input("Name", "name", { required: true }), passwordField()],
+    apply: async ({ name, password }) => {
+      await request("POST", "v1/users", { body: { name, credential: { password } } });
+      return `Created ${name}.`;
+    },
+  });
+}
+
+/** @param {User} user */
+function setPassword({ name }) {
+  confirmChange({
+    title: `Set the password of ${name}`,
+    verb: "Set password",
+    about: "The old password stops working at once.",
+    fields: passwordField(),
+    apply: async ({ password }) => {
+      await request("PATCH", path`v1/users/${name}`, { body: { password } });
+      return `Changed the password of ${name}.`;
+    },
+  });
+}
+
+/** @param {User} user */
+function remove({ name, principal }) {
+  const isOwn = principal === state.identity?.principal;
+  confirmChange({
+    title: `Delete ${name}`,
+    verb: "Delete user",
+    about: `${isOwn ? "This is your own user: you will be logged out." : "The user can no longer log in."} Its ACLs and quotas stay.`,
+    isDestructive: true,
+    typed: isOwn ? name : undefined,
+    apply: async () => {
+      await request("DELETE", path`v1/users/${name}`, { query: { force: isOwn } });
+      return `Deleted ${name}.`;
+    },
+  });
+}
+
+/** @type {Column<User>[]} */
+const COLUMNS = [
+  { title: "User", kind: "wide", cell: (it) => it.name, order: (it) => it.name },
+  { title: "Mechanisms", cell: (it) => row(it.credentials.map(({ mechanism }) => badge(mechanism))) },
+  {
+    title: "Actions",
+    kind: "actions",
+    cell: (it) =>
+      row(
+        link(path`/security/acls?q=${it.principal}`, "ACLs"),
+        button("Set password", () => setPassword(it), { kind: "small", label: `Set the password of ${it.name}` }),
+        button("Delete", () => remove(it), { kind: "small danger", label: `Delete ${it.name}` }),
+      ),
+  },
+];
+
+/** @param {AbortSignal} signal */
+export const usersPage = (signal) => [
+  securityFrame(button("Create user", createUser, { kind: "primary", symbol: "plus" })),
+  listing(signal, {
+    noun: "users",
+    columns: COLUMNS,
+    key: (it) => it.name,
+    load: async () => (await get("v1/users", signal)).users,
+    hint: "Only SCRAM users are listed. PLAIN users are in the nodes' settings.",
+  }),
+];

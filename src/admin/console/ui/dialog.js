@@ -1,0 +1,110 @@
+// Modal dialogs. Every change to the cluster is confirmed in one.
+
+import { messageOf } from "../api.js";
+import { refresh } from "../poll.js";
+import { h, patch } from "./dom.js";
+import { input, valuesOf } from "./fields.js";
+import { button, failure, toast } from "./widgets.js";
+
+/** @import {Child} from "./dom.js" */
+/** @typedef {Record<string, string>} Values */
+
+/**
+ * @param {string} title
+ * @param {Child} content
+ * @param {string} [kind] A class: `wide` or `drawer`.
+ */
+export function openDialog(title, content, kind) {
+  const close = button("", () => dialog.close(), { kind: "plain", symbol: "close", label: "Close" });
+  /** @type {HTMLDialogElement} */
+  const dialog = h(
+    "dialog",
+    { class: kind, "aria-label": title, onclose: () => dialog.remove() },
+    h("header", {}, h("h2", {}, title), close),
+    content,
+  );
+  document.body.append(dialog);
+  dialog.showModal();
+  return dialog;
+}
+
+export function closeDialogs() {
+  for (const dialog of document.querySelectorAll("dialog")) dialog.remove();
+}
+
+/**
+ * @typedef {object} Change
+ * @property {string} title
+ * @property {string} verb The text of the button that applies it.
+ * @property {Child} [about]
+ * @property {Child} [fields]
+ * @property {boolean} [isDestructive]
+ * @property {string} [typed] A name that the user must type first.
+ * @property {(values: Values) => Promise<Child>} [preview] A dry run. It must succeed for these values before `apply`.
+ * @property {(values: Values) => Promise<string>} apply Returns the message of success.
+ */
+
+/** @param {Change} change */
+export function confirmChange({ title, verb, about, fields, isDestructive, typed, preview, apply }) {
+  const [effect, problem] = [h("div", { class: "stack" }), h("div", { class: "stack" })];
+  const submit = h("button", { type: "submit" });
+  const cancel = button("Cancel", () => dialog.close());
+  /** @type {string | undefined} */
+  let previewed;
+  let isBusy = false;
+  const fingerprint = () => JSON.stringify({ ...valuesOf(form), typed: "" });
+  const needsPreview = () => preview !== undefined && previewed !== fingerprint();
+  const update = () => {
+    if (needsPreview()) patch(effect);
+    submit.textContent = needsPreview() ? "Preview" : verb;
+    submit.className = isDestructive && !needsPreview() ? "destructive" : "primary";
+    submit.disabled = isBusy || (!needsPreview() && typed !== undefined && valuesOf(form).typed !== typed);
+  };
+  const proceed = async () => {
+    const [values, asked] = [valuesOf(form), fingerprint()];
+    isBusy = true;
+    update();
+    patch(problem);
+    try {
+      if (preview && needsPreview()) {
+        patch(effect, await preview(values));
+        previewed = asked;
+      } else {
+        toast(await apply(values));
+        dialog.close();
+        refresh();
+      }
+    } catch (error) {
+      if (dialog.isConnected) patch(problem, failure(error));
+      else toast(`${title}: ${messageOf(error)}`, "bad");
+    }
+    isBusy = false;
+    update();
+    // A button loses the focus while it is disabled.
+    if (document.activeElement === document.body) (isDestructive ? cancel : submit).focus();
+  };
+  /** @type {HTMLFormElement} */
+  const form = h(
+    "form",
+    {
+      class: "stack",
+      oninput: update,
+      onsubmit: (event) => {
+        event.preventDefault();
+        proceed();
+      },
+    },
+    about && h("p", {}, about),
+    fields,
+    effect,
+    typed !== undefined && input(`Type ${typed} to confirm`, "typed"),
+    problem,
+    h("footer", {}, cancel, submit),
+  );
+  const dialog = openDialog(title, form, preview && "wide");
+  update();
+  // Enter alone must not destroy anything.
+  const first = form.querySelector("input, select, textarea") ?? (isDestructive ? cancel : submit);
+  if (first instanceof HTMLElement) first.focus();
+  if (preview && !fields) proceed();
+}

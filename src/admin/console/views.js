@@ -1,0 +1,48 @@
+// The fields of the HTTP API's responses that the console reads. /v1/openapi.json has them all.
+
+/**
+ * @typedef {{principal: string, node_id: number, version: string, may_describe_cluster: boolean, may_alter_cluster: boolean}} Identity
+ * @typedef {{cluster_id: string, node_id: number, controller_id: number | null, stale: boolean, brokers: {registered: number, active: number}, topics: number, partitions: number, leaderless_partitions: number, under_replicated_partitions: number, under_min_isr_partitions: number}} Cluster
+ * @typedef {{healthy: boolean, problems: string[], warnings?: string[], remark: string | null}} Health
+ * @typedef {{node_id: number, state: string, rack: string | null, client: string, peer: string, admin: string, broker_epoch: number, leaders: number, replicas: number, offline_replicas: number, offline_directories: Record<string, string>}} Broker
+ * @typedef {{node_id: number, peer: string, lag: number | null}} QuorumMember
+ * @typedef {{node_id: number, leader_id: number | null, term: number, last_log_index: number, applied_index: number, voters: QuorumMember[], learners: QuorumMember[]}} Quorum
+ * @typedef {{name: string, value: string | null, source: string, read_only: boolean, documentation: string}} Config
+ * @typedef {{path: string, offline: boolean, replicas: number, bytes: number, free_bytes: number | null}} LogDirectory
+ * @typedef {{id: number, state: string}} DevNode
+ */
+
+/**
+ * @typedef {{name: string, topic_id: string, partition_count: number, replication_factor: number, leaderless_partitions: number, under_replicated_partitions: number}} Topic
+ * @typedef {{partition: number, leader: number | null, leader_epoch: number, replicas: number[], isr: number[], elr: number[]}} Partition
+ * @typedef {{node_id: number, is_leader: boolean, in_sync: boolean, may_lead: boolean, away_since_ms: number | null, reasons: string[]}} ReplicaVerdict
+ * @typedef {{state: string, summary: string, replicas: ReplicaVerdict[], waits_for: string[], advice: string[]}} Explanation
+ * @typedef {{name: string, value?: string, value_base64?: string}} Header
+ * @typedef {{partition: number, offset: number, timestamp_ms: number, key: string | null, key_base64?: string, value: string | null, value_base64?: string, headers: Header[]}} StoredRecord
+ * @typedef {{records: StoredRecord[], cursor: string, at_end: boolean}} RecordPage
+ * @typedef {{records: {partition: number | null, offset: number | null, error: string | null}[]}} Produced
+ */
+
+/**
+ * @typedef {{name: string, state: string, type: string}} GroupSummary
+ * @typedef {{id: string, instance: string | null, client: string, host: string, assigned: string[]}} Member
+ * @typedef {{topic: string, partition: number, offset: number | null, end: number | null, lag: number | null}} PartitionLag
+ * @typedef {GroupSummary & {protocol: string, members: Member[], offsets: PartitionLag[]}} Group
+ */
+
+/**
+ * @typedef {{id: number, kind: string, description: string, state: string, principal: string, started_ms: number, ended_ms: number | null, throttle: number | null, moves_total: number, moves_done: number, moves_skipped: number, moves_active: number, bytes_total: number, bytes_left: number, detail: string | null}} Operation
+ * @typedef {{replicas: number, leaders: number, bytes: number}} Load
+ * @typedef {{topic: string, partition: number, from: number[], to: number[], bytes: number}} PlannedMove
+ * @typedef {{bytes: number, moves: PlannedMove[], brokers: {id: number, rack: string | null, before: Load, after: Load}[], warnings: string[]}} Plan
+ * @typedef {{topic: string, partition: number, adding: number[], removing: number[], waits_for: number[], bytes_left: number | null}} Reassignment
+ */
+
+/**
+ * @typedef {{name: string, principal: string, credentials: {mechanism: string, iterations: number}[]}} User
+ * @typedef {{resource_type: string, resource_name: string, pattern_type: string, principal: string, host: string, operation: string, permission: string}} Acl
+ * @typedef {{index: number, time_ms: number, principal: string, request: string, changes: string[], more_changes: number}} LogEntry
+ * @typedef {{entries: LogEntry[], next: number | null}} LogPage
+ */
+
+export {};
