@@ -106,6 +106,16 @@ async fn one_command_is_a_cluster_that_ends_with_it() {
         assert_eq!(answer.status, 200, "{answer:?}");
     }
 
+    // The console's address has the buttons, and answers through another node when one is killed.
+    let port = base.parse().expect("a port");
+    let console = |method: &str, path: &str| request(port, method, path, None).expect("answered");
+    assert!(console("GET", "/").body.contains("<title>Kontiki"));
+    let first = console("GET", "/v1/whoami").json()["node_id"].clone();
+    let kill = format!("/dev/nodes/{first}/kill");
+    assert_eq!(console("POST", &kill).status, 200);
+    let second = console("GET", "/v1/whoami").json()["node_id"].clone();
+    assert!(second.is_number() && second != first, "{second}");
+
     dev.signal(Signal::INT);
     let status = dev.child.wait().expect("our own child");
     assert!(status.success(), "Ctrl-C is a proper end: {status:?}");

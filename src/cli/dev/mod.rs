@@ -6,6 +6,7 @@
 
 mod child;
 mod control;
+mod gateway;
 mod layout;
 mod readiness;
 mod secure;
@@ -50,7 +51,8 @@ pub(super) struct DevArgs {
     /// The directory stays secure at later starts
     #[arg(long)]
     secure: bool,
-    /// Node N listens for clients on this + N, for peers on + 100 + N, for admin HTTP on + 200 + N
+    /// Node N listens for clients on this + N, for peers on + 100 + N, for admin HTTP on + 200 + N;
+    /// the web console is on this port
     /// [default: as last time, else 9091]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=65_000))]
     base_port: Option<u16>,
@@ -143,5 +145,6 @@ fn status_text(status: &Value) -> String {
     let login = status["secure"]["command_config"].as_str();
     let login = login.map(|file| format!("\nlogin --command-config {}", shell_quote(file)));
     let login = login.unwrap_or_default();
-    format!("{}\n\ndata  {data}{login}", columns(&status["nodes"], shown))
+    let console = status["console"].as_str().map(|url| format!("\nweb   {url}")).unwrap_or_default();
+    format!("{}\n{console}\ndata  {data}{login}", columns(&status["nodes"], shown))
 }

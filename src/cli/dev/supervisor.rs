@@ -10,11 +10,12 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use tokio::net::UnixListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 
 use super::child::{Child, State, describe};
 use super::control::{self, Command, Connection, Reply, Request};
+use super::gateway::{self, Gateway, NodeState};
 use super::layout::{Layout, local};
 use super::readiness::{wait_until_ready, wait_until_ready_over_tls};
 use super::secure::{self, Probe};
@@ -37,11 +38,17 @@ pub(super) async fn run(mut layout: Layout, output: Output) -> Result<(), Failur
     let mut signals = Signals::new().map_err(cannot)?;
     layout.prepare()?;
     let program = std::env::current_exe().map_err(cannot)?;
+    let tls = layout.secrets().map(|it| it.anonymous_connector()).transpose().map_err(cannot)?;
+    let web = gateway::listen(layout.base_port).await.map_err(cannot)?;
+    let console = format!("http://{}/", web.local_addr().map_err(cannot)?);
     let (listener, socket) = control::listen(layout.base_port).await?;
     let (news, events) = mpsc::channel(64);
     let children = layout.ids().map(Child::new).collect();
+    let states = watch::Sender::default();
+    tokio::spawn(Gateway::new(states.subscribe(), tls, news.clone()).serve(web));
+    let waiting = Vec::new();
     let mut supervisor =
-        Supervisor { layout, program, children, news, waiting: Vec::new(), output };
+        Supervisor { layout, program, children, news, waiting, output, console, states };
     let ended = supervisor.supervise(started, listener, events, &mut signals).await;
     supervisor.stop_all(&mut signals).await;
     let _ = fs::remove_file(socket);
@@ -57,9 +64,13 @@ struct Supervisor {
     news: mpsc::Sender<Event>,
     waiting: Vec<Waiting>,
     output: Output,
+    /// The gateway's URL.
+    console: String,
+    /// Tells the gateway which nodes it can ask.
+    states: watch::Sender<Vec<NodeState>>,
 }
 
-enum Event {
+pub(super) enum Event {
     Ready { id: u16, generation: u32 },
     Asked { request: Request, reply: oneshot::Sender<Reply> },
 }
@@ -102,6 +113,7 @@ impl Supervisor {
         }
         let mut all_were_ready = false;
         loop {
+            self.publish_states();
             tokio::select! {
                 _ = signals.stop.recv() => return Ok(()),
                 _ = signals.child.recv() => self.on_child_ended(all_were_ready)?,
@@ -120,6 +132,15 @@ impl Supervisor {
                 let _ = self.announce(time::now() - started);
             }
         }
+    }
+
+    fn publish_states(&self) {
+        let state = |child: &Child| NodeState {
+            id: child.id,
+            admin_port: self.layout.admin(child.id),
+            state: child.state,
+        };
+        self.states.send_replace(self.children.iter().map(state).collect());
     }
 
     fn start(&mut self, index: usize) -> io::Result<()> {
@@ -256,6 +277,7 @@ impl Supervisor {
 
     fn view(&self, nodes: &[Value]) -> Value {
         let mut view = json!({ "data": self.layout.data.display().to_string(), "nodes": nodes });
+        view["console"] = self.console.as_str().into();
         if let Some(secrets) = self.layout.secrets() {
             view["secure"] = secrets.view();
         }
@@ -309,6 +331,7 @@ impl Supervisor {
         let until = if self.layout.is_ephemeral { " (removed at the end)" } else { "" };
         format!(
             "{} ready in {:.1} s. Ctrl-C stops them.\n\n{nodes}\n\n\
+             web    {}  (the console; kill a node there and watch the failover)\n\
              data   {}{until}\n\
              try    {bootstrap}kontiki topic create greetings\n       \
              echo hello | kontiki produce greetings\n       \
@@ -317,6 +340,7 @@ impl Supervisor {
              {logins}logs   {}\n",
             count(self.children.len(), "node"),
             took.as_secs_f64(),
+            self.console,
             self.layout.data.display(),
             self.layout.data.join("node-*.log").display(),
         )

@@ -1,4 +1,4 @@
-//! TLS connections to the listeners of one development node, for readiness and certificate checks.
+//! TLS connections to the listeners of development nodes, for readiness and certificate checks and for the gateway.
 
 use std::io;
 use std::net::SocketAddr;
@@ -7,11 +7,11 @@ use std::sync::Arc;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::client::Resumption;
+use tokio_rustls::rustls::client::{Resumption, WantsClientCert};
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+use tokio_rustls::rustls::{ClientConfig, ConfigBuilder, RootCertStore};
 
 use super::certificates::key_store;
 use super::{CA, Secrets};
@@ -24,22 +24,12 @@ pub(in crate::cli) struct Probe {
 
 impl Probe {
     pub(in crate::cli) fn new(secrets: &Secrets, id: u16) -> io::Result<Self> {
-        let read = |name: &str| {
-            CertificateDer::from_pem_file(secrets.path(name))
-                .map_err(|_| secrets.damaged(name, "no readable certificate"))
-        };
         let store = key_store(id);
-        let certificate = read(&store)?;
+        let certificate = secrets.certificate(&store)?;
         let key = PrivateKeyDer::from_pem_file(secrets.path(&store))
             .map_err(|_| secrets.damaged(&store, "no readable private key"))?;
-        let mut roots = RootCertStore::empty();
-        roots.add(read(CA)?).map_err(|error| secrets.damaged(CA, error))?;
-        #[expect(deprecated, reason = "ring has no post-quantum key exchange, but needs only cc")]
-        let provider = Arc::new(ring::default_provider());
-        let mut config = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(io::Error::other)?
-            .with_root_certificates(roots)
+        let mut config = secrets
+            .trusting_authority()?
             .with_client_auth_cert(vec![certificate.clone()], key)
             .map_err(|error| secrets.damaged(&store, error))?;
         // A resumed session would report the certificate of the first handshake.
@@ -60,5 +50,27 @@ impl Probe {
         let stream = self.connect(address).await?;
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
         Ok(chain.first() == Some(&self.certificate))
+    }
+}
+
+impl Secrets {
+    /// Presents no certificate, so that what is sent through it never has a node's permissions.
+    pub(in crate::cli::dev) fn anonymous_connector(&self) -> io::Result<TlsConnector> {
+        Ok(Arc::new(self.trusting_authority()?.with_no_client_auth()).into())
+    }
+
+    fn trusting_authority(&self) -> io::Result<ConfigBuilder<ClientConfig, WantsClientCert>> {
+        let mut roots = RootCertStore::empty();
+        roots.add(self.certificate(CA)?).map_err(|error| self.damaged(CA, error))?;
+        #[expect(deprecated, reason = "ring has no post-quantum key exchange, but needs only cc")]
+        let provider = Arc::new(ring::default_provider());
+        let builder =
+            ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+        Ok(builder.map_err(io::Error::other)?.with_root_certificates(roots))
+    }
+
+    fn certificate(&self, name: &str) -> io::Result<CertificateDer<'static>> {
+        CertificateDer::from_pem_file(self.path(name))
+            .map_err(|_| self.damaged(name, "no readable certificate"))
     }
 }

@@ -1,0 +1,92 @@
+//! The routes below `/dev/`: the state of the nodes, their metrics, and the commands of `kontiki dev`.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::http::request::Parts;
+use hyper::{Method, Response, StatusCode, Uri};
+use serde_json::json;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+use super::{Answer, Gateway, upstream};
+use crate::admin::console::problem;
+use crate::cli::dev::control::{Command, Request};
+use crate::cli::dev::supervisor::Event;
+
+/// The supervisor refuses a command at once, but confirms a start only when the node is ready, which needs a quorum.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_millis(500);
+
+impl Gateway {
+    /// `path` is what follows `/dev/`.
+    pub(super) async fn control(&self, head: &Parts, path: &str) -> Answer {
+        let segments: Vec<&str> = path.split('/').collect();
+        let asked = match (&head.method, &segments[..]) {
+            (&Method::GET, ["nodes"]) => None,
+            (&Method::GET, ["nodes", id, "metrics"]) => return self.metrics(head, id).await,
+            (&Method::POST, ["nodes", id, name]) => match (command(name), id.parse()) {
+                (Some(command), Ok(id)) => Some(Request::new(command, Some(id))),
+                _ => return unknown(head),
+            },
+            _ => return unknown(head),
+        };
+        let identity = match self.logins.identify(&self.upstream, &head.headers).await {
+            Ok(identity) => identity,
+            Err(refusal) => return *refusal,
+        };
+        match asked {
+            None if identity.may_describe_cluster => self.status(),
+            Some(request) if identity.may_alter_cluster => self.obey(request).await,
+            None => problem(StatusCode::FORBIDDEN, "this needs Describe on the cluster"),
+            Some(_) => problem(StatusCode::FORBIDDEN, "this needs Alter on the cluster"),
+        }
+    }
+
+    fn status(&self) -> Answer {
+        let nodes = self.upstream.nodes().into_iter();
+        let nodes: Vec<_> =
+            nodes.map(|it| json!({ "id": it.id, "state": it.state.name() })).collect();
+        let mut answer = Response::new(Full::from(json!({ "nodes": nodes }).to_string()));
+        answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        answer
+    }
+
+    /// The node checks the caller itself.
+    async fn metrics(&self, head: &Parts, id: &str) -> Answer {
+        let Some(node) = self.upstream.nodes().into_iter().find(|it| id.parse() == Ok(it.id))
+        else {
+            return unknown(head);
+        };
+        let uri = Uri::from_static("/metrics");
+        let request = upstream::relayed(&Method::GET, &uri, &head.headers, Bytes::new());
+        self.upstream.send_to(node, &request).await
+    }
+
+    async fn obey(&self, request: Request) -> Answer {
+        let (reply, confirmation) = oneshot::channel();
+        if self.supervisor.send(Event::Asked { request, reply }).await.is_err() {
+            return problem(StatusCode::SERVICE_UNAVAILABLE, "the cluster is shutting down");
+        }
+        let reply = timeout(CONFIRMATION_TIMEOUT, confirmation).await.ok().and_then(Result::ok);
+        match reply.and_then(|reply| reply.refused) {
+            Some(refused) => problem(StatusCode::CONFLICT, refused),
+            None => self.status(),
+        }
+    }
+}
+
+fn command(name: &str) -> Option<Command> {
+    match name {
+        "kill" => Some(Command::Kill),
+        "pause" => Some(Command::Pause),
+        "resume" => Some(Command::Resume),
+        "start" => Some(Command::Start),
+        _ => None,
+    }
+}
+
+fn unknown(head: &Parts) -> Answer {
+    problem(StatusCode::NOT_FOUND, format!("there is no {} {}", head.method, head.uri.path()))
+}
