@@ -129,6 +129,11 @@ alerts-test:
 api-test:
 	tests/api/run $(ARGS)
 
+# Every page of the web console in Chromium, against real clusters. Needs Node.js and chromium. BIN skips the build.
+.PHONY: console-test
+console-test:
+	tests/console/run $(ARGS)
+
 # Exactly once, while a node is killed every EVERY seconds: kafka-clients copy RECORDS, Kafka Streams counts words. Needs Java
 # and Maven.
 exactly-once:

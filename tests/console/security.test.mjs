@@ -1,0 +1,118 @@
+// Login, users and ACLs under `kontiki dev --secure`.
+
+import assert from "node:assert/strict";
+
+import { cluster, confirm, eventually, fill, markup, press, rowWith, screenshot, see } from "./harness.mjs";
+
+// If the gateway presented a node's certificate, callers without credentials would be super users here.
+const site = cluster(["--secure", "--set", "listener.name.admin.ssl.client.auth=requested"]);
+
+async function logIn(page, user = "admin", password = site.password) {
+  await fill(page, { User: user, Password: password });
+  await page.keyboard.press("Enter");
+}
+
+async function createUser(name, password, ...operations) {
+  await site.api("POST", "v1/users", { name, credential: { password } });
+  const resource = { resource_type: "Cluster", resource_name: "kafka-cluster", pattern_type: "Literal" };
+  const acls = operations.map((operation) => ({
+    ...resource,
+    principal: `User:${name}`,
+    host: "*",
+    operation,
+    permission: "Allow",
+  }));
+  if (acls.length > 0) await site.api("POST", "v1/acls", { acls });
+}
+
+site.test("a deep link leads through the login, which lasts until the logout", async (page) => {
+  for (const origin of [site.url, `https://${site.nodes[1].admin}/`]) {
+    await page.goto(`${origin}#/brokers`);
+    await logIn(page, "admin", "wrong");
+    await see(page, "Invalid credentials");
+    await screenshot(page, "login");
+    await logIn(page);
+    await rowWith(page, "Broker 3").waitFor();
+    await page.reload();
+    await see(page, "User:admin");
+    await press(page, "Log out");
+    await see(page, "Log in to Kontiki");
+    assert.equal(await page.evaluate(() => sessionStorage.length), 0);
+  }
+});
+
+site.test("users and ACLs are added, explained and removed, and markup in them stays text", async (page) => {
+  const [name, prefix] = [markup("alice"), markup("orders")];
+  const access = { Principal: `User:${name}`, "Resource type": "Group", Operation: "Read", "Resource name": prefix };
+  await page.goto("/#/security");
+  await logIn(page);
+  await press(page, "Create user");
+  await confirm(page, { Name: name, Password: "first" }, "Create");
+  await press(page, `Set the password of ${name}`);
+  await confirm(page, { Password: "zweites Paßwort" }, "Set password");
+  await screenshot(page, "users");
+  assert.equal((await site.send("GET", "v1/whoami", { login: `${name}:zweites Paßwort` })).status, 200);
+
+  await rowWith(page, name).getByRole("link", { name: "ACLs" }).click();
+  await press(page, "Add ACL");
+  await confirm(page, { ...access, Pattern: "Prefixed" }, "Preview", "Add");
+  await see(rowWith(page, name), prefix);
+  await press(page, "Check access");
+  await fill(page, access);
+  await press(page, "Check");
+  await see(page, "An ACL allows it");
+  await screenshot(page, "acls");
+  await fill(page, { Operation: "Delete" });
+  await press(page, "Check");
+  await see(page, "No ACL allows it");
+  await page.keyboard.press("Escape");
+
+  await rowWith(page, name).getByRole("button").click();
+  await confirm(page, {}, "Remove");
+  await see(page, "No ACLs");
+  await press(page, "Log out");
+  await logIn(page, name, "zweites Paßwort");
+  await see(page.locator("aside"), name);
+  await see(page, "needs Describe on the cluster");
+  await page.keyboard.type("go");
+  await see(page, "The overview needs Describe on the cluster");
+  await press(page, "Log out");
+
+  await logIn(page);
+  await page.getByRole("link", { name: "Users and ACLs" }).click();
+  await press(page, `Delete ${name}`);
+  await confirm(page, {}, "Delete user");
+  await see(page, "No users");
+});
+
+site.test("the buttons need Alter on the cluster, and a deleted user is logged out", async (page) => {
+  await createUser("viewer", "secret", "Describe");
+  for (const [login, status] of [
+    ["", 401],
+    ["admin:wrong", 401],
+    ["viewer:secret", 403],
+  ]) {
+    assert.equal((await site.send("POST", "dev/nodes/1/kill", { login })).status, status, login);
+  }
+  for (const path of ["dev/nodes", "dev/nodes/1/metrics", "v1/topics"]) {
+    assert.equal((await site.send("GET", path, { login: "" })).status, 401, path);
+  }
+  await page.goto("/");
+  await logIn(page, "viewer", "secret");
+  assert.ok(await page.getByRole("button", { name: "Kill node 1" }).isDisabled());
+  await site.api("DELETE", "v1/users/viewer");
+  await see(page, "Your credentials are no longer accepted");
+});
+
+site.test("with every node killed, only a login that was accepted before can start one", async (page) => {
+  await page.goto("/");
+  await logIn(page);
+  for (const id of [1, 2, 3]) await press(page, `Kill node ${id}`);
+  await see(page, "No node is running");
+  for (const login of ["", "admin:wrong", "viewer:secret"]) {
+    assert.equal((await site.send("POST", "dev/nodes/1/start", { login })).status, 503, login);
+  }
+  for (const id of [1, 2, 3]) await press(page, `Start node ${id}`);
+  await eventually(async () => assert.equal(await page.locator(".node.good").count(), 3));
+  await see(page, "Healthy.");
+});
