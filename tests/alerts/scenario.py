@@ -81,7 +81,7 @@ def check_dashboard():
 
 def check_names():
     text = get("127.0.0.1:9291", "/metrics")
-    linted = subprocess.run(["promtool", "check", "metrics"], input=text, text=True, capture_output=True)
+    linted = subprocess.run(["promtool", "check", "metrics"], input=text, text=True, capture_output=True, check=False)
     remarks = (linted.stdout + linted.stderr).splitlines()
     assert all("disk_stall_milliseconds" in it for it in remarks), remarks
 
