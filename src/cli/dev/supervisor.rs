@@ -190,9 +190,12 @@ impl Supervisor {
                     )));
                 }
                 let flag = self.layout.data_flag();
-                say(format_args!(
-                    "node {id} died ({how}); `kontiki dev start {id}{flag}` starts it again"
-                ));
+                say(match tail.contains("is decommissioned") {
+                    true => format!("node {id} is decommissioned and has stopped"),
+                    false => format!(
+                        "node {id} died ({how}); `kontiki dev start {id}{flag}` starts it again"
+                    ),
+                });
                 refused = Some(format!("node {id} died ({how}):\n{tail}"));
             }
             self.answer_waiting(id, Until::Ended, None);

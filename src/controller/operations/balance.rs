@@ -16,7 +16,8 @@ const TOLERANCE: u64 = 10;
 /// Smaller differences in bytes are ignored.
 const BYTES_MIN: u64 = 1 << 20;
 /// The least gain in [`Spread::variance`] that is worth moving replicas.
-const GAIN_MIN: f64 = 0.002;
+const GAIN_MIN: u128 = MILLION * MILLION / 500;
+const MILLION: u128 = 1_000_000;
 /// Candidates that one search may look at. The controller decides nothing else meanwhile.
 const STEPS_MAX: u64 = 3_000_000;
 const LEADER_PASSES: usize = 16;
@@ -59,8 +60,8 @@ pub(super) fn balance(layout: &mut Layout<'_>) -> Option<String> {
 struct Spread {
     mean: u64,
     is_uneven: bool,
-    /// The sum of the squared deviations, relative to the mean.
-    variance: f64,
+    /// The sum of the squared deviations, each in millionths of the mean.
+    variance: u128,
 }
 
 impl Spread {
@@ -68,12 +69,14 @@ impl Spread {
         let loads = || layout.brokers.iter().map(|it| measure(&it.load));
         let count = layout.brokers.len().max(1) as u64;
         let total = loads().fold(0, u64::saturating_add);
-        let (mean, exact) = (total / count, total.max(1) as f64 / count as f64);
+        let mean = total / count;
+        let relative =
+            |load: u64| u128::from(load) * u128::from(count) * MILLION / u128::from(total.max(1));
         let range = loads().max().unwrap_or(0) - loads().min().unwrap_or(0);
         Self {
             mean,
             is_uneven: range > (mean / TOLERANCE).max(ignored),
-            variance: loads().map(|load| (load as f64 / exact - 1.0).powi(2)).sum(),
+            variance: loads().map(|load| relative(load).abs_diff(MILLION).pow(2)).sum(),
         }
     }
 

@@ -126,16 +126,16 @@ impl<'a> Layout<'a> {
 
     /// What a replica of `size` adds to the variance of bytes and of replica counts, each relative to its total.
     /// Large partitions thus go by bytes, and empty ones by count.
-    pub(super) fn cost(&self, size: u64) -> impl Fn(usize) -> u64 {
+    pub(super) fn cost(&self, size: u64) -> impl Fn(usize) -> u128 {
         let total = |of: fn(&BrokerLoad) -> u64| {
-            self.brokers.iter().map(|it| of(&it.load) as f64).sum::<f64>().max(1.0)
+            self.brokers.iter().map(|it| u128::from(of(&it.load))).sum::<u128>().max(1)
         };
         let (bytes, replicas) = (total(|it| it.bytes), total(|it| it.replicas));
+        let share = |part: u64, total: u128| (u128::from(part) << 40) / total;
         move |broker| {
             let load = self.brokers[broker].load;
-            let of_bytes = size as f64 * load.bytes as f64 / (bytes * bytes);
-            // Positive floats are ordered as their bits.
-            (of_bytes + load.replicas as f64 / (replicas * replicas)).to_bits()
+            share(size, bytes) * share(load.bytes, bytes)
+                + share(1, replicas) * share(load.replicas, replicas)
         }
     }
 
