@@ -142,5 +142,6 @@ async fn guard_reason(front: &Front, head: &Parts, answer: Answer) -> Answer {
     let may_know = identify(front, head).await.is_ok_and(|context| {
         !is_anonymous(&context) && front.service.authorize_monitoring(&context).is_ok()
     });
-    if may_know { answer } else { Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "not ready")) }
+    let verdict = if head.uri.path() == "/readyz" { "not ready" } else { "not safe to stop" };
+    if may_know { answer } else { Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, verdict)) }
 }

@@ -167,6 +167,8 @@ pub(super) struct TrimTopic {
     to: String,
     /// Default: all.
     partitions: Option<Vec<i32>>,
+    /// By partition number, the highest offset to trim to, such as each `start` of a dry run. Later partitions are left alone.
+    at_most: Option<Vec<i64>>,
 }
 
 pub(super) async fn trim(
@@ -174,7 +176,7 @@ pub(super) async fn trim(
     (Body(body), Query(DryRun { dry_run })): Change<TrimTopic>,
 ) -> Reply<Trim> {
     let (to, partitions) = (position(&body.to)?, chosen(body.partitions)?);
-    let request = TrimRequest { topic: call.name.clone(), partitions, to, dry_run };
+    let request = TrimRequest { topic: call.name.clone(), partitions, to, at_most: body.at_most, dry_run };
     Ok(Json(call.cluster.trim(&call.context, request).await?))
 }
 

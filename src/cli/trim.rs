@@ -44,7 +44,7 @@ pub(super) async fn run(session: &Session, args: TrimArgs) -> Result<(), Failure
         (None, Some(moment::From(before @ StartAt::Time(_)))) => before,
         _ => return Err(Failure::usage("--before takes a time; use --to for an offset")),
     };
-    let request = TrimRequest { topic: name, partitions, to, dry_run };
+    let request = TrimRequest { topic: name, partitions, to, at_most: None, dry_run };
     let trim = session.service.trim(&session.context, request).await?;
     session.output.print(&trim, || {
         let (from, start) = match dry_run {

@@ -144,7 +144,7 @@ site.test("a record is shown as JSON, text and hex, and markup stays text", asyn
   assert.match(await value.innerText(), /^000000 {2}7b 22 62 69 67/);
 });
 
-site.test("the tail shows new records, and a trim deletes them", async (page) => {
+site.test("the tail shows new records, and a trim deletes only those that it previewed", async (page) => {
   await site.api("POST", "v1/topics", { name: "events", partition_count: 2 });
   await page.goto("/#/topics/events/records");
   await press(page, "Live tail");
@@ -162,9 +162,21 @@ site.test("the tail shows new records, and a trim deletes them", async (page) =>
   await press(page, "Preview");
   await see(page, "Up to 2 records will be deleted");
   assert.equal((await site.api("GET", "v1/topics/events/records")).records.length, 2);
-  await confirm(page, { "Type events to confirm": "events" }, "Delete records");
-  await press(page, "Read");
-  await see(page, "No records here");
+  await site.api("POST", "v1/topics/events/records", { records: [{ key: "after the preview", value: "3" }] });
+  await fill(page, { "Type events to confirm": "events" });
+  const submits = await page.evaluateHandle(() => {
+    const seen = [];
+    document.addEventListener("submit", (event) => seen.push(event));
+    return seen;
+  });
+  await page.getByLabel("Type events to confirm").press("Enter");
+  assert.equal(await submits.evaluate((seen) => seen.length), 0);
+  await confirm(page, {}, "Delete records");
+  const { records } = await site.api("GET", "v1/topics/events/records");
+  assert.deepEqual(
+    records.map((it) => it.key),
+    ["after the preview"],
+  );
 });
 
 site.test("a group shows its lag, and is reset after a preview", async (page) => {

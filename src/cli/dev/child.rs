@@ -23,6 +23,8 @@ pub(super) enum State {
     Killed,
     /// Ended by itself, or by somebody else's hand.
     Died(ExitStatus),
+    /// Removed from the cluster, which runs without it.
+    Decommissioned,
 }
 
 #[derive(Debug)]
@@ -45,6 +47,7 @@ impl State {
             Self::Stopped => "stopped",
             Self::Killed => "killed",
             Self::Died(_) => "died",
+            Self::Decommissioned => "decommissioned",
         }
     }
 }

@@ -125,7 +125,7 @@ impl Supervisor {
                     Event::Asked { request, reply } => self.on_asked(request, reply),
                 },
             }
-            let is_ready = |child: &Child| child.state == State::Running;
+            let is_ready = |it: &Child| matches!(it.state, State::Running | State::Decommissioned);
             if !all_were_ready && self.children.iter().all(is_ready) {
                 all_were_ready = true;
                 // Where it cannot be printed, the cluster runs all the same.
@@ -183,14 +183,20 @@ impl Supervisor {
                 let log = self.layout.log_file(id);
                 let tail = log_tail(&fs::read_to_string(&log).unwrap_or_default());
                 let how = describe(status);
-                if !all_were_ready {
+                let is_decommissioned = match status.success() {
+                    true => tail.contains("this node is decommissioned"),
+                    false => tail.lines().last().is_some_and(|it| it.contains("decommissioned")),
+                };
+                if is_decommissioned {
+                    self.children[index].state = State::Decommissioned;
+                } else if !all_were_ready {
                     return Err(Failure::refused(format!(
                         "node {id} could not start ({how}). The end of {}:\n{tail}",
                         log.display()
                     )));
                 }
                 let flag = self.layout.data_flag();
-                say(match tail.contains("is decommissioned") {
+                say(match is_decommissioned {
                     true => format!("node {id} is decommissioned and has stopped"),
                     false => format!(
                         "node {id} died ({how}); `kontiki dev start {id}{flag}` starts it again"

@@ -67,7 +67,7 @@ async fn changes_need_their_permission_even_in_a_dry_run() {
     let service = without(AclOperation::Delete);
     let request = DeleteRequest { names: vec!["t".into()], if_exists: true, dry_run };
     denied("TOPIC", service.delete_topics(context, request)).await;
-    let request = TrimRequest { topic: "t".into(), partitions: vec![], to, dry_run };
+    let request = TrimRequest { topic: "t".into(), partitions: vec![], to, at_most: None, dry_run };
     denied("TOPIC", service.trim(context, request)).await;
     denied("GROUP", service.delete_groups(context, vec!["g".into()], dry_run)).await;
 

@@ -92,6 +92,10 @@ impl ClusterService {
         let (dirs, failures) = self.all_log_dirs(&cluster).await?;
         let mut warnings = Vec::new();
         for (node, error) in failures {
+            if error.is_access_denied() {
+                let message = "this needs Alter on the cluster";
+                return Err(refused(ErrorCode::ClusterAuthorizationFailed, message));
+            }
             // It may be dead and not fenced yet, and a plan could then keep its replica and drop live ones.
             if !matches!(&goal, Goal::Decommission(leaving) if leaving.contains(&node)) {
                 let message = format!(
@@ -184,7 +188,7 @@ impl ClusterService {
             }
             let message = match voters.contains(node) {
                 true => format!(
-                    "node {node} is a voter and no broker; run `kontiki quorum remove {node}` first"
+                    "node {node} is a voter without a broker; `kontiki quorum remove` takes its vote"
                 ),
                 false => format!("there is no broker {node}; see `kontiki broker list`"),
             };

@@ -16,6 +16,8 @@ pub(crate) struct TrimRequest {
     pub(crate) partitions: Vec<i32>,
     /// The first position to keep.
     pub(crate) to: StartAt,
+    /// By partition number, the highest offset to trim to. Partitions beyond the list are left alone.
+    pub(crate) at_most: Option<Vec<Offset>>,
     pub(crate) dry_run: bool,
 }
 
@@ -42,7 +44,7 @@ impl ClusterService {
         context: &RequestContext,
         request: TrimRequest,
     ) -> Result<Trim> {
-        let TrimRequest { topic, partitions, to, dry_run } = request;
+        let TrimRequest { topic, partitions, to, at_most, dry_run } = request;
         let admin = self.admin_for(context, AclOperation::Delete, Resource::Topic(&topic)).await?;
         let places = admin.find_places(&topic, &partitions, to).await?;
         if let StartAt::Offset(offset) = to
@@ -67,7 +69,16 @@ impl ClusterService {
             let message = "cannot delete records by offset from a compacted topic";
             return Err(refused(ErrorCode::PolicyViolation, message));
         }
-        let targets = places.iter().map(|(partition, place)| (*partition, place.at)).collect();
+        let limit = |partition: i32| match &at_most {
+            Some(limits) => {
+                usize::try_from(partition).ok().and_then(|it| limits.get(it)).map_or(0, |it| *it)
+            }
+            None => Offset::MAX,
+        };
+        let targets = places.iter().map(|(partition, place)| {
+            (*partition, place.at.min(limit(*partition).max(place.start)))
+        });
+        let targets = targets.collect();
         let starts = if dry_run { targets } else { admin.delete_records(&topic, &targets).await? };
         let partitions = starts.into_iter().filter_map(|(partition, start)| {
             let place = places.get(&partition)?;

@@ -26,6 +26,7 @@ function controls(id, process) {
     return button(text, run, { kind: `small ${kind}`, symbol, label: `${text} node ${id}`, disabled });
   };
   if (["killed", "died", "stopped"].includes(process)) return row(command("Start", "play", "primary"));
+  if (process === "decommissioned") return row();
   return row(
     command("Kill", "kill", "danger"),
     process === "paused" ? command("Resume", "play", "primary") : command("Pause", "pause"),

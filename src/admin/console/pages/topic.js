@@ -60,10 +60,17 @@ function changeReplication({ name, replication_factor }) {
 
 /** @param {Topic} topic */
 function trim({ name }) {
+  /**
+   * The new start of each partition in the last request. Records that arrive after the preview are not deleted.
+   * @type {number[]}
+   */
+  let starts = [];
   /** @type {(to: string, dry_run: boolean) => Promise<number>} */
   const send = async (to, dry_run) => {
+    const body = { to, at_most: dry_run ? undefined : starts };
     /** @type {{partitions: {from: number, start: number}[]}} */
-    const { partitions } = await request("POST", path`v1/topics/${name}/trim`, { query: { dry_run }, body: { to } });
+    const { partitions } = await request("POST", path`v1/topics/${name}/trim`, { query: { dry_run }, body });
+    starts = partitions.map((it) => it.start);
     return partitions.reduce((sum, { from, start }) => sum + start - from, 0);
   };
   confirmChange({

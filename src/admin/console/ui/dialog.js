@@ -9,6 +9,11 @@ import { button, failure, toast } from "./widgets.js";
 /** @import {Child} from "./dom.js" */
 /** @typedef {Record<string, string>} Values */
 
+// A held Enter would open a dialog and confirm it.
+document.addEventListener("keydown", (event) => {
+  if (event.key === "Enter" && event.repeat && !(event.target instanceof HTMLTextAreaElement)) event.preventDefault();
+});
+
 /**
  * @param {string} title
  * @param {Child} content
@@ -81,7 +86,9 @@ export function confirmChange({ title, verb, about, fields, isDestructive, typed
     isBusy = false;
     update();
     // A button loses the focus while it is disabled.
-    if (document.activeElement === document.body) (isDestructive ? cancel : submit).focus();
+    if ([document.body, submit].some((it) => it === document.activeElement)) {
+      (isDestructive || preview ? cancel : submit).focus();
+    }
   };
   /** @type {HTMLFormElement} */
   const form = h(
@@ -89,6 +96,11 @@ export function confirmChange({ title, verb, about, fields, isDestructive, typed
     {
       class: "stack",
       oninput: update,
+      // Enter in a field asks for the preview, and never applies it.
+      onkeydown: (/** @type {KeyboardEvent} */ event) => {
+        const isInField = event.target instanceof HTMLInputElement || event.target instanceof HTMLSelectElement;
+        if (event.key === "Enter" && isInField && preview && !needsPreview()) event.preventDefault();
+      },
       onsubmit: (event) => {
         event.preventDefault();
         proceed();
