@@ -94,7 +94,7 @@ site.test("a broker is decommissioned once the others can take its replicas", as
   await page.goto("/#/brokers/3");
   await press(page, "Decommission");
   await press(page, "Preview");
-  await see(page.getByRole("dialog").getByRole("alert"), "partitions with 3 replicas need as many brokers");
+  await see(page.getByRole("dialog").getByRole("alert"), "has 3 replicas per partition");
   await site.api("DELETE", "v1/topics/orders");
   await fill(page, { "Type 3 to confirm": "3" });
   await confirm(page, {}, "Preview", "Decommission");
