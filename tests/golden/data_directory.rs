@@ -84,7 +84,7 @@ async fn a_level_1_directory_opens_whole_before_and_after_finalizing() -> Result
     let finalized = New.run(&golden.address, "cluster upgrade finalize");
     assert_eq!(finalized, "finalized format level 4 (was 1)\n");
     golden.stop().await;
-    assert_eq!(golden.identity_version(), 3, "a level-1 binary must refuse the directory");
+    assert_eq!(golden.identity_version(), 4, "a level-1 binary must refuse the directory");
     golden.start().await;
     assert_eq!(New.json(&golden.address, "cluster upgrade status")["level"], 4);
     seed::check(client).await?;
