@@ -133,6 +133,8 @@ pub(super) struct ControllerLoop {
     pub(super) next_balance: Instant,
     /// When the running operation takes its next step.
     pub(super) next_advance: Instant,
+    /// When decommissioned learners that are silent leave the quorum.
+    pub(super) removal_due: Option<Instant>,
     /// The last heartbeat of a leader that hears no majority, and has fallen silent.
     pub(super) last_sign: Option<Instant>,
     pub(super) patience: Patience,
@@ -165,6 +167,7 @@ impl ControllerLoop {
             elected: now,
             next_balance: now,
             next_advance: now,
+            removal_due: None,
             last_sign: None,
             patience: Patience::new(now),
             membership_change: Weak::new(),

@@ -54,7 +54,9 @@ impl ControllerLoop {
         }
         match self.vote_change(&image, &present) {
             Some(change) => self.hand_over_votes(present, change),
-            None if now >= self.elected + FIRST_HEARTBEATS => self.forget_removed(&image, &present),
+            None if now >= self.elected + FIRST_HEARTBEATS => {
+                self.forget_removed(&image, &present, now)
+            }
             None => {}
         }
     }
@@ -111,7 +113,7 @@ impl ControllerLoop {
     }
 
     /// A running learner stays until it has read that it is decommissioned, and has stopped.
-    fn forget_removed(&mut self, image: &MetadataImage, present: &Present) {
+    fn forget_removed(&mut self, image: &MetadataImage, present: &Present, now: Instant) {
         let removed = image.removed_brokers();
         let gone = present.members.nodes().filter(|(id, member)| {
             let is_meant = |disk: Option<RaftNodeId>| {
@@ -123,8 +125,14 @@ impl ControllerLoop {
         });
         let gone: BTreeSet<_> = gone.map(|(id, _)| *id).collect();
         if gone.is_empty() {
+            self.removal_due = None;
             return;
         }
+        // One that has just joined again has not answered yet either.
+        if now < *self.removal_due.get_or_insert(now + FIRST_HEARTBEATS) {
+            return;
+        }
+        self.removal_due = None;
         let (raft, under_way) = (self.tools.raft.clone(), self.begin_change());
         tasks::spawn(async move {
             if raft.change_membership(ChangeMembers::RemoveNodes(gone), true).await.is_ok() {
