@@ -46,6 +46,8 @@ struct Network {
     cuts: Mutex<BTreeSet<(NodeId, NodeId)>>,
     /// Nobody's answers to what these append arrive.
     unacknowledged: Mutex<BTreeSet<NodeId>>,
+    /// Leadership transfer messages from these nodes are lost.
+    lost_transfers: Mutex<BTreeSet<NodeId>>,
     /// What every answer takes.
     delay: Mutex<Duration>,
     /// Machines that are off: nobody refuses a connection there.
@@ -95,7 +97,9 @@ impl Router for Wire {
                 return Err(NetError::Refused { address: to, refused });
             }
             let (from_id, to) = (from.node_id, target.identity.node_id);
-            if network.is_cut(from_id, to) {
+            let is_lost_transfer = frame.kind == Kind::RaftTransferLeader
+                && network.lost_transfers.lock().contains(&from_id);
+            if is_lost_transfer || network.is_cut(from_id, to) {
                 // Lost: the caller's own deadline ends this.
                 std::future::pending::<()>().await;
             }
@@ -408,11 +412,16 @@ impl Cluster {
     }
 
     /// From now on every answer takes so long.
+    pub(crate) fn lose_transfers_of(&self, node: i32) {
+        self.network.lost_transfers.lock().insert(NodeId(node));
+    }
+
     pub(crate) fn delay_answers(&self, by: Duration) {
         *self.network.delay.lock() = by;
     }
 
     pub(crate) fn heal(&self) {
+        self.network.lost_transfers.lock().clear();
         self.network.cuts.lock().clear();
         self.network.unacknowledged.lock().clear();
     }

@@ -113,6 +113,42 @@ async fn the_active_controller_moves_on_request() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lost_transfer_message_ends_in_an_election() {
+    let cluster = Cluster::started(3).await;
+    cluster.node(1).register().await;
+    let leader = cluster.leader().await;
+    let term = cluster.node(leader).status().term;
+    cluster.lose_transfers_of(leader);
+    done(&cluster, ControllerRequest::TransferController { node_id: NodeId(leader % 3 + 1) }).await;
+    eventually("a new term begins", async || {
+        // Requests that confirm the leadership must not keep the followers from electing.
+        let _ = cluster.node(1).heartbeat().await;
+        (cluster.node(leader).status().term > term).then_some(())
+    })
+    .await;
+    cluster.node(1).allocated().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_outgoing_controller_leaves_quorum_changes_to_its_successor() {
+    // The first asks for a change; the second asks for the state that the outgoing controller still sees.
+    for step in [2, 0] {
+        let cluster = Cluster::started(3).await;
+        cluster.node(1).register().await;
+        let leader = cluster.leader().await;
+        let term = cluster.node(leader).status().term;
+        let transfer = |step| ControllerRequest::TransferController {
+            node_id: NodeId((leader - 1 + step) % 3 + 1),
+        };
+        cluster.lose_transfers_of(leader);
+        done(&cluster, transfer(1)).await;
+        done(&cluster, transfer(step)).await;
+        let newest = cluster.nodes().map(|node| node.status().term).max();
+        assert!(newest > Some(term), "answered in term {term}, by the outgoing controller");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_survivor_of_a_lost_majority_becomes_a_quorum_and_the_others_follow() {
     let mut cluster = Cluster::started(3).await;
     cluster.node(1).register().await;

@@ -15,7 +15,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::metrics::RaftDataMetrics;
 use openraft::type_config::alias::StoredMembershipOf;
-use openraft::{ChangeMembers, Instant as _, Membership, ReadPolicy};
+use openraft::{ChangeMembers, Instant as _, LinearizerOption, Membership, ReadPolicy};
 use tracing::{debug, info, warn};
 
 use super::Inner;
@@ -411,6 +411,12 @@ pub(super) async fn carry_out(raft: &Raft, present: &Present, change: Planned) -
     };
     if let Err(reason) = checked {
         return Ok(Err(Refusal::new(ErrorCode::InvalidRequest, reason)));
+    }
+    // Neither of these writes to the log, so Raft would not refuse them on a controller that is handing over.
+    if matches!(change, Planned::Nothing | Planned::Leader(_))
+        && raft.get_read_linearizer(LinearizerOption::new(None, false)).await.is_err()
+    {
+        return Err(Unanswered::NotController);
     }
     let done = match change {
         Planned::Nothing => Ok(()),
