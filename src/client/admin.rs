@@ -537,7 +537,7 @@ pub(super) struct Answer {
     is_uncertain: bool,
 }
 
-pub(super) fn unexpected() -> Error {
+pub(crate) fn unexpected() -> Error {
     Error::Protocol("the response does not match the request".to_owned())
 }
 

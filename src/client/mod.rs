@@ -61,6 +61,7 @@ mod upgrade;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+pub(crate) use admin::unexpected;
 pub use admin::{Admin, NewTopic};
 pub use config::{Acks, ClientConfig, ConsumerConfig, ProducerConfig, Protocol};
 pub use consumer::{ConsumedRecord, Consumer, FetchedChunk, StartAt};

@@ -109,7 +109,7 @@ fn with_epochs(old: &PartitionImage, mut next: PartitionImage) -> Option<Partiti
 
 /// A reassignment is complete when all who shall stay are in sync.
 fn complete_reassignment(next: &mut PartitionImage) {
-    if next.adding.is_empty() && next.removing.is_empty() {
+    if !next.is_moving() {
         return;
     }
     let stays = |node: &NodeId| !next.removing.contains(node);

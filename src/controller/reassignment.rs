@@ -78,7 +78,7 @@ fn start(
 }
 
 fn cancel(old: &PartitionImage) -> Result<PartitionImage, Refusal> {
-    if old.adding.is_empty() && old.removing.is_empty() {
+    if !old.is_moving() {
         return refuse(ErrorCode::NoReassignmentInProgress, "no reassignment is in progress");
     }
     Ok(PartitionImage {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Reassignment;
 use crate::metadata::config::{THROTTLED_RATES, THROTTLED_REPLICAS, list_items};
-use crate::metadata::{MetadataImage, MetadataRecord, PartitionImage};
+use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::types::{ConfigResource, TopicId, TopicIdPartition};
 
 /// What follows from `records`, which were decided on `image` when somebody `asked` for these moves.
@@ -15,8 +15,7 @@ pub(super) fn cleared(
     asked: &[Reassignment],
     records: &[MetadataRecord],
 ) -> Vec<MetadataRecord> {
-    let moves = |state: &PartitionImage| !(state.adding.is_empty() && state.removing.is_empty());
-    let moved = |id| image.partition(id).is_some_and(|before| moves(before));
+    let moved = |id| image.partition(id).is_some_and(|before| before.is_moving());
     // Of each move that was under way or asked for: whether it is under way now.
     let mut states: BTreeMap<TopicIdPartition, bool> =
         asked.iter().map(|asked| (asked.partition, moved(asked.partition))).collect();
@@ -24,7 +23,7 @@ pub(super) fn cleared(
         let MetadataRecord::PartitionChange(change) = record else { continue };
         let id = TopicIdPartition { topic_id: change.topic_id, partition: change.partition };
         if moved(id) || states.contains_key(&id) {
-            states.insert(id, moves(&change.state));
+            states.insert(id, change.state.is_moving());
         }
     }
     let mut ended: BTreeMap<TopicId, BTreeSet<i32>> = BTreeMap::new();

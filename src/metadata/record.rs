@@ -166,6 +166,11 @@ impl PartitionImage {
     pub fn settled_count(&self) -> usize {
         self.replicas.len() - self.adding.len()
     }
+
+    /// Whether a reassignment is in progress.
+    pub(crate) fn is_moving(&self) -> bool {
+        !self.adding.is_empty() || !self.removing.is_empty()
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

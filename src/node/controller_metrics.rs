@@ -25,8 +25,7 @@ impl Counts {
             let min_isr = image.min_isr(&topic.name);
             counts.partitions += topic.partitions.len();
             for partition in &topic.partitions {
-                let is_moving = !partition.adding.is_empty() || !partition.removing.is_empty();
-                counts.reassigning += usize::from(is_moving);
+                counts.reassigning += usize::from(partition.is_moving());
                 let Some(leader) = partition.leader.known() else {
                     counts.offline += 1;
                     continue;

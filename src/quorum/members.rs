@@ -278,6 +278,18 @@ impl ControllerLoop {
                 return;
             }
         };
+        self.start_change(present, change, |answer| {
+            let _ = answering.send(answer);
+        });
+    }
+
+    /// Carries out `change` in the background, and passes the outcome to `report`.
+    pub(super) fn start_change(
+        &mut self,
+        present: Present,
+        change: Planned,
+        report: impl FnOnce(Answer) + Send + 'static,
+    ) {
         let may_vote = self.check_may_vote(&match &change {
             Planned::Voters(voters) => Vec::from_iter(voters - &present.voters),
             Planned::Nothing | Planned::Leader(_) => Vec::new(),
@@ -290,7 +302,7 @@ impl ControllerLoop {
             };
             // Whoever hears it may ask for the next change at once.
             drop(under_way);
-            let _ = answering.send(answer);
+            report(answer);
         });
     }
 }
@@ -403,7 +415,7 @@ fn node_ids(raft: &Raft, disks: &BTreeSet<RaftNodeId>) -> String {
     ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
-pub(super) async fn carry_out(raft: &Raft, present: &Present, change: Planned) -> Answer {
+async fn carry_out(raft: &Raft, present: &Present, change: Planned) -> Answer {
     let checked = match &change {
         Planned::Nothing => Ok(()),
         Planned::Voters(voters) => present.check_majorities(voters).await,

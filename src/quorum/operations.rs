@@ -12,7 +12,7 @@ use openraft::ChangeMembers;
 use tracing::{debug, info};
 
 use super::controller_loop::ControllerLoop;
-use super::members::{Planned, Present, carry_out};
+use super::members::{Planned, Present};
 use crate::controller::{ControllerCall, ControllerRequest, DecisionRequest, OperationRequest};
 use crate::metadata::MetadataImage;
 use crate::types::{NodeId, RaftNodeId, tasks};
@@ -36,9 +36,8 @@ impl ControllerLoop {
         if let Some(operation) = running {
             let ids = |only_voters: bool| {
                 let members = present.members.nodes();
-                let voters: BTreeSet<_> = present.members.voter_ids().collect();
                 members
-                    .filter(|(id, _)| !only_voters || voters.contains(id))
+                    .filter(|(id, _)| !only_voters || present.voters.contains(id))
                     .map(|(_, it)| it.node_id)
                     .collect()
             };
@@ -53,7 +52,9 @@ impl ControllerLoop {
             return;
         }
         match self.vote_change(&image, &present) {
-            Some(change) => self.hand_over_votes(present, change),
+            Some(change) => self.start_change(present, change, |outcome| {
+                debug!(?outcome, "quorum change for a decommission ended");
+            }),
             None if now >= self.elected + FIRST_HEARTBEATS => {
                 self.forget_removed(&image, &present, now)
             }
@@ -92,24 +93,6 @@ impl ControllerLoop {
         let wanted = present.voters.len() - usize::from(present.voters.len().is_multiple_of(2));
         voters.extend(learners.take(wanted.saturating_sub(voters.len())));
         Some(Planned::Voters(voters))
-    }
-
-    fn hand_over_votes(&mut self, present: Present, change: Planned) {
-        let may_vote = self.check_may_vote(&match &change {
-            Planned::Voters(voters) => Vec::from_iter(voters - &present.voters),
-            Planned::Nothing | Planned::Leader(_) => Vec::new(),
-        });
-        let (raft, under_way) = (self.tools.raft.clone(), self.begin_change());
-        tasks::spawn(async move {
-            match may_vote.await {
-                Ok(()) => {
-                    let outcome = carry_out(&raft, &present, change).await;
-                    debug!(?outcome, "changed the quorum for a decommission");
-                }
-                Err(reason) => debug!(reason, "cannot promote a learner for a decommission"),
-            }
-            drop(under_way);
-        });
     }
 
     /// A running learner stays until it has read that it is decommissioned, and has stopped.

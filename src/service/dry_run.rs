@@ -115,7 +115,7 @@ fn check_record(
     };
     let config = image.topic_config(&record.topic, leader);
     let in_sync = partition.isr.len();
-    let needed = config.min_isr(partition.replicas.len() - partition.adding.len());
+    let needed = config.min_isr(partition.settled_count());
     if in_sync < needed {
         let message = format!("{in_sync} in-sync replicas, {needed} are needed");
         return Err(Refusal::new(ErrorCode::NotEnoughReplicas, message));

@@ -197,9 +197,8 @@ fn raise(image: &MetadataImage, topic: &str, factor: i16) -> Vec<Reassignment> {
     let rack = |node: &NodeId| image.broker(*node).and_then(|it| it.registration.rack.as_ref());
     let mut raised = Vec::new();
     for (partition, state) in (0..).zip(&topic.partitions) {
-        let is_moving = !state.adding.is_empty() || !state.removing.is_empty();
         let mut replicas = state.replicas.clone();
-        while replicas.len() < factor && !is_moving {
+        while replicas.len() < factor && !state.is_moving() {
             let others = held.iter().filter(|(node, _)| !replicas.contains(node));
             let next = others.min_by_key(|(node, count)| {
                 let shares_rack = replicas.iter().any(|replica| rack(replica) == rack(node));

@@ -6,10 +6,10 @@ use super::draft::Draft;
 use super::{DiskUsage, plan};
 use crate::controller::reassignment::{reassign_one, without};
 use crate::controller::{Reassignment, Refusal, brokers, configs, preferred};
+use crate::metadata::MetadataImage;
 use crate::metadata::operations::{
     Operation, OperationGoal, OperationRecord, OperationState, PlannedMove, total_bytes,
 };
-use crate::metadata::{MetadataImage, PartitionImage};
 use crate::types::NodeId;
 
 /// Moves in progress at a time. Their throttle lists must fit into a config value.
@@ -55,17 +55,13 @@ fn end(draft: &Draft, operation: &mut Operation, state: OperationState) {
     operation.ended_ms = Some(draft.now_ms);
 }
 
-pub(super) fn is_moving(state: &PartitionImage) -> bool {
-    !state.adding.is_empty() || !state.removing.is_empty()
-}
-
 /// Takes the moves that have ended off the active list, and elects their preferred leaders.
 fn settle(draft: &mut Draft, operation: &mut Operation) -> Result<(), Refusal> {
     let mut done = Vec::new();
     for planned in std::mem::take(&mut operation.active) {
         let state = draft.image.partition(planned.partition);
         match state.filter(|it| without(&it.replicas, &it.removing) == planned.to) {
-            Some(state) if is_moving(state) => {
+            Some(state) if state.is_moving() => {
                 operation.active.push(planned);
                 continue;
             }
@@ -117,7 +113,7 @@ fn start_next(draft: &mut Draft, operation: &mut Operation) -> Result<(), Refusa
 fn is_as_planned(image: &MetadataImage, planned: &PlannedMove) -> bool {
     image
         .partition(planned.partition)
-        .is_some_and(|it| !is_moving(it) && it.replicas == planned.from)
+        .is_some_and(|it| !it.is_moving() && it.replicas == planned.from)
 }
 
 /// Called when no move is left. Plans again for partitions that still miss the goal.
@@ -135,7 +131,7 @@ fn conclude(
         OperationGoal::ReplicationFactor { topic_id, factor } => {
             let mut partitions =
                 draft.image.topic_by_id(*topic_id).into_iter().flat_map(|it| &it.partitions);
-            partitions.all(|it| !is_moving(it) && it.replicas.len() == usize::from(*factor))
+            partitions.all(|it| !it.is_moving() && it.replicas.len() == usize::from(*factor))
         }
     };
     if !is_reached {

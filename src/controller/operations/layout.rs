@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::advance::is_moving;
 use super::{BrokerLoad, BrokerOutlook, DiskUsage};
 use crate::controller::reassignment::without;
 use crate::metadata::operations::PlannedMove;
@@ -33,7 +32,7 @@ pub(super) struct Partition<'a> {
 impl Partition<'_> {
     /// A partition that is being reassigned counts with its target replicas, and is left alone.
     pub(super) fn is_movable(&self) -> bool {
-        !is_moving(self.state)
+        !self.state.is_moving()
     }
 }
 

@@ -3,8 +3,8 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::operations::unexpected;
 use super::{ClusterService, Result};
+use crate::client::unexpected;
 use crate::controller::{ControllerRequest, OperationReply, OperationRequest, StopCheck};
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::NodeId;

@@ -7,8 +7,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::{ClusterService, Error, Result, refused};
-use crate::client::ClusterView;
+use super::{ClusterService, Result, refused};
+use crate::client::{ClusterView, unexpected};
 use crate::controller::{ControllerReply, ControllerRequest, OperationReply, OperationRequest};
 use crate::metadata::operations::{
     Balancer, Operation, OperationGoal, OperationState, PlannedMove,
@@ -201,10 +201,6 @@ impl ClusterService {
             .await?;
         Ok(balancer.into())
     }
-}
-
-pub(super) fn unexpected() -> Error {
-    Error::Protocol("the response does not match the request".to_owned())
 }
 
 pub(crate) fn state_name(state: &OperationState) -> &'static str {

@@ -7,9 +7,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::log_dirs::{BrokerDirs, find_dir};
-use super::operations::{unexpected, unnamed};
+use super::operations::unnamed;
 use super::{ClusterService, Error, Result, find_partition, refused};
-use crate::client::ClusterView;
+use crate::client::{ClusterView, unexpected};
 use crate::controller::{BrokerOutlook, DiskUsage, NewOperation, OperationReply, OperationRequest};
 use crate::metadata::operations::{OperationGoal, total_bytes};
 use crate::protocol::ErrorCode;
