@@ -29,6 +29,13 @@ impl MetadataImage {
     }
 }
 
+impl MetadataImage {
+    /// Whether every node can coordinate share groups and streams groups.
+    pub(crate) fn has_all_group_types(&self) -> bool {
+        self.format_level() >= FORMAT_LEVEL_MAX
+    }
+}
+
 impl RegisterBrokerRecord {
     /// The format levels that the registered binary supports.
     pub(crate) fn format_levels(&self) -> RangeInclusive<i16> {

@@ -32,7 +32,7 @@ impl GroupShard {
     }
 
     pub(super) fn ids(&self) -> BTreeSet<Arc<str>> {
-        let modern = self.consumer.iter().map(|(id, _)| id);
+        let modern = self.consumer.iter().map(|(id, _)| id).chain(self.typed_ids());
         self.groups.keys().chain(modern).chain(self.offsets.groups()).cloned().collect()
     }
 

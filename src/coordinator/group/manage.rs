@@ -24,6 +24,7 @@ impl GroupShard {
     pub fn describe(&self, id: &str) -> Result<DescribedGroup, Refusal> {
         let group = match self.groups.get(id) {
             Some(group) => &group.classic,
+            None if self.type_of(id).is_some() => return Err(self.not_a(id, "classic")),
             None if self.consumer.find(id).is_none() && self.exists(id) => &Classic::default(),
             None => return Err(self.not_a(id, "classic")),
         };
@@ -57,6 +58,10 @@ impl GroupShard {
             let group = self.groups.get(id).map(|group| &group.classic);
             let (kind, state, protocol_type) = match self.consumer.find(id) {
                 Some(group) => (CONSUMER, group.state(), Some("consumer".into())),
+                None if let Some(typed) = self.type_of(id) => {
+                    let kind = typed.type_name();
+                    (kind, typed.state(id)?, Some(kind.to_lowercase().into()))
+                }
                 None => (
                     CLASSIC,
                     group.map_or(Phase::Empty.name(), |group| group.phase.name()),
@@ -77,7 +82,9 @@ impl GroupShard {
 
     /// Only a group without members goes.
     pub fn delete(&mut self, id: &str) -> (Changes<Self>, Result<(), ErrorCode>) {
+        let typed = self.type_of(id);
         let refused = match self.groups.get(id) {
+            _ if typed.is_some_and(|typed| typed.has_members(id)) => Some(ErrorCode::NonEmptyGroup),
             _ if self.is_modern(id) => Some(ErrorCode::NonEmptyGroup),
             None if !self.exists(id) => Some(ErrorCode::GroupIdNotFound),
             Some(group) if group.classic.phase != Phase::Empty => Some(ErrorCode::NonEmptyGroup),
@@ -88,6 +95,7 @@ impl GroupShard {
         }
         let mut records = self.offsets.tombstones(id, |_, _, _, _| true);
         records.extend(self.end_of_empty(id));
+        records.extend(typed.into_iter().flat_map(|typed| typed.tombstones(id)));
         if let Some(group) = self.groups.get_mut(id) {
             group.classic.forget_pending();
             records.push(group_record(id, None));

@@ -20,6 +20,7 @@ mod simulation_test;
 mod test_support;
 #[cfg(test)]
 mod transaction_test;
+mod typed;
 mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,6 +35,7 @@ use self::offsets::Offsets;
 use self::rebalance::{Cause, RebalanceObserver};
 use self::record::{GroupRecord, offset_in_place};
 use super::{Changes, Context, Malformed, Producer, RecordView, StateMachine, Ticket};
+use crate::metadata::config::GroupSettings;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     GroupMetadataValue, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeavingMember,
@@ -45,6 +47,7 @@ use crate::types::TimestampMs;
 #[derive(Debug)]
 pub struct GroupShard {
     config: Arc<GroupConfig>,
+    settings: Arc<GroupSettings>,
     offsets: Offsets,
     /// Groups of the classic protocol as the log has them, until it is read to its end.
     stored: BTreeMap<Arc<str>, GroupMetadataValue>,
@@ -82,6 +85,7 @@ impl GroupShard {
     pub fn new(config: Arc<GroupConfig>) -> Self {
         Self {
             config,
+            settings: Arc::default(),
             offsets: Offsets::default(),
             stored: BTreeMap::new(),
             groups: BTreeMap::new(),
@@ -110,6 +114,8 @@ impl GroupShard {
             Some(ErrorCode::InvalidGroupId)
         } else if !timeouts.contains(&request.session_timeout_ms) {
             Some(ErrorCode::InvalidSessionTimeout)
+        } else if self.type_of(&request.group_id).is_some() {
+            Some(ErrorCode::InconsistentGroupProtocol)
         } else if !is_known && !request.member_id.is_empty() {
             Some(ErrorCode::UnknownMemberId)
         } else {
@@ -198,6 +204,7 @@ impl GroupShard {
     fn exists(&self, group: &str) -> bool {
         self.groups.contains_key(group)
             || self.consumer.find(group).is_some()
+            || self.type_of(group).is_some()
             || self.offsets.of(group).is_some()
             || self.offsets.has_any_pending(group)
     }
@@ -321,6 +328,7 @@ impl StateMachine for GroupShard {
         let wake_ms = self.wakes.first().map(|(due_ms, _)| *due_ms);
         let is_empty = self.groups.is_empty()
             && self.consumer.iter().next().is_none()
+            && self.typed_ids().next().is_none()
             && self.offsets.groups().next().is_none();
         let expiry_ms = self.expiry_due_ms.filter(|_| !is_empty);
         let deadlines =

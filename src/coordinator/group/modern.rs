@@ -67,6 +67,7 @@ impl GroupShard {
         }
         let (group, made_of) = match self.consumer.find(&name) {
             Some(group) => (group.clone(), None),
+            None if self.type_of(&name).is_some() => return Err(self.not_a(&name, "consumer")),
             None if joins => self.made_of_classic(&name, turn)?,
             // The group ended without this member, which is told to join again: that there is no such group would end
             // its client.

@@ -3,7 +3,6 @@
 //! A request is charged before it creates anything. Groups and offsets disappear in many ways, so there are no refunds:
 //! the shard is recounted after a change, less often the larger it is. Updating an existing offset causes no recount.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::GroupShard;
@@ -69,10 +68,9 @@ impl GroupShard {
 
     pub(super) fn recount_if_due(&mut self, now_ms: TimestampMs) {
         let is_due = self.recount_due_ms().is_some_and(|due_ms| due_ms <= now_ms);
-        let Some(usage) = self.usage.as_mut().filter(|_| is_due) else { return };
-        let names = self.groups.keys().chain(self.consumer.iter().map(|(name, _)| name));
-        let names: BTreeSet<&str> = names.chain(self.offsets.groups()).map(|it| &**it).collect();
-        usage.groups.set(names.into_iter().map(weight).sum());
+        let Some(names) = is_due.then(|| self.ids()) else { return };
+        let Some(usage) = &mut self.usage else { return };
+        usage.groups.set(names.iter().map(|name| weight(name)).sum());
         usage.offsets.set(self.offsets.metadata().map(weight).sum());
         let pause_ms = (usage.groups.held() + usage.offsets.held()) / ENTRIES_PER_PAUSE_MS;
         usage.next_count_ms = now_ms + pause_ms.min(PAUSE_MS_MAX).cast_signed();

@@ -12,6 +12,7 @@ mod defs;
 mod describe;
 mod dynamic;
 mod entry;
+mod group_settings;
 mod static_config;
 mod static_defaults;
 mod throttle;
@@ -31,6 +32,7 @@ pub(crate) use dynamic::{
     is_renewal_setting, needs_restart, read_only,
 };
 pub(crate) use entry::{ConfigEntry, Synonym};
+pub(crate) use group_settings::GroupSettings;
 pub(crate) use static_config::StaticConfig;
 pub(crate) use static_defaults::{ELECTION_KEYS, MIN_ISR};
 pub(crate) use value::list_items;

@@ -1,0 +1,43 @@
+//! What share groups and streams groups have in common at the shard. Unlike classic and consumer groups, they never
+//! change their type, so their names are closed to the other protocols until the group is deleted.
+
+use std::sync::Arc;
+
+use super::GroupShard;
+use crate::coordinator::CoordinatorRecord;
+
+/// The groups of one type in a shard.
+pub(super) trait TypedGroups {
+    /// The type in ListGroups, such as `Share`. In lower case it is the protocol type.
+    fn type_name(&self) -> &'static str;
+
+    fn ids(&self) -> Box<dyn Iterator<Item = &Arc<str>> + '_>;
+
+    /// The state in ListGroups; `None` if there is no such group of this type.
+    fn state(&self, id: &str) -> Option<&'static str>;
+
+    fn has_members(&self, id: &str) -> bool;
+
+    /// The records that delete a group without members.
+    fn tombstones(&self, id: &str) -> Vec<CoordinatorRecord>;
+}
+
+impl GroupShard {
+    fn typed(&self) -> impl Iterator<Item = &dyn TypedGroups> {
+        let all: [&dyn TypedGroups; _] = [
+            // share
+
+            // streams
+        ];
+        all.into_iter()
+    }
+
+    /// The groups among which `id` is, if it is a share group or a streams group.
+    pub(super) fn type_of(&self, id: &str) -> Option<&dyn TypedGroups> {
+        self.typed().find(|groups| groups.state(id).is_some())
+    }
+
+    pub(super) fn typed_ids(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.typed().flat_map(TypedGroups::ids)
+    }
+}
