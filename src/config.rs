@@ -13,6 +13,7 @@ mod classify;
 mod connections;
 mod directories;
 mod environment;
+mod groups;
 pub(crate) mod initial_users;
 mod keys;
 mod listeners;

@@ -8,7 +8,9 @@ use tracing::{info, warn};
 
 use super::{Broker, BrokerConfig};
 use crate::metadata::MetadataImage;
-use crate::metadata::config::{CLEANER_MEMORY, CLEANER_RATE, PRODUCER_EXPIRATION, StaticConfig};
+use crate::metadata::config::{
+    CLEANER_MEMORY, CLEANER_RATE, GroupSettings, PRODUCER_EXPIRATION, StaticConfig,
+};
 use crate::storage::{CompactionConfig, LogDirs};
 use crate::types::settings::is_secret;
 use crate::types::{NodeId, java_double};
@@ -27,6 +29,10 @@ impl Broker {
 
     pub(crate) fn static_config(&self) -> &StaticConfig {
         &self.publication.statics
+    }
+
+    pub(crate) fn group_settings(&self) -> &GroupSettings {
+        &self.publication.group_settings
     }
 }
 

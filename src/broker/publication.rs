@@ -8,8 +8,8 @@ use arc_swap::ArcSwap;
 use tokio::sync::watch;
 
 use crate::metadata::MetadataImage;
-use crate::metadata::config::StaticConfig;
-use crate::types::MetadataIndex;
+use crate::metadata::config::{GroupSettings, StaticConfig};
+use crate::types::{MetadataIndex, NodeId};
 
 #[derive(Debug)]
 pub(super) struct Publication {
@@ -17,15 +17,17 @@ pub(super) struct Publication {
     applied: watch::Sender<MetadataIndex>,
     /// Shown in the registration and in config descriptions.
     pub(super) statics: StaticConfig,
+    pub(super) group_settings: Arc<GroupSettings>,
 }
 
 impl Publication {
     pub(super) fn new() -> Self {
-        Self::with_statics(StaticConfig::default())
+        Self::with_statics(NodeId(0), StaticConfig::default())
     }
 
-    pub(super) fn with_statics(statics: StaticConfig) -> Self {
-        Self { image: ArcSwap::default(), applied: watch::channel(0).0, statics }
+    pub(super) fn with_statics(node_id: NodeId, statics: StaticConfig) -> Self {
+        let group_settings = Arc::new(GroupSettings::new(node_id, statics.clone()));
+        Self { image: ArcSwap::default(), applied: watch::channel(0).0, statics, group_settings }
     }
 
     pub(super) fn image(&self) -> Arc<MetadataImage> {

@@ -64,7 +64,8 @@ impl Broker {
         let offline = Arc::new(Offline::new(logs.clone(), news));
         offline.warn_of_removed_directories(&config.metadata_at_start, identity.node_id);
         let lives = Arc::new(Lives::new(logs.online(), config.durability));
-        let publication = Arc::new(Publication::with_statics(static_config(&config)));
+        let statics = static_config(&config);
+        let publication = Arc::new(Publication::with_statics(identity.node_id, statics));
         let settings = SettingsFollower::new(identity.node_id, &config, logs.clone());
         let live_settings = settings.subscribe();
         config.metrics.observe_compaction(&logs);

@@ -75,7 +75,7 @@ pub(super) fn classify(key: &str, value: &str) -> Result<Accepted, String> {
     if cluster_def(key).is_some() {
         value = validate_cluster(key, &value).map_err(|invalid| invalid.0)?;
     }
-    Ok(Accepted { value, no_effect: None })
+    Ok(Accepted { value: super::groups::canonical(key, value)?, no_effect: None })
 }
 
 /// Only respells a value. `Reader` checks it, because some of these keys allow more than Kafka's type.

@@ -80,7 +80,10 @@ impl Review {
         let entries = review.gather(sources).map_err(|problem| Problems(vec![problem]));
         let mut config = entries.and_then(|entries| review.load(&entries));
         match &mut config {
-            Ok(config) => review.warnings.extend(config.default_directory_warning()),
+            Ok(config) => {
+                review.warnings.extend(config.default_directory_warning());
+                review.warnings.extend(config.group_warnings());
+            }
             Err(Problems(problems)) if sources.file.is_none() => {
                 let missing = format!("{NODE_ID} must be set");
                 if let Some(problem) = problems.iter_mut().find(|it| **it == missing) {

@@ -22,6 +22,7 @@ impl Reader<'_> {
         self.number::<i32>(METRICS_SERIES, 0..=1_000_000);
         self.quota_settings();
         self.tokens();
+        self.check_group_types();
         self.check_initial_users();
         self.number::<i32>(PARTITIONS_PER_RESPONSE, 1..=INT_MAX);
         self.number::<i32>(COMMIT_TIMEOUT, 1..=INT_MAX);

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use imbl::OrdMap;
 
 use super::brokers::{provisional_index, unregistered};
+use super::formats::require_level;
 use super::sweep::Sweep;
 use super::{ConfigChange, ConfigOperation, ControllerReply, Decision, RECORDS_MAX, Refusal};
 use crate::metadata::config::{
-    ConfigDef, ConfigKind, ELECTION_KEYS, InvalidConfig, check_scope, cluster_def, group_def,
+    ConfigDef, ConfigKind, ELECTION_KEYS, InvalidConfig, check_scope, cluster_def, group_config_level, group_def,
     list_items, topic_def, validate_topic,
 };
 use crate::metadata::{MetadataImage, MetadataRecord, TopicImage};
@@ -71,6 +72,9 @@ fn alter_resource(
         |key| wanted.contains_key(key),
         |key| wanted.get(key).map_or(current.get(key), Option::as_ref),
     )?;
+    if matches!(resource, ConfigResource::Group(_)) {
+        check_group(image, &wanted, current)?;
+    }
     let made = wanted.into_iter().filter(|(key, value)| current.get(*key) != value.as_ref());
     Ok(made
         .map(|(key, value)| MetadataRecord::Config {
@@ -79,6 +83,27 @@ fn alter_resource(
             value,
         })
         .collect())
+}
+
+fn check_group(
+    image: &MetadataImage,
+    wanted: &BTreeMap<&str, Option<String>>,
+    current: &OrdMap<String, String>,
+) -> Result<(), Refusal> {
+    for (key, value) in wanted {
+        let Some(value) = value else { continue };
+        require_level(image, group_config_level(key))
+            .map_err(|it| Refusal::new(it.code, format!("{key}: {}", it.message)))?;
+        if *key == "errors.deadletterqueue.topic.name" && !value.is_empty() {
+            super::check_topic_name(value).map_err(|it| {
+                Refusal::new(ErrorCode::InvalidConfig, format!("{key}: {}", it.message))
+            })?;
+        }
+    }
+    let own = |key: &str| wanted.get(key).map_or(current.get(key), Option::as_ref);
+    image
+        .check_group_timeouts(|key| wanted.contains_key(key), |key| own(key).map(String::as_str))
+        .map_err(|invalid| Refusal::new(ErrorCode::InvalidConfig, invalid.0))
 }
 
 fn check_resource(image: &MetadataImage, resource: &ConfigResource) -> Result<(), Refusal> {
@@ -154,23 +179,19 @@ fn inherited<'a>(image: &'a MetadataImage, def: &ConfigDef) -> Option<&'a str> {
     dynamic.map(String::as_str).or_else(of_file)
 }
 
-/// Refuses the configs of a topic or group that contradict each other, if one of them is being changed.
+/// Refuses the configs of a topic that contradict each other, if one of them is being changed.
 pub(super) fn check_order<'a>(
     is_changed: impl Fn(&str) -> bool,
     value: impl Fn(&str) -> Option<&'a String>,
 ) -> Result<(), Refusal> {
     let number = |key| value(key)?.parse::<i64>().ok();
-    for (lower, upper) in [
-        ("min.compaction.lag.ms", "max.compaction.lag.ms"),
-        ("consumer.heartbeat.interval.ms", "consumer.session.timeout.ms"),
-    ] {
-        if let (Some(low), Some(high)) = (number(lower), number(upper))
-            && low > high
-            && (is_changed(lower) || is_changed(upper))
-        {
-            let message = format!("{lower} ({low}) must not be greater than {upper} ({high})");
-            return Err(Refusal::new(ErrorCode::InvalidConfig, message));
-        }
+    let (lower, upper) = ("min.compaction.lag.ms", "max.compaction.lag.ms");
+    if let (Some(low), Some(high)) = (number(lower), number(upper))
+        && low > high
+        && (is_changed(lower) || is_changed(upper))
+    {
+        let message = format!("{lower} ({low}) must not be greater than {upper} ({high})");
+        return Err(Refusal::new(ErrorCode::InvalidConfig, message));
     }
     Ok(())
 }

@@ -133,3 +133,34 @@ fn group_configs_have_the_bounds_of_the_brokers() {
         assert_eq!(image.validate_group("consumer.session.timeout.ms", value).is_ok(), is_valid);
     }
 }
+
+fn set_for_group(world: &mut World, key: &str, value: &str) -> Result<(), Refusal> {
+    let operations = vec![(key.to_owned(), ConfigOperation::Set(value.to_owned()))];
+    let changes = vec![ConfigChange { resource: ConfigResource::Group("g".into()), operations }];
+    match world.call(ControllerRequest::AlterConfigs { changes, validate_only: false })? {
+        ControllerReply::AlterConfigs { mut results, .. } => results.remove(0),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_session_timeout_must_exceed_the_heartbeat_interval_of_every_broker() {
+    let file = "group.consumer.min.session.timeout.ms=1000";
+    let mut world = cluster(&[file, "group.consumer.heartbeat.interval.ms=8000"]);
+    let refusal = set_for_group(&mut world, "consumer.session.timeout.ms", "8000").unwrap_err();
+    assert!(refusal.message.ends_with("they would be 8000 and 8000"), "{refusal:?}");
+    assert_eq!(set_for_group(&mut world, "consumer.session.timeout.ms", "8001"), Ok(()));
+}
+
+#[test]
+fn new_group_configs_wait_for_their_format_level() {
+    let mut world = cluster(&[""]);
+    let mut set_at = |level, key, value| {
+        world.image.features.insert(crate::metadata::FORMAT_FEATURE.to_owned(), level);
+        set_for_group(&mut world, key, value).map_err(|refusal| refusal.code.name())
+    };
+    assert_eq!(set_at(4, "consumer.session.timeout.ms", "50000"), Ok(()));
+    assert_eq!(set_at(4, "share.auto.offset.reset", "earliest"), Err("UNSUPPORTED_VERSION"));
+    assert_eq!(set_at(5, "share.auto.offset.reset", "earliest"), Ok(()));
+    assert_eq!(set_at(5, "errors.deadletterqueue.topic.name", "a b"), Err("INVALID_CONFIG"));
+}

@@ -15,7 +15,9 @@ pub(crate) const KAFKA_FORMAT_FEATURE: &str = "kontiki.format.version";
 /// The oldest format level that this build reads and writes.
 pub const FORMAT_LEVEL_MIN: i16 = 1;
 /// The newest format level that this build reads and writes.
-pub const FORMAT_LEVEL_MAX: i16 = 4;
+pub const FORMAT_LEVEL_MAX: i16 = 5;
+/// The level of share groups, streams groups, their group configs, and client metrics subscriptions.
+pub(crate) const GROUP_TYPES_LEVEL: i16 = 5;
 
 /// What this build advertises in [`RegisterBrokerRecord::features`].
 pub fn supported_features() -> BTreeMap<String, (i16, i16)> {
@@ -27,12 +29,10 @@ impl MetadataImage {
     pub fn format_level(&self) -> i16 {
         self.features.get(FORMAT_FEATURE).map_or(1, |level| (*level).max(1))
     }
-}
 
-impl MetadataImage {
     /// Whether every node can coordinate share groups and streams groups.
     pub(crate) fn has_all_group_types(&self) -> bool {
-        self.format_level() >= FORMAT_LEVEL_MAX
+        self.format_level() >= GROUP_TYPES_LEVEL
     }
 }
 

@@ -33,6 +33,7 @@ mod well_formed;
 pub use config::{Durability, TimestampType, TopicConfig};
 pub use delta::{BrokerDelta, MetadataDelta, PartitionDelta};
 pub use explain::{Explanation, PartitionState, ReplicaVerdict};
+pub(crate) use format_level::GROUP_TYPES_LEVEL;
 pub use format_level::{FORMAT_FEATURE, FORMAT_LEVEL_MAX, FORMAT_LEVEL_MIN, supported_features};
 pub(crate) use format_level::{KAFKA_FORMAT_FEATURE, batch_version};
 pub use image::{Absence, BrokerImage, MetadataImage, TopicImage};

@@ -9,9 +9,10 @@ use crate::codec::{self, Envelope};
 /// 1 GiB is far above the image of a million partitions. Version 1 ends before `offline`, version 2 before `unclean` and
 /// `absences`, version 3 before `answers`. Format level 1 writes version 4. Level 2 writes the same layout as
 /// version 5, which level-1 binaries refuse. Level 3 writes it as version 6, with the security tables among the configs.
-/// Level 4 writes it as version 7, with the tables of operations.
+/// Level 4 writes it as version 7, with the tables of operations, and level 5 as version 8, with client metrics
+/// subscriptions.
 const SNAPSHOT: Envelope =
-    Envelope { what: "metadata snapshot", magic: *b"KTsn", version: 7, size_max: 1 << 30 };
+    Envelope { what: "metadata snapshot", magic: *b"KTsn", version: 8, size_max: 1 << 30 };
 
 impl MetadataImage {
     /// The bytes of a snapshot.
@@ -20,6 +21,7 @@ impl MetadataImage {
             1 => 4,
             2 => 5,
             3 => 6,
+            4 => 7,
             _ => SNAPSHOT.version,
         };
         Envelope { version, ..SNAPSHOT }.seal(&ImageV1::freeze(self))

@@ -82,11 +82,11 @@ async fn a_level_1_directory_opens_whole_before_and_after_finalizing() -> Result
     assert_eq!(golden.identity_version(), 1);
 
     let finalized = New.run(&golden.address, "cluster upgrade finalize");
-    assert_eq!(finalized, "finalized format level 4 (was 1)\n");
+    assert_eq!(finalized, "finalized format level 5 (was 1)\n");
     golden.stop().await;
-    assert_eq!(golden.identity_version(), 4, "a level-1 binary must refuse the directory");
+    assert_eq!(golden.identity_version(), 5, "a level-1 binary must refuse the directory");
     golden.start().await;
-    assert_eq!(New.json(&golden.address, "cluster upgrade status")["level"], 4);
+    assert_eq!(New.json(&golden.address, "cluster upgrade status")["level"], 5);
     seed::check(client).await?;
 
     // Consumers get past the open transaction only if the coordinator still knows it and aborts it.

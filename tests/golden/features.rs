@@ -45,7 +45,7 @@ async fn update_features_finalizes_only_on_a_valid_upgrade() {
     assert_eq!(update(address, &[upgrade], true), ErrorCode::None);
     assert_eq!(update(address, &[upgrade, ("no.such", 1, UPGRADE)], false), invalid);
     assert_eq!(update(address, &[upgrade, upgrade], false), ErrorCode::InvalidRequest);
-    for (level, upgrade_type) in [(2, DOWNGRADE), (0, DOWNGRADE), (5, UPGRADE), (2, 0)] {
+    for (level, upgrade_type) in [(2, DOWNGRADE), (0, DOWNGRADE), (6, UPGRADE), (2, 0)] {
         assert_eq!(update(address, &[(FEATURE, level, upgrade_type)], false), invalid);
     }
     assert_eq!(finalized_level(address), 1);
@@ -65,12 +65,12 @@ async fn a_new_cluster_has_nothing_to_finalize() {
     cluster.stop(3).await;
     let address = &cluster.bootstrap()[0];
     let running =
-        |id: i32| json!({ "node_id": id, "min_level": 1, "max_level": 4, "state": "up to date" });
+        |id: i32| json!({ "node_id": id, "min_level": 1, "max_level": 5, "state": "up to date" });
     let stopped =
         json!({ "node_id": 3, "min_level": null, "max_level": null, "state": "unreachable" });
     let expected = json!({
-        "level": 4,
-        "newest_level": 4,
+        "level": 5,
+        "newest_level": 5,
         "can_finalize": false,
         "blocked_by": null,
         "nodes": [running(1), running(2), stopped],
@@ -78,7 +78,7 @@ async fn a_new_cluster_has_nothing_to_finalize() {
     assert_eq!(New.json(address, "cluster upgrade status"), expected);
     assert_eq!(
         New.run(address, "cluster upgrade finalize"),
-        "format level 4 is already finalized\n"
+        "format level 5 is already finalized\n"
     );
     cluster.finish();
 }

@@ -91,7 +91,7 @@ impl Upgrade {
         New.run(&self.bootstrap, "cluster upgrade finalize --dry-run");
         self.assert_level(1, true);
         New.run(&self.bootstrap, "cluster upgrade finalize");
-        self.assert_level(4, false);
+        self.assert_level(5, false);
     }
 
     async fn assert_old_release_is_refused(&mut self, id: i32) {

@@ -66,6 +66,7 @@ impl Coordinators {
         metrics: &Metrics,
     ) -> Self {
         let (quotas, rebalances) = (metrics.quotas.clone(), metrics.workload.rebalances.clone());
+        let settings = publication.group_settings.clone();
         let surroundings = Arc::new(Surroundings {
             node_id,
             data,
@@ -76,7 +77,7 @@ impl Coordinators {
         });
         let ids = quotas.as_ref().map(|quotas| quotas.transactional_ids.clone());
         let make = move || {
-            let mut shard = GroupShard::new(groups.clone());
+            let mut shard = GroupShard::with_settings(groups.clone(), settings.clone());
             shard.observe_rebalances(rebalances.clone());
             if let Some(quotas) = &quotas {
                 shard.limit(&quotas.groups, &quotas.offsets);

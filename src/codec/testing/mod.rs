@@ -15,7 +15,7 @@ use serde::{Serialize, de::DeserializeOwned};
 pub(crate) use self::sampler::samples;
 
 /// The directories under `tests/golden`, oldest first.
-pub(crate) const LEVELS: [&str; 4] = ["level-1", "level-2", "level-3", "level-4"];
+pub(crate) const LEVELS: [&str; 5] = ["level-1", "level-2", "level-3", "level-4", "level-5"];
 
 pub(crate) fn golden_root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden")
@@ -75,6 +75,7 @@ impl Golden {
         let path = file(LEVELS[LEVELS.len() - 1], self.group);
         let mut text = fs::read_to_string(&path).unwrap_or_default();
         text.extend(self.lines.iter().map(|(label, rest)| format!("{label}\t{rest}\n")));
+        fs::create_dir_all(path.parent().expect("a level")).expect("the directory is writable");
         fs::write(path, text).expect("the golden file is writable");
     }
 }

@@ -83,9 +83,13 @@ pub enum Effect {}
 
 impl GroupShard {
     pub fn new(config: Arc<GroupConfig>) -> Self {
+        Self::with_settings(config, Arc::default())
+    }
+
+    pub(crate) fn with_settings(config: Arc<GroupConfig>, settings: Arc<GroupSettings>) -> Self {
         Self {
             config,
-            settings: Arc::default(),
+            settings,
             offsets: Offsets::default(),
             stored: BTreeMap::new(),
             groups: BTreeMap::new(),

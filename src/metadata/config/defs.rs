@@ -33,6 +33,7 @@ pub enum ConfigKind {
     },
     /// A decimal number from 0 to 1.
     Ratio,
+    /// Any text when there are no choices.
     Choice(&'static [&'static str]),
     /// Separated by commas; any item when there are no choices.
     List(&'static [&'static str]),
@@ -49,6 +50,7 @@ impl fmt::Display for ConfigKind {
             Self::Long { min: i64::MIN } => write!(f, "a whole number"),
             Self::Long { min } => write!(f, "a whole number from {min}"),
             Self::Ratio => write!(f, "a number from 0 to 1"),
+            Self::Choice([]) => write!(f, "a text"),
             Self::Choice(choices) => write!(f, "one of {}", choices.join(", ")),
             Self::List([]) => write!(f, "a list"),
             Self::Replicas => write!(f, "a list of partition:broker, or * for all"),
@@ -58,20 +60,20 @@ impl fmt::Display for ConfigKind {
 }
 
 /// A row of the tables: a config that only topics have.
-const fn config(name: &'static str, kind: ConfigKind, default: &'static str) -> ConfigDef {
+pub(super) const fn config(name: &'static str, kind: ConfigKind, default: &'static str) -> ConfigDef {
     ConfigDef { name, kind, default, cluster_name: None, implemented: true, doc: "" }
 }
 
 impl ConfigDef {
-    const fn on_brokers(self, name: &'static str) -> Self {
+    pub(super) const fn on_brokers(self, name: &'static str) -> Self {
         Self { cluster_name: Some(name), ..self }
     }
 
-    const fn not_implemented(self) -> Self {
+    pub(super) const fn not_implemented(self) -> Self {
         Self { implemented: false, ..self }
     }
 
-    const fn doc(self, doc: &'static str) -> Self {
+    pub(super) const fn doc(self, doc: &'static str) -> Self {
         Self { doc, ..self }
     }
 }
@@ -110,24 +112,6 @@ const BROKER_DEFS: &[ConfigDef] = &[
             "How long an election that rests on the disk of one restarted replica waits for the \
              other replicas; -1 is no limit.",
         ),
-];
-
-/// What can be set for a group, by name. Its name on brokers is that of the value for all groups.
-pub(super) fn group_defs() -> &'static [ConfigDef] {
-    GROUP_DEFS
-}
-
-pub fn group_def(name: &str) -> Option<&'static ConfigDef> {
-    GROUP_DEFS.iter().find(|def| def.name == name)
-}
-
-const GROUP_DEFS: &[ConfigDef] = &[
-    config("consumer.heartbeat.interval.ms", Int { min: 5_000, max: 15_000 }, "5000")
-        .on_brokers("group.consumer.heartbeat.interval.ms")
-        .doc("Heartbeat interval of members that use the consumer protocol."),
-    config("consumer.session.timeout.ms", Int { min: 45_000, max: 60_000 }, "45000")
-        .on_brokers("group.consumer.session.timeout.ms")
-        .doc("Session timeout of members that use the consumer protocol."),
 ];
 
 /// By a name that it has on brokers.
@@ -179,7 +163,6 @@ const TOPIC_DEFS: &[ConfigDef] = &[
              sees it.",
         ),
     config("errors.deadletterqueue.group.enable", Boolean, "false")
-        .not_implemented()
         .doc("Whether share groups may use the topic as their dead letter queue."),
     config("file.delete.delay.ms", Long { min: 0 }, "60000")
         .on_brokers("log.segment.delete.delay.ms")

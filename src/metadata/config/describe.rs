@@ -1,6 +1,7 @@
 //! Configs as DescribeConfigs shows them: every key, where its value comes from, and what else could have decided it.
 
-use super::defs::{ConfigDef, cluster_defs, group_defs, topic_defs};
+use super::defs::{ConfigDef, cluster_defs, topic_defs};
+use super::group_defs::{group_defs, is_internal};
 use super::static_defaults::{ELECTION_KEYS, MIN_ISR, RETENTION_KEYS, is_inherited};
 use crate::metadata::MetadataImage;
 use crate::types::{ConfigResource, NodeId};
@@ -85,6 +86,8 @@ impl MetadataImage {
                 let applies = |value: &String| topic.is_none_or(|it| is_inherited(it, def, value));
                 push(name, ConfigSource::StaticBroker, of_file.filter(applies));
                 push(name, ConfigSource::Default, Some(default.clone()));
+            } else if is_of_group {
+                push(def.name, ConfigSource::Default, Some(default.clone()));
             }
             let name = match topic {
                 Some(_) => def.name,
@@ -99,7 +102,10 @@ impl MetadataImage {
         };
         let mut described: Vec<DescribedConfig> = match resource {
             ConfigResource::Topic(_) => topic_defs().iter().map(describe).collect(),
-            ConfigResource::Group(_) => group_defs().iter().map(describe).collect(),
+            ConfigResource::Group(_) => {
+                let all = group_defs().iter().map(describe);
+                all.filter(|it| it.source != ConfigSource::Default || !is_internal(it.def)).collect()
+            }
             ConfigResource::Broker(_) | ConfigResource::Cluster => {
                 cluster_defs().map(describe).collect()
             }

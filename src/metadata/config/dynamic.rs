@@ -18,10 +18,15 @@ pub(crate) const IO_THREADS: &str = "num.io.threads";
 pub(crate) const IO_THREADS_MAX: usize = 1024;
 
 /// The settings that a running broker follows, besides those of [`cluster_def`].
-const LIVE: [&str; 7] = [
+const LIVE: [&str; 12] = [
     CLEANER_MEMORY,
     CLEANER_RATE,
     PRODUCER_EXPIRATION,
+    "errors.deadletterqueue.auto.create.topics.enable",
+    "errors.deadletterqueue.topic.name.prefix",
+    "group.consumer.assignment.interval.ms",
+    "group.share.assignment.interval.ms",
+    "group.streams.assignment.interval.ms",
     "max.connection.creation.rate",
     "max.connections",
     "max.connections.per.ip",
@@ -110,6 +115,9 @@ impl MetadataImage {
         }
         if key.len() > KEY_SIZE_MAX || value.len() > STRING_SIZE_MAX {
             return Err(InvalidConfig(format!("the key or value of {} is too long", setting.name)));
+        }
+        if let Some(def) = super::group_defs::defaulted_by(key) {
+            self.validate_bounded(def, key, value)?;
         }
         let canonical = canonical(setting, key, value).map_err(|reason| {
             InvalidConfig(format!("{value:?} is not valid for {key}: {reason}"))

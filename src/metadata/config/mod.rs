@@ -12,7 +12,9 @@ mod defs;
 mod describe;
 mod dynamic;
 mod entry;
+mod group_defs;
 mod group_settings;
+mod group_values;
 mod static_config;
 mod static_defaults;
 mod throttle;
@@ -20,19 +22,23 @@ mod topic;
 mod value;
 
 pub use defs::{
-    ConfigDef, ConfigKind, cluster_def, group_def, in_milliseconds, topic_def, topic_defs,
+    ConfigDef, ConfigKind, cluster_def, in_milliseconds, topic_def, topic_defs,
 };
 pub use describe::{ConfigSource, ConfigSynonym, DescribedConfig};
+pub use group_defs::group_def;
+pub use group_values::validate_group;
 pub use throttle::{MOVE_RATE, THROTTLED_RATES, THROTTLED_REPLICAS, ThrottledReplicas};
 pub use topic::{CleanupPolicy, Durability, MinIsr, TimestampType, TopicConfig};
-pub use value::{InvalidConfig, validate_cluster, validate_group, validate_topic};
+pub use value::{InvalidConfig, validate_cluster, validate_topic};
 
 pub(crate) use dynamic::{
     CLEANER_MEMORY, CLEANER_RATE, IO_THREADS, IO_THREADS_MAX, PRODUCER_EXPIRATION, check_scope,
     is_renewal_setting, needs_restart, read_only,
 };
 pub(crate) use entry::{ConfigEntry, Synonym};
+pub(crate) use group_defs::{bound_settings, group_config_level};
 pub(crate) use group_settings::GroupSettings;
+pub(crate) use group_values::reset_duration_ms;
 pub(crate) use static_config::StaticConfig;
 pub(crate) use static_defaults::{ELECTION_KEYS, MIN_ISR};
 pub(crate) use value::list_items;

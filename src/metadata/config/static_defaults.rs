@@ -31,27 +31,15 @@ pub(super) const RETENTION_KEYS: [&str; 5] = [
     CLEANUP_POLICY,
 ];
 
-/// A group config, and the settings that are its lower and upper bound.
-const GROUP_BOUNDS: [(&str, [&str; 2]); 2] = [
-    (
-        "consumer.heartbeat.interval.ms",
-        ["group.consumer.min.heartbeat.interval.ms", "group.consumer.max.heartbeat.interval.ms"],
-    ),
-    (
-        "consumer.session.timeout.ms",
-        ["group.consumer.min.session.timeout.ms", "group.consumer.max.session.timeout.ms"],
-    ),
-];
-
 impl StaticConfig {
-    /// Adds the topic defaults and group bounds to the features of a registration.
+    /// Adds the topic defaults, and the defaults and bounds of groups, to the features of a registration.
     pub(crate) fn advertise(&self, features: &mut BTreeMap<String, (i16, i16)>) {
         let names = cluster_defs().filter_map(|def| def.cluster_name);
         let defaults = names
             .filter_map(|name| Some((name, validate_cluster(name, self.explicit(name)?).ok()?)));
-        let bounds = GROUP_BOUNDS.into_iter().flat_map(|(_, names)| names);
-        let bounds = bounds.filter_map(|name| Some((name, self.explicit(name)?.to_owned())));
-        for (name, value) in defaults.chain(bounds) {
+        let of_groups = super::group_defs::broker_settings()
+            .filter_map(|name| Some((name, self.explicit(name)?.to_owned())));
+        for (name, value) in defaults.chain(of_groups) {
             features.insert(format!("{PREFIX}{name}={value}"), (0, 0));
         }
     }
@@ -69,7 +57,7 @@ impl RegisterBrokerRecord {
         StaticConfig::new(&pairs.collect())
     }
 
-    fn static_default(&self, name: &str) -> Option<&str> {
+    pub(super) fn static_default(&self, name: &str) -> Option<&str> {
         self.static_defaults().find(|(key, _)| *key == name).map(|(_, value)| value)
     }
 }
@@ -140,13 +128,6 @@ impl MetadataImage {
             }
         };
         ELECTION_KEYS.into_iter().chain(RETENTION_KEYS).filter(is_overruled).collect()
-    }
-
-    /// The widest bounds that any node sets for a group config.
-    pub(super) fn group_bounds(&self, key: &str) -> (Option<i32>, Option<i32>) {
-        let values = |name| self.static_values(name).filter_map(|value| value.parse::<i32>().ok());
-        let names = GROUP_BOUNDS.into_iter().find(|(config, _)| *config == key);
-        names.map_or((None, None), |(_, [min, max])| (values(min).min(), values(max).max()))
     }
 }
 

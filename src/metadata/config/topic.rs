@@ -414,8 +414,8 @@ mod tests {
             ("leader.replication.throttled.replicas", "0:1"),
             ("follower.replication.throttled.replicas", "*"),
         ];
-        // What only the controller reads.
-        let elsewhere = ["unclean.leader.election.enable"];
+        // What only the controller or share groups read.
+        let elsewhere = ["unclean.leader.election.enable", "errors.deadletterqueue.group.enable"];
         for (key, value) in other_values {
             assert_eq!(validate_topic(key, value), Ok(value.to_owned()));
             let mut config = TopicConfig::default();

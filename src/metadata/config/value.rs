@@ -1,11 +1,10 @@
 //! What a value may be. Values are stored in one canonical spelling, so that equal means equal.
 
 use super::defs::{
-    ConfigDef, ConfigKind, cluster_def, cluster_defs, group_def, group_defs, in_milliseconds,
+    ConfigDef, ConfigKind, cluster_def, cluster_defs, in_milliseconds,
     topic_def, topic_defs,
 };
 use super::throttle::ThrottledReplicas;
-use crate::metadata::MetadataImage;
 use crate::protocol::kafka::STRING_SIZE_MAX;
 use crate::types::{java_double, nearest, settings};
 
@@ -40,41 +39,19 @@ pub fn validate_cluster(key: &str, value: &str) -> Result<String, InvalidConfig>
     Err(unknown("broker", key, meant))
 }
 
-/// The canonical spelling of a value for a group.
-pub fn validate_group(key: &str, value: &str) -> Result<String, InvalidConfig> {
-    match group_def(key) {
-        Some(def) => validate(def, key, value),
-        None => Err(unknown("group", key, nearest(key, group_defs().iter().map(|def| def.name)))),
-    }
-}
-
-impl MetadataImage {
-    /// As [`validate_group`], within the bounds that the brokers are configured with.
-    pub(crate) fn validate_group(&self, key: &str, value: &str) -> Result<String, InvalidConfig> {
-        let Some(def @ ConfigDef { kind: ConfigKind::Int { min, max }, .. }) = group_def(key)
-        else {
-            return validate_group(key, value);
-        };
-        let (lowest, highest) = self.group_bounds(key);
-        let kind =
-            ConfigKind::Int { min: lowest.unwrap_or(*min).max(1), max: highest.unwrap_or(*max) };
-        validate(&ConfigDef { kind, ..*def }, key, value)
-    }
-}
-
 /// The items of a list value.
 pub(crate) fn list_items(value: &str) -> impl Iterator<Item = &str> {
     value.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
-fn unknown(what: &str, key: &str, meant: Option<&str>) -> InvalidConfig {
+pub(super) fn unknown(what: &str, key: &str, meant: Option<&str>) -> InvalidConfig {
     InvalidConfig(match meant {
         Some(meant) => format!("unknown {what} config {key:?}; did you mean {meant:?}?"),
         None => format!("unknown {what} config {key:?}"),
     })
 }
 
-fn validate(def: &ConfigDef, key: &str, value: &str) -> Result<String, InvalidConfig> {
+pub(super) fn validate(def: &ConfigDef, key: &str, value: &str) -> Result<String, InvalidConfig> {
     let Some(canonical) = canonical(def.kind, value.trim()) else {
         return Err(InvalidConfig(format!(
             "{value:?} is not valid for {key}: it takes {}",
@@ -110,6 +87,7 @@ fn canonical(kind: ConfigKind, value: &str) -> Option<String> {
             (number >= min).then(|| number.to_string())
         }
         ConfigKind::Ratio => java_double::plain_ratio(value),
+        ConfigKind::Choice([]) => Some(value.to_owned()),
         ConfigKind::Choice(choices) => choices.contains(&value).then(|| value.to_owned()),
         ConfigKind::List(choices) => {
             let mut items: Vec<&str> = Vec::new();
