@@ -213,7 +213,7 @@ impl BrokerService {
     }
 }
 
-fn member(context: &RequestContext, version: i16) -> Caller {
+pub(super) fn member(context: &RequestContext, version: i16) -> Caller {
     Caller {
         version,
         client_id: context.client_id().cloned().unwrap_or_default(),
@@ -221,6 +221,6 @@ fn member(context: &RequestContext, version: i16) -> Caller {
     }
 }
 
-fn refusal(code: ErrorCode) -> Refusal {
+pub(super) fn refusal(code: ErrorCode) -> Refusal {
     Refusal::new(code, code.name())
 }

@@ -177,6 +177,10 @@ impl<'a> MetadataView<'a> {
         self.image.format_level()
     }
 
+    pub(crate) fn has_all_group_types(&self) -> bool {
+        self.image.has_all_group_types()
+    }
+
     /// Grows whenever a feature level may have changed.
     pub(crate) fn features_epoch(&self) -> i64 {
         i64::try_from(self.image.batch_index).unwrap_or(i64::MAX)

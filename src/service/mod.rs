@@ -34,6 +34,7 @@ mod replicas;
 mod security;
 mod standard_authorizer;
 mod status;
+mod streams_groups;
 mod throttling;
 mod tls_stores;
 mod tokens;

@@ -4,4 +4,5 @@ mod admin_answers;
 mod field_reports;
 mod missing_listener;
 mod quotas;
+mod streams_groups;
 mod wire;

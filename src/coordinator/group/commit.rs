@@ -43,6 +43,9 @@ impl GroupShard {
                 let checked = group.check_commit(member, epoch, transaction.is_some());
                 checked.map_err(|refusal| refusal.code)
             }
+            None if let Some(group) = self.streams.find(id) => {
+                group.check_commit(request, transaction.is_some()).map(|()| Committer::Anybody)
+            }
             None if !has_room => Err(ErrorCode::PolicyViolation),
             None => self
                 .check_commit(request, transaction.is_some(), context)
@@ -52,7 +55,7 @@ impl GroupShard {
             AS_CONFIGURED => AS_CONFIGURED,
             retention_ms => context.wall_ms.saturating_add(retention_ms),
         };
-        let mut records = Vec::new();
+        let (mut records, streams) = (Vec::new(), self.streams.find(id));
         let topics = request.topics.iter().map(|asked| {
             let found = admitted.and_then(|committer| {
                 Ok((committer, topic(context, &asked.name, asked.topic_id)?))
@@ -61,7 +64,9 @@ impl GroupShard {
                 let checked = found.and_then(|(committer, topic)| {
                     let topic_id = topic.topic_id;
                     let id = TopicIdPartition { topic_id, partition: partition.partition_index };
-                    match committer.may_commit(id) {
+                    let runs_task =
+                        streams.is_none_or(|it| it.may_commit(request, &topic.name, id.partition));
+                    match committer.may_commit(id) && runs_task {
                         true => Self::check_partition(&self.config, topic, partition),
                         false => Err(ErrorCode::StaleMemberEpoch),
                     }
@@ -157,6 +162,10 @@ impl GroupShard {
                     ..Default::default()
                 };
             }
+        }
+        if let Some(Err(code)) = self.streams.find(group).map(|it| it.check_fetch(request)) {
+            let (group_id, error_code) = (request.group_id.clone(), code.code());
+            return OffsetFetchGroupResponse { group_id, error_code, ..Default::default() };
         }
         let by_topic = match &request.topics {
             Some(asked) => asked

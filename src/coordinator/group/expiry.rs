@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::GroupShard;
 use super::classic::Phase;
 use super::record::group_record;
+use super::typed::TypedGroups;
 use crate::coordinator::{Changes, Context, CoordinatorRecord};
 
 /// Records that one look writes. More are left to the next, a moment later.
@@ -49,6 +50,16 @@ impl GroupShard {
             });
             if records.len() == self.offsets.count(id) {
                 records.extend(self.end_of_empty(id));
+            }
+            return records;
+        }
+        if let Some(group) = self.streams.find(id) {
+            let mut records = self.offsets.tombstones(id, |topic, _, _, committed| {
+                let used_ms = group.empty_since_ms().unwrap_or_default().max(committed.commit_ms);
+                committed.is_expired(used_ms, now_ms, retention_ms) && !group.subscribes_to(topic)
+            });
+            if records.len() == self.offsets.count(id) {
+                records.extend(self.streams.tombstones(id));
             }
             return records;
         }

@@ -128,6 +128,9 @@ impl GroupShard {
             if let Some(group) = modern {
                 return group.subscribes_to(topic);
             }
+            if let Some(group) = self.streams.find(id) {
+                return group.subscribes_to(topic);
+            }
             let topics = group.filter(|_| has_members).map(Classic::topics);
             // A subscription that cannot be read may be one to anything.
             topics.is_some_and(|topics| topics.is_none_or(|topics| topics.contains(topic)))

@@ -16,6 +16,7 @@ pub(crate) mod rebalance;
 mod record;
 #[cfg(test)]
 mod simulation_test;
+pub(crate) mod streams;
 #[cfg(test)]
 mod test_support;
 #[cfg(test)]
@@ -34,6 +35,8 @@ use self::consumer::ConsumerGroups;
 use self::offsets::Offsets;
 use self::rebalance::{Cause, RebalanceObserver};
 use self::record::{GroupRecord, offset_in_place};
+use self::streams::StreamsGroups;
+use self::typed::TypedGroups;
 use super::{Changes, Context, Malformed, Producer, RecordView, StateMachine, Ticket};
 use crate::metadata::config::GroupSettings;
 use crate::protocol::ErrorCode;
@@ -55,6 +58,7 @@ pub struct GroupShard {
     groups: BTreeMap<Arc<str>, Group>,
     /// Groups whose assignment is made here.
     consumer: ConsumerGroups,
+    streams: StreamsGroups,
     /// When groups want to hear of the time, none of them too late.
     wakes: BTreeSet<(TimestampMs, Arc<str>)>,
     /// When offsets are to be looked at; `None` before the shard is loaded.
@@ -94,6 +98,7 @@ impl GroupShard {
             stored: BTreeMap::new(),
             groups: BTreeMap::new(),
             consumer: ConsumerGroups::default(),
+            streams: StreamsGroups::default(),
             wakes: BTreeSet::new(),
             expiry_due_ms: None,
             usage: None,
@@ -114,11 +119,12 @@ impl GroupShard {
         let timeouts = config.session_timeout_min_ms..=config.session_timeout_max_ms;
         let is_modern = self.is_modern(&request.group_id);
         let is_known = is_modern || self.groups.contains_key(&*request.group_id);
+        let replaces_streams = self.streams.find(&request.group_id).is_some_and(|it| it.is_empty());
         let refused = if request.group_id.is_empty() {
             Some(ErrorCode::InvalidGroupId)
         } else if !timeouts.contains(&request.session_timeout_ms) {
             Some(ErrorCode::InvalidSessionTimeout)
-        } else if self.type_of(&request.group_id).is_some() {
+        } else if self.type_of(&request.group_id).is_some() && !replaces_streams {
             Some(ErrorCode::InconsistentGroupProtocol)
         } else if !is_known && !request.member_id.is_empty() {
             Some(ErrorCode::UnknownMemberId)
@@ -136,6 +142,7 @@ impl GroupShard {
         if let Some(empty) = self.consumer.find(&request.group_id).cloned() {
             self.downgrade(&self.consumer.name(&request.group_id), &empty, &mut turn);
         }
+        turn.changes.records.extend(self.streams.tombstones(&request.group_id));
         let id = self.id(&request.group_id);
         let group = self.groups.entry(id.clone()).or_default();
         group.classic.join(ticket, request, caller, &mut turn);
@@ -293,6 +300,7 @@ impl StateMachine for GroupShard {
                 self.arm(&key.group);
             }
             GroupRecord::OfConsumers => self.consumer.replay(record)?,
+            GroupRecord::OfStreams => self.streams.replay(record)?,
             GroupRecord::Unknown => {}
         }
         Ok(())
@@ -319,6 +327,7 @@ impl StateMachine for GroupShard {
             self.arm(&id);
         }
         self.start_sessions(context);
+        self.start_streams_sessions(context);
         self.recount_if_due(context.now_ms);
         self.expiry_due_ms = Some(context.now_ms.saturating_add(self.config.retention_check_ms));
         all
@@ -337,12 +346,13 @@ impl StateMachine for GroupShard {
         let expiry_ms = self.expiry_due_ms.filter(|_| !is_empty);
         let deadlines =
             [wake_ms, self.consumer.next_deadline_ms(), expiry_ms, self.recount_due_ms()];
-        deadlines.into_iter().flatten().min()
+        deadlines.into_iter().flatten().chain(self.streams.next_deadline_ms()).min()
     }
 
     fn on_time(&mut self, context: &Context<'_>) -> Changes<Self> {
         self.recount_if_due(context.now_ms);
         let changes = self.on_wakes(context).and(self.on_sessions_due(context));
+        let changes = changes.and(self.on_streams_timeouts(context));
         if self.expiry_due_ms.is_some_and(|due_ms| due_ms <= context.now_ms) {
             changes.and(self.expire(context))
         } else {

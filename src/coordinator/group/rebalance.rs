@@ -21,11 +21,13 @@ pub(crate) enum Cause {
     /// The last member of the consumer protocol has left a mixed group.
     ProtocolChanged,
     AssignmentTooLarge,
+    /// A config that the assignment of a streams group depends on.
+    ConfigChanged,
 }
 
 impl Cause {
     /// In the order of the variants.
-    pub(crate) const NAMES: [&str; 10] = [
+    pub(crate) const NAMES: [&str; 11] = [
         "member_joined",
         "member_left",
         "session_timeout",
@@ -36,6 +38,7 @@ impl Cause {
         "topics_changed",
         "protocol_changed",
         "assignment_too_large",
+        "config_changed",
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -47,7 +50,7 @@ impl Cause {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Rebalance {
     pub(crate) cause: Cause,
-    /// `classic` or `consumer`
+    /// `classic`, `consumer` or `streams`
     pub(crate) protocol: &'static str,
     /// The generation or group epoch that ends.
     pub(crate) generation: i32,

@@ -33,6 +33,7 @@ pub(super) enum GroupRecord {
     },
     /// Of a group whose assignment is made here: see `consumer::ConsumerRecord`.
     OfConsumers,
+    OfStreams,
     /// Of a version of the key that is not known: written by a later release.
     Unknown,
 }
@@ -45,6 +46,7 @@ impl GroupRecord {
             0 | OFFSET_KEY => Self::Offset { key: key(record)?, value: value(record)? },
             GROUP_KEY => Self::Group { key: key(record)?, value: value(record)? },
             version if ConsumerRecord::has_key_version(version) => Self::OfConsumers,
+            version if super::streams::has_key_version(version) => Self::OfStreams,
             _ => Self::Unknown,
         })
     }

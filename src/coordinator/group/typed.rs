@@ -1,5 +1,5 @@
-//! What share groups and streams groups have in common at the shard. Unlike classic and consumer groups, they never
-//! change their type, so their names are closed to the other protocols until the group is deleted.
+//! What share groups and streams groups have in common at the shard. Their names are closed to the other protocols until
+//! the group is deleted. The one exception: an empty streams group becomes a classic group when a classic member joins.
 
 use std::sync::Arc;
 
@@ -28,6 +28,7 @@ impl GroupShard {
             // share
 
             // streams
+            &self.streams,
         ];
         all.into_iter()
     }

@@ -77,6 +77,9 @@ macro_rules! api_table {
             68 ConsumerGroupHeartbeat     0..=1  from 0  flexible 0  ConsumerGroupHeartbeatRequest => ConsumerGroupHeartbeatResponse, consumer_group_heartbeat;
             69 ConsumerGroupDescribe      0..=1  from 0  flexible 0  ConsumerGroupDescribeRequest => ConsumerGroupDescribeResponse, consumer_group_describe;
             75 DescribeTopicPartitions    0..=0  from 0  flexible 0  DescribeTopicPartitionsRequest => DescribeTopicPartitionsResponse, describe_topic_partitions;
+            88 StreamsGroupHeartbeat      0..=1  from 0  flexible 0  StreamsGroupHeartbeatRequest => StreamsGroupHeartbeatResponse, streams_group_heartbeat;
+            89 StreamsGroupDescribe       0..=1  from 0  flexible 0  StreamsGroupDescribeRequest => StreamsGroupDescribeResponse, streams_group_describe;
+            93 StreamsGroupTopologyDescriptionUpdate 0..=0  from 0  flexible 0  StreamsGroupTopologyDescriptionUpdateRequest => StreamsGroupTopologyDescriptionUpdateResponse, streams_group_topology_description_update;
         }
     };
 }

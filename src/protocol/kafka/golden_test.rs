@@ -77,6 +77,11 @@ macro_rules! for_each_message {
     };
 }
 
+/// The oracle has no streams groups. `make exactly-once` checks those with Kafka's own client.
+fn known_to_oracle() -> impl Iterator<Item = &'static Api> {
+    Api::ALL.iter().filter(|api| !api.name().starts_with("Streams"))
+}
+
 fn encode<T: Wire>(api: Api, version: i16, message: &T) -> Bytes {
     let mut writer = Writer::new(version, api.is_flexible(version));
     message.write(&mut writer);
@@ -175,7 +180,7 @@ fn every_message_reads_and_writes_as_the_oracle_does() {
     // All versions in the table, both ways, but those that the oracle does not know: ListOffsets 11,
     // ApiVersions 5, DescribeLogDirs 5, DeleteGroups 3, WriteTxnMarkers 2, TxnOffsetCommit 6, and the requests of
     // OffsetCommit 10 and OffsetFetch 10.
-    let served: usize = Api::ALL.iter().map(|api| api.served().count()).sum();
+    let served: usize = known_to_oracle().map(|api| api.served().count()).sum();
     assert_eq!(checked, 2 * served - 14);
 }
 
@@ -221,7 +226,7 @@ fn versions_that_the_oracle_does_not_know_have_these_bytes() {
 
 #[test]
 fn headers_are_as_the_oracle_writes_them() {
-    for api in Api::ALL {
+    for api in known_to_oracle() {
         let key = oracle::ApiKey::try_from(api.key()).expect("a key of Kafka's");
         for version in api.served() {
             let header = oracle::RequestHeader::default()

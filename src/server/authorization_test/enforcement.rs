@@ -117,6 +117,46 @@ async fn a_member_that_is_assigned_a_hidden_topic_gets_an_error_until_it_is_allo
 }
 
 #[tokio::test]
+async fn a_streams_member_creates_internal_topics_only_with_its_own_permissions() {
+    use crate::protocol::kafka::Nullable;
+
+    let mut fixture = Fixture::secured().await;
+    fixture.topic("t").await;
+    fixture.site().wait_for_coordinators().await;
+    let log = Resource::Topic("log");
+    let acls = [("*", (Read, GROUP)), ("*", (Read, TOPIC)), ("allowed", (Read, log))];
+    fixture.site().set_acls(acls.map(|(user, permission)| allow(user, permission)).into()).await;
+    let subtopology = message!(
+        StreamsSubtopology,
+        source_topics: vec!["t".into()],
+        state_changelog_topics: vec![message!(StreamsTopicInfo, name: "log".into())],
+    );
+    let join = message!(
+        StreamsGroupHeartbeatRequest,
+        group_id: "g".into(),
+        member_id: "member".into(),
+        rebalance_timeout_ms: 60_000,
+        topology: Nullable(Some(message!(StreamsTopology, subtopologies: vec![subtopology]))),
+        active_tasks: Some(Vec::new()),
+        standby_tasks: Some(Vec::new()),
+        warmup_tasks: Some(Vec::new()),
+    );
+    fixture.log_in("allowed");
+    let status = async |fixture: &Fixture| format!("{:?}", fixture.kafka(1, &join).await.status);
+    assert!(status(&fixture).await.contains("not authorized to create log"));
+    fixture.site().add_acls(vec![allow("allowed", (Create, log))]).await;
+    assert!(status(&fixture).await.contains("Internal topics are missing: log\""));
+    assert!(!status(&fixture).await.contains("missing"));
+
+    let describe = message!(StreamsGroupDescribeRequest, group_ids: vec!["g".into()]);
+    assert_eq!(codes(fixture.kafka(1, &describe).await), [0]);
+    fixture.log_in("stranger");
+    let hidden = fixture.kafka(1, &describe).await;
+    assert!(!format!("{hidden:?}").contains("log\""));
+    assert_eq!(codes(hidden), [29]);
+}
+
+#[tokio::test]
 async fn a_request_without_items_stores_no_answer() {
     use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
     let fixture = Fixture::start().await;

@@ -51,6 +51,9 @@ pub(super) fn permissions(api: Api, version: i16) -> &'static [Permission] {
         | Api::ConsumerGroupDescribe => &[(Describe, GROUP)],
         Api::JoinGroup | Api::Heartbeat | Api::LeaveGroup | Api::SyncGroup => &[(Read, GROUP)],
         Api::ConsumerGroupHeartbeat => &[(Read, GROUP), (Describe, TOPIC)],
+        Api::StreamsGroupHeartbeat => &[(Read, GROUP), (Describe, TOPIC)],
+        Api::StreamsGroupDescribe => &[(Describe, GROUP)],
+        Api::StreamsGroupTopologyDescriptionUpdate => &[(Read, GROUP)],
         Api::DeleteGroups | Api::OffsetDelete => &[(Delete, GROUP)],
         Api::CreateTopics => &[(Create, TOPIC)],
         Api::DeleteTopics if version < 6 => &[(Describe, TOPIC), (Delete, TOPIC)],
@@ -249,6 +252,16 @@ pub(super) async fn ask(fixture: &Fixture, api: Api, version: i16) -> Vec<i16> {
             send!(ConsumerGroupHeartbeatRequest, group_id: g(), subscribed_topic_names: topics)
         }
         Api::ConsumerGroupDescribe => send!(ConsumerGroupDescribeRequest, group_ids: vec![g()]),
+        Api::StreamsGroupHeartbeat => {
+            let subtopologies = vec![message!(StreamsSubtopology, source_topics: vec![t()])];
+            let topology = Some(message!(StreamsTopology, subtopologies: subtopologies));
+            let topology = crate::protocol::kafka::Nullable(topology);
+            send!(StreamsGroupHeartbeatRequest, group_id: g(), topology: topology)
+        }
+        Api::StreamsGroupDescribe => send!(StreamsGroupDescribeRequest, group_ids: vec![g()]),
+        Api::StreamsGroupTopologyDescriptionUpdate => {
+            send!(StreamsGroupTopologyDescriptionUpdateRequest, group_id: g())
+        }
         Api::DescribeTopicPartitions => {
             let topic = message!(DescribeTopicPartitionsRequestTopic, name: t());
             send!(DescribeTopicPartitionsRequest, topics: vec![topic])

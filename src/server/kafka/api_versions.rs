@@ -17,6 +17,9 @@ pub(super) const FEATURES: &[(&str, i16, i16)] = &[
     ("eligible.leader.replicas.version", 0, 1),
 ];
 
+/// As [`FEATURES`], but at level 0 until the format level lets every node coordinate all group types.
+pub(super) const GROUP_TYPE_FEATURES: &[(&str, i16, i16)] = &[("streams.version", 0, 1)];
+
 /// Before this version, Java clients do not take levels that begin at 0 (KAFKA-17011).
 const LEVEL_ZERO_FROM: i16 = 4;
 
@@ -28,11 +31,13 @@ pub(super) async fn handle(call: Call, request: ApiVersionsRequest) -> Reply<Api
     }
     let image = service.view(&call.context);
     let format = (KAFKA_FORMAT_FEATURE, FORMAT_LEVEL_MIN, image.format_level());
+    let group_types = GROUP_TYPE_FEATURES.iter().filter(|_| image.has_all_group_types());
+    let features = FEATURES.iter().chain(group_types).chain([&format]);
     ApiVersionsResponse {
         api_keys: Api::ALL.iter().copied().map(range).collect(),
         supported_features: supported(call.version),
         finalized_features_epoch: image.features_epoch(),
-        finalized_features: FEATURES.iter().chain([&format]).map(finalized).collect(),
+        finalized_features: features.map(finalized).collect(),
         ..Default::default()
     }
     .into()
@@ -53,7 +58,8 @@ fn check_addressee(
 }
 
 fn supported(version: i16) -> Vec<SupportedFeature> {
-    let told = FEATURES.iter().filter(|(_, min, _)| *min > 0 || version >= LEVEL_ZERO_FROM);
+    let all = FEATURES.iter().chain(GROUP_TYPE_FEATURES);
+    let told = all.filter(|(_, min, _)| *min > 0 || version >= LEVEL_ZERO_FROM);
     let feature = |(name, min_version, max_version): &(&'static str, i16, i16)| {
         let (min_version, max_version) = (*min_version, *max_version);
         SupportedFeature { name: (*name).into(), min_version, max_version }

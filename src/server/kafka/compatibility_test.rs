@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::api_versions::FEATURES;
+use super::api_versions::{FEATURES, GROUP_TYPE_FEATURES};
 use crate::protocol::kafka::Api;
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/compatibility.md");
@@ -17,7 +17,7 @@ fn tables() -> String {
         text += &format!("| {} | {} | {versions} |\n", api.key(), api.name());
     }
     text += "\n| Feature | Level |\n|---|---|\n";
-    for (name, _, level) in FEATURES {
+    for (name, _, level) in FEATURES.iter().chain(GROUP_TYPE_FEATURES) {
         text += &format!("| `{name}` | {level} |\n");
     }
     text + "\n"

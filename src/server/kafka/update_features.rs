@@ -1,6 +1,6 @@
 //! UpdateFeatures: finalises the format level. Each of Kafka's own features has one fixed level in a build.
 
-use super::api_versions::FEATURES;
+use super::api_versions::{FEATURES, GROUP_TYPE_FEATURES};
 use super::dispatch::{Call, Reply};
 use super::refusal::{DONE, Outcome, outcome, outcome_of, refused};
 use crate::controller::{ControllerRequest, Refusal};
@@ -12,7 +12,7 @@ use crate::protocol::kafka::{
 use crate::service::AclOperation::Alter;
 
 /// Features of Kafka that are not implemented. Level 0, disabled, is the one that holds.
-const DISABLED: [&str; 3] = ["kraft.version", "share.version", "streams.version"];
+const DISABLED: &[&str] = &["kraft.version", "share.version"];
 
 /// Values of `upgrade_type`.
 const UPGRADE: i8 = 1;
@@ -23,15 +23,15 @@ pub(super) async fn handle(
     call: Call,
     request: UpdateFeaturesRequest,
 ) -> Reply<UpdateFeaturesResponse> {
-    let current = match call.service().cluster_wide_view(&call.context, Alter) {
-        Ok(image) => image.format_level(),
+    let (current, has_group_types) = match call.service().cluster_wide_view(&call.context, Alter) {
+        Ok(image) => (image.format_level(), image.has_all_group_types()),
         Err(refusal) => {
             let (error_code, error_message) = outcome_of(&refusal);
             return UpdateFeaturesResponse { error_code, error_message, ..Default::default() }
                 .into();
         }
     };
-    let mut response = respond(&request.feature_updates);
+    let mut response = respond(&request.feature_updates, has_group_types);
     // As in Kafka, a request is applied whole or not at all.
     if response.error_code == 0 {
         (response.error_code, response.error_message) =
@@ -72,9 +72,9 @@ async fn finalize(
     call.submit(change, request.timeout_ms).await.map(drop)
 }
 
-fn respond(updates: &[FeatureUpdate]) -> UpdateFeaturesResponse {
+fn respond(updates: &[FeatureUpdate], has_group_types: bool) -> UpdateFeaturesResponse {
     let results = updates.iter().map(|asked| {
-        let (error_code, error_message) = update(asked);
+        let (error_code, error_message) = update(asked, has_group_types);
         FeatureUpdateResult { feature: asked.feature.clone(), error_code, error_message }
     });
     let results: Vec<_> = results.collect();
@@ -84,10 +84,18 @@ fn respond(updates: &[FeatureUpdate]) -> UpdateFeaturesResponse {
     UpdateFeaturesResponse { error_code, error_message, results, ..Default::default() }
 }
 
-fn update(asked: &FeatureUpdate) -> Outcome {
+fn update(asked: &FeatureUpdate, has_group_types: bool) -> Outcome {
     let (name, level) = (&*asked.feature, asked.max_version_level);
     let hint = format!("to finalize an upgrade, use --feature {KAFKA_FORMAT_FEATURE}=LEVEL");
-    match FEATURES.iter().find(|(known, ..)| *known == name) {
+    let is_group_type = GROUP_TYPE_FEATURES.iter().any(|(known, ..)| *known == name);
+    match FEATURES.iter().chain(GROUP_TYPE_FEATURES).find(|(known, ..)| *known == name) {
+        Some(_) if is_group_type && !has_group_types => match level {
+            0 => DONE,
+            _ => refused(
+                ErrorCode::InvalidUpdateVersion,
+                format!("{name} is enabled by finalizing format level 5; {hint}"),
+            ),
+        },
         Some((.., current)) if *current == level => DONE,
         Some((.., current)) => refused(
             ErrorCode::InvalidUpdateVersion,
@@ -114,11 +122,15 @@ mod tests {
             ..Default::default()
         };
         let (name, _, level) = FEATURES[0];
-        assert_eq!(respond(&[update(name, level)]).error_code, 0);
-        let refused = respond(&[update(name, level), update(name, level + 1)]);
+        assert_eq!(respond(&[update(name, level)], true).error_code, 0);
+        let refused = respond(&[update(name, level), update(name, level + 1)], true);
         assert_eq!(refused.error_code, ErrorCode::InvalidUpdateVersion.code());
         assert_eq!(refused.error_message, refused.results[1].error_message);
         assert_eq!(refused.results[0].error_code, 0);
-        assert_ne!(respond(&[update("no.such", 1)]).error_code, 0);
+        assert_ne!(respond(&[update("no.such", 1)], true).error_code, 0);
+        for (level, has_group_types) in [(0, false), (0, true), (1, false), (1, true)] {
+            let response = respond(&[update("streams.version", level)], has_group_types);
+            assert_eq!(response.error_code == 0, (level == 1) == has_group_types);
+        }
     }
 }

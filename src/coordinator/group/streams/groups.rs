@@ -1,0 +1,190 @@
+//! All streams groups of one shard: their stored state, and the state that ends with the coordinator.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::StreamsGroup;
+use super::assignor::Offsets;
+use super::layout::Layout;
+use super::reconcile::MemberState;
+use super::record::Fact;
+use crate::coordinator::group::rebalance::Cause;
+use crate::coordinator::group::typed::TypedGroups;
+use crate::coordinator::{CoordinatorRecord, Malformed, RecordView};
+use crate::metadata::MetadataImage;
+use crate::types::{MetadataIndex, TimestampMs};
+
+#[derive(Debug, Default)]
+pub(in crate::coordinator::group) struct StreamsGroups {
+    pub(super) stored: BTreeMap<Arc<str>, StreamsGroup>,
+    /// Of the groups that have members.
+    pub(super) live: BTreeMap<Arc<str>, Live>,
+    /// When to look at each live group: not after its first timeout.
+    wakes: BTreeSet<(TimestampMs, Arc<str>)>,
+}
+
+/// The state of a group that is not stored.
+#[derive(Debug, Default)]
+pub(super) struct Live {
+    pub(super) sessions: BTreeMap<Arc<str>, Session>,
+    /// The layout, and the image that it was computed with.
+    pub(super) layout: Option<(MetadataIndex, Arc<Layout>)>,
+    /// The end of the initial rebalance delay.
+    pub(super) delayed_until_ms: TimestampMs,
+    /// The first member that asked for a shutdown. The request holds until the group is empty.
+    pub(super) shutdown_by: Option<Arc<str>>,
+    wake_ms: Option<TimestampMs>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Session {
+    until_ms: TimestampMs,
+    /// Set while the member has tasks to revoke.
+    revoke_until_ms: Option<TimestampMs>,
+    pub(super) reported: Reported,
+}
+
+/// The changelog offsets that a member last reported.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Reported {
+    pub(super) offsets: Arc<Offsets>,
+    pub(super) end_offsets: Arc<Offsets>,
+}
+
+impl Live {
+    pub(super) fn layout_with(&self, image: &MetadataImage) -> Option<Arc<Layout>> {
+        let (index, layout) = self.layout.as_ref()?;
+        (*index == image.batch_index).then(|| layout.clone())
+    }
+
+    pub(super) fn reported(&self, member: &str) -> Option<&Reported> {
+        self.sessions.get(member).map(|session| &session.reported)
+    }
+}
+
+impl Session {
+    /// Its first timeout.
+    fn end(&self) -> (TimestampMs, Cause) {
+        match self.revoke_until_ms {
+            Some(until_ms) if until_ms < self.until_ms => (until_ms, Cause::RebalanceTimeout),
+            _ => (self.until_ms, Cause::SessionTimeout),
+        }
+    }
+}
+
+impl StreamsGroups {
+    pub(in crate::coordinator::group) fn find(&self, name: &str) -> Option<&StreamsGroup> {
+        self.stored.get(name)
+    }
+
+    pub(in crate::coordinator::group) fn replay(
+        &mut self,
+        record: &RecordView<'_>,
+    ) -> Result<(), Malformed> {
+        let (name, fact) = Fact::decode(record)?;
+        let group = self.stored.entry(name.clone()).or_default();
+        group.replay(fact);
+        if group.is_deleted() {
+            self.stored.remove(&name);
+        }
+        Ok(())
+    }
+
+    pub(in crate::coordinator::group) fn next_deadline_ms(&self) -> Option<TimestampMs> {
+        self.wakes.first().map(|(at_ms, _)| *at_ms)
+    }
+
+    /// Starts or extends the session of a member of `group`, and starts or stops its rebalance timeout.
+    pub(super) fn renew(
+        &mut self,
+        (name, group): (&Arc<str>, &StreamsGroup),
+        id: &Arc<str>,
+        now_ms: TimestampMs,
+        session_timeout_ms: i64,
+    ) -> &mut Live {
+        let live = self.live.entry(name.clone()).or_default();
+        let session = live.sessions.entry(id.clone()).or_default();
+        session.until_ms = now_ms + session_timeout_ms;
+        let is_revoking = group.current(id).state == MemberState::UnrevokedTasks;
+        session.revoke_until_ms = group.members.get(id).filter(|_| is_revoking).map(|member| {
+            session.revoke_until_ms.unwrap_or(now_ms + i64::from(member.rebalance_timeout_ms))
+        });
+        let (end_ms, _) = session.end();
+        if live.wake_ms.is_none_or(|wake_ms| end_ms < wake_ms) {
+            if let Some(wake_ms) = live.wake_ms.replace(end_ms) {
+                self.wakes.remove(&(wake_ms, name.clone()));
+            }
+            self.wakes.insert((end_ms, name.clone()));
+        }
+        live
+    }
+
+    /// Follows the facts of a decision that removes members or ends revocations.
+    pub(super) fn follow(&mut self, name: &Arc<str>, facts: &[Fact]) {
+        let Some(live) = self.live.get_mut(name) else { return };
+        for fact in facts {
+            match fact {
+                Fact::Member(id, None) => drop(live.sessions.remove(id)),
+                // A new set of tasks to revoke gets a new timeout.
+                Fact::Current(id, Some(_)) => {
+                    if let Some(session) = live.sessions.get_mut(id) {
+                        session.revoke_until_ms = None;
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Forgets the state of a group that has lost its last member.
+    pub(super) fn retire(&mut self, name: &Arc<str>) {
+        if let Some(wake_ms) = self.live.remove(name).and_then(|live| live.wake_ms) {
+            self.wakes.remove(&(wake_ms, name.clone()));
+        }
+    }
+
+    /// The next group that is due, and its members whose time is over. The caller must remove them.
+    pub(super) fn take_due(&mut self, now_ms: TimestampMs) -> Option<(Arc<str>, Expired)> {
+        self.next_deadline_ms().filter(|due_ms| *due_ms <= now_ms)?;
+        let (_, name) = self.wakes.pop_first()?;
+        let live = self.live.get_mut(&name)?;
+        let ends = live.sessions.iter().map(|(id, session)| (id, session.end()));
+        let (over, running): (Vec<_>, Vec<_>) =
+            ends.partition(|(_, (end_ms, _))| *end_ms <= now_ms);
+        live.wake_ms = running.iter().map(|(_, (end_ms, _))| *end_ms).min();
+        self.wakes.extend(live.wake_ms.map(|wake_ms| (wake_ms, name.clone())));
+        Some((name, over.into_iter().map(|(id, (_, cause))| (id.clone(), cause)).collect()))
+    }
+}
+
+/// Members, each with the timeout that it exceeded.
+pub(super) type Expired = Vec<(Arc<str>, Cause)>;
+
+/// Encodes facts whose strings were all stored before.
+pub(super) fn records_of_stored(name: &Arc<str>, facts: &[Fact]) -> Vec<CoordinatorRecord> {
+    facts.iter().map(|fact| fact.encode(name).expect("stored strings fit into records")).collect()
+}
+
+impl TypedGroups for StreamsGroups {
+    fn type_name(&self) -> &'static str {
+        "Streams"
+    }
+
+    fn ids(&self) -> Box<dyn Iterator<Item = &Arc<str>> + '_> {
+        Box::new(self.stored.keys())
+    }
+
+    fn state(&self, id: &str) -> Option<&'static str> {
+        self.find(id).map(StreamsGroup::state)
+    }
+
+    fn has_members(&self, id: &str) -> bool {
+        self.find(id).is_some_and(|group| !group.is_empty())
+    }
+
+    fn tombstones(&self, id: &str) -> Vec<CoordinatorRecord> {
+        let empty = self.stored.get_key_value(id).filter(|(_, group)| group.is_empty());
+        let facts = [Fact::Assigned(None), Fact::Metadata(None), Fact::Topology(None)];
+        empty.map(|(name, _)| records_of_stored(name, &facts)).unwrap_or_default()
+    }
+}
