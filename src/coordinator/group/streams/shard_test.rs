@@ -262,7 +262,7 @@ fn offsets_are_kept_while_members_read_them() {
         bench.pass(MINUTE_MS / 2);
         a.beat(&mut bench);
     }
-    let topic = NamedPartitions { name: "t".into(), partitions: vec![Default::default()] };
+    let topic = OffsetDeleteTopic { name: "t".into(), partitions: vec![Default::default()] };
     let request = OffsetDeleteRequest { group_id: GROUP.into(), topics: vec![topic] };
     let (_, response) = bench.run(|shard, context| shard.delete_offsets(&request, context));
     assert_eq!(
