@@ -119,6 +119,11 @@ compat:
 security-test:
 	tests/security/run $(ARGS)
 
+# Connect, MirrorMaker, Flink, Spark and others while nodes are killed. ARGS=flink runs one. Needs Java and Maven. BIN skips the build.
+.PHONY: ecosystem
+ecosystem:
+	examples/integrations/run $(ARGS)
+
 # Prometheus scrapes a real cluster, and the shipped alerts must fire. Needs root and prometheus. BIN skips the build.
 .PHONY: alerts-test
 alerts-test:
