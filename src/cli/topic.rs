@@ -243,7 +243,23 @@ fn topic_text(topic: &TopicDescription) -> String {
     )
 }
 
+/// What is lost with an internal topic.
+fn deletion_warning(topic: &str) -> Option<String> {
+    let loss = match topic {
+        "__consumer_offsets" => {
+            "all groups and their committed offsets; consumers start again at auto.offset.reset"
+        }
+        "__transaction_state" => {
+            "all transactional ids; open transactions block read_committed consumers until they are aborted by hand"
+        }
+        "__share_group_state" => "the progress of all share groups",
+        _ => return None,
+    };
+    Some(format!("deleting the internal topic {topic} loses {loss}"))
+}
+
 async fn delete(session: &Session, request: DeleteRequest) -> Result<(), Failure> {
+    warn(request.names.iter().filter_map(|name| deletion_warning(name)));
     let verb = if request.dry_run { "would delete" } else { "deleted" };
     let deletion = session.service.delete_topics(&session.context, request).await?;
     session.output.print(&deletion, || {
@@ -271,6 +287,14 @@ async fn alter(session: &Session, args: AlterArgs) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_internal_topics_have_a_deletion_warning() {
+        for topic in crate::metadata::InternalTopic::ALL {
+            assert!(deletion_warning(topic.name()).is_some_and(|it| it.contains(topic.name())));
+        }
+        assert_eq!(deletion_warning("__orders"), None);
+    }
 
     #[test]
     fn assignments_and_pairs() {

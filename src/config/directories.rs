@@ -75,6 +75,11 @@ impl Config {
         self.data_dir.join(META)
     }
 
+    /// Whether `metadata.log.dir` is set, and is none of the log directories.
+    pub(crate) fn has_separate_metadata(&self) -> bool {
+        self.is_set(METADATA_DIR) && !self.log_dirs.contains(&self.data_dir)
+    }
+
     /// Refuses Kafka's directories, and a start that would give an existing node a new identity by mistake. Returns a
     /// warning if the node gets one.
     pub(crate) fn check_directories(&self) -> Result<Option<String>, String> {

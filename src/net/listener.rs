@@ -19,7 +19,8 @@ use tracing::{debug, warn};
 use super::login::{self, LOGIN_FRAME_SIZE_MAX, NO_SASL, NODES_ONLY};
 use super::tls::Presented;
 use super::{
-    Acceptor, FrameReader, FrameWriter, Identity, Limits, LogLimit, Place, Places, Stream,
+    Acceptor, Caller, FrameReader, FrameWriter, Identity, Incoming, Limits, LogLimit, Place, Places,
+    Stream,
 };
 use crate::codec;
 use crate::protocol::native::{
@@ -75,6 +76,12 @@ pub(crate) trait PeerGate: Send + Sync {
     fn is_node<'a>(&'a self, user: &'a str) -> BoxFuture<'a, bool>;
 }
 
+/// Serves the Kafka clients of a controller listener. They never pass the [`PeerGate`] or reach the [`PeerService`].
+pub(crate) trait KafkaClients: Send + Sync {
+    /// Takes over a connection that `first` was read from.
+    fn adopt(self: Arc<Self>, stream: Stream, caller: Caller, first: Vec<u8>);
+}
+
 /// A connection whose first frame has begun to arrive.
 pub(crate) struct Applicant<'a> {
     pub(crate) address: SocketAddr,
@@ -106,6 +113,7 @@ pub(crate) struct PeerServer {
     served: &'static [Purpose],
     /// `None` takes every caller for a node.
     gate: Option<Arc<dyn PeerGate>>,
+    clients: Option<Arc<dyn KafkaClients>>,
     connections: Arc<Places>,
     /// Where nodes have connected from. A flood from other hosts cannot evict their handshakes.
     node_hosts: Arc<Mutex<BTreeSet<IpAddr>>>,
@@ -129,6 +137,7 @@ impl PeerServer {
             served: &[Purpose::Control, Purpose::Probe, Purpose::Replica],
             connections: Places::new(limits.connections_max),
             gate: None,
+            clients: None,
             node_hosts: Arc::default(),
             warnings: Arc::default(),
             runtime: Handle::current(),
@@ -146,13 +155,17 @@ impl PeerServer {
         Self { gate, ..self.clone() }
     }
 
-    /// Serves a listener that only nodes use, until shutdown.
+    /// The same server for a listener that hands Kafka's clients to `clients`.
+    pub(crate) fn beside(self, clients: Option<Arc<dyn KafkaClients>>) -> Self {
+        Self { clients, ..self }
+    }
+
+    /// Serves a listener for nodes until shutdown.
     pub(crate) async fn serve(mut self, acceptor: Acceptor) {
         while let Some(incoming) = acceptor.accept(&mut self.shutdown).await {
             let address = incoming.address();
             if let Some(place) = self.admit(address).await {
-                let stream = async move { Ok(incoming.establish_off_thread().await?.0) };
-                self.spawn(stream, Vec::new(), address, place);
+                self.spawn(open(incoming, self.clients.clone(), self.limits), address, place);
             }
         }
     }
@@ -216,20 +229,19 @@ impl PeerServer {
 
     /// Takes over a connection that [`PeerServer::recognise`] has read `first` from.
     pub(crate) fn adopt(&self, stream: Stream, first: Vec<u8>, address: SocketAddr, place: Place) {
-        self.spawn(async move { stream.rehome() }, first, address, place);
+        self.spawn(async move { Ok(Some((stream.rehome()?, first))) }, address, place);
     }
 
     fn spawn(
         &self,
-        stream: impl Future<Output = io::Result<Stream>> + Send + 'static,
-        first: Vec<u8>,
+        opening: impl Future<Output = io::Result<Option<(Stream, Vec<u8>)>>> + Send + 'static,
         address: SocketAddr,
         place: Place,
     ) {
         let (server, mut shutdown) = (self.clone(), self.shutdown.clone());
         self.runtime.spawn(async move {
             let serving = async {
-                let stream = tokio::time::timeout(server.limits.hello_timeout, stream).await??;
+                let Some((stream, first)) = opening.await? else { return Ok(()) };
                 serve_connection(stream, &first, address, &place, &server).await
             };
             tokio::select! {
@@ -243,6 +255,30 @@ impl PeerServer {
             }
         });
     }
+}
+
+/// The connection after its handshake, and the bytes that were read from it. `None` if `clients` took it.
+async fn open(
+    incoming: Incoming,
+    clients: Option<Arc<dyn KafkaClients>>,
+    limits: Limits,
+) -> io::Result<Option<(Stream, Vec<u8>)>> {
+    let established = tokio::time::timeout(limits.hello_timeout, incoming.establish_off_thread());
+    let (mut stream, caller) = established.await??;
+    let Some(clients) = clients else { return Ok(Some((stream, Vec::new()))) };
+    let mut first = [0; 6];
+    tokio::time::timeout(limits.hello_timeout, stream.read_exact(&mut first)).await??;
+    if !begins_kafka_request(first) {
+        return Ok(Some((stream, first.to_vec())));
+    }
+    clients.adopt(stream, caller, first.to_vec());
+    Ok(None)
+}
+
+/// A size below 16 MiB and an API key from SaslHandshake on. Frames of nodes have their version there, which is lower.
+fn begins_kafka_request(first: [u8; 6]) -> bool {
+    let [s0, s1, s2, s3, k0, k1] = first;
+    (10..1 << 24).contains(&u32::from_be_bytes([s0, s1, s2, s3])) && k0 == 0 && k1 >= 17
 }
 
 /// Largest first frame of a connection, in bytes. A hello takes about a hundred.

@@ -19,8 +19,7 @@ const ROUNDS_MAX: usize = 16;
 
 pub(crate) const NO_SASL: &str =
     "the listener does not use SASL; check the port and security.protocol";
-pub(crate) const NODES_ONLY: &str =
-    "this is a controller listener, which serves only other nodes; use a broker's client listener";
+pub(crate) const NODES_ONLY: &str = "this is a controller listener, for nodes and Kafka's admin tools only; use a broker's client listener";
 
 pub(crate) fn sasl_required(mechanisms: &str) -> String {
     format!(

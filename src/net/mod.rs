@@ -33,7 +33,7 @@ pub(crate) use buffers::{SendBuffer, read_pooled};
 pub(crate) use connector::{Connector, Dial, Route, Routes};
 pub use framed::{FrameReader, FrameWriter, rehome, split};
 pub use identity::Identity;
-pub(crate) use listener::{Applicant, PeerGate, PeerServer};
+pub(crate) use listener::{Applicant, KafkaClients, PeerGate, PeerServer};
 pub use listener::{BoxFuture, PeerService, Reply, accept_hello, serve_peers};
 pub(crate) use log_limit::LogLimit;
 pub use peers::{Dialect, Line, Peers, PendingReply, ProbeOutcome, end_when_silent};

@@ -79,7 +79,7 @@ impl Stream {
     }
 
     /// Registers the socket with the current runtime.
-    pub(super) fn rehome(self) -> io::Result<Self> {
+    pub(crate) fn rehome(self) -> io::Result<Self> {
         match self {
             Self::Plain(socket) => TcpStream::from_std(socket.into_std()?).map(Self::Plain),
             Self::Tls(session) => session.rehome().map(|()| Self::Tls(session)),

@@ -1,4 +1,4 @@
-//! What the admin port serves on a dedicated controller, which runs no broker.
+//! What the admin port and the controller listeners serve on a dedicated controller, which runs no broker.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,17 +7,18 @@ use std::time::Duration;
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
 use crate::metadata::MetadataImage;
 use crate::metadata::config::{ConfigEntry, StaticConfig};
-use crate::net::{BoxFuture, Peers};
+use crate::net::{BoxFuture, Identity, Peers};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{ConfigView, QuorumStatus};
 use crate::quorum::Quorum;
 use crate::security::acl::AclGuard;
-use crate::types::{ConfigResource, NodeId};
+use crate::service::Administered;
+use crate::types::ConfigResource;
 use crate::{admin, broker};
 
 #[derive(Debug)]
 pub(super) struct DedicatedController {
-    pub(super) node_id: NodeId,
+    pub(super) identity: Arc<Identity>,
     pub(super) quorum: Quorum,
     pub(super) peers: Peers,
     pub(super) settings: BTreeMap<String, String>,
@@ -38,31 +39,7 @@ impl admin::Node for DedicatedController {
     }
 
     fn describe_configs(&self, resource: &ConfigResource) -> Result<Vec<ConfigView>, Refusal> {
-        let image = self.quorum.image();
-        match resource {
-            ConfigResource::Topic(name) if image.topic(name).is_none() => {
-                let message = format!("topic {name} does not exist");
-                Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, message))
-            }
-            ConfigResource::Broker(node_id) if *node_id != self.node_id => {
-                let message =
-                    format!("ask broker {node_id} itself; this is controller {}", self.node_id);
-                Err(Refusal::new(ErrorCode::InvalidRequest, message))
-            }
-            _ => {
-                // The defaults of topics are in the brokers' files.
-                let broker = match resource {
-                    ConfigResource::Broker(_) => None,
-                    _ => image.brokers.values().min_by_key(|broker| broker.fenced),
-                };
-                let (node_id, statics) = match broker.map(|broker| &broker.registration) {
-                    Some(broker) => (broker.node_id, broker.static_config()),
-                    None => (self.node_id, StaticConfig::new(&self.settings)),
-                };
-                let entries = image.config_entries(resource, node_id, &statics);
-                Ok(entries.into_iter().map(ConfigEntry::into_view).collect())
-            }
-        }
+        Ok(self.config_entries(resource)?.into_iter().map(ConfigEntry::into_view).collect())
     }
 
     fn admin<'a>(
@@ -85,5 +62,37 @@ impl admin::Node for DedicatedController {
             broker::wait_until_visible(self.peers.clone(), self.quorum.images(), &reply).await;
             Ok(reply)
         })
+    }
+}
+
+impl Administered for DedicatedController {
+    fn identity(&self) -> &Identity {
+        &self.identity
+    }
+
+    fn config_entries(&self, resource: &ConfigResource) -> Result<Vec<ConfigEntry>, Refusal> {
+        let (image, me) = (self.quorum.image(), self.identity.node_id);
+        match resource {
+            ConfigResource::Topic(name) if image.topic(name).is_none() => {
+                let message = format!("topic {name} does not exist");
+                Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, message))
+            }
+            ConfigResource::Broker(node_id) if *node_id != me => {
+                let message = format!("ask broker {node_id} itself; this is controller {me}");
+                Err(Refusal::new(ErrorCode::InvalidRequest, message))
+            }
+            _ => {
+                // The defaults of topics are in the brokers' files.
+                let broker = match resource {
+                    ConfigResource::Broker(_) => None,
+                    _ => image.brokers.values().min_by_key(|broker| broker.fenced),
+                };
+                let (node_id, statics) = match broker.map(|broker| &broker.registration) {
+                    Some(broker) => (broker.node_id, broker.static_config()),
+                    None => (me, StaticConfig::new(&self.settings)),
+                };
+                Ok(image.config_entries(resource, node_id, &statics))
+            }
+        }
     }
 }

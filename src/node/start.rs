@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
-use tracing::info;
+use tracing::{info, warn};
 
 use super::control_thread::ControlThread;
 use super::controller::DedicatedController;
@@ -34,11 +34,12 @@ use crate::security::acl::AclGuard;
 use crate::security::audit::Audit;
 use crate::security::initial_users::InitialUsers;
 use crate::security::quota::ClientQuotas;
-use crate::server::{self, ClientServer};
+use crate::server::{self, ClientServer, ControllerListener};
 use crate::service::cluster::BrokerAccess;
-use crate::service::{BrokerService, NodeRule, Policy, Service, StandardAuthorizer};
-use crate::types::Endpoints;
+use crate::service::{AdminService, BrokerService, NodeRule, Policy, Service, StandardAuthorizer};
+use crate::storage::home_properties;
 use crate::types::roles::Roles;
+use crate::types::{DirectoryId, Endpoints};
 use crate::{admin, broker, telemetry};
 
 /// What the steps of a start share. They run in the context of the control runtime.
@@ -87,6 +88,7 @@ impl Node {
         let directory = MetaDirectory::open_or_format(config.metadata_dir(), config.node_id)
             .map_err(quorum::Error::from)?;
         directory.mark_controller_only(roles == Roles::Controller)?;
+        publish_directory_id(&config, roles, directory.directory_id());
         let identity = Arc::new(Identity::new(
             config.node_id,
             directory.directory_id(),
@@ -155,6 +157,9 @@ impl Node {
             let acl_guard = is_guarded.then(|| AclGuard::new(parts.quorum.images(), roles));
             start.policy.acl_guard.clone_from(&acl_guard);
             start.policy.quorum = Some(parts.quorum.clone());
+            if let Some((name, _)) = &start.topology.controller {
+                start.policy.controller_listener = name.clone();
+            }
             routes.follow(&parts.quorum);
             super::quotas::connect(&mut start.policy, &parts.quorum, &start.peers);
             tokio::spawn(super::heap_trim::run(parts.quorum.images()));
@@ -187,6 +192,9 @@ impl Node {
                 super::security_tasks::spawn(&parts.quorum, &users, &tokens, &audit);
                 if roles == Roles::Controller {
                     super::min_isr_seed::spawn(&config, &parts.quorum);
+                    let node = start.dedicated_controller(&parts);
+                    let service = Service::new(node.clone(), start.policy.clone());
+                    start.clients.open_controller_listeners(AdminService::new(service, node));
                 } else {
                     let broker = start.start_broker(&parts, metadata_at_start).await?;
                     if let Some(watch) = disk_watch {
@@ -252,8 +260,16 @@ impl Start<'_> {
         let limits = Limits { connections_max: self.connections.peers, ..Limits::DEFAULT };
         let service = Arc::new(WithPolicy { parts: parts.clone(), policy: self.policy.clone() });
         let server = PeerServer::new(self.identity.clone(), service, limits, self.stopped.clone());
-        for listener in own {
-            let server = server.behind(self.gate(&listener));
+        for (position, listener) in own.into_iter().enumerate() {
+            let clients = (self.topology.roles != Roles::Broker).then(|| {
+                let (named, _) = &listener;
+                let listener = ControllerListener {
+                    has_tls: named.protocol.has_tls(),
+                    unshared_address: (position > 0).then(|| named.addresses.advertised.clone()),
+                };
+                self.clients.on_controller_listener(listener, self.data.clone())
+            });
+            let server = server.behind(self.gate(&listener)).beside(clients);
             tokio::spawn(server.serve(self.acceptor(listener, self.control.handle())?));
         }
         if let Some(listener) = shared {
@@ -282,13 +298,7 @@ impl Start<'_> {
         self.policy.quotas.metrics.register(&mut registry);
         let access = self.config.admin_access(&self.topology, self.sasl, self.policy.audit.clone());
         let node: Arc<dyn admin::Node> = if self.topology.roles == Roles::Controller {
-            Arc::new(DedicatedController {
-                node_id: self.config.node_id,
-                quorum: parts.quorum.clone(),
-                peers: self.peers.clone(),
-                settings: self.config.described_texts(),
-                acl_guard: self.policy.acl_guard.clone(),
-            })
+            self.dedicated_controller(parts)
         } else {
             self.metrics.register(&mut registry);
             self.server_metrics.register(&mut registry);
@@ -324,6 +334,16 @@ impl Start<'_> {
             self.stopped.clone(),
         ));
         Ok(())
+    }
+
+    fn dedicated_controller(&self, parts: &Parts) -> Arc<DedicatedController> {
+        Arc::new(DedicatedController {
+            identity: self.identity.clone(),
+            quorum: parts.quorum.clone(),
+            peers: self.peers.clone(),
+            settings: self.config.described_texts(),
+            acl_guard: self.policy.acl_guard.clone(),
+        })
     }
 
     async fn start_broker(
@@ -414,6 +434,19 @@ impl Start<'_> {
         Ok(Acceptor::new(listener.name.as_str(), socket)
             .with_tls(self.tls.of(&listener.name))
             .with_optional_tls(self.topology.accepts_plaintext(&listener.name)))
+    }
+}
+
+/// Leaves a `meta.properties` where `kafka-metadata-quorum add-controller` looks for one. Log directories have their own.
+fn publish_directory_id(config: &Config, roles: Roles, directory_id: DirectoryId) {
+    if (roles == Roles::Controller || (roles == Roles::Combined && config.has_separate_metadata()))
+        && let Err(error) = home_properties::write(&config.data_dir, directory_id)
+    {
+        warn!(%error, "cannot write meta.properties, which kafka-metadata-quorum add-controller reads");
+    }
+    for dir in config.log_dirs.iter().filter(|_| roles != Roles::Controller) {
+        // If the file stays, opening the directory reports it.
+        let _ = home_properties::remove(dir);
     }
 }
 

@@ -64,6 +64,7 @@ pub(super) enum Event {
     Call(ControllerCall, Answering),
     /// A registration whose predecessor was probed.
     Checked(ControllerCall, Answering),
+    Unregister(NodeId, Answering),
     PeerLost(NodeHello),
     Probed {
         node_id: NodeId,
@@ -333,6 +334,7 @@ impl ControllerLoop {
             Event::Checked(call, answering) => {
                 self.enqueue(DecisionRequest::Call(call), Some(answering));
             }
+            Event::Unregister(node_id, answering) => self.unregister(node_id, answering),
             Event::PeerLost(node) => {
                 let now = self.now();
                 if matches!(self.role, Role::Standby) {

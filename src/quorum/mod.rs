@@ -55,6 +55,7 @@ pub mod raft;
 mod recent_writes;
 pub mod recover;
 pub(crate) mod repair;
+mod report;
 mod reserve;
 mod roles;
 mod route;
@@ -68,6 +69,7 @@ pub mod snapshot_store;
 pub mod state_machine;
 #[doc(hidden)]
 pub mod transport;
+mod unregister;
 mod wire;
 
 use std::collections::BTreeMap;
@@ -103,6 +105,7 @@ pub use directory::MetaDirectory;
 pub(crate) use discovery::Plan;
 pub(crate) use peer_directory::PeerDirectory;
 pub(crate) use recent_writes::RecentWrites;
+pub(crate) use report::QuorumReport;
 
 /// Why the quorum did not do what it was asked.
 #[derive(Debug, thiserror::Error)]
@@ -144,6 +147,7 @@ struct Inner {
     /// Unset on a node that is configured with nothing but a list of voters.
     plan: OnceLock<Plan>,
     silent: Mutex<Silent>,
+    introductions: Mutex<BTreeMap<RaftNodeId, report::Introduction>>,
     moved: Moved,
     stopping: watch::Sender<bool>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
@@ -219,6 +223,7 @@ impl Quorum {
             seeds: Mutex::default(),
             plan: OnceLock::new(),
             silent: Mutex::default(),
+            introductions: Mutex::default(),
             moved,
             stopping: watch::Sender::new(false),
             tasks: Mutex::default(),
@@ -306,6 +311,7 @@ impl Quorum {
                 let request: JoinRequest = frame.body().map_err(malformed)?;
                 Ok(Reply::new(&inner.on_join(from.as_ref(), request).await?))
             }
+            Kind::Controller if !frame.payload.is_empty() => inner.on_inquiry(&frame).await,
             Kind::Controller => {
                 let call: ControllerCall = frame.body().map_err(malformed)?;
                 Ok(Reply::new(&inner.on_call(call).await?))

@@ -157,7 +157,7 @@ impl Inner {
         }
     }
 
-    async fn leader_changed(&self, from: RaftNodeId) {
+    pub(super) async fn leader_changed(&self, from: RaftNodeId) {
         let mut server = self.raft.server_metrics();
         loop {
             let leader = server.borrow_watched().current_leader;
@@ -168,7 +168,7 @@ impl Inner {
     }
 
     /// Has this node's own controller loop decide.
-    async fn decide(&self, call: ControllerCall) -> Answer {
+    pub(super) async fn decide(&self, call: ControllerCall) -> Answer {
         if call.request == ControllerRequest::DescribeQuorum {
             // While a lease holds nobody else leads. Without one, a majority has to answer a heartbeat that is sent anyway.
             let leads = self.raft.get_read_linearizer(LinearizerOption::new(None, false)).await;

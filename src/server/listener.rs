@@ -1,5 +1,7 @@
 //! Accepts connections, tells protocols apart by their first four bytes, and hands each connection to its own task.
 
+mod controller;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -20,7 +22,9 @@ use crate::net::{
     Stream,
 };
 use crate::security::sasl::{Authenticator, NativeLogin};
-use crate::service::{Authentication, BrokerService, Claim, NodeRule, Principal, RequestContext};
+use crate::service::{
+    AdminService, Authentication, BrokerService, Claim, NodeRule, Principal, RequestContext,
+};
 use crate::types::listener::ListenerName;
 use crate::types::time;
 
@@ -35,6 +39,8 @@ const PROBATION: Duration = Duration::from_secs(5);
 pub(crate) struct ClientServer {
     config: Arc<ServerConfig>,
     front: OnceLock<Arc<kafka::Front>>,
+    /// For the controller listeners.
+    admin_service: OnceLock<AdminService>,
     authenticators: OnceLock<BTreeMap<ListenerName, Arc<Authenticator>>>,
     inter_broker: OnceLock<(ListenerName, NodeRule)>,
     admission: Arc<Admission>,
@@ -59,6 +65,7 @@ impl ClientServer {
         Arc::new(Self {
             config: Arc::new(config),
             front,
+            admin_service: OnceLock::new(),
             authenticators,
             inter_broker: OnceLock::new(),
             admission,
@@ -69,7 +76,13 @@ impl ClientServer {
 
     /// Starts to serve clients. Until then their connections are closed.
     pub(crate) fn open(&self, service: Arc<BrokerService>) {
+        self.open_controller_listeners(service.admin_service());
         self.front.get_or_init(|| kafka::Front::new(service, self.config.clone()));
+    }
+
+    /// [`Self::open`] for a node without a broker.
+    pub(crate) fn open_controller_listeners(&self, service: AdminService) {
+        self.admin_service.get_or_init(|| service);
     }
 
     /// Requires SASL on these listeners. Must be called before [`Self::open`].

@@ -25,6 +25,7 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
+pub(crate) use self::kafka::ControllerListener;
 pub(crate) use self::listener::ClientServer;
 pub use self::memory::SharedMemory;
 pub use self::metrics::Metrics;

@@ -143,16 +143,6 @@ fn is_restated(in_force: &[ConfigView], key: &str, operation: &ConfigOperation) 
 }
 
 impl BrokerService {
-    /// As [`Service::describe_configs`], with types and synonyms.
-    pub(crate) fn config_entries(
-        &self,
-        context: &RequestContext,
-        resource: &ConfigResource,
-    ) -> Result<Vec<ConfigEntry>, Refusal> {
-        self.authorize_config(context, AclOperation::DescribeConfigs, resource)?;
-        self.broker.config_entries(resource)
-    }
-
     /// The configs of a topic that the controller has accepted. It may have been only validated.
     pub(crate) fn new_topic_configs<'a>(
         &self,

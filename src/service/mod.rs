@@ -8,6 +8,7 @@
 //!
 //! Invariant: neither the broker nor the unfiltered metadata image leaves this module.
 
+mod administration;
 mod audit;
 mod authorization;
 pub(crate) mod cluster;
@@ -29,6 +30,7 @@ mod node;
 mod offsets;
 mod on_behalf;
 mod operations;
+mod quorum_progress;
 mod records;
 mod replicas;
 mod security;
@@ -40,11 +42,13 @@ mod tls_stores;
 mod tokens;
 mod transactions;
 mod visible_image;
+mod voters;
 
 use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 
+pub(crate) use self::administration::{AdminService, Administered};
 pub(crate) use self::authorization::{AclOperation, Authorizer, Resource};
 pub(crate) use self::context::{Authentication, Principal, RequestContext};
 pub(crate) use self::groups::GroupAnswer;
@@ -53,10 +57,12 @@ pub(crate) use self::mutation_quota::MutationLedger;
 pub use self::node::Node;
 pub(crate) use self::offsets::{OffsetTransaction, failed_offset_fetch};
 pub(crate) use self::on_behalf::{Claim, NodeRule};
+pub(crate) use self::quorum_progress::{QuorumProgress, ReplicaProgress};
 pub(crate) use self::records::TransactionalWrite;
 pub(crate) use self::standard_authorizer::StandardAuthorizer;
 pub(crate) use self::status::NO_CONTROLLER;
 pub(crate) use self::transactions::Enlistment;
+pub(crate) use self::voters::VoterKey;
 use crate::broker::Broker;
 use crate::net::Identity;
 use crate::net::tls::Tls;
@@ -66,6 +72,7 @@ use crate::security::audit::Audit;
 use crate::security::initial_users::InitialUsers;
 use crate::security::quota::ClientQuotas;
 use crate::security::tokens::TokenSettings;
+use crate::types::listener::ListenerName;
 
 /// The rules that a node applies to requests from every front end.
 #[derive(Debug, Clone)]
@@ -80,6 +87,8 @@ pub(crate) struct Policy {
     pub(crate) mutation_ledger: Option<Arc<dyn MutationLedger>>,
     /// For reading the metadata log.
     pub(crate) quorum: Option<Quorum>,
+    /// The first of `controller.listener.names`.
+    pub(crate) controller_listener: ListenerName,
     /// `delete.topic.enable`
     pub(crate) delete_topic_enable: bool,
     pub(crate) tokens: TokenSettings,
@@ -100,6 +109,7 @@ impl Default for Policy {
             quotas: Arc::default(),
             mutation_ledger: None,
             quorum: None,
+            controller_listener: ListenerName::new("CONTROLLER"),
             delete_topic_enable: true,
             tokens: TokenSettings::default(),
             awaited_users: InitialUsers::default(),

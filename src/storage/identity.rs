@@ -14,6 +14,9 @@ const VERSION: &str = "1";
 /// While the directory has a journal. Releases that cannot replay one quote this version when they refuse it.
 const JOURNAL_VERSION: &str = "2-unreplayed-journal";
 const JOURNAL_ID: &str = "journal.id=";
+/// Follows [`JOURNAL_VERSION`], so that Kafka's tools can read the directory id. Java takes a space for a separator and
+/// the last value of a key; no release of Kontiki reads a line without `=` or `:`.
+const VERSION_FOR_TOOLS: &str = "version 1";
 
 /// Who may use a log directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,10 +70,12 @@ pub(super) fn read_journal_id(path: &Path) -> Result<Option<Uuid>> {
 /// `text`, the content of the file, naming the journal with this id, or none.
 pub(super) fn with_journal_id(text: &str, id: Option<Uuid>) -> String {
     let lines = text.lines().filter(|line| !line.trim().starts_with(JOURNAL_ID));
+    let lines = lines.filter(|line| *line != VERSION_FOR_TOOLS);
     let plain: String = lines.map(|line| line.replace(JOURNAL_VERSION, VERSION) + "\n").collect();
     let Some(id) = id else { return plain };
     let version = format!("\nversion={VERSION}\n");
-    plain.replace(&version, &format!("\nversion={JOURNAL_VERSION}\n{JOURNAL_ID}{id}\n"))
+    let marked = format!("\nversion={JOURNAL_VERSION}\n{JOURNAL_ID}{id}\n{VERSION_FOR_TOOLS}\n");
+    plain.replace(&version, &marked)
 }
 
 pub(super) fn clear_journal_id(path: &Path) -> Result<()> {
@@ -143,6 +148,16 @@ mod tests {
             let refused = claim(temp.path(), stranger).unwrap_err().to_string();
             assert!(refused.contains("belongs to"), "{refused}");
         }
+    }
+
+    #[test]
+    fn java_reads_version_1_while_there_is_a_journal() {
+        let plain = format(OWNER, Uuid([5; 16]));
+        let marked = with_journal_id(&plain, Some(Uuid([6; 16])));
+        assert_eq!(java_properties::read(marked.as_bytes()).unwrap()["version"], VERSION);
+        assert!(marked.contains("\nversion=2-unreplayed-journal\n"), "{marked}");
+        assert_eq!(parse(marked.as_bytes(), OWNER), Ok(Uuid([5; 16])));
+        assert_eq!(with_journal_id(&marked, None), plain);
     }
 
     #[test]

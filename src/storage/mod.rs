@@ -21,6 +21,7 @@ mod expectation;
 mod flusher;
 mod fs;
 mod housekeeper;
+pub(crate) mod home_properties;
 mod identity;
 mod index;
 pub mod inspect;

@@ -5,6 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
+use super::home_properties;
 use super::identity::{self, IDENTITY, Owner};
 use super::manifest::MANIFEST;
 use crate::types::NodeId;
@@ -38,7 +39,8 @@ pub(crate) fn find_owner(dir: &Path) -> Option<Owner> {
 
 /// The log directory that tools assume for the node whose metadata is in `home`.
 pub(crate) fn default_log_dir(home: &Path) -> PathBuf {
-    let is_log_dir = |dir: &Path| dir.join(IDENTITY).exists() || dir.join(MANIFEST).exists();
+    let has_identity = |dir: &Path| dir.join(IDENTITY).exists() && !home_properties::exists(dir);
+    let is_log_dir = |dir: &Path| has_identity(dir) || dir.join(MANIFEST).exists();
     let logs = home.join("logs");
     if is_log_dir(home) && !is_log_dir(&logs) { home.to_owned() } else { logs }
 }

@@ -1,8 +1,10 @@
 //! What Kafka's clients rely on, over the wire against a node in this process. Real clients: `make compat`.
 
 mod admin_answers;
+mod controller_listener;
 mod field_reports;
 mod missing_listener;
+mod quorum;
 mod quotas;
 mod streams_groups;
 mod wire;

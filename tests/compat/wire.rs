@@ -11,7 +11,7 @@ use kontiki::node::Node;
 use kontiki::protocol::kafka::{
     CreatableConfig, CreatableTopic, CreateTopicsRequest, Request, decode_response, encode_request,
 };
-use kontiki::types::Endpoints;
+use kontiki::types::{Endpoints, Uuid};
 
 /// No answer takes longer, even on a busy machine.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
@@ -30,10 +30,17 @@ impl Server {
 
     /// Node 2 of this node's cluster.
     pub(crate) fn add_node(&self, overrides: &[(&str, &str)]) -> Self {
-        let voters = format!("1@{}", self.endpoints().peer);
-        Self::start_with(
-            &[&[("node.id", "2"), ("controller.quorum.voters", &*voters)], overrides].concat(),
-        )
+        let peer = self.endpoints().peer.to_string();
+        let voters = format!("1@{peer}");
+        // A list of voters must name every dedicated controller.
+        let quorum = if overrides.contains(&("process.roles", "controller")) {
+            ("controller.quorum.bootstrap.servers", &*peer)
+        } else {
+            ("controller.quorum.voters", &*voters)
+        };
+        let mut settings = vec![("node.id", "2"), quorum];
+        settings.retain(|(key, _)| overrides.iter().all(|(other, _)| key != other));
+        Self::start_with(&[&settings, overrides].concat())
     }
 
     pub(crate) fn start_with(overrides: &[(&str, &str)]) -> Self {
@@ -61,6 +68,18 @@ impl Server {
 
     pub(crate) fn connect(&self) -> Connection {
         Connection::to(&self.endpoints().client.to_string())
+    }
+
+    pub(crate) fn connect_to_controller(&self) -> Connection {
+        Connection::to(&self.endpoints().peer.to_string())
+    }
+
+    /// From `meta.properties` in this folder of the data directory.
+    pub(crate) fn directory_id(&self, folder: &str) -> Uuid {
+        let file = self.data.path().join(folder).join("meta.properties");
+        let text = std::fs::read_to_string(file).expect("written at the start");
+        let id = text.lines().find_map(|line| line.strip_prefix("directory.id="));
+        id.expect("it has one").parse().expect("an id")
     }
 
     /// With one partition.
@@ -146,6 +165,12 @@ impl Connection {
     /// The server closes the connection, be it within an answer.
     pub(crate) fn expect_end(mut self) {
         std::io::copy(&mut self.stream, &mut std::io::sink()).expect("the end");
+    }
+
+    /// Whether the server closes or resets the connection before it sends anything.
+    pub(crate) fn ends_without_answer(mut self) -> bool {
+        let read = self.stream.read(&mut [0]).map_err(|error| error.kind());
+        matches!(read, Ok(0) | Err(std::io::ErrorKind::ConnectionReset))
     }
 
     /// Whether an answer begins within a moment.

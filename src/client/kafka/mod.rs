@@ -21,10 +21,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use self::produce::Merged;
 use self::translate::{ReadReply, Topics, Translator, Versions};
+use crate::net::login::NODES_ONLY;
 use crate::net::mismatch::{explain_close, foreign_answer};
 use crate::net::{BoxFuture, Connector, Dialect, Error, Limits, Line, Stream};
 use crate::protocol::kafka::{
-    ApiVersionsRequest, ApiVersionsResponse, Encoded, decode_response, encode_request,
+    Api, ApiVersionsRequest, ApiVersionsResponse, Encoded, decode_response, encode_request,
 };
 use crate::protocol::native::{Frame, Kind, Purpose, WireError};
 use crate::types::HostPort;
@@ -88,6 +89,10 @@ async fn shake_hands(mut stream: Stream) -> io::Result<(Stream, Versions)> {
     let answer = read_frame(&mut stream).await?;
     let (_, answer): (_, ApiVersionsResponse) =
         decode_response::<ApiVersionsRequest>(HANDSHAKE_VERSION, answer).map_err(invalid)?;
+    let lists = |api: Api| answer.api_keys.iter().any(|it| it.api_key == api.key());
+    if lists(Api::DescribeQuorum) && !lists(Api::Metadata) {
+        return Err(io::Error::other(NODES_ONLY));
+    }
     Ok((stream, Versions::of(&answer)))
 }
 

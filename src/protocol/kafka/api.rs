@@ -77,9 +77,12 @@ macro_rules! api_table {
             68 ConsumerGroupHeartbeat     0..=1  from 0  flexible 0  ConsumerGroupHeartbeatRequest => ConsumerGroupHeartbeatResponse, consumer_group_heartbeat;
             69 ConsumerGroupDescribe      0..=1  from 0  flexible 0  ConsumerGroupDescribeRequest => ConsumerGroupDescribeResponse, consumer_group_describe;
             75 DescribeTopicPartitions    0..=0  from 0  flexible 0  DescribeTopicPartitionsRequest => DescribeTopicPartitionsResponse, describe_topic_partitions;
+            80 AddRaftVoter               0..=1  from 0  flexible 0  AddRaftVoterRequest => AddRaftVoterResponse, add_raft_voter;
+            81 RemoveRaftVoter            0..=0  from 0  flexible 0  RemoveRaftVoterRequest => RemoveRaftVoterResponse, remove_raft_voter;
             88 StreamsGroupHeartbeat      0..=1  from 0  flexible 0  StreamsGroupHeartbeatRequest => StreamsGroupHeartbeatResponse, streams_group_heartbeat;
             89 StreamsGroupDescribe       0..=1  from 0  flexible 0  StreamsGroupDescribeRequest => StreamsGroupDescribeResponse, streams_group_describe;
             93 StreamsGroupTopologyDescriptionUpdate 0..=0  from 0  flexible 0  StreamsGroupTopologyDescriptionUpdateRequest => StreamsGroupTopologyDescriptionUpdateResponse, streams_group_topology_description_update;
+            94 UnregisterController       0..=0  from 0  flexible 0  UnregisterControllerRequest => UnregisterControllerResponse, unregister_controller;
         }
     };
 }

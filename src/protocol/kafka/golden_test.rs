@@ -68,6 +68,8 @@ macro_rules! for_each_message {
         $check! { AlterPartitionReassignments: AlterPartitionReassignmentsRequest 0, AlterPartitionReassignmentsResponse 0 }
         $check! { ListPartitionReassignments: ListPartitionReassignmentsRequest 0, ListPartitionReassignmentsResponse 0 }
         $check! { DescribeQuorum: DescribeQuorumRequest 0, DescribeQuorumResponse 0 }
+        $check! { AddRaftVoter: AddRaftVoterRequest 0, AddRaftVoterResponse 0 }
+        $check! { RemoveRaftVoter: RemoveRaftVoterRequest 0, RemoveRaftVoterResponse 0 }
         $check! { UpdateFeatures: UpdateFeaturesRequest 0, UpdateFeaturesResponse 0 }
         $check! { UnregisterBroker: UnregisterBrokerRequest 0, UnregisterBrokerResponse 0 }
         $check! { DescribeCluster: DescribeClusterRequest 0, DescribeClusterResponse 0 }
@@ -77,9 +79,10 @@ macro_rules! for_each_message {
     };
 }
 
-/// The oracle has no streams groups. `make exactly-once` checks those with Kafka's own client.
+/// The oracle has no UnregisterController and no streams groups. `make exactly-once` checks the latter with Kafka's own client.
 fn known_to_oracle() -> impl Iterator<Item = &'static Api> {
-    Api::ALL.iter().filter(|api| !api.name().starts_with("Streams"))
+    let all = Api::ALL.iter().filter(|api| **api != Api::UnregisterController);
+    all.filter(|api| !api.name().starts_with("Streams"))
 }
 
 fn encode<T: Wire>(api: Api, version: i16, message: &T) -> Bytes {
@@ -131,6 +134,7 @@ fn normalise(debug: &str) -> String {
         (",error_message:None}", "}"),
         (",transaction_version:0}", "}"),
         (",is_cordoned:false}", "}"),
+        (",ack_when_committed:true}", "}"),
         ("topic_id:ID,", ""),
         (",cluster_id:None,node_id:-1}", "}"),
     ] {
@@ -181,7 +185,29 @@ fn every_message_reads_and_writes_as_the_oracle_does() {
     // ApiVersions 5, DescribeLogDirs 5, DeleteGroups 3, WriteTxnMarkers 2, TxnOffsetCommit 6, and the requests of
     // OffsetCommit 10 and OffsetFetch 10.
     let served: usize = known_to_oracle().map(|api| api.served().count()).sum();
+    // Nor does it know AddRaftVoter 1.
+    let served = served - 1;
     assert_eq!(checked, 2 * served - 14);
+}
+
+#[test]
+fn quorum_changes_that_the_oracle_does_not_know_have_these_bytes() {
+    let request = AddRaftVoterRequest {
+        timeout_ms: 5,
+        voter_id: 4,
+        voter_directory_id: Uuid([9; 16]),
+        listeners: vec![VoterListener { name: "C".into(), host: "h".into(), port: 258 }],
+        ..Default::default()
+    };
+    let listeners = [2, 2, b'C', 2, b'h', 1, 2, 0];
+    let bytes = [&[0, 0, 0, 0, 5, 0, 0, 0, 4][..], &[9; 16], &listeners, &[1, 0]].concat();
+    assert_eq!(encode(Api::AddRaftVoter, 1, &request), &bytes[..]);
+    assert_eq!(decode(Api::AddRaftVoter, 1, &bytes), Ok(request));
+
+    let request = UnregisterControllerRequest { controller_id: 4 };
+    assert_eq!(decode(Api::UnregisterController, 0, &[0, 0, 0, 4, 0]), Ok(request));
+    let response = UnregisterControllerResponse { error_code: 136, ..Default::default() };
+    assert_eq!(encode(Api::UnregisterController, 0, &response), &[0, 0, 0, 0, 0, 136, 0, 0][..]);
 }
 
 #[test]

@@ -89,6 +89,9 @@ pub(super) fn permissions(api: Api, version: i16) -> &'static [Permission] {
         | Api::ElectLeaders
         | Api::AlterPartitionReassignments
         | Api::UpdateFeatures
+        | Api::AddRaftVoter
+        | Api::RemoveRaftVoter
+        | Api::UnregisterController
         | Api::UnregisterBroker => &[(Alter, CLUSTER)],
     }
 }
@@ -239,6 +242,9 @@ pub(super) async fn ask(fixture: &Fixture, api: Api, version: i16) -> Vec<i16> {
         Api::DescribeClientQuotas => send!(DescribeClientQuotasRequest),
         Api::AlterClientQuotas => send!(AlterClientQuotasRequest, entries: one()),
         Api::DescribeQuorum => send!(DescribeQuorumRequest),
+        Api::AddRaftVoter => send!(AddRaftVoterRequest),
+        Api::RemoveRaftVoter => send!(RemoveRaftVoterRequest),
+        Api::UnregisterController => send!(UnregisterControllerRequest, controller_id: 9),
         Api::UpdateFeatures => send!(UpdateFeaturesRequest, feature_updates: one()),
         Api::DescribeCluster => send!(DescribeClusterRequest),
         Api::DescribeProducers => send!(DescribeProducersRequest, topics: indexes()),

@@ -1,14 +1,15 @@
 //! AlterConfigs, the older of the two: what a request does not name goes back to its default.
 
+use super::admin_call::AdminCall;
 use super::describe_configs::resource;
-use super::dispatch::{Call, Reply};
+use super::dispatch::Reply;
 use super::incremental_alter_configs::alter;
 use crate::controller::{ConfigChange, ConfigOperation, Refusal};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{AlterConfigsRequest, AlterConfigsResponse, ReplacedConfigs};
 
 pub(super) async fn handle(
-    call: Call,
+    call: AdminCall,
     request: AlterConfigsRequest,
 ) -> Reply<AlterConfigsResponse> {
     let changes = request.resources.into_iter().map(|asked| {
@@ -19,7 +20,7 @@ pub(super) async fn handle(
     AlterConfigsResponse { responses, ..Default::default() }.into()
 }
 
-fn change(call: &Call, asked: &ReplacedConfigs) -> Result<ConfigChange, Refusal> {
+fn change(call: &AdminCall, asked: &ReplacedConfigs) -> Result<ConfigChange, Refusal> {
     let resource = resource(asked.resource_type, &asked.resource_name)?;
     let mut operations = Vec::with_capacity(asked.configs.len());
     for config in &asked.configs {

@@ -1,6 +1,7 @@
 //! AlterPartitionReassignments: starts and cancels moves of replicas.
 
-use super::dispatch::{Call, Reply};
+use super::admin_call::AdminCall;
+use super::dispatch::Reply;
 use super::refusal::{DONE, Outcome, each, outcome, outcome_of, refused, results_of};
 use crate::controller::{ControllerRequest, Reassignment};
 use crate::protocol::ErrorCode;
@@ -12,7 +13,7 @@ use crate::service::AclOperation::Alter;
 use crate::types::{NodeId, TopicIdPartition, Uuid};
 
 pub(super) async fn handle(
-    call: Call,
+    call: AdminCall,
     request: AlterPartitionReassignmentsRequest,
 ) -> Reply<AlterPartitionReassignmentsResponse> {
     let image = match call.service().cluster_wide_view(&call.context, Alter) {

@@ -1,6 +1,7 @@
 //! ApiVersions: what the table of served APIs says, and which features there are.
 
-use super::dispatch::{Call, Reply};
+use super::admin_call::AdminCall;
+use super::dispatch::Reply;
 use crate::metadata::{FORMAT_LEVEL_MAX, FORMAT_LEVEL_MIN, KAFKA_FORMAT_FEATURE};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
@@ -12,6 +13,8 @@ use crate::protocol::kafka::{
 pub(super) const FEATURES: &[(&str, i16, i16)] = &[
     // What Kafka 4.4 has; tools want to see that it is there.
     ("metadata.version", 7, 33),
+    // Voters can be added and removed (KIP-853).
+    ("kraft.version", 0, 1),
     ("group.version", 0, 1),
     ("transaction.version", 0, 2),
     ("eligible.leader.replicas.version", 0, 1),
@@ -23,7 +26,7 @@ pub(super) const GROUP_TYPE_FEATURES: &[(&str, i16, i16)] = &[("streams.version"
 /// Before this version, Java clients do not take levels that begin at 0 (KAFKA-17011).
 const LEVEL_ZERO_FROM: i16 = 4;
 
-pub(super) async fn handle(call: Call, request: ApiVersionsRequest) -> Reply<ApiVersionsResponse> {
+pub(super) async fn handle(call: AdminCall, request: ApiVersionsRequest) -> Reply<ApiVersionsResponse> {
     let service = call.service();
     let cluster_id = service.cluster_identity().0.to_string();
     if let Err(code) = check_addressee(&request, &cluster_id, service.identity().node_id.0) {
@@ -34,7 +37,7 @@ pub(super) async fn handle(call: Call, request: ApiVersionsRequest) -> Reply<Api
     let group_types = GROUP_TYPE_FEATURES.iter().filter(|_| image.has_all_group_types());
     let features = FEATURES.iter().chain(group_types).chain([&format]);
     ApiVersionsResponse {
-        api_keys: Api::ALL.iter().copied().map(range).collect(),
+        api_keys: call.apis().map(range).collect(),
         supported_features: supported(call.version),
         finalized_features_epoch: image.features_epoch(),
         finalized_features: features.map(finalized).collect(),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::dispatch::Call;
+use super::admin_call::AdminCall;
 use crate::controller::Refusal;
 use crate::logging::ROOT;
 use crate::protocol::ErrorCode;
@@ -15,7 +15,7 @@ const SET: i8 = 0;
 const DELETE: i8 = 1;
 
 pub(super) fn describe(
-    call: &Call,
+    call: &AdminCall,
     asked: &DescribeConfigsResource,
 ) -> Result<Vec<DescribedConfig>, Refusal> {
     let loggers = call.service().loggers(&call.context)?;
@@ -34,7 +34,7 @@ pub(super) fn describe(
 }
 
 pub(super) fn alter(
-    call: &Call,
+    call: &AdminCall,
     asked: &AlterConfigsResource,
     validate_only: bool,
 ) -> Result<(), Refusal> {
@@ -58,7 +58,7 @@ pub(super) fn alter(
     call.service().alter_loggers(&call.context, changes, validate_only)
 }
 
-fn check_node(call: &Call, name: &str) -> Result<(), Refusal> {
+fn check_node(call: &AdminCall, name: &str) -> Result<(), Refusal> {
     let me = call.service().identity().node_id;
     match name.parse::<i32>() {
         Ok(id) if id == me.0 => Ok(()),

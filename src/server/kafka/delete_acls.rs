@@ -1,12 +1,13 @@
 //! DeleteAcls: removes the bindings that match each filter, and returns them.
 
 use super::acl_fields::filter;
-use super::dispatch::{Call, Reply};
+use super::admin_call::AdminCall;
+use super::dispatch::Reply;
 use super::refusal::{DONE, each, filled_in, outcome_of};
 use crate::metadata::security::AclBinding;
 use crate::protocol::kafka::{DeleteAclsRequest, DeleteAclsResponse, DeleteAclsResult, DeletedAcl};
 
-pub(super) async fn handle(call: Call, request: DeleteAclsRequest) -> Reply<DeleteAclsResponse> {
+pub(super) async fn handle(call: AdminCall, request: DeleteAclsRequest) -> Reply<DeleteAclsResponse> {
     let checked: Vec<_> = request.filters.iter().map(filter).collect();
     let valid = checked.iter().flatten().cloned().collect();
     let results = call.service().delete_acls(&call.context, valid).await;

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::acl_fields::filter;
-use super::dispatch::{Call, Reply};
+use super::admin_call::AdminCall;
+use super::dispatch::Reply;
 use super::refusal::{DONE, outcome_of};
 use crate::metadata::security::AclFilter;
 use crate::protocol::kafka::{
@@ -11,7 +12,7 @@ use crate::protocol::kafka::{
 };
 
 pub(super) async fn handle(
-    call: Call,
+    call: AdminCall,
     request: DescribeAclsRequest,
 ) -> Reply<DescribeAclsResponse> {
     let found = match filter(&request) {

@@ -2,8 +2,9 @@
 
 use std::collections::HashSet;
 
+use super::admin_call::AdminCall;
 use super::broker_loggers::{self, RESOURCE_BROKER_LOGGER};
-use super::dispatch::{Call, Reply};
+use super::dispatch::Reply;
 use super::refusal::outcome_of;
 use crate::controller::{Refusal, check_topic_name};
 use crate::metadata::config::{ConfigEntry, ConfigSource, Synonym};
@@ -16,7 +17,7 @@ use crate::types::settings::Kind;
 use crate::types::{ConfigResource, NodeId, java_double};
 
 pub(super) async fn handle(
-    call: Call,
+    call: AdminCall,
     request: DescribeConfigsRequest,
 ) -> Reply<DescribeConfigsResponse> {
     // A resource that is named twice is described once, so that a small request has no huge answer.
@@ -42,7 +43,7 @@ pub(super) async fn handle(
     DescribeConfigsResponse { results: results.collect(), ..Default::default() }.into()
 }
 
-fn entries(call: &Call, asked: &DescribeConfigsResource) -> Result<Vec<ConfigEntry>, Refusal> {
+fn entries(call: &AdminCall, asked: &DescribeConfigsResource) -> Result<Vec<ConfigEntry>, Refusal> {
     let resource = resource(asked.resource_type, &asked.resource_name)?;
     if let ConfigResource::Topic(name) = &resource {
         check_topic_name(name)?;

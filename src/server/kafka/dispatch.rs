@@ -9,6 +9,7 @@ use std::sync::atomic::AtomicI32;
 use bytes::BytesMut;
 use tracing::debug;
 
+use super::admin_call::{HandlerCall, takes_broker};
 use super::connection::{Answer, Service, Started};
 use super::gate::Gate;
 use super::output::Response;
@@ -36,7 +37,7 @@ pub(super) struct Call {
 
 impl Call {
     pub(super) fn service(&self) -> &BrokerService {
-        &self.front.service
+        self.front.service()
     }
 
     /// Submits a request to the controller, with a timeout as clients write it.
@@ -81,7 +82,7 @@ pub(super) struct Dispatcher {
 
 impl Dispatcher {
     pub(super) fn new(front: Arc<Front>, context: RequestContext) -> Self {
-        let meter = Arc::new(front.service.connection_meter(&context));
+        let meter = Arc::new(front.admin_service.connection_meter(&context));
         Self { front, context, meter, fetch_session: Arc::default() }
     }
 
@@ -94,6 +95,12 @@ impl Service for Dispatcher {
     fn start(&mut self, frame: BytesMut) -> Started {
         let (size, metrics) = (frame.len(), &self.front.config.metrics);
         match route(frame) {
+            Ok(Route::Serve { api, client, .. }) if !self.front.serves(api) => {
+                let name = api.name();
+                Started::Close(format!(
+                    "{client} sent {name} to a controller listener; it needs a broker's listener"
+                ))
+            }
             Ok(Route::Serve { api, version, correlation_id, client, body }) => {
                 metrics.count_request(api, size);
                 let meter = (self.meter.is_active())
@@ -201,6 +208,12 @@ macro_rules! start_rows {
                 $(Api::$name => handle(call, correlation_id, reader, super::$handler::handle),)+
             }
         }
+
+        pub(super) fn needs_broker(api: Api) -> bool {
+            match api {
+                $(Api::$name => takes_broker(super::$handler::handle),)+
+            }
+        }
     };
 }
 
@@ -272,11 +285,11 @@ impl<R: 'static> Handled<R> for Parked<R> {
     }
 }
 
-fn handle<Q, F>(
+fn handle<C: HandlerCall, Q, F>(
     call: Call,
     correlation_id: i32,
     mut reader: Reader,
-    handler: impl FnOnce(Call, Q) -> F,
+    handler: impl FnOnce(C, Q) -> F,
 ) -> Result<Started, crate::protocol::kafka::Error>
 where
     Q: Request<Response: ThrottleTime + Send + 'static>,
@@ -290,7 +303,7 @@ where
         debug!("{} version {version}: {error}", Q::API.name());
     }
     let meter = call.context.meter().cloned();
-    let handled = handler(call, request);
+    let handled = handler(C::of(call), request);
     Ok(handled.started(meter.clone(), move |mut reply| {
         if let Some(meter) = &meter {
             reply = with_throttle_time(reply, meter.clone());

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::dispatch::{Call, Reply};
+use super::admin_call::AdminCall;
+use super::dispatch::Reply;
 use super::refusal::{Outcome, outcome, outcome_of, refused, results_of};
 use crate::controller::{ControllerRequest, Refusal};
 use crate::protocol::ErrorCode;
@@ -22,7 +23,7 @@ const UNCLEAN: i8 = 1;
 type Outcomes = BTreeMap<(Arc<str>, i32), Outcome>;
 
 pub(super) async fn handle(
-    call: Call,
+    call: AdminCall,
     request: ElectLeadersRequest,
 ) -> Reply<ElectLeadersResponse> {
     let image = match call.service().cluster_wide_view(&call.context, Alter) {

@@ -1,8 +1,9 @@
 //! IncrementalAlterConfigs.
 
+use super::admin_call::AdminCall;
 use super::broker_loggers::{self, RESOURCE_BROKER_LOGGER};
 use super::describe_configs::resource;
-use super::dispatch::{Call, Reply};
+use super::dispatch::Reply;
 use super::refusal::{each, filled_in, outcome, results_of};
 use crate::controller::{ConfigChange, ConfigOperation, ControllerRequest, Refusal};
 use crate::metadata::config::MIN_ISR;
@@ -16,7 +17,7 @@ use crate::protocol::kafka::{
 const TIMEOUT_MS: i32 = 30_000;
 
 pub(super) async fn handle(
-    call: Call,
+    call: AdminCall,
     request: IncrementalAlterConfigsRequest,
 ) -> Reply<IncrementalAlterConfigsResponse> {
     let changes = request
@@ -37,7 +38,7 @@ pub(super) async fn handle(
 
 /// Makes the changes that could be read, of resources by type and name; the result of each, in their order.
 pub(super) async fn alter(
-    call: &Call,
+    call: &AdminCall,
     asked: impl Iterator<Item = (i8, Text, Result<ConfigChange, Refusal>)>,
     validate_only: bool,
 ) -> Vec<AlterConfigsResult> {

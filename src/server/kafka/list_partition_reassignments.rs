@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::dispatch::{Call, Reply};
+use super::admin_call::AdminCall;
+use super::dispatch::Reply;
 use super::refusal::outcome_of;
 use super::view;
 use crate::metadata::TopicImage;
@@ -13,7 +14,7 @@ use crate::protocol::kafka::{
 use crate::service::AclOperation::Describe;
 
 pub(super) async fn handle(
-    call: Call,
+    call: AdminCall,
     request: ListPartitionReassignmentsRequest,
 ) -> Reply<ListPartitionReassignmentsResponse> {
     let image = match call.service().cluster_wide_view(&call.context, Describe) {

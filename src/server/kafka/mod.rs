@@ -6,6 +6,8 @@
 mod acl_fields;
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
+mod add_raft_voter;
+mod admin_call;
 mod alter_client_quotas;
 mod alter_configs;
 mod alter_partition_reassignments;
@@ -63,6 +65,7 @@ mod offset_for_leader_epoch;
 mod output;
 mod produce;
 mod refusal;
+mod remove_raft_voter;
 mod renew_delegation_token;
 mod sasl_authenticate;
 mod sasl_handshake;
@@ -74,6 +77,7 @@ mod sync_group;
 mod transactions;
 mod txn_offset_commit;
 mod unregister_broker;
+mod unregister_controller;
 mod update_features;
 mod view;
 mod write_txn_markers;
@@ -97,8 +101,10 @@ use self::frames::Frames;
 use self::session::{Guarded, Session};
 use super::{ServerConfig, SharedMemory};
 use crate::net::Stream;
+use crate::protocol::kafka::Api;
 use crate::security::sasl::Authenticator;
-use crate::service::{BrokerService, RequestContext};
+use crate::service::{AdminService, BrokerService, RequestContext};
+use crate::types::HostPort;
 
 /// An admin request gets so much time at least. Clients that want no result give it none (librdkafka then takes
 /// REQUEST_TIMED_OUT for success), but want it done.
@@ -107,10 +113,21 @@ const ADMIN_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 /// For large frames of connections that have not logged in, such as Kerberos tickets.
 const LOGIN_MEMORY: usize = 64 << 20;
 
+/// A controller listener, as Kafka's admin clients see it.
+#[derive(Debug, Clone)]
+pub(crate) struct ControllerListener {
+    pub(crate) has_tls: bool,
+    /// Its advertised address, unless it is the listener whose addresses the nodes tell each other.
+    pub(crate) unshared_address: Option<HostPort>,
+}
+
 /// What every connection shares.
 #[derive(Debug)]
 pub(super) struct Front {
-    service: Arc<BrokerService>,
+    /// `None` on a controller listener.
+    service: Option<Arc<BrokerService>>,
+    admin_service: AdminService,
+    controller: Option<ControllerListener>,
     config: Arc<ServerConfig>,
     fetch_sessions: FetchSessions,
     login_memory: SharedMemory,
@@ -120,15 +137,36 @@ impl Front {
     pub(super) fn new(service: Arc<BrokerService>, config: Arc<ServerConfig>) -> Arc<Self> {
         let fetch_sessions = FetchSessions::new(config.fetch_sessions_max);
         Arc::new(Self {
-            service,
+            admin_service: service.admin_service(),
+            service: Some(service),
+            controller: None,
             config,
             fetch_sessions,
             login_memory: SharedMemory::new(LOGIN_MEMORY),
         })
     }
 
+    pub(super) fn of_controller(
+        admin_service: AdminService,
+        listener: ControllerListener,
+        config: Arc<ServerConfig>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            service: None,
+            admin_service,
+            controller: Some(listener),
+            config,
+            fetch_sessions: FetchSessions::new(0),
+            login_memory: SharedMemory::new(LOGIN_MEMORY),
+        })
+    }
+
     pub(super) fn service(&self) -> &Arc<BrokerService> {
-        &self.service
+        self.service.as_ref().expect("a controller listener serves no API that needs a broker")
+    }
+
+    fn serves(&self, api: Api) -> bool {
+        self.service.is_some() || !dispatch::needs_broker(api)
     }
 }
 
@@ -165,8 +203,8 @@ pub(super) async fn serve(
             Err(ended) => return debug!(%peer, "a connection ended before its login: {ended}"),
         }
     }
-    let context = front.service().apply_claim(context, claim).await;
-    if let Err(refusal) = front.service.wait_for_acls(&context).await {
+    let context = front.admin_service.apply_claim(context, claim).await;
+    if let Err(refusal) = front.admin_service.wait_for_acls(&context).await {
         return debug!(%peer, "closed a client connection: {}", refusal.message);
     }
     let frames = Frames::new(front.config.request_size_max, front.config.memory.clone(), first);

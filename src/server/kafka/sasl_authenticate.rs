@@ -1,10 +1,14 @@
 //! SaslAuthenticate outside a login. `session` serves those that belong to one.
 
-use super::dispatch::{Call, Reply};
+use super::admin_call::AdminCall;
+use super::dispatch::Reply;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 
-pub(super) async fn handle(_: Call, _: SaslAuthenticateRequest) -> Reply<SaslAuthenticateResponse> {
+pub(super) async fn handle(
+    _: AdminCall,
+    _: SaslAuthenticateRequest,
+) -> Reply<SaslAuthenticateResponse> {
     SaslAuthenticateResponse {
         error_code: ErrorCode::IllegalSaslState.code(),
         error_message: Some("no SASL login is in progress on this connection".into()),

@@ -1,10 +1,11 @@
 //! SaslHandshake where no login is possible: the listener has no SASL, or the session never expires.
 
-use super::dispatch::{Call, Reply};
+use super::admin_call::AdminCall;
+use super::dispatch::Reply;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{SaslHandshakeRequest, SaslHandshakeResponse};
 
-pub(super) async fn handle(_: Call, _: SaslHandshakeRequest) -> Reply<SaslHandshakeResponse> {
+pub(super) async fn handle(_: AdminCall, _: SaslHandshakeRequest) -> Reply<SaslHandshakeResponse> {
     let error_code = ErrorCode::IllegalSaslState.code();
     SaslHandshakeResponse { error_code, mechanisms: Vec::new() }.into()
 }

@@ -1,6 +1,7 @@
 //! UnregisterBroker: a broker that will not come back is forgotten.
 
-use super::dispatch::{Call, Reply};
+use super::admin_call::AdminCall;
+use super::dispatch::Reply;
 use super::refusal::outcome;
 use crate::controller::ControllerRequest;
 use crate::protocol::kafka::{UnregisterBrokerRequest, UnregisterBrokerResponse};
@@ -10,7 +11,7 @@ use crate::types::NodeId;
 const TIMEOUT_MS: i32 = 30_000;
 
 pub(super) async fn handle(
-    call: Call,
+    call: AdminCall,
     request: UnregisterBrokerRequest,
 ) -> Reply<UnregisterBrokerResponse> {
     let unregister = ControllerRequest::UnregisterBroker { node_id: NodeId(request.broker_id) };

@@ -1,7 +1,8 @@
 //! UpdateFeatures: finalises the format level. Each of Kafka's own features has one fixed level in a build.
 
+use super::admin_call::AdminCall;
 use super::api_versions::{FEATURES, GROUP_TYPE_FEATURES};
-use super::dispatch::{Call, Reply};
+use super::dispatch::Reply;
 use super::refusal::{DONE, Outcome, outcome, outcome_of, refused};
 use crate::controller::{ControllerRequest, Refusal};
 use crate::metadata::KAFKA_FORMAT_FEATURE;
@@ -12,7 +13,7 @@ use crate::protocol::kafka::{
 use crate::service::AclOperation::Alter;
 
 /// Features of Kafka that are not implemented. Level 0, disabled, is the one that holds.
-const DISABLED: &[&str] = &["kraft.version", "share.version"];
+const DISABLED: &[&str] = &["share.version"];
 
 /// Values of `upgrade_type`.
 const UPGRADE: i8 = 1;
@@ -20,7 +21,7 @@ const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
 
 pub(super) async fn handle(
-    call: Call,
+    call: AdminCall,
     request: UpdateFeaturesRequest,
 ) -> Reply<UpdateFeaturesResponse> {
     let (current, has_group_types) = match call.service().cluster_wide_view(&call.context, Alter) {
@@ -46,7 +47,7 @@ pub(super) async fn handle(
 
 /// Passes the update of the format level, if the request has one, to the active controller.
 async fn finalize(
-    call: &Call,
+    call: &AdminCall,
     request: &UpdateFeaturesRequest,
     current: i16,
 ) -> Result<(), Refusal> {
@@ -99,7 +100,7 @@ fn update(asked: &FeatureUpdate, has_group_types: bool) -> Outcome {
         Some((.., current)) if *current == level => DONE,
         Some((.., current)) => refused(
             ErrorCode::InvalidUpdateVersion,
-            format!("{name} is fixed at level {current} in this release; {hint}"),
+            format!("{name} is fixed at level {current} in this release and cannot be set to {level}; {hint}"),
         ),
         None if level == 0 && DISABLED.contains(&name) => DONE,
         // The controller decides.

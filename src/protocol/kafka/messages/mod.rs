@@ -33,6 +33,7 @@ mod tokens;
 mod topics;
 mod transaction_log;
 mod transactions;
+mod voters;
 
 pub use acls::*;
 pub use api_versions::*;
@@ -67,6 +68,7 @@ pub use tokens::*;
 pub use topics::*;
 pub use transaction_log::*;
 pub use transactions::*;
+pub use voters::*;
 
 /// What a field of authorised operations holds when nobody asked for them.
 pub const OPERATIONS_OMITTED: i32 = i32::MIN;

@@ -1,0 +1,219 @@
+//! Kafka's changes of the quorum (KIP-853), which name a voter by node id and directory id.
+//!
+//! Those ids are checked here. The change itself is that of `kontiki quorum`, with the active controller's safety checks.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::AclOperation::Alter;
+use super::quorum_progress::{QuorumProgress, ReplicaProgress, timed_out};
+use super::{RequestContext, Resource, Service};
+use crate::controller::{ControllerRequest, Refusal};
+use crate::protocol::ErrorCode;
+use crate::security::audit::Change;
+use crate::types::{DirectoryId, NodeId, time};
+
+/// How long a controller that has just started may take to join and catch up, and a new leader to take over.
+const SETTLING_MAX: Duration = Duration::from_secs(5);
+const POLL: Duration = Duration::from_millis(100);
+
+/// A voter as a request names it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct VoterKey<'a> {
+    pub(crate) cluster_id: Option<&'a str>,
+    pub(crate) node_id: NodeId,
+    pub(crate) directory_id: DirectoryId,
+}
+
+impl Service {
+    /// Makes an observer a voter. `ports` are those of its controller listeners, as the caller knows them.
+    pub(crate) async fn add_voter(
+        &self,
+        context: &RequestContext,
+        key: VoterKey<'_>,
+        ports: &[u16],
+        timeout: Duration,
+    ) -> Result<(), Refusal> {
+        let checked = self.check_addition(context, key, ports, timeout).await;
+        let request = ControllerRequest::AddVoter { node_id: key.node_id };
+        self.submit_checked(context, checked, request, timeout).await
+    }
+
+    /// Makes a voter an observer. The active controller hands over first.
+    pub(crate) async fn remove_voter(
+        &self,
+        context: &RequestContext,
+        key: VoterKey<'_>,
+        timeout: Duration,
+    ) -> Result<(), Refusal> {
+        let checked = self.prepare_removal(context, key, timeout).await;
+        let request = ControllerRequest::RemoveVoter { node_id: key.node_id };
+        self.submit_checked(context, checked, request, timeout).await
+    }
+
+    /// Takes a stopped controller that does not vote out of the quorum.
+    pub(crate) async fn unregister_controller(
+        &self,
+        context: &RequestContext,
+        node_id: NodeId,
+        timeout: Duration,
+    ) -> Result<(), Refusal> {
+        let change = || [Change::new("UnregisterController", "Node", &node_id.to_string())];
+        let mut trail = self.trail(context, change);
+        let unregistered = async {
+            self.authorize(context, Alter, Resource::Cluster)?;
+            self.policy.acl_guard.as_ref().map_or(Ok(()), |guard| guard.admit_change())?;
+            let quorum = self.policy.quorum.as_ref().ok_or_else(|| {
+                let message = "this node cannot unregister controllers; ask another one";
+                Refusal::new(ErrorCode::UnsupportedVersion, message)
+            })?;
+            quorum.unregister(node_id, timeout).await.map_err(|error| timed_out(&error))?
+        };
+        let result = Box::pin(unregistered).await;
+        trail.finish(result.as_ref().err().map(|refusal| refusal.code));
+        result
+    }
+
+    /// A request that failed its checks is audited like one that the controller refused.
+    async fn submit_checked(
+        &self,
+        context: &RequestContext,
+        checked: Result<(), Refusal>,
+        request: ControllerRequest,
+        timeout: Duration,
+    ) -> Result<(), Refusal> {
+        if let Err(refusal) = checked {
+            self.trail(context, || self.changes_of(&request)).finish(Some(refusal.code));
+            return Err(refusal);
+        }
+        self.submit(context, request, timeout).await.map(drop)
+    }
+
+    fn admit_key(&self, context: &RequestContext, key: VoterKey<'_>) -> Result<(), Refusal> {
+        self.authorize(context, Alter, Resource::Cluster)?;
+        let VoterKey { cluster_id, node_id, directory_id } = key;
+        let ours = self.cluster_identity().0.to_string();
+        if let Some(theirs) = cluster_id.filter(|theirs| *theirs != ours) {
+            let message = format!("the request is for cluster {theirs:?}, but this is {ours}");
+            return Err(Refusal::new(ErrorCode::InconsistentClusterId, message));
+        }
+        if node_id.0 < 0 || directory_id.is_zero() {
+            return Err(invalid(format!(
+                "node id {node_id} with directory id {directory_id} is not a valid voter"
+            )));
+        }
+        Ok(())
+    }
+
+    async fn check_addition(
+        &self,
+        context: &RequestContext,
+        key: VoterKey<'_>,
+        ports: &[u16],
+        timeout: Duration,
+    ) -> Result<(), Refusal> {
+        self.admit_key(context, key)?;
+        let node_id = key.node_id;
+        let first = self.quorum_progress(context, timeout).await?;
+        let goal = first.high_watermark;
+        let is_settled = |view: &QuorumProgress| {
+            let observer = view.observers.iter().find(|it| it.node_id == node_id);
+            view.voter(node_id).is_some()
+                || observer.is_some_and(|it| it.log_end_offset >= Some(goal))
+        };
+        let view = self.settled(context, first, is_settled, timeout).await?;
+        if view.voter(node_id).is_some() {
+            let message = format!("node {node_id} is already among the voters {}", listed(&view));
+            return Err(Refusal::new(ErrorCode::DuplicateVoter, message));
+        }
+        let observer = view.observers.iter().find(|it| it.node_id == node_id).ok_or_else(|| {
+            let message = format!(
+                "node {node_id} has not joined the cluster; start it with \
+                 controller.quorum.bootstrap.servers, then add it"
+            );
+            Refusal::new(ErrorCode::RequestTimedOut, message)
+        })?;
+        if !self.has_directory(observer, key.directory_id) {
+            return Err(invalid(format!(
+                "node {node_id} has directory id {}, not {}; use the configuration file that it runs with",
+                observer.directory_id, key.directory_id
+            )));
+        }
+        // The controller refuses a broker-only node in its own words.
+        if observer.is_controller && !ports.contains(&observer.address.port) {
+            return Err(invalid(format!(
+                "node {node_id} has joined with the address {}, but the request has listeners on the ports {ports:?}",
+                observer.address
+            )));
+        }
+        Ok(())
+    }
+
+    async fn prepare_removal(
+        &self,
+        context: &RequestContext,
+        key: VoterKey<'_>,
+        timeout: Duration,
+    ) -> Result<(), Refusal> {
+        self.admit_key(context, key)?;
+        let VoterKey { node_id, directory_id, .. } = key;
+        let view = self.quorum_progress(context, timeout).await?;
+        let not_found = |message| Refusal::new(ErrorCode::VoterNotFound, message);
+        if !view.voter(node_id).is_some_and(|voter| self.has_directory(voter, directory_id)) {
+            return Err(not_found(format!(
+                "node {node_id} with directory id {directory_id} is not among the voters {}",
+                listed(&view)
+            )));
+        }
+        if view.leader_id != Some(node_id) {
+            return Ok(());
+        }
+        let others = view.voters.iter().filter(|it| it.node_id != node_id);
+        let successor = others.max_by_key(|it| (it.log_end_offset, it.last_fetch_ms));
+        // Kafka has this code for the last voter too.
+        let successor = successor.ok_or_else(|| {
+            not_found(format!("node {node_id} is the only voter; add another one first"))
+        })?;
+        let transfer = ControllerRequest::TransferController { node_id: successor.node_id };
+        self.submit(context, transfer, timeout).await.map_err(|Refusal { code, message }| {
+            let message = format!("active controller {node_id} cannot hand over: {message}");
+            Refusal::new(code, message)
+        })?;
+        let has_moved = |view: &QuorumProgress| view.leader_id != Some(node_id);
+        self.settled(context, view, has_moved, timeout).await.map(drop)
+    }
+
+    /// The first view for which `holds` is true, or the last one after a bounded wait.
+    async fn settled(
+        &self,
+        context: &RequestContext,
+        mut view: QuorumProgress,
+        holds: impl Fn(&QuorumProgress) -> bool,
+        timeout: Duration,
+    ) -> Result<QuorumProgress, Refusal> {
+        let deadline = time::now() + SETTLING_MAX.min(timeout / 2);
+        while !holds(&view) && time::now() < deadline {
+            sleep(POLL).await;
+            view = self.quorum_progress(context, timeout).await?;
+        }
+        Ok(view)
+    }
+
+    /// Kafka's tool reads the id from `meta.properties`, which on a combined node may be that of a log directory.
+    fn has_directory(&self, replica: &ReplicaProgress, id: DirectoryId) -> bool {
+        let image = self.node.image();
+        let broker = image.broker(replica.node_id);
+        id.raft_node_id() == replica.directory_id.raft_node_id()
+            || broker.is_some_and(|it| it.registration.directory_ids.contains(&id))
+    }
+}
+
+fn listed(view: &QuorumProgress) -> String {
+    let voters = view.voters.iter().map(|it| format!("{} ({})", it.node_id, it.directory_id));
+    voters.collect::<Vec<_>>().join(", ")
+}
+
+fn invalid(message: String) -> Refusal {
+    Refusal::new(ErrorCode::InvalidRequest, message)
+}
