@@ -14,6 +14,7 @@
 
 mod admin;
 mod alter_partition;
+pub(crate) mod client_metrics;
 #[cfg(test)]
 mod cluster_test;
 pub(crate) mod cold_read;

@@ -8,6 +8,7 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 
 use super::Broker;
+use super::client_metrics::ClientMetrics;
 use super::group_lag::GroupLag;
 use super::partition::Partition;
 use super::rebalances::Rebalances;
@@ -18,6 +19,7 @@ use crate::types::metrics::{SERIES_MAX_DEFAULT, SERIES_MAX_KEY};
 #[derive(Debug, Clone, Default)]
 pub(super) struct WorkloadMetrics {
     pub(super) rebalances: Arc<Rebalances>,
+    pub(super) clients: Arc<ClientMetrics>,
     topics: Arc<TopicMetrics>,
     lag: Arc<GroupLag>,
     series_max: Arc<AtomicUsize>,
@@ -46,6 +48,7 @@ impl WorkloadMetrics {
 impl Collector for WorkloadMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
         self.topics.encode(&mut encoder)?;
+        self.clients.encode(&mut encoder)?;
         self.lag.encode(&mut encoder)?;
         self.rebalances.encode(&mut encoder)
     }

@@ -90,6 +90,8 @@ keys! {
     LOG_FORMAT "logging.format" = "text", "Format of the node's own log on standard error: text or json.";
     METRICS_SERIES "metrics.max.series" = "1000",
         "Maximum number of topics, and of pairs of group and topic, that get their own series in this broker's metrics.";
+    CLIENT_SERIES "metrics.max.client.series" = "10000",
+        "Maximum number of series that this broker keeps of the metrics that clients push.";
     RACK "broker.rack" = "", "Rack of this node: replicas of a partition are spread over racks.";
     REPLICA_SELECTOR "replica.selector.class" = "",
         "org.apache.kafka.common.replica.RackAwareReplicaSelector: consumers that name a rack (client.rack) read from a replica there. Default: from the leader.";

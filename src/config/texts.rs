@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::keys::{
-    COMMIT_TIMEOUT, DELETE_TOPICS, KEYS, LOG_FORMAT, LOGIN_TIMEOUT, METRICS_SERIES,
+    CLIENT_SERIES, COMMIT_TIMEOUT, DELETE_TOPICS, KEYS, LOG_FORMAT, LOGIN_TIMEOUT, METRICS_SERIES,
     PARTITIONS_PER_RESPONSE,
 };
 use super::ranges::INT_MAX;
@@ -20,6 +20,10 @@ impl Reader<'_> {
         self.number::<i32>(LOGIN_TIMEOUT, 1..=INT_MAX);
         self.parsed(LOG_FORMAT, Format::Text);
         self.number::<i32>(METRICS_SERIES, 0..=1_000_000);
+        self.number::<i32>(CLIENT_SERIES, 0..=1_000_000);
+        if self.set.contains_key("telemetry.max.bytes") {
+            self.number::<i32>("telemetry.max.bytes", 1..=INT_MAX);
+        }
         self.quota_settings();
         self.tokens();
         self.check_group_types();

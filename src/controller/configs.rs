@@ -9,13 +9,17 @@ use super::formats::require_level;
 use super::sweep::Sweep;
 use super::{ConfigChange, ConfigOperation, ControllerReply, Decision, RECORDS_MAX, Refusal};
 use crate::metadata::config::{
-    ConfigDef, ConfigKind, ELECTION_KEYS, InvalidConfig, check_scope, cluster_def, group_config_level, group_def,
+    ConfigDef, ConfigKind, ELECTION_KEYS, InvalidConfig, KEEP_THROTTLE, subscription_def, validate_subscription, check_scope, cluster_def, group_config_level, group_def,
     list_items, topic_def, validate_topic,
 };
-use crate::metadata::{MetadataImage, MetadataRecord, TopicImage};
+use crate::metadata::{GROUP_TYPES_LEVEL, MetadataImage, MetadataRecord, TopicImage};
 use crate::protocol::ErrorCode;
 use crate::types::ConfigResource;
 use crate::types::settings::{self, Kind};
+
+/// Every broker matches every client that pushes metrics against all subscriptions.
+const SUBSCRIPTIONS_MAX: usize = 256;
+const SUBSCRIPTION_NAME_SIZE_MAX: usize = 255;
 
 pub(super) fn alter(
     image: &MetadataImage,
@@ -58,9 +62,9 @@ fn alter_resource(
     let nothing = OrdMap::new();
     let current = image.configs.get(resource).unwrap_or(&nothing);
     let mut wanted: BTreeMap<&str, Option<String>> = BTreeMap::new();
-    for (key, operation) in &change.operations {
+    for (key, operation) in change.operations.iter().filter(|(key, _)| key != KEEP_THROTTLE) {
         let value = altered(image, resource, key, operation, current.get(key).map(String::as_str))
-            .map_err(|invalid| Refusal::new(ErrorCode::InvalidConfig, invalid.0))?;
+            .map_err(|invalid| Refusal::new(invalid_code(resource, key, operation), invalid.0))?;
         if wanted.insert(key, value).is_some() {
             return Err(Refusal::new(
                 ErrorCode::InvalidRequest,
@@ -75,6 +79,9 @@ fn alter_resource(
     if matches!(resource, ConfigResource::Group(_)) {
         check_group(image, &wanted, current)?;
     }
+    let mark = super::throttles::mark(image, change, |key| {
+        wanted.get(key).map_or(current.get(key), Option::as_ref).is_some_and(|it| !it.is_empty())
+    });
     let made = wanted.into_iter().filter(|(key, value)| current.get(*key) != value.as_ref());
     Ok(made
         .map(|(key, value)| MetadataRecord::Config {
@@ -82,7 +89,36 @@ fn alter_resource(
             key: key.to_owned(),
             value,
         })
+        .chain(mark)
         .collect())
+}
+
+/// For subscriptions, Kafka calls an unknown key or an interval out of range an invalid request.
+fn invalid_code(resource: &ConfigResource, key: &str, operation: &ConfigOperation) -> ErrorCode {
+    let is_number = matches!(operation, ConfigOperation::Set(it) if it.trim().parse::<i32>().is_ok());
+    let is_request = subscription_def(key).is_none() || (key == "interval.ms" && is_number);
+    match resource.subscription_name().is_some() && is_request {
+        true => ErrorCode::InvalidRequest,
+        false => ErrorCode::InvalidConfig,
+    }
+}
+
+fn check_subscription(image: &MetadataImage, name: &str) -> Result<(), Refusal> {
+    require_level(image, GROUP_TYPES_LEVEL)?;
+    if !(1..=SUBSCRIPTION_NAME_SIZE_MAX).contains(&name.len()) {
+        let message = format!(
+            "the name of a subscription has 1 to {SUBSCRIPTION_NAME_SIZE_MAX} bytes, not {}",
+            name.len()
+        );
+        return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+    }
+    if image.subscriptions().filter(|(other, _)| *other != name).count() >= SUBSCRIPTIONS_MAX {
+        let message = format!(
+            "cannot create {name:?}: the cluster has {SUBSCRIPTIONS_MAX} subscriptions; delete one"
+        );
+        return Err(Refusal::new(ErrorCode::PolicyViolation, message));
+    }
+    Ok(())
 }
 
 fn check_group(
@@ -108,6 +144,7 @@ fn check_group(
 
 fn check_resource(image: &MetadataImage, resource: &ConfigResource) -> Result<(), Refusal> {
     match resource {
+        _ if let Some(name) = resource.subscription_name() => check_subscription(image, name),
         ConfigResource::Topic(name) if image.topic(name).is_none() => Err(Refusal::new(
             ErrorCode::UnknownTopicOrPartition,
             format!("there is no topic {name}"),
@@ -132,7 +169,9 @@ fn altered(
     current: Option<&str>,
 ) -> Result<Option<String>, InvalidConfig> {
     check_scope(resource, key)?;
+    let is_subscription = resource.subscription_name().is_some();
     let (def, setting) = match resource {
+        _ if is_subscription => (subscription_def(key), None),
         ConfigResource::Topic(_) => (topic_def(key), None),
         ConfigResource::Group(_) => (group_def(key), None),
         ConfigResource::Broker(_) | ConfigResource::Cluster => {
@@ -140,6 +179,7 @@ fn altered(
         }
     };
     let valid = |value: &str| match resource {
+        _ if is_subscription => validate_subscription(key, value).map(Some),
         ConfigResource::Topic(_) => validate_topic(key, value).map(Some),
         ConfigResource::Group(_) => image.validate_group(key, value).map(Some),
         ConfigResource::Broker(_) | ConfigResource::Cluster => {

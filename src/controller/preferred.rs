@@ -111,7 +111,8 @@ fn elect_each(
                 let result = match image.topic_and_partition(id) {
                     Some((topic, partition)) => elect_one(id, topic, partition),
                     None => {
-                        refuse(ErrorCode::UnknownTopicOrPartition, "the partition does not exist")
+                        let message = format!("partition {} does not exist", id.partition);
+                        refuse(ErrorCode::UnknownTopicOrPartition, message)
                     }
                 };
                 results.push((id, result));

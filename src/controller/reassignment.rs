@@ -18,7 +18,8 @@ pub(super) fn reassign(image: &MetadataImage, asked: &[Reassignment]) -> Decisio
     let mut named = BTreeSet::new();
     for reassignment in asked {
         let decided = if !named.insert(reassignment.partition) {
-            refuse(ErrorCode::InvalidRequest, "the partition is listed twice")
+            let number = reassignment.partition.partition;
+            refuse(ErrorCode::InvalidRequest, format!("partition {number} is listed twice"))
         } else {
             reassign_one(image, reassignment)
         };
@@ -34,7 +35,8 @@ pub(super) fn reassign_one(
 ) -> Result<Option<MetadataRecord>, Refusal> {
     let id = asked.partition;
     let Some((topic, old)) = image.topic_and_partition(id) else {
-        return refuse(ErrorCode::UnknownTopicOrPartition, "the partition does not exist");
+        let message = format!("partition {} does not exist", id.partition);
+        return refuse(ErrorCode::UnknownTopicOrPartition, message);
     };
     let wanted = match &asked.replicas {
         Some(target) => start(image, old, target)?,
@@ -104,7 +106,12 @@ fn keep_copies(
     if !has_copies || leading.is_some_and(|nodes| staying(nodes) == 0) {
         return refuse(
             ErrorCode::InvalidReplicaAssignment,
-            "cancelling would leave too few in-sync replicas; wait for the original replicas to catch up",
+            format!(
+                "cancelling would leave too few in-sync replicas ({} of {}, with min.insync.replicas={min_isr}); \
+                 wait for the original replicas to catch up",
+                staying(&old.isr),
+                old.isr.len()
+            ),
         );
     }
     wanted.isr.retain(|node| wanted.replicas.contains(node));

@@ -237,6 +237,31 @@ fn a_throttle_goes_with_the_move_and_the_rates_with_the_last_throttle() {
     assert_eq!(configs(&world), Vec::<String>::new());
 }
 
+#[test]
+fn a_throttle_of_kafkas_tools_stays_until_they_remove_it() {
+    let mut world = world();
+    let alter = |world: &mut World, operation| {
+        let keep = (crate::metadata::config::KEEP_THROTTLE.to_owned(), ConfigOperation::Delete);
+        let operations = vec![(THROTTLED_REPLICAS[0].to_owned(), operation), keep];
+        let changes = vec![ConfigChange { resource: ConfigResource::Topic("a".into()), operations }];
+        world.call(ControllerRequest::AlterConfigs { changes, validate_only: false }).unwrap();
+    };
+    for (level, is_kept) in [(4, false), (5, true)] {
+        world.image.features.insert(crate::metadata::FORMAT_FEATURE.to_owned(), level);
+        alter(&mut world, ConfigOperation::Set("0:1".to_owned()));
+        assert_eq!(ask(&mut world, Some(&[1, 4])), ErrorCode::None);
+        assert_eq!(ask(&mut world, None), ErrorCode::None);
+        assert_eq!(world.image.topic_configs("a").is_some(), is_kept, "level {level}");
+    }
+    alter(&mut world, ConfigOperation::Delete);
+    assert_eq!(configs(&world), Vec::<String>::new());
+
+    alter(&mut world, ConfigOperation::Set("0:1".to_owned()));
+    let topics = vec![crate::controller::TopicSelector::Name("a".into())];
+    world.call(ControllerRequest::DeleteTopics { topics }).unwrap();
+    assert_eq!(configs(&world), Vec::<String>::new());
+}
+
 /// Whoever wants a throttle sets it before the move.
 #[test]
 fn a_throttle_goes_too_when_its_move_is_refused_or_has_nothing_to_copy() {

@@ -1,13 +1,37 @@
 //! What goes with the end of a move: the throttle of its replicas, and the rates once nothing is throttled any more.
 //!
 //! A throttle is set before its move, so it also goes when that is refused, or has nothing to copy.
+//! One that was set through Kafka's protocol stays, because `kafka-reassign-partitions --verify` removes it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Reassignment;
-use crate::metadata::config::{THROTTLED_RATES, THROTTLED_REPLICAS, list_items};
-use crate::metadata::{MetadataImage, MetadataRecord};
+use super::{ConfigChange, Reassignment};
+use crate::metadata::config::{KEEP_THROTTLE, THROTTLED_RATES, THROTTLED_REPLICAS, list_items};
+use crate::metadata::{GROUP_TYPES_LEVEL, MetadataImage, MetadataRecord};
 use crate::types::{ConfigResource, TopicId, TopicIdPartition};
+
+/// The record that says whether a topic keeps its throttles after `change`, if that changes. The last writer decides.
+pub(super) fn mark(
+    image: &MetadataImage,
+    change: &ConfigChange,
+    is_set_after: impl Fn(&str) -> bool,
+) -> Option<MetadataRecord> {
+    let ConfigResource::Topic(topic) = &change.resource else { return None };
+    let names = |wanted: &str| change.operations.iter().any(|(key, _)| key == wanted);
+    if !THROTTLED_REPLICAS.into_iter().any(names) || image.format_level() < GROUP_TYPES_LEVEL {
+        return None;
+    }
+    let keeps = names(KEEP_THROTTLE) && THROTTLED_REPLICAS.into_iter().any(is_set_after);
+    (keeps != is_kept(image, topic)).then(|| MetadataRecord::Config {
+        resource: ConfigResource::kept_throttles(),
+        key: topic.to_string(),
+        value: keeps.then(|| "true".to_owned()),
+    })
+}
+
+fn is_kept(image: &MetadataImage, topic: &str) -> bool {
+    image.configs.get(&ConfigResource::kept_throttles()).is_some_and(|it| it.contains_key(topic))
+}
 
 /// What follows from `records`, which were decided on `image` when somebody `asked` for these moves.
 pub(super) fn cleared(
@@ -33,7 +57,8 @@ pub(super) fn cleared(
     let mut cleared = Vec::new();
     for (topic_id, partitions) in ended {
         let Some(topic) = image.topic_by_id(topic_id) else { continue };
-        let Some(configs) = image.topic_configs(&topic.name) else { continue };
+        let configs = image.topic_configs(&topic.name).filter(|_| !is_kept(image, &topic.name));
+        let Some(configs) = configs else { continue };
         for key in THROTTLED_REPLICAS {
             let Some(list) = configs.get(key) else { continue };
             let is_over = |item: &str| {
@@ -52,7 +77,7 @@ pub(super) fn cleared(
         }
     }
     if !cleared.is_empty() && nothing_is_throttled(image, &cleared) {
-        for (resource, configs) in &image.configs {
+        for (resource, configs) in image.configs.iter().filter(|(it, _)| !it.is_reserved()) {
             for key in THROTTLED_RATES.into_iter().filter(|key| configs.contains_key(*key)) {
                 let (resource, key) = (resource.clone(), key.to_owned());
                 cleared.push(MetadataRecord::Config { resource, key, value: None });
@@ -74,6 +99,6 @@ fn nothing_is_throttled(image: &MetadataImage, cleared: &[MetadataRecord]) -> bo
     };
     image.configs.iter().all(|(resource, configs)| {
         let mut set = THROTTLED_REPLICAS.into_iter().filter(|key| configs.contains_key(*key));
-        set.all(|key| goes(resource, key))
+        resource.is_reserved() || set.all(|key| goes(resource, key))
     })
 }

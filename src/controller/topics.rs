@@ -140,7 +140,9 @@ impl<'a> Creation<'a> {
             _ => {
                 return refuse(
                     ErrorCode::InvalidPartitions,
-                    "the number of partitions must be larger than 0, or -1 for the default",
+                    format!(
+                        "the number of partitions must be larger than 0, or -1 for the default, not {partition_count}"
+                    ),
                 );
             }
         };
@@ -151,7 +153,9 @@ impl<'a> Creation<'a> {
                 _ => {
                     return refuse(
                         ErrorCode::InvalidReplicationFactor,
-                        "the replication factor must be larger than 0, or -1 for the default",
+                        format!(
+                            "the replication factor must be larger than 0, or -1 for the default, not {factor}"
+                        ),
                     );
                 }
             },
@@ -167,7 +171,10 @@ impl<'a> Creation<'a> {
         if topic.partition_count != -1 || topic.replication_factor != -1 {
             return refuse(
                 ErrorCode::InvalidRequest,
-                "with manual assignments, partition count and replication factor must both be -1",
+                format!(
+                    "with manual assignments, partition count and replication factor must both be -1, not {} and {}",
+                    topic.partition_count, topic.replication_factor
+                ),
             );
         }
         let invalid = |reason: String| refuse(ErrorCode::InvalidReplicaAssignment, reason);
@@ -183,8 +190,9 @@ impl<'a> Creation<'a> {
             }
             if assignments.first().is_some_and(|first| first.len() != replicas.len()) {
                 return invalid(format!(
-                    "partition {partition} has {} replicas, which differs from partition 0",
-                    replicas.len()
+                    "partition {partition} has {} replicas, which differs from partition 0 with {}",
+                    replicas.len(),
+                    assignments[0].len()
                 ));
             }
             check_replicas(self.image, usize::try_from(partition).unwrap_or(0), replicas)?;

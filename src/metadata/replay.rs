@@ -148,7 +148,7 @@ impl MetadataImage {
                     self.unclean.remove(&TopicIdPartition { topic_id: *topic_id, partition });
                 }
                 self.configs.remove(&ConfigResource::Topic(topic.name.clone()));
-                Ok(())
+                self.replay_config(&ConfigResource::kept_throttles(), &topic.name, None)
             }
             MetadataRecord::Partition(record) => self.replay_partition(record, states),
             MetadataRecord::PartitionChange(record) => self.replay_partition_change(record, states),
@@ -347,6 +347,7 @@ impl MetadataImage {
     ) -> Result<(), ReplayError> {
         if let ConfigResource::Topic(name) = resource
             && !self.topic_ids.contains_key(name)
+            && !resource.is_reserved()
         {
             return contradiction(format!("config {key} of topic {name}, which does not exist"));
         }

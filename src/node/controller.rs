@@ -73,7 +73,9 @@ impl Administered for DedicatedController {
     fn config_entries(&self, resource: &ConfigResource) -> Result<Vec<ConfigEntry>, Refusal> {
         let (image, me) = (self.quorum.image(), self.identity.node_id);
         match resource {
-            ConfigResource::Topic(name) if image.topic(name).is_none() => {
+            ConfigResource::Topic(name)
+                if image.topic(name).is_none() && resource.subscription_name().is_none() =>
+            {
                 let message = format!("topic {name} does not exist");
                 Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, message))
             }

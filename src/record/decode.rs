@@ -56,7 +56,7 @@ pub(super) fn inspect_body<T>(
 }
 
 /// All of it, unless it is more than `size_max` bytes.
-pub(super) fn decompress(
+pub(crate) fn decompress(
     codec: u8,
     bytes: &[u8],
     size_max: usize,

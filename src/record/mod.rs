@@ -28,6 +28,7 @@ pub use batch::{
 };
 pub use builder::BatchBuilder;
 pub use compression::Compression;
+pub(crate) use decode::decompress;
 pub use error::{RecordError, Refusal};
 pub use marker::{EndMarker, end_marker};
 pub use records::{Record, Records, records, visit_timestamps};

@@ -179,6 +179,7 @@ impl Service {
 impl<'a> From<&'a ConfigResource> for Resource<'a> {
     fn from(resource: &'a ConfigResource) -> Self {
         match resource {
+            _ if resource.is_reserved() => Self::Cluster,
             ConfigResource::Topic(name) => Self::Topic(name),
             ConfigResource::Group(name) => Self::Group(name),
             ConfigResource::Broker(_) | ConfigResource::Cluster => Self::Cluster,

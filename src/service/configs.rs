@@ -1,7 +1,9 @@
 //! Operations on the configs of topics, brokers and groups.
 
-use super::{AclOperation, BrokerService, RequestContext, Service};
+use super::{AclOperation, BrokerService, RequestContext, Resource, Service};
+use crate::controller::formats::require_level;
 use crate::controller::{ConfigChange, ConfigOperation, CreatedTopic, Refusal};
+use crate::metadata::GROUP_TYPES_LEVEL;
 use crate::metadata::config::{
     ConfigEntry, ConfigSource, IO_THREADS, InvalidConfig, MIN_ISR, MinIsr, cluster_def,
     needs_restart, read_only, validate_topic,
@@ -9,7 +11,7 @@ use crate::metadata::config::{
 use crate::net::ConnectionLimits;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::ConfigView;
-use crate::types::{ConfigResource, settings};
+use crate::types::{ConfigResource, NodeId, settings};
 
 impl Service {
     /// Every config of a resource with its effective value.
@@ -47,6 +49,10 @@ impl Service {
         change: &mut ConfigChange,
     ) -> Result<(), Refusal> {
         self.authorize_config(context, AclOperation::AlterConfigs, &change.resource)?;
+        if change.resource.subscription_name().is_some() {
+            // A controller of an older release would answer that there is no such topic.
+            require_level(&self.node.image(), GROUP_TYPES_LEVEL)?;
+        }
         if matches!(change.resource, ConfigResource::Topic(_) | ConfigResource::Group(_))
             || change.operations.iter().all(|(key, _)| cluster_def(key).is_some())
         {
@@ -143,6 +149,22 @@ fn is_restated(in_force: &[ConfigView], key: &str, operation: &ConfigOperation) 
 }
 
 impl BrokerService {
+    /// All topics and live brokers, and the groups and client metrics subscriptions that have a config.
+    pub(crate) fn config_resources(
+        &self,
+        context: &RequestContext,
+    ) -> Result<Vec<ConfigResource>, Refusal> {
+        self.authorize(context, AclOperation::DescribeConfigs, Resource::Cluster)?;
+        let image = self.broker.image();
+        let configured = image.configs.keys().filter(|resource| {
+            matches!(resource, ConfigResource::Group(_)) || resource.subscription_name().is_some()
+        });
+        let brokers = self.listed_brokers(&self.view(context)).into_iter();
+        let brokers = brokers.map(|broker| ConfigResource::Broker(NodeId(broker.node_id)));
+        let topics = image.topic_ids.keys().cloned().map(ConfigResource::Topic);
+        Ok(configured.cloned().chain(brokers).chain(topics).collect())
+    }
+
     /// The configs of a topic that the controller has accepted. It may have been only validated.
     pub(crate) fn new_topic_configs<'a>(
         &self,

@@ -1,13 +1,14 @@
 //! The origin of a request: principal, listener, address and client id.
 
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use super::Claim;
 use crate::protocol::kafka::Text;
 use crate::security::quota::Meter;
 use crate::security::sasl::{Authenticated, Mechanism};
 use crate::types::listener::ListenerName;
+use crate::types::metrics::shortened;
 
 /// An identity in Kafka's form, `User:name`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,6 +68,21 @@ struct Connection {
     listener: ListenerName,
     address: IpAddr,
     knows_denial_codes: bool,
+    socket: Option<Arc<ClientSocket>>,
+}
+
+/// What client metrics subscriptions can match of a Kafka connection. It outlives a login.
+#[derive(Debug)]
+pub(crate) struct ClientSocket {
+    pub(super) port: u16,
+    /// Name and version, from ApiVersions.
+    pub(super) software: OnceLock<(String, String)>,
+}
+
+impl ClientSocket {
+    pub(crate) fn new(port: u16) -> Arc<Self> {
+        Arc::new(Self { port, software: OnceLock::new() })
+    }
 }
 
 impl RequestContext {
@@ -78,6 +94,7 @@ impl RequestContext {
             listener,
             address,
             knows_denial_codes: true,
+            socket: None,
         };
         Self {
             connection: Arc::new(connection),
@@ -98,6 +115,22 @@ impl RequestContext {
     pub(crate) fn authenticated_by(mut self, authentication: Authentication) -> Self {
         Arc::make_mut(&mut self.connection).authentication = authentication;
         self
+    }
+
+    pub(crate) fn on_socket(mut self, socket: Arc<ClientSocket>) -> Self {
+        Arc::make_mut(&mut self.connection).socket = Some(socket);
+        self
+    }
+
+    pub(super) fn socket(&self) -> Option<&ClientSocket> {
+        self.connection.socket.as_deref()
+    }
+
+    /// Remembers the first software that the client names.
+    pub(crate) fn note_software(&self, name: &str, version: &str) {
+        if let Some(socket) = self.socket().filter(|_| !name.is_empty()) {
+            socket.software.get_or_init(|| (shortened(name).into(), shortened(version).into()));
+        }
     }
 
     /// Carries a claim until the login, when `Service::apply_claim` judges it.

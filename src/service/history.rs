@@ -189,6 +189,10 @@ fn state(state: &PartitionImage) -> String {
 
 fn config(resource: &ConfigResource, key: &str, value: Option<&str>) -> String {
     let (owner, is_secret) = match resource {
+        _ if let Some(name) = resource.subscription_name() => {
+            (format!("client metrics subscription {name}"), false)
+        }
+        _ if resource.is_reserved() => ("topics that keep their throttles".to_owned(), false),
         ConfigResource::Topic(name) => (format!("topic {name}"), false),
         ConfigResource::Group(name) => (format!("group {name}"), false),
         ConfigResource::Broker(id) => (format!("broker {id}"), settings::is_secret(key)),

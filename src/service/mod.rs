@@ -11,6 +11,7 @@
 mod administration;
 mod audit;
 mod authorization;
+mod client_metrics;
 pub(crate) mod cluster;
 mod configs;
 mod context;
@@ -50,7 +51,7 @@ use std::sync::Arc;
 
 pub(crate) use self::administration::{AdminService, Administered};
 pub(crate) use self::authorization::{AclOperation, Authorizer, Resource};
-pub(crate) use self::context::{Authentication, Principal, RequestContext};
+pub(crate) use self::context::{Authentication, ClientSocket, Principal, RequestContext};
 pub(crate) use self::groups::GroupAnswer;
 pub(crate) use self::metadata_view::MetadataView;
 pub(crate) use self::mutation_quota::MutationLedger;

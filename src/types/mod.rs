@@ -16,6 +16,7 @@ pub(crate) mod quota;
 pub(crate) mod quota_value;
 pub mod random;
 mod resource;
+pub(crate) mod pattern;
 pub(crate) mod roles;
 pub(crate) mod settings;
 #[cfg(feature = "simulation")]

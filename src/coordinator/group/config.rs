@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use super::consumer::ConsumerSettings;
 use crate::metadata::MetadataImage;
+use crate::metadata::config::GroupSettings;
 use crate::types::{ConfigResource, TimestampMs};
 
 /// "group.consumer.migration.policy": whether groups change their kind while they have members.
@@ -63,14 +64,17 @@ impl GroupConfig {
     /// What holds for one consumer group.
     pub(super) fn consumer_settings(
         &self,
+        settings: &GroupSettings,
         group: &str,
         image: &MetadataImage,
     ) -> Cow<'_, ConsumerSettings> {
         let Some(own) = image.configs.get(&ConfigResource::Group(group.into())) else {
             return Cow::Borrowed(&self.consumer);
         };
-        let number =
-            |key, otherwise| own.get(key).and_then(|value| value.parse().ok()).unwrap_or(otherwise);
+        let number = |key, otherwise| {
+            let own = own.get(key).and_then(|_| settings.text(image, group, key).parse().ok());
+            own.unwrap_or(otherwise)
+        };
         let of_all = &self.consumer;
         Cow::Owned(ConsumerSettings {
             session_timeout_ms: number("consumer.session.timeout.ms", of_all.session_timeout_ms),

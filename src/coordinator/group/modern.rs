@@ -57,7 +57,7 @@ impl GroupShard {
         turn: &mut Turn<'_>,
     ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
         let context = turn.context;
-        let settings = turn.config.consumer_settings(&request.group_id, context.image);
+        let settings = turn.config.consumer_settings(&self.settings, &request.group_id, context.image);
         check_heartbeat(request, caller.version, &settings)?;
         let name = self.consumer.name(&request.group_id);
         let joins = request.member_epoch == 0;
@@ -75,13 +75,15 @@ impl GroupShard {
             None => return Err(self.not_a(&name, "consumer")),
         };
         let is_resolved = self.consumer.has_resolved(&name, &request.member_id, context);
+        let interval_ms =
+            self.settings.number(context.image, &name, "consumer.assignment.interval.ms");
         let decision = group.scoped_heartbeat(
             request,
             Client { id: &caller.client_id, host: &caller.client_host },
             (!is_resolved || !self.consumer.has_seen(&name, context), scope),
             || Seeded(context.seed).uuid().to_string().into(),
             context,
-            &settings,
+            (&settings, interval_ms),
         )?;
         check_size(made_of.iter().flatten().chain(&decision.records), context)?;
         if let Some(records) = made_of {
@@ -185,7 +187,7 @@ impl GroupShard {
         context: &Context<'_>,
     ) -> Result<DescribedConsumerGroup, Refusal> {
         let group = self.consumer.find(name).ok_or_else(|| self.not_a(name, "consumer"))?;
-        let settings = self.config.consumer_settings(name, context.image);
+        let settings = self.config.consumer_settings(&self.settings, name, context.image);
         Ok(group.describe(name, context.image, &settings))
     }
 
@@ -237,7 +239,7 @@ impl GroupShard {
             !self.consumer.has_seen(&name, context),
             new_id,
             context,
-            &turn.config.consumer_settings(&name, context.image),
+            &turn.config.consumer_settings(&self.settings, &name, context.image),
         );
         let decision = joined.map_err(|refusal| refusal.code)?;
         check_size(decision.records.iter(), context).map_err(|refusal| refusal.code)?;
@@ -303,7 +305,7 @@ impl GroupShard {
             })
             .collect();
         let ids: Vec<Arc<str>> = leaving.iter().flatten().cloned().collect();
-        let settings = turn.config.consumer_settings(&name, turn.context.image);
+        let settings = turn.config.consumer_settings(&self.settings, &name, turn.context.image);
         let decision = group.remove(&name, &ids, turn.context, &settings);
         if !ids.is_empty() {
             self.report(&name, group.rebalance_to(&decision.after, &[]));
@@ -319,7 +321,7 @@ impl GroupShard {
             .consumer
             .iter()
             .map(|(name, group)| {
-                let settings = config.consumer_settings(name, context.image);
+                let settings = config.consumer_settings(&self.settings, name, context.image);
                 (name.clone(), group.timers(&settings))
             })
             .collect();
@@ -333,7 +335,7 @@ impl GroupShard {
         let (config, mut all) = (self.config.clone(), Changes::none());
         for (name, expired) in self.consumer.take_due(context.now_ms, DUE_MAX) {
             let Some(group) = self.consumer.find(&name) else { continue };
-            let settings = config.consumer_settings(&name, context.image);
+            let settings = config.consumer_settings(&self.settings, &name, context.image);
             let decision = group.expire(&name, &expired, context, &settings);
             self.report(&name, group.rebalance_to(&decision.after, &expired));
             let mut turn = Turn::new(&name, &config, context);

@@ -292,3 +292,28 @@ fn a_static_member_may_come_back_with_the_other_protocol() {
     let other = ConsumerGroupHeartbeatRequest { member_id: "other".into(), ..restarted };
     assert_eq!(bench.beat(&other), Err(ErrorCode::UnreleasedInstanceId));
 }
+
+#[test]
+fn members_that_join_within_the_assignment_interval_share_one_assignment() {
+    let mut bench = Bench::quick();
+    let resource = crate::types::ConfigResource::Group(GROUP.into());
+    let (key, value) = ("consumer.assignment.interval.ms".to_owned(), Some("2000".to_owned()));
+    apply(&mut bench.image, vec![crate::metadata::MetadataRecord::Config { resource, key, value }]);
+    let held = |response: ConsumerGroupHeartbeatResponse| {
+        response.assignment.0.map(|it| it.topic_partitions.iter().flat_map(|it| &it.partitions).count())
+    };
+    let joined = bench.beat(&first("a")).unwrap();
+    let epoch = joined.member_epoch;
+    assert_eq!(held(joined), Some(4), "the first assignment does not wait");
+    for member in ["b", "c", "d"] {
+        let joined = bench.beat(&first(member)).unwrap();
+        assert_eq!((joined.member_epoch, held(joined)), (epoch, Some(0)));
+    }
+    bench.pass(1999);
+    bench.fail_over();
+    assert_eq!(held(bench.beat(&at("a", epoch)).unwrap()), None);
+    assert_eq!(bench.consumer_state(), "Assigning");
+    bench.pass(1);
+    assert_eq!(held(bench.beat(&at("a", epoch)).unwrap()), Some(1));
+    assert_eq!(bench.consumer_state(), "Reconciling");
+}

@@ -10,6 +10,7 @@ use crate::coordinator::{
     BATCH_OVERHEAD, BATCH_SIZE_MAX, Changes, Context, CoordinatorRecord, Producer, RecordView,
     StateMachine, Ticket,
 };
+use crate::metadata::config::GroupSettings;
 use crate::metadata::test_support::*;
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::protocol::ErrorCode;
@@ -40,6 +41,12 @@ pub(super) struct Bench {
 
 pub(super) type Synced = Result<Bytes, ErrorCode>;
 
+/// One that assigns without delay.
+fn shard(config: Arc<GroupConfig>) -> GroupShard {
+    let settings = GroupSettings::with(&[("group.consumer.assignment.interval.ms", "0")]);
+    GroupShard::with_settings(config, Arc::new(settings))
+}
+
 fn result<T>(code: i16, value: T) -> Result<T, ErrorCode> {
     if code == 0 { Ok(value) } else { Err(ErrorCode::from_code(code)) }
 }
@@ -50,7 +57,7 @@ impl Bench {
         let mut image = image_with_topic("t", 4);
         apply(&mut image, topic_records("u", 9, vec![partition(&[1, 2, 3]); 4]));
         let mut bench = Self {
-            shard: GroupShard::new(config.clone()),
+            shard: shard(config.clone()),
             log: Vec::new(),
             answers: BTreeMap::new(),
             image,
@@ -107,7 +114,7 @@ impl Bench {
 
     /// Another broker takes over: what is not in the log is gone, and nobody is answered.
     pub(super) fn fail_over(&mut self) {
-        self.shard = GroupShard::new(self.config.clone());
+        self.shard = shard(self.config.clone());
         for (record, transaction) in &self.log {
             let view = RecordView { transaction: *transaction, ..record.view(None) };
             self.shard.replay(&view).expect("well formed");

@@ -46,6 +46,9 @@ impl MetadataImage {
         node_id: NodeId,
         of_node: impl Fn(&str) -> Option<String>,
     ) -> Vec<DescribedConfig> {
+        if resource.subscription_name().is_some() {
+            return self.describe_subscription(resource);
+        }
         let set = |resource: &ConfigResource, name: &str| {
             self.configs.get(resource).and_then(|configs| configs.get(name)).cloned()
         };

@@ -4,6 +4,9 @@ use super::value::list_items;
 use crate::metadata::MetadataImage;
 use crate::types::{ConfigResource, NodeId};
 
+/// A key that is not stored. In a change of a topic's throttled replicas, it makes them stay after the moves have ended.
+pub(crate) const KEEP_THROTTLE: &str = "/keep-throttle";
+
 /// Configs of topics: on the side of leaders, and of followers.
 pub const THROTTLED_REPLICAS: [&str; 2] =
     ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];

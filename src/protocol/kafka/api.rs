@@ -76,6 +76,9 @@ macro_rules! api_table {
             66 ListTransactions           0..=2  from 0  flexible 0  ListTransactionsRequest => ListTransactionsResponse, list_transactions;
             68 ConsumerGroupHeartbeat     0..=1  from 0  flexible 0  ConsumerGroupHeartbeatRequest => ConsumerGroupHeartbeatResponse, consumer_group_heartbeat;
             69 ConsumerGroupDescribe      0..=1  from 0  flexible 0  ConsumerGroupDescribeRequest => ConsumerGroupDescribeResponse, consumer_group_describe;
+            71 GetTelemetrySubscriptions  0..=0  from 0  flexible 0  GetTelemetrySubscriptionsRequest => GetTelemetrySubscriptionsResponse, get_telemetry_subscriptions;
+            72 PushTelemetry              0..=0  from 0  flexible 0  PushTelemetryRequest => PushTelemetryResponse, push_telemetry;
+            74 ListConfigResources        0..=1  from 0  flexible 0  ListConfigResourcesRequest => ListConfigResourcesResponse, list_config_resources;
             75 DescribeTopicPartitions    0..=0  from 0  flexible 0  DescribeTopicPartitionsRequest => DescribeTopicPartitionsResponse, describe_topic_partitions;
             80 AddRaftVoter               0..=1  from 0  flexible 0  AddRaftVoterRequest => AddRaftVoterResponse, add_raft_voter;
             81 RemoveRaftVoter            0..=0  from 0  flexible 0  RemoveRaftVoterRequest => RemoveRaftVoterResponse, remove_raft_voter;

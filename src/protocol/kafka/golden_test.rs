@@ -63,6 +63,9 @@ macro_rules! for_each_message {
         $check! { DescribeDelegationToken: DescribeDelegationTokenRequest 1, DescribeDelegationTokenResponse 1 }
         $check! { DescribeUserScramCredentials: DescribeUserScramCredentialsRequest 0, DescribeUserScramCredentialsResponse 0 }
         $check! { AlterUserScramCredentials: AlterUserScramCredentialsRequest 0, AlterUserScramCredentialsResponse 0 }
+        $check! { GetTelemetrySubscriptions: GetTelemetrySubscriptionsRequest 0, GetTelemetrySubscriptionsResponse 0 }
+        $check! { PushTelemetry: PushTelemetryRequest 0, PushTelemetryResponse 0 }
+        $check! { ListConfigResources: ListConfigResourcesRequest 0, ListConfigResourcesResponse 0 }
         $check! { ElectLeaders: ElectLeadersRequest 0, ElectLeadersResponse 0 }
         $check! { IncrementalAlterConfigs: IncrementalAlterConfigsRequest 0, IncrementalAlterConfigsResponse 0 }
         $check! { AlterPartitionReassignments: AlterPartitionReassignmentsRequest 0, AlterPartitionReassignmentsResponse 0 }

@@ -58,7 +58,8 @@ pub(super) fn permissions(api: Api, version: i16) -> &'static [Permission] {
         Api::CreateTopics => &[(Create, TOPIC)],
         Api::DeleteTopics if version < 6 => &[(Describe, TOPIC), (Delete, TOPIC)],
         Api::DeleteTopics | Api::DeleteRecords => &[(Delete, TOPIC)],
-        Api::DescribeClientQuotas => &[(DescribeConfigs, CLUSTER)],
+        Api::DescribeClientQuotas | Api::ListConfigResources => &[(DescribeConfigs, CLUSTER)],
+        Api::GetTelemetrySubscriptions | Api::PushTelemetry => &[],
         Api::AlterClientQuotas => &[(AlterConfigs, CLUSTER)],
         Api::DescribeUserScramCredentials => &[(Describe, CLUSTER)],
         Api::AlterUserScramCredentials => &[(Alter, CLUSTER)],
@@ -152,6 +153,9 @@ pub(super) async fn ask(fixture: &Fixture, api: Api, version: i16) -> Vec<i16> {
         Api::FindCoordinator => {
             send!(FindCoordinatorRequest, key: g(), coordinator_keys: vec![g()])
         }
+        Api::GetTelemetrySubscriptions => send!(GetTelemetrySubscriptionsRequest),
+        Api::PushTelemetry => send!(PushTelemetryRequest),
+        Api::ListConfigResources => send!(ListConfigResourcesRequest),
         Api::CreateDelegationToken => send!(CreateDelegationTokenRequest),
         Api::RenewDelegationToken => send!(RenewDelegationTokenRequest),
         Api::ExpireDelegationToken => send!(ExpireDelegationTokenRequest),

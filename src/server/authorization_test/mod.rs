@@ -1,5 +1,6 @@
 //! Every Kafka API and native request over a socket, against an authorizer that allows exactly what a test grants.
 
+mod client_metrics;
 mod enforcement;
 mod filtering;
 mod kafka;

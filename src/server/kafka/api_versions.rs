@@ -32,12 +32,18 @@ pub(super) async fn handle(call: AdminCall, request: ApiVersionsRequest) -> Repl
     if let Err(code) = check_addressee(&request, &cluster_id, service.identity().node_id.0) {
         return ApiVersionsResponse { error_code: code.code(), ..Default::default() }.into();
     }
+    call.context.note_software(&request.client_software_name, &request.client_software_version);
+    // Clients that see these two APIs start to poll, and librdkafka to log. Kafka lists them only with a metrics plug-in.
+    let has_telemetry = service.has_metrics_subscriptions();
+    let is_listed = |api: &Api| {
+        has_telemetry || !matches!(api, Api::GetTelemetrySubscriptions | Api::PushTelemetry)
+    };
     let image = service.view(&call.context);
     let format = (KAFKA_FORMAT_FEATURE, FORMAT_LEVEL_MIN, image.format_level());
     let group_types = GROUP_TYPE_FEATURES.iter().filter(|_| image.has_all_group_types());
     let features = FEATURES.iter().chain(group_types).chain([&format]);
     ApiVersionsResponse {
-        api_keys: call.apis().map(range).collect(),
+        api_keys: call.apis().filter(is_listed).map(range).collect(),
         supported_features: supported(call.version),
         finalized_features_epoch: image.features_epoch(),
         finalized_features: features.map(finalized).collect(),

@@ -55,20 +55,24 @@ fn check(
     topic: &CreatableTopic,
     names: &HashMap<&str, usize>,
 ) -> Result<controller::CreatableTopic, Refusal> {
-    let refuse = |code, message: &str| Err(Refusal::new(code, message));
+    let refuse = |code, message: String| Err(Refusal::new(code, message));
     if names.get(topic.name.as_str()).is_some_and(|count| *count > 1) {
-        return refuse(ErrorCode::InvalidRequest, "the request names this topic more than once");
+        let message = format!("the request names topic {:?} more than once", topic.name);
+        return refuse(ErrorCode::InvalidRequest, message);
     }
     if !topic.assignments.is_empty() && (topic.num_partitions, topic.replication_factor) != (-1, -1)
     {
-        let message = "with an assignment, partition count and replication factor must be -1";
+        let message = format!(
+            "with an assignment, partition count and replication factor must be -1, not {} and {}",
+            topic.num_partitions, topic.replication_factor
+        );
         return refuse(ErrorCode::InvalidRequest, message);
     }
     let mut assignments = BTreeMap::new();
     for assignment in &topic.assignments {
         let brokers = assignment.broker_ids.iter().copied().map(NodeId).collect();
         if assignments.insert(assignment.partition_index, brokers).is_some() {
-            let message = "a partition is assigned more than once";
+            let message = format!("partition {} is assigned more than once", assignment.partition_index);
             return refuse(ErrorCode::InvalidReplicaAssignment, message);
         }
     }

@@ -11,7 +11,7 @@ use crate::metadata::config::{ConfigEntry, ConfigSource, Synonym};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     ConfigSynonym, DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
-    DescribeConfigsResult, DescribedConfig, RESOURCE_BROKER, RESOURCE_GROUP, RESOURCE_TOPIC, Text,
+    DescribeConfigsResult, DescribedConfig, RESOURCE_BROKER, RESOURCE_CLIENT_METRICS, RESOURCE_GROUP, RESOURCE_TOPIC, Text,
 };
 use crate::types::settings::Kind;
 use crate::types::{ConfigResource, NodeId, java_double};
@@ -44,10 +44,10 @@ pub(super) async fn handle(
 }
 
 fn entries(call: &AdminCall, asked: &DescribeConfigsResource) -> Result<Vec<ConfigEntry>, Refusal> {
-    let resource = resource(asked.resource_type, &asked.resource_name)?;
-    if let ConfigResource::Topic(name) = &resource {
-        check_topic_name(name)?;
+    if asked.resource_type == RESOURCE_TOPIC {
+        check_topic_name(&asked.resource_name)?;
     }
+    let resource = resource(asked.resource_type, &asked.resource_name)?;
     let mut entries = call.service().config_entries(&call.context, &resource)?;
     if resource == ConfigResource::Cluster {
         // Kafka lists only what is set. Tools send this list back with AlterConfigs.
@@ -61,7 +61,15 @@ fn entries(call: &AdminCall, asked: &DescribeConfigsResource) -> Result<Vec<Conf
 pub(super) fn resource(kind: i8, name: &str) -> Result<ConfigResource, Refusal> {
     let refuse = |message| Err(Refusal::new(ErrorCode::InvalidRequest, message));
     match kind {
-        RESOURCE_TOPIC => Ok(ConfigResource::Topic(name.into())),
+        RESOURCE_TOPIC => Some(ConfigResource::Topic(name.into()))
+            .filter(|topic| !topic.is_reserved())
+            .ok_or_else(|| {
+                Refusal::new(ErrorCode::UnknownTopicOrPartition, format!("there is no topic {name}"))
+            }),
+        RESOURCE_CLIENT_METRICS if name.is_empty() => {
+            refuse("the name of a client metrics subscription must not be empty".to_owned())
+        }
+        RESOURCE_CLIENT_METRICS => Ok(ConfigResource::subscription(name)),
         RESOURCE_BROKER if name.is_empty() => Ok(ConfigResource::Cluster),
         RESOURCE_BROKER => match name.parse() {
             Ok(id) => Ok(ConfigResource::Broker(NodeId(id))),
@@ -73,7 +81,7 @@ pub(super) fn resource(kind: i8, name: &str) -> Result<ConfigResource, Refusal> 
             refuse("change log levels with IncrementalAlterConfigs".to_owned())
         }
         _ => refuse(format!(
-            "unsupported resource type {kind}; use 2 (topic), 4 (broker), 8 (broker logger) or 32 (group)"
+            "unsupported resource type {kind}; use 2 (topic), 4 (broker), 8 (broker logger), 16 (client metrics) or 32 (group)"
         )),
     }
 }
@@ -85,6 +93,11 @@ fn configs(
 ) -> Vec<DescribedConfig> {
     let keys: HashSet<&str> = asked.configuration_keys.iter().flatten().map(Text::as_str).collect();
     let wanted = entries.into_iter().filter(|it| keys.is_empty() || keys.contains(&*it.name));
+    let source = |of: ConfigSource| match (asked.resource_type, of) {
+        // DYNAMIC_CLIENT_METRICS_CONFIG
+        (RESOURCE_CLIENT_METRICS, ConfigSource::Topic) => 7,
+        _ => source(of),
+    };
     let described = wanted.map(|entry| {
         let synonyms = entry.synonyms.into_iter().filter(|_| request.include_synonyms);
         let synonym = |synonym: Synonym| ConfigSynonym {

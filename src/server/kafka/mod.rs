@@ -47,11 +47,13 @@ mod fetch_sessions;
 mod find_coordinator;
 mod frames;
 mod gate;
+mod get_telemetry_subscriptions;
 mod heartbeat;
 mod incremental_alter_configs;
 mod init_producer_id;
 mod join_group;
 mod leave_group;
+mod list_config_resources;
 mod list_groups;
 mod list_offsets;
 mod list_partition_reassignments;
@@ -64,6 +66,7 @@ mod offset_fetch;
 mod offset_for_leader_epoch;
 mod output;
 mod produce;
+mod push_telemetry;
 mod refusal;
 mod remove_raft_voter;
 mod renew_delegation_token;
@@ -103,7 +106,7 @@ use super::{ServerConfig, SharedMemory};
 use crate::net::Stream;
 use crate::protocol::kafka::Api;
 use crate::security::sasl::Authenticator;
-use crate::service::{AdminService, BrokerService, RequestContext};
+use crate::service::{AdminService, BrokerService, ClientSocket, RequestContext};
 use crate::types::HostPort;
 
 /// An admin request gets so much time at least. Clients that want no result give it none (librdkafka then takes
@@ -189,7 +192,8 @@ pub(super) async fn serve(
     front: Arc<Front>,
     mut shutdown: watch::Receiver<bool>,
 ) {
-    let claim = context.claim();
+    let (claim, socket) = (context.claim(), ClientSocket::new(peer.port()));
+    context = context.on_socket(socket.clone());
     let mut session = authenticator.map(|it| Session::new(front.clone(), it, peer));
     if let Some(session) = &mut session {
         // Boxed, so that other connections do not carry the login's state.
@@ -203,7 +207,7 @@ pub(super) async fn serve(
             Err(ended) => return debug!(%peer, "a connection ended before its login: {ended}"),
         }
     }
-    let context = front.admin_service.apply_claim(context, claim).await;
+    let context = front.admin_service.apply_claim(context, claim).await.on_socket(socket);
     if let Err(refusal) = front.admin_service.wait_for_acls(&context).await {
         return debug!(%peer, "closed a client connection: {}", refusal.message);
     }

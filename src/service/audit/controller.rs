@@ -9,7 +9,7 @@ use crate::controller::{
     ConfigChange, ConfigOperation, ControllerReply, ControllerRequest, CreatableTopic,
     NewOperation, OperationRequest, Refusal, TopicSelector,
 };
-use crate::metadata::config::{cluster_def, topic_def};
+use crate::metadata::config::{KEEP_THROTTLE, cluster_def, group_def, subscription_def, topic_def};
 use crate::metadata::operations::OperationGoal;
 use crate::protocol::ErrorCode;
 use crate::security::audit::Change;
@@ -190,7 +190,8 @@ fn topic_creation(topic: &CreatableTopic) -> Change {
 }
 
 fn config_change(change: &ConfigChange) -> Change {
-    let described = change.operations.iter().map(|(key, operation)| {
+    let asked = change.operations.iter().filter(|(key, _)| key != KEEP_THROTTLE);
+    let described = asked.map(|(key, operation)| {
         let value = match operation {
             ConfigOperation::Set(value) => json!(shown(key, value)),
             ConfigOperation::Delete => Value::Null,
@@ -200,6 +201,9 @@ fn config_change(change: &ConfigChange) -> Change {
         (key.clone(), value)
     });
     let (resource_type, name) = match &change.resource {
+        resource if let Some(name) = resource.subscription_name() => {
+            ("ClientMetrics", name.to_owned())
+        }
         ConfigResource::Topic(name) => ("Topic", name.to_string()),
         ConfigResource::Group(name) => ("Group", name.to_string()),
         ConfigResource::Broker(id) => ("Node", id.to_string()),
@@ -214,6 +218,7 @@ fn shown<'a>(key: &str, value: &'a str) -> &'a str {
     let is_known = topic_def(key).is_some()
         || cluster_def(key).is_some()
         || settings::find_for_key(key).is_some()
-        || settings::find(&format!("group.{key}")).is_some();
+        || group_def(key).is_some()
+        || subscription_def(key).is_some();
     if is_known && !settings::is_secret(key) { value } else { "[hidden]" }
 }

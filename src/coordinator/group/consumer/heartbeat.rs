@@ -109,10 +109,11 @@ impl ConsumerGroup {
         settings: &ConsumerSettings,
     ) -> Result<Decision<ConsumerGroupHeartbeatResponse>, Refusal> {
         let refresh = (image_changed, RegexScope::All);
-        self.scoped_heartbeat(request, client, refresh, fresh_id, context, settings)
+        self.scoped_heartbeat(request, client, refresh, fresh_id, context, (settings, 0))
     }
 
-    /// As [`ConsumerGroup::heartbeat`], resolving only the regular expressions in `scope`.
+    /// As [`ConsumerGroup::heartbeat`], resolving only the regular expressions in `scope`, and making new targets
+    /// at most once in `interval_ms`.
     pub(crate) fn scoped_heartbeat(
         &self,
         request: &ConsumerGroupHeartbeatRequest,
@@ -120,7 +121,7 @@ impl ConsumerGroup {
         (image_changed, scope): (bool, RegexScope<'_>),
         fresh_id: impl FnOnce() -> Arc<str>,
         context: &Context<'_>,
-        settings: &ConsumerSettings,
+        (settings, interval_ms): (&ConsumerSettings, i64),
     ) -> Result<Decision<ConsumerGroupHeartbeatResponse>, Refusal> {
         let mut plan = Plan::new(&request.group_id, self, context, settings);
         if request.member_epoch < 0 {
@@ -145,7 +146,12 @@ impl ConsumerGroup {
         if resubscribed || image_changed {
             plan.resolve_regexes(&id, scope);
         }
-        plan.refresh(resubscribed, image_changed);
+        // A clock that went back does not prolong the wait.
+        let is_recent = (0..interval_ms).contains(&context.wall_ms.saturating_sub(self.assigned_ms));
+        plan.take_up(resubscribed, image_changed);
+        if !is_recent || self.is_empty() || self.assignment_epoch <= 0 {
+            plan.make_targets();
+        }
         let (current, changed) = plan.reconcile(&id, owned.as_ref());
         let session_timeout_ms = settings.session_timeout_ms;
         plan.set_timer(&id, Timer::Session, Some(session_timeout_ms));
@@ -224,11 +230,15 @@ impl Plan<'_> {
 
     /// Takes up what members and topics are now, and makes targets of it.
     pub(super) fn refresh(&mut self, resubscribed: bool, image_changed: bool) {
+        self.take_up(resubscribed, image_changed);
+        self.make_targets();
+    }
+
+    fn take_up(&mut self, resubscribed: bool, image_changed: bool) {
         if resubscribed || image_changed {
             self.forget_regexes();
             self.advance_epoch(resubscribed);
         }
-        self.make_targets();
     }
 
     /// Lets `id` have all that the static member `old` had.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use regex::{Regex, RegexBuilder};
+use regex::Regex;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
@@ -29,25 +29,10 @@ pub(crate) enum RegexScope<'a> {
 
 /// A regular expression in RE2's syntax, made to match whole names.
 pub(super) fn compile(pattern: &str) -> Result<Regex, Refusal> {
-    let build = |pattern: &str| RegexBuilder::new(pattern).size_limit(REGEX_SIZE_MAX).build();
-    let plain = unquoted(pattern);
-    // By itself first: `a)|(b` is none, although it would be one in parentheses.
-    build(&plain).and_then(|_| build(&format!(r"\A(?:{plain})\z"))).map_err(|error| {
+    crate::types::pattern::whole_match(pattern, REGEX_SIZE_MAX).map_err(|error| {
         let message = format!("invalid regular expression {pattern:?}: {error}");
         Refusal::new(ErrorCode::InvalidRegularExpression, message)
     })
-}
-
-/// RE2 takes what is between `\Q` and `\E` literally.
-fn unquoted(pattern: &str) -> String {
-    let mut parts = pattern.split(r"\Q");
-    let mut plain = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let (quoted, rest) = part.split_once(r"\E").unwrap_or((part, ""));
-        plain.push_str(&regex::escape(quoted));
-        plain.push_str(rest);
-    }
-    plain
 }
 
 impl ConsumerGroup {

@@ -1,10 +1,26 @@
-//! Keys 32, 33 and 44: configs of topics and brokers.
+//! Keys 32, 33, 44 and 74: configs of topics, brokers, groups and client metrics subscriptions.
 
 use super::super::message::message;
 use super::super::text::Text;
 use super::CreatableConfig;
 
 message! {
+    pub struct ListConfigResourcesRequest {
+        /// Empty asks for all types. Version 0 lists client metrics subscriptions.
+        [1..] resource_types: Vec<i8>,
+    }
+
+    pub struct ListConfigResourcesResponse {
+        [0..] throttle_time_ms: i32,
+        [0..] error_code: i16,
+        [0..] config_resources: Vec<ListedConfigResource>,
+    }
+
+    pub struct ListedConfigResource {
+        [0..] resource_name: Text,
+        [1..] resource_type: i8 = 16,
+    }
+
     pub struct DescribeConfigsRequest {
         [0..] resources: Vec<DescribeConfigsResource>,
         [1..] include_synonyms: bool,
@@ -98,4 +114,5 @@ message! {
 /// What `resource_type` says.
 pub const RESOURCE_TOPIC: i8 = 2;
 pub const RESOURCE_BROKER: i8 = 4;
+pub(crate) const RESOURCE_CLIENT_METRICS: i8 = 16;
 pub const RESOURCE_GROUP: i8 = 32;
