@@ -241,6 +241,7 @@ async fn rebalances() {
         // A first generation without some of the members would wait for the others' next request.
         ("group.initial.rebalance.delay.ms", "2000"),
         ("group.consumer.session.timeout.ms", "1800000"),
+        ("group.consumer.assignment.interval.ms", "0"),
     ];
     let cluster = Cluster::start_with(&settings).await;
     cluster.create_topic("load", i32::try_from(MEMBERS).expect("few")).await;

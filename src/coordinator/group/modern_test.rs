@@ -316,4 +316,9 @@ fn members_that_join_within_the_assignment_interval_share_one_assignment() {
     bench.pass(1);
     assert_eq!(held(bench.beat(&at("a", epoch)).unwrap()), Some(1));
     assert_eq!(bench.consumer_state(), "Reconciling");
+
+    let topics = Some(vec!["other".into()]);
+    let moved = ConsumerGroupHeartbeatRequest { subscribed_topic_names: topics, ..at("a", epoch) };
+    bench.beat(&moved).unwrap();
+    assert_eq!(bench.consumer_state(), "Reconciling", "leaving a topic does not wait");
 }

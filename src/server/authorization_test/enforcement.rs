@@ -5,10 +5,11 @@ use futures_util::FutureExt;
 use super::site::{ANONYMOUS, allow, any_acl, deny, fetch};
 use super::*;
 use crate::broker::{FetchPartition, FetchQuery};
+use crate::controller::{ConfigChange, ConfigOperation, ControllerRequest};
 use crate::protocol::kafka::{AclCreation, DescribeAclsRequest, FetchRequest, Records};
 use crate::protocol::native::{ImportReply, ImportRequest};
 use crate::service::AclOperation::*;
-use crate::types::{LeaderEpoch, TopicIdPartition};
+use crate::types::{ConfigResource, LeaderEpoch, TopicIdPartition};
 
 #[tokio::test]
 async fn a_starting_node_serves_only_super_users_and_denies_no_one() {
@@ -64,6 +65,11 @@ async fn a_waiting_fetch_gets_no_record_that_is_written_after_a_revocation() {
 async fn a_regex_subscription_follows_the_acls_of_its_own_member() {
     let mut fixture = Fixture::secured().await;
     let (t, u) = (fixture.topic("t").await, fixture.topic("u").await);
+    let at_once = ConfigOperation::Set("0".to_owned());
+    let operations = vec![("consumer.assignment.interval.ms".to_owned(), at_once)];
+    let changes = vec![ConfigChange { resource: ConfigResource::Group("g".into()), operations }];
+    let alter = ControllerRequest::AlterConfigs { changes, validate_only: false };
+    fixture.broker().admin("", alter, DEADLINE).await.unwrap();
     fixture.site().set_acls(vec![allow("*", (Read, GROUP)), allow("allowed", (Read, TOPIC))]).await;
     let assigned = async |fixture: &mut Fixture| {
         let mut topics = Vec::new();

@@ -149,7 +149,7 @@ impl ConsumerGroup {
         // A clock that went back does not prolong the wait.
         let is_recent = (0..interval_ms).contains(&context.wall_ms.saturating_sub(self.assigned_ms));
         plan.take_up(resubscribed, image_changed);
-        if !is_recent || self.is_empty() || self.assignment_epoch <= 0 {
+        if !is_recent || self.is_empty() || self.assignment_epoch <= 0 || plan.has_stale_target(&id) {
             plan.make_targets();
         }
         let (current, changed) = plan.reconcile(&id, owned.as_ref());
@@ -232,6 +232,15 @@ impl Plan<'_> {
     pub(super) fn refresh(&mut self, resubscribed: bool, image_changed: bool) {
         self.take_up(resubscribed, image_changed);
         self.make_targets();
+    }
+
+    /// Whether the member's target has a topic that it no longer subscribes to. Taking that away does not wait.
+    fn has_stale_target(&self, id: &Arc<str>) -> bool {
+        let is_behind = self.group.epoch.epoch > self.group.assignment_epoch;
+        self.group.members.get(id).filter(|_| is_behind).is_some_and(|member| {
+            let topics = self.group.topics_of(member, self.context.image);
+            self.group.target(id).iter().any(|partition| !topics.contains(&partition.topic_id))
+        })
     }
 
     fn take_up(&mut self, resubscribed: bool, image_changed: bool) {

@@ -51,7 +51,7 @@ impl ConsumerGroup {
     }
 
     /// Names of topics that exist and that a member subscribes to.
-    fn topics_of<'a>(
+    pub(super) fn topics_of<'a>(
         &'a self,
         member: &'a Subscription,
         image: &MetadataImage,
