@@ -9,5 +9,6 @@
   <property><name>hive.metastore.schema.verification</name><value>false</value></property>
   <property><name>datanucleus.schema.autoCreateAll</name><value>true</value></property>
   <property><name>hive.exec.scratchdir</name><value>@WORK@/scratch</value></property>
+  <property><name>hive.query.results.cache.directory</name><value>@WORK@/results</value></property>
   <property><name>hive.execution.engine</name><value>mr</value></property>
 </configuration>
