@@ -26,13 +26,14 @@ pub(super) struct Filter {
     state: Option<String>,
 }
 
-const GROUP_STATES: [&str; 7] = [
+const GROUP_STATES: [&str; 8] = [
     "Empty",
     "Stable",
     "PreparingRebalance",
     "CompletingRebalance",
     "Assigning",
     "Reconciling",
+    "NotReady",
     "Dead",
 ];
 const TRANSACTION_STATES: [&str; 8] = [

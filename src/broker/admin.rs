@@ -79,6 +79,10 @@ impl Broker {
                     self.data.spawn(async move { broker.on_transaction_call(frame).await });
                 served.await.map_err(|error| WireError::Failed(error.to_string()))?
             }
+            Kind::ShareState | Kind::DeadLetters => {
+                let served = self.data.spawn(self.clone().on_share_call(frame));
+                served.await.map_err(|error| WireError::Failed(error.to_string()))?
+            }
             Kind::ClientListOffsets => {
                 let request =
                     frame.body().map_err(|error| WireError::Malformed(error.to_string()))?;

@@ -114,6 +114,28 @@ impl Broker {
         lags
     }
 
+    /// The high watermarks of these partitions, from their leaders. Those without an answer are left out.
+    pub(crate) async fn high_watermarks_of(
+        &self,
+        partitions: impl Iterator<Item = TopicIdPartition>,
+    ) -> HashMap<TopicIdPartition, Offset> {
+        let (image, mut by_leader) = (self.image(), BTreeMap::<_, Vec<_>>::new());
+        for id in partitions {
+            if let Some(leader) = image.partition(id).and_then(|it| it.leader.known()) {
+                by_leader.entry(leader).or_default().push(id);
+            }
+        }
+        let mut ends = HashMap::new();
+        for (leader, partitions) in by_leader {
+            for chunk in partitions.chunks(PARTITIONS_MAX) {
+                let Some(reply) = self.ask_high_watermarks(leader, chunk).await else { break };
+                let results = chunk.iter().zip(reply.results);
+                ends.extend(results.filter_map(|(id, listed)| Some((*id, listed.ok()?.offset))));
+            }
+        }
+        ends
+    }
+
     /// Also enters them in `ends`, so that each partition is asked for once.
     fn unasked_by_leader(
         &self,

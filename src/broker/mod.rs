@@ -51,6 +51,7 @@ mod registry;
 mod salvage;
 mod sampled;
 mod serving;
+pub(crate) mod share;
 mod start;
 mod stream_follower;
 mod stream_leader;

@@ -12,6 +12,7 @@ use super::client_metrics::ClientMetrics;
 use super::group_lag::GroupLag;
 use super::partition::Partition;
 use super::rebalances::Rebalances;
+use super::share::Shares;
 use super::topic_metrics::{TopicMetrics, Traffic};
 use crate::types::metrics::{SERIES_MAX_DEFAULT, SERIES_MAX_KEY};
 
@@ -20,6 +21,7 @@ use crate::types::metrics::{SERIES_MAX_DEFAULT, SERIES_MAX_KEY};
 pub(super) struct WorkloadMetrics {
     pub(super) rebalances: Arc<Rebalances>,
     pub(super) clients: Arc<ClientMetrics>,
+    pub(super) shares: Arc<Shares>,
     topics: Arc<TopicMetrics>,
     lag: Arc<GroupLag>,
     series_max: Arc<AtomicUsize>,
@@ -50,6 +52,7 @@ impl Collector for WorkloadMetrics {
         self.topics.encode(&mut encoder)?;
         self.clients.encode(&mut encoder)?;
         self.lag.encode(&mut encoder)?;
+        self.shares.encode(&mut encoder)?;
         self.rebalances.encode(&mut encoder)
     }
 }

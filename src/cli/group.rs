@@ -10,10 +10,11 @@ use super::error::Failure;
 use super::moment::From;
 use super::output::{columns, escape, table, warn};
 use super::session::Session;
+use crate::client::share_groups::is_share;
 use crate::service::cluster::groups::{GroupDescription, Member, ResetRequest, ResetTarget};
 use crate::types::{ConfigResource, TopicPartition};
 
-/// Manage consumer groups, their offsets and lag
+/// Manage consumer, share and streams groups, their offsets and lag
 #[derive(Debug, Args)]
 pub(super) struct GroupArgs {
     #[command(flatten)]
@@ -143,7 +144,10 @@ fn to_text(group: &GroupDescription) -> String {
     let members = group.members.iter().map(|Member { id, client, host, assigned, .. }| {
         [id.clone(), client.clone(), host.clone(), by_topic(assigned)]
     });
-    let shown = ["topic", "partition", "offset", "end", "lag"].map(|field| (field, field));
+    let mut shown = ["topic", "partition", "offset", "end", "lag"].map(|field| (field, field));
+    if is_share(group.r#type) {
+        shown[2].0 = "start offset";
+    }
     format!(
         "{}: {} ({})\n\n{}\n\n{}\n\ntotal lag: {}",
         escape(&group.name),

@@ -81,7 +81,7 @@ impl GroupView {
     }
 }
 
-fn assigned_to<'a>(topics: impl Iterator<Item = (&'a Text, &'a [i32])>) -> Vec<TopicPartition> {
+pub(super) fn assigned_to<'a>(topics: impl Iterator<Item = (&'a Text, &'a [i32])>) -> Vec<TopicPartition> {
     let partitions = topics.flat_map(|(topic, partitions)| {
         let topic: Arc<str> = topic.as_str().into();
         partitions.iter().map(move |&partition| TopicPartition { topic: topic.clone(), partition })
@@ -100,7 +100,7 @@ impl Admin {
         Ok(groups)
     }
 
-    /// A group of either protocol.
+    /// A group of any type.
     pub async fn describe_group(&self, group: &str) -> Result<GroupView, Error> {
         let (mut exchange, whom) = (Exchange::new(self.cluster.clone()), Whom::Group(group.into()));
         let group_ids = vec![group.to_owned().into()];
@@ -119,7 +119,12 @@ impl Admin {
         let request = DescribeGroupsRequest { groups, ..Default::default() };
         let refused =
             |it: &DescribeGroupsResponse| first_error(it.groups.iter().map(|it| it.error_code));
-        let described = exchange.ask(&whom, 6, &request, refused).await?;
+        let described = match exchange.ask(&whom, 6, &request, refused).await {
+            Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
+                return self.describe_typed_group(group).await?.ok_or(error);
+            }
+            described => described?,
+        };
         described.groups.into_iter().next().map(GroupView::classic).ok_or_else(no_row)
     }
 
@@ -191,7 +196,7 @@ impl Admin {
         deleted.await.map(drop)
     }
 
-    async fn ask_group<Q: Request>(
+    pub(super) async fn ask_group<Q: Request>(
         &self,
         group: &str,
         version: i16,

@@ -35,6 +35,7 @@ mod error;
 mod exchange;
 #[cfg(test)]
 mod exchange_test;
+mod group_types;
 mod groups;
 mod kafka;
 mod log_reader;
@@ -53,6 +54,7 @@ mod retry;
 mod scripted_test;
 mod security;
 mod security_admin;
+pub(crate) mod share_groups;
 mod tools;
 mod transaction_watch;
 mod transactions;

@@ -23,10 +23,20 @@ impl BrokerService {
             };
             self.authorize(context, Describe, resource)
         });
+        denied.merge(self.locate_coordinators(context, topic, &keys).await)
+    }
+
+    /// For keys that have been authorized.
+    pub(super) async fn locate_coordinators(
+        &self,
+        context: &RequestContext,
+        topic: InternalTopic,
+        keys: &[&str],
+    ) -> Vec<Result<NodeEndpoint, Refusal>> {
         if keys.is_empty() {
-            return denied.merge(Vec::new());
+            return Vec::new();
         }
-        let found = self.broker.find_coordinators(topic, &keys).await;
+        let found = self.broker.find_coordinators(topic, keys).await;
         let found = found.unwrap_or_else(|refusal| vec![Err(refusal); keys.len()]);
         let view = self.view(context);
         let endpoint = |node| {
@@ -38,6 +48,6 @@ impl BrokerService {
                 Refusal::new(ErrorCode::CoordinatorNotAvailable, message)
             })
         };
-        denied.merge(found.into_iter().map(|node| node.and_then(endpoint)).collect())
+        found.into_iter().map(|node| node.and_then(endpoint)).collect()
     }
 }

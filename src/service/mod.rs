@@ -35,6 +35,8 @@ mod quorum_progress;
 mod records;
 mod replicas;
 mod security;
+pub(crate) mod share_fetch;
+mod share_groups;
 mod standard_authorizer;
 mod status;
 mod streams_groups;

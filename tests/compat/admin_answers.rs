@@ -60,7 +60,7 @@ fn features_have_the_levels_of_kafka_4_4() {
     let mut connection = server.connect();
     let versions = connection.call(4, &ApiVersionsRequest::default());
     let levels =
-        [("metadata.version", 33), ("eligible.leader.replicas.version", 1), ("share.version", 0)];
+        [("metadata.version", 33), ("eligible.leader.replicas.version", 1), ("share.version", 2)];
     for (name, level) in levels {
         let finalized = versions.finalized_features.iter().find(|it| *it.name == *name);
         assert_eq!(finalized.map_or(0, |it| it.max_version_level), level, "{name}");

@@ -6,5 +6,6 @@ mod field_reports;
 mod missing_listener;
 mod quorum;
 mod quotas;
+mod share_groups;
 mod streams_groups;
 mod wire;

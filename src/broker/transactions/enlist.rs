@@ -272,7 +272,7 @@ impl Broker {
 
     /// What a call of `leader` comes to; `None` once it does not lead all of the partitions: a broker that is frozen never
     /// answers.
-    pub(super) async fn while_led<T>(
+    pub(in crate::broker) async fn while_led<T>(
         &self,
         leader: NodeId,
         partitions: &[TopicIdPartition],
@@ -291,7 +291,7 @@ impl Broker {
     }
 
     /// Calls another broker from the data runtime.
-    pub(super) async fn call_peer<Q: serde::Serialize, R: serde::de::DeserializeOwned>(
+    pub(in crate::broker) async fn call_peer<Q: serde::Serialize, R: serde::de::DeserializeOwned>(
         &self,
         node_id: NodeId,
         kind: Kind,

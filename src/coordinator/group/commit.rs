@@ -125,6 +125,9 @@ impl GroupShard {
         is_transactional: bool,
         context: &Context<'_>,
     ) -> Result<(), ErrorCode> {
+        if self.is_share_group(&request.group_id) {
+            return Err(ErrorCode::GroupIdNotFound);
+        }
         let (id, instance_id) = (&*request.member_id, request.group_instance_id.as_ref());
         let generation = request.generation_id_or_member_epoch;
         let is_anonymous = generation < 0 && id.is_empty() && instance_id.is_none();

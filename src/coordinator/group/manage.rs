@@ -112,7 +112,7 @@ impl GroupShard {
         let id = &*request.group_id;
         let group = self.groups.get(id).map(|group| &group.classic);
         let has_members = group.is_some_and(|group| group.phase != Phase::Empty);
-        let refused = if !self.exists(id) {
+        let refused = if !self.exists(id) || self.is_share_group(id) {
             Some(ErrorCode::GroupIdNotFound)
         } else if has_members && !group.is_some_and(Classic::is_consumer) {
             Some(ErrorCode::NonEmptyGroup)

@@ -14,6 +14,7 @@ mod offsets;
 pub(crate) mod positions;
 pub(crate) mod rebalance;
 mod record;
+pub(crate) mod share;
 #[cfg(test)]
 mod simulation_test;
 pub(crate) mod streams;
@@ -52,6 +53,7 @@ pub struct GroupShard {
     config: Arc<GroupConfig>,
     settings: Arc<GroupSettings>,
     offsets: Offsets,
+    share: share::ShareGroups,
     /// Groups of the classic protocol as the log has them, until it is read to its end.
     stored: BTreeMap<Arc<str>, GroupMetadataValue>,
     /// Groups of the classic protocol.
@@ -95,6 +97,7 @@ impl GroupShard {
             config,
             settings,
             offsets: Offsets::default(),
+            share: share::ShareGroups::default(),
             stored: BTreeMap::new(),
             groups: BTreeMap::new(),
             consumer: ConsumerGroups::default(),
@@ -301,6 +304,7 @@ impl StateMachine for GroupShard {
             }
             GroupRecord::OfConsumers => self.consumer.replay(record)?,
             GroupRecord::OfStreams => self.streams.replay(record)?,
+            GroupRecord::OfShareGroup => self.share.replay(record)?,
             GroupRecord::Unknown => {}
         }
         Ok(())
@@ -326,6 +330,7 @@ impl StateMachine for GroupShard {
             self.groups.insert(id.clone(), Group { classic, ..Group::default() });
             self.arm(&id);
         }
+        self.start_share_sessions(context);
         self.start_sessions(context);
         self.start_streams_sessions(context);
         self.recount_if_due(context.now_ms);
@@ -334,7 +339,7 @@ impl StateMachine for GroupShard {
     }
 
     fn on_image(&mut self, context: &Context<'_>) -> Changes<Self> {
-        Changes::of(self.of_gone_topics(context))
+        Changes::of(self.of_gone_topics(context)).and(Changes::of(self.share.of_gone_topics(context)))
     }
 
     fn next_deadline_ms(&self) -> Option<TimestampMs> {
@@ -346,13 +351,15 @@ impl StateMachine for GroupShard {
         let expiry_ms = self.expiry_due_ms.filter(|_| !is_empty);
         let deadlines =
             [wake_ms, self.consumer.next_deadline_ms(), expiry_ms, self.recount_due_ms()];
-        deadlines.into_iter().flatten().chain(self.streams.next_deadline_ms()).min()
+        let typed = [self.streams.next_deadline_ms(), self.share.next_deadline_ms()];
+        deadlines.into_iter().chain(typed).flatten().min()
     }
 
     fn on_time(&mut self, context: &Context<'_>) -> Changes<Self> {
         self.recount_if_due(context.now_ms);
         let changes = self.on_wakes(context).and(self.on_sessions_due(context));
         let changes = changes.and(self.on_streams_timeouts(context));
+        let changes = changes.and(self.end_share_sessions(context));
         if self.expiry_due_ms.is_some_and(|due_ms| due_ms <= context.now_ms) {
             changes.and(self.expire(context))
         } else {

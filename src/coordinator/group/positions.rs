@@ -19,7 +19,7 @@ pub(crate) struct Positions {
 impl GroupShard {
     /// Leaves out deleted topics, and the negative offsets that stand for none.
     pub(crate) fn positions(&self, image: &MetadataImage) -> Vec<Positions> {
-        let mut all = Vec::new();
+        let mut all = self.share.positions(image);
         for (group, topics) in self.offsets.committed() {
             for (topic, stored) in topics {
                 let Some(topic_id) = image.topic(topic).map(|it| it.topic_id) else { continue };

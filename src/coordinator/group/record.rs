@@ -34,6 +34,7 @@ pub(super) enum GroupRecord {
     /// Of a group whose assignment is made here: see `consumer::ConsumerRecord`.
     OfConsumers,
     OfStreams,
+    OfShareGroup,
     /// Of a version of the key that is not known: written by a later release.
     Unknown,
 }
@@ -47,6 +48,7 @@ impl GroupRecord {
             GROUP_KEY => Self::Group { key: key(record)?, value: value(record)? },
             version if ConsumerRecord::has_key_version(version) => Self::OfConsumers,
             version if super::streams::has_key_version(version) => Self::OfStreams,
+            version if super::share::has_key_version(version) => Self::OfShareGroup,
             _ => Self::Unknown,
         })
     }

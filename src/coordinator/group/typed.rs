@@ -25,8 +25,7 @@ pub(super) trait TypedGroups {
 impl GroupShard {
     fn typed(&self) -> impl Iterator<Item = &dyn TypedGroups> {
         let all: [&dyn TypedGroups; _] = [
-            // share
-
+            &self.share,
             // streams
             &self.streams,
         ];

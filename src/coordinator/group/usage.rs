@@ -55,6 +55,12 @@ impl GroupShard {
         Ok(())
     }
 
+    pub(super) fn admit_share_partition(&mut self) -> Result<(), Exceeded> {
+        let Some(usage) = &mut self.usage else { return Ok(()) };
+        usage.is_stale = true;
+        usage.offsets.try_add(1)
+    }
+
     /// A group or an offset may have been removed.
     pub(super) fn recount_soon(&mut self) {
         if let Some(usage) = &mut self.usage {
@@ -71,7 +77,8 @@ impl GroupShard {
         let Some(names) = is_due.then(|| self.ids()) else { return };
         let Some(usage) = &mut self.usage else { return };
         usage.groups.set(names.iter().map(|name| weight(name)).sum());
-        usage.offsets.set(self.offsets.metadata().map(weight).sum());
+        let offsets: u64 = self.offsets.metadata().map(weight).sum();
+        usage.offsets.set(offsets + self.share.partition_count());
         let pause_ms = (usage.groups.held() + usage.offsets.held()) / ENTRIES_PER_PAUSE_MS;
         usage.next_count_ms = now_ms + pause_ms.min(PAUSE_MS_MAX).cast_signed();
         usage.is_stale = false;

@@ -80,10 +80,22 @@ macro_rules! api_table {
             72 PushTelemetry              0..=0  from 0  flexible 0  PushTelemetryRequest => PushTelemetryResponse, push_telemetry;
             74 ListConfigResources        0..=1  from 0  flexible 0  ListConfigResourcesRequest => ListConfigResourcesResponse, list_config_resources;
             75 DescribeTopicPartitions    0..=0  from 0  flexible 0  DescribeTopicPartitionsRequest => DescribeTopicPartitionsResponse, describe_topic_partitions;
+            76 ShareGroupHeartbeat        1..=1  from 1  flexible 0  ShareGroupHeartbeatRequest => ShareGroupHeartbeatResponse, share_group_heartbeat;
+            77 ShareGroupDescribe         1..=1  from 1  flexible 0  ShareGroupDescribeRequest => ShareGroupDescribeResponse, share_group_describe;
+            78 ShareFetch                 1..=2  from 1  flexible 0  ShareFetchRequest => ShareFetchResponse, share_fetch;
+            79 ShareAcknowledge           1..=2  from 1  flexible 0  ShareAcknowledgeRequest => ShareAcknowledgeResponse, share_acknowledge;
             80 AddRaftVoter               0..=1  from 0  flexible 0  AddRaftVoterRequest => AddRaftVoterResponse, add_raft_voter;
             81 RemoveRaftVoter            0..=0  from 0  flexible 0  RemoveRaftVoterRequest => RemoveRaftVoterResponse, remove_raft_voter;
+            83 InitializeShareGroupState  0..=0  from 0  flexible 0  InitializeShareGroupStateRequest => InitializeShareGroupStateResponse, initialize_share_group_state;
+            84 ReadShareGroupState        0..=0  from 0  flexible 0  ReadShareGroupStateRequest => ReadShareGroupStateResponse, read_share_group_state;
+            85 WriteShareGroupState       0..=1  from 0  flexible 0  WriteShareGroupStateRequest => WriteShareGroupStateResponse, write_share_group_state;
+            86 DeleteShareGroupState      0..=0  from 0  flexible 0  DeleteShareGroupStateRequest => DeleteShareGroupStateResponse, delete_share_group_state;
+            87 ReadShareGroupStateSummary 0..=1  from 0  flexible 0  ReadShareGroupStateSummaryRequest => ReadShareGroupStateSummaryResponse, read_share_group_state_summary;
             88 StreamsGroupHeartbeat      0..=1  from 0  flexible 0  StreamsGroupHeartbeatRequest => StreamsGroupHeartbeatResponse, streams_group_heartbeat;
             89 StreamsGroupDescribe       0..=1  from 0  flexible 0  StreamsGroupDescribeRequest => StreamsGroupDescribeResponse, streams_group_describe;
+            90 DescribeShareGroupOffsets  0..=1  from 0  flexible 0  DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsResponse, describe_share_group_offsets;
+            91 AlterShareGroupOffsets     0..=0  from 0  flexible 0  AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse, alter_share_group_offsets;
+            92 DeleteShareGroupOffsets    0..=0  from 0  flexible 0  DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse, delete_share_group_offsets;
             93 StreamsGroupTopologyDescriptionUpdate 0..=0  from 0  flexible 0  StreamsGroupTopologyDescriptionUpdateRequest => StreamsGroupTopologyDescriptionUpdateResponse, streams_group_topology_description_update;
             94 UnregisterController       0..=0  from 0  flexible 0  UnregisterControllerRequest => UnregisterControllerResponse, unregister_controller;
         }

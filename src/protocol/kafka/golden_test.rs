@@ -78,6 +78,18 @@ macro_rules! for_each_message {
         $check! { DescribeCluster: DescribeClusterRequest 0, DescribeClusterResponse 0 }
         $check! { ConsumerGroupHeartbeat: ConsumerGroupHeartbeatRequest 0, ConsumerGroupHeartbeatResponse 0 }
         $check! { ConsumerGroupDescribe: ConsumerGroupDescribeRequest 0, ConsumerGroupDescribeResponse 0 }
+        $check! { ShareGroupHeartbeat: ShareGroupHeartbeatRequest 1, ShareGroupHeartbeatResponse 1 }
+        $check! { ShareGroupDescribe: ShareGroupDescribeRequest 1, ShareGroupDescribeResponse 1 }
+        $check! { ShareFetch: ShareFetchRequest 1, ShareFetchResponse 1 }
+        $check! { ShareAcknowledge: ShareAcknowledgeRequest 1, ShareAcknowledgeResponse 1 }
+        $check! { InitializeShareGroupState: InitializeShareGroupStateRequest 0, InitializeShareGroupStateResponse 0 }
+        $check! { ReadShareGroupState: ReadShareGroupStateRequest 0, ReadShareGroupStateResponse 0 }
+        $check! { WriteShareGroupState: WriteShareGroupStateRequest 0, WriteShareGroupStateResponse 0 }
+        $check! { DeleteShareGroupState: DeleteShareGroupStateRequest 0, DeleteShareGroupStateResponse 0 }
+        $check! { ReadShareGroupStateSummary: ReadShareGroupStateSummaryRequest 0, ReadShareGroupStateSummaryResponse 0 }
+        $check! { DescribeShareGroupOffsets: DescribeShareGroupOffsetsRequest 0, DescribeShareGroupOffsetsResponse 0 }
+        $check! { AlterShareGroupOffsets: AlterShareGroupOffsetsRequest 0, AlterShareGroupOffsetsResponse 0 }
+        $check! { DeleteShareGroupOffsets: DeleteShareGroupOffsetsRequest 0, DeleteShareGroupOffsetsResponse 0 }
         $check! { DescribeTopicPartitions: DescribeTopicPartitionsRequest 0, DescribeTopicPartitionsResponse 0 }
     };
 }
@@ -139,6 +151,13 @@ fn normalise(debug: &str) -> String {
         (",is_cordoned:false}", "}"),
         (",ack_when_committed:true}", "}"),
         ("topic_id:ID,", ""),
+        // Fields of share requests in versions that one of the two sides does not have.
+        (",share_acquire_mode:0", ""),
+        (",is_renew_ack:false", ""),
+        (",partition_max_bytes:0,", ","),
+        (",acquisition_lock_timeout_ms:0", ""),
+        (",delivery_complete_count:-1", ""),
+        (",lag:-1", ""),
         (",cluster_id:None,node_id:-1}", "}"),
     ] {
         out = out.replace(field, rest);
@@ -188,8 +207,8 @@ fn every_message_reads_and_writes_as_the_oracle_does() {
     // ApiVersions 5, DescribeLogDirs 5, DeleteGroups 3, WriteTxnMarkers 2, TxnOffsetCommit 6, and the requests of
     // OffsetCommit 10 and OffsetFetch 10.
     let served: usize = known_to_oracle().map(|api| api.served().count()).sum();
-    // Nor does it know AddRaftVoter 1.
-    let served = served - 1;
+    // Nor does it know AddRaftVoter 1, ShareFetch 2, ShareAcknowledge 2, and version 1 of keys 85, 87 and 90.
+    let served = served - 6;
     assert_eq!(checked, 2 * served - 14);
 }
 

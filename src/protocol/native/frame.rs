@@ -54,6 +54,10 @@ kinds! {
     WriteMarkers = 35,
     /// Charges a client's `controller_mutation_rate`. Served by the active controller's node.
     ChargeMutations = 36,
+    /// Loads or stores the state of a share-partition. Served by the group's coordinator.
+    ShareState = 40,
+    /// Appends the payload, one batch, to a dead-letter topic. Served by the partition's leader.
+    DeadLetters = 41,
 
     /// Follower to leader.
     ReplicaSubscribe = 48,

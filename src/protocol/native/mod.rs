@@ -16,6 +16,7 @@ mod hello;
 mod history;
 mod peer;
 mod quota;
+mod share;
 mod replica;
 mod sasl;
 mod tools;
@@ -28,6 +29,7 @@ pub use hello::{CLIENT_PREFACE, Hello, HelloReply, NodeHello, PROTOCOL_VERSION, 
 pub(crate) use history::*;
 pub use peer::*;
 pub(crate) use quota::*;
+pub(crate) use share::*;
 pub use replica::*;
 pub(crate) use sasl::{SaslReply, SaslRequest};
 pub use tools::*;

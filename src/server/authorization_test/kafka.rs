@@ -54,6 +54,19 @@ pub(super) fn permissions(api: Api, version: i16) -> &'static [Permission] {
         Api::StreamsGroupHeartbeat => &[(Read, GROUP), (Describe, TOPIC)],
         Api::StreamsGroupDescribe => &[(Describe, GROUP)],
         Api::StreamsGroupTopologyDescriptionUpdate => &[(Read, GROUP)],
+        Api::ShareGroupHeartbeat => &[(Read, GROUP), (Describe, TOPIC)],
+        Api::ShareGroupDescribe => &[(Describe, GROUP)],
+        Api::DescribeShareGroupOffsets => &[(Describe, GROUP), (Describe, TOPIC)],
+        Api::ShareFetch | Api::AlterShareGroupOffsets => &[(Read, GROUP), (Read, TOPIC)],
+        // Topics are checked once there is a session, as for ShareFetch.
+        Api::ShareAcknowledge => &[(Read, GROUP)],
+        // The same, once there is a group.
+        Api::DeleteShareGroupOffsets => &[(Delete, GROUP)],
+        Api::InitializeShareGroupState
+        | Api::ReadShareGroupState
+        | Api::WriteShareGroupState
+        | Api::DeleteShareGroupState
+        | Api::ReadShareGroupStateSummary => &[(ClusterAction, CLUSTER)],
         Api::DeleteGroups | Api::OffsetDelete => &[(Delete, GROUP)],
         Api::CreateTopics => &[(Create, TOPIC)],
         Api::DeleteTopics if version < 6 => &[(Describe, TOPIC), (Delete, TOPIC)],
@@ -272,6 +285,45 @@ pub(super) async fn ask(fixture: &Fixture, api: Api, version: i16) -> Vec<i16> {
         Api::StreamsGroupTopologyDescriptionUpdate => {
             send!(StreamsGroupTopologyDescriptionUpdateRequest, group_id: g())
         }
+        Api::ShareGroupHeartbeat => {
+            let topics = Some(vec![t()]);
+            send!(ShareGroupHeartbeatRequest, group_id: g(), subscribed_topic_names: topics)
+        }
+        Api::ShareGroupDescribe => send!(ShareGroupDescribeRequest, group_ids: vec![g()]),
+        Api::ShareFetch => {
+            let topics = vec![message!(ShareTopic, topic_id: id, partitions: one())];
+            send!(ShareFetchRequest, group_id: Some(g()), member_id: Some(x()), max_records: 1, topics: topics)
+        }
+        Api::ShareAcknowledge => {
+            send!(ShareAcknowledgeRequest, group_id: Some(g()), member_id: Some(x()))
+        }
+        Api::InitializeShareGroupState => {
+            send!(InitializeShareGroupStateRequest, topics: vec![message!(InitializeShareTopic, partitions: one())])
+        }
+        Api::ReadShareGroupState => {
+            send!(ReadShareGroupStateRequest, topics: vec![message!(ReadShareTopic, partitions: one())])
+        }
+        Api::WriteShareGroupState => {
+            send!(WriteShareGroupStateRequest, topics: vec![message!(WriteShareTopic, partitions: one())])
+        }
+        Api::DeleteShareGroupState => {
+            send!(DeleteShareGroupStateRequest, topics: vec![message!(DeleteShareTopic, partitions: one())])
+        }
+        Api::ReadShareGroupStateSummary => {
+            send!(ReadShareGroupStateSummaryRequest, topics: vec![message!(ReadShareTopic, partitions: one())])
+        }
+        Api::DescribeShareGroupOffsets => {
+            let topics = vec![message!(ShareOffsetsQueryTopic, topic_name: t(), partitions: one())];
+            let group = message!(ShareOffsetsQuery, group_id: g(), topics: Some(topics));
+            send!(DescribeShareGroupOffsetsRequest, groups: vec![group])
+        }
+        Api::AlterShareGroupOffsets => {
+            // Without a change, the name stays free for the other requests.
+            let partitions = vec![message!(AlterShareOffset, partition_index: 9)];
+            let topic = message!(AlterShareOffsetsTopic, topic_name: t(), partitions: partitions);
+            send!(AlterShareGroupOffsetsRequest, group_id: g(), topics: vec![topic])
+        }
+        Api::DeleteShareGroupOffsets => send!(DeleteShareGroupOffsetsRequest, group_id: g()),
         Api::DescribeTopicPartitions => {
             let topic = message!(DescribeTopicPartitionsRequestTopic, name: t());
             send!(DescribeTopicPartitionsRequest, topics: vec![topic])

@@ -21,7 +21,7 @@ pub(super) const FEATURES: &[(&str, i16, i16)] = &[
 ];
 
 /// As [`FEATURES`], but at level 0 until the format level lets every node coordinate all group types.
-pub(super) const GROUP_TYPE_FEATURES: &[(&str, i16, i16)] = &[("streams.version", 0, 1)];
+pub(super) const GROUP_TYPE_FEATURES: &[(&str, i16, i16)] = &[("share.version", 0, 2), ("streams.version", 0, 1)];
 
 /// Before this version, Java clients do not take levels that begin at 0 (KAFKA-17011).
 const LEVEL_ZERO_FROM: i16 = 4;

@@ -14,6 +14,7 @@ use super::connection::{Answer, Service, Started};
 use super::gate::Gate;
 use super::output::Response;
 use super::{Front, api_versions};
+use crate::broker::share::ShareConnection;
 use crate::controller::{ControllerReply, ControllerRequest, Refusal};
 use crate::net::BoxFuture;
 use crate::protocol::kafka::{
@@ -33,6 +34,7 @@ pub(super) struct Call {
     pub(super) context: RequestContext,
     /// The last fetch session that was opened on this connection; 0 for none.
     pub(super) fetch_session: Arc<AtomicI32>,
+    pub(super) share_sessions: Arc<ShareConnection>,
 }
 
 impl Call {
@@ -78,12 +80,13 @@ pub(super) struct Dispatcher {
     context: RequestContext,
     meter: Arc<ConnectionMeter>,
     fetch_session: Arc<AtomicI32>,
+    share_sessions: Arc<ShareConnection>,
 }
 
 impl Dispatcher {
     pub(super) fn new(front: Arc<Front>, context: RequestContext) -> Self {
         let meter = Arc::new(front.admin_service.connection_meter(&context));
-        Self { front, context, meter, fetch_session: Arc::default() }
+        Self { front, context, meter, fetch_session: Arc::default(), share_sessions: Arc::default() }
     }
 
     pub(super) fn gate(&self) -> Gate {
@@ -110,7 +113,8 @@ impl Service for Dispatcher {
                     .with_meter(meter.clone())
                     .permissive(is_permissive(api, version));
                 let (front, fetch_session) = (self.front.clone(), self.fetch_session.clone());
-                let call = Call { front, version, context, fetch_session };
+                let share_sessions = self.share_sessions.clone();
+                let call = Call { front, version, context, fetch_session, share_sessions };
                 match timed(meter.as_deref(), || start(api, call, correlation_id, body)) {
                     Ok(started) => started,
                     Err(error) => {

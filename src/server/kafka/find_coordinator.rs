@@ -15,6 +15,7 @@ const KEYS_FROM: i16 = 4;
 /// What `key_type` says.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
+const SHARE: i8 = 2;
 
 pub(super) async fn handle(
     call: Call,
@@ -67,6 +68,7 @@ async fn find(
     let topic = match key_type {
         GROUP => InternalTopic::ConsumerOffsets,
         TRANSACTION => InternalTopic::TransactionState,
+        SHARE => return call.service().find_share_coordinators(&call.context, keys).await,
         _ => {
             let message = format!("unknown coordinator type {key_type}");
             return Err(Refusal::new(ErrorCode::InvalidRequest, message));

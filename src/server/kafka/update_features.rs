@@ -12,9 +12,6 @@ use crate::protocol::kafka::{
 };
 use crate::service::AclOperation::Alter;
 
-/// Features of Kafka that are not implemented. Level 0, disabled, is the one that holds.
-const DISABLED: &[&str] = &["share.version"];
-
 /// Values of `upgrade_type`.
 const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
@@ -102,7 +99,6 @@ fn update(asked: &FeatureUpdate, has_group_types: bool) -> Outcome {
             ErrorCode::InvalidUpdateVersion,
             format!("{name} is fixed at level {current} in this release and cannot be set to {level}; {hint}"),
         ),
-        None if level == 0 && DISABLED.contains(&name) => DONE,
         // The controller decides.
         None if name == KAFKA_FORMAT_FEATURE => DONE,
         None => {

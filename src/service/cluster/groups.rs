@@ -1,4 +1,4 @@
-//! Consumer groups: listing, lag and deletion.
+//! Groups: listing, lag and deletion.
 
 mod reset;
 
@@ -12,6 +12,7 @@ use tokio::task::JoinSet;
 
 pub(crate) use self::reset::{OffsetReset, ResetRequest, ResetTarget};
 use super::{ClusterService, Result, refused};
+use crate::client::share_groups::{ShareProgress, is_share};
 use crate::client::{Admin, OffsetQuery};
 use crate::protocol::ErrorCode;
 use crate::service::{AclOperation, RequestContext, Resource};
@@ -63,7 +64,7 @@ pub(crate) struct Member {
 pub(crate) struct PartitionLag {
     topic: Arc<str>,
     partition: i32,
-    /// `None` until the group commits.
+    /// `None` until the group commits. Of a share group, the start offset.
     offset: Option<Offset>,
     /// The high watermark; `None` if no leader answers.
     end: Option<Offset>,
@@ -100,8 +101,8 @@ impl ClusterService {
         groups: &mut [GroupSummary],
     ) -> Result<()> {
         let admin = self.source.admin().await?;
-        let fetch = |name: String| async move {
-            if !self.may_describe(context, Resource::Group(&name)) {
+        let fetch = |name: String, is_share: bool| async move {
+            if is_share || !self.may_describe(context, Resource::Group(&name)) {
                 return Ok(BTreeMap::new());
             }
             let mut committed = match admin.group_offsets(&name).await {
@@ -111,15 +112,34 @@ impl ClusterService {
             committed.retain(|id, _| self.may_describe(context, Resource::Topic(&id.topic)));
             Result::<_>::Ok(committed)
         };
-        let fetches: Vec<_> = groups.iter().map(|group| fetch(group.name.clone())).collect();
+        let fetches: Vec<_> =
+            groups.iter().map(|group| fetch(group.name.clone(), is_share(&group.r#type))).collect();
         let committed: Vec<_> =
             stream::iter(fetches).buffered(GROUPS_IN_FLIGHT_MAX).try_collect().await?;
         let consumed = committed.iter().flat_map(BTreeMap::keys).cloned().collect();
         let ends = end_offsets(admin, &consumed).await?;
         for (group, committed) in groups.iter_mut().zip(&committed) {
             group.lag = Some(total_lag(committed, &ends));
+            if is_share(&group.r#type) && self.may_describe(context, Resource::Group(&group.name)) {
+                group.lag = match self.share_lags(context, admin, &group.name).await {
+                    Err(error) if error.is_access_denied() => Some(None),
+                    lags => Some(sum(lags?.into_values().map(|it| it.lag))),
+                };
+            }
         }
         Ok(())
+    }
+
+    /// The lag of a share group leaves out records after the start offset that are finished, so its coordinator is asked.
+    async fn share_lags(
+        &self,
+        context: &RequestContext,
+        admin: &Admin,
+        name: &str,
+    ) -> Result<BTreeMap<TopicPartition, ShareProgress>> {
+        let mut progress = admin.share_progress(name).await?;
+        progress.retain(|id, _| self.may_describe(context, Resource::Topic(&id.topic)));
+        Ok(progress)
     }
 
     /// Members, committed offsets and lag, of the topics that the caller may describe.
@@ -130,7 +150,12 @@ impl ClusterService {
     ) -> Result<GroupDescription> {
         let admin = self.admin_for(context, AclOperation::Describe, Resource::Group(name)).await?;
         let mut group = admin.describe_group(name).await?;
-        let mut committed = admin.group_offsets(name).await?;
+        let (mut committed, shared) = if is_share(group.kind) {
+            let shared = self.share_lags(context, admin, name).await?;
+            (shared.iter().map(|(id, it)| (id.clone(), it.start_offset)).collect(), Some(shared))
+        } else {
+            (admin.group_offsets(name).await?, None)
+        };
         let is_visible =
             |id: &TopicPartition| self.may_describe(context, Resource::Topic(&id.topic));
         committed.retain(|id, _| is_visible(id));
@@ -142,13 +167,8 @@ impl ClusterService {
         let ends = end_offsets(admin, &consumed).await?;
         let offsets = consumed.into_iter().map(|id| {
             let (offset, end) = (committed.get(&id).copied(), ends.get(&id).copied());
-            PartitionLag {
-                topic: id.topic,
-                partition: id.partition,
-                offset,
-                end,
-                lag: lag(offset, end),
-            }
+            let lag = shared.as_ref().map_or_else(|| lag(offset, end), |it| it.get(&id)?.lag);
+            PartitionLag { topic: id.topic, partition: id.partition, offset, end, lag }
         });
         let members = group.members.into_iter().map(|member| Member {
             id: member.id,
@@ -164,7 +184,10 @@ impl ClusterService {
             protocol: group.assignor,
             members: members.collect(),
             offsets: offsets.collect(),
-            lag: total_lag(&committed, &ends),
+            lag: match &shared {
+                Some(shared) => sum(shared.values().map(|it| it.lag)),
+                None => total_lag(&committed, &ends),
+            },
         })
     }
 
@@ -199,7 +222,10 @@ fn total_lag(
     ends: &BTreeMap<TopicPartition, Offset>,
 ) -> Option<i64> {
     let committed = committed.iter().filter(|(_, offset)| **offset >= 0);
-    let lags = committed.map(|(id, offset)| lag(Some(*offset), ends.get(id).copied()));
+    sum(committed.map(|(id, offset)| lag(Some(*offset), ends.get(id).copied())))
+}
+
+fn sum(lags: impl Iterator<Item = Option<i64>>) -> Option<i64> {
     lags.reduce(|sum, lag| Some(sum?.saturating_add(lag?)))?
 }
 

@@ -101,9 +101,18 @@ function remove(name) {
 }
 
 /** @param {Group} group */
-function lagTable({ offsets, members }) {
+function lagTable({ offsets, members, type }) {
   if (offsets.length === 0) return empty("The group has no offsets and no assignment.");
-  const owners = new Map(members.flatMap((member) => member.assigned.map((partition) => [partition, member])));
+  /**
+   * The members of a share group read a partition together.
+   * @type {Map<string, Member[]>}
+   */
+  const owners = new Map();
+  for (const member of members) {
+    for (const partition of member.assigned) owners.set(partition, [...(owners.get(partition) ?? []), member]);
+  }
+  /** @type {(readers?: Member[]) => string | undefined} */
+  const clients = (readers = []) => (readers.length > 1 ? count(readers.length, "member") : readers[0]?.client);
   const lagMax = offsets.reduce((max, { lag }) => Math.max(max, lag ?? 0), 0);
   /** @param {PartitionLag} it */
   const key = (it) => `${it.topic}-${it.partition}`;
@@ -114,8 +123,8 @@ function lagTable({ offsets, members }) {
   const columns = [
     { title: "Topic", kind: "wide", cell: (it) => link(path`/topics/${it.topic}`, it.topic) },
     numberColumn("Partition", (it) => it.partition),
-    { title: "Client", kind: "name", cell: (it) => owners.get(key(it))?.client ?? muted("none") },
-    numberColumn("Committed", (it) => it.offset),
+    { title: "Client", kind: "name", cell: (it) => clients(owners.get(key(it))) ?? muted("none") },
+    numberColumn(type === "Share" ? "Start offset" : "Committed", (it) => it.offset),
     numberColumn("End", (it) => it.end),
     {
       title: "Lag",

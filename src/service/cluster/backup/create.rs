@@ -326,6 +326,19 @@ impl Job<'_> {
             )?;
         }
         let mut groups: BTreeMap<String, Group> = BTreeMap::new();
+        let by_id: BTreeMap<_, _> = topics.values().map(|topic| (&topic.id, topic)).collect();
+        for ((group, id), start) in logs.iter().flat_map(|log| log.start_offsets()) {
+            let Some(topic) = by_id.get(&id.topic_id.to_string()) else { continue };
+            let found = usize::try_from(id.partition).ok().and_then(|it| topic.partitions.get(it));
+            let Some(offset) = found.map(|it| it.end_offset.min(*start)) else { continue };
+            let offsets =
+                groups.entry(group.clone()).or_default().share_offsets.entry(topic.name.clone());
+            offsets.or_default().push(GroupOffset {
+                partition: id.partition,
+                offset,
+                metadata: String::new(),
+            });
+        }
         for ((group, name, partition), commit) in logs.into_iter().flat_map(|log| log.commits()) {
             let Some(topic) = topics.get(name) else { continue };
             let is_stale = !commit.topic_id.is_zero() && commit.topic_id.to_string() != topic.id;

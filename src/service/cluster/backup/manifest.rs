@@ -106,6 +106,9 @@ pub(super) struct Group {
     pub(super) configs: Configs,
     /// By topic.
     pub(super) offsets: BTreeMap<String, Vec<GroupOffset>>,
+    /// The start offsets of a share group, by topic. A release without share groups skips such a group.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) share_offsets: BTreeMap<String, Vec<GroupOffset>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

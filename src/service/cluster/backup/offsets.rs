@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 
 use super::Result;
 use crate::client;
+use crate::coordinator::RecordView;
+use crate::coordinator::group::share::stored_start_offset;
 use crate::protocol::kafka::{OffsetCommitKey, OffsetCommitValue, decode_stored};
 use crate::record::{Batch, DECOMPRESSED_SIZE_MAX, records};
-use crate::types::{Offset, ProducerId, TopicId};
+use crate::types::{Offset, ProducerId, TopicId, TopicIdPartition};
 
 /// Group, topic and partition.
 pub(super) type Key = (String, String, i32);
@@ -26,6 +28,8 @@ type Write = (Offset, Option<Commit>);
 pub(super) struct OffsetsLog {
     latest: BTreeMap<Key, Write>,
     pending: BTreeMap<ProducerId, Vec<(Key, Write)>>,
+    /// The start offsets of share groups.
+    shared: BTreeMap<(String, TopicIdPartition), Offset>,
 }
 
 impl OffsetsLog {
@@ -33,6 +37,19 @@ impl OffsetsLog {
     pub(super) fn add(&mut self, batch: &Batch<'_>) -> Result<()> {
         for record in records(batch, DECOMPRESSED_SIZE_MAX)?.iter() {
             let record = record?;
+            let unreadable =
+                |error| client::Error::Protocol(format!("a share group cannot be read: {error}"));
+            let view = RecordView {
+                key: record.key.unwrap_or_default(),
+                value: record.value,
+                transaction: None,
+            };
+            if let Some((key, start)) = stored_start_offset(&view).map_err(unreadable)? {
+                match start {
+                    Some(offset) => self.shared.insert(key, offset),
+                    None => self.shared.remove(&key),
+                };
+            }
             // Key versions 0 and 1 are offsets; the others describe groups.
             let Some(key @ [0, 0 | 1, ..]) = record.key else { continue };
             let (key, commit) = decode(key, record.value).map_err(|error| {
@@ -66,6 +83,10 @@ impl OffsetsLog {
         if self.latest.get(&key).is_none_or(|latest| latest.0 < write.0) {
             self.latest.insert(key, write);
         }
+    }
+
+    pub(super) fn start_offsets(&self) -> &BTreeMap<(String, TopicIdPartition), Offset> {
+        &self.shared
     }
 
     pub(super) fn commits(&self) -> impl Iterator<Item = (&Key, &Commit)> {

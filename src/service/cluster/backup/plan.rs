@@ -152,7 +152,8 @@ fn narrow(manifest: &mut Manifest, request: &RestoreRequest) -> Result<Vec<Strin
     }
     manifest.groups.retain(|_, group| {
         group.offsets.retain(|topic, _| selection.has_topic(topic));
-        selection.has(Part::Groups) && !group.offsets.is_empty()
+        group.share_offsets.retain(|topic, _| selection.has_topic(topic));
+        selection.has(Part::Groups) && !(group.offsets.is_empty() && group.share_offsets.is_empty())
     });
     let settings = &mut manifest.settings;
     if !selection.has(Part::BrokerConfigs) {

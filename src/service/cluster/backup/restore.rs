@@ -134,9 +134,10 @@ async fn configure(admin: &Admin, topic: &Topic, defaults: &Configs) -> Result<(
 /// Never replaces a committed offset. Returns the group's quoted name if it had one that differs.
 async fn restore_group(admin: &Admin, name: &str, group: &Group) -> Result<Option<String>> {
     settings::write_configs(admin, ConfigResource::Group(name.into()), &group.configs).await?;
-    let committed = admin.group_offsets(name).await?;
+    let is_share = !group.share_offsets.is_empty();
+    let committed = admin.offsets_by_type(name, is_share).await?;
     let mut differs = false;
-    for (topic, offsets) in &group.offsets {
+    for (topic, offsets) in group.offsets.iter().chain(&group.share_offsets) {
         let mut missing = Vec::new();
         for it in offsets {
             let id = TopicPartition { topic: topic.as_str().into(), partition: it.partition };
@@ -146,7 +147,7 @@ async fn restore_group(admin: &Admin, name: &str, group: &Group) -> Result<Optio
             }
         }
         if !missing.is_empty() {
-            admin.commit_group_offsets(name, &[(topic.as_str(), missing)].into()).await?;
+            admin.set_offsets_by_type(name, is_share, &[(topic.as_str(), missing)].into()).await?;
         }
     }
     Ok(differs.then(|| format!("{name:?}")))

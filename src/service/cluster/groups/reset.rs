@@ -8,7 +8,7 @@ use serde::Serialize;
 use tokio::time::timeout;
 
 use super::super::{ClusterService, Result, refused};
-use crate::client::{Admin, StartAt};
+use crate::client::{Admin, StartAt, share_groups};
 use crate::protocol::ErrorCode;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::text::count;
@@ -71,7 +71,7 @@ impl ClusterService {
         }
         let admin = self.source.admin().await?;
         let needs_offsets = topics.is_empty() || matches!(to, ResetTarget::Shift(_));
-        let mut warnings = Vec::new();
+        let (mut warnings, mut is_share) = (Vec::new(), false);
         let mut committed = match admin.describe_group(&group).await {
             Ok(found) => {
                 if dry_run && !found.members.is_empty() {
@@ -79,7 +79,8 @@ impl ClusterService {
                     warnings
                         .push(format!("group {group:?} has {members}; stop them before the reset"));
                 }
-                admin.group_offsets(&group).await?
+                is_share = share_groups::is_share(found.kind);
+                admin.offsets_by_type(&group, is_share).await?
             }
             Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
                 let similar = self.suggest_group(context, &group).await;
@@ -117,7 +118,7 @@ impl ClusterService {
             return Err(refused(ErrorCode::InvalidRequest, message));
         }
         if !dry_run {
-            commit(admin, &group, &offsets).await?;
+            commit(admin, &group, is_share, &offsets).await?;
         }
         let topic = chosen.keys().next().filter(|_| chosen.len() == 1).cloned();
         Ok(OffsetReset { name: group, topic, reset: !dry_run, offsets, warnings })
@@ -176,10 +177,10 @@ async fn plan(
 }
 
 /// In one request, so that a failure does not leave some topics shifted and others not.
-async fn commit(admin: &Admin, group: &str, offsets: &[NewOffset]) -> Result<()> {
+async fn commit(admin: &Admin, group: &str, is_share: bool, offsets: &[NewOffset]) -> Result<()> {
     let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
     for it in offsets {
         topics.entry(&it.topic).or_default().push((it.partition, it.offset, None));
     }
-    admin.commit_group_offsets(group, &topics).await
+    admin.set_offsets_by_type(group, is_share, &topics).await
 }

@@ -1,0 +1,250 @@
+//! The task of one share-partition: loads its state from the group's coordinator, stores each change, and ends locks.
+//!
+//! One write is in flight at a time and carries the whole state. While the coordinator moves, writes are retried and
+//! locks stay valid.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+use tracing::{debug, warn};
+
+use super::dead_letters;
+use super::partition::SharePartition;
+use crate::broker::{Broker, cold_read};
+use crate::coordinator::group::share::window::{Tally, Window};
+use crate::coordinator::{InternalTopic, partition_of};
+use crate::metadata::config::reset_duration_ms;
+use crate::protocol::ErrorCode;
+use crate::protocol::native::{
+    Kind, OffsetQuery, ShareSnapshot, ShareStateAction, ShareStateReply, ShareStateRequest,
+};
+use crate::types::metrics::shortened;
+use crate::types::{LeaderEpoch, Offset, TimestampMs, TopicIdPartition, random, time};
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(6);
+const RETRY_MIN: Duration = Duration::from_millis(10);
+const RETRY_MAX: Duration = Duration::from_millis(500);
+/// A share-partition without fetches or locks is dropped after this time.
+const IDLE_MS: TimestampMs = 60_000;
+/// A load is given up this long after the last fetch.
+const LOAD_IDLE_MS: TimestampMs = 5_000;
+/// How often a share-partition with fetches but no writes asks whether its state is still current.
+const CHECK_MS: TimestampMs = 5_000;
+
+/// Runs until the share-partition is idle, fenced, or led by another broker.
+pub(super) async fn keep(broker: Weak<Broker>, shared: Arc<SharePartition>) {
+    let mut task = Task { broker: &broker, shared: &shared, writer: 0, pause: Backoff::default() };
+    let code = tokio::select! {
+        biased;
+        Err(code) = task.run() => code,
+        Err(code) = dead_letters::keep(&broker, &shared) => code,
+    };
+    let (group, partition) = (shortened(&shared.group), shared.partition.name());
+    debug!(group, %partition, reason = code.name(), "share-partition unloaded");
+    shared.end(code);
+    if let Some(broker) = broker.upgrade() {
+        broker.metrics.workload.shares.forget(&shared);
+    }
+}
+
+/// Pauses that grow from one retry to the next.
+#[derive(Debug, Default)]
+pub(super) struct Backoff(Duration);
+
+impl Backoff {
+    pub(super) async fn wait(&mut self) {
+        self.0 = (self.0 * 2).clamp(RETRY_MIN, RETRY_MAX);
+        sleep(self.0).await;
+    }
+}
+
+struct Task<'a> {
+    broker: &'a Weak<Broker>,
+    shared: &'a Arc<SharePartition>,
+    writer: i64,
+    pause: Backoff,
+}
+
+impl Task<'_> {
+    async fn run(&mut self) -> Result<(), ErrorCode> {
+        while let Err(code) = Box::pin(self.load(self.while_leading()?)).await {
+            let is_wanted = {
+                let mut state = self.shared.state.lock();
+                if state.load_failure.replace(code) != Some(code)
+                    && code == ErrorCode::PolicyViolation
+                {
+                    let group = shortened(&self.shared.group);
+                    warn!(
+                        group,
+                        "cannot start a share-partition: its coordinator has reached the limit on offsets"
+                    );
+                }
+                state.used_ms + LOAD_IDLE_MS > time::steady_ms()
+            };
+            if !is_wanted {
+                return Err(code);
+            }
+            self.pause.wait().await;
+        }
+        loop {
+            let broker = self.while_leading()?;
+            let (action, version) = match self.next(&broker)? {
+                Ok(next) => next,
+                Err(wait) => {
+                    drop(broker);
+                    let _ = timeout(wait, self.shared.work.notified()).await;
+                    continue;
+                }
+            };
+            match self.call(&broker, action).await {
+                Ok(_) => {
+                    self.pause = Backoff::default();
+                    self.shared.stored.send_modify(|stored| *stored = stored.and(Ok(version)));
+                }
+                Err(code @ (ErrorCode::FencedStateEpoch | ErrorCode::GroupIdNotFound)) => {
+                    return Err(code);
+                }
+                Err(_) => self.pause.wait().await,
+            }
+        }
+    }
+
+    fn while_leading(&self) -> Result<Arc<Broker>, ErrorCode> {
+        let partition = &self.shared.partition;
+        let leads = partition.is_leader() && self.shared.follows(partition);
+        self.broker.upgrade().filter(|_| leads).ok_or(ErrorCode::NotLeaderOrFollower)
+    }
+
+    /// Ends the locks that are due. Returns the next call with the version that it confirms, or how long to wait.
+    fn next(
+        &self,
+        broker: &Broker,
+    ) -> Result<Result<(ShareStateAction, i64), Duration>, ErrorCode> {
+        let now_ms = time::steady_ms();
+        if self.shared.look(Window::next_expiry_ms).flatten().is_some_and(|it| it <= now_ms) {
+            let limits = broker.share_config(&self.shared.group).limits;
+            self.shared.change(&limits, |window| {
+                let tally = window.expire(&limits, now_ms);
+                broker.metrics.workload.shares.metrics.count(&tally);
+                (tally != Tally::default(), ())
+            });
+        }
+        let stored = (*self.shared.stored.borrow())?;
+        let state = &mut *self.shared.state.lock();
+        let window = state.window.as_ref().ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let sequence = state.version;
+        if sequence > stored {
+            state.check_ms = now_ms + CHECK_MS;
+            return Ok(Ok((
+                ShareStateAction::Write { sequence, snapshot: window.snapshot() },
+                sequence,
+            )));
+        }
+        if state.check_ms <= state.used_ms {
+            state.check_ms = now_ms + CHECK_MS;
+            return Ok(Ok((ShareStateAction::Check, stored)));
+        }
+        let has_dead_letters = window.dead_letters().next().is_some();
+        let idle_ms = if has_dead_letters { now_ms } else { state.used_ms } + IDLE_MS;
+        let due_ms = window.next_expiry_ms().unwrap_or(idle_ms);
+        if idle_ms <= now_ms && window.next_expiry_ms().is_none() {
+            state.end();
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        Ok(Err(Duration::from_millis(u64::try_from(due_ms - now_ms).unwrap_or(0))))
+    }
+
+    async fn load(&mut self, broker: Arc<Broker>) -> Result<(), ErrorCode> {
+        // A new token each time, so that a load that arrives late cannot take over the writes of this one.
+        self.writer = random::seed().cast_signed() | 1;
+        let loaded = self.call(&broker, ShareStateAction::Load).await?;
+        let (mut snapshot, written_epoch) = loaded.ok_or(ErrorCode::UnknownServerError)?;
+        let (config, log) = (broker.share_config(&self.shared.group), self.shared.partition.log());
+        if snapshot.start_offset < 0 {
+            snapshot.start_offset = self.reset_offset(&broker, config.committed_only).await?;
+        }
+        let mut window = Window::load(&snapshot, config.limits.deliveries_max);
+        if written_epoch < log.latest_epoch()
+            && let Some((_, end)) = log.end_offset_for_epoch(written_epoch)
+        {
+            window.truncate(end);
+        }
+        let mut state = self.shared.state.lock();
+        if !state.has_ended {
+            (state.window, state.load_failure, state.version) = (Some(window), None, 1);
+            state.wake_fetches();
+        }
+        Ok(())
+    }
+
+    /// Applies `share.auto.offset.reset`.
+    async fn reset_offset(
+        &self,
+        broker: &Broker,
+        committed_only: bool,
+    ) -> Result<Offset, ErrorCode> {
+        let image = broker.image();
+        let policy =
+            broker.group_settings().text(&image, &self.shared.group, "share.auto.offset.reset");
+        let query = match reset_duration_ms(policy) {
+            Some(age_ms) => OffsetQuery::Timestamp(time::wall_ms().saturating_sub(age_ms).max(0)),
+            None if policy.eq_ignore_ascii_case("earliest") => OffsetQuery::Earliest,
+            None => OffsetQuery::Latest,
+        };
+        let list = |query| {
+            let listed = broker.list_offset(
+                self.shared.partition.id(),
+                query,
+                LeaderEpoch::NONE,
+                committed_only,
+            );
+            listed.map(|it| it.offset).map_err(|error| error.code)
+        };
+        // The end first: records that arrive during the search are not skipped.
+        let end = list(OffsetQuery::Latest)?;
+        let found =
+            cold_read::run(matches!(query, OffsetQuery::Timestamp(_)), || list(query)).await?;
+        Ok(if found < 0 { end } else { found.min(end) })
+    }
+
+    async fn call(
+        &self,
+        broker: &Broker,
+        action: ShareStateAction,
+    ) -> Result<Option<(ShareSnapshot, LeaderEpoch)>, ErrorCode> {
+        let request = ShareStateRequest {
+            group: self.shared.group.to_string(),
+            partition: self.shared.partition.id(),
+            leader_epoch: self.shared.state.lock().leader_epoch,
+            writer: self.writer,
+            action,
+        };
+        let image = broker.control.images().borrow().clone();
+        let (topic_id, count) =
+            InternalTopic::ConsumerOffsets.find(&image).ok_or(ErrorCode::GroupIdNotFound)?;
+        let shard = TopicIdPartition { topic_id, partition: partition_of(&request.group, count) };
+        let leader = image.partition(shard).and_then(|it| it.leader.known());
+        let leader = leader.ok_or(ErrorCode::CoordinatorNotAvailable)?;
+        let answer = async {
+            if leader == broker.node_id() {
+                return timeout(CALL_TIMEOUT, broker.share_state_here(request)).await.ok();
+            }
+            let answer = broker.call_peer(leader, Kind::ShareState, &request, CALL_TIMEOUT).await;
+            answer.ok().map(|(reply, _)| reply)
+        };
+        let reply = broker.while_led(leader, &[shard], answer).await.flatten();
+        reply.ok_or(ErrorCode::CoordinatorNotAvailable)?.loaded
+    }
+}
+
+impl Broker {
+    /// The coordinator's side of a call.
+    pub(super) async fn share_state_here(&self, request: ShareStateRequest) -> ShareStateReply {
+        let shards = &self.coordinators.groups;
+        let partition = shards.partition_of(&request.group);
+        let reply =
+            shards.run_on(partition, move |shard, turn| shard.on_share_state(&request, turn));
+        reply.await.unwrap_or_else(|code| ShareStateReply { loaded: Err(code) })
+    }
+}

@@ -1,0 +1,28 @@
+//! What the handlers of Kafka's share coordinator APIs, keys 83 to 87, have in common.
+
+use super::refusal::outcome;
+use crate::controller::Refusal;
+use crate::protocol::kafka::ShareStateResult;
+use crate::types::TopicIdPartition;
+
+/// Evaluates `$row` for each partition of a request, and collects the rows in one `$result` for each topic.
+macro_rules! for_each_partition {
+    ($topics:expr, $result:ident, |$id:ident, $asked:ident| $row:block) => {{
+        let mut results = Vec::new();
+        for topic in $topics {
+            let (topic_id, mut partitions) = (topic.topic_id, Vec::new());
+            for $asked in topic.partitions {
+                let $id = $crate::types::TopicIdPartition { topic_id, partition: $asked.partition };
+                partitions.push($row);
+            }
+            results.push($result { topic_id, partitions });
+        }
+        results
+    }};
+}
+pub(super) use for_each_partition;
+
+pub(super) fn changed(id: TopicIdPartition, result: Result<(), Refusal>) -> ShareStateResult {
+    let (error_code, error_message) = outcome(result);
+    ShareStateResult { partition: id.partition, error_code, error_message }
+}
