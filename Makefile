@@ -1,6 +1,6 @@
 # Needs Rust (see rust-version in Cargo.toml) and a C compiler, nothing else. ARGS goes to the command that a target runs.
 
-.PHONY: run test lint upgrade-test test-disk test-namespaces power-loss kill-rounds damage quiet-run check fix raft-test cluster chaos failover kafka-power-loss bench bench-groups bench-storage bench-compaction fuzz fuzz-target doc clean crash start-time sim drill compat exactly-once
+.PHONY: run test lint upgrade-test test-disk test-namespaces power-loss kill-rounds damage quiet-run check fix raft-test cluster chaos failover kafka-power-loss bench bench-groups bench-storage bench-compaction fuzz fuzz-target doc clean crash start-time sim drill share-drill compat exactly-once
 
 # Three nodes on localhost, in the foreground. Ctrl-C stops them. `make run ARGS="--ephemeral"`.
 run:
@@ -94,6 +94,16 @@ start-time:
 DURATION ?= 5m
 chaos:
 	cargo run --release --locked -- chaos --duration $(DURATION) $(if $(SEED),--seed $(SEED)) $(ARGS)
+
+# The share workload against brokers with one known bug at a time. Fails unless the checker reports each bug's anomaly.
+share-drill:
+	cargo build --locked --features mutants --bin kontiki
+	set -e; for pair in SkipShareStateWrite:resurrected SkipRecordsOnShareLoad:lost; do \
+	  out=target/share-drill/$${pair%:*}; rm -rf $$out; mkdir -p $$out; \
+	  KONTIKI_MUTANT=$${pair%:*} target/debug/kontiki chaos --workload share --faults kill --target leader --times 3 \
+	    --rate 150 --out $$out $(ARGS) | tee $$out/verdict; \
+	  grep -q VIOLATED $$out/verdict; grep -qw $${pair#*:} $$out/verdict; \
+	done
 
 # How long writers wait when the leader is killed, frozen or cut off, when it was the active controller too, and while all
 # nodes are restarted one after the other: N times each, on the release build. Last lines of each run: medians and maxima.

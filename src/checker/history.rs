@@ -24,6 +24,8 @@ use std::io::{self, BufRead};
 
 use serde::{Deserialize, Serialize};
 
+use super::share::ShareEvent;
+
 /// Of the format.
 pub const VERSION: u32 = 1;
 
@@ -217,7 +219,38 @@ pub enum HistoryError {
 }
 
 /// The events of a file. A last line without an end was cut off with the process that wrote it, and is left out.
-pub fn read(mut lines: impl BufRead) -> impl Iterator<Item = Result<Event, HistoryError>> {
+/// The `share-` lines of a share group are not [`Event`]s: only [`check`](super::check) takes them.
+pub fn read(lines: impl BufRead) -> impl Iterator<Item = Result<Event, HistoryError>> {
+    read_with(lines, parse)
+}
+
+pub(super) enum Line {
+    Event(Event),
+    Share(ShareEvent),
+}
+
+/// As [`read`], with the lines of a share group.
+pub(super) fn read_all(lines: impl BufRead) -> impl Iterator<Item = Result<Line, HistoryError>> {
+    #[derive(Deserialize)]
+    struct Tag {
+        event: String,
+    }
+    read_with(lines, |line, number| {
+        let is_share =
+            || serde_json::from_str::<Tag>(line).is_ok_and(|it| it.event.starts_with("share-"));
+        match parse(line, number) {
+            Err(_) if is_share() => serde_json::from_str(line)
+                .map(Line::Share)
+                .map_err(|source| HistoryError::Malformed { line: number, source }),
+            parsed => parsed.map(Line::Event),
+        }
+    })
+}
+
+fn read_with<T>(
+    mut lines: impl BufRead,
+    parse: fn(&str, usize) -> Result<T, HistoryError>,
+) -> impl Iterator<Item = Result<T, HistoryError>> {
     let mut number = 0;
     let mut line = String::new();
     std::iter::from_fn(move || {

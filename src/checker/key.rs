@@ -67,7 +67,7 @@ impl KeyHistory {
         self.looks.push(Look { begin_us, end_us, offset, process, is_send: false });
     }
 
-    fn on_record(&mut self, offset: Offset, value: Option<Value>) {
+    pub(super) fn on_record(&mut self, offset: Offset, value: Option<Value>) {
         match value {
             Some(value) => {
                 self.values_at.entry(offset).or_default().insert(value);
@@ -98,6 +98,12 @@ impl KeyHistory {
     /// In the order of their offsets.
     pub(super) fn values(&self) -> Vec<Value> {
         self.values_at.values().flatten().copied().collect()
+    }
+
+    /// The offset and value of each acknowledged send, in no order.
+    pub(super) fn acknowledged(&self) -> impl Iterator<Item = (Option<Offset>, Value)> {
+        let acknowledged = self.sends.iter().filter(|(_, sent)| sent.outcome == Outcome::Ok);
+        acknowledged.map(|(value, sent)| (sent.offset, *value))
     }
 
     /// Whether some consumer came as far as `end`.

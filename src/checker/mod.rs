@@ -3,7 +3,7 @@
 //! A history is what clients of a log did and were told, a line each ([`Event`]); `kontiki chaos` writes one, and any
 //! other program can. [`check`] judges it by the definitions of Jepsen's Kafka test (reliability.md 1.2): lost,
 //! duplicated, reordered, phantom, torn and diverging records, and times in which nothing was acknowledged; and some of
-//! our own: a log as a linearizable register, a compacted map, changes of topics, and transactions. It knows nothing of the log that
+//! our own: a log as a linearizable register, a compacted map, changes of topics, transactions, and share groups. It knows nothing of the log that
 //! was tested, nor how.
 //!
 //! Invariant: pure. The verdict depends on the history alone.
@@ -16,6 +16,9 @@ mod key;
 mod key_test;
 mod map;
 mod report;
+mod share;
+#[cfg(test)]
+mod share_test;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -27,12 +30,15 @@ pub use history::{
     Send, TopicState, VERSION, read,
 };
 pub use report::{Anomaly, AnomalyKind, Counts, Report, Verdict};
+pub(crate) use share::{ShareCall, ShareEvent};
 
 use admin::AdminHistory;
 use availability::AvailabilityBuilder;
+use history::Line;
 use key::KeyHistory;
 use map::MapHistory;
 use report::Findings;
+use share::ShareHistory;
 
 /// The key of an [`Event::Replicas`] whose problems concern a whole node.
 pub(crate) const CLUSTER_KEY: u32 = u32::MAX;
@@ -40,8 +46,11 @@ pub(crate) const CLUSTER_KEY: u32 = u32::MAX;
 /// Judges a whole history. Needs memory for each record, about a hundred bytes.
 pub fn check(lines: impl BufRead) -> Result<Report, HistoryError> {
     let mut checker = Checker::default();
-    for event in read(lines) {
-        checker.add(event?);
+    for line in history::read_all(lines) {
+        match line? {
+            Line::Event(event) => checker.add(event),
+            Line::Share(event) => checker.add_share(event),
+        }
     }
     checker.finish()
 }
@@ -54,6 +63,7 @@ pub struct Checker {
     keys: BTreeMap<u32, KeyHistory>,
     map: MapHistory,
     admin: AdminHistory,
+    share: ShareHistory,
     /// By the key of the source.
     copies: BTreeMap<u32, Vec<Option<u64>>>,
     findings: Findings,
@@ -110,10 +120,21 @@ impl Checker {
         }
     }
 
+    fn add_share(&mut self, event: ShareEvent) {
+        if let ShareEvent::Fetch { call, records } = &event {
+            self.counts.polled += records.len() as u64;
+            for &(offset, value, _) in records {
+                self.keys.entry(call.key).or_default().on_record(offset, value);
+            }
+        }
+        self.share.add(event);
+    }
+
     pub fn finish(mut self) -> Result<Report, HistoryError> {
         let begin = self.begin.ok_or(HistoryError::NoBegin)?;
         let mut findings = self.findings;
-        let mut is_read_to_end = self.end.is_some() && self.map.is_read();
+        let mut is_read_to_end = self.end.is_some() && self.map.is_read() && self.share.is_read();
+        self.share.judge(&self.keys, &mut findings);
         self.map.judge(&mut findings);
         let ends: BTreeMap<u32, i64> =
             self.end.into_iter().flatten().map(|end| (end.key, end.offset)).collect();

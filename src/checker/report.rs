@@ -52,7 +52,7 @@ pub enum AnomalyKind {
     StaleRead,
     /// Replicas of one key hold different records; or a damaged node did not heal, served a hole, or was displaced by its clone.
     Diverged,
-    /// Removed, and there again.
+    /// Removed, and there again; or accepted in a share group, and delivered again.
     Resurrected,
     /// Half of a transaction counts.
     Unbalanced,

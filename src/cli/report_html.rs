@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use super::chaos::FIRST_REGISTER_KEY;
+use super::chaos::{FIRST_REGISTER_KEY, FIRST_SHARE_KEY};
 use super::check::{figures, sentence};
 use super::report_timeline;
 use crate::checker::{AnomalyKind, Availability, Report, Verdict};
@@ -15,7 +15,7 @@ const STYLE: &str = "body{font:14px/1.5 system-ui,sans-serif;margin:2em auto;max
     .legend i{display:inline-block;width:.8em;height:.8em;margin-right:.4em}";
 
 const KEYS: &str = "<p>Hover over a bar or mark for its figures. The history names partitions by keys: \
-    key N is partition N of the queue topic, and key 10000+N is partition N of the register topic.";
+    key N is partition N of the queue topic, key 10000+N of the register topic, and key 20000+N of the share topic.";
 
 /// The whole page.
 pub(super) fn page(report: &Report) -> String {
@@ -102,6 +102,9 @@ pub(super) fn milliseconds(us: u64) -> String {
 
 /// The partition that a key of the history stands for.
 pub(super) fn key_name(key: u32) -> String {
+    if let Some(partition) = key.checked_sub(FIRST_SHARE_KEY) {
+        return format!("share partition {partition} (key {key})");
+    }
     match key.checked_sub(FIRST_REGISTER_KEY) {
         Some(partition) => format!("register partition {partition} (key {key})"),
         None => format!("queue partition {key} (key {key})"),
@@ -141,5 +144,6 @@ mod tests {
         }
         assert!(!page.contains("a<b"));
         assert_eq!(key_name(10_002), "register partition 2 (key 10002)");
+        assert_eq!(key_name(20_001), "share partition 1 (key 20001)");
     }
 }

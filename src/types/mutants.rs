@@ -32,6 +32,10 @@ pub enum Mutant {
     TrustRestartedDisk,
     /// A start drops the journal without writing its entries back into the segments.
     SkipJournalReplay,
+    /// The leader of a share-partition confirms accepts without storing them.
+    SkipShareStateWrite,
+    /// A share-partition skips ten records when it is loaded.
+    SkipRecordsOnShareLoad,
 }
 
 impl Mutant {
@@ -45,6 +49,9 @@ impl Mutant {
         Self::RetryFailedSync,
         Self::ServeBeforeOwnTerm,
     ];
+
+    /// Found by `kontiki chaos --workload share`. The simulator has no share groups.
+    const OF_SHARE_GROUPS: [Self; 2] = [Self::SkipShareStateWrite, Self::SkipRecordsOnShareLoad];
 
     /// [`Mutant::ALL`], and the bugs that need a stale or incomplete disk.
     pub fn every() -> impl Iterator<Item = Self> {
@@ -66,7 +73,9 @@ pub fn mutate(mutant: Option<Mutant>) {
 /// Whether the bug is there: on this thread, or in this process by `KONTIKI_MUTANT`.
 pub fn mutated(mutant: Mutant) -> bool {
     static NAMED: OnceLock<Option<Mutant>> = OnceLock::new();
-    let by_name = |name: String| Mutant::every().find(|it| format!("{it:?}") == name);
+    let by_name = |name: String| {
+        Mutant::every().chain(Mutant::OF_SHARE_GROUPS).find(|it| format!("{it:?}") == name)
+    };
     let named = || NAMED.get_or_init(|| std::env::var("KONTIKI_MUTANT").ok().and_then(by_name));
     PRESENT.get().or_else(|| *named()) == Some(mutant)
 }

@@ -7,6 +7,10 @@ use super::harness::kontiki;
 
 /// What a machine without root can do, shortly. The directory that it wrote to.
 fn short_chaos(protocol: &str, faults: &str) -> (tempfile::TempDir, Value) {
+    short_chaos_with(protocol, faults, &[])
+}
+
+fn short_chaos_with(protocol: &str, faults: &str, flags: &[&str]) -> (tempfile::TempDir, Value) {
     let out = tempfile::tempdir().expect("a directory");
     let (ports, base) = base_port();
     drop(ports);
@@ -14,6 +18,7 @@ fn short_chaos(protocol: &str, faults: &str) -> (tempfile::TempDir, Value) {
         .args(["chaos", "--duration", "10s", "--output", "json", "--protocol", protocol])
         .args(["--faults", faults, "--base-port", &base.to_string(), "--out"])
         .arg(out.path())
+        .args(flags)
         .output()
         .expect("the built binary starts");
     let log = String::from_utf8_lossy(&run.stderr).into_owned();
@@ -37,6 +42,16 @@ fn short_chaos(protocol: &str, faults: &str) -> (tempfile::TempDir, Value) {
 #[test]
 fn over_kafka_s_protocol_nothing_is_lost_either() {
     short_chaos("kafka", "kill,pause,restart");
+}
+
+#[test]
+fn a_share_group_gets_every_record_and_none_after_its_accept() {
+    let flags = ["--workload", "share", "--rate", "150"];
+    let (out, _) = short_chaos_with("native", "kill,pause,restart", &flags);
+    let history = std::fs::read_to_string(out.path().join("history.jsonl")).expect("it is there");
+    let is_confirmed =
+        |line: &str| line.contains("share-acknowledge") && line.contains(r#""outcome":"ok""#);
+    assert!(history.lines().any(is_confirmed));
 }
 
 #[test]

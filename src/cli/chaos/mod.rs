@@ -37,8 +37,8 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use self::act::{Act, name_of, names_of};
 use self::disks::Disks;
 use self::faults::{Dice, FaultKind, by_turns};
-pub(super) use self::load::FIRST_REGISTER_KEY;
 use self::load::{FINISH_MAX, Load, Plan, Workload};
+pub(super) use self::load::{FIRST_REGISTER_KEY, FIRST_SHARE_KEY};
 use self::mishaps::Mishaps;
 use self::network::Network;
 use self::recorder::Recorder;
@@ -111,7 +111,7 @@ pub(super) struct ChaosArgs {
     /// Shell command for an action (kill, start, pause, resume, power-off, power-on, ...); {} is the node id
     #[arg(long, value_name = "ACT=COMMAND", value_parser = parse_pair, requires = "bootstrap")]
     command: Vec<(String, String)>,
-    /// Client workloads [default: all that the protocol supports]
+    /// Client workloads [default: all that the protocol supports, except share]
     #[arg(long, value_enum, value_delimiter = ',')]
     workload: Vec<Workload>,
     /// Partitions of each topic
@@ -120,7 +120,7 @@ pub(super) struct ChaosArgs {
     /// Producers; each writes into one partition
     #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u32).range(1..=500))]
     producers: u32,
-    /// Consumers; each reads all partitions
+    /// Consumers; each reads all partitions. The share group has three members for each, at most 200
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=100))]
     consumers: u32,
     /// Total records per second
@@ -234,8 +234,9 @@ impl ChaosArgs {
         const OTHERS: u64 = 64 << 10;
         /// Of a fault that is made by turns, with what it takes to heal and to catch up.
         const TURN_S: u64 = 20;
-        // Each record is copied.
-        let rate = 2 * u64::from(self.rate) * (u64::from(self.size) + OVERHEAD) + OTHERS;
+        // Each record is copied. A share group has its own records, and stores its state.
+        let streams = if self.workload.contains(&Workload::Share) { 4 } else { 2 };
+        let rate = streams * u64::from(self.rate) * (u64::from(self.size) + OVERHEAD) + OTHERS;
         let seconds = match self.times {
             Some(times) => {
                 let all = FaultKind::value_variants().len();
@@ -299,7 +300,9 @@ fn workloads(args: &ChaosArgs) -> Result<Vec<Workload>, Failure> {
     let is_possible =
         |workload: &Workload| args.protocol == Protocol::Native || *workload != Workload::Admin;
     if args.workload.is_empty() {
-        return Ok(Workload::value_variants().iter().copied().filter(is_possible).collect());
+        // Not every cluster has share groups, and not every reader of histories knows their events.
+        let all = Workload::value_variants().iter().copied().filter(|it| *it != Workload::Share);
+        return Ok(all.filter(is_possible).collect());
     }
     if let Some(workload) = args.workload.iter().find(|workload| !is_possible(workload)) {
         let name = name_of(workload);

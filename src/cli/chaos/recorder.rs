@@ -7,8 +7,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use parking_lot::Mutex;
+use serde::Serialize;
 
-use crate::checker::{CLUSTER_KEY, Event};
+use crate::checker::{CLUSTER_KEY, Event, ShareEvent};
 use crate::types::time;
 
 /// Share it by cloning. Times are microseconds since it was made.
@@ -38,6 +39,14 @@ impl Recorder {
     }
 
     pub(super) fn record(&self, event: &Event) {
+        self.write(event);
+    }
+
+    pub(super) fn record_share(&self, event: &ShareEvent) {
+        self.write(event);
+    }
+
+    fn write(&self, event: &impl Serialize) {
         let mut state = self.file.lock();
         let written = serde_json::to_writer(&mut state.file, event).map_err(io::Error::from);
         let written = written.and_then(|()| state.file.write_all(b"\n"));

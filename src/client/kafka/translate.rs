@@ -52,6 +52,10 @@ impl Versions {
         });
         Self(common.collect())
     }
+
+    pub(super) fn highest(&self, api: wire::Api) -> Option<i16> {
+        self.0.get(&api.key()).copied()
+    }
 }
 
 #[derive(Debug)]
@@ -407,7 +411,7 @@ fn fetched(
 }
 
 /// A broker may send the beginning of a batch that did not fit; it is fetched again.
-fn whole_batches(bytes: &[u8]) -> &[u8] {
+pub(super) fn whole_batches(bytes: &[u8]) -> &[u8] {
     /// Offset and length come before what the length counts.
     const PREFIX_SIZE: usize = 12;
     let mut end = 0;

@@ -9,6 +9,7 @@ mod map;
 mod queue;
 mod reader;
 mod register;
+mod share;
 mod value;
 
 use std::collections::BTreeMap;
@@ -23,6 +24,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use self::reader::Reader;
+use self::share::ShareGroup;
 use super::recorder::Recorder;
 use crate::checker::{Event, KeyEnd};
 use crate::client::{Client, ClientConfig, Error, NewTopic, OffsetQuery, Security};
@@ -35,8 +37,12 @@ const FIRST_MAP: u32 = 4_000;
 const FIRST_ADMIN: u32 = 5_000;
 const FIRST_COPIER: u32 = 6_000;
 const FIRST_BANK: u32 = 7_000;
+const FIRST_SHARE_PRODUCER: u32 = 8_000;
+const FIRST_SHARE_CONSUMER: u32 = 9_000;
 /// Partitions of the registers are keys from here on.
 pub(in crate::cli) const FIRST_REGISTER_KEY: u32 = 10_000;
+/// Partitions of the share group's topic are keys from here on.
+pub(in crate::cli) const FIRST_SHARE_KEY: u32 = 20_000;
 /// Of each kind but producers and consumers.
 const PROCESSES: u32 = 3;
 /// Values of one process lie between multiples of this.
@@ -58,6 +64,8 @@ pub(super) enum Workload {
     Copy,
     /// Transfers between accounts, in transactions
     Bank,
+    /// Continuous producers, and a share group that accepts and releases their records
+    Share,
 }
 
 impl Workload {
@@ -65,6 +73,7 @@ impl Workload {
         match self {
             Self::Queue => Some(0),
             Self::Register => Some(FIRST_REGISTER_KEY),
+            Self::Share => Some(FIRST_SHARE_KEY),
             Self::Map | Self::Admin | Self::Copy | Self::Bank => None,
         }
     }
@@ -122,6 +131,7 @@ pub(super) struct Load {
     writers: JoinSet<Result<(), Error>>,
     consumers: JoinSet<()>,
     copiers: JoinSet<()>,
+    share: ShareGroup,
     acknowledged: Arc<AtomicU64>,
 }
 
@@ -159,8 +169,12 @@ impl Load {
             writers: JoinSet::new(),
             consumers: JoinSet::new(),
             copiers: JoinSet::new(),
+            share: ShareGroup::default(),
             acknowledged: Arc::default(),
         };
+        if load.plan.workloads.contains(&Workload::Share) {
+            Box::pin(ShareGroup::prepare(&load.plan, &load.recorder)).await?;
+        }
         for workload in load.plan.workloads.clone() {
             let processes = match workload {
                 Workload::Queue => 0..load.plan.producers,
@@ -169,11 +183,14 @@ impl Load {
                 Workload::Admin => FIRST_ADMIN..FIRST_ADMIN + PROCESSES,
                 Workload::Copy => FIRST_COPIER..FIRST_COPIER + PROCESSES,
                 Workload::Bank => FIRST_BANK..FIRST_BANK + PROCESSES,
+                Workload::Share => FIRST_SHARE_PRODUCER..FIRST_SHARE_PRODUCER + load.plan.producers,
             };
             for process in processes {
                 let tools = load.tools(process).await?;
                 match workload {
-                    Workload::Queue => load.write(queue::produce(tools)),
+                    Workload::Queue | Workload::Share => {
+                        load.write(queue::produce(tools, workload));
+                    }
                     Workload::Register => load.write(register::run(tools)),
                     Workload::Map => load.write(map::put(tools)),
                     Workload::Admin => load.write(churn::run(tools)),
@@ -185,6 +202,12 @@ impl Load {
                 for process in FIRST_CONSUMER..FIRST_CONSUMER + load.plan.consumers {
                     let tools = load.tools(process).await?;
                     load.consumers.spawn(queue::follow(tools));
+                }
+            }
+            if workload == Workload::Share {
+                for member in 0..ShareGroup::size(&load.plan) {
+                    let tools = load.tools(FIRST_SHARE_CONSUMER + member).await?;
+                    load.share.add_member(tools);
                 }
             }
         }
@@ -271,6 +294,10 @@ impl Load {
             let mut reader = Reader::new(client, topic, keys, process, recorder);
             while !own.iter().all(|(key, end)| reader.position(*key) >= *end) {
                 reader.step().await;
+            }
+            if *workload == Workload::Share {
+                let own: Vec<_> = own.iter().map(|(&key, &offset)| KeyEnd { key, offset }).collect();
+                self.share.drain(&own, &self.recorder).await?;
             }
             // What nobody knows the fate of may have been written, and read, since the end was looked up.
             ends.extend(own.into_keys().map(|key| KeyEnd { key, offset: reader.position(key) }));

@@ -21,9 +21,10 @@ struct Pending {
     delivery: Delivery,
 }
 
-pub(super) async fn produce(mut tools: Tools) {
+pub(super) async fn produce(mut tools: Tools, workload: Workload) {
     let (plan, process) = (tools.plan.clone(), tools.process);
-    let key = process % plan.partitions;
+    let partition = process % plan.partitions;
+    let key = workload.first_key().unwrap_or_default() + partition;
     let linger = Duration::from_millis(1);
     let producer = tools.client.producer(ProducerConfig { linger, ..ProducerConfig::default() });
     let send = move |value, begin_us, end_us| Send {
@@ -38,7 +39,7 @@ pub(super) async fn produce(mut tools: Tools) {
     };
     let (pending, mut outcomes) = mpsc::channel::<Pending>(PENDING_MAX);
     let (recorder, acknowledged) = (tools.recorder.clone(), tools.acknowledged.clone());
-    let topic = plan.topic(Workload::Queue);
+    let topic = plan.topic(workload);
     let waiting = tokio::spawn(async move {
         // Of one partition, outcomes come in the order of the records.
         while let Some(Pending { value, begin_us, delivery }) = outcomes.recv().await {
@@ -57,7 +58,7 @@ pub(super) async fn produce(mut tools: Tools) {
     let period = Duration::from_secs(1) * plan.producers / plan.rate.max(1);
     let mut ticks = interval(period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);
-    let partition = i32::try_from(key).unwrap_or(i32::MAX);
+    let partition = i32::try_from(partition).unwrap_or(i32::MAX);
     for number in 0.. {
         tokio::select! {
             _ = ticks.tick() => {}

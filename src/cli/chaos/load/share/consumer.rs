@@ -1,0 +1,371 @@
+//! The share sessions of one member: it acquires records, accepts most, releases some, and sometimes disconnects.
+//!
+//! Invariant: an acknowledgement is `ok` only if the response has a result without an error for its partition.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::progress::Progress;
+use super::{CALL_MAX, DELIVERIES_MAX, Identity, RETRY, omitted, succeeded};
+use crate::checker::{Outcome, ShareCall, ShareEvent};
+use crate::cli::chaos::load::value::decode;
+use crate::cli::chaos::load::{FIRST_SHARE_KEY, Tools, Workload};
+use crate::client::{ClusterView, Error, KafkaConnection, decode_records};
+use crate::protocol::kafka::{
+    ACKNOWLEDGE_ACCEPT, ACKNOWLEDGE_RELEASE, AcknowledgementBatch, Records, SHARE_SESSION_OPEN,
+    ShareAcknowledgeRequest, ShareFetchPartitionResponse, ShareFetchRequest,
+    SharePartitionAcknowledgements, ShareTopic,
+};
+use crate::types::random::{self, Seeded};
+use crate::types::{HostPort, TopicId};
+
+const RECORDS_MAX: i32 = 500;
+const FETCH_WAIT_MS: i32 = 100;
+/// Between two rounds over the member's sessions.
+const PAUSE: Duration = Duration::from_millis(20);
+/// Half of the sessions give up this early, and move to a new leader while the others still wait for the old one.
+const IMPATIENT_CALL_MAX: Duration = Duration::from_secs(3);
+
+/// Chances in percent: of a round, of a record, and of a fetch with records.
+const REFRESH_PERCENT: usize = 3;
+const RELEASE_PERCENT: usize = 3;
+const DISCONNECT_PERCENT: usize = 1;
+const SEPARATE_ACKNOWLEDGE_PERCENT: usize = 30;
+
+/// Offset, value and delivery count.
+type Acquired = (i64, Option<u64>, i16);
+/// By partition: ascending offsets with their acknowledge types.
+type Acknowledgements = BTreeMap<i32, Vec<(i64, i8)>>;
+
+struct Consumer {
+    tools: Tools,
+    identity: Identity,
+    progress: Arc<Mutex<Progress>>,
+    dice: Seeded,
+    /// The leaders must be looked up before the next round.
+    is_stale: bool,
+}
+
+/// Dropping it closes the connection, which releases its records.
+struct Session {
+    connection: KafkaConnection,
+    call_max: Duration,
+    topic_id: TopicId,
+    partitions: BTreeSet<i32>,
+    /// Of the next request.
+    epoch: i32,
+    unsent: Acknowledgements,
+}
+
+/// Runs until it is dropped.
+pub(super) async fn run(
+    tools: Tools,
+    identity: Identity,
+    assigned: watch::Receiver<BTreeSet<i32>>,
+    progress: Arc<Mutex<Progress>>,
+) {
+    let topic = tools.plan.topic(Workload::Share);
+    let dice = Seeded(random::seed());
+    let mut consumer = Consumer { tools, identity, progress, dice, is_stale: true };
+    let (mut view, mut sessions) = (ClusterView::default(), BTreeMap::<HostPort, Session>::new());
+    loop {
+        sleep(if consumer.is_stale { RETRY } else { PAUSE }).await;
+        if consumer.is_stale || consumer.draws(REFRESH_PERCENT) {
+            let admin = consumer.tools.client.admin();
+            view = admin.describe_cluster().await.unwrap_or(view);
+        }
+        let Some(topic_id) = view.topics.get(&topic).map(|it| it.topic_id) else {
+            consumer.is_stale = true;
+            continue;
+        };
+        consumer.is_stale = false;
+        let mut leaders = BTreeMap::<HostPort, BTreeSet<i32>>::new();
+        let partitions = assigned.borrow().clone();
+        for partition in partitions {
+            match view.partition(&topic, partition).and_then(|it| view.brokers.get(&it.leader)) {
+                Some(it) => {
+                    _ = leaders.entry(it.endpoints.client.clone()).or_default().insert(partition)
+                }
+                None => consumer.on_error(partition, "the partition has no leader".to_owned()),
+            }
+        }
+        sessions.retain(|address, session| leaders.get(address) == Some(&session.partitions));
+        for (address, partitions) in leaders {
+            let session = match sessions.remove(&address) {
+                Some(session) => Some(session),
+                None => consumer.open(&address, topic_id, partitions).await,
+            };
+            if let Some(mut session) = session
+                && consumer.step(&mut session).await
+            {
+                sessions.insert(address, session);
+            }
+        }
+    }
+}
+
+impl Consumer {
+    async fn open(
+        &mut self,
+        address: &HostPort,
+        topic_id: TopicId,
+        partitions: BTreeSet<i32>,
+    ) -> Option<Session> {
+        let call_max = if self.draws(50) { IMPATIENT_CALL_MAX } else { CALL_MAX };
+        let opened = KafkaConnection::open(address, &self.tools.plan.security, call_max).await;
+        match opened {
+            Ok(connection) => {
+                let (epoch, unsent) = (SHARE_SESSION_OPEN, Acknowledgements::new());
+                Some(Session { connection, call_max, topic_id, partitions, epoch, unsent })
+            }
+            Err(error) => {
+                partitions.into_iter().for_each(|it| self.on_error(it, error.to_string()));
+                None
+            }
+        }
+    }
+
+    /// Fetches once and decides on the records. Returns whether the session goes on.
+    async fn step(&mut self, session: &mut Session) -> bool {
+        let Some(acquired) = self.fetch(session).await else { return false };
+        if acquired.is_empty() {
+            return true;
+        }
+        let is_draining = *self.tools.stopped.borrow();
+        let may_return = |record: &Acquired| !is_draining && record.2 < DELIVERIES_MAX / 2;
+        let may_disconnect = acquired.values().flatten().all(may_return);
+        for (partition, records) in &acquired {
+            let decide = |record: &Acquired| {
+                let releases = may_return(record) && self.draws(RELEASE_PERCENT);
+                (record.0, if releases { ACKNOWLEDGE_RELEASE } else { ACKNOWLEDGE_ACCEPT })
+            };
+            session.unsent.insert(*partition, records.iter().map(decide).collect());
+        }
+        if may_disconnect && self.draws(DISCONNECT_PERCENT) {
+            if self.draws(50) {
+                // The request leaves, and the connection closes before the answer.
+                self.acknowledge(session, Duration::ZERO).await;
+            }
+            return false;
+        }
+        let call_max = session.call_max;
+        !self.draws(SEPARATE_ACKNOWLEDGE_PERCENT) || self.acknowledge(session, call_max).await
+    }
+
+    /// Also carries the unsent acknowledgements. `None` if the session has ended.
+    async fn fetch(&mut self, session: &mut Session) -> Option<BTreeMap<i32, Vec<Acquired>>> {
+        let sent = std::mem::take(&mut session.unsent);
+        let request = ShareFetchRequest {
+            group_id: Some(self.identity.group.clone()),
+            member_id: Some(self.identity.member.clone()),
+            share_session_epoch: session.next_epoch(),
+            max_wait_ms: FETCH_WAIT_MS,
+            min_bytes: 1,
+            max_records: RECORDS_MAX,
+            batch_size: RECORDS_MAX,
+            topics: topics(session.topic_id, &session.partitions, &sent),
+            ..Default::default()
+        };
+        let begin_us = self.tools.recorder.now_us();
+        let response = session.connection.call(&request, session.call_max).await;
+        let times = (begin_us, self.tools.recorder.now_us());
+        let rows = response.and_then(|response| {
+            succeeded(response.error_code, response.error_message.as_ref())?;
+            self.progress.lock().on_lock_duration(response.acquisition_lock_timeout_ms);
+            let rows = response.responses.into_iter().flat_map(|topic| topic.partitions);
+            Ok(rows.map(|row| (row.partition_index, row)).collect::<BTreeMap<_, _>>())
+        });
+        self.record_acknowledgements(&sent, times, |partition| {
+            let rows = rows.as_ref().map_err(Error::clone)?;
+            let row = rows.get(&partition).ok_or_else(|| omitted("the partition"))?;
+            succeeded(row.acknowledge_error_code, row.acknowledge_error_message.as_ref())
+        });
+        let mut acquired = BTreeMap::new();
+        for &partition in &session.partitions {
+            let result = match rows.as_ref().map(|rows| rows.get(&partition)) {
+                Ok(Some(row)) => {
+                    succeeded(row.error_code, row.error_message.as_ref()).map(|()| records_of(row))
+                }
+                Ok(None) => Ok(Vec::new()),
+                Err(error) => Err(error.clone()),
+            };
+            let records = self.record_fetch(partition, times, result);
+            if !records.is_empty() {
+                acquired.insert(partition, records);
+            }
+        }
+        rows.is_ok().then_some(acquired)
+    }
+
+    /// Sends the unsent acknowledgements. Returns whether the session goes on.
+    async fn acknowledge(&mut self, session: &mut Session, within: Duration) -> bool {
+        let sent = std::mem::take(&mut session.unsent);
+        let request = ShareAcknowledgeRequest {
+            group_id: Some(self.identity.group.clone()),
+            member_id: Some(self.identity.member.clone()),
+            share_session_epoch: session.next_epoch(),
+            is_renew_ack: false,
+            topics: topics(session.topic_id, &sent.keys().copied().collect(), &sent),
+        };
+        let begin_us = self.tools.recorder.now_us();
+        let response = session.connection.call(&request, within).await;
+        let times = (begin_us, self.tools.recorder.now_us());
+        let response = response
+            .and_then(|it| succeeded(it.error_code, it.error_message.as_ref()).map(|()| it));
+        self.record_acknowledgements(&sent, times, |partition| {
+            let response = response.as_ref().map_err(Error::clone)?;
+            let mut rows = response.responses.iter().flat_map(|topic| &topic.partitions);
+            let row = rows.find(|row| row.partition_index == partition);
+            let row = row.ok_or_else(|| omitted("the partition"))?;
+            succeeded(row.error_code, row.error_message.as_ref())
+        });
+        response.is_ok()
+    }
+
+    /// Empty fetches stay out of the history. Returns the records.
+    fn record_fetch(
+        &mut self,
+        partition: i32,
+        times: (u64, u64),
+        result: Result<Vec<Acquired>, Error>,
+    ) -> Vec<Acquired> {
+        let mut call = self.call(partition, times, result.as_ref().err());
+        match &result {
+            Ok(records) => {
+                let offsets: Vec<i64> = records.iter().map(|record| record.0).collect();
+                self.progress.lock().on_fetch(call.key, &offsets, call.end_us);
+            }
+            Err(error) => {
+                if error.code().is_some() {
+                    call.outcome = Outcome::Failed;
+                }
+                self.on_error(partition, error.to_string());
+            }
+        }
+        let records = result.unwrap_or_default();
+        if call.error.is_some() || !records.is_empty() {
+            self.tools.recorder.record_share(&ShareEvent::Fetch { call, records: records.clone() });
+        }
+        records
+    }
+
+    fn record_acknowledgements(
+        &self,
+        sent: &Acknowledgements,
+        times: (u64, u64),
+        result_of: impl Fn(i32) -> Result<(), Error>,
+    ) {
+        for (&partition, offsets) in sent {
+            let call = self.call(partition, times, result_of(partition).err().as_ref());
+            let of = |kind: i8| -> Vec<i64> {
+                offsets.iter().filter(|it| it.1 == kind).map(|it| it.0).collect()
+            };
+            let (accepted, released) = (of(ACKNOWLEDGE_ACCEPT), of(ACKNOWLEDGE_RELEASE));
+            self.tools.recorder.record_share(&ShareEvent::Acknowledge { call, accepted, released });
+        }
+    }
+
+    fn call(&self, partition: i32, times: (u64, u64), error: Option<&Error>) -> ShareCall {
+        ShareCall {
+            process: self.tools.process,
+            key: key_of(partition),
+            begin_us: times.0,
+            end_us: times.1,
+            outcome: if error.is_some() { Outcome::Unknown } else { Outcome::Ok },
+            error: error.map(Error::to_string),
+        }
+    }
+
+    fn on_error(&mut self, partition: i32, error: String) {
+        self.is_stale = true;
+        self.progress.lock().on_error(key_of(partition), format!("partition {partition}: {error}"));
+    }
+
+    fn draws(&mut self, percent: usize) -> bool {
+        self.dice.below(100) < percent
+    }
+}
+
+impl Session {
+    fn next_epoch(&mut self) -> i32 {
+        let next = self.epoch.checked_add(1).unwrap_or(1);
+        std::mem::replace(&mut self.epoch, next)
+    }
+}
+
+fn key_of(partition: i32) -> u32 {
+    FIRST_SHARE_KEY + partition.unsigned_abs()
+}
+
+fn topics(
+    topic_id: TopicId,
+    partitions: &BTreeSet<i32>,
+    sent: &Acknowledgements,
+) -> Vec<ShareTopic> {
+    let partitions = partitions.iter().map(|&partition_index| {
+        let offsets = sent.get(&partition_index).map(Vec::as_slice).unwrap_or_default();
+        let runs = offsets.chunk_by(|a, b| (a.0 + 1, a.1) == (b.0, b.1));
+        let batches = runs.map(|run| AcknowledgementBatch {
+            first_offset: run[0].0,
+            last_offset: run[run.len() - 1].0,
+            acknowledge_types: vec![run[0].1],
+        });
+        SharePartitionAcknowledgements {
+            partition_index,
+            acknowledgement_batches: batches.collect(),
+        }
+    });
+    vec![ShareTopic { topic_id, partitions: partitions.collect() }]
+}
+
+/// Only the acquired ranges count as delivered. The topic has a record at every offset, so an acquired offset without a
+/// readable one has no value.
+fn records_of(row: &ShareFetchPartitionResponse) -> Vec<Acquired> {
+    let records = match &row.records {
+        Records::Bytes(bytes) => decode_records(bytes).unwrap_or_default(),
+        Records::Null | Records::Gap(_) => Vec::new(),
+    };
+    let values: BTreeMap<i64, Option<u64>> =
+        records.iter().map(|it| (it.offset, it.value.as_deref().and_then(decode))).collect();
+    let mut acquired = Vec::new();
+    for range in &row.acquired_records {
+        // The bound keeps a nonsensical range from filling the memory.
+        for offset in (range.first_offset..=range.last_offset).take(values.len() + 1) {
+            acquired.push((offset, values.get(&offset).copied().flatten(), range.delivery_count));
+        }
+    }
+    acquired.sort_unstable();
+    acquired
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::chaos::load::value::encode;
+    use crate::protocol::kafka::AcquiredRecords;
+    use crate::record::{BatchBuilder, Compression};
+
+    #[test]
+    fn only_acquired_offsets_are_delivered() {
+        let mut builder = BatchBuilder::new(Compression::None);
+        for value in 10..14 {
+            builder.push(0, None, Some(&encode(value, 20)[..]), &[]);
+        }
+        let range = |first_offset, last_offset, delivery_count| AcquiredRecords {
+            first_offset,
+            last_offset,
+            delivery_count,
+        };
+        let row = ShareFetchPartitionResponse {
+            records: Records::Bytes(builder.build()[..].into()),
+            acquired_records: vec![range(1, 1, 2), range(3, 4, 1)],
+            ..Default::default()
+        };
+        assert_eq!(records_of(&row), [(1, Some(11), 2), (3, Some(13), 1), (4, None, 1)]);
+    }
+}

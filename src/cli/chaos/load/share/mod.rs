@@ -1,0 +1,158 @@
+//! A share group (KIP-932) that consumes a topic of its own, always over Kafka's protocol.
+
+mod consumer;
+mod membership;
+mod progress;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+use self::progress::Progress;
+use super::{FIRST_SHARE_KEY, Plan, Tools, Workload};
+use crate::checker::{KeyEnd, ShareEvent};
+use crate::cli::chaos::recorder::Recorder;
+use crate::cli::output::say;
+use crate::client::{Error, KafkaConnection};
+use crate::controller::Refusal;
+use crate::protocol::ErrorCode;
+use crate::protocol::kafka::{
+    AlterConfigsResource, AlterableConfig, Api, IncrementalAlterConfigsRequest, RESOURCE_GROUP,
+    Text,
+};
+use crate::types::random;
+
+/// The highest `share.delivery.count.limit` within Kafka's default bounds.
+const DELIVERIES_MAX: i16 = 10;
+/// The lowest `share.record.lock.duration.ms` within them.
+const LOCK_MS: i32 = 15_000;
+/// Members for each of `--consumers`, so that members compete for the partitions of a default run.
+const MEMBERS_PER_CONSUMER: u32 = 3;
+/// Kafka's default `group.share.max.size`.
+const MEMBERS_MAX: u32 = 200;
+/// Longer than any pause of a node.
+const CALL_MAX: Duration = Duration::from_secs(12);
+const RETRY: Duration = Duration::from_millis(100);
+/// The drain fails after this long without a first delivery.
+const STALL_MAX: Duration = Duration::from_secs(180);
+
+/// Dropping it stops the members.
+#[derive(Debug, Default)]
+pub(super) struct ShareGroup {
+    tasks: JoinSet<()>,
+    progress: Arc<Mutex<Progress>>,
+}
+
+/// The names in the requests of one member.
+#[derive(Debug, Clone)]
+struct Identity {
+    group: Text,
+    member: Text,
+}
+
+impl ShareGroup {
+    pub(super) fn size(plan: &Plan) -> u32 {
+        (plan.consumers * MEMBERS_PER_CONSUMER).min(MEMBERS_MAX)
+    }
+
+    /// Sets the group's configs. Call it before the first member joins.
+    pub(super) async fn prepare(plan: &Plan, recorder: &Recorder) -> Result<(), Error> {
+        let mut connection = connect_to_any(plan).await?;
+        connection.version(Api::ShareFetch)?;
+        let mut set = async |name: &'static str, value: String| {
+            let config = AlterableConfig {
+                name: name.into(),
+                config_operation: 0,
+                value: Some(value.into()),
+            };
+            let resources = vec![AlterConfigsResource {
+                resource_type: RESOURCE_GROUP,
+                resource_name: group_id(plan),
+                configs: vec![config],
+            }];
+            let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
+            let results = connection.call(&request, CALL_MAX).await?.responses;
+            let result = results.first().ok_or_else(|| omitted("the group"))?;
+            succeeded(result.error_code, result.error_message.as_ref())
+        };
+        set("share.auto.offset.reset", "earliest".to_owned()).await?;
+        set("share.delivery.count.limit", DELIVERIES_MAX.to_string()).await?;
+        if let Err(error) = set("share.record.lock.duration.ms", LOCK_MS.to_string()).await {
+            say(format_args!("the share group keeps the brokers' lock duration: {error}"));
+        }
+        let keys = (FIRST_SHARE_KEY..FIRST_SHARE_KEY + plan.partitions).collect();
+        recorder.record_share(&ShareEvent::Subscribe { keys });
+        Ok(())
+    }
+
+    pub(super) fn add_member(&mut self, tools: Tools) {
+        let member = random::uuid().to_string().into();
+        let identity = Identity { group: group_id(&tools.plan), member };
+        let (assign, assigned) = watch::channel(BTreeSet::new());
+        let (plan, progress) = (tools.plan.clone(), self.progress.clone());
+        self.tasks.spawn(membership::keep(plan, identity.clone(), assign, progress.clone()));
+        self.tasks.spawn(consumer::run(tools, identity, assigned, progress));
+    }
+
+    /// Waits until the group has nothing more to deliver before `ends`, and stops the members.
+    pub(super) async fn drain(
+        &mut self,
+        ends: &[KeyEnd],
+        recorder: &Recorder,
+    ) -> Result<(), Error> {
+        self.progress.lock().forget_idle_times();
+        let (mut count, mut deadline) = (0, Instant::now() + STALL_MAX);
+        while !self.progress.lock().is_drained(ends) {
+            let delivered = self.progress.lock().first_deliveries;
+            if delivered > count {
+                (count, deadline) = (delivered, Instant::now() + STALL_MAX);
+            } else if Instant::now() >= deadline {
+                let cause = self.progress.lock().last_error.take();
+                let cause = cause.unwrap_or_else(|| "no error".to_owned());
+                let what = "the drain of the share group";
+                return Err(Error::Deadline { what, within: STALL_MAX, cause });
+            }
+            sleep(RETRY).await;
+        }
+        self.tasks.shutdown().await;
+        recorder.record_share(&ShareEvent::Drained);
+        Ok(())
+    }
+}
+
+/// The group has the name of its topic.
+fn group_id(plan: &Plan) -> Text {
+    plan.topic(Workload::Share).into()
+}
+
+/// Tries each bootstrap address once, from a random one on.
+async fn connect_to_any(plan: &Plan) -> Result<KafkaConnection, Error> {
+    const CONNECT_MAX: Duration = Duration::from_secs(5);
+    let mut addresses = plan.bootstrap.bootstrap.clone();
+    let first = random::Seeded(random::seed()).below(addresses.len());
+    addresses.rotate_left(first);
+    let mut failure = Error::NoAddress;
+    for address in addresses {
+        match KafkaConnection::open(&address, &plan.security, CONNECT_MAX).await {
+            Ok(connection) => return Ok(connection),
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
+}
+
+fn succeeded(code: i16, message: Option<&Text>) -> Result<(), Error> {
+    match ErrorCode::from_code(code) {
+        ErrorCode::None => Ok(()),
+        code => Err(Refusal::new(code, message.map_or("refused", Text::as_str).to_owned()).into()),
+    }
+}
+
+fn omitted(what: &str) -> Error {
+    Error::Protocol(format!("it has no result for {what}"))
+}
