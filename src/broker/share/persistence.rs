@@ -20,6 +20,7 @@ use crate::protocol::native::{
     Kind, OffsetQuery, ShareSnapshot, ShareStateAction, ShareStateReply, ShareStateRequest,
 };
 use crate::types::metrics::shortened;
+use crate::types::probes::mutated;
 use crate::types::{LeaderEpoch, Offset, TimestampMs, TopicIdPartition, random, time};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(6);
@@ -170,6 +171,9 @@ impl Task<'_> {
         {
             window.truncate(end);
         }
+        if mutated!(SkipRecordsOnShareLoad) {
+            window.trim(snapshot.start_offset + 10);
+        }
         let mut state = self.shared.state.lock();
         if !state.has_ended {
             (state.window, state.load_failure, state.version) = (Some(window), None, 1);
@@ -213,6 +217,9 @@ impl Task<'_> {
         broker: &Broker,
         action: ShareStateAction,
     ) -> Result<Option<(ShareSnapshot, LeaderEpoch)>, ErrorCode> {
+        if mutated!(SkipShareStateWrite) && matches!(action, ShareStateAction::Write { .. }) {
+            return Ok(None);
+        }
         let request = ShareStateRequest {
             group: self.shared.group.to_string(),
             partition: self.shared.partition.id(),
