@@ -185,6 +185,12 @@ bench:
 bench-groups:
 	cargo bench --locked --bench groups -- $(ARGS)
 
+# Kafka's share-consumer-perf against Kontiki and Apache Kafka. Needs Java and Maven. ARGS=kontiki runs one system.
+.PHONY: bench-share-groups
+bench-share-groups:
+	cargo build --release --locked
+	benches/share-groups target/release/kontiki $(ARGS)
+
 # The cost of 10,000 ACLs, and the accuracy of byte quotas. ARGS=acls or ARGS=quotas runs one part.
 .PHONY: bench-security
 bench-security:
