@@ -16,7 +16,7 @@ use crate::protocol::kafka::{
 use crate::types::{Offset, TopicPartition};
 
 /// A partition, its offset and the metadata string.
-type Commit<'a> = (i32, Offset, Option<&'a str>);
+pub(crate) type Commit<'a> = (i32, Offset, Option<&'a str>);
 
 /// A group and its members.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::exchange::first_error;
 use super::group_types::SHARE;
+use super::groups::Commit;
 use super::{Admin, Error};
 use crate::protocol::kafka::{
     AlterShareGroupOffsetsRequest, AlterShareOffset, AlterShareOffsetsTopic,
@@ -75,7 +76,7 @@ impl Admin {
         &self,
         group: &str,
         is_share: bool,
-        topics: &BTreeMap<&str, Vec<(i32, Offset, Option<&str>)>>,
+        topics: &BTreeMap<&str, Vec<Commit<'_>>>,
     ) -> Result<(), Error> {
         if !is_share {
             return self.commit_group_offsets(group, topics).await;

@@ -1,12 +1,12 @@
 //! Share groups over the wire: delivery, acknowledgement, locks, transactions, dead letters and offsets.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use kontiki::protocol::ErrorCode;
 use kontiki::protocol::kafka::*;
 use kontiki::record::{self, BatchBuilder, Compression};
 use kontiki::types::Uuid;
-use kontiki::types::time::wall_ms;
+use kontiki::types::time::{now, wall_ms};
 
 use crate::wire::{Connection, DEADLINE, Server};
 
@@ -14,12 +14,12 @@ use crate::wire::{Connection, DEADLINE, Server};
 type Ranges<T> = [(i64, i64, T)];
 
 fn until<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + DEADLINE;
+    let deadline = now() + DEADLINE;
     loop {
         if let Some(value) = attempt() {
             return value;
         }
-        assert!(Instant::now() < deadline, "timed out: {what}");
+        assert!(now() < deadline, "timed out: {what}");
         std::thread::park_timeout(Duration::from_millis(10));
     }
 }

@@ -251,10 +251,11 @@ impl Window {
                     (None, Some(count)) => {
                         (records_max, is_strict, acquired.is_isolated) = (count, true, true);
                     }
-                    (Some(last), _) if acquired.is_isolated || isolation.is_some() => {
-                        if last.delivery_count - 1 != deliveries {
-                            break 'batches;
-                        }
+                    (Some(last), _)
+                        if (acquired.is_isolated || isolation.is_some())
+                            && last.delivery_count - 1 != deliveries =>
+                    {
+                        break 'batches;
                     }
                     _ => {}
                 }
