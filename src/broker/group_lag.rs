@@ -95,20 +95,11 @@ impl Broker {
         for number in shards.led() {
             let read = shards.read_on(Some(number), |it, context| it.positions(context.image));
             let Ok(Ok(shard)) = timeout(TIMEOUT, read).await else { continue };
-            for (leader, partitions) in self.unasked_by_leader(&shard, &mut ends) {
-                for chunk in partitions.chunks(PARTITIONS_MAX) {
-                    if silent.contains(&leader) {
-                        break;
-                    }
-                    let Some(reply) = self.ask_high_watermarks(leader, chunk).await else {
-                        silent.insert(leader);
-                        break;
-                    };
-                    let offsets = reply.results.into_iter().map(|it| Some(it.ok()?.offset));
-                    ends.extend(chunk.iter().copied().zip(offsets));
-                    yield_now().await;
-                }
-            }
+            let partitions = shard.iter().flat_map(|Positions { topic_id, offsets, .. }| {
+                let topic_id = *topic_id;
+                offsets.iter().map(move |&(partition, _)| TopicIdPartition { topic_id, partition })
+            });
+            self.complete_ends(&mut ends, partitions.collect(), &mut silent).await;
             lags.add(shard, &ends, series_max);
         }
         lags
@@ -117,43 +108,42 @@ impl Broker {
     /// The high watermarks of these partitions, from their leaders. Those without an answer are left out.
     pub(crate) async fn high_watermarks_of(
         &self,
-        partitions: impl Iterator<Item = TopicIdPartition>,
+        partitions: Vec<TopicIdPartition>,
     ) -> HashMap<TopicIdPartition, Offset> {
-        let (image, mut by_leader) = (self.image(), BTreeMap::<_, Vec<_>>::new());
-        for id in partitions {
-            if let Some(leader) = image.partition(id).and_then(|it| it.leader.known()) {
-                by_leader.entry(leader).or_default().push(id);
-            }
-        }
-        let mut ends = HashMap::new();
-        for (leader, partitions) in by_leader {
-            for chunk in partitions.chunks(PARTITIONS_MAX) {
-                let Some(reply) = self.ask_high_watermarks(leader, chunk).await else { break };
-                let results = chunk.iter().zip(reply.results);
-                ends.extend(results.filter_map(|(id, listed)| Some((*id, listed.ok()?.offset))));
-            }
-        }
-        ends
+        let mut ends = Ends::new();
+        self.complete_ends(&mut ends, partitions, &mut BTreeSet::new()).await;
+        ends.into_iter().filter_map(|(id, end)| Some((id, end?))).collect()
     }
 
-    /// Also enters them in `ends`, so that each partition is asked for once.
-    fn unasked_by_leader(
+    /// Asks for the partitions that `ends` lacks. A leader that does not answer joins `silent` and is not asked again.
+    async fn complete_ends(
         &self,
-        shard: &[Positions],
         ends: &mut Ends,
-    ) -> BTreeMap<NodeId, Vec<TopicIdPartition>> {
+        partitions: Vec<TopicIdPartition>,
+        silent: &mut BTreeSet<NodeId>,
+    ) {
         let (image, mut by_leader) = (self.image(), BTreeMap::<_, Vec<_>>::new());
-        for Positions { topic_id, offsets, .. } in shard {
-            for (partition, _) in offsets {
-                let id = TopicIdPartition { topic_id: *topic_id, partition: *partition };
-                ends.entry(id).or_insert_with(|| {
-                    let leader = image.partition(id)?.leader.known()?;
-                    by_leader.entry(leader).or_default().push(id);
-                    None
-                });
+        for id in partitions {
+            ends.entry(id).or_insert_with(|| {
+                let leader = image.partition(id)?.leader.known()?;
+                by_leader.entry(leader).or_default().push(id);
+                None
+            });
+        }
+        for (leader, partitions) in by_leader {
+            for chunk in partitions.chunks(PARTITIONS_MAX) {
+                if silent.contains(&leader) {
+                    break;
+                }
+                let Some(reply) = self.ask_high_watermarks(leader, chunk).await else {
+                    silent.insert(leader);
+                    break;
+                };
+                let offsets = reply.results.into_iter().map(|it| Some(it.ok()?.offset));
+                ends.extend(chunk.iter().copied().zip(offsets));
+                yield_now().await;
             }
         }
-        by_leader
     }
 
     async fn ask_high_watermarks(

@@ -377,8 +377,8 @@ pub(super) fn unresponsive(partition: &Partition) -> PartitionError {
     refusal(ErrorCode::KafkaStorageError, message)
 }
 
-fn refusal(code: ErrorCode, message: String) -> PartitionError {
-    PartitionError { code, message, leader: None, record_errors: Vec::new() }
+pub(super) fn refusal(code: ErrorCode, message: impl Into<String>) -> PartitionError {
+    PartitionError { code, message: message.into(), leader: None, record_errors: Vec::new() }
 }
 
 /// One look at all partitions of a fetch.

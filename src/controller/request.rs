@@ -27,8 +27,13 @@ impl Refusal {
     }
 }
 
-pub(super) fn refuse<T>(code: ErrorCode, message: impl Into<String>) -> Result<T, Refusal> {
+pub(crate) fn refuse<T>(code: ErrorCode, message: impl Into<String>) -> Result<T, Refusal> {
     Err(Refusal::new(code, message))
+}
+
+/// Fails with INVALID_REQUEST.
+pub(crate) fn invalid<T>(message: impl Into<String>) -> Result<T, Refusal> {
+    refuse(ErrorCode::InvalidRequest, message)
 }
 
 /// A request with its origin.

@@ -12,7 +12,7 @@ use tracing::info;
 use super::Inner;
 use super::controller_loop::{Answer, Answering, ControllerLoop, Event, Unanswered};
 use super::members::Present;
-use crate::controller::{ControllerReply, Refusal};
+use crate::controller::{ControllerReply, Refusal, invalid};
 use crate::net::ProbeOutcome;
 use crate::protocol::ErrorCode;
 use crate::types::{HostPort, NodeId, RaftNodeId, tasks};
@@ -53,7 +53,7 @@ impl ControllerLoop {
             };
             let answer = if runs {
                 let message = format!("controller {node_id} still runs at {peer}; stop it first");
-                Ok(Err(Refusal::new(ErrorCode::InvalidRequest, message)))
+                Ok(invalid(message))
             } else {
                 let removal = ChangeMembers::RemoveNodes(BTreeSet::from([id]));
                 let removed = raft.change_membership(removal, true).await;
@@ -77,9 +77,8 @@ impl ControllerLoop {
             Refusal::new(ErrorCode::ControllerIdNotRegistered, message)
         };
         let (id, member) = disk.ok_or_else(|| not_registered(""))?;
-        let refuse = |message| Err(Refusal::new(ErrorCode::InvalidRequest, message));
         if present.voters.contains(id) {
-            return refuse(format!(
+            return invalid(format!(
                 "controller {node_id} is a voter; run `kafka-metadata-quorum remove-controller` first"
             ));
         }
@@ -88,7 +87,7 @@ impl ControllerLoop {
             Some(listeners) if listeners.iter().any(|(_, at)| *at == member.peer) => {
                 Err(not_registered("; that node is a broker"))
             }
-            Some(_) => refuse(format!(
+            Some(_) => invalid(format!(
                 "node {node_id} is registered as a broker; run `kontiki broker decommission {node_id}`, or \
                  `kafka-cluster unregister --id {node_id}` first if it is gone"
             )),

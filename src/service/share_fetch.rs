@@ -11,7 +11,7 @@ use super::{BrokerService, RequestContext, Resource};
 use crate::broker::share::{
     Delivered, Receipt, ShareConfig, ShareConnection, ShareMember, ShareQuery,
 };
-use crate::controller::Refusal;
+use crate::controller::{Refusal, invalid};
 use crate::coordinator::group::share::{check_enabled, parse_acknowledgements};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
@@ -50,10 +50,6 @@ pub(crate) struct PartitionOutcome {
 
 type Receipts = Vec<(TopicIdPartition, Result<Receipt, PartitionError>)>;
 type Fetched = Vec<(TopicIdPartition, Result<Option<Delivered>, PartitionError>)>;
-
-fn invalid<T>(message: &str) -> Result<T, Refusal> {
-    Err(Refusal::new(ErrorCode::InvalidRequest, message))
-}
 
 impl ShareRequest {
     fn partitions(&self) -> impl Iterator<Item = (TopicIdPartition, &[AcknowledgementBatch])> {
@@ -152,7 +148,7 @@ impl BrokerService {
             Some(id) if (1..=MEMBER_ID_SIZE_MAX).contains(&id.len()) => {
                 Ok(ShareMember { group: group.into(), id: id.into() })
             }
-            _ => invalid(&format!("the member id must have 1 to {MEMBER_ID_SIZE_MAX} bytes")),
+            _ => invalid(format!("the member id must have 1 to {MEMBER_ID_SIZE_MAX} bytes")),
         }
     }
 

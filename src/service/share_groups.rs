@@ -77,7 +77,7 @@ impl BrokerService {
             topic.partitions.iter().map(move |&partition| TopicIdPartition { topic_id, partition })
         });
         let ids: Vec<_> = ids.filter(|id| progress.contains_key(id)).collect();
-        let ends = self.broker.high_watermarks_of(ids.into_iter()).await;
+        let ends = self.broker.high_watermarks_of(ids).await;
         let row = |topic_id: &Result<TopicId, Refusal>, partition| {
             let mut row = ShareOffset {
                 partition_index: partition,

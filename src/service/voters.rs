@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use super::AclOperation::Alter;
 use super::quorum_progress::{QuorumProgress, ReplicaProgress, timed_out};
 use super::{RequestContext, Resource, Service};
-use crate::controller::{ControllerRequest, Refusal};
+use crate::controller::{ControllerRequest, Refusal, invalid};
 use crate::protocol::ErrorCode;
 use crate::security::audit::Change;
 use crate::types::{DirectoryId, NodeId, time};
@@ -99,9 +99,9 @@ impl Service {
             return Err(Refusal::new(ErrorCode::InconsistentClusterId, message));
         }
         if node_id.0 < 0 || directory_id.is_zero() {
-            return Err(invalid(format!(
+            return invalid(format!(
                 "node id {node_id} with directory id {directory_id} is not a valid voter"
-            )));
+            ));
         }
         Ok(())
     }
@@ -135,17 +135,17 @@ impl Service {
             Refusal::new(ErrorCode::RequestTimedOut, message)
         })?;
         if !self.has_directory(observer, key.directory_id) {
-            return Err(invalid(format!(
+            return invalid(format!(
                 "node {node_id} has directory id {}, not {}; use the configuration file that it runs with",
                 observer.directory_id, key.directory_id
-            )));
+            ));
         }
         // The controller refuses a broker-only node in its own words.
         if observer.is_controller && !ports.contains(&observer.address.port) {
-            return Err(invalid(format!(
+            return invalid(format!(
                 "node {node_id} has joined with the address {}, but the request has listeners on the ports {ports:?}",
                 observer.address
-            )));
+            ));
         }
         Ok(())
     }
@@ -212,8 +212,4 @@ impl Service {
 fn listed(view: &QuorumProgress) -> String {
     let voters = view.voters.iter().map(|it| format!("{} ({})", it.node_id, it.directory_id));
     voters.collect::<Vec<_>>().join(", ")
-}
-
-fn invalid(message: String) -> Refusal {
-    Refusal::new(ErrorCode::InvalidRequest, message)
 }

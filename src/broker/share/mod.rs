@@ -27,6 +27,8 @@ use self::partition::SharePartition;
 use self::sessions::Sessions;
 pub(crate) use self::sessions::{ShareConnection, ShareMember};
 use super::Broker;
+use super::partition::Partition;
+use super::serving::refusal;
 use crate::coordinator::group::share::Acknowledgement;
 use crate::net::Reply;
 use crate::protocol::ErrorCode;
@@ -53,10 +55,6 @@ struct Cache {
     count: usize,
 }
 
-fn refusal(code: ErrorCode, message: impl Into<String>) -> PartitionError {
-    PartitionError { code, message: message.into(), leader: None, record_errors: Vec::new() }
-}
-
 impl Shares {
     fn find(&self, group: &str, id: TopicIdPartition) -> Option<Arc<SharePartition>> {
         self.cache.lock().groups.get(group)?.get(&id).cloned()
@@ -80,15 +78,23 @@ impl Shares {
 }
 
 impl Broker {
+    /// The partition and the start of its log. Fails unless this broker leads it.
+    fn led_partition(
+        &self,
+        id: TopicIdPartition,
+    ) -> Result<(Arc<Partition>, Offset), PartitionError> {
+        let partition = self.find_partition(id)?;
+        let earliest = partition.list_offset(OffsetQuery::Earliest, LeaderEpoch::NONE, false)?;
+        Ok((partition, earliest.offset))
+    }
+
     /// The share-partition, which may still be loading, and the start of the log. Fails unless this broker leads.
     fn share_partition(
         self: &Arc<Self>,
         group: &Arc<str>,
         id: TopicIdPartition,
     ) -> Result<(Arc<SharePartition>, Offset), PartitionError> {
-        let partition = self.find_partition(id)?;
-        let log_start =
-            partition.list_offset(OffsetQuery::Earliest, LeaderEpoch::NONE, false)?.offset;
+        let (partition, log_start) = self.led_partition(id)?;
         let shares = &self.metrics.workload.shares;
         if let Some(shared) = shares.find(group, id) {
             if shared.follows(&partition) {
@@ -120,8 +126,7 @@ impl Broker {
         acknowledgements: &[Acknowledgement],
         config: &ShareConfig,
     ) -> Result<Receipt, PartitionError> {
-        let partition = self.find_partition(id)?;
-        partition.list_offset(OffsetQuery::Earliest, LeaderEpoch::NONE, false)?;
+        let (partition, _) = self.led_partition(id)?;
         let shares = &self.metrics.workload.shares;
         let shared = shares.find(&member.group, id).filter(|it| it.follows(&partition));
         let changed = shared.and_then(|shared| {

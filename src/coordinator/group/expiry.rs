@@ -42,26 +42,22 @@ impl GroupShard {
             return Vec::new();
         }
         let (now_ms, retention_ms) = (context.wall_ms, self.config.retention_ms);
-        if let Some(group) = self.consumer.find(id) {
-            let empty_since_ms = group.empty_since_ms();
+        let unused = |empty_since_ms: Option<i64>, subscribes_to: &dyn Fn(&str) -> bool| {
             let mut records = self.offsets.tombstones(id, |topic, _, _, committed| {
                 let used_ms = empty_since_ms.unwrap_or_default().max(committed.commit_ms);
-                !group.subscribes_to(topic) && committed.is_expired(used_ms, now_ms, retention_ms)
+                committed.is_expired(used_ms, now_ms, retention_ms) && !subscribes_to(topic)
             });
             if records.len() == self.offsets.count(id) {
                 records.extend(self.end_of_empty(id));
-            }
-            return records;
-        }
-        if let Some(group) = self.streams.find(id) {
-            let mut records = self.offsets.tombstones(id, |topic, _, _, committed| {
-                let used_ms = group.empty_since_ms().unwrap_or_default().max(committed.commit_ms);
-                committed.is_expired(used_ms, now_ms, retention_ms) && !group.subscribes_to(topic)
-            });
-            if records.len() == self.offsets.count(id) {
                 records.extend(self.streams.tombstones(id));
             }
-            return records;
+            records
+        };
+        if let Some(group) = self.consumer.find(id) {
+            return unused(group.empty_since_ms(), &|topic| group.subscribes_to(topic));
+        }
+        if let Some(group) = self.streams.find(id) {
+            return unused(group.empty_since_ms(), &|topic| group.subscribes_to(topic));
         }
         let group = self.groups.get(id).map(|group| &group.classic);
         // Topics that members read do not expire, however rarely something is committed; nor does anything while it is

@@ -62,8 +62,7 @@ impl GroupShard {
         let name = self.consumer.name(&request.group_id);
         let joins = request.member_epoch == 0;
         if joins {
-            self.admit_group(&name)
-                .map_err(|limit| Refusal::new(ErrorCode::PolicyViolation, limit.to_string()))?;
+            self.admit_group(&name)?;
         }
         let (group, made_of) = match self.consumer.find(&name) {
             Some(group) => (group.clone(), None),

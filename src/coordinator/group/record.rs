@@ -97,7 +97,7 @@ fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
     Some(*first)
 }
 
-fn key<T: Wire>(record: &RecordView<'_>) -> Result<T, Error> {
+pub(super) fn key<T: Wire>(record: &RecordView<'_>) -> Result<T, Error> {
     decode_stored(record.key, |_| Some(false))
 }
 
@@ -108,7 +108,7 @@ fn value<T: Wire>(record: &RecordView<'_>) -> Result<Option<T>, Error> {
 }
 
 /// Names were checked against the limits of requests, whose lengths are those of records.
-fn encode(version: i16, flexible: bool, part: &impl Wire) -> Vec<u8> {
+pub(super) fn encode(version: i16, flexible: bool, part: &impl Wire) -> Vec<u8> {
     encode_stored(version, flexible, part).expect("strings of requests fit into records")
 }
 

@@ -24,11 +24,7 @@ pub(super) trait TypedGroups {
 
 impl GroupShard {
     fn typed(&self) -> impl Iterator<Item = &dyn TypedGroups> {
-        let all: [&dyn TypedGroups; _] = [
-            &self.share,
-            // streams
-            &self.streams,
-        ];
+        let all: [&dyn TypedGroups; _] = [&self.share, &self.streams];
         all.into_iter()
     }
 

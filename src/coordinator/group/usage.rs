@@ -6,6 +6,8 @@
 use std::sync::Arc;
 
 use super::GroupShard;
+use crate::controller::Refusal;
+use crate::protocol::ErrorCode;
 use crate::protocol::kafka::OffsetCommitPartition;
 use crate::types::TimestampMs;
 use crate::types::quota::{Claim, Exceeded, Quota, weight};
@@ -34,6 +36,12 @@ impl Usage {
         self.offsets.try_add(new.saturating_sub(old))?;
         self.is_stale |= new != old;
         Ok(())
+    }
+}
+
+impl From<Exceeded> for Refusal {
+    fn from(limit: Exceeded) -> Self {
+        Self::new(ErrorCode::PolicyViolation, limit.to_string())
     }
 }
 

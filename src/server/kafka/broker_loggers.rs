@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::admin_call::AdminCall;
-use crate::controller::Refusal;
+use crate::controller::{Refusal, invalid};
 use crate::logging::ROOT;
-use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{AlterConfigsResource, DescribeConfigsResource, DescribedConfig};
 
 pub(super) const RESOURCE_BROKER_LOGGER: i8 = 8;
@@ -44,15 +43,15 @@ pub(super) fn alter(
         let name = config.name.as_str();
         let level = match (config.config_operation, &config.value) {
             (SET, Some(level)) => Some(level.to_string()),
-            (SET, None) => return Err(invalid(format!("logger {name:?} needs a level"))),
+            (SET, None) => return invalid(format!("logger {name:?} needs a level")),
             (DELETE, _) if name == ROOT => {
-                return Err(invalid("the level of the root logger cannot be removed".to_owned()));
+                return invalid("the level of the root logger cannot be removed");
             }
             (DELETE, _) => None,
-            _ => return Err(invalid(format!("the level of {name:?} can only be set or deleted"))),
+            _ => return invalid(format!("the level of {name:?} can only be set or deleted")),
         };
         if changes.insert(name.to_owned(), level).is_some() {
-            return Err(invalid(format!("logger {name:?} is named twice")));
+            return invalid(format!("logger {name:?} is named twice"));
         }
     }
     call.service().alter_loggers(&call.context, changes, validate_only)
@@ -62,11 +61,7 @@ fn check_node(call: &AdminCall, name: &str) -> Result<(), Refusal> {
     let me = call.service().identity().node_id;
     match name.parse::<i32>() {
         Ok(id) if id == me.0 => Ok(()),
-        Ok(id) => Err(invalid(format!("ask broker {id} itself; this is broker {me}"))),
-        Err(_) => Err(invalid(format!("{name:?} is not a broker id"))),
+        Ok(id) => invalid(format!("ask broker {id} itself; this is broker {me}")),
+        Err(_) => invalid(format!("{name:?} is not a broker id")),
     }
-}
-
-fn invalid(message: String) -> Refusal {
-    Refusal::new(ErrorCode::InvalidRequest, message)
 }

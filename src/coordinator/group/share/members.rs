@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::record::ShareRecord;
 use super::{Member, ShareGroups, assignor, check_enabled};
-use crate::controller::Refusal;
+use crate::controller::{Refusal, invalid};
 use crate::coordinator::group::rebalance::{Cause, Culprit, Rebalance};
 use crate::coordinator::group::{Caller, GroupShard};
 use crate::coordinator::{Changes, Context, CoordinatorRecord};
@@ -22,10 +22,6 @@ use crate::types::TimestampMs;
 
 /// Bytes of the stored form of one member.
 const MEMBER_SIZE_MAX: usize = 256 << 10;
-
-fn invalid<T>(message: impl Into<String>) -> Result<T, Refusal> {
-    Err(Refusal::new(ErrorCode::InvalidRequest, message))
-}
 
 fn check_heartbeat(request: &ShareGroupHeartbeatRequest) -> Result<(), Refusal> {
     let is_blank = |text: &str| text.trim().is_empty();

@@ -190,7 +190,6 @@ impl GroupShard {
         if !self.is_share_group(name) && self.exists(name) {
             return Err(self.not_a(name, "share"));
         }
-        self.admit_group(name)
-            .map_err(|limit| Refusal::new(ErrorCode::PolicyViolation, limit.to_string()))
+        Ok(self.admit_group(name)?)
     }
 }

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use crate::coordinator::group::record::{encode, key};
 use crate::coordinator::{CoordinatorRecord, Malformed, RecordView};
 use crate::protocol::kafka::{
     Error, ShareGroupMemberMetadataKey, ShareGroupMemberMetadataValue, ShareGroupMetadataKey,
     ShareGroupMetadataValue, SharePartitionKey, SharePartitionValue, Text, Wire, decode_stored,
-    encode_stored,
 };
 use crate::types::{Offset, TopicIdPartition};
 
@@ -49,15 +49,15 @@ impl ShareRecord {
     pub(super) fn encode(&self, group: &Arc<str>) -> CoordinatorRecord {
         let group_id = Text::from(group.clone());
         match self {
-            Self::Group(value) => encode(GROUP_KEY, &ShareGroupMetadataKey { group_id }, value),
+            Self::Group(value) => stored(GROUP_KEY, &ShareGroupMetadataKey { group_id }, value),
             Self::Member(id, value) => {
                 let key = ShareGroupMemberMetadataKey { group_id, member_id: id.clone().into() };
-                encode(MEMBER_KEY, &key, value)
+                stored(MEMBER_KEY, &key, value)
             }
             Self::Partition(TopicIdPartition { topic_id, partition }, value) => {
                 let key =
                     SharePartitionKey { group_id, topic_id: *topic_id, partition: *partition };
-                encode(PARTITION_KEY, &key, value)
+                stored(PARTITION_KEY, &key, value)
             }
         }
     }
@@ -86,16 +86,11 @@ impl ShareRecord {
     }
 }
 
-fn encode(version: i16, key: &impl Wire, value: &Option<impl Wire>) -> CoordinatorRecord {
-    const FITS: &str = "strings of requests fit into records";
+fn stored(version: i16, key: &impl Wire, value: &Option<impl Wire>) -> CoordinatorRecord {
     CoordinatorRecord {
-        key: encode_stored(version, false, key).expect(FITS),
-        value: value.as_ref().map(|value| encode_stored(VALUE_VERSION, true, value).expect(FITS)),
+        key: encode(version, false, key),
+        value: value.as_ref().map(|value| encode(VALUE_VERSION, true, value)),
     }
-}
-
-fn key<T: Wire>(record: &RecordView<'_>) -> Result<T, Error> {
-    decode_stored(record.key, |_| Some(false))
 }
 
 fn value<T: Wire>(record: &RecordView<'_>) -> Result<Option<T>, Error> {

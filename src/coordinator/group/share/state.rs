@@ -5,7 +5,7 @@
 use super::record::ShareRecord;
 use super::window::{ACKNOWLEDGED, ARCHIVED, ARCHIVING, AVAILABLE, Window};
 use super::{OFFSET_MAX, ShareGroup, check_enabled};
-use crate::controller::Refusal;
+use crate::controller::{Refusal, refuse};
 use crate::coordinator::group::GroupShard;
 use crate::coordinator::{Changes, Context, CoordinatorRecord};
 use crate::protocol::ErrorCode;
@@ -21,10 +21,6 @@ use crate::types::{LeaderEpoch, Offset, TopicIdPartition};
 const RUNS_MAX: usize = 1 << 16;
 
 type Records = Vec<CoordinatorRecord>;
-
-fn refuse<T>(code: ErrorCode, message: String) -> Result<T, Refusal> {
-    Err(Refusal::new(code, message))
-}
 
 fn snapshot(start_offset: Offset, batches: &[ShareStateBatch]) -> ShareSnapshot {
     let run = |it: &ShareStateBatch| ShareRun {
@@ -150,8 +146,7 @@ impl GroupShard {
 
     /// A share-partition counts as one committed offset.
     fn new_share_partition(&mut self) -> Result<SharePartitionValue, Refusal> {
-        let admitted = self.admit_share_partition();
-        admitted.map_err(|limit| Refusal::new(ErrorCode::PolicyViolation, limit.to_string()))?;
+        self.admit_share_partition()?;
         Ok(SharePartitionValue::default())
     }
 

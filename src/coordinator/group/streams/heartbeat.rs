@@ -5,12 +5,12 @@ use std::sync::Arc;
 use super::assignor::{self, Candidate, Offsets};
 use super::groups::{Live, Reported};
 use super::layout::Layout;
-use super::membership::{invalid, unknown_member};
+use super::membership::unknown_member;
 use super::record::Fact;
 use super::settings::Settings;
 use super::tasks::{Role, Task, Tasks, from_lists, to_list};
 use super::{Member, Plan};
-use crate::controller::Refusal;
+use crate::controller::{Refusal, invalid};
 use crate::coordinator::Context;
 use crate::coordinator::group::Caller;
 use crate::protocol::kafka::{

@@ -6,17 +6,13 @@ use super::reconcile::{Current, MemberState};
 use super::record::Fact;
 use super::tasks::{Role, Tasks};
 use super::{Member, Plan, StreamsGroup, topology};
-use crate::controller::Refusal;
+use crate::controller::{Refusal, invalid};
 use crate::coordinator::group::Caller;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     STATIC_LEAVE_EPOCH, StreamsGroupHeartbeatRequest as Request, StreamsGroupMetadataValue,
 };
 use crate::types::TimestampMs;
-
-pub(super) fn invalid<T>(message: impl Into<String>) -> Result<T, Refusal> {
-    Err(Refusal::new(ErrorCode::InvalidRequest, message))
-}
 
 pub(super) fn unknown_member(id: &str) -> Refusal {
     Refusal::new(ErrorCode::UnknownMemberId, format!("Member {id} is not in the group."))

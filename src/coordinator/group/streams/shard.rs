@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use super::groups::records_of_stored;
 use super::heartbeat::{Heartbeat, Outcome};
-use super::membership::{check_request, invalid, unknown_member};
+use super::membership::{check_request, unknown_member};
 use super::settings::Settings;
 use super::{Plan, StreamsGroup};
-use crate::controller::Refusal;
+use crate::controller::{Refusal, invalid};
 use crate::coordinator::group::rebalance::{Cause, Culprit, Rebalance};
 use crate::coordinator::group::record::group_record;
 use crate::coordinator::group::{Caller, GroupShard, Turn};
@@ -73,10 +73,7 @@ impl GroupShard {
             || self.groups.get(name).is_some_and(|group| !group.classic.members.is_empty());
         match request.member_epoch {
             epoch if is_taken || epoch < 0 => Err(self.not_a(name, "streams")),
-            0 => match self.admit_group(name) {
-                Ok(()) => Ok(StreamsGroup::default()),
-                Err(limit) => Err(Refusal::new(ErrorCode::PolicyViolation, limit.to_string())),
-            },
+            0 => Ok(self.admit_group(name).map(|()| StreamsGroup::default())?),
             // The group was deleted while the member was away. GROUP_ID_NOT_FOUND would stop its application.
             _ => Err(unknown_member(&request.member_id)),
         }

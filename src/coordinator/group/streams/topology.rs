@@ -45,7 +45,7 @@ pub(super) fn copartitioned<'a>(
     sources.chain(repartition).collect()
 }
 
-fn invalid(message: String) -> Result<(), Refusal> {
+fn invalid_topology(message: String) -> Result<(), Refusal> {
     Err(Refusal::new(ErrorCode::StreamsInvalidTopology, message))
 }
 
@@ -53,34 +53,36 @@ fn invalid(message: String) -> Result<(), Refusal> {
 pub(crate) fn check_topic_names(topology: &StreamsTopology) -> Result<(), Refusal> {
     for name in topic_names(topology) {
         if InternalTopic::of_name(name).is_some() || name == "__share_group_state" {
-            return invalid(format!("A topology cannot use the broker's internal topic {name}."));
+            return invalid_topology(format!(
+                "A topology cannot use the broker's internal topic {name}."
+            ));
         }
-        check_topic_name(name).or_else(|refusal| invalid(refusal.message))?;
+        check_topic_name(name).or_else(|refusal| invalid_topology(refusal.message))?;
     }
     Ok(())
 }
 
 pub(super) fn check(topology: &StreamsTopology) -> Result<(), Refusal> {
     if topology.epoch < 0 {
-        return invalid(format!("Topology epoch {} is negative.", topology.epoch));
+        return invalid_topology(format!("Topology epoch {} is negative.", topology.epoch));
     }
     let (mut ids, mut read) = (BTreeSet::new(), BTreeSet::new());
     for subtopology in &topology.subtopologies {
         check_subtopology(subtopology)?;
         let id = subtopology.subtopology_id.as_str();
         if !ids.insert(id) {
-            return invalid(format!("Subtopology {id} is listed twice."));
+            return invalid_topology(format!("Subtopology {id} is listed twice."));
         }
         // This also bounds the number of tasks by the number of partitions.
         if let Some(topic) = inputs(subtopology).find(|topic| !read.insert(*topic)) {
-            return invalid(format!("Topic {topic} is a source twice."));
+            return invalid_topology(format!("Topic {topic} is a source twice."));
         }
     }
     let counts = repartition_counts(topology, |_| 1);
     let all = topology.subtopologies.iter();
     let mut repartition = all.flat_map(|it| &it.repartition_source_topics);
     match repartition.find(|topic| !counts.contains_key(topic.name.as_str())) {
-        Some(topic) => invalid(format!(
+        Some(topic) => invalid_topology(format!(
             "Repartition topic {} has no partition count, and no source topic leads to it.",
             topic.name
         )),
@@ -98,23 +100,25 @@ fn check_subtopology(subtopology: &StreamsSubtopology) -> Result<(), Refusal> {
         return Err(Refusal::new(ErrorCode::InvalidRequest, message));
     }
     if inputs(subtopology).next().is_none() {
-        return invalid(format!("Subtopology {id} has no source topic."));
+        return invalid_topology(format!("Subtopology {id} has no source topic."));
     }
     if let Some(topic) = subtopology.state_changelog_topics.iter().find(|it| it.partitions != 0) {
         let StreamsTopicInfo { name, partitions, .. } = topic;
-        return invalid(format!(
+        return invalid_topology(format!(
             "Changelog topic {name} must have partition count 0, not {partitions}."
         ));
     }
     if let Some(topic) = subtopology.repartition_source_topics.iter().find(|it| it.partitions < 0) {
         let StreamsTopicInfo { name, partitions, .. } = topic;
-        return invalid(format!("Repartition topic {name} cannot have {partitions} partitions."));
+        return invalid_topology(format!(
+            "Repartition topic {name} cannot have {partitions} partitions."
+        ));
     }
     let is_valid = |group: &StreamsCopartitionGroup| {
         group.source_topic_regex.is_empty() && copartitioned(subtopology, group).is_some()
     };
     if !subtopology.copartition_groups.iter().all(is_valid) {
-        return invalid(format!(
+        return invalid_topology(format!(
             "A copartition group of subtopology {id} has an index out of range."
         ));
     }
