@@ -287,7 +287,8 @@ pub(super) async fn ask(fixture: &Fixture, api: Api, version: i16) -> Vec<i16> {
         }
         Api::ShareGroupHeartbeat => {
             let topics = Some(vec![t()]);
-            send!(ShareGroupHeartbeatRequest, group_id: g(), subscribed_topic_names: topics)
+            // Kafka checks the member id before the topics. The invalid epoch keeps the group from being created.
+            send!(ShareGroupHeartbeatRequest, group_id: g(), member_id: x(), member_epoch: -2, subscribed_topic_names: topics)
         }
         Api::ShareGroupDescribe => send!(ShareGroupDescribeRequest, group_ids: vec![g()]),
         Api::ShareFetch => {
