@@ -316,7 +316,10 @@ impl Present {
                 if self.voters.contains(&id) {
                     return Ok(Planned::Nothing);
                 }
-                if !self.is_heard(id) || !self.has_caught_up(id) {
+                if !self.is_heard(id) {
+                    return Err(format!("node {node_id} does not answer"));
+                }
+                if !self.has_caught_up(id) {
                     return Err(format!(
                         "node {node_id} has not caught up with the metadata log; `kontiki quorum status` shows its lag"
                     ));

@@ -32,7 +32,8 @@ impl Quorum {
         if plan.roles == Roles::Broker && inner.is_voter() {
             return Err(Error::Formation(format!(
                 "process.roles=broker, but node {node_id} is a voter of the metadata quorum; start it with its \
-                 previous settings, run `kontiki quorum remove {node_id}`, then change the role"
+                 previous settings, run `kontiki quorum remove {node_id}`, then change the role. If it was removed while \
+                 stopped, it must run once with its previous settings to learn of that"
             )));
         }
         if plan.roles == Roles::Controller && inner.replica_count() > 0 {

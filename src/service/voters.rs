@@ -12,7 +12,7 @@ use super::{RequestContext, Resource, Service};
 use crate::controller::{ControllerRequest, Refusal, invalid};
 use crate::protocol::ErrorCode;
 use crate::security::audit::Change;
-use crate::types::{DirectoryId, NodeId, time};
+use crate::types::{DirectoryId, NodeId, TimestampMs, time};
 
 /// How long a controller that has just started may take to join and catch up, and a new leader to take over.
 const SETTLING_MAX: Duration = Duration::from_secs(5);
@@ -169,12 +169,37 @@ impl Service {
         if view.leader_id != Some(node_id) {
             return Ok(());
         }
-        let others = view.voters.iter().filter(|it| it.node_id != node_id);
-        let successor = others.max_by_key(|it| (it.log_end_offset, it.last_fetch_ms));
-        // Kafka has this code for the last voter too.
-        let successor = successor.ok_or_else(|| {
-            not_found(format!("node {node_id} is the only voter; add another one first"))
-        })?;
+        if view.voters.len() == 1 {
+            // Kafka has this code for the last voter too.
+            return Err(not_found(format!(
+                "node {node_id} is the only voter; add another one first"
+            )));
+        }
+        self.hand_over(context, view, node_id, timeout).await
+    }
+
+    /// Moves the active controller away from `node_id`, provided that the other voters have a majority without it.
+    async fn hand_over(
+        &self,
+        context: &RequestContext,
+        view: QuorumProgress,
+        node_id: NodeId,
+        timeout: Duration,
+    ) -> Result<(), Refusal> {
+        let since_ms = view.voter(node_id).and_then(|it| it.last_fetch_ms);
+        let has_majority = |view: &QuorumProgress| {
+            2 * answering(view, node_id, since_ms).len() >= view.voters.len()
+        };
+        let view = self.settled(context, view, has_majority, timeout).await?;
+        let candidates = answering(&view, node_id, since_ms);
+        let successor = candidates.iter().max_by_key(|it| (it.log_end_offset, it.last_fetch_ms));
+        let Some(successor) = successor.filter(|_| has_majority(&view)) else {
+            return invalid(format!(
+                "only {} of the other {} voters answer, which is no majority without node {node_id}",
+                candidates.len(),
+                view.voters.len() - 1
+            ));
+        };
         let transfer = ControllerRequest::TransferController { node_id: successor.node_id };
         self.submit(context, transfer, timeout).await.map_err(|Refusal { code, message }| {
             let message = format!("active controller {node_id} cannot hand over: {message}");
@@ -207,6 +232,18 @@ impl Service {
         id.raft_node_id() == replica.directory_id.raft_node_id()
             || broker.is_some_and(|it| it.registration.directory_ids.contains(&id))
     }
+}
+
+/// The voters other than `leader` that have answered it since `since_ms`, by its clock.
+fn answering(
+    view: &QuorumProgress,
+    leader: NodeId,
+    since_ms: Option<TimestampMs>,
+) -> Vec<&ReplicaProgress> {
+    let others = view.voters.iter().filter(|it| it.node_id != leader);
+    // An older release reports no times.
+    let has_times = others.clone().any(|it| it.last_fetch_ms.is_some());
+    others.filter(|it| !has_times || it.last_fetch_ms >= since_ms).collect()
 }
 
 fn listed(view: &QuorumProgress) -> String {

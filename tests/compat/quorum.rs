@@ -121,6 +121,43 @@ fn the_active_controller_hands_over_before_it_is_removed() {
 }
 
 #[test]
+fn a_removal_that_would_lose_the_majority_leaves_the_active_controller_in_place() {
+    // So that a busy machine causes no election either.
+    let patient = ("controller.quorum.election.timeout.ms", "2000");
+    let one = Server::start_with(&[patient]);
+    let broker = &mut one.connect();
+    let [two, three] = [2, 3].map(|id| {
+        let node = one.add_node(&[DEDICATED, &[patient, ("node.id", &*id.to_string())]].concat());
+        let request = addition(id, node.directory_id(""), node.endpoints().peer.port);
+        assert_eq!(add(broker, &request), (0, String::new()));
+        node
+    });
+    drop(three);
+    let before = wait_for(broker, |_| true);
+    let leader = before.current_voters.iter().find(|it| it.replica_id == before.leader_id).unwrap();
+
+    let answer = remove(broker, leader.replica_id, leader.replica_directory_id);
+    let after = wait_for(broker, |_| true);
+    assert_eq!((after.leader_id, after.leader_epoch), (before.leader_id, before.leader_epoch));
+    assert_eq!(ids(&after.current_voters), [1, 2, 3]);
+    assert_refused(answer, INVALID_REQUEST, "only 1 of the other 2 voters answer");
+    // Node 1 stops while it has a controller.
+    drop(one);
+    drop(two);
+}
+
+#[test]
+fn a_stopped_observer_is_refused_as_silent() {
+    let one = Server::start();
+    let (two, broker) = (one.add_node(DEDICATED), &mut one.connect());
+    let request = addition(2, two.directory_id(""), two.endpoints().peer.port);
+    wait_for(broker, |it| it.observers[0].log_end_offset >= it.high_watermark);
+    drop(two);
+    wait_for(broker, |it| time::wall_ms() - it.observers[0].last_fetch_timestamp > 2500);
+    assert_refused(add(broker, &request), INVALID_REQUEST, "node 2 does not answer");
+}
+
+#[test]
 fn an_observer_is_described_from_any_node_and_keeps_its_times_when_it_stops() {
     let (started, one) = (time::wall_ms(), Server::start());
     let two = one.add_node(&[("process.roles", "broker"), ("peer.listener", "")]);
