@@ -198,6 +198,8 @@ impl Expectation {
         let is_manifested = listed.is_some() || (self.manifest.is_some() && !self.is_complete());
         let unlisted = if is_manifested { Offsets::default() } else { claimed };
         let mut entry = listed.cloned().unwrap_or_else(|| LogEntry::new(topic_id, unlisted));
+        // In an unfinished shutdown, earlier releases could mark an entry as closed with offsets from before its end.
+        entry.is_closed &= self.is_complete() || entry.is_frozen;
         let is_vouched_for = self.mark.is_some() || self.has_recovery_points;
         if !is_vouched_for && !self.kept_page_cache && !entry.is_frozen {
             // As in Kafka, nothing counts as synced without these two files, and the whole log is recovered.

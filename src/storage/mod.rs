@@ -75,6 +75,8 @@ mod roll_test;
 #[cfg(test)]
 mod segments_test;
 #[cfg(test)]
+mod shutdown_test;
+#[cfg(test)]
 mod single_fault_test;
 #[cfg(test)]
 mod start_test;

@@ -14,7 +14,8 @@ use crate::types::Offset;
 pub(super) struct EntryState {
     /// While the log is damaged: the entry that restored files must match.
     pub(super) frozen: Option<Box<LogEntry>>,
-    pub(super) is_closed: bool,
+    /// The end offset of a log that was closed cleanly.
+    pub(super) closed_at: Option<Offset>,
     pub(super) is_repairing: bool,
     is_compacting: bool,
     pub(super) snapshots: BTreeMap<Offset, u32>,
@@ -47,17 +48,19 @@ impl PartitionLog {
         if let Some(frozen) = state.frozen {
             return *frozen;
         }
+        // The log may have been closed since `offsets` were read. A closed entry says that it ends at the recovery point.
+        let is_closed = state.closed_at.is_some_and(|end| end <= offsets.recovery_point);
         let segments = self.segments.load_full();
         let synced = segments.partition_point(|it| it.base_offset < offsets.recovery_point);
         let listed = if state.is_compacting { 0 } else { synced };
         let entries = segments[..listed].iter().enumerate().map(|(index, segment)| {
-            segment.entry(offsets.recovery_point, state.is_closed || index + 1 < segments.len())
+            segment.entry(offsets.recovery_point, is_closed || index + 1 < segments.len())
         });
         let leader_epochs = self.epochs.lock().entries().to_vec();
         LogEntry {
             topic_id: self.topic_id,
             offsets,
-            is_closed: state.is_closed,
+            is_closed,
             is_frozen: false,
             is_repairing: state.is_repairing,
             is_compacting: state.is_compacting,

@@ -384,7 +384,7 @@ impl PartitionLog {
         flush.recovery_point = flush.recovery_point.max(end_offset);
         flush.synced_end = end_offset;
         self.durable_end_offset.store(end_offset, Ordering::Release);
-        self.entry_state.lock().is_closed = !self.is_damaged();
+        self.entry_state.lock().closed_at = (!self.is_damaged()).then_some(end_offset);
     }
 }
 
