@@ -3,7 +3,9 @@
 use proptest::prelude::*;
 
 use super::log::TimestampedOffset;
-use super::test_support::{Disk, append, batch, idempotent_batch, read_all, small_config};
+use super::test_support::{
+    Disk, append, batch, idempotent_batch, read_all, small_config, wait_until,
+};
 use super::{PartitionLog, ReadError};
 use crate::metadata::config::Durability;
 use crate::record::{
@@ -368,4 +370,24 @@ proptest! {
     fn lookups_equal_a_full_scan(steps in proptest::collection::vec(step(), 1..40)) {
         run(steps, Durability::PageCache);
     }
+}
+
+/// As in Kafka: the snapshot at the first segment's base offset has the producers of the deleted segments.
+#[test]
+fn a_truncation_to_the_first_segment_keeps_the_producers_from_before_it() {
+    let disk = Disk::new(Durability::PageCache);
+    let log = disk.create("t", &small_config());
+    let segments = || Vec::from_iter(disk.files("t").into_iter().filter(|it| it.ends_with(".log")));
+    append(&log, 0, idempotent_batch(7, 0, 3)).unwrap();
+    let mut base = 0;
+    while segments().len() < 2 {
+        base = append(&log, 0, batch(Compression::None, &[(1, 300)])).unwrap().base_offset;
+    }
+    log.raise_start_offset(base).unwrap();
+    wait_until("the first segment is deleted", || segments().len() == 1);
+
+    assert_eq!(log.truncate_to(base).unwrap(), base);
+    let again = append(&log, 1, idempotent_batch(7, 0, 3)).unwrap();
+    assert_eq!((again.duplicate, again.base_offset, log.end_offset()), (true, 0, base));
+    assert_eq!(append(&log, 1, idempotent_batch(7, 3, 1)).unwrap().base_offset, base);
 }

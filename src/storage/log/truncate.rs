@@ -29,6 +29,13 @@ impl PartitionLog {
         }
         let segments = self.segments.load_full();
         let mut kept = segments.partition_point(|segment| segment.base_offset < offset);
+        if segments.first().is_some_and(|first| first.base_offset == offset)
+            && writer.snapshots.contains(&offset)
+            && end_after_cut(&segments[..1], offset).is_ok()
+        {
+            // The first segment is emptied in place, because its snapshot has the producers of deleted segments.
+            kept = 1;
+        }
         if kept == 0 {
             self.restart_at(&mut writer, offset, offset.min(self.start_offset()))?;
             return Ok(offset);
