@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use super::alter_partition::IsrChanges;
 use super::evictions::Evictions;
 use super::isolation::Isolation;
 use super::log_reporter::LogReporter;
 use super::partition::PartitionEvents;
 use super::publication::Publication;
+use super::streams::alter_partition::IsrChanges;
 use super::ticks::Ticks;
 use crate::quorum::RecentWrites;
 use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, TopicIdPartition};

@@ -13,7 +13,6 @@
 //! Invariant: nothing here decides what the metadata says. The image does, and partitions follow it in its order.
 
 mod admin;
-mod alter_partition;
 pub(crate) mod client_metrics;
 #[cfg(test)]
 mod cluster_test;
@@ -36,7 +35,6 @@ mod live_settings;
 mod log_reporter;
 mod metrics;
 mod offline;
-mod outbox;
 mod page_cache;
 mod partition;
 pub(crate) mod previous_life;
@@ -53,13 +51,9 @@ mod sampled;
 mod serving;
 pub(crate) mod share;
 mod start;
-mod stream_follower;
-mod stream_leader;
-#[cfg(test)]
-mod stream_leader_test;
+mod streams;
 #[cfg(test)]
 pub(crate) mod testing;
-mod throttle;
 mod ticks;
 mod topic_metrics;
 mod transactions;
@@ -80,11 +74,11 @@ pub use coordinator::{Coordinators, InternalTopicConfig, InternalTopicsConfig, P
 #[cfg(feature = "simulation")]
 pub use log_reporter::LogReporter;
 pub use metrics::Metrics;
-pub use outbox::Outbox;
 pub use partition::*;
 pub use purgatory::{FetchWaiter, ProduceResult, ProduceWaiter};
 pub(crate) use quotas::Quotas;
 pub use start::Error;
+pub use streams::outbox::Outbox;
 pub use transactions::{Enlisting, TransactionProtocol};
 pub(crate) use visibility::wait_until_visible;
 
@@ -95,7 +89,7 @@ use self::producer_ids::ProducerIds;
 use self::publication::Publication;
 use self::registry::Registry;
 use self::start::PartitionsThread;
-use self::stream_leader::LeaderStreams;
+use self::streams::stream_leader::LeaderStreams;
 use self::transactions::Demands;
 use self::visibility::Visibility;
 use crate::metadata::{BrokerImage, MetadataImage};

@@ -30,7 +30,7 @@ use super::previous_life::Lives;
 use super::publication::Publication;
 use super::registry::Registry;
 use super::salvage::{self, Salvages};
-use super::stream_follower::{FollowerStreams, Target};
+use super::streams::stream_follower::{FollowerStreams, Target};
 use super::ticks::Ticks;
 use crate::metadata::config::{Durability, MOVE_RATE, TopicConfig};
 use crate::metadata::{

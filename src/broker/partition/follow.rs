@@ -7,7 +7,7 @@ use tracing::{error, info, warn};
 use super::Partition;
 use super::error::{BACKOFF, FollowerError, NextStep};
 use super::state::{AckStream, State};
-use crate::broker::outbox::Outbox;
+use crate::broker::streams::outbox::Outbox;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{AckedPartition, Subscription};
 use crate::record;

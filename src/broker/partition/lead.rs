@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::Partition;
 use super::state::{FollowerStream, Marked};
 use crate::broker::cold_read;
-use crate::broker::outbox::Outbox;
+use crate::broker::streams::outbox::Outbox;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{AckedPartition, PushEvent, Subscription};
 use crate::replication::{FollowerFetch, LogEnds, Role, Session, SubscribeRefusal};

@@ -11,8 +11,8 @@ use bytes::BytesMut;
 use parking_lot::Mutex;
 
 use super::*;
-use crate::broker::outbox::Outbox;
 use crate::broker::purgatory::{FetchWaiter, ProduceResult, ProduceWaiter};
+use crate::broker::streams::outbox::Outbox;
 use crate::broker::transactions::Demand;
 use crate::controller::AlterPartitionRefusal;
 use crate::metadata::LeaderRecovery;

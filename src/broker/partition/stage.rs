@@ -9,7 +9,7 @@
 
 use super::state::{FollowerStream, Marked};
 use crate::broker::disk_watch;
-use crate::broker::outbox::Relay;
+use crate::broker::streams::outbox::Relay;
 use crate::protocol::native::{PushEntry, PushEvent};
 use crate::replication::Leader;
 use crate::storage::Appended;

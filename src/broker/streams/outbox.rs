@@ -1,7 +1,7 @@
 //! What one replica stream has to send: the slots in which something changed.
 //!
 //! The leader's side of a stream has one for batches, the follower's side one for acks. Partitions mark their slot,
-//! as a rule once until it is looked at ([`Partition`](super::partition::Partition) keeps that flag); the stream's task
+//! as a rule once until it is looked at ([`Partition`](crate::broker::partition::Partition) keeps that flag); the stream's task
 //! takes all of them at once. So there is one wake-up per pair of brokers, however many partitions moved.
 //! The leader's outbox also holds *staged* entries, which partitions have prepared for the next frame (`partition::stage`).
 
@@ -20,7 +20,7 @@ use crate::types::{time, wakes};
 const SOON: Duration = Duration::from_millis(10);
 
 /// Bounds of the staged entries of one stream. Beyond them, slots are marked and read from the log.
-pub(super) const STAGED_SIZE_MAX: usize = 512 << 10;
+pub(in crate::broker) const STAGED_SIZE_MAX: usize = 512 << 10;
 const STAGED_ENTRIES_MAX: usize = 2048;
 
 #[derive(Debug, Default)]
@@ -53,9 +53,9 @@ struct Dirty {
 
 /// Entries for the next frame, and their batches.
 #[derive(Debug, Default)]
-pub(super) struct Staged {
-    pub(super) entries: Vec<PushEntry>,
-    pub(super) payload: Vec<u8>,
+pub(in crate::broker) struct Staged {
+    pub(in crate::broker) entries: Vec<PushEntry>,
+    pub(in crate::broker) payload: Vec<u8>,
 }
 
 /// Wakes the tasks of several outboxes in a chain: the last when this is dropped, and each of them the one before.
@@ -63,7 +63,7 @@ pub(super) struct Staged {
 /// The runtime runs one woken task on the current thread. A second one makes it wake another thread, which costs more
 /// than sending a small frame.
 #[derive(Debug, Default)]
-pub(super) struct Relay(Option<Waker>);
+pub(in crate::broker) struct Relay(Option<Waker>);
 
 impl Drop for Relay {
     fn drop(&mut self) {
@@ -75,7 +75,7 @@ impl Drop for Relay {
 
 impl Outbox {
     /// An outbox that accepts staged entries. Its task must use [`Outbox::take_due_with`].
-    pub(super) fn with_staging() -> Self {
+    pub(in crate::broker) fn with_staging() -> Self {
         let dirty = Dirty { staged: Some(Staged::default()), ..Dirty::default() };
         Self { dirty: Mutex::new(dirty), ..Self::default() }
     }
@@ -97,7 +97,12 @@ impl Outbox {
     }
 
     /// Adds an entry to the next frame, if there is room. It is urgent if it has batches.
-    pub(super) fn stage(&self, entry: PushEntry, batches: &[u8], relay: &mut Relay) -> bool {
+    pub(in crate::broker) fn stage(
+        &self,
+        entry: PushEntry,
+        batches: &[u8],
+        relay: &mut Relay,
+    ) -> bool {
         let mut dirty = self.dirty.lock();
         if !dirty.staged.as_mut().is_some_and(|staged| staged.add(entry, batches)) {
             return false;
@@ -116,7 +121,7 @@ impl Outbox {
     }
 
     /// Whether that has happened since the last call.
-    pub(super) fn take_order_change(&self) -> bool {
+    pub(in crate::broker) fn take_order_change(&self) -> bool {
         self.order_changed.swap(false, Ordering::AcqRel)
     }
 
@@ -134,7 +139,7 @@ impl Outbox {
     }
 
     /// Waits until something must be sent. One task at a time. Cancel safe.
-    pub(super) async fn due(&self) {
+    pub(in crate::broker) async fn due(&self) {
         let _waiting = Waiting::begin(self);
         loop {
             let timer_at = {
@@ -164,7 +169,7 @@ impl Outbox {
     }
 
     /// The task begins long work beside its wait. No wake-up is relayed through it until it polls that wait again.
-    pub(super) fn on_busy(&self) {
+    pub(in crate::broker) fn on_busy(&self) {
         let mut dirty = self.dirty.lock();
         let wakers = [dirty.waker.take(), dirty.relayed.take()];
         drop(dirty);
@@ -172,12 +177,12 @@ impl Outbox {
     }
 
     /// The slots to look at, if there are any by now.
-    pub(super) fn take_due(&self) -> Vec<u32> {
+    pub(in crate::broker) fn take_due(&self) -> Vec<u32> {
         self.dirty.lock().take_due().unwrap_or_default()
     }
 
     /// As [`Outbox::take_due`]. Replaces `staged` with the entries that must be sent before those slots are read.
-    pub(super) fn take_due_with(&self, staged: &mut Staged) -> Vec<u32> {
+    pub(in crate::broker) fn take_due_with(&self, staged: &mut Staged) -> Vec<u32> {
         staged.entries.clear();
         staged.payload.clear();
         let mut dirty = self.dirty.lock();

@@ -22,14 +22,14 @@ use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
 use self::connection::Stream;
-use super::metrics::Metrics;
-use super::partition::Partition;
+use crate::broker::metrics::Metrics;
+use crate::broker::partition::Partition;
 use crate::net::Peers;
 use crate::types::{HostPort, IncarnationId, NodeId, TopicIdPartition, random};
 
 /// All streams of this broker on which it follows.
 #[derive(Debug)]
-pub(super) struct FollowerStreams {
+pub(in crate::broker) struct FollowerStreams {
     peers: Peers,
     data: Handle,
     metrics: Metrics,
@@ -41,15 +41,15 @@ pub(super) struct FollowerStreams {
 
 /// Where a broker listens, in one of its lives.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Target {
-    pub(super) peer: HostPort,
-    pub(super) incarnation: IncarnationId,
+pub(in crate::broker) struct Target {
+    pub(in crate::broker) peer: HostPort,
+    pub(in crate::broker) incarnation: IncarnationId,
     /// Whether to keep a connection without a partition to follow.
-    pub(super) is_unfenced: bool,
+    pub(in crate::broker) is_unfenced: bool,
 }
 
 impl FollowerStreams {
-    pub(super) fn new(peers: Peers, data: Handle, metrics: Metrics) -> Self {
+    pub(in crate::broker) fn new(peers: Peers, data: Handle, metrics: Metrics) -> Self {
         Self {
             peers,
             data,
@@ -62,12 +62,12 @@ impl FollowerStreams {
     }
 
     /// Where to find the broker; `None` when it is not registered any more.
-    pub(super) fn set_target(&self, leader: NodeId, target: Option<Target>) {
+    pub(in crate::broker) fn set_target(&self, leader: NodeId, target: Option<Target>) {
         self.stream(leader).set_target(target);
     }
 
     /// Subscribes the partition at its present leader, in its present epoch.
-    pub(super) fn follow(&self, leader: NodeId, partition: &Arc<Partition>) {
+    pub(in crate::broker) fn follow(&self, leader: NodeId, partition: &Arc<Partition>) {
         let id = partition.id();
         let stream = self.stream(leader);
         let before = self.by_partition.lock().insert(id, stream.clone());
@@ -78,14 +78,14 @@ impl FollowerStreams {
     }
 
     /// The partition follows nobody.
-    pub(super) fn unfollow(&self, id: TopicIdPartition) {
+    pub(in crate::broker) fn unfollow(&self, id: TopicIdPartition) {
         if let Some(stream) = self.by_partition.lock().remove(&id) {
             stream.unfollow(id);
         }
     }
 
     /// This broker has another broker epoch: leaders must hear of it.
-    pub(super) fn reconnect_all(&self) {
+    pub(in crate::broker) fn reconnect_all(&self) {
         for stream in self.by_leader.lock().values() {
             stream.state.lock().generation += 1;
             stream.reconnect.notify_one();

@@ -14,8 +14,8 @@ use super::Target;
 use super::subscriptions::{Followed, Subscriptions};
 use crate::broker::disk_watch;
 use crate::broker::metrics::Metrics;
-use crate::broker::outbox::Outbox;
 use crate::broker::partition::{NextStep, Partition};
+use crate::broker::streams::outbox::Outbox;
 use crate::net::{FrameReader, FrameWriter, Peers};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{

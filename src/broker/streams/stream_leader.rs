@@ -17,14 +17,14 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
-use super::departures::Departures;
-use super::metrics::Metrics;
 use super::outbox::{Outbox, Staged};
-use super::partition::Partition;
-use super::publication::Publication;
-use super::registry::Registry;
 use super::throttle::{Throttle, Turn};
-use super::{cold_read, disk_watch};
+use crate::broker::departures::Departures;
+use crate::broker::metrics::Metrics;
+use crate::broker::partition::Partition;
+use crate::broker::publication::Publication;
+use crate::broker::registry::Registry;
+use crate::broker::{cold_read, disk_watch};
 use crate::codec;
 use crate::net::{self, FrameReader, FrameWriter, SendBuffer};
 use crate::protocol::ErrorCode;
@@ -45,7 +45,7 @@ const CATCH_UP_EVERY: u32 = 4;
 
 /// The streams of all followers.
 #[derive(Debug)]
-pub(super) struct LeaderStreams {
+pub(in crate::broker) struct LeaderStreams {
     registry: Arc<Registry>,
     publication: Arc<Publication>,
     metrics: Metrics,
@@ -54,7 +54,7 @@ pub(super) struct LeaderStreams {
 }
 
 impl LeaderStreams {
-    pub(super) fn new(
+    pub(in crate::broker) fn new(
         registry: Arc<Registry>,
         publication: Arc<Publication>,
         metrics: Metrics,
@@ -65,7 +65,7 @@ impl LeaderStreams {
     }
 
     /// Serves a follower until its connection ends. Runs on the data runtime.
-    pub(super) async fn serve(
+    pub(in crate::broker) async fn serve(
         self: Arc<Self>,
         node: NodeHello,
         reader: FrameReader,
@@ -126,7 +126,7 @@ impl LeaderStreams {
     }
 }
 
-pub(super) struct Stream {
+pub(in crate::broker) struct Stream {
     registry: Arc<Registry>,
     publication: Arc<Publication>,
     metrics: Metrics,
@@ -142,7 +142,7 @@ pub(super) struct Stream {
 }
 
 impl Stream {
-    pub(super) fn new(
+    pub(in crate::broker) fn new(
         registry: Arc<Registry>,
         publication: Arc<Publication>,
         metrics: Metrics,
@@ -183,7 +183,7 @@ impl Stream {
         Ok(())
     }
 
-    pub(super) fn on_ack(&self, acked: &AckedPartition) {
+    pub(in crate::broker) fn on_ack(&self, acked: &AckedPartition) {
         let partition = self.slots.lock().get(&acked.slot).cloned();
         match partition {
             Some(partition) if partition.is_blocked() => self.suspend(acked.slot),
@@ -193,7 +193,7 @@ impl Stream {
         }
     }
 
-    pub(super) fn on_subscribe(&self, request: &ReplicaSubscribe) {
+    pub(in crate::broker) fn on_subscribe(&self, request: &ReplicaSubscribe) {
         self.outbox.on_busy();
         for &slot in &request.drop {
             let dropped = self.slots.lock().remove(&slot);
@@ -224,7 +224,7 @@ impl Stream {
         }
     }
 
-    pub(super) fn admit_early(&self) {
+    pub(in crate::broker) fn admit_early(&self) {
         let early = std::mem::take(&mut *self.early.lock());
         if !early.is_empty() {
             self.outbox.on_busy();
@@ -313,7 +313,7 @@ impl Stream {
     }
 
     /// Makes the next frame of what is due. `false`: there is nothing to send now.
-    pub(super) fn next_frame(&self, push: &mut Push) -> bool {
+    pub(in crate::broker) fn next_frame(&self, push: &mut Push) -> bool {
         let marked = self.outbox.take_due_with(&mut push.staged);
         self.line_up(marked, push);
         self.gather(push)
@@ -321,7 +321,7 @@ impl Stream {
 
     /// Writes wait for followers in sync. Behind thousands of partitions that catch up, those would lose their place in
     /// the ISR before their turn comes.
-    pub(super) fn line_up(&self, mut marked: Vec<u32>, push: &mut Push) {
+    pub(in crate::broker) fn line_up(&self, mut marked: Vec<u32>, push: &mut Push) {
         if self.outbox.take_order_change() {
             marked.extend(push.dirty.drain(..));
         }
@@ -341,7 +341,7 @@ impl Stream {
 
     /// Makes the next frame of the slots that are dirty. `false`: there is nothing to send now. A partition that has
     /// more than its turn allows marks itself again, so that the others come first.
-    pub(super) fn gather(&self, push: &mut Push) -> bool {
+    pub(in crate::broker) fn gather(&self, push: &mut Push) -> bool {
         push.payload.truncate(0);
         push.frame = push.frame.wrapping_add(1);
         push.entries.clear();
@@ -420,14 +420,14 @@ impl Stream {
 
 /// The frame in the making.
 #[derive(Default)]
-pub(super) struct Push {
+pub(in crate::broker) struct Push {
     /// Slots to look at, for this frame and the next ones.
-    pub(super) dirty: VecDeque<u32>,
+    pub(in crate::broker) dirty: VecDeque<u32>,
     /// More of them, whose followers are in sync: they come first.
     urgent: VecDeque<u32>,
     /// Its number.
     frame: u32,
-    pub(super) entries: Vec<PushEntry>,
+    pub(in crate::broker) entries: Vec<PushEntry>,
     head: BytesMut,
     staged: Staged,
     /// Batches that were read from logs. They follow the staged ones.
@@ -448,7 +448,7 @@ impl Push {
         Some((slot, queue.len()))
     }
 
-    pub(super) fn payloads(&self) -> [&[u8]; 2] {
+    pub(in crate::broker) fn payloads(&self) -> [&[u8]; 2] {
         [&self.staged.payload, &self.payload]
     }
 

@@ -14,10 +14,10 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tracing::{debug, info};
 
-use super::control_plane::{ControlPlane, Unanswered};
-use super::metrics::Metrics;
-use super::partition::{AlterReply, Partition};
-use super::registry::Registry;
+use crate::broker::control_plane::{ControlPlane, Unanswered};
+use crate::broker::metrics::Metrics;
+use crate::broker::partition::{AlterReply, Partition};
+use crate::broker::registry::Registry;
 use crate::controller::{
     AlterPartition, AlterPartitionRefusal, AlterPartitionRequest, ControllerCall, ControllerReply,
     ControllerRequest,
@@ -35,13 +35,13 @@ const REQUEST_MAX: usize = 2000;
 
 /// The partitions that have something to propose.
 #[derive(Debug, Default)]
-pub(super) struct IsrChanges {
+pub(in crate::broker) struct IsrChanges {
     wanted: Mutex<Vec<TopicIdPartition>>,
     news: Notify,
 }
 
 impl IsrChanges {
-    pub(super) fn want(&self, partition: TopicIdPartition) {
+    pub(in crate::broker) fn want(&self, partition: TopicIdPartition) {
         self.wanted.lock().push(partition);
         self.news.notify_one();
     }
@@ -73,17 +73,17 @@ impl IsrChanges {
 }
 
 #[derive(Debug)]
-pub(super) struct AlterPartitionSender {
-    pub(super) control: Arc<dyn ControlPlane>,
-    pub(super) identity: Arc<Identity>,
-    pub(super) registry: Arc<Registry>,
-    pub(super) changes: Arc<IsrChanges>,
-    pub(super) recent_writes: Arc<RecentWrites>,
-    pub(super) metrics: Metrics,
+pub(in crate::broker) struct AlterPartitionSender {
+    pub(in crate::broker) control: Arc<dyn ControlPlane>,
+    pub(in crate::broker) identity: Arc<Identity>,
+    pub(in crate::broker) registry: Arc<Registry>,
+    pub(in crate::broker) changes: Arc<IsrChanges>,
+    pub(in crate::broker) recent_writes: Arc<RecentWrites>,
+    pub(in crate::broker) metrics: Metrics,
 }
 
 impl AlterPartitionSender {
-    pub(super) async fn run(self) {
+    pub(in crate::broker) async fn run(self) {
         let (mut sequence, mut backlog) = (0, VecDeque::new());
         loop {
             let wanted = self.changes.take(&mut backlog, &self.recent_writes).await;

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 
-use super::metrics::Metrics;
 use super::outbox::STAGED_SIZE_MAX;
-use super::partition::{Partition, PartitionEvents};
-use super::publication::Publication;
-use super::registry::Registry;
 use super::stream_leader::{Push, Stream};
 use super::throttle::Throttle;
+use crate::broker::metrics::Metrics;
+use crate::broker::partition::{Partition, PartitionEvents};
+use crate::broker::publication::Publication;
+use crate::broker::registry::Registry;
 use crate::metadata::config::{Durability, TopicConfig};
 use crate::metadata::{LeaderRecovery, PartitionImage};
 use crate::protocol::native::{

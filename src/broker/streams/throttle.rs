@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use super::partition::Partition;
-use super::publication::Publication;
+use crate::broker::partition::Partition;
+use crate::broker::publication::Publication;
 use crate::metadata::MetadataImage;
 use crate::metadata::config::THROTTLED_RATES;
 use crate::types::{NodeId, time};
@@ -25,7 +25,7 @@ const TURN_MIN: u64 = 16 << 10;
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
-pub(super) struct Throttle {
+pub(in crate::broker) struct Throttle {
     me: NodeId,
     publication: Arc<Publication>,
     state: Mutex<State>,
@@ -42,7 +42,7 @@ type Feeders = Option<(u64, Instant)>;
 
 /// What a replica may be sent now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Turn {
+pub(in crate::broker) enum Turn {
     Unlimited,
     /// So many bytes, under the limits that apply; to be told what was sent.
     UpTo {
@@ -55,11 +55,11 @@ pub(super) enum Turn {
 }
 
 impl Throttle {
-    pub(super) fn new(me: NodeId, publication: Arc<Publication>) -> Self {
+    pub(in crate::broker) fn new(me: NodeId, publication: Arc<Publication>) -> Self {
         Self { me, publication, state: Mutex::default() }
     }
 
-    pub(super) fn turn(&self, follower: NodeId, partition: &Partition) -> Turn {
+    pub(in crate::broker) fn turn(&self, follower: NodeId, partition: &Partition) -> Turn {
         let (config, number) = (partition.log().config(), partition.id().partition);
         let at_leader = config.throttled_at_leader.contains(number, self.me);
         let at_follower = config.throttled_at_follower.contains(number, follower);
@@ -81,7 +81,7 @@ impl Throttle {
     }
 
     /// A turn was used. Under a limit that does not apply nothing is paid off, so nothing may be owed.
-    pub(super) fn on_sent(&self, follower: NodeId, turn: Turn, size: usize) {
+    pub(in crate::broker) fn on_sent(&self, follower: NodeId, turn: Turn, size: usize) {
         let Turn::UpTo { of_leader, of_follower, .. } = turn else { return };
         let state = &mut *self.state.lock();
         if of_leader {
