@@ -7,7 +7,7 @@ use tokio::time::{Instant, timeout_at};
 use tracing::info;
 
 use super::Broker;
-use super::visibility::{VISIBLE_WAIT_MAX, reply_index};
+use super::membership::visibility::{VISIBLE_WAIT_MAX, reply_index};
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
 use crate::net::Reply;
 use crate::protocol::ErrorCode;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use super::evictions::Evictions;
-use super::isolation::Isolation;
 use super::log_reporter::LogReporter;
+use super::membership::evictions::Evictions;
+use super::membership::isolation::Isolation;
 use super::partition::PartitionEvents;
 use super::publication::Publication;
 use super::streams::alter_partition::IsrChanges;

@@ -19,14 +19,14 @@ use tracing::{debug, error, info, warn};
 
 use super::coordinator::Coordinators;
 use super::deferred::Deferred;
-use super::departures::Departures;
 use super::disk_watch;
-use super::lifecycle::Signals;
 use super::live_settings::SettingsFollower;
+use super::membership::departures::Departures;
+use super::membership::lifecycle::Signals;
+use super::membership::previous_life::Lives;
 use super::metrics::Metrics;
 use super::offline::Offline;
 use super::partition::{Partition, PartitionEvents};
-use super::previous_life::Lives;
 use super::publication::Publication;
 use super::registry::Registry;
 use super::salvage::{self, Salvages};

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::error::Failure;
 use super::log::refuse_many_nodes;
 use super::output::{Output, Progress, count, table};
-use crate::broker::previous_life::kept_page_cache;
+use crate::broker::membership::previous_life::kept_page_cache;
 use crate::quorum::{check, peek};
 use crate::storage::inspect::{Fault, Finding, Verified, is_partition, read};
 use crate::storage::repair::{self, Repair, leftovers, repair_of};

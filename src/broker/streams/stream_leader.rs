@@ -19,7 +19,7 @@ use tracing::{debug, info, warn};
 
 use super::outbox::{Outbox, Staged};
 use super::throttle::{Throttle, Turn};
-use crate::broker::departures::Departures;
+use crate::broker::membership::departures::Departures;
 use crate::broker::metrics::Metrics;
 use crate::broker::partition::Partition;
 use crate::broker::publication::Publication;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use super::super::error::Failure;
-use crate::broker::previous_life::kept_page_cache;
+use crate::broker::membership::previous_life::kept_page_cache;
 use crate::storage::journal::{StoredJournal, find_lacks};
 use crate::storage::repair;
 

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use super::evictions::Evictions;
-use super::publication::Publication;
+use crate::broker::publication::Publication;
 use crate::metadata::MetadataImage;
 use crate::types::{NodeId, time};
 
@@ -39,17 +39,17 @@ enum Contact {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Departures {
+pub(in crate::broker) struct Departures {
     contacts: watch::Sender<HashMap<NodeId, Contact>>,
     fenced: Mutex<HashMap<NodeId, Instant>>,
     /// The first step of an eviction ends the wait too: it moves the partitions that clients write to.
-    pub(super) evictions: Arc<Evictions>,
+    pub(in crate::broker) evictions: Arc<Evictions>,
 }
 
 impl Departures {
     /// A broker has opened a replica stream. The one before it shall end: it may be that of a host that is gone. Returns
     /// what tells the new one the same.
-    pub(super) fn on_connected(&self, broker: NodeId) -> Arc<Notify> {
+    pub(in crate::broker) fn on_connected(&self, broker: NodeId) -> Arc<Notify> {
         let superseded = Arc::<Notify>::default();
         self.contacts.send_modify(|contacts| {
             let before = contacts.insert(broker, Contact::Stream(superseded.clone()));
@@ -61,7 +61,7 @@ impl Departures {
     }
 
     /// That stream has ended, which is no news when there is a later one.
-    pub(super) fn on_ended(&self, broker: NodeId, stream: &Arc<Notify>) {
+    pub(in crate::broker) fn on_ended(&self, broker: NodeId, stream: &Arc<Notify>) {
         self.contacts.send_if_modified(|contacts| {
             let last = contacts.get_mut(&broker);
             let last =
@@ -70,18 +70,18 @@ impl Departures {
         });
     }
 
-    pub(super) fn on_fenced(&self, broker: NodeId) {
+    pub(in crate::broker) fn on_fenced(&self, broker: NodeId) {
         self.fenced.lock().insert(broker, time::now());
     }
 
     /// Fenced a moment ago.
-    pub(super) fn is_lingering(&self, broker: NodeId) -> bool {
+    pub(in crate::broker) fn is_lingering(&self, broker: NodeId) -> bool {
         self.fenced.lock().get(&broker).is_some_and(|since| since.elapsed() < LINGER)
     }
 
     /// Returns when the published image shows no broker as alive whose connection was lost a moment ago, or when it
     /// seems to be alive after all.
-    pub(super) async fn settled(&self, publication: &Publication) {
+    pub(in crate::broker) async fn settled(&self, publication: &Publication) {
         tokio::time::sleep(NEWS_WAIT).await;
         let (mut applied, mut contacts) = (publication.applied(), self.contacts.subscribe());
         while let Some(deadline) = publication.with_image(|image| self.unsettled_until(image)) {

@@ -20,9 +20,9 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-use super::partition::Partition;
-use super::registry::Registry;
 use super::visibility::Visibility;
+use crate::broker::partition::Partition;
+use crate::broker::registry::Registry;
 use crate::metadata::{MetadataImage, PartitionImage};
 use crate::types::{NodeId, time};
 
@@ -30,7 +30,7 @@ use crate::types::{NodeId, time};
 const NEWS_WAIT: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
-pub(super) struct Isolation {
+pub(in crate::broker) struct Isolation {
     visibility: Visibility,
     session: Duration,
     /// When each of the others vouched last.
@@ -46,7 +46,7 @@ pub(super) struct Isolation {
 }
 
 impl Isolation {
-    pub(super) fn new(visibility: Visibility, session: Duration) -> Arc<Self> {
+    pub(in crate::broker) fn new(visibility: Visibility, session: Duration) -> Arc<Self> {
         Arc::new(Self {
             visibility,
             session,
@@ -60,7 +60,7 @@ impl Isolation {
     }
 
     /// The controller has answered. What it has fenced is not served before the image says who leads.
-    pub(super) fn on_answer(&self, is_fenced: bool) {
+    pub(in crate::broker) fn on_answer(&self, is_fenced: bool) {
         *self.asking_since.lock() = None;
         self.hears_nobody.store(false, Ordering::Relaxed);
         if is_fenced {
@@ -80,13 +80,13 @@ impl Isolation {
     }
 
     /// Another process may have the place of this one, and lead what was led here.
-    pub(super) fn on_unregistered(&self) {
+    pub(in crate::broker) fn on_unregistered(&self) {
         self.is_unregistered.store(true, Ordering::Relaxed);
         self.changed.notify_one();
     }
 
     /// The controller has not answered for so long. Call it every now and then. Does not wait.
-    pub(super) fn on_silence(self: &Arc<Self>, silence: Duration) {
+    pub(in crate::broker) fn on_silence(self: &Arc<Self>, silence: Duration) {
         if silence < self.session / 2 {
             return;
         }
@@ -134,12 +134,12 @@ impl Isolation {
     }
 
     /// Neither a controller nor any other broker answers.
-    pub(super) fn hears_nobody(&self) -> bool {
+    pub(in crate::broker) fn hears_nobody(&self) -> bool {
         self.hears_nobody.load(Ordering::Relaxed)
     }
 
     /// Whether this broker may serve a partition that it leads, with this ISR.
-    pub(super) fn may_serve(&self, isr: &[NodeId]) -> bool {
+    pub(in crate::broker) fn may_serve(&self, isr: &[NodeId]) -> bool {
         if self.is_unregistered.load(Ordering::Relaxed) {
             return false;
         }
@@ -150,12 +150,15 @@ impl Isolation {
     }
 
     /// Whether there may be partitions that this broker leads by its image, and may not serve.
-    pub(super) fn is_suspected(&self) -> bool {
+    pub(in crate::broker) fn is_suspected(&self) -> bool {
         self.is_unregistered.load(Ordering::Relaxed) || self.vouching.load().is_some()
     }
 
     /// The image without the leaderships that are not served here.
-    pub(super) fn as_told_to_clients(&self, image: Arc<MetadataImage>) -> Arc<MetadataImage> {
+    pub(in crate::broker) fn as_told_to_clients(
+        &self,
+        image: Arc<MetadataImage>,
+    ) -> Arc<MetadataImage> {
         if !self.is_suspected() {
             return image;
         }
@@ -176,7 +179,7 @@ impl Isolation {
     }
 
     /// Tells the partitions. On the partitions thread: their locks may be held over a write.
-    pub(super) async fn run(&self, registry: &Registry) {
+    pub(in crate::broker) async fn run(&self, registry: &Registry) {
         loop {
             self.changed.notified().await;
             for partition in registry.all().values() {
@@ -192,8 +195,8 @@ impl Isolation {
 
 #[cfg(test)]
 mod tests {
-    use super::super::publication::Publication;
     use super::*;
+    use crate::broker::publication::Publication;
     use crate::metadata::test_support::{image_with_topic, nodes};
     use crate::net::{Limits, Peers};
 

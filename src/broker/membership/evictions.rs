@@ -18,13 +18,13 @@ use crate::types::{NodeId, time};
 const PATIENCE: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
-pub(super) struct Evictions {
+pub(in crate::broker) struct Evictions {
     until: Mutex<BTreeMap<NodeId, Instant>>,
 }
 
 impl Evictions {
     /// Call before partitions follow `delta`.
-    pub(super) fn follow(&self, delta: &MetadataDelta, me: NodeId, now: Instant) {
+    pub(in crate::broker) fn follow(&self, delta: &MetadataDelta, me: NodeId, now: Instant) {
         let mut removals = BTreeMap::<NodeId, usize>::new();
         for PartitionDelta { old, new, .. } in &delta.partitions {
             let (Some(old), Some(new)) = (old, new) else { continue };
@@ -39,7 +39,7 @@ impl Evictions {
         until.retain(|node, end| now < *end && delta.brokers.iter().all(|it| it.node_id != *node));
     }
 
-    pub(super) fn is_under_way(&self, node: NodeId) -> bool {
+    pub(in crate::broker) fn is_under_way(&self, node: NodeId) -> bool {
         self.until.lock().get(&node).is_some_and(|until| time::now() < *until)
     }
 }

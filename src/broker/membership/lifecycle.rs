@@ -17,12 +17,12 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Notify, watch};
 use tracing::{info, warn};
 
-use super::control_plane::{ControlPlane, Unanswered};
 use super::isolation::Isolation;
-use super::metrics::Metrics;
-use super::offline::Offline;
 use super::previous_life::Lives;
-use super::publication::Publication;
+use crate::broker::control_plane::{ControlPlane, Unanswered};
+use crate::broker::metrics::Metrics;
+use crate::broker::offline::Offline;
+use crate::broker::publication::Publication;
 use crate::controller::{
     ControllerCall, ControllerReply, ControllerRequest, HeartbeatReply, HeartbeatRequest, Refusal,
     RegisterBrokerRequest,
@@ -49,7 +49,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// Where the broker is in its life.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Phase {
+pub(in crate::broker) enum Phase {
     /// Not registered; says why if a controller refused it.
     Registering {
         refused: Option<String>,
@@ -69,27 +69,27 @@ pub(super) enum Phase {
 
 /// What the broker tells about itself.
 #[derive(Debug)]
-pub(super) struct Lifecycle {
-    pub(super) control: Arc<dyn ControlPlane>,
-    pub(super) identity: Arc<Identity>,
-    pub(super) publication: Arc<Publication>,
-    pub(super) endpoints: Endpoints,
-    pub(super) rack: Option<String>,
-    pub(super) accepts_lost_dirs: bool,
+pub(in crate::broker) struct Lifecycle {
+    pub(in crate::broker) control: Arc<dyn ControlPlane>,
+    pub(in crate::broker) identity: Arc<Identity>,
+    pub(in crate::broker) publication: Arc<Publication>,
+    pub(in crate::broker) endpoints: Endpoints,
+    pub(in crate::broker) rack: Option<String>,
+    pub(in crate::broker) accepts_lost_dirs: bool,
     /// The registration before, if nothing that counted under it can be lost.
-    pub(super) previous_broker_epoch: BrokerEpoch,
-    pub(super) lives: Arc<Lives>,
-    pub(super) heartbeat_interval: Duration,
-    pub(super) controlled_shutdown_max: Duration,
-    pub(super) signals: Arc<Signals>,
-    pub(super) offline: Arc<Offline>,
-    pub(super) isolation: Arc<Isolation>,
-    pub(super) metrics: Metrics,
+    pub(in crate::broker) previous_broker_epoch: BrokerEpoch,
+    pub(in crate::broker) lives: Arc<Lives>,
+    pub(in crate::broker) heartbeat_interval: Duration,
+    pub(in crate::broker) controlled_shutdown_max: Duration,
+    pub(in crate::broker) signals: Arc<Signals>,
+    pub(in crate::broker) offline: Arc<Offline>,
+    pub(in crate::broker) isolation: Arc<Isolation>,
+    pub(in crate::broker) metrics: Metrics,
 }
 
 /// How the rest of the broker and its lifecycle talk.
 #[derive(Debug)]
-pub(super) struct Signals {
+pub(in crate::broker) struct Signals {
     phase: watch::Sender<Phase>,
     stop: watch::Sender<bool>,
     heartbeat: Notify,
@@ -99,7 +99,7 @@ pub(super) struct Signals {
 }
 
 impl Signals {
-    pub(super) fn new() -> Self {
+    pub(in crate::broker) fn new() -> Self {
         Self {
             phase: watch::channel(Phase::Registering { refused: None }).0,
             stop: watch::channel(false).0,
@@ -109,37 +109,37 @@ impl Signals {
         }
     }
 
-    pub(super) fn phase(&self) -> Phase {
+    pub(in crate::broker) fn phase(&self) -> Phase {
         self.phase.borrow().clone()
     }
 
-    pub(super) async fn wait_for(&self, mut reached: impl FnMut(&Phase) -> bool) {
+    pub(in crate::broker) async fn wait_for(&self, mut reached: impl FnMut(&Phase) -> bool) {
         // The sender lives in `self`, so the channel cannot close meanwhile.
         let _ = self.phase.subscribe().wait_for(|phase| reached(phase)).await;
     }
 
     /// Returns once this broker knows what the cluster decided before its registration, or has tried for so long.
-    pub(super) async fn caught_up(&self, max: Duration) {
+    pub(in crate::broker) async fn caught_up(&self, max: Duration) {
         let knows = |phase: &Phase| !matches!(phase, Phase::Registering { .. } | Phase::CatchingUp);
         let _ = tokio::time::timeout(max, self.wait_for(knows)).await;
     }
 
     /// There is news for the controller: do not wait for the next interval.
-    pub(super) fn heartbeat_soon(&self) {
+    pub(in crate::broker) fn heartbeat_soon(&self) {
         self.heartbeat.notify_one();
     }
 
     /// The reserve of producer ids is in use.
-    pub(super) fn want_producer_ids(&self) {
+    pub(in crate::broker) fn want_producer_ids(&self) {
         self.producer_ids.notify_one();
     }
 
-    pub(super) async fn producer_ids_wanted(&self) {
+    pub(in crate::broker) async fn producer_ids_wanted(&self) {
         self.producer_ids.notified().await;
     }
 
     /// Asks for a controlled shutdown.
-    pub(super) fn stop(&self) {
+    pub(in crate::broker) fn stop(&self) {
         self.stop.send_replace(true);
         self.heartbeat.notify_one();
     }
@@ -169,7 +169,7 @@ enum Ended {
 
 impl Lifecycle {
     /// Returns when the broker is stopped.
-    pub(super) async fn run(self) {
+    pub(in crate::broker) async fn run(self) {
         loop {
             let Some(broker_epoch) = self.register().await else {
                 break;

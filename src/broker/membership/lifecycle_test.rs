@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use super::super::testing::{Answer, ScriptedControl};
 use super::super::visibility::Visibility;
 use super::*;
+use crate::broker::testing::{Answer, ScriptedControl};
 use crate::metadata::config::Durability;
 use crate::net::{Limits, Peers};
 use crate::storage::{LogDirs, StorageConfig};

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use tracing::debug;
 
-use super::publication::Publication;
+use crate::broker::publication::Publication;
 use crate::controller::ControllerReply;
 use crate::metadata::MetadataImage;
 use crate::net::Peers;
@@ -20,21 +20,21 @@ use crate::protocol::native::{Kind, WaitAppliedReply, WaitAppliedRequest};
 use crate::types::{HostPort, MetadataIndex, NodeId};
 
 /// An answer waits no longer than this for slow brokers.
-pub(super) const VISIBLE_WAIT_MAX: Duration = Duration::from_secs(5);
+pub(in crate::broker) const VISIBLE_WAIT_MAX: Duration = Duration::from_secs(5);
 /// How long one question may wait on the other side.
 const ASK_WAIT: Duration = Duration::from_secs(1);
 const ASK_RETRY: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Clone)]
-pub(super) struct Visibility {
-    pub(super) node_id: NodeId,
-    pub(super) peers: Peers,
-    pub(super) publication: Arc<Publication>,
+pub(in crate::broker) struct Visibility {
+    pub(in crate::broker) node_id: NodeId,
+    pub(in crate::broker) peers: Peers,
+    pub(in crate::broker) publication: Arc<Publication>,
 }
 
 impl Visibility {
     /// Returns when every live broker serves the metadata up to `index`, or at the deadline; says which.
-    pub(super) async fn wait_everywhere(
+    pub(in crate::broker) async fn wait_everywhere(
         &self,
         images: watch::Receiver<Arc<MetadataImage>>,
         index: MetadataIndex,
@@ -85,7 +85,7 @@ impl Visibility {
 
     /// What another broker has published, at once or up to `wait` later if that is less than `index`. `None` when it
     /// does not answer `within`.
-    pub(super) async fn ask(
+    pub(in crate::broker) async fn ask(
         &self,
         peer: &HostPort,
         index: MetadataIndex,
@@ -105,7 +105,10 @@ impl Visibility {
     }
 
     /// The other side of [`Visibility::ask`].
-    pub(super) async fn on_wait_applied(&self, request: WaitAppliedRequest) -> WaitAppliedReply {
+    pub(in crate::broker) async fn on_wait_applied(
+        &self,
+        request: WaitAppliedRequest,
+    ) -> WaitAppliedReply {
         let wait = Duration::from_millis(request.wait_ms.into()).min(VISIBLE_WAIT_MAX);
         // At the deadline the answer says how far it is.
         let _ = tokio::time::timeout(wait, self.publication.wait_applied(request.index)).await;
@@ -129,7 +132,7 @@ pub(crate) async fn wait_until_visible(
 }
 
 /// Where the result of an admin request is in the metadata log.
-pub(super) fn reply_index(reply: &ControllerReply) -> Option<MetadataIndex> {
+pub(in crate::broker) fn reply_index(reply: &ControllerReply) -> Option<MetadataIndex> {
     match reply {
         ControllerReply::CreateTopics { index, .. }
         | ControllerReply::DeleteTopics { index, .. }

@@ -37,7 +37,7 @@ struct Life {
 
 /// The records of this broker's lives, in its log directories.
 #[derive(Debug)]
-pub(super) struct Lives {
+pub(in crate::broker) struct Lives {
     dirs: Vec<PathBuf>,
     boot_id: Option<String>,
     present: Mutex<Present>,
@@ -52,7 +52,7 @@ struct Present {
 
 impl Lives {
     /// `durability` is that of topics that do not say themselves.
-    pub(super) fn new(dirs: Vec<PathBuf>, durability: Durability) -> Self {
+    pub(in crate::broker) fn new(dirs: Vec<PathBuf>, durability: Durability) -> Self {
         let boot_id = page_cache_id(&dirs);
         Self::under_boot(dirs, durability, boot_id)
     }
@@ -67,7 +67,7 @@ impl Lives {
     }
 
     /// The last registration, if nothing of it can be lost; `clean` is what storage's marks say.
-    pub(super) fn previous_broker_epoch(&self, clean: BrokerEpoch) -> BrokerEpoch {
+    pub(in crate::broker) fn previous_broker_epoch(&self, clean: BrokerEpoch) -> BrokerEpoch {
         if clean != BrokerEpoch::NONE {
             return clean;
         }
@@ -82,12 +82,12 @@ impl Lives {
     }
 
     /// A registration was accepted. Waits for the disk.
-    pub(super) fn begin(&self, broker_epoch: BrokerEpoch) {
+    pub(in crate::broker) fn begin(&self, broker_epoch: BrokerEpoch) {
         self.change(|life| life.broker_epoch = broker_epoch);
     }
 
     /// A partition counts records before they are on disk. The first time it waits for the disk.
-    pub(super) fn uses_page_cache(&self) {
+    pub(in crate::broker) fn uses_page_cache(&self) {
         self.change(|life| life.used_page_cache = true);
     }
 
@@ -114,7 +114,7 @@ impl Lives {
     }
 
     /// Tries again where an earlier record may have stayed, for want of a descriptor perhaps. `true`: it still may.
-    pub(super) fn try_again(&self) -> bool {
+    pub(in crate::broker) fn try_again(&self) -> bool {
         // Whoever has the lock is writing a later one.
         let Some(mut present) = self.present.try_lock() else { return false };
         let Present { life, unsure } = &mut *present;
