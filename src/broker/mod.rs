@@ -17,7 +17,6 @@ pub(crate) mod client_metrics;
 #[cfg(test)]
 mod cluster_test;
 pub(crate) mod cold_read;
-mod compaction_metrics;
 mod config;
 mod control_plane;
 mod coordinator;
@@ -25,8 +24,6 @@ mod deferred;
 mod describe;
 pub(crate) mod disk_watch;
 mod events;
-mod group_lag;
-mod journal_metrics;
 mod live_settings;
 mod log_reporter;
 pub(crate) mod membership;
@@ -38,11 +35,9 @@ mod producer_limit;
 mod publication;
 mod purgatory;
 mod quotas;
-mod rebalances;
 mod reconciler;
 mod registry;
 mod salvage;
-mod sampled;
 mod serving;
 pub(crate) mod share;
 mod start;
@@ -50,9 +45,7 @@ mod streams;
 #[cfg(test)]
 pub(crate) mod testing;
 mod ticks;
-mod topic_metrics;
 mod transactions;
-mod workload_metrics;
 
 use std::fmt;
 use std::sync::Arc;

@@ -8,9 +8,9 @@ use bytes::BytesMut;
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout_at};
 
+use super::metrics::topic_metrics::BatchSize;
 use super::partition::{FetchLimits, FetchedSlice, Partition, ProduceOutcome, TrimResult};
 use super::purgatory::FetchWaiter;
-use super::topic_metrics::BatchSize;
 use super::{Broker, Enlisting, FetchQuery, cold_read, disk_watch, producer_limit};
 use crate::coordinator::InternalTopic;
 use crate::metadata::BrokerImage;

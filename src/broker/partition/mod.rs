@@ -41,7 +41,7 @@ pub use trim::TrimResult;
 use self::blocked::StateLock;
 use self::state::{AfterUnlock, State};
 use super::disk_watch;
-use super::topic_metrics::Traffic;
+use super::metrics::topic_metrics::Traffic;
 use crate::metadata::PartitionImage;
 use crate::metadata::config::TopicConfig;
 use crate::replication::{Context, LogEnds, Replica, Role, RoleChange, Settings, Timing};

@@ -12,9 +12,9 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use prometheus_client::encoding::DescriptorEncoder;
 
-use super::partition::Partition;
-use super::registry::Registry;
 use super::sampled::Sampled;
+use crate::broker::partition::Partition;
+use crate::broker::registry::Registry;
 use crate::types::metrics::{counters, gauges};
 
 /// Not a valid topic name.
@@ -23,32 +23,32 @@ const OTHER: &str = "(other)";
 const RECORD_COUNT_AT: usize = 57;
 
 #[derive(Debug, Default)]
-pub(super) struct Traffic {
+pub(in crate::broker) struct Traffic {
     produced_bytes: AtomicU64,
     produced_records: AtomicU64,
     fetched_bytes: AtomicU64,
 }
 
 impl Traffic {
-    pub(super) fn on_produced(&self, size: BatchSize) {
+    pub(in crate::broker) fn on_produced(&self, size: BatchSize) {
         self.produced_bytes.fetch_add(size.bytes, Ordering::Relaxed);
         self.produced_records.fetch_add(size.records, Ordering::Relaxed);
     }
 
-    pub(super) fn on_fetched(&self, bytes: usize) {
+    pub(in crate::broker) fn on_fetched(&self, bytes: usize) {
         self.fetched_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct BatchSize {
+pub(in crate::broker) struct BatchSize {
     bytes: u64,
     records: u64,
 }
 
 impl BatchSize {
     /// Meaningful only if the batch turns out to be valid.
-    pub(super) fn of(batch: &[u8]) -> Self {
+    pub(in crate::broker) fn of(batch: &[u8]) -> Self {
         let count = batch.get(RECORD_COUNT_AT..).and_then(<[u8]>::first_chunk);
         let records = count.map_or(0, |count| u32::from_be_bytes(*count).into());
         Self { bytes: batch.len() as u64, records }
@@ -56,7 +56,7 @@ impl BatchSize {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct TopicMetrics {
+pub(in crate::broker) struct TopicMetrics {
     /// The partitions own the counters, so a topic's entry ends with its last local replica.
     named: Mutex<BTreeMap<Arc<str>, Weak<Traffic>>>,
     other: Arc<Traffic>,
@@ -64,7 +64,11 @@ pub(super) struct TopicMetrics {
 }
 
 impl TopicMetrics {
-    pub(super) fn traffic<'a>(&self, partition: &'a Partition, series_max: usize) -> &'a Traffic {
+    pub(in crate::broker) fn traffic<'a>(
+        &self,
+        partition: &'a Partition,
+        series_max: usize,
+    ) -> &'a Traffic {
         partition.traffic.get_or_init(|| self.find_or_add(&partition.name().topic, series_max))
     }
 
@@ -81,7 +85,7 @@ impl TopicMetrics {
     }
 
     /// Sizes are sampled on another thread, because reading them can wait for a disk.
-    pub(super) async fn keep_sizes(&self, registry: Weak<Registry>, series_max: usize) {
+    pub(in crate::broker) async fn keep_sizes(&self, registry: Weak<Registry>, series_max: usize) {
         let sample = || {
             let partitions = registry.upgrade().map(|registry| registry.all());
             async move {
@@ -96,7 +100,7 @@ impl TopicMetrics {
         self.sizes.refresh(sample).await;
     }
 
-    pub(super) fn encode(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
+    pub(in crate::broker) fn encode(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let mut topics = vec![(Arc::from(OTHER), self.other.clone())];
         self.named.lock().retain(|name, traffic| {
             traffic.upgrade().map(|traffic| topics.push((name.clone(), traffic))).is_some()

@@ -15,7 +15,7 @@ type Watch = Box<dyn Fn() -> CompactionFigures + Send + Sync>;
 
 /// Nothing, until a broker has opened its logs.
 #[derive(Clone, Default)]
-pub(super) struct CompactionMetrics(Arc<OnceLock<Watch>>);
+pub(in crate::broker) struct CompactionMetrics(Arc<OnceLock<Watch>>);
 
 impl fmt::Debug for CompactionMetrics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -25,7 +25,7 @@ impl fmt::Debug for CompactionMetrics {
 
 impl CompactionMetrics {
     /// A second broker over the same metrics shows the first one's logs.
-    pub(super) fn observe(&self, logs: &LogDirs) {
+    pub(in crate::broker) fn observe(&self, logs: &LogDirs) {
         let _ = self.0.set(Box::new(logs.watch_compaction()));
     }
 }

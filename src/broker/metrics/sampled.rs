@@ -18,21 +18,24 @@ const IDLE_AFTER: Duration = Duration::from_secs(600);
 const AGE_MAX: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Default)]
-pub(super) struct Sampled<T> {
+pub(in crate::broker) struct Sampled<T> {
     latest: Mutex<Option<(Instant, Arc<T>)>>,
     scraped: Notify,
 }
 
 impl<T> Sampled<T> {
     /// The latest value, if it is recent. Asks for the next one.
-    pub(super) fn scrape(&self) -> Option<Arc<T>> {
+    pub(in crate::broker) fn scrape(&self) -> Option<Arc<T>> {
         self.scraped.notify_one();
         let latest = self.latest.lock().clone();
         latest.filter(|(at, _)| time::now() < *at + AGE_MAX).map(|(_, value)| value)
     }
 
     /// Runs until `sample` returns `None`.
-    pub(super) async fn refresh<F: Future<Output = Option<T>>>(&self, sample: impl Fn() -> F) {
+    pub(in crate::broker) async fn refresh<F: Future<Output = Option<T>>>(
+        &self,
+        sample: impl Fn() -> F,
+    ) {
         loop {
             self.scraped.notified().await;
             let mut last_scrape = time::now();

@@ -15,10 +15,10 @@ use crate::storage::journal::JournalFigures;
 
 /// Empty until a broker has opened its logs.
 #[derive(Debug, Clone, Default)]
-pub(super) struct JournalMetrics(Arc<OnceLock<Vec<Arc<JournalFigures>>>>);
+pub(in crate::broker) struct JournalMetrics(Arc<OnceLock<Vec<Arc<JournalFigures>>>>);
 
 impl JournalMetrics {
-    pub(super) fn observe(&self, logs: &LogDirs) {
+    pub(in crate::broker) fn observe(&self, logs: &LogDirs) {
         let _ = self.0.set(logs.journal_figures());
     }
 }

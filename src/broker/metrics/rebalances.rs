@@ -11,7 +11,7 @@ use crate::types::metrics::{counters, shortened};
 
 /// Counts by cause.
 #[derive(Debug, Default)]
-pub(super) struct Rebalances([AtomicU64; Cause::NAMES.len()]);
+pub(in crate::broker) struct Rebalances([AtomicU64; Cause::NAMES.len()]);
 
 impl RebalanceObserver for Rebalances {
     fn on_rebalance(&self, group: &str, rebalance: &Rebalance) {
@@ -34,7 +34,7 @@ impl RebalanceObserver for Rebalances {
 }
 
 impl Rebalances {
-    pub(super) fn encode(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
+    pub(in crate::broker) fn encode(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let counts = self.0.iter().map(|count| count.load(Ordering::Relaxed));
         let series = Cause::NAMES.map(|cause| [("cause", cause)]).into_iter().zip(counts);
         counters(encoder, "kontiki_group_rebalances", "Group rebalances begun", series)

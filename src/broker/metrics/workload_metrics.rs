@@ -7,21 +7,21 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 
-use super::Broker;
-use super::client_metrics::ClientMetrics;
 use super::group_lag::GroupLag;
-use super::partition::Partition;
 use super::rebalances::Rebalances;
-use super::share::Shares;
 use super::topic_metrics::{TopicMetrics, Traffic};
+use crate::broker::Broker;
+use crate::broker::client_metrics::ClientMetrics;
+use crate::broker::partition::Partition;
+use crate::broker::share::Shares;
 use crate::types::metrics::{SERIES_MAX_DEFAULT, SERIES_MAX_KEY};
 
 /// Cheap to clone: all clones count together.
 #[derive(Debug, Clone, Default)]
-pub(super) struct WorkloadMetrics {
-    pub(super) rebalances: Arc<Rebalances>,
-    pub(super) clients: Arc<ClientMetrics>,
-    pub(super) shares: Arc<Shares>,
+pub(in crate::broker) struct WorkloadMetrics {
+    pub(in crate::broker) rebalances: Arc<Rebalances>,
+    pub(in crate::broker) clients: Arc<ClientMetrics>,
+    pub(in crate::broker) shares: Arc<Shares>,
     topics: Arc<TopicMetrics>,
     lag: Arc<GroupLag>,
     series_max: Arc<AtomicUsize>,
@@ -29,7 +29,7 @@ pub(super) struct WorkloadMetrics {
 
 impl WorkloadMetrics {
     /// Reads the limit and starts the samplers. Call it before the broker serves clients.
-    pub(super) fn start(&self, broker: &Arc<Broker>) {
+    pub(in crate::broker) fn start(&self, broker: &Arc<Broker>) {
         let setting = broker.static_config().explicit(SERIES_MAX_KEY);
         let series_max =
             setting.and_then(|it| it.trim().parse().ok()).unwrap_or(SERIES_MAX_DEFAULT);
@@ -42,7 +42,7 @@ impl WorkloadMetrics {
         }
     }
 
-    pub(super) fn traffic<'a>(&self, partition: &'a Partition) -> &'a Traffic {
+    pub(in crate::broker) fn traffic<'a>(&self, partition: &'a Partition) -> &'a Traffic {
         self.topics.traffic(partition, self.series_max.load(Ordering::Relaxed))
     }
 }

@@ -15,8 +15,8 @@ use tokio::task::yield_now;
 use tokio::time::timeout;
 use tracing::debug;
 
-use super::Broker;
 use super::sampled::Sampled;
+use crate::broker::Broker;
 use crate::coordinator::group::positions::Positions;
 use crate::protocol::native::{Kind, ListOffsetsReply, ListOffsetsRequest, OffsetQuery, WireError};
 use crate::types::metrics::{gauges, label_value};
@@ -28,7 +28,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const PARTITIONS_MAX: usize = 1000;
 
 #[derive(Debug, Default)]
-pub(super) struct GroupLag(Sampled<Lags>);
+pub(in crate::broker) struct GroupLag(Sampled<Lags>);
 
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Lags {
@@ -42,7 +42,7 @@ struct Lags {
 type Ends = HashMap<TopicIdPartition, Option<Offset>>;
 
 impl GroupLag {
-    pub(super) async fn keep(&self, broker: Weak<Broker>, series_max: usize) {
+    pub(in crate::broker) async fn keep(&self, broker: Weak<Broker>, series_max: usize) {
         let sample = || {
             let broker = broker.upgrade();
             async move { Some(broker?.measure_lag(series_max).await) }
@@ -50,7 +50,7 @@ impl GroupLag {
         self.0.refresh(sample).await;
     }
 
-    pub(super) fn encode(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
+    pub(in crate::broker) fn encode(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let lags = self.0.scrape();
         let highest = lags.iter().flat_map(|lags| &lags.highest);
         let series = highest.map(|(Reverse(lag), group, topic)| {
@@ -164,7 +164,7 @@ impl Broker {
     }
 
     /// Serves only what needs no disk.
-    pub(super) fn high_watermarks(
+    pub(in crate::broker) fn high_watermarks(
         &self,
         request: &ListOffsetsRequest,
     ) -> Result<ListOffsetsReply, WireError> {

@@ -2,6 +2,14 @@
 //!
 //! Counters are bumped where things happen; what can be told from the image is counted when somebody asks.
 
+pub(super) mod compaction_metrics;
+pub(super) mod group_lag;
+pub(super) mod journal_metrics;
+pub(super) mod rebalances;
+pub(super) mod sampled;
+pub(super) mod topic_metrics;
+pub(super) mod workload_metrics;
+
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
@@ -11,7 +19,7 @@ use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::{Registry, Unit};
 
-use super::compaction_metrics::CompactionMetrics;
+use super::metrics::compaction_metrics::CompactionMetrics;
 use super::publication::Publication;
 use super::quotas::Quotas;
 use crate::storage::LogDirs;
@@ -34,8 +42,8 @@ pub struct Metrics {
     pub(super) quotas: Option<Quotas>,
     observed: Arc<OnceLock<Observed>>,
     compaction: CompactionMetrics,
-    pub(super) journal: super::journal_metrics::JournalMetrics,
-    pub(super) workload: super::workload_metrics::WorkloadMetrics,
+    pub(super) journal: super::metrics::journal_metrics::JournalMetrics,
+    pub(super) workload: super::metrics::workload_metrics::WorkloadMetrics,
 }
 
 impl Metrics {
