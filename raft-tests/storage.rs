@@ -187,7 +187,7 @@ async fn what_was_reported_durable_survives_power_loss() {
             wanted.extend(durable);
         }
         // An append that finds a full tree node syncs twice, and no power loss undoes the first sync. Rewriting
-        // the last entry splits such nodes now; `quorum::database` tests power loss during a split.
+        // the last entry splits such nodes now; `quorum::store::database` tests power loss during a split.
         for _ in 0..2 {
             append(&mut log, wanted.last().cloned()).await;
         }

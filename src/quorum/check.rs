@@ -7,11 +7,11 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
-use super::directory::{
+use super::store::directory::{
     Error, LOCK_FILE, LOG_DIRECTORY, SNAPSHOT_DIRECTORY, read_identity, required_format_level,
 };
-use super::log_store::LogStore;
-use super::snapshot_store::SnapshotStore;
+use super::store::log_store::LogStore;
+use super::store::snapshot_store::SnapshotStore;
 use crate::types::{ClusterId, NodeId};
 
 /// What a metadata directory holds.

@@ -16,13 +16,13 @@ use openraft::storage::RaftLogReader;
 use openraft::{EntryPayload, Membership};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::directory::{
+use super::raft::{Member, StoredMembership};
+use super::store::directory::{
     self, LOG_DIRECTORY, SNAPSHOT_DIRECTORY, Stored, read_identity, write_durably,
 };
-use super::log_store::LogStore;
-use super::marker::Marker;
-use super::raft::{Member, StoredMembership};
-use super::snapshot_store::SnapshotStore;
+use super::store::log_store::LogStore;
+use super::store::marker::Marker;
+use super::store::snapshot_store::SnapshotStore;
 use super::{check, recover};
 use crate::storage::{self, CopiedLogDir};
 use crate::types::random::Seeded;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::directory::MetaDirectory;
-use super::state_machine::Fault;
+use super::store::directory::MetaDirectory;
+use super::store::state_machine::Fault;
 use crate::controller::LivenessConfig;
 use crate::types::HostPort;
 

@@ -13,15 +13,15 @@ use super::admission::gate::Gate;
 use super::check::check_parts_match;
 use super::contacts::Contacts;
 use super::controller_loop::{ControllerLoop, Event, QUEUE_MAX, Tools};
-use super::directory::{self, LOG_DIRECTORY, SNAPSHOT_DIRECTORY};
-use super::log_size::snapshot_by_size;
-use super::log_store::LogStore;
-use super::marker::Marker;
 use super::network::{Moved, NetworkFactory, RaftService};
 use super::raft::{Raft, Vote};
 use super::recent_writes::RecentWrites;
-use super::snapshot_store::SnapshotStore;
-use super::state_machine::{Fault, StateMachine};
+use super::store::directory::{self, LOG_DIRECTORY, SNAPSHOT_DIRECTORY};
+use super::store::log_size::snapshot_by_size;
+use super::store::log_store::LogStore;
+use super::store::marker::Marker;
+use super::store::snapshot_store::SnapshotStore;
+use super::store::state_machine::{Fault, StateMachine};
 use super::transport::Transport;
 use super::{Error, Inner, MetaDirectory, QuorumConfig, member_names, set_aside};
 use crate::controller::LivenessConfig;
@@ -88,7 +88,7 @@ impl Stores {
         let parts = [SNAPSHOT_DIRECTORY, LOG_DIRECTORY];
         let aside = set_aside::move_aside(path, &parts).map_err(io_error)?;
         #[cfg(feature = "simulation")]
-        super::database::forget(&path.join(LOG_DIRECTORY));
+        super::store::database::forget(&path.join(LOG_DIRECTORY));
         let mut stores = Self::open_files(path).await?;
         if let Some(Vote { leader_id, .. }) = vote {
             let vote = Vote::new(leader_id.term, leader_id.voted_for);

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use super::super::transport::{Router, Transport};
-use super::super::{MetaDirectory, Quorum, QuorumConfig, state_machine::Fault};
+use super::super::{MetaDirectory, Quorum, QuorumConfig};
 use super::*;
 use crate::net::{BoxFuture, Identity, ProbeOutcome, Reply};
 use crate::protocol::native::Frame;
+use crate::quorum::store::state_machine::Fault;
 use crate::types::Uuid;
 
 fn address(port: u16) -> HostPort {

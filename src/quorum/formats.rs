@@ -10,9 +10,9 @@ use tracing::{info, warn};
 
 use super::Inner;
 use super::controller_loop::ControllerLoop;
-use super::directory::require_format_level;
 use super::permissions::restrict_to_owner;
 use super::raft::Raft;
+use super::store::directory::require_format_level;
 use crate::controller::formats::{check_finalize, is_forming};
 use crate::controller::{ControllerCall, ControllerRequest, DecisionRequest, Refusal};
 use crate::metadata::security::SECURITY_LEVEL;

@@ -6,8 +6,8 @@ use openraft::{Membership, raft as rpc};
 
 use super::network::{Addressed, Ballot, SnapshotChunk};
 use super::raft::{Entry, LogId, Member, SnapshotMeta, StoredMembership, TypeConfig, Vote};
+use super::store::{directory, log_store, snapshot_store};
 use super::wire::{self, Freeze, Frozen};
-use super::{directory, log_store, snapshot_store};
 use crate::codec::testing::{Golden, samples};
 use crate::codec::{decode, encode};
 use crate::types::NodeId;

@@ -17,16 +17,8 @@ pub(crate) mod clone;
 mod config;
 mod contacts;
 mod controller_loop;
-#[cfg(not(feature = "simulation"))]
-mod database;
-#[cfg(feature = "simulation")]
-#[path = "simulated/database.rs"]
-#[doc(hidden)]
-pub mod database;
-pub mod directory;
 mod discovery;
 mod engine;
-mod entry_cache;
 mod evidence;
 mod formation;
 mod formats;
@@ -34,12 +26,6 @@ mod formats;
 mod golden_test;
 mod holder;
 mod introduction;
-mod log_size;
-#[doc(hidden)]
-pub mod log_store;
-#[cfg_attr(feature = "simulation", path = "simulated/log_sync.rs")]
-mod log_sync;
-mod marker;
 mod member_names;
 mod members;
 mod network;
@@ -63,10 +49,7 @@ mod route;
 mod runtime;
 mod set_aside;
 mod slow_disk;
-#[doc(hidden)]
-pub mod snapshot_store;
-#[doc(hidden)]
-pub mod state_machine;
+mod store;
 #[doc(hidden)]
 pub mod transport;
 mod unregister;
@@ -99,20 +82,30 @@ use crate::types::tasks::{self, JoinHandle, timeout};
 use crate::types::{HostPort, MetadataIndex, NodeId, RaftNodeId};
 
 pub use config::{QuorumConfig, Timing};
-#[cfg(not(feature = "simulation"))]
-pub(crate) use database::panics::allow_restart;
-pub use directory::MetaDirectory;
 pub(crate) use discovery::Plan;
 pub(crate) use peer_directory::PeerDirectory;
 pub(crate) use recent_writes::RecentWrites;
 pub(crate) use report::QuorumReport;
+#[cfg(feature = "simulation")]
+#[doc(hidden)]
+pub use store::database;
+#[cfg(not(feature = "simulation"))]
+pub(crate) use store::database::panics::allow_restart;
+pub use store::directory;
+pub use store::directory::MetaDirectory;
+#[doc(hidden)]
+pub use store::log_store;
+#[doc(hidden)]
+pub use store::snapshot_store;
+#[doc(hidden)]
+pub use store::state_machine;
 
 /// Why the quorum did not do what it was asked.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The directory cannot be used; the sentence says what to do.
     #[error(transparent)]
-    Directory(#[from] directory::Error),
+    Directory(#[from] store::directory::Error),
     /// The request may have been applied: its outcome is unknown (replication.md 1.1 R4).
     #[error("no answer from the active controller within {0:?}; the request may have been applied")]
     Unknown(Duration),

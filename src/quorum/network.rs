@@ -24,10 +24,10 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::admission::gate::{AppendProof, Gate};
-use super::log_store::LogStore;
 use super::offload::{INLINE_SIZE_MAX, offload_if};
 use super::raft::{LogId, Member, Raft, SnapshotMeta, TypeConfig, Vote};
 use super::slow_disk::{Appends, VOTE_TIMEOUT};
+use super::store::log_store::LogStore;
 use super::transport::Transport;
 use super::wire::{self, Freeze, Frozen};
 use crate::metadata::MetadataImage;

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use super::directory::{IDENTITY_FILE, LOG_DIRECTORY, read_identity};
-use super::marker::Marker;
 use super::set_aside;
+use super::store::directory::{IDENTITY_FILE, LOG_DIRECTORY, read_identity};
+use super::store::marker::Marker;
 use crate::types::{ClusterId, NodeId};
 
 /// Whether a node has kept its metadata here, even if it is damaged or was reset since.

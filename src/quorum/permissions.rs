@@ -6,7 +6,7 @@ use std::path::Path;
 
 use tracing::warn;
 
-use super::directory::{LOG_DIRECTORY, SNAPSHOT_DIRECTORY};
+use super::store::directory::{LOG_DIRECTORY, SNAPSHOT_DIRECTORY};
 
 const GROUP_AND_OTHERS: u32 = 0o077;
 

@@ -7,7 +7,7 @@ use openraft::impls::{Vote as RaftVote, leader_id_std};
 use openraft::type_config::alias as of;
 use serde::{Deserialize, Serialize};
 
-use super::state_machine::StateMachine;
+use super::store::state_machine::StateMachine;
 use crate::metadata::{MetadataBatch, Replayed};
 use crate::types::{HostPort, MetadataIndex, NodeId, RaftNodeId};
 

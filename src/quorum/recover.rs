@@ -13,10 +13,10 @@ use openraft::storage::{RaftLogReader, RaftLogStorage};
 use openraft::{LogId, Membership};
 
 use super::MetaDirectory;
-use super::directory::{Error, read_identity};
-use super::log_store::LogStore;
 use super::raft::{Entry, Member, Vote};
-use super::snapshot_store::SnapshotStore;
+use super::store::directory::{Error, read_identity};
+use super::store::log_store::LogStore;
+use super::store::snapshot_store::SnapshotStore;
 use crate::types::{ClusterId, NodeId, RaftNodeId};
 
 /// What a survivor knows, and what becomes of the others.

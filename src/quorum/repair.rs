@@ -12,8 +12,10 @@ use std::time::Duration;
 use tracing::warn;
 
 use super::admission::survey::{self, Found, Query};
-use super::directory::{Error, IDENTITY_FILE, LOG_DIRECTORY, SNAPSHOT_DIRECTORY, read_identity};
-use super::marker::Marker;
+use super::store::directory::{
+    Error, IDENTITY_FILE, LOG_DIRECTORY, SNAPSHOT_DIRECTORY, read_identity,
+};
+use super::store::marker::Marker;
 use super::transport::Transport;
 use super::{check, set_aside};
 use crate::codec;

@@ -12,7 +12,7 @@ use openraft::async_runtime::WatchReceiver;
 use serde::{Deserialize, Serialize};
 
 use super::controller_loop::Unanswered;
-use super::log_store::LogStore;
+use super::store::log_store::LogStore;
 use super::{Error, Inner, Quorum};
 use crate::codec::Envelope;
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};

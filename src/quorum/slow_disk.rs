@@ -16,8 +16,8 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteResponse};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::log_store::LogStore;
 use super::raft::{LogId, Raft, TypeConfig, Vote};
+use super::store::log_store::LogStore;
 use crate::types::{random, tasks, time};
 
 /// Deadline of a vote request, which includes a sync on the voter. A reply for an earlier term is ignored.

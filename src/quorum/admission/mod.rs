@@ -34,10 +34,11 @@ use self::survey::{History, Query};
 use self::view::View;
 use self::voting::{GRACE, Voting, VotingCheck};
 use super::engine::ImageSender;
-use super::marker::Marker;
 use super::raft::Vote;
 use super::recover::RECOVERY_ADVICE;
-use super::{Error, Inner, directory};
+use super::store::directory;
+use super::store::marker::Marker;
+use super::{Error, Inner};
 use crate::net::ProbeOutcome;
 use crate::types::{HostPort, NodeId, RaftNodeId, tasks, time};
 

@@ -36,7 +36,7 @@ struct Disk {
 }
 
 /// Finds or makes the disk of this directory.
-pub(super) fn open_database(path: PathBuf) -> io::Result<Db> {
+pub(in crate::quorum) fn open_database(path: PathBuf) -> io::Result<Db> {
     fs::create_dir_all(path.join("db"))?;
     Ok(disk(&path))
 }
@@ -86,7 +86,7 @@ pub fn fail(directory: &Path) {
 }
 
 /// The log at this path was set aside: the next one there is empty.
-pub(super) fn forget(path: &Path) {
+pub(in crate::quorum) fn forget(path: &Path) {
     DISKS.with_borrow_mut(|disks| disks.remove(path));
 }
 
@@ -103,11 +103,11 @@ fn apply(map: &mut Map, (key, value): &Change) {
 }
 
 impl Db {
-    pub(super) fn open_tree(&self, name: &'static str) -> sled::Result<Tree> {
+    pub(in crate::quorum) fn open_tree(&self, name: &'static str) -> sled::Result<Tree> {
         Ok(Tree { disk: self.clone(), name })
     }
 
-    pub(super) fn sync(&self) -> io::Result<()> {
+    pub(in crate::quorum) fn sync(&self) -> io::Result<()> {
         let mut disk = self.0.lock();
         if disk.fails {
             return Err(io::Error::other("the simulated disk failed"));
@@ -120,20 +120,20 @@ impl Db {
 
 /// As sled's.
 #[derive(Debug)]
-pub(super) struct Tree {
+pub(in crate::quorum) struct Tree {
     disk: Db,
     name: &'static str,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Batch(Vec<(Vec<u8>, Option<Vec<u8>>)>);
+pub(in crate::quorum) struct Batch(Vec<(Vec<u8>, Option<Vec<u8>>)>);
 
 impl Batch {
-    pub(super) fn insert(&mut self, key: &[u8], value: Vec<u8>) {
+    pub(in crate::quorum) fn insert(&mut self, key: &[u8], value: Vec<u8>) {
         self.0.push((key.to_vec(), Some(value)));
     }
 
-    pub(super) fn remove(&mut self, key: &IVec) {
+    pub(in crate::quorum) fn remove(&mut self, key: &IVec) {
         self.0.push((key.to_vec(), None));
     }
 }
@@ -147,7 +147,7 @@ impl Tree {
             .map(|((_, key), value)| (IVec::from(key.as_slice()), IVec::from(value.as_slice())))
     }
 
-    pub(super) fn range<K: AsRef<[u8]>>(
+    pub(in crate::quorum) fn range<K: AsRef<[u8]>>(
         &self,
         range: Range<K>,
     ) -> impl Iterator<Item = sled::Result<(IVec, IVec)>> + use<K> {
@@ -160,31 +160,31 @@ impl Tree {
         found.collect::<Vec<_>>().into_iter()
     }
 
-    pub(super) fn first(&self) -> sled::Result<Option<(IVec, IVec)>> {
+    pub(in crate::quorum) fn first(&self) -> sled::Result<Option<(IVec, IVec)>> {
         let disk = self.disk.0.lock();
         Ok(self.items(&disk).next())
     }
 
-    pub(super) fn last(&self) -> sled::Result<Option<(IVec, IVec)>> {
+    pub(in crate::quorum) fn last(&self) -> sled::Result<Option<(IVec, IVec)>> {
         let disk = self.disk.0.lock();
         Ok(self.items(&disk).next_back())
     }
 
-    pub(super) fn get(&self, key: &[u8]) -> sled::Result<Option<IVec>> {
+    pub(in crate::quorum) fn get(&self, key: &[u8]) -> sled::Result<Option<IVec>> {
         let found = self.disk.0.lock().live.get(&(self.name, key.to_vec())).cloned();
         Ok(found.map(IVec::from))
     }
 
-    pub(super) fn insert(&self, key: &[u8], value: Vec<u8>) -> sled::Result<()> {
+    pub(in crate::quorum) fn insert(&self, key: &[u8], value: Vec<u8>) -> sled::Result<()> {
         self.apply_batch(Batch(vec![(key.to_vec(), Some(value))]))
     }
 
-    pub(super) fn remove(&self, key: &[u8]) -> sled::Result<()> {
+    pub(in crate::quorum) fn remove(&self, key: &[u8]) -> sled::Result<()> {
         self.apply_batch(Batch(vec![(key.to_vec(), None)]))
     }
 
     /// Written as a whole or not at all: one change of each crash.
-    pub(super) fn apply_batch(&self, batch: Batch) -> sled::Result<()> {
+    pub(in crate::quorum) fn apply_batch(&self, batch: Batch) -> sled::Result<()> {
         let mut disk = self.disk.0.lock();
         for (key, value) in batch.0 {
             let change = ((self.name, key), value);

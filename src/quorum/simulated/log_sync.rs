@@ -8,12 +8,12 @@ use openraft::storage::IOFlushed;
 use tokio::sync::{mpsc, oneshot};
 
 use super::database::Db;
-use super::raft::TypeConfig;
+use crate::quorum::raft::TypeConfig;
 use crate::types::random::Seeded;
 use crate::types::{random, tasks};
 
 /// Who waits for writes that are done already to become durable.
-pub(super) enum Waiter {
+pub(in crate::quorum) enum Waiter {
     Append(IOFlushed<TypeConfig>),
     Caller(oneshot::Sender<io::Result<()>>),
     Nobody,
@@ -23,21 +23,21 @@ pub(super) enum Waiter {
 const SYNC_US_MAX: usize = 2000;
 
 #[derive(Debug)]
-pub(super) struct LogSync(mpsc::Sender<Waiter>);
+pub(in crate::quorum) struct LogSync(mpsc::Sender<Waiter>);
 
 impl LogSync {
-    pub(super) fn start(database: Db, _: &Path) -> io::Result<Self> {
+    pub(in crate::quorum) fn start(database: Db, _: &Path) -> io::Result<Self> {
         database.sync()?;
         let (sender, receiver) = mpsc::channel(4096);
         tasks::spawn(run(database, receiver));
         Ok(Self(sender))
     }
 
-    pub(super) fn wake(&self, waiter: Waiter) {
+    pub(in crate::quorum) fn wake(&self, waiter: Waiter) {
         assert!(self.0.try_send(waiter).is_ok(), "the task lives as long as the store");
     }
 
-    pub(super) async fn synced(&self) -> io::Result<()> {
+    pub(in crate::quorum) async fn synced(&self) -> io::Result<()> {
         let (sender, receiver) = oneshot::channel();
         self.wake(Waiter::Caller(sender));
         receiver.await.unwrap_or_else(|_| Err(io::Error::other("the log store has stopped")))

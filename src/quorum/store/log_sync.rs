@@ -19,12 +19,12 @@ use tokio::sync::oneshot;
 use tracing::warn;
 
 use super::database::Db;
-use super::raft::TypeConfig;
+use crate::quorum::raft::TypeConfig;
 use crate::types::metrics::METADATA_SYNCS;
 use crate::types::time;
 
 /// Who waits for writes that are done already to become durable.
-pub(super) enum Waiter {
+pub(in crate::quorum) enum Waiter {
     Append(IOFlushed<TypeConfig>),
     Caller(oneshot::Sender<io::Result<()>>),
     /// Nobody: durable soon is enough.
@@ -39,13 +39,13 @@ const WAITERS_MAX: usize = 4096;
 
 /// The thread. Ends, after a last sync, when it is dropped.
 #[derive(Debug)]
-pub(super) struct LogSync {
+pub(in crate::quorum) struct LogSync {
     waiters: Option<SyncSender<Waiter>>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl LogSync {
-    pub(super) fn start(database: Db, directory: &Path) -> io::Result<Self> {
+    pub(in crate::quorum) fn start(database: Db, directory: &Path) -> io::Result<Self> {
         // Its own descriptor of sled's file: fdatasync works on the file, whoever wrote it.
         let file = File::options().write(true).open(directory.join("db"))?;
         let mut latency =
@@ -59,14 +59,14 @@ impl LogSync {
         Ok(Self { waiters: Some(sender), thread: Some(thread) })
     }
 
-    pub(super) fn wake(&self, waiter: Waiter) {
+    pub(in crate::quorum) fn wake(&self, waiter: Waiter) {
         let sender = self.waiters.as_ref().expect("present until dropped");
         // The thread lives as long as `self`; were it gone, whoever waits would see its waiter dropped.
         let _ = sender.send(waiter);
     }
 
     /// Returns when everything written before the call is durable.
-    pub(super) async fn synced(&self) -> io::Result<()> {
+    pub(in crate::quorum) async fn synced(&self) -> io::Result<()> {
         let (sender, receiver) = oneshot::channel();
         self.wake(Waiter::Caller(sender));
         receiver.await.unwrap_or_else(|_| Err(io::Error::other("the log store has stopped")))

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use super::*;
-use crate::quorum::directory::Error;
-use crate::quorum::log_store::LogStore;
+use crate::quorum::store::directory::Error;
+use crate::quorum::store::log_store::LogStore;
 use crate::types::random::Seeded;
 
 type Content = BTreeMap<Vec<u8>, Vec<u8>>;

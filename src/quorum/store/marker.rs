@@ -7,7 +7,7 @@ use std::path::Path;
 use super::directory::write_durably;
 
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Marker {
+pub(in crate::quorum) enum Marker {
     /// The original of this directory ran after it was copied.
     Copy,
     /// The log and the snapshot must be set aside before Raft starts.
@@ -28,15 +28,15 @@ impl Marker {
         }
     }
 
-    pub(super) fn is_set(self, directory: &Path) -> bool {
+    pub(in crate::quorum) fn is_set(self, directory: &Path) -> bool {
         directory.join(self.name()).is_file()
     }
 
-    pub(super) fn set(self, directory: &Path) -> io::Result<()> {
+    pub(in crate::quorum) fn set(self, directory: &Path) -> io::Result<()> {
         write_durably(directory, self.name(), &[])
     }
 
-    pub(super) fn clear(self, directory: &Path) -> io::Result<()> {
+    pub(in crate::quorum) fn clear(self, directory: &Path) -> io::Result<()> {
         if !self.is_set(directory) {
             return Ok(());
         }

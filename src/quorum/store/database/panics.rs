@@ -14,7 +14,7 @@ use std::{env, fs, io};
 use tracing::{error, warn};
 
 use super::files::DATA_FILE;
-use crate::quorum::directory::Error;
+use crate::quorum::store::directory::Error;
 
 const UNREADABLE: &str = "KONTIKI_UNREADABLE_LOG";
 const REASON: &str = "the log cannot be recovered";

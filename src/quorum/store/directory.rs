@@ -15,11 +15,11 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::marker::Marker;
-use super::permissions::restrict_to_owner;
-use super::{reserve, set_aside};
 use crate::codec::{self, Envelope};
 use crate::metadata::FORMAT_LEVEL_MAX;
 use crate::protocol::native::FormedCluster;
+use crate::quorum::permissions::restrict_to_owner;
+use crate::quorum::{reserve, set_aside};
 use crate::types::{ClusterId, DirectoryId, NodeId, random};
 
 const IDENTITY: Envelope =
@@ -28,12 +28,12 @@ const IDENTITY: Envelope =
 /// The same layout. Its version is the format level that a binary must support to use the directory.
 const NEWEST_IDENTITY: Envelope = Envelope { version: FORMAT_LEVEL_MAX.unsigned_abs(), ..IDENTITY };
 
-pub(super) const IDENTITY_FILE: &str = "identity";
-pub(super) const LOCK_FILE: &str = "lock";
+pub(in crate::quorum) const IDENTITY_FILE: &str = "identity";
+pub(in crate::quorum) const LOCK_FILE: &str = "lock";
 /// Where the log store lives.
-pub(super) const LOG_DIRECTORY: &str = "log";
+pub(in crate::quorum) const LOG_DIRECTORY: &str = "log";
 /// Where snapshots live.
-pub(super) const SNAPSHOT_DIRECTORY: &str = "snapshots";
+pub(in crate::quorum) const SNAPSHOT_DIRECTORY: &str = "snapshots";
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -75,17 +75,17 @@ pub enum Error {
 }
 
 impl Error {
-    pub(super) fn damaged(path: &Path, reason: impl Into<String>) -> Self {
+    pub(in crate::quorum) fn damaged(path: &Path, reason: impl Into<String>) -> Self {
         Self::Damaged { path: path.to_owned(), reason: reason.into() }
     }
 }
 
 /// What the identity file holds.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Stored {
-    pub(super) node_id: NodeId,
+pub(in crate::quorum) struct Stored {
+    pub(in crate::quorum) node_id: NodeId,
     directory_id: DirectoryId,
-    pub(super) cluster: Option<FormedCluster>,
+    pub(in crate::quorum) cluster: Option<FormedCluster>,
 }
 
 /// An opened and locked metadata directory.
@@ -156,7 +156,7 @@ impl MetaDirectory {
     }
 
     /// Where the log store and the snapshots live.
-    pub(super) fn parts(&self) -> (PathBuf, PathBuf) {
+    pub(in crate::quorum) fn parts(&self) -> (PathBuf, PathBuf) {
         (self.path.join(LOG_DIRECTORY), self.path.join(SNAPSHOT_DIRECTORY))
     }
 
@@ -196,7 +196,7 @@ impl MetaDirectory {
 }
 
 /// `None` when there is no identity file.
-pub(super) fn read_identity(path: &Path) -> Result<Option<Stored>, Error> {
+pub(in crate::quorum) fn read_identity(path: &Path) -> Result<Option<Stored>, Error> {
     let path = path.join(IDENTITY_FILE);
     match fs::read(&path) {
         Ok(bytes) => match decode_identity(&bytes) {
@@ -214,13 +214,13 @@ fn decode_identity(bytes: &[u8]) -> Result<Stored, codec::Error> {
 }
 
 /// The version of the identity file. It is raised only after entries of the metadata log were applied.
-pub(super) fn required_format_level(path: &Path) -> u16 {
+pub(in crate::quorum) fn required_format_level(path: &Path) -> u16 {
     let bytes = fs::read(path.join(IDENTITY_FILE)).unwrap_or_default();
     NEWEST_IDENTITY.open_versioned(&bytes).map_or(IDENTITY.version, |(version, _)| version)
 }
 
 /// Raises the version of the identity file to `level`, so that an older binary stops before it opens anything else.
-pub(super) fn require_format_level(path: &Path, level: i16) -> io::Result<()> {
+pub(in crate::quorum) fn require_format_level(path: &Path, level: i16) -> io::Result<()> {
     let bytes = fs::read(path.join(IDENTITY_FILE))?;
     let (present, body) = NEWEST_IDENTITY.open_versioned(&bytes).map_err(io::Error::other)?;
     let version = level.unsigned_abs();
@@ -250,7 +250,7 @@ fn format(path: &Path, node_id: NodeId) -> Result<Stored, Error> {
     Ok(stored)
 }
 
-pub(super) fn write(path: &Path, stored: &Stored) -> Result<(), Error> {
+pub(in crate::quorum) fn write(path: &Path, stored: &Stored) -> Result<(), Error> {
     let version = required_format_level(path);
     write_durably(path, IDENTITY_FILE, &Envelope { version, ..IDENTITY }.seal(stored))
         .map_err(|source| Error::Io { path: path.join(IDENTITY_FILE), source })

@@ -8,8 +8,8 @@ use openraft::errors::Fatal;
 use tokio::sync::watch;
 
 use super::log_store::LogStore;
-use super::raft::{Raft, TypeConfig};
 use crate::metadata::MetadataImage;
+use crate::quorum::raft::{Raft, TypeConfig};
 use crate::types::tasks;
 
 /// Bytes of entries after which a snapshot replaces the log.
@@ -19,7 +19,7 @@ const TAIL_SIZE: u64 = 2 << 20;
 const SNAPSHOT_POLL: Duration = Duration::from_millis(100);
 
 /// Runs until Raft stops.
-pub(super) async fn snapshot_by_size(
+pub(in crate::quorum) async fn snapshot_by_size(
     raft: Raft,
     store: LogStore,
     mut images: watch::Receiver<Arc<MetadataImage>>,

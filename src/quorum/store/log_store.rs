@@ -26,11 +26,11 @@ use super::database::{Batch, Db, Tree, open_database};
 use super::directory;
 use super::entry_cache::EntryCache;
 use super::log_sync::{LogSync, Waiter};
-use super::raft::{Entry, LogId, TypeConfig, Vote};
-use super::slow_disk::ElectionBackoff;
-use super::wire::{Freeze, Frozen};
 use crate::codec::{self, Envelope};
 use crate::metadata::MetadataBatch;
+use crate::quorum::raft::{Entry, LogId, TypeConfig, Vote};
+use crate::quorum::slow_disk::ElectionBackoff;
+use crate::quorum::wire::{Freeze, Frozen};
 use crate::types::probes::mutated;
 
 const CHUNK: Envelope =
@@ -56,7 +56,7 @@ const PURGED: &[u8] = b"purged";
 
 /// One piece of an entry, and where it belongs.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Chunk {
+pub(in crate::quorum) struct Chunk {
     index: u64,
     number: u32,
     count: u32,
@@ -123,7 +123,7 @@ impl LogStore {
         self.shared.cached.lock().purged
     }
 
-    pub(super) fn batch_at(&self, index: u64) -> io::Result<Option<Arc<MetadataBatch>>> {
+    pub(in crate::quorum) fn batch_at(&self, index: u64) -> io::Result<Option<Arc<MetadataBatch>>> {
         // A purge may remove the entry while it is read.
         let is_purged = || self.purged().is_some_and(|purged| index <= purged.index);
         let entry = match self.shared.read(index..=index, 1) {
@@ -137,12 +137,12 @@ impl LogStore {
     }
 
     /// The last durable vote.
-    pub(super) fn vote(&self) -> Option<Vote> {
+    pub(in crate::quorum) fn vote(&self) -> Option<Vote> {
         self.shared.cached.lock().vote
     }
 
     /// Reads every entry. The index of the last one.
-    pub(super) fn check(&self) -> io::Result<Option<u64>> {
+    pub(in crate::quorum) fn check(&self) -> io::Result<Option<u64>> {
         let mut last = None;
         loop {
             let next = last.map_or(0, |last| last + 1);
@@ -154,7 +154,7 @@ impl LogStore {
     }
 
     /// Adds an entry at the end, durably.
-    pub(super) async fn add(&self, entry: &Entry) -> io::Result<()> {
+    pub(in crate::quorum) async fn add(&self, entry: &Entry) -> io::Result<()> {
         let mut batch = Batch::default();
         chunks(entry).into_iter().for_each(|(key, value)| batch.insert(&key, value));
         self.shared.log.apply_batch(batch).map_err(failed)?;
@@ -162,7 +162,7 @@ impl LogStore {
     }
 
     /// Replaces the entry of the same index, atomically and durably. For offline tools.
-    pub(super) async fn overwrite(&self, entry: &Entry) -> io::Result<()> {
+    pub(in crate::quorum) async fn overwrite(&self, entry: &Entry) -> io::Result<()> {
         // The term and index stay, so the cache could not tell the two apart.
         *self.shared.decoded.lock() = EntryCache::default();
         let (index, mut batch) = (entry.log_id.index, Batch::default());
@@ -180,16 +180,16 @@ impl LogStore {
     }
 
     /// Bytes of entries found at the start and appended since. Purging does not lower it.
-    pub(super) fn appended_size(&self) -> u64 {
+    pub(in crate::quorum) fn appended_size(&self) -> u64 {
         self.shared.appended.load(Ordering::Relaxed)
     }
 
     /// Whether a vote for the same term and node is durable.
-    pub(super) fn has_voted_for(&self, vote: &Vote) -> bool {
+    pub(in crate::quorum) fn has_voted_for(&self, vote: &Vote) -> bool {
         self.shared.cached.lock().vote.is_some_and(|saved| saved.leader_id == vote.leader_id)
     }
 
-    pub(super) fn election_backoff(&self) -> &ElectionBackoff {
+    pub(in crate::quorum) fn election_backoff(&self) -> &ElectionBackoff {
         &self.shared.backoff
     }
 }

@@ -13,10 +13,10 @@ use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, S
 use openraft::{EntryPayload, OptionalSend};
 use tokio::sync::watch;
 
-use super::offload::{INLINE_RECORDS_MAX, offload_if};
-use super::raft::{Entry, LogId, Outcome, SnapshotMeta, StoredMembership, TypeConfig};
 use super::snapshot_store::SnapshotStore;
 use crate::metadata::{MetadataImage, Replayed};
+use crate::quorum::offload::{INLINE_RECORDS_MAX, offload_if};
+use crate::quorum::raft::{Entry, LogId, Outcome, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::types::probes::mark;
 use crate::types::tasks;
 
@@ -39,7 +39,7 @@ impl Fault {
         })
     }
 
-    pub(super) fn stop(&self, reason: &str) {
+    pub(in crate::quorum) fn stop(&self, reason: &str) {
         (self.0)(reason);
     }
 }
@@ -77,7 +77,10 @@ impl StateMachine {
     }
 
     /// Publishes on an existing channel, starting with the empty image.
-    pub(super) fn publishing_to(self, images: watch::Sender<Arc<MetadataImage>>) -> Self {
+    pub(in crate::quorum) fn publishing_to(
+        self,
+        images: watch::Sender<Arc<MetadataImage>>,
+    ) -> Self {
         images.send_replace(self.image.clone());
         Self { images, ..self }
     }

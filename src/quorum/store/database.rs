@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod database_test;
 mod files;
-pub(super) mod panics;
+pub(in crate::quorum) mod panics;
 mod staged;
 
 use std::io;
@@ -18,7 +18,7 @@ use crate::types::time;
 const CACHE_SIZE: u64 = 2 << 20;
 
 /// sled reports some damage by an error and some by a panic. Both come back as an error.
-pub(super) fn open_database(path: PathBuf) -> io::Result<Db> {
+pub(in crate::quorum) fn open_database(path: PathBuf) -> io::Result<Db> {
     files::prepare(&path)?;
     panics::guard(&path, || files::finish(open_sled(&path)?, &path)).map(Db::new)
 }

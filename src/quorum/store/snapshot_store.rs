@@ -9,10 +9,10 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::directory::{self, write_durably};
-use super::raft::{LogId, SnapshotMeta};
-use super::wire;
 use crate::codec::{self, Envelope};
 use crate::metadata::MetadataImage;
+use crate::quorum::raft::{LogId, SnapshotMeta};
+use crate::quorum::wire;
 
 /// The image inside has a limit of its own.
 const SNAPSHOT: Envelope =
@@ -21,11 +21,11 @@ const SNAPSHOT: Envelope =
 const FILE: &str = "metadata.snapshot";
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct Stored {
+pub(in crate::quorum) struct Stored {
     #[serde(with = "wire")]
-    pub(super) meta: SnapshotMeta,
+    pub(in crate::quorum) meta: SnapshotMeta,
     #[serde(with = "codec::byte_string")]
-    pub(super) image: Vec<u8>,
+    pub(in crate::quorum) image: Vec<u8>,
 }
 
 type Latest = Option<(SnapshotMeta, Arc<MetadataImage>)>;
@@ -83,7 +83,7 @@ impl SnapshotStore {
     }
 
     /// As [`SnapshotStore::save`], also over a snapshot that is as new. For offline tools.
-    pub(super) fn overwrite(
+    pub(in crate::quorum) fn overwrite(
         &self,
         meta: &SnapshotMeta,
         image: &Arc<MetadataImage>,

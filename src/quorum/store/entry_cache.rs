@@ -5,13 +5,13 @@
 
 use std::collections::VecDeque;
 
-use super::raft::Entry;
+use crate::quorum::raft::Entry;
 
 /// Encoded bytes of the cached entries. The newest one stays whatever its size.
 const SIZE_MAX: usize = 2 << 20;
 
 #[derive(Debug, Default)]
-pub(super) struct EntryCache {
+pub(in crate::quorum) struct EntryCache {
     /// Oldest first.
     entries: VecDeque<Cached>,
     size: usize,
@@ -26,12 +26,12 @@ struct Cached {
 
 impl EntryCache {
     /// The entry and its encoded size.
-    pub(super) fn get(&self, index: u64, first_chunk: &[u8]) -> Option<(Entry, usize)> {
+    pub(in crate::quorum) fn get(&self, index: u64, first_chunk: &[u8]) -> Option<(Entry, usize)> {
         let is_it = |it: &&Cached| it.entry.log_id.index == index && it.first_chunk == first_chunk;
         self.entries.iter().rev().find(is_it).map(|it| (it.entry.clone(), it.size))
     }
 
-    pub(super) fn insert(&mut self, first_chunk: &[u8], entry: Entry, size: usize) {
+    pub(in crate::quorum) fn insert(&mut self, first_chunk: &[u8], entry: Entry, size: usize) {
         self.size += size;
         while self.size > SIZE_MAX
             && let Some(oldest) = self.entries.pop_front()
@@ -42,7 +42,7 @@ impl EntryCache {
     }
 
     /// Drops an entry that exceeds the limit by itself.
-    pub(super) fn trim(&mut self) {
+    pub(in crate::quorum) fn trim(&mut self) {
         if self.size > SIZE_MAX {
             *self = Self::default();
         }
@@ -59,8 +59,8 @@ mod tests {
     use super::*;
     use crate::metadata::test_support::{batch, partition, topic_records};
     use crate::metadata::{MetadataBatch, MetadataImage};
-    use crate::quorum::log_store::LogStore;
     use crate::quorum::raft::{LogId, Proposal};
+    use crate::quorum::store::log_store::LogStore;
 
     /// About 110 bytes per partition.
     fn entry(term: u64, index: u64, partitions: usize) -> Entry {
