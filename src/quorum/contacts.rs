@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use super::introduction::Profile;
+use super::membership::introduction::Profile;
 use crate::protocol::native::NodeHello;
 use crate::types::{HostPort, IncarnationId, NodeId, time};
 

@@ -17,17 +17,13 @@ pub(crate) mod clone;
 mod config;
 mod contacts;
 mod controller_loop;
-mod discovery;
 mod engine;
 mod evidence;
-mod formation;
 mod formats;
 #[cfg(test)]
 mod golden_test;
 mod holder;
-mod introduction;
-mod member_names;
-mod members;
+mod membership;
 mod network;
 mod offload;
 mod operations;
@@ -43,7 +39,6 @@ pub mod recover;
 pub(crate) mod repair;
 mod report;
 mod reserve;
-mod roles;
 mod route;
 #[cfg_attr(feature = "simulation", path = "simulated/runtime.rs")]
 mod runtime;
@@ -52,7 +47,6 @@ mod slow_disk;
 mod store;
 #[doc(hidden)]
 pub mod transport;
-mod unregister;
 mod wire;
 
 use std::collections::BTreeMap;
@@ -69,7 +63,7 @@ use self::admission::gate::Gate;
 use self::contacts::Contacts;
 use self::controller_loop::Event;
 use self::engine::{Engine, ImageSender, Stores, Wiring, spawn_until};
-use self::members::Silent;
+use self::membership::members::Silent;
 use self::network::Moved;
 use self::transport::Transport;
 use crate::controller::{ControllerCall, ControllerReply, Refusal};
@@ -82,7 +76,7 @@ use crate::types::tasks::{self, JoinHandle, timeout};
 use crate::types::{HostPort, MetadataIndex, NodeId, RaftNodeId};
 
 pub use config::{QuorumConfig, Timing};
-pub(crate) use discovery::Plan;
+pub(crate) use membership::discovery::Plan;
 pub(crate) use peer_directory::PeerDirectory;
 pub(crate) use recent_writes::RecentWrites;
 pub(crate) use report::QuorumReport;
@@ -282,7 +276,7 @@ impl Quorum {
             inner.check_sender(from.as_ref()).await?;
         }
         match frame.kind {
-            Kind::Form if introduction::is_introduction(&frame) => {
+            Kind::Form if membership::introduction::is_introduction(&frame) => {
                 inner.on_introduction(from, &frame)
             }
             Kind::Form if !frame.payload.is_empty() => inner.on_survey(from, &frame).await,

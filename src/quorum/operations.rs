@@ -12,7 +12,7 @@ use openraft::ChangeMembers;
 use tracing::{debug, info};
 
 use super::controller_loop::ControllerLoop;
-use super::members::{Planned, Present};
+use super::membership::members::{Planned, Present};
 use crate::controller::{ControllerCall, ControllerRequest, DecisionRequest, OperationRequest};
 use crate::metadata::MetadataImage;
 use crate::types::{NodeId, RaftNodeId, tasks};

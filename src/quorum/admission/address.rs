@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use super::View;
 use super::survey::Found;
 use super::voting::GRACE;
-use crate::quorum::members::GONE_AFTER;
+use crate::quorum::membership::members::GONE_AFTER;
 use crate::types::{HostPort, RaftNodeId};
 
 /// A message that arrives this long after this process started was not sent by its dead predecessor.

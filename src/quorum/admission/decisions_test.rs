@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::survey::{Found, Peer, Position, Report, Round, Seat};
 use super::*;
-use crate::quorum::members::GONE_AFTER;
+use crate::quorum::membership::members::GONE_AFTER;
 
 fn address(port: u16) -> HostPort {
     HostPort { host: "node".to_owned(), port }

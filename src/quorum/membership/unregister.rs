@@ -9,18 +9,18 @@ use openraft::ChangeMembers;
 use tokio::sync::oneshot;
 use tracing::info;
 
-use super::Inner;
-use super::controller_loop::{Answer, Answering, ControllerLoop, Event, Unanswered};
 use super::members::Present;
 use crate::controller::{ControllerReply, Refusal, invalid};
 use crate::net::ProbeOutcome;
 use crate::protocol::ErrorCode;
+use crate::quorum::Inner;
+use crate::quorum::controller_loop::{Answer, Answering, ControllerLoop, Event, Unanswered};
 use crate::types::{HostPort, NodeId, RaftNodeId, tasks};
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Inner {
-    pub(super) async fn unregister_here(&self, node_id: NodeId) -> Answer {
+    pub(in crate::quorum) async fn unregister_here(&self, node_id: NodeId) -> Answer {
         let (answering, answer) = oneshot::channel();
         let sent = self.events.send(Event::Unregister(node_id, answering)).await;
         sent.map_err(|_| Unanswered::NotController)?;
@@ -29,7 +29,7 @@ impl Inner {
 }
 
 impl ControllerLoop {
-    pub(super) fn unregister(&mut self, node_id: NodeId, answering: Answering) {
+    pub(in crate::quorum) fn unregister(&mut self, node_id: NodeId, answering: Answering) {
         // The caller asks again, also while another change is under way.
         if !self.is_active() || self.is_cut_off() || self.is_changing_members() {
             let _ = answering.send(Err(Unanswered::NotController));

@@ -16,12 +16,12 @@ use futures_util::stream::FuturesUnordered;
 use openraft::async_runtime::WatchReceiver;
 use tracing::{info, warn};
 
-use super::engine::spawn_until;
 use super::introduction::Introduced;
-use super::recover::RECOVERY_ADVICE;
-use super::{Error, Inner, Quorum};
 use crate::net;
 use crate::protocol::native::{FormedCluster, Refused};
+use crate::quorum::engine::spawn_until;
+use crate::quorum::recover::RECOVERY_ADVICE;
+use crate::quorum::{Error, Inner, Quorum};
 use crate::types::roles::Roles;
 use crate::types::{ClusterId, HostPort, NodeId, tasks, time};
 
@@ -68,7 +68,11 @@ impl Plan {
         self.seeds().into_iter().map(identify).collect()
     }
 
-    pub(super) fn check_cluster_id(&self, holder: &str, found: ClusterId) -> Result<(), Error> {
+    pub(in crate::quorum) fn check_cluster_id(
+        &self,
+        holder: &str,
+        found: ClusterId,
+    ) -> Result<(), Error> {
         match self.cluster_id {
             Some(configured) if configured != found => Err(Error::Formation(format!(
                 "cluster.id is {configured}, but {holder} belongs to cluster {found}; correct or remove cluster.id"
@@ -269,7 +273,7 @@ impl Inner {
     }
 
     /// Whether the node at this address, which has just answered, can be trusted to share this node's history.
-    pub(super) async fn shares_founders(&self, address: &HostPort) -> bool {
+    pub(in crate::quorum) async fn shares_founders(&self, address: &HostPort) -> bool {
         if self.plan.get().is_none() {
             return true;
         }

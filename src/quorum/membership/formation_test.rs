@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use super::super::transport::{Router, Transport};
-use super::super::{MetaDirectory, Quorum, QuorumConfig};
 use super::*;
 use crate::net::{BoxFuture, Identity, ProbeOutcome, Reply};
 use crate::protocol::native::Frame;
 use crate::quorum::store::state_machine::Fault;
+use crate::quorum::transport::{Router, Transport};
+use crate::quorum::{MetaDirectory, Quorum, QuorumConfig};
 use crate::types::Uuid;
 
 fn address(port: u16) -> HostPort {

@@ -18,14 +18,14 @@ use openraft::type_config::alias::StoredMembershipOf;
 use openraft::{ChangeMembers, Instant as _, LinearizerOption, Membership, ReadPolicy};
 use tracing::{debug, info, warn};
 
-use super::Inner;
-use super::controller_loop::{Answer, Answering, ControllerLoop, Unanswered};
-use super::raft::{Member, Raft, TypeConfig};
-use super::transport::Transport;
 use crate::controller::{ControllerReply, ControllerRequest, Refusal};
 use crate::net::ProbeOutcome;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{JoinReply, JoinRequest, NodeHello, WireError};
+use crate::quorum::Inner;
+use crate::quorum::controller_loop::{Answer, Answering, ControllerLoop, Unanswered};
+use crate::quorum::raft::{Member, Raft, TypeConfig};
+use crate::quorum::transport::Transport;
 use crate::types::{NodeId, RaftNodeId, tasks, time};
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -35,13 +35,13 @@ const LAG_MAX: u64 = 64;
 const SILENCE: Duration = Duration::from_secs(2);
 /// A machine that was switched off refuses nothing. Its node id may be given away when nothing was heard from there for so
 /// long, while its successor kept asking: rounds in which it meets other silent machines take seconds.
-pub(super) const GONE_AFTER: Duration = Duration::from_secs(10);
+pub(in crate::quorum) const GONE_AFTER: Duration = Duration::from_secs(10);
 
 type Change = ChangeMembers<RaftNodeId, Member>;
 
 impl Inner {
     /// Answers [`JoinRequest`].
-    pub(super) async fn on_join(
+    pub(in crate::quorum) async fn on_join(
         &self,
         from: Option<&NodeHello>,
         request: JoinRequest,
@@ -157,7 +157,7 @@ impl Inner {
 
 /// Members that did not answer a successor's question whether they run: since when, and when it was asked last.
 #[derive(Debug, Default)]
-pub(super) struct Silent(BTreeMap<RaftNodeId, (Instant, Instant)>);
+pub(in crate::quorum) struct Silent(BTreeMap<RaftNodeId, (Instant, Instant)>);
 
 impl Silent {
     /// Notes what a probe found. Whether the member has answered none for [`GONE_AFTER`], asked again and again.
@@ -184,7 +184,7 @@ fn is_heard(data: &RaftDataMetrics<TypeConfig>, id: RaftNodeId) -> bool {
 impl ControllerLoop {
     /// Finishes what another leader began; then gives the place of a voter that lost its disk to its successor, when that
     /// is due.
-    pub(super) fn tend_voters(&mut self) {
+    pub(in crate::quorum) fn tend_voters(&mut self) {
         if self.is_changing_members() {
             return;
         }
@@ -195,12 +195,12 @@ impl ControllerLoop {
         }
     }
 
-    pub(super) fn is_changing_members(&self) -> bool {
+    pub(in crate::quorum) fn is_changing_members(&self) -> bool {
         self.membership_change.strong_count() > 0
     }
 
     /// No other change begins until this is dropped.
-    pub(super) fn begin_change(&mut self) -> Arc<()> {
+    pub(in crate::quorum) fn begin_change(&mut self) -> Arc<()> {
         let under_way = Arc::new(());
         self.membership_change = Arc::downgrade(&under_way);
         under_way
@@ -262,7 +262,11 @@ impl ControllerLoop {
     }
 
     /// What an operator asks for. The answer comes when it is done.
-    pub(super) fn change_quorum(&mut self, request: &ControllerRequest, answering: Answering) {
+    pub(in crate::quorum) fn change_quorum(
+        &mut self,
+        request: &ControllerRequest,
+        answering: Answering,
+    ) {
         let present = self.present();
         let is_changing =
             self.is_changing_members() || unfinished_change(present.members.membership()).is_some();
@@ -284,7 +288,7 @@ impl ControllerLoop {
     }
 
     /// Carries out `change` in the background, and passes the outcome to `report`.
-    pub(super) fn start_change(
+    pub(in crate::quorum) fn start_change(
         &mut self,
         present: Present,
         change: Planned,
@@ -454,7 +458,7 @@ async fn carry_out(raft: &Raft, present: &Present, change: Planned) -> Answer {
     }
 }
 
-pub(super) enum Planned {
+pub(in crate::quorum) enum Planned {
     Nothing,
     /// Who shall vote.
     Voters(BTreeSet<RaftNodeId>),
@@ -462,17 +466,17 @@ pub(super) enum Planned {
 }
 
 /// The quorum as the active controller sees it at one moment.
-pub(super) struct Present {
-    pub(super) me: RaftNodeId,
-    pub(super) members: Arc<StoredMembershipOf<TypeConfig>>,
-    pub(super) voters: BTreeSet<RaftNodeId>,
+pub(in crate::quorum) struct Present {
+    pub(in crate::quorum) me: RaftNodeId,
+    pub(in crate::quorum) members: Arc<StoredMembershipOf<TypeConfig>>,
+    pub(in crate::quorum) voters: BTreeSet<RaftNodeId>,
     heard: BTreeSet<RaftNodeId>,
     caught_up: BTreeSet<RaftNodeId>,
     transport: Transport,
 }
 
 impl ControllerLoop {
-    pub(super) fn present(&self) -> Present {
+    pub(in crate::quorum) fn present(&self) -> Present {
         let (me, members) = {
             let server = self.server.borrow_watched();
             (server.id, server.membership_config.clone())
@@ -496,11 +500,11 @@ impl ControllerLoop {
 }
 
 impl Present {
-    pub(super) fn is_heard(&self, id: RaftNodeId) -> bool {
+    pub(in crate::quorum) fn is_heard(&self, id: RaftNodeId) -> bool {
         self.heard.contains(&id)
     }
 
-    pub(super) fn has_caught_up(&self, id: RaftNodeId) -> bool {
+    pub(in crate::quorum) fn has_caught_up(&self, id: RaftNodeId) -> bool {
         self.caught_up.contains(&id)
     }
 

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 
-use super::network::Members;
 use crate::net::Peers;
+use crate::quorum::network::Members;
 use crate::types::tasks;
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs until Raft stops.
-pub(super) async fn keep_resolved(mut members: Members, peers: Peers) {
+pub(in crate::quorum) async fn keep_resolved(mut members: Members, peers: Peers) {
     loop {
         let membership = members.borrow_watched().membership_config.clone();
         for (_, member) in membership.nodes() {

@@ -18,16 +18,16 @@ use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
 use tracing::{debug, info, warn};
 
-use super::engine::spawn_until;
-use super::raft::Member;
-use super::recover::RECOVERY_ADVICE;
-use super::{Error, Inner, set_aside};
 use crate::metadata::MetadataImage;
 use crate::net;
 use crate::protocol::native::{
     FormReply, FormRequest, FormedCluster, FormedVoter, JoinReply, JoinRequest, Kind, Refused,
     WireError,
 };
+use crate::quorum::engine::spawn_until;
+use crate::quorum::raft::Member;
+use crate::quorum::recover::RECOVERY_ADVICE;
+use crate::quorum::{Error, Inner, set_aside};
 use crate::types::{HostPort, NodeId, random, tasks, time};
 
 const RETRY: Duration = Duration::from_millis(15);
@@ -38,7 +38,7 @@ const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
 const QUIET_JOIN: Duration = Duration::from_secs(10);
 
 impl Inner {
-    pub(super) async fn form_or_join(
+    pub(in crate::quorum) async fn form_or_join(
         self: &Arc<Self>,
         seeds: &[(NodeId, HostPort)],
     ) -> Result<(), Error> {
@@ -161,7 +161,10 @@ impl Inner {
     }
 
     /// One round of asking everybody. Writes the cluster down if one is found or may be decided.
-    pub(super) async fn form(&self, seeds: &BTreeMap<NodeId, HostPort>) -> Result<(), Error> {
+    pub(in crate::quorum) async fn form(
+        &self,
+        seeds: &BTreeMap<NodeId, HostPort>,
+    ) -> Result<(), Error> {
         let me = self.identity.node_id;
         let others = seeds.iter().filter(|(node_id, _)| **node_id != me);
         let mut voters = vec![FormedVoter {
@@ -202,7 +205,7 @@ impl Inner {
         self.adopt(&cluster)
     }
 
-    pub(super) fn adopt(&self, cluster: &FormedCluster) -> Result<(), Error> {
+    pub(in crate::quorum) fn adopt(&self, cluster: &FormedCluster) -> Result<(), Error> {
         if let Some(plan) = self.plan.get() {
             plan.check_cluster_id("the quorum", cluster.cluster_id)?;
         }
@@ -244,7 +247,11 @@ impl Inner {
     }
 
     /// Most failures pass: the other node is starting. Some need an operator.
-    pub(super) fn is_final(&self, address: &HostPort, error: net::Error) -> Result<(), Error> {
+    pub(in crate::quorum) fn is_final(
+        &self,
+        address: &HostPort,
+        error: net::Error,
+    ) -> Result<(), Error> {
         match error {
             net::Error::Refused { refused: Refused::OtherCluster { theirs }, .. } => {
                 Err(Error::Formation(format!(
@@ -267,7 +274,7 @@ impl Inner {
     }
 
     /// Answers [`FormRequest`]. May be asked before this node knows its own list of peers.
-    pub(super) fn on_form(&self, request: &FormRequest) -> Result<FormReply, WireError> {
+    pub(in crate::quorum) fn on_form(&self, request: &FormRequest) -> Result<FormReply, WireError> {
         let failed = |error: Error| WireError::Failed(error.to_string());
         if let (None, Some(decided)) = (self.config.directory.cluster(), &request.decided) {
             let expected: BTreeSet<NodeId> = self.seeds.lock().keys().copied().collect();

@@ -9,12 +9,12 @@ use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
 use tracing::{info, warn};
 
-use super::controller_loop::ControllerLoop;
 use super::discovery::Plan;
-use super::engine::spawn_until;
 use super::introduction::introduce;
-use super::{Error, Inner, Quorum};
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest};
+use crate::quorum::controller_loop::ControllerLoop;
+use crate::quorum::engine::spawn_until;
+use crate::quorum::{Error, Inner, Quorum};
 use crate::types::roles::Roles;
 use crate::types::{NodeId, RaftNodeId, tasks};
 
@@ -82,12 +82,12 @@ impl Inner {
         partitions.filter(|it| it.replicas.contains(&self.identity.node_id)).count()
     }
 
-    pub(super) fn is_broker_only(&self) -> bool {
+    pub(in crate::quorum) fn is_broker_only(&self) -> bool {
         self.plan.get().is_some_and(|plan| plan.roles == Roles::Broker)
     }
 
     /// Starts the task that brings the cluster's metadata in line with this member's roles.
-    pub(super) fn settle_roles(self: &Arc<Self>, plan: &Plan) {
+    pub(in crate::quorum) fn settle_roles(self: &Arc<Self>, plan: &Plan) {
         let settling = Box::pin(settle(Arc::downgrade(self), plan.clone()));
         self.tasks.lock().push(spawn_until(&self.stopping, settling));
     }
@@ -150,13 +150,13 @@ async fn settle(node: Weak<Inner>, plan: Plan) {
 }
 
 impl ControllerLoop {
-    pub(super) fn is_known_broker_only(&self, node_id: NodeId) -> bool {
+    pub(in crate::quorum) fn is_known_broker_only(&self, node_id: NodeId) -> bool {
         let profiles = self.tools.contacts.profiles();
         profiles.iter().any(|(id, profile)| *id == node_id && profile.roles == Roles::Broker)
     }
 
     /// Asks each of these members for its roles before it becomes a voter.
-    pub(super) fn check_may_vote(
+    pub(in crate::quorum) fn check_may_vote(
         &self,
         disks: &[RaftNodeId],
     ) -> impl Future<Output = Result<(), String>> + Send + use<> {

@@ -4,12 +4,12 @@ use std::path::Path;
 
 use parking_lot::Mutex;
 
-use super::super::transport::Router;
-use super::super::{MetaDirectory, Quorum, QuorumConfig};
 use super::*;
 use crate::net::{BoxFuture, Error, Identity, Reply};
 use crate::protocol::native::Frame;
 use crate::quorum::store::state_machine::Fault;
+use crate::quorum::transport::Router;
+use crate::quorum::{MetaDirectory, Quorum, QuorumConfig};
 use crate::types::HostPort;
 
 /// Nodes of this process, which reach each other.

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::Inner;
-use super::contacts::Contacts;
-use super::transport::Transport;
 use crate::codec::{self, Envelope};
 use crate::metadata::FORMAT_LEVEL_MAX;
 use crate::net::{self, Identity, Reply};
 use crate::protocol::native::{FormReply, FormRequest, Frame, Kind, NodeHello, WireError};
+use crate::quorum::Inner;
+use crate::quorum::contacts::Contacts;
+use crate::quorum::transport::Transport;
 use crate::types::roles::Roles;
 use crate::types::{HostPort, NodeId};
 
@@ -23,16 +23,16 @@ const PROFILE: Envelope =
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Profile {
-    pub(super) roles: Roles,
-    pub(super) peer: HostPort,
-    pub(super) format_level_max: i16,
+pub(in crate::quorum) struct Profile {
+    pub(in crate::quorum) roles: Roles,
+    pub(in crate::quorum) peer: HostPort,
+    pub(in crate::quorum) format_level_max: i16,
     /// The controllers that this node is ready to form or join a cluster with. Empty until it is.
-    pub(super) founders: BTreeSet<NodeId>,
+    pub(in crate::quorum) founders: BTreeSet<NodeId>,
 }
 
 impl Profile {
-    pub(super) fn new(peer: HostPort) -> Self {
+    pub(in crate::quorum) fn new(peer: HostPort) -> Self {
         let (roles, founders) = (Roles::Combined, BTreeSet::new());
         Self { roles, peer, format_level_max: FORMAT_LEVEL_MAX, founders }
     }
@@ -40,23 +40,23 @@ impl Profile {
 
 /// The answer of the node at one address.
 #[derive(Debug, Clone)]
-pub(super) struct Introduced {
-    pub(super) node: FormReply,
+pub(in crate::quorum) struct Introduced {
+    pub(in crate::quorum) node: FormReply,
     /// `None` from a release without roles.
-    pub(super) profile: Option<Profile>,
+    pub(in crate::quorum) profile: Option<Profile>,
 }
 
 impl Introduced {
-    pub(super) fn is_broker_only(&self) -> bool {
+    pub(in crate::quorum) fn is_broker_only(&self) -> bool {
         self.profile.as_ref().is_some_and(|profile| profile.roles == Roles::Broker)
     }
 }
 
-pub(super) fn is_introduction(frame: &Frame) -> bool {
+pub(in crate::quorum) fn is_introduction(frame: &Frame) -> bool {
     PROFILE.open_versioned(&frame.payload).is_ok()
 }
 
-pub(super) async fn introduce(
+pub(in crate::quorum) async fn introduce(
     transport: &Transport,
     identity: &Identity,
     contacts: &Contacts,
@@ -77,17 +77,20 @@ pub(super) async fn introduce(
 }
 
 impl Inner {
-    pub(super) async fn introduce(&self, address: &HostPort) -> Result<Introduced, net::Error> {
+    pub(in crate::quorum) async fn introduce(
+        &self,
+        address: &HostPort,
+    ) -> Result<Introduced, net::Error> {
         introduce(&self.transport, &self.identity, &self.contacts, address).await
     }
 
-    pub(super) fn own_introduction(&self) -> Introduced {
+    pub(in crate::quorum) fn own_introduction(&self) -> Introduced {
         let (node_id, directory_id) = (self.identity.node_id, self.identity.directory_id);
         let node = FormReply { node_id, directory_id, cluster: self.config.directory.cluster() };
         Introduced { node, profile: Some(self.contacts.own_profile.lock().clone()) }
     }
 
-    pub(super) fn on_introduction(
+    pub(in crate::quorum) fn on_introduction(
         &self,
         from: Option<NodeHello>,
         frame: &Frame,
