@@ -84,11 +84,11 @@ cluster:
 # Crashes at the boundaries between operations on a disk that a tape recorded, and around compaction: CASES random histories.
 CASES ?= 200
 crash:
-	CRASH_CASES=$(CASES) cargo test --locked --lib $(ARGS) -- storage::crash_test compaction_model_test
+	CRASH_CASES=$(CASES) cargo test --locked --lib $(ARGS) -- storage::tests::crash_test compaction_model_test
 
 # How long a log directory takes to open: 10,000 partitions, and 3 GiB in one.
 start-time:
-	cargo test --release --locked --features long-tests --lib storage::start_time -- --nocapture --test-threads 1
+	cargo test --release --locked --features long-tests --lib storage::tests::start_time -- --nocapture --test-threads 1
 
 # Random faults under load for DURATION, on the release build, and the verdict of the checker. SEED draws them again.
 DURATION ?= 5m

@@ -7,6 +7,8 @@
 //! retried: its directory goes offline and every later call that needs the disk fails. An idle partition has no
 //! thread, no timer and no open file, and no file at all until its first record.
 
+#[cfg(test)]
+mod tests;
 mod agenda;
 mod checkpoint;
 mod compaction;
@@ -50,43 +52,6 @@ pub(crate) mod survey;
 mod syncer;
 mod transactions;
 
-#[cfg(test)]
-mod crash_test;
-#[cfg(test)]
-mod damage_test;
-#[cfg(test)]
-mod flush_test;
-#[cfg(test)]
-mod fuzz_test;
-#[cfg(test)]
-mod inspect_test;
-#[cfg(test)]
-mod model_test;
-#[cfg(test)]
-mod move_test;
-#[cfg(test)]
-mod ownership_test;
-#[cfg(test)]
-mod recovery_test;
-#[cfg(test)]
-mod retention_test;
-#[cfg(test)]
-mod roll_test;
-#[cfg(test)]
-mod segments_test;
-#[cfg(test)]
-mod shutdown_test;
-#[cfg(test)]
-mod single_fault_test;
-#[cfg(test)]
-mod start_test;
-#[cfg(test)]
-#[cfg(feature = "long-tests")]
-mod start_time_test;
-#[cfg(test)]
-mod test_support;
-#[cfg(test)]
-mod transactions_test;
 
 pub use compaction::{CompactionConfig, CompactionFigures};
 pub use config::{OnTrouble, StorageConfig};

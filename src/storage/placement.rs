@@ -48,11 +48,11 @@ pub(super) fn choose<'a>(dirs: &[&'a Arc<LogDir>]) -> Option<&'a Arc<LogDir>> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::test_support::{TOPIC_ID, append, batch, name};
     use super::super::{LogDirs, StorageConfig};
     use super::*;
     use crate::metadata::config::{Durability, TopicConfig};
     use crate::record::Compression;
+    use crate::storage::tests::test_support::{TOPIC_ID, append, batch, name};
 
     #[test]
     fn new_logs_go_where_there_is_less_and_still_spread() {

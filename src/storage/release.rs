@@ -57,8 +57,8 @@ mod tests {
     use std::os::unix::fs::symlink;
     use std::path::PathBuf;
 
-    use super::super::test_support::wait_until;
     use super::*;
+    use crate::storage::tests::test_support::wait_until;
 
     const SEGMENT: &str = "00000000000000000000.log";
     const DELETED: &str = "t-0.0123456789abcdef0123456789abcdef-delete";

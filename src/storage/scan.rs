@@ -197,9 +197,9 @@ impl<'f> Scanner<'f> {
 mod tests {
     use std::os::unix::fs::FileExt;
 
-    use super::super::test_support::batch;
     use super::*;
     use crate::record::{Compression, assign_offset};
+    use crate::storage::tests::test_support::batch;
     use crate::types::LeaderEpoch;
 
     #[test]

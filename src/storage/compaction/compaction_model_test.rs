@@ -7,11 +7,11 @@ use std::sync::Arc;
 use proptest::prelude::*;
 
 use super::super::log_dir::{CLEAN_ENDS, HIGH_WATERMARKS};
-use super::super::test_support::{Disk, cases, read_all};
 use super::testing::*;
 use crate::metadata::config::TopicConfig;
 use crate::record::{Compression, assign_offset, batches};
 use crate::storage::PartitionLog;
+use crate::storage::tests::test_support::{Disk, cases, read_all};
 use crate::types::{LeaderEpoch, Offset, TimestampMs};
 
 #[derive(Debug, Clone)]

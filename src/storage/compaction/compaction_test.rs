@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use super::super::inspect::verify;
 use super::super::segment::file_name;
-use super::super::test_support::{Disk, append, read_all, wait_until};
 use super::choice::{Verdict, judge};
 use super::pass::Stop;
 use super::testing::*;
 use crate::metadata::config::{CleanupPolicy, TopicConfig};
 use crate::record::{Compression, assign_offset, batches};
+use crate::storage::tests::test_support::{Disk, append, read_all, wait_until};
 use crate::storage::{CompactionConfig, PartitionLog};
 use crate::types::{LeaderEpoch, Offset};
 

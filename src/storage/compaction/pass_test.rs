@@ -6,13 +6,13 @@ use rustix::io::Errno;
 
 use super::super::fs::tape::{Fault, Kind, Tape};
 use super::super::segment::Segment;
-use super::super::test_support::wait_until;
 use super::pace::Pace;
 use super::pass::{Stop, clean};
 use super::testing::*;
 use super::{Compaction, CompactionConfig};
 use crate::record::Compression;
 use crate::storage::PartitionLog;
+use crate::storage::tests::test_support::wait_until;
 use crate::types::{Offset, ProducerId};
 
 fn roll(log: &Arc<PartitionLog>) {

@@ -5,10 +5,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::super::fs::tape::{Crash, Tape};
-use super::super::test_support::{Disk, read_all, wait_until};
 use super::testing::*;
 use crate::metadata::config::Durability;
 use crate::storage::PartitionLog;
+use crate::storage::tests::test_support::{Disk, read_all, wait_until};
 use crate::types::Offset;
 
 /// Several groups of segments, with tombstones.

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::super::log::View;
-use super::super::test_support::{Disk, read_all, wait_until};
 use super::choice::{Dirt, Verdict, judge};
 use super::pace::Pace;
 use super::pass::{Done, Stop, clean};
@@ -14,6 +13,7 @@ use crate::record::{
     BatchBuilder, Compression, EndMarker, assign_offset, batches, end_marker, records,
 };
 use crate::storage::PartitionLog;
+use crate::storage::tests::test_support::{Disk, read_all, wait_until};
 use crate::types::{LeaderEpoch, Offset, ProducerId, TimestampMs};
 
 pub(super) const COMPACT: CleanupPolicy = CleanupPolicy { compact: true, delete: false };

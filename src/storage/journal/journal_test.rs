@@ -14,13 +14,13 @@ use super::super::compaction::testing::{
 };
 use super::super::fs::tape::{Crash, Fault, Kind, Tape};
 use super::super::start::Opener;
-use super::super::test_support::{
-    TOPIC_ID, append, batch, name, read_all, small_config, wait_until,
-};
 use super::super::{LogDirs, OnDurable, PartitionLog, RecoveredLogs, StorageConfig};
 use super::{JOURNAL, StoredJournal, find_lacks};
 use crate::metadata::config::{Durability, TopicConfig};
 use crate::record::Compression;
+use crate::storage::tests::test_support::{
+    TOPIC_ID, append, batch, name, read_all, small_config, wait_until,
+};
 use crate::types::random::Seeded;
 use crate::types::{BrokerEpoch, TopicId, Uuid};
 

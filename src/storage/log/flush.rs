@@ -393,7 +393,7 @@ mod tests {
     use super::*;
     use crate::metadata::config::Durability;
     use crate::record::Compression;
-    use crate::storage::test_support::{Disk, append, batch, small_config};
+    use crate::storage::tests::test_support::{Disk, append, batch, small_config};
 
     /// Otherwise what is appended while it is synced would count as synced.
     #[test]

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use rustix::io::Errno;
 
-use super::fs::spoil::Spoiled;
-use super::fs::tape::{Fault, Kind, Tape};
 use super::test_support::{Disk, append, batch, read_all, small_config, wait_until};
-use super::{Error, PartitionLog, ReadError, TimestampedOffset};
 use crate::metadata::config::{Durability, TopicConfig};
 use crate::record::{Compression, batches};
+use crate::storage::fs::spoil::Spoiled;
+use crate::storage::fs::tape::{Fault, Kind, Tape};
+use crate::storage::{Error, PartitionLog, ReadError, TimestampedOffset};
 use crate::types::Offset;
 
 /// The files of segments, in order.

@@ -6,16 +6,16 @@ use std::sync::{Arc, OnceLock};
 use proptest::prelude::*;
 use proptest::sample::Index;
 
-use super::inspect::{Fault, verify};
 use super::test_support::{Disk, TOPIC_ID, batch, name, small_config};
-use super::{
-    Aborted, Admission, AppendError, LogDirs, PartitionLog, Space, StorageConfig,
-    TransactionMarker, VerificationGuard,
-};
 use crate::metadata::config::{Durability, TopicConfig};
 use crate::protocol::ErrorCode;
 use crate::record::{
     Batch, BatchBuilder, BatchHeader, Compression, EndMarker, assign_offset, end_marker,
+};
+use crate::storage::inspect::{Fault, verify};
+use crate::storage::{
+    Aborted, Admission, AppendError, LogDirs, PartitionLog, Space, StorageConfig,
+    TransactionMarker, VerificationGuard,
 };
 use crate::types::time::wall_ms;
 use crate::types::{LeaderEpoch, Offset, ProducerId};
@@ -389,7 +389,7 @@ fn run(steps: Vec<Step>) {
                 drop(log);
                 if is_clean {
                     let verified = verify(&disk.partition_path("t")).unwrap();
-                    let wrong = |it: &super::inspect::Finding| it.fault != Fault::Epochs;
+                    let wrong = |it: &crate::storage::inspect::Finding| it.fault != Fault::Epochs;
                     assert!(!verified.findings.iter().any(wrong), "{:?}", verified.findings);
                 }
                 log = disk.open().remove(0);

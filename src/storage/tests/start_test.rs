@@ -7,10 +7,10 @@ use std::sync::Arc;
 use tempfile::TempDir;
 
 use super::test_support::{append, batch, name};
-use super::{Error, LogDirs, RecoveredLogs, StorageConfig};
 use crate::metadata::config::Durability;
 use crate::metadata::test_support::image_with_topic;
 use crate::record::Compression;
+use crate::storage::{Error, LogDirs, RecoveredLogs, StorageConfig};
 use crate::types::BrokerEpoch;
 
 fn open(temp: &Path) -> Result<(LogDirs, RecoveredLogs), Error> {

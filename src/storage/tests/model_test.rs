@@ -2,15 +2,15 @@
 
 use proptest::prelude::*;
 
-use super::log::TimestampedOffset;
 use super::test_support::{
     Disk, append, batch, idempotent_batch, read_all, small_config, wait_until,
 };
-use super::{PartitionLog, ReadError};
 use crate::metadata::config::Durability;
 use crate::record::{
     Batch, Compression, ProduceRules, assign_offset, batches, records, validate, without_records,
 };
+use crate::storage::log::TimestampedOffset;
+use crate::storage::{PartitionLog, ReadError};
 use crate::types::{LeaderEpoch, Offset};
 
 #[derive(Debug, Clone)]
@@ -101,7 +101,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 #[derive(Default)]
-pub(super) struct Model {
+pub(in crate::storage) struct Model {
     /// Encoded, as they are in the log. Those below the start may be there or not.
     batches: Vec<Vec<u8>>,
     start: Offset,
@@ -117,7 +117,12 @@ fn parsed(bytes: &[u8]) -> Batch<'_> {
 }
 
 impl Model {
-    pub(super) fn of(batches: Vec<Vec<u8>>, start: Offset, end: Offset, epoch: i32) -> Self {
+    pub(in crate::storage) fn of(
+        batches: Vec<Vec<u8>>,
+        start: Offset,
+        end: Offset,
+        epoch: i32,
+    ) -> Self {
         Self { batches, start, end, epoch, ..Self::default() }
     }
 
@@ -165,7 +170,7 @@ fn offsets(bytes: &[u8]) -> Vec<(Offset, usize)> {
     batches(bytes).map(|batch| batch.unwrap().header).map(|h| (h.base_offset, h.size)).collect()
 }
 
-pub(super) fn check(log: &PartitionLog, model: &Model) {
+pub(in crate::storage) fn check(log: &PartitionLog, model: &Model) {
     assert_eq!((log.start_offset(), log.end_offset()), (model.start, model.end));
     let all: Vec<u8> = model.readable(model.start).flatten().copied().collect();
     assert!(

@@ -6,41 +6,41 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use super::{
+use crate::metadata::config::{Durability, TopicConfig};
+use crate::record::{BatchBuilder, Compression};
+use crate::storage::{
     Admission, AppendError, Appended, CompactionConfig, Error, LogDirs, PartitionLog,
     RecoveredLogs, StorageConfig,
 };
-use crate::metadata::config::{Durability, TopicConfig};
-use crate::record::{BatchBuilder, Compression};
 use crate::types::time::now;
 use crate::types::{BrokerEpoch, LeaderEpoch, Offset, TopicId, TopicPartition, Uuid};
 
-pub(super) const TOPIC_ID: TopicId = Uuid([7; 16]);
+pub(in crate::storage) const TOPIC_ID: TopicId = Uuid([7; 16]);
 
 /// A log directory that can be closed, or left as a crash leaves it, and opened again.
-pub(super) struct Disk {
-    pub(super) temp: TempDir,
-    pub(super) durability: Durability,
-    pub(super) retention_check_interval: Duration,
+pub(in crate::storage) struct Disk {
+    pub(in crate::storage) temp: TempDir,
+    pub(in crate::storage) durability: Durability,
+    pub(in crate::storage) retention_check_interval: Duration,
     /// `log.journal.bytes`.
-    pub(super) journal_size: u64,
+    pub(in crate::storage) journal_size: u64,
     compaction: CompactionConfig,
     dirs: Option<LogDirs>,
 }
 
 impl Disk {
-    pub(super) fn new(durability: Durability) -> Self {
+    pub(in crate::storage) fn new(durability: Durability) -> Self {
         Self::new_in(tempfile::tempdir().unwrap(), durability)
     }
 
-    pub(super) fn new_in(temp: TempDir, durability: Durability) -> Self {
+    pub(in crate::storage) fn new_in(temp: TempDir, durability: Durability) -> Self {
         let mut disk = Self::new_in_unopened(temp, durability);
         assert!(disk.open().is_empty());
         disk
     }
 
     /// Not opened yet.
-    pub(super) fn closed(
+    pub(in crate::storage) fn closed(
         temp: TempDir,
         durability: Durability,
         compaction: CompactionConfig,
@@ -49,60 +49,64 @@ impl Disk {
         Self { temp, durability, retention_check_interval, journal_size: 0, compaction, dirs: None }
     }
 
-    pub(super) fn new_in_unopened(temp: TempDir, durability: Durability) -> Self {
+    pub(in crate::storage) fn new_in_unopened(temp: TempDir, durability: Durability) -> Self {
         Self::closed(temp, durability, CompactionConfig::default())
     }
 
-    pub(super) fn path(&self) -> &Path {
+    pub(in crate::storage) fn path(&self) -> &Path {
         self.temp.path()
     }
 
-    pub(super) fn dirs(&self) -> &LogDirs {
+    pub(in crate::storage) fn dirs(&self) -> &LogDirs {
         self.dirs.as_ref().unwrap()
     }
 
-    pub(super) fn open(&mut self) -> RecoveredLogs {
+    pub(in crate::storage) fn open(&mut self) -> RecoveredLogs {
         self.try_open().unwrap()
     }
 
-    pub(super) fn try_open(&mut self) -> Result<RecoveredLogs, Error> {
+    pub(in crate::storage) fn try_open(&mut self) -> Result<RecoveredLogs, Error> {
         let config = StorageConfig {
             retention_check_interval: self.retention_check_interval,
             recovery_threads: 2,
             compaction: self.compaction.clone(),
             ..StorageConfig::test_min(self.path(), self.durability)
         };
-        let on_durable: super::OnDurable = Arc::new(|_| {});
-        let opener = super::start::Opener::Embedded;
+        let on_durable: crate::storage::OnDurable = Arc::new(|_| {});
+        let opener = crate::storage::start::Opener::Embedded;
         let (dirs, logs) = LogDirs::open_as(opener, &config, &on_durable, self.journal_size)?;
         self.dirs = Some(dirs);
         Ok(logs)
     }
 
-    pub(super) fn shut_down(&mut self) {
+    pub(in crate::storage) fn shut_down(&mut self) {
         self.dirs.take().unwrap().shut_down(BrokerEpoch(42));
     }
 
     /// What `kill -9` leaves.
-    pub(super) fn crash(&mut self) {
+    pub(in crate::storage) fn crash(&mut self) {
         self.dirs = None;
     }
 
-    pub(super) fn create(&self, topic: &str, config: &TopicConfig) -> Arc<PartitionLog> {
+    pub(in crate::storage) fn create(
+        &self,
+        topic: &str,
+        config: &TopicConfig,
+    ) -> Arc<PartitionLog> {
         self.dirs().create(&name(topic, 0), TOPIC_ID, Arc::new(config.clone())).unwrap()
     }
 
-    pub(super) fn partition_path(&self, topic: &str) -> PathBuf {
+    pub(in crate::storage) fn partition_path(&self, topic: &str) -> PathBuf {
         self.path().join(format!("{topic}-0"))
     }
 
     /// Names of the files of a partition, sorted.
-    pub(super) fn files(&self, topic: &str) -> Vec<String> {
+    pub(in crate::storage) fn files(&self, topic: &str) -> Vec<String> {
         names_in(&self.partition_path(topic))
     }
 
     /// Names in the log directory, sorted.
-    pub(super) fn names(&self) -> Vec<String> {
+    pub(in crate::storage) fn names(&self) -> Vec<String> {
         names_in(self.path())
     }
 }
@@ -115,12 +119,12 @@ fn names_in(dir: &Path) -> Vec<String> {
     names
 }
 
-pub(super) fn name(topic: &str, partition: i32) -> TopicPartition {
+pub(in crate::storage) fn name(topic: &str, partition: i32) -> TopicPartition {
     TopicPartition { topic: topic.into(), partition }
 }
 
 /// Tiny segments and indexes, so that rare things happen often.
-pub(super) fn small_config() -> TopicConfig {
+pub(in crate::storage) fn small_config() -> TopicConfig {
     TopicConfig {
         segment_bytes: 2_000,
         index_interval_bytes: 250,
@@ -130,7 +134,7 @@ pub(super) fn small_config() -> TopicConfig {
     }
 }
 
-pub(super) fn batch(compression: Compression, records: &[(i64, usize)]) -> Vec<u8> {
+pub(in crate::storage) fn batch(compression: Compression, records: &[(i64, usize)]) -> Vec<u8> {
     let mut builder = BatchBuilder::new(compression);
     for (timestamp_ms, size) in records {
         let value: Vec<u8> = (0..=250).cycle().take(*size).collect();
@@ -139,7 +143,11 @@ pub(super) fn batch(compression: Compression, records: &[(i64, usize)]) -> Vec<u
     builder.build()
 }
 
-pub(super) fn idempotent_batch(producer_id: i64, sequence: i32, records: i32) -> Vec<u8> {
+pub(in crate::storage) fn idempotent_batch(
+    producer_id: i64,
+    sequence: i32,
+    records: i32,
+) -> Vec<u8> {
     let mut builder = BatchBuilder::new(Compression::None);
     builder.set_producer(producer_id, 0, sequence);
     for index in 0..records {
@@ -148,7 +156,7 @@ pub(super) fn idempotent_batch(producer_id: i64, sequence: i32, records: i32) ->
     builder.build()
 }
 
-pub(super) fn append(
+pub(in crate::storage) fn append(
     log: &PartitionLog,
     leader_epoch: i32,
     mut batch: Vec<u8>,
@@ -158,7 +166,7 @@ pub(super) fn append(
 }
 
 /// Everything from `from` to the end.
-pub(super) fn read_all(log: &PartitionLog, from: Offset) -> Vec<u8> {
+pub(in crate::storage) fn read_all(log: &PartitionLog, from: Offset) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut next = from;
     while next < log.end_offset() {
@@ -170,7 +178,7 @@ pub(super) fn read_all(log: &PartitionLog, from: Offset) -> Vec<u8> {
     bytes
 }
 
-pub(super) fn wait_until(what: &str, condition: impl Fn() -> bool) {
+pub(in crate::storage) fn wait_until(what: &str, condition: impl Fn() -> bool) {
     let deadline = now() + Duration::from_secs(60);
     while !condition() {
         assert!(now() < deadline, "waited too long until {what}");
@@ -179,6 +187,6 @@ pub(super) fn wait_until(what: &str, condition: impl Fn() -> bool) {
 }
 
 /// How many random histories a test of crashes draws: `make crash` asks for more than the suite has time for.
-pub(super) fn cases(default: u32) -> u32 {
+pub(in crate::storage) fn cases(default: u32) -> u32 {
     std::env::var("CRASH_CASES").ok().and_then(|cases| cases.parse().ok()).unwrap_or(default)
 }

@@ -7,9 +7,9 @@ use std::path::Path;
 use super::test_support::{
     Disk, TOPIC_ID, append, batch, idempotent_batch, name, read_all, small_config, wait_until,
 };
-use super::{AppendError, Error, LogDirs, ReadError, StorageConfig};
 use crate::metadata::config::{Durability, TopicConfig};
 use crate::record::{Compression, batches};
+use crate::storage::{AppendError, Error, LogDirs, ReadError, StorageConfig};
 use crate::types::{BrokerEpoch, LeaderEpoch, Offset};
 
 const LOG_0: &str = "00000000000000000000.log";

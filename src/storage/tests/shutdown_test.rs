@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use super::PartitionLog;
-use super::manifest::{LogEntry, Offsets};
 use super::test_support::{Disk, append, batch, read_all, small_config, wait_until};
 use crate::metadata::config::{Durability, TopicConfig};
 use crate::record::Compression;
+use crate::storage::PartitionLog;
+use crate::storage::manifest::{LogEntry, Offsets};
 
 const BATCHES: usize = 30;
 

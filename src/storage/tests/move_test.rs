@@ -7,12 +7,12 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use rustix::io::Errno;
 
-use super::fs::tape::{Fault, Kind, Tape};
-use super::log::Move;
 use super::test_support::*;
-use super::{Error, LogDirs, MoveRefusal, PartitionLog, RecoveredLogs, StorageConfig};
 use crate::metadata::config::{Durability, TopicConfig};
 use crate::record::Compression;
+use crate::storage::fs::tape::{Fault, Kind, Tape};
+use crate::storage::log::Move;
+use crate::storage::{Error, LogDirs, MoveRefusal, PartitionLog, RecoveredLogs, StorageConfig};
 use crate::types::BrokerEpoch;
 
 fn config(temp: &Path) -> StorageConfig {
@@ -246,17 +246,17 @@ fn of_two_copies_the_marked_one_does_not_count_and_alone_it_does() {
     for entry in std::fs::read_dir(&home).unwrap().flatten() {
         std::fs::copy(entry.path(), copy.join(entry.file_name())).unwrap();
     }
-    std::fs::write(copy.join(super::log::MOVE_MARK), "").unwrap();
+    std::fs::write(copy.join(crate::storage::log::MOVE_MARK), "").unwrap();
     let (dirs, logs) = open(temp.path(), u64::MAX);
     assert!(logs.len() == 1 && is_in(&logs[0], &temp.path().join("a")) && !copy.exists());
     drop((dirs, logs));
 
     std::fs::rename(&home, &copy).unwrap();
-    std::fs::write(copy.join(super::log::MOVE_MARK), "").unwrap();
+    std::fs::write(copy.join(crate::storage::log::MOVE_MARK), "").unwrap();
     let (_dirs, logs) = open(temp.path(), u64::MAX);
     assert!(is_in(&logs[0], &temp.path().join("b")));
     assert_eq!(logs[0].end_offset(), end);
-    assert!(!copy.join(super::log::MOVE_MARK).exists());
+    assert!(!copy.join(crate::storage::log::MOVE_MARK).exists());
 }
 
 /// A directory that was out of service comes back with replicas that were made anew elsewhere meanwhile.
@@ -364,7 +364,7 @@ fn a_move_that_came_to_nothing_leaves_no_offsets_of_its_log_behind() {
             std::fs::create_dir(b.join("t-0")).unwrap();
             let metadata = "t-0/partition.metadata";
             std::fs::copy(a.join(metadata), b.join(metadata)).unwrap();
-            std::fs::write(b.join("t-0").join(super::log::MOVE_MARK), "").unwrap();
+            std::fs::write(b.join("t-0").join(crate::storage::log::MOVE_MARK), "").unwrap();
             std::fs::write(b.join("log-start-offset-checkpoint"), "0\n1\nt 0 30\n").unwrap();
             let (opened, mut logs) = open(temp.path(), u64::MAX);
             (dirs, log) = (opened, logs.remove(0));

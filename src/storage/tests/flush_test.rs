@@ -7,14 +7,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use rustix::io::Errno;
 
-use super::fs::tape::{Fault, Kind, Tape};
 use super::test_support::{
     Disk, TOPIC_ID, append, batch, idempotent_batch, name, read_all, small_config, wait_until,
 };
-use super::{AppendError, LogDirs, StorageConfig};
 use crate::metadata::config::{Durability, TopicConfig};
 use crate::protocol::ErrorCode;
 use crate::record::{Compression, assign_offset};
+use crate::storage::fs::tape::{Fault, Kind, Tape};
+use crate::storage::{AppendError, LogDirs, StorageConfig};
 use crate::types::LeaderEpoch;
 
 fn one_record() -> Vec<u8> {
@@ -27,7 +27,7 @@ fn in_fsync_mode_the_durable_end_follows_and_says_so() {
     let calls = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&calls);
     let config = StorageConfig::test_min(temp.path(), Durability::Fsync);
-    let on_durable = move |log: &super::PartitionLog| {
+    let on_durable = move |log: &crate::storage::PartitionLog| {
         assert!(log.durable_end_offset() > 0);
         counter.fetch_add(1, Ordering::SeqCst);
     };

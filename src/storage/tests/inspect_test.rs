@@ -4,16 +4,16 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::Error;
-use super::fs::spoil::Spoiled;
-use super::inspect::{Aborted, Content, Fault, LogFile, read, stats, verify};
-use super::repair::{repair, repair_of};
 use super::test_support::{Disk, append, batch, idempotent_batch, read_all, small_config};
 use crate::metadata::config::Durability;
 use crate::protocol::ErrorCode;
 use crate::record::{
     Compression, DECOMPRESSED_SIZE_MAX, LENGTH_OVERHEAD, STORED_SIZE_MAX, records,
 };
+use crate::storage::Error;
+use crate::storage::fs::spoil::Spoiled;
+use crate::storage::inspect::{Aborted, Content, Fault, LogFile, read, stats, verify};
+use crate::storage::repair::{repair, repair_of};
 use crate::types::{LeaderEpoch, Offset, TimestampMs};
 
 /// Written by Kafka 4.4; its README says how.
@@ -177,7 +177,7 @@ fn a_directory_of_kafka_is_opened_and_served_as_it_is() {
             let log = &logs[0];
             let mut expected = Vec::new();
             for base in verify(&kafka(partition)).unwrap().files.segments {
-                let path = kafka(partition).join(super::segment::file_name(base, "log"));
+                let path = kafka(partition).join(crate::storage::segment::file_name(base, "log"));
                 expected.extend(fs::read(path).unwrap());
             }
             assert_eq!(read_all(log, log.start_offset()), expected, "{partition} {is_clean}");
@@ -261,7 +261,7 @@ fn every_damage_is_found_where_it_is() {
 }
 
 fn log(dir: &Path, base: Offset, kind: &str) -> PathBuf {
-    dir.join(super::segment::file_name(base, kind))
+    dir.join(crate::storage::segment::file_name(base, kind))
 }
 
 #[test]

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::test_support::{Disk, append, batch, read_all, small_config, wait_until};
-use super::{PartitionLog, ReadError};
 use crate::metadata::config::{CleanupPolicy, Durability, TopicConfig};
 use crate::record::Compression;
+use crate::storage::{PartitionLog, ReadError};
 use crate::types::Offset;
 use crate::types::time::wall_ms;
 

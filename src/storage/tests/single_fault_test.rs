@@ -8,24 +8,24 @@ use std::sync::Arc;
 
 use tempfile::TempDir;
 
-use super::compaction::testing::{
-    Producer, append_raw, batch_of, compact, compacted, marker, settle, without_thread,
-};
-use super::expectation::Checkpoint;
-use super::inspect::{Fault, verify};
-use super::segment::{base_offset, file_name};
-use super::survey::Survey;
 use super::test_support::{TOPIC_ID, cases, name, read_all, wait_until};
-use super::{Aborted, LogDirs, PartitionLog, RecoveredLogs, StorageConfig};
 use crate::metadata::config::{Durability, TopicConfig};
 use crate::record::{Compression, assign_offset, batches};
+use crate::storage::compaction::testing::{
+    Producer, append_raw, batch_of, compact, compacted, marker, settle, without_thread,
+};
+use crate::storage::expectation::Checkpoint;
+use crate::storage::inspect::{Fault, verify};
+use crate::storage::segment::{base_offset, file_name};
+use crate::storage::survey::Survey;
+use crate::storage::{Aborted, LogDirs, PartitionLog, RecoveredLogs, StorageConfig};
 use crate::types::random::Seeded;
 use crate::types::{BrokerEpoch, LeaderEpoch, Offset, Uuid};
 
 /// The files of a log directory, by relative path.
-pub(super) type Files = BTreeMap<PathBuf, Vec<u8>>;
+pub(in crate::storage) type Files = BTreeMap<PathBuf, Vec<u8>>;
 
-pub(super) fn read_files(root: &Path) -> Files {
+pub(in crate::storage) fn read_files(root: &Path) -> Files {
     let mut files = Files::new();
     for entry in fs::read_dir(root).unwrap().map(Result::unwrap) {
         let name = PathBuf::from(entry.file_name());
@@ -38,7 +38,7 @@ pub(super) fn read_files(root: &Path) -> Files {
     files
 }
 
-pub(super) fn write_files(root: &Path, files: &Files) {
+pub(in crate::storage) fn write_files(root: &Path, files: &Files) {
     for (path, content) in files {
         fs::create_dir_all(root.join(path).parent().unwrap()).unwrap();
         fs::write(root.join(path), content).unwrap();
@@ -52,13 +52,15 @@ fn dir_with(files: &Files) -> TempDir {
 }
 
 /// As a broker does after a clean stop or `kill -9`.
-pub(super) fn try_open(dirs: &[&Path]) -> super::Result<(LogDirs, RecoveredLogs)> {
+pub(in crate::storage) fn try_open(
+    dirs: &[&Path],
+) -> crate::storage::Result<(LogDirs, RecoveredLogs)> {
     let config = StorageConfig {
         dirs: dirs.iter().map(|dir| dir.to_path_buf()).collect(),
         compaction: without_thread(),
         ..StorageConfig::test_min(dirs[0], Durability::Fsync)
     };
-    let on_durable: super::OnDurable = Arc::new(|_| {});
+    let on_durable: crate::storage::OnDurable = Arc::new(|_| {});
     LogDirs::open_for_broker(&config, &on_durable, true, 0)
 }
 
@@ -191,7 +193,7 @@ fn slips(earlier: &Files, files: &Files, end: Offset, random: &mut Seeded) -> Ve
         }
         wrong("t-0/leader-epoch-checkpoint", format!("0\n2\n0 0\n99 {offset}\n"));
     }
-    wrong("t-0/partition.metadata", super::checkpoint::format_topic_id(Uuid([8; 16])));
+    wrong("t-0/partition.metadata", crate::storage::checkpoint::format_topic_id(Uuid([8; 16])));
     for mark in ["t-0/kontiki-damage", "t-0/kontiki-repair", "t-0/moving"] {
         wrong(mark, "version: 0\nfrom: 0\nsegment: 0\nreason: old\n".to_owned());
     }
@@ -211,7 +213,7 @@ fn slips(earlier: &Files, files: &Files, end: Offset, random: &mut Seeded) -> Ve
 }
 
 fn fsck_finds_loss(dir: &Path) -> bool {
-    let lock = super::repair::lock(dir).unwrap();
+    let lock = crate::storage::repair::lock(dir).unwrap();
     let mut survey = Survey::read(dir, lock.as_ref(), true).unwrap();
     if !survey.missing().unwrap().is_empty() {
         return true;

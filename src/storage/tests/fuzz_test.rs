@@ -2,14 +2,14 @@
 
 use std::fs;
 
-use super::PartitionLog;
-use super::checkpoint::{parse_epochs, parse_offsets, parse_topic_id};
-use super::log_dir::CLEAN_SHUTDOWN;
-use super::producers::Producers;
 use super::test_support::{Disk, append, batch, idempotent_batch, small_config};
 use crate::metadata::config::Durability;
 use crate::record::testing::{damage, fuzz};
 use crate::record::{BatchHeader, Compression, batches};
+use crate::storage::PartitionLog;
+use crate::storage::checkpoint::{parse_epochs, parse_offsets, parse_topic_id};
+use crate::storage::log_dir::CLEAN_SHUTDOWN;
+use crate::storage::producers::Producers;
 use crate::types::Offset;
 use crate::types::random::Seeded;
 

@@ -12,13 +12,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use proptest::prelude::*;
 use rustix::io::Errno;
 
-use super::fs::tape::{Crash, Fault, Kind, Tape};
 use super::model_test::{Model, check};
-use super::producers::Producers;
 use super::test_support::{Disk, append, batch, cases, idempotent_batch, small_config, wait_until};
-use super::{AppendError, PartitionLog};
 use crate::metadata::config::{Durability, TopicConfig};
 use crate::record::{Batch, Compression, assign_offset, batches};
+use crate::storage::fs::tape::{Crash, Fault, Kind, Tape};
+use crate::storage::producers::Producers;
+use crate::storage::{AppendError, PartitionLog};
 use crate::types::{LeaderEpoch, Offset};
 
 #[derive(Debug, Clone)]

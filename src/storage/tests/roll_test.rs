@@ -2,11 +2,11 @@
 
 use std::fs;
 
-use super::PartitionLog;
-use super::inspect::{PartitionFiles, stats, verify};
 use super::test_support::{Disk, append, batch, read_all, small_config, wait_until};
 use crate::metadata::config::{Durability, TopicConfig};
 use crate::record::{Compression, assign_offset};
+use crate::storage::PartitionLog;
+use crate::storage::inspect::{PartitionFiles, stats, verify};
 use crate::types::{LeaderEpoch, Offset};
 
 /// Far away from every bound but the one under test.

@@ -9,9 +9,9 @@ use std::time::Duration;
 use proptest::prelude::*;
 
 use super::test_support::{Disk, append, read_all, small_config, wait_until};
-use super::{AppendError, PartitionLog, ReadError};
 use crate::metadata::config::{Durability, TopicConfig};
 use crate::record::{BatchBuilder, Compression, batches, records};
+use crate::storage::{AppendError, PartitionLog, ReadError};
 use crate::types::Offset;
 use crate::types::time::now;
 

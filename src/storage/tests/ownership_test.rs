@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use super::single_fault_test::{Files, read_files, try_open, write_files};
 use super::test_support::{TOPIC_ID, append, batch, name, wait_until};
-use super::{LogDirs, PartitionLog};
 use crate::metadata::config::TopicConfig;
 use crate::record::Compression;
+use crate::storage::{LogDirs, PartitionLog};
 use crate::types::{BrokerEpoch, Uuid};
 
 fn write_one(dirs: &LogDirs, topic: &str, partition: i32) -> Arc<PartitionLog> {
@@ -121,7 +121,7 @@ fn a_partition_linked_to_another_disk_is_synced_missed_and_never_deleted_there()
     let (root, target, away) = (temp.path(), disk.path().join("t"), disk.path().join("away"));
     fs::create_dir(&target).unwrap();
     symlink(&target, root.join("t-0")).unwrap();
-    let is_other_disk = super::fs::device(root) != super::fs::device(&target);
+    let is_other_disk = crate::storage::fs::device(root) != crate::storage::fs::device(&target);
     let avoids_syncfs =
         |log: &PartitionLog| log.dir().spans_devices.load(std::sync::atomic::Ordering::Acquire);
     let (dirs, _) = try_open(&[root]).unwrap();
@@ -179,6 +179,6 @@ fn a_replica_lost_while_another_directory_is_offline_is_missed_later() {
 #[test]
 fn syncfs_is_trusted_from_linux_5_8_on() {
     let releases = ["4.18.0-553.el8", "5.4.0", "unknown", "5.8-rc1", "5.15.0", "6.1.0"];
-    let trusted = releases.map(super::fs::syncfs_reports_errors);
+    let trusted = releases.map(crate::storage::fs::syncfs_reports_errors);
     assert_eq!(trusted, [false, false, false, true, true, true]);
 }
