@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use jsonwebtoken::{Algorithm, AlgorithmFamily};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Map, Value};
 
+use super::algorithm::Algorithm;
 use super::{is_true, quoted};
 use crate::security::sasl::{Authenticated, Failure, Mechanism, Settings};
 use crate::types::TimestampMs;
@@ -22,7 +22,7 @@ type Claims = Map<String, Value>;
 
 /// A token that is not verified yet.
 pub(super) struct Jwt<'a> {
-    pub(super) algorithm: Algorithm,
+    pub(super) algorithm: &'static Algorithm,
     pub(super) key_id: Option<String>,
     pub(super) signed: &'a str,
     pub(super) signature: &'a str,
@@ -45,12 +45,9 @@ impl<'a> Jwt<'a> {
         if crit.is_some() {
             return Err("the token has critical header extensions".to_owned());
         }
-        match alg.parse::<Algorithm>() {
-            Ok(algorithm) if algorithm.family() != AlgorithmFamily::Hmac => {
-                Ok(Self { algorithm, key_id: kid, signed, signature, payload })
-            }
-            _ => Err(format!("the token's algorithm {} is not accepted", quoted(&alg))),
-        }
+        let algorithm = Algorithm::named(&alg)
+            .ok_or_else(|| format!("the token's algorithm {} is not accepted", quoted(&alg)))?;
+        Ok(Self { algorithm, key_id: kid, signed, signature, payload })
     }
 }
 

@@ -2,9 +2,10 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, crypto};
+use ring::signature::RsaPublicKeyComponents;
 use serde_json::Value;
 
+use super::algorithm::{Algorithm, PublicKey};
 use super::jwt::Jwt;
 
 /// Bounds the work for a token that has no key id.
@@ -14,8 +15,9 @@ pub(super) struct Keys(Vec<Key>);
 
 struct Key {
     id: Option<String>,
-    algorithms: Vec<Algorithm>,
-    public: DecodingKey,
+    /// The only algorithm that the key may be used with, if it names one.
+    algorithm: Option<&'static Algorithm>,
+    public: PublicKey,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -46,11 +48,12 @@ impl Keys {
 
     pub(super) fn verify(&self, jwt: &Jwt<'_>) -> Signature {
         let named = || self.0.iter().filter(|key| jwt.key_id.is_none() || key.id == jwt.key_id);
+        let signature = URL_SAFE_NO_PAD.decode(jwt.signature);
         let has_signed = |key: &Key| {
-            crypto::verify(jwt.signature, jwt.signed.as_bytes(), &key.public, jwt.algorithm)
-                .unwrap_or(false)
+            let verifies = |it| jwt.algorithm.verifies(&key.public, jwt.signed.as_bytes(), it);
+            signature.as_deref().is_ok_and(verifies)
         };
-        let candidates = named().filter(|key| key.algorithms.contains(&jwt.algorithm));
+        let candidates = named().filter(|key| key.allows(jwt.algorithm));
         if candidates.take(CANDIDATES_MAX).any(has_signed) {
             Signature::Valid
         } else if jwt.key_id.is_some() && named().next().is_some() {
@@ -62,6 +65,10 @@ impl Keys {
 }
 
 impl Key {
+    fn allows(&self, algorithm: &Algorithm) -> bool {
+        algorithm.fits(&self.public) && self.algorithm.is_none_or(|own| own.name == algorithm.name)
+    }
+
     fn parse(jwk: &Value) -> Option<Self> {
         let text = |name: &str| jwk[name].as_str();
         let may_verify =
@@ -80,30 +87,28 @@ impl Key {
             let digits = number(name)?;
             Some([vec![0; size.checked_sub(digits.len())?], digits].concat())
         };
-        let point = |size| {
+        let point = |curve, size| {
             let uncompressed = [vec![4], coordinate("x", size)?, coordinate("y", size)?].concat();
-            Some(DecodingKey::from_ec_der(&uncompressed))
+            Some(PublicKey::Point { curve, bytes: uncompressed })
         };
-        let (public, mut algorithms) = match (text("kty")?, text("crv")) {
-            ("RSA", _) => {
-                let modulus = number("n").filter(|it| (256..=1024).contains(&it.len()))?;
-                let exponent = number("e").filter(|it| (1..=4).contains(&it.len()))?;
-                let public = DecodingKey::from_rsa_raw_components(&modulus, &exponent);
-                (public, AlgorithmFamily::Rsa.algorithms().to_vec())
-            }
-            ("EC", Some("P-256")) => (point(32)?, vec![Algorithm::ES256]),
-            ("EC", Some("P-384")) => (point(48)?, vec![Algorithm::ES384]),
+        let public = match (text("kty")?, text("crv")) {
+            ("RSA", _) => PublicKey::Rsa(RsaPublicKeyComponents {
+                n: number("n").filter(|it| (256..=1024).contains(&it.len()))?,
+                e: number("e").filter(|it| (1..=4).contains(&it.len()))?,
+            }),
+            ("EC", Some("P-256")) => point("P-256", 32)?,
+            ("EC", Some("P-384")) => point("P-384", 48)?,
             ("OKP", Some("Ed25519")) => {
-                // jsonwebtoken panics on a shorter key.
-                let public = bytes("x").filter(|it| it.len() == 32)?;
-                (DecodingKey::from_ed_der(&public), vec![Algorithm::EdDSA])
+                let bytes = bytes("x").filter(|it| it.len() == 32)?;
+                PublicKey::Point { curve: "Ed25519", bytes }
             }
             _ => return None,
         };
-        if let Some(name) = text("alg") {
-            algorithms = vec![name.parse().ok().filter(|named| algorithms.contains(named))?];
-        }
-        Some(Self { id: text("kid").map(str::to_owned), algorithms, public })
+        let algorithm = match text("alg") {
+            Some(name) => Some(Algorithm::named(name).filter(|it| it.fits(&public))?),
+            None => None,
+        };
+        Some(Self { id: text("kid").map(str::to_owned), algorithm, public })
     }
 }
 

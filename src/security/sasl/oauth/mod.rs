@@ -7,6 +7,7 @@
 //! Invariant: a token is accepted only with a signature by a public key from the configured JWKS. Nothing in a token
 //! chooses a URL or a file.
 
+mod algorithm;
 mod client;
 #[cfg(test)]
 mod client_test;

@@ -88,7 +88,11 @@ fn rsa_and_ecdsa_keys_verify_only_their_own_algorithm() {
     };
     let signers = [
         (Algorithm::RS256, rsa.clone()),
-        (Algorithm::PS384, rsa),
+        (Algorithm::RS384, rsa.clone()),
+        (Algorithm::RS512, rsa.clone()),
+        (Algorithm::PS256, rsa.clone()),
+        (Algorithm::PS384, rsa.clone()),
+        (Algorithm::PS512, rsa),
         (Algorithm::ES256, ec(&rcgen::PKCS_ECDSA_P256_SHA256)),
         (Algorithm::ES384, ec(&rcgen::PKCS_ECDSA_P384_SHA384)),
     ];
