@@ -28,12 +28,8 @@ impl Future for ProduceWaiter {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<ProduceResult> {
         Pin::new(&mut self.0).poll(cx).map(|received| {
             received.unwrap_or_else(|_| {
-                Err(PartitionError {
-                    code: ErrorCode::NotLeaderOrFollower,
-                    message: "the partition was removed from this broker".to_owned(),
-                    leader: None,
-                    record_errors: Vec::new(),
-                })
+                let message = "the partition was removed from this broker";
+                Err(PartitionError::new(ErrorCode::NotLeaderOrFollower, message))
             })
         })
     }

@@ -128,12 +128,16 @@ impl Broker {
     ) -> ProduceOutcome {
         if !matches!(acks, -1..=1) {
             let message = format!("acks must be -1, 0 or 1, not {acks}");
-            return ProduceOutcome::Done(Err(refusal(ErrorCode::InvalidRequiredAcks, message)));
+            return ProduceOutcome::Done(Err(PartitionError::new(
+                ErrorCode::InvalidRequiredAcks,
+                message,
+            )));
         }
         let admitted = self.find_writable(id).and_then(|partition| {
             if let Some(quotas) = &self.metrics.quotas {
-                producer_limit::admit(&quotas.producer_ids, &partition, &batch)
-                    .map_err(|limit| refusal(ErrorCode::PolicyViolation, limit.to_string()))?;
+                producer_limit::admit(&quotas.producer_ids, &partition, &batch).map_err(
+                    |limit| PartitionError::new(ErrorCode::PolicyViolation, limit.to_string()),
+                )?;
             }
             Ok(partition)
         });
@@ -299,7 +303,7 @@ impl Broker {
             results.push(match waiter {
                 Ok(waiter) => waiter.await.unwrap_or_else(|_| {
                     let message = "the partition was removed from this broker".to_owned();
-                    Err(refusal(ErrorCode::NotLeaderOrFollower, message))
+                    Err(PartitionError::new(ErrorCode::NotLeaderOrFollower, message))
                 }),
                 Err(error) => Err(error),
             });
@@ -312,7 +316,7 @@ impl Broker {
         let partition = self.find_partition(id)?;
         if InternalTopic::of_name(&partition.name().topic).is_some() {
             let message = "clients cannot produce to internal topics".to_owned();
-            return Err(refusal(ErrorCode::InvalidTopicException, message));
+            return Err(PartitionError::new(ErrorCode::InvalidTopicException, message));
         }
         Ok(partition)
     }
@@ -328,11 +332,11 @@ impl Broker {
         let image = self.image();
         if image.topic_by_id(id.topic_id).is_none() {
             let message = format!("unknown topic id {}", id.topic_id);
-            return Err(refusal(ErrorCode::UnknownTopicId, message));
+            return Err(PartitionError::new(ErrorCode::UnknownTopicId, message));
         }
         let Some(partition) = image.partition(id) else {
             let message = format!("the topic has no partition {}", id.partition);
-            return Err(refusal(ErrorCode::UnknownTopicOrPartition, message));
+            return Err(PartitionError::new(ErrorCode::UnknownTopicOrPartition, message));
         };
         let leader = partition.leader.known().map(|leader| (leader, partition.leader_epoch));
         let message = "this broker has no replica of the partition".to_owned();
@@ -374,11 +378,7 @@ fn check_disk(partition: &Partition) -> Result<(), PartitionError> {
 
 pub(super) fn unresponsive(partition: &Partition) -> PartitionError {
     let message = format!("the log directory of {} does not respond", partition.name());
-    refusal(ErrorCode::KafkaStorageError, message)
-}
-
-pub(super) fn refusal(code: ErrorCode, message: impl Into<String>) -> PartitionError {
-    PartitionError { code, message: message.into(), leader: None, record_errors: Vec::new() }
+    PartitionError::new(ErrorCode::KafkaStorageError, message)
 }
 
 /// One look at all partitions of a fetch.

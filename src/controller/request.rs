@@ -7,25 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::metadata::{OfflineImage, PartitionImage, RegisterBrokerRecord};
 use crate::protocol::ErrorCode;
+pub use crate::protocol::Refusal;
 use crate::protocol::native::QuorumStatus;
 use crate::types::{
     BrokerEpoch, ClusterId, ConfigResource, LeaderEpoch, MetadataIndex, NodeId, PartitionEpoch,
     TopicId, TopicIdPartition, Uuid,
 };
-
-/// A refusal: the exact Kafka error code and a sentence for a human.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[error("{code:?}: {message}")]
-pub struct Refusal {
-    pub code: ErrorCode,
-    pub message: String,
-}
-
-impl Refusal {
-    pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
-        Self { code, message: message.into() }
-    }
-}
 
 pub(crate) fn refuse<T>(code: ErrorCode, message: impl Into<String>) -> Result<T, Refusal> {
     Err(Refusal::new(code, message))

@@ -7,5 +7,7 @@ mod error_code;
 mod error_encoding;
 pub mod kafka;
 pub mod native;
+mod refusal;
 
 pub use error_code::ErrorCode;
+pub use refusal::Refusal;

@@ -443,14 +443,9 @@ async fn read_slices(found: Vec<Result<FetchedSlice, PartitionError>>) -> Reply 
 /// Reads one partition's batches into the front of `out`.
 async fn read_slice(fetched: FetchedSlice, out: &mut [u8]) -> Result<Fetched, PartitionError> {
     let size = fetched.slice.size;
-    cold_read::read_slice(&fetched.slice, &mut out[..size]).await.map_err(|error| {
-        PartitionError {
-            code: ErrorCode::KafkaStorageError,
-            message: error.to_string(),
-            leader: None,
-            record_errors: Vec::new(),
-        }
-    })?;
+    cold_read::read_slice(&fetched.slice, &mut out[..size])
+        .await
+        .map_err(|error| PartitionError::new(ErrorCode::KafkaStorageError, error.to_string()))?;
     Ok(Fetched {
         high_watermark: fetched.high_watermark,
         log_start_offset: fetched.log_start_offset,

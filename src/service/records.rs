@@ -105,7 +105,7 @@ impl BrokerService {
             self.authorize_transactional_batches(context, id, batches.iter().map(|it| &it.1));
         let mut check = self.partition_check(context, Write);
         Denied::remove(batches, |(partition, _)| {
-            transaction.map_err(|code| partition_error(code, code.name()))?;
+            transaction.map_err(|code| PartitionError::new(code, code.name()))?;
             check(*partition)
         })
     }
@@ -209,7 +209,7 @@ impl BrokerService {
             match image.topic_by_id(id.topic_id).and_then(|it| InternalTopic::of_name(&it.name)) {
                 Some(_) => {
                     let message = "cannot delete records of an internal topic";
-                    Err(partition_error(ErrorCode::InvalidTopicException, message))
+                    Err(PartitionError::new(ErrorCode::InvalidTopicException, message))
                 }
                 None => Ok(()),
             }
@@ -233,13 +233,9 @@ impl BrokerService {
         let image = self.broker.image();
         let Some(topic) = image.topic_by_id(id.topic_id) else {
             let message = format!("no topic has the id {}", id.topic_id);
-            return Err(partition_error(ErrorCode::UnknownTopicId, message));
+            return Err(PartitionError::new(ErrorCode::UnknownTopicId, message));
         };
         self.authorize(context, operation, Resource::Topic(&topic.name))
-            .map_err(|it| partition_error(it.code, it.message))
+            .map_err(|it| PartitionError::new(it.code, it.message))
     }
-}
-
-pub(super) fn partition_error(code: ErrorCode, message: impl Into<String>) -> PartitionError {
-    PartitionError { code, message: message.into(), leader: None, record_errors: Vec::new() }
 }

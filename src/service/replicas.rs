@@ -8,7 +8,6 @@ use serde_json::json;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::AclOperation::{Alter, Describe, Read, Write};
-use super::records::partition_error;
 use super::{BrokerService, RequestContext, Resource};
 use crate::controller::Refusal;
 use crate::protocol::ErrorCode;
@@ -84,7 +83,7 @@ impl BrokerService {
         if record::batches(&batches).map_while(Result::ok).any(is_transactional) {
             self.authorize(context, self.marker_permission(context), Resource::Cluster)
                 .inspect_err(|it| trail.finish(Some(it.code)))
-                .map_err(|it| partition_error(it.code, it.message))?;
+                .map_err(|it| PartitionError::new(it.code, it.message))?;
         }
         let timeout = Duration::from_millis(timeout_ms.into());
         let imported = self.broker.import(partition, batches, expected_end, timeout).await;
@@ -116,7 +115,9 @@ impl BrokerService {
                 return Ok((range, bytes));
             }
             let read = found.slice.read_into(&mut bytes);
-            read.map_err(|error| partition_error(ErrorCode::KafkaStorageError, error.to_string()))?;
+            read.map_err(|error| {
+                PartitionError::new(ErrorCode::KafkaStorageError, error.to_string())
+            })?;
             from = found.slice.next_offset;
         }
     }

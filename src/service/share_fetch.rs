@@ -6,7 +6,6 @@ use futures_util::future::{join, join_all};
 use tokio::time::timeout;
 
 use super::AclOperation::Read;
-use super::records::partition_error;
 use super::{BrokerService, RequestContext, Resource};
 use crate::broker::share::{
     Delivered, Receipt, ShareConfig, ShareConnection, ShareMember, ShareQuery,
@@ -163,10 +162,10 @@ impl BrokerService {
         let acknowledge = |id, batches| {
             self.authorize_partition(context, Read, id)?;
             let parsed = parse_acknowledgements(batches, request.is_renewal);
-            let parsed = parsed.map_err(|it| partition_error(it.code, it.message))?;
+            let parsed = parsed.map_err(|it| PartitionError::new(it.code, it.message))?;
             if !config.may_renew && parsed.iter().any(|it| it.kind == ACKNOWLEDGE_RENEW) {
                 let message = "the group has share.renew.acknowledge.enable=false";
-                return Err(partition_error(ErrorCode::InvalidRecordState, message));
+                return Err(PartitionError::new(ErrorCode::InvalidRecordState, message));
             }
             self.broker.acknowledge_shared(member, id, &parsed, config)
         };

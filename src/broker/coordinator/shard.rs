@@ -404,8 +404,7 @@ impl<'a, M: StateMachine> Serving<'a, M> {
     ) -> Result<(), PartitionError> {
         self.machine.replay(&record.view(transaction)).map_err(|error| {
             let message = format!("the coordinator cannot replay its own record: {error}");
-            let code = ErrorCode::UnknownServerError;
-            PartitionError { code, message, leader: None, record_errors: Vec::new() }
+            PartitionError::new(ErrorCode::UnknownServerError, message)
         })
     }
 

@@ -7,7 +7,6 @@ use std::time::Instant;
 use bytes::BytesMut;
 
 use super::Partition;
-use super::error::refuse;
 use super::produce::{ProduceOutcome, judge, may_append, refused_batch};
 use super::state::State;
 use crate::protocol::ErrorCode;
@@ -120,5 +119,5 @@ fn leader_under<'a>(
         return Ok(leader);
     }
     let message = format!("the coordinator of epoch {} is no longer the leader", epochs.start());
-    Err(refuse(ErrorCode::NotLeaderOrFollower, message))
+    Err(PartitionError::new(ErrorCode::NotLeaderOrFollower, message))
 }

@@ -9,11 +9,6 @@ use crate::replication::FollowerRefusal;
 use crate::storage::{AppendError, Error as StorageError};
 use crate::types::{LeaderEpoch, NodeId};
 
-/// A refusal without a hint at another leader.
-pub(super) fn refuse(code: ErrorCode, message: impl Into<String>) -> PartitionError {
-    PartitionError { code, message: message.into(), leader: None, record_errors: Vec::new() }
-}
-
 pub(super) fn not_leader(me: NodeId, leader: Option<(NodeId, LeaderEpoch)>) -> PartitionError {
     let leader = leader.filter(|(node, _)| *node != me);
     let message = match leader {

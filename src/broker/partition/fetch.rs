@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use super::Partition;
-use super::error::refuse;
 use super::state::Served;
 use crate::broker::purgatory::FetchWaiter;
 use crate::protocol::ErrorCode;
@@ -45,7 +44,7 @@ const NO_OFFSET: ListedOffset =
     ListedOffset { offset: -1, timestamp: -1, leader_epoch: LeaderEpoch::NONE };
 
 fn unreadable(error: &ReadError) -> PartitionError {
-    refuse(error.code(), error.to_string())
+    PartitionError::new(error.code(), error.to_string())
 }
 
 impl Partition {
@@ -78,7 +77,7 @@ impl Partition {
             Err(_) if !served.is_leader && offset >= ends.start => {
                 let message =
                     format!("this follower's log ends at {}, before offset {offset}", ends.end);
-                return Err(refuse(ErrorCode::OffsetNotAvailable, message));
+                return Err(PartitionError::new(ErrorCode::OffsetNotAvailable, message));
             }
             Err(FetchRefusal::Diverging { epoch, end_offset }) => {
                 fetched.diverging = Some((epoch, end_offset));
@@ -87,7 +86,7 @@ impl Partition {
             Err(FetchRefusal::OutOfRange) => {
                 let message =
                     format!("offset {offset} is out of range ({} to {})", ends.start, ends.end);
-                return Err(refuse(ErrorCode::OffsetOutOfRange, message));
+                return Err(PartitionError::new(ErrorCode::OffsetOutOfRange, message));
             }
         }
         let upper = if limits.committed_only { last_stable_offset } else { high_watermark };
@@ -182,7 +181,7 @@ impl Partition {
         let upper = stable(served.high_watermark);
         let not_available = || {
             let message = "the new leader's high watermark has not caught up yet";
-            refuse(ErrorCode::OffsetNotAvailable, message)
+            PartitionError::new(ErrorCode::OffsetNotAvailable, message)
         };
         let found = |found: Result<Option<TimestampedOffset>, ReadError>| {
             let found = found.map_err(|error| unreadable(&error))?;
@@ -229,7 +228,8 @@ impl Partition {
     fn served(&self, asked: LeaderEpoch, from_followers: bool) -> Result<Served, PartitionError> {
         let served = self.state.lock().served(self.me, from_followers)?;
         check_leader_epoch(asked, served.epoch).map_err(|code| {
-            let mut error = refuse(code, format!("the leader epoch is {}", served.epoch));
+            let mut error =
+                PartitionError::new(code, format!("the leader epoch is {}", served.epoch));
             error.leader = served.is_leader.then_some((self.me, served.epoch));
             error
         })?;

@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 
-use super::error::refuse;
 use super::state::{AfterUnlock, State};
 use super::{Partition, stage};
 use crate::broker::purgatory::{ProduceResult, ProduceWaiter};
@@ -141,13 +140,13 @@ pub(super) fn may_append(
 ) -> Result<(), PartitionError> {
     let leader = leader?;
     if acks == -1 && !leader.has_enough_replicas() {
-        return Err(refuse(ErrorCode::NotEnoughReplicas, shortage(leader)));
+        return Err(PartitionError::new(ErrorCode::NotEnoughReplicas, shortage(leader)));
     }
     Ok(())
 }
 
 pub(super) fn refused_batch(error: AppendError) -> PartitionError {
-    let refusal = refuse(error.code(), error.to_string());
+    let refusal = PartitionError::new(error.code(), error.to_string());
     let AppendError::Refused(of_records) = error else { return refusal };
     let of_records = of_records.into_record_errors();
     let record_errors = of_records.into_iter().map(|error| (error.index, error.reason)).collect();
@@ -159,7 +158,7 @@ pub(super) fn judge(leader: &Leader, produced: Produced) -> ProduceResult {
     if leader.had_enough_replicas() {
         Ok(produced)
     } else {
-        Err(refuse(ErrorCode::NotEnoughReplicasAfterAppend, shortage(leader)))
+        Err(PartitionError::new(ErrorCode::NotEnoughReplicasAfterAppend, shortage(leader)))
     }
 }
 

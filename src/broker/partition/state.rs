@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 use super::Partition;
-use super::error::{not_leader, refuse};
+use super::error::not_leader;
 use super::events::PartitionEvents;
 use super::trim::{Trim, TrimResult};
 use crate::broker::purgatory::{Completion, FetchQueue, FetchWaiter, ProduceQueue};
@@ -197,7 +197,10 @@ impl State {
 
     pub(super) fn expire_waiters(&mut self, now: Instant, after: &mut AfterUnlock) {
         let error = || {
-            refuse(ErrorCode::RequestTimedOut, "written, but not acknowledged before the timeout")
+            PartitionError::new(
+                ErrorCode::RequestTimedOut,
+                "written, but not acknowledged before the timeout",
+            )
         };
         self.committed.expire(now, error, &mut after.completions);
         self.durable.expire(now, error, &mut after.completions);

@@ -2,7 +2,6 @@
 
 use std::time::Instant;
 
-use super::error::refuse;
 use super::{Partition, ProduceOutcome};
 use crate::broker::disk_watch;
 use crate::broker::transactions::Demand;
@@ -22,9 +21,9 @@ impl Partition {
     ) -> ProduceOutcome {
         let append = |epoch| self.log.append_marker(marker, epoch, time::wall_ms());
         self.update(|state, context, after| {
-            let demanded = demand
-                .check()
-                .map_err(|code| refuse(code, "the transaction marker is no longer pending"));
+            let demanded = demand.check().map_err(|code| {
+                PartitionError::new(code, "the transaction marker is no longer pending")
+            });
             demanded
                 .and_then(|()| self.append(state, append, -1, deadline, context, after))
                 .unwrap_or_else(|error| ProduceOutcome::Done(Err(error)))

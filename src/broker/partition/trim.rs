@@ -8,7 +8,6 @@ use std::time::Instant;
 use tokio::sync::oneshot;
 
 use super::Partition;
-use super::error::refuse;
 use super::produce::OWN_SYNC_WAIT_MIN;
 use super::state::{AfterUnlock, State};
 use crate::protocol::ErrorCode;
@@ -40,17 +39,17 @@ impl Partition {
             let policy = self.log.config().cleanup_policy;
             if policy.compact && !policy.delete {
                 let message = "cannot delete records by offset from a compacted topic";
-                return Err(refuse(ErrorCode::PolicyViolation, message));
+                return Err(PartitionError::new(ErrorCode::PolicyViolation, message));
             }
             let target = offset.unwrap_or(high_watermark);
             if !(0..=high_watermark).contains(&target) {
                 let message =
                     format!("{}: {target} is not between 0 and {high_watermark}", self.name());
-                return Err(refuse(ErrorCode::OffsetOutOfRange, message));
+                return Err(PartitionError::new(ErrorCode::OffsetOutOfRange, message));
             }
             self.log
                 .raise_start_offset(target)
-                .map_err(|error| refuse(error.code(), error.to_string()))?;
+                .map_err(|error| PartitionError::new(error.code(), error.to_string()))?;
             let effects = state.leader(self.me)?.on_log(self.log_ends(), context);
             self.take_effects(state, effects, after);
             for stream in &mut state.streams {
@@ -88,7 +87,7 @@ impl Partition {
                 Ok(low_watermark)
             } else {
                 let message = "log start offset advanced, but not confirmed by every live replica before the timeout";
-                Err(refuse(ErrorCode::RequestTimedOut, message))
+                Err(PartitionError::new(ErrorCode::RequestTimedOut, message))
             };
             (trim.waiter, result)
         }));

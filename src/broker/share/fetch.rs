@@ -8,7 +8,7 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, timeout_at};
 
 use super::partition::{Receipt, SharePartition};
-use super::{ShareConfig, ShareMember, refusal};
+use super::{ShareConfig, ShareMember};
 use crate::broker::{Broker, FetchLimits, FetchWaiter, FetchedSlice, cold_read, disk_watch};
 use crate::coordinator::group::share::window::{Acquired, BatchSpan, Demand, Limits};
 use crate::protocol::ErrorCode;
@@ -180,7 +180,7 @@ impl Pass<'_> {
                     let group = &self.member.group;
                     let message =
                         format!("no member of a share group {group} subscribes to the topic");
-                    Err(refusal(ErrorCode::UnknownTopicOrPartition, message))
+                    Err(PartitionError::new(ErrorCode::UnknownTopicOrPartition, message))
                 }
                 _ => Ok(None),
             };
@@ -255,7 +255,7 @@ async fn scan(
     fetched: &FetchedSlice,
     until: Offset,
 ) -> Result<(Vec<BatchSpan>, Vec<usize>), PartitionError> {
-    let unreadable = |error: ReadError| refusal(error.code(), error.to_string());
+    let unreadable = |error: ReadError| PartitionError::new(error.code(), error.to_string());
     let (slice, mut batches, mut ends) = (&fetched.slice, Vec::<BatchSpan>::new(), Vec::new());
     let (mut buffer, mut buffered, mut at) = (Vec::new(), 0..0, 0);
     while at < slice.size && batches.last().is_none_or(|last| last.offsets.end < until) {
@@ -268,7 +268,10 @@ async fn scan(
         }
         let header = BatchHeader::parse(&buffer[at - buffered.start..]).ok();
         let Some(header) = header.filter(|header| at + header.size <= slice.size) else {
-            return Err(refusal(ErrorCode::KafkaStorageError, "the log changed during the read"));
+            return Err(PartitionError::new(
+                ErrorCode::KafkaStorageError,
+                "the log changed during the read",
+            ));
         };
         let is_aborted = header.is_transactional()
             && fetched.aborted.iter().any(|it| {

@@ -28,7 +28,6 @@ use self::sessions::Sessions;
 pub(crate) use self::sessions::{ShareConnection, ShareMember};
 use super::Broker;
 use super::partition::Partition;
-use super::serving::refusal;
 use crate::coordinator::group::share::Acknowledgement;
 use crate::net::Reply;
 use crate::protocol::ErrorCode;
@@ -106,7 +105,7 @@ impl Broker {
         let cache = &mut *shares.cache.lock();
         if cache.count >= PARTITIONS_MAX {
             let message = format!("this broker already serves {PARTITIONS_MAX} share-partitions");
-            return Err(refusal(ErrorCode::UnknownServerError, message));
+            return Err(PartitionError::new(ErrorCode::UnknownServerError, message));
         }
         let shared =
             cache.groups.entry(group.clone()).or_default().entry(id).or_insert_with(|| {
@@ -140,9 +139,9 @@ impl Broker {
         let Some((tally, receipt)) = changed else {
             let message =
                 "the member holds no records of this partition; its leader may have changed";
-            return Err(refusal(ErrorCode::InvalidRecordState, message));
+            return Err(PartitionError::new(ErrorCode::InvalidRecordState, message));
         };
-        shares.metrics.count(&tally.map_err(|it| refusal(it.code, it.message))?);
+        shares.metrics.count(&tally.map_err(|it| PartitionError::new(it.code, it.message))?);
         Ok(receipt)
     }
 

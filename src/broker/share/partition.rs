@@ -7,7 +7,6 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
-use super::refusal;
 use crate::broker::Partition;
 use crate::broker::purgatory::{FetchQueue, FetchWaiter};
 use crate::coordinator::group::share::window::{Limits, Window};
@@ -150,7 +149,10 @@ impl Receipt {
         let stored = timeout(STORE_WAIT_MAX, stored.wait_for(is_over)).await;
         let stored = stored.ok().and_then(Result::ok).map(|stored| *stored);
         stored.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable)).map(drop).map_err(|code| {
-            refusal(code, format!("the share group's state could not be stored: {}", code.name()))
+            PartitionError::new(
+                code,
+                format!("the share group's state could not be stored: {}", code.name()),
+            )
         })
     }
 

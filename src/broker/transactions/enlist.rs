@@ -327,5 +327,5 @@ fn told(code: ErrorCode, protocol: TransactionProtocol) -> ErrorCode {
 
 fn refusal(code: ErrorCode, said: ErrorCode) -> PartitionError {
     let message = format!("the transaction coordinator returned {}", said.name());
-    PartitionError { code, message, leader: None, record_errors: Vec::new() }
+    PartitionError::new(code, message)
 }

@@ -383,9 +383,7 @@ fn check(code: i16, message: &str, leader: &wire::LeaderIdAndEpoch) -> Result<()
 
 /// As if the answer had been lost.
 fn unanswered() -> PartitionError {
-    let (code, message) =
-        (ErrorCode::NetworkException, "the response omits the partition".to_owned());
-    PartitionError { code, message, leader: None, record_errors: Vec::new() }
+    PartitionError::new(ErrorCode::NetworkException, "the response omits the partition")
 }
 
 fn fetched(

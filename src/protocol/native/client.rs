@@ -127,6 +127,13 @@ pub struct PartitionError {
     pub record_errors: Vec<(i32, String)>,
 }
 
+impl PartitionError {
+    /// A refusal that names no leader and no record.
+    pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
+        Self { code, message: message.into(), leader: None, record_errors: Vec::new() }
+    }
+}
+
 /// Waits until `bytes_min` are there or `wait_ms` have passed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FetchRequest {
