@@ -17,13 +17,13 @@ use tracing::warn;
 use super::decode::decode;
 use super::error::{cause, login_failure};
 use super::metadata::{Cluster, Leader};
-use super::retry::{Backoff, is_retriable};
+use super::retry::{BACKOFF, is_retriable, jittered};
 use super::{ConsumerConfig, Error, Protocol};
 use crate::net;
 use crate::protocol::native::{
     FetchEntry, FetchReply, FetchRequest, Fetched, Kind, ListedOffset, OffsetQuery, PartitionError,
 };
-use crate::types::{HostPort, LeaderEpoch, Offset, TimestampMs};
+use crate::types::{Backoff, HostPort, LeaderEpoch, Offset, TimestampMs};
 
 /// A fetch without an answer is given up when the broker is this much late.
 const ANSWER_GRACE: Duration = Duration::from_secs(5);
@@ -359,7 +359,7 @@ impl Consumer {
         let Some(position) = position_of(&mut self.assigned, asked) else { return };
         position.is_fetching = false;
         position.failing_since = None;
-        position.backoff = Backoff::START;
+        position.backoff.reset();
         if let Some((epoch, end_offset)) = fetched.diverging {
             let ((topic, partition), from) = (&asked.key, position.next_offset);
             warn!(%topic, partition, from, end_offset, "log truncation detected; rewinding");
@@ -419,7 +419,7 @@ impl Position {
             last_epoch: LeaderEpoch::NONE,
             is_fetching: false,
             retry_at: None,
-            backoff: Backoff::START,
+            backoff: BACKOFF,
             failing_since: None,
         }
     }
@@ -433,7 +433,7 @@ impl Position {
 
     /// What the caller is told when it has failed for too long. It is tried again anyway.
     fn failed(&mut self, now: Instant, within: Duration, cause: String) -> Option<Error> {
-        self.retry_at = Some(now + self.backoff.next_pause());
+        self.retry_at = Some(now + jittered(self.backoff.next_pause()));
         let since = *self.failing_since.get_or_insert(now);
         if now - since <= within {
             return None;

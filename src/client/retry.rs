@@ -6,30 +6,20 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::protocol::ErrorCode;
-use crate::types::random;
+use crate::types::{Backoff, random};
 
 const PAUSE_FIRST: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 /// The next node is asked as well when one has not answered within this.
 const HEDGE_AFTER: Duration = Duration::from_millis(150);
 
-/// Growing pauses.
-#[derive(Debug)]
-pub(super) struct Backoff {
-    pause: Duration,
-}
+/// The pauses between a client's attempts, before [`jittered`].
+pub(super) const BACKOFF: Backoff = Backoff::new(PAUSE_FIRST, PAUSE_MAX);
 
-impl Backoff {
-    pub(super) const START: Self = Self { pause: PAUSE_FIRST };
-
-    /// How long to wait before the next attempt.
-    pub(super) fn next_pause(&mut self) -> Duration {
-        // Between half of the pause and all of it, so that clients do not come back in step.
-        let share = 50 + u32::try_from(random::seed() % 51).expect("at most 50");
-        let pause = self.pause * share / 100;
-        self.pause = (self.pause * 2).min(PAUSE_MAX);
-        pause
-    }
+/// Between half of the pause and all of it, so that clients do not come back in step.
+pub(super) fn jittered(pause: Duration) -> Duration {
+    let share = 50 + u32::try_from(random::seed() % 51).expect("at most 50");
+    pause * share / 100
 }
 
 /// Attempts with growing pauses until a deadline.
@@ -41,12 +31,12 @@ pub(super) struct Retry {
 
 impl Retry {
     pub(super) fn until(deadline: Instant) -> Self {
-        Self { deadline, backoff: Backoff::START }
+        Self { deadline, backoff: BACKOFF }
     }
 
     /// Waits before the next attempt. False, at once, when the deadline would come first.
     pub(super) async fn pause(&mut self) -> bool {
-        let next = Instant::now() + self.backoff.next_pause();
+        let next = Instant::now() + jittered(self.backoff.next_pause());
         if next >= self.deadline {
             return false;
         }
@@ -113,9 +103,9 @@ mod tests {
 
     #[test]
     fn pauses_grow_to_their_bound() {
-        let (mut backoff, mut whole) = (Backoff::START, PAUSE_FIRST);
+        let (mut backoff, mut whole) = (BACKOFF, PAUSE_FIRST);
         for _ in 0..20 {
-            let pause = backoff.next_pause();
+            let pause = jittered(backoff.next_pause());
             assert!(whole / 2 <= pause && pause <= whole, "{pause:?} of {whole:?}");
             whole = (whole * 2).min(PAUSE_MAX);
         }

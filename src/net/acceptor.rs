@@ -14,6 +14,7 @@ use tracing::warn;
 
 use super::tls::{self, Tls};
 use super::{Stream, end_when_silent};
+use crate::types::Backoff;
 
 /// Pauses after a failed `accept`, which mostly means that descriptors ran out.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
@@ -88,14 +89,13 @@ impl Acceptor {
     }
 
     async fn next_socket(&self) -> (TcpStream, SocketAddr) {
-        let mut backoff = BACKOFF_MIN;
+        let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
         loop {
             match self.listener.accept().await {
                 Ok(accepted) => return accepted,
                 Err(error) => warn!(listener = %self.name, %error, "cannot accept a connection"),
             }
-            sleep(backoff).await;
-            backoff = (2 * backoff).min(BACKOFF_MAX);
+            sleep(backoff.next_pause()).await;
         }
     }
 }

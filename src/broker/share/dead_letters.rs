@@ -10,11 +10,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use tokio::time::sleep;
 use tracing::warn;
 
 use super::config::DEAD_LETTER_TOPIC;
 use super::partition::SharePartition;
-use super::persistence::Backoff;
+use super::persistence::BACKOFF;
 use crate::broker::{Broker, cold_read};
 use crate::controller::{ControllerReply, ControllerRequest, CreatableTopic};
 use crate::coordinator::group::share::window::{DeadLetters, Failure};
@@ -63,7 +64,7 @@ pub(super) async fn keep(
     broker: &Weak<Broker>,
     shared: &Arc<SharePartition>,
 ) -> Result<(), ErrorCode> {
-    let (mut stored, mut pause, mut quiet_ms) = (shared.stored.subscribe(), Backoff::default(), 0);
+    let (mut stored, mut backoff, mut quiet_ms) = (shared.stored.subscribe(), BACKOFF, 0);
     loop {
         let seen = (*stored.borrow_and_update())?;
         let (due, version) = {
@@ -103,11 +104,11 @@ pub(super) async fn keep(
                 last.offsets.end
             }
             Err(Trouble::Retry(_)) => {
-                pause.wait().await;
+                sleep(backoff.next_pause()).await;
                 continue;
             }
         };
-        pause = Backoff::default();
+        backoff.reset();
         shared.change(&broker.share_config(&shared.group).limits, |window| {
             due.iter().for_each(|it| window.archive(it.offsets.start..it.offsets.end.min(end)));
             (true, ())

@@ -21,11 +21,12 @@ use crate::protocol::native::{
 };
 use crate::types::metrics::shortened;
 use crate::types::probes::mutated;
-use crate::types::{LeaderEpoch, Offset, TimestampMs, TopicIdPartition, random, time};
+use crate::types::{Backoff, LeaderEpoch, Offset, TimestampMs, TopicIdPartition, random, time};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(6);
-const RETRY_MIN: Duration = Duration::from_millis(10);
-const RETRY_MAX: Duration = Duration::from_millis(500);
+/// The pauses between retries of a load or a write.
+pub(super) const BACKOFF: Backoff =
+    Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
 /// A share-partition without fetches or locks is dropped after this time.
 const IDLE_MS: TimestampMs = 60_000;
 /// A load is given up this long after the last fetch.
@@ -35,7 +36,7 @@ const CHECK_MS: TimestampMs = 5_000;
 
 /// Runs until the share-partition is idle, fenced, or led by another broker.
 pub(super) async fn keep(broker: Weak<Broker>, shared: Arc<SharePartition>) {
-    let mut task = Task { broker: &broker, shared: &shared, writer: 0, pause: Backoff::default() };
+    let mut task = Task { broker: &broker, shared: &shared, writer: 0, backoff: BACKOFF };
     let code = tokio::select! {
         biased;
         Err(code) = task.run() => code,
@@ -49,22 +50,11 @@ pub(super) async fn keep(broker: Weak<Broker>, shared: Arc<SharePartition>) {
     }
 }
 
-/// Pauses that grow from one retry to the next.
-#[derive(Debug, Default)]
-pub(super) struct Backoff(Duration);
-
-impl Backoff {
-    pub(super) async fn wait(&mut self) {
-        self.0 = (self.0 * 2).clamp(RETRY_MIN, RETRY_MAX);
-        sleep(self.0).await;
-    }
-}
-
 struct Task<'a> {
     broker: &'a Weak<Broker>,
     shared: &'a Arc<SharePartition>,
     writer: i64,
-    pause: Backoff,
+    backoff: Backoff,
 }
 
 impl Task<'_> {
@@ -86,7 +76,7 @@ impl Task<'_> {
             if !is_wanted {
                 return Err(code);
             }
-            self.pause.wait().await;
+            sleep(self.backoff.next_pause()).await;
         }
         loop {
             let broker = self.while_leading()?;
@@ -100,13 +90,13 @@ impl Task<'_> {
             };
             match self.call(&broker, action).await {
                 Ok(_) => {
-                    self.pause = Backoff::default();
+                    self.backoff.reset();
                     self.shared.stored.send_modify(|stored| *stored = stored.and(Ok(version)));
                 }
                 Err(code @ (ErrorCode::FencedStateEpoch | ErrorCode::GroupIdNotFound)) => {
                     return Err(code);
                 }
-                Err(_) => self.pause.wait().await,
+                Err(_) => sleep(self.backoff.next_pause()).await,
             }
         }
     }

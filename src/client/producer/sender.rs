@@ -16,7 +16,7 @@ use super::{Delivered, ProducerConfig};
 use crate::client::Error;
 use crate::client::error::{cause, retriable_cause};
 use crate::client::metadata::Cluster;
-use crate::client::retry::{Backoff, is_retriable};
+use crate::client::retry::{BACKOFF, is_retriable, jittered};
 use crate::controller::Refusal;
 use crate::net;
 use crate::protocol::ErrorCode;
@@ -25,6 +25,7 @@ use crate::protocol::native::{
     ProduceRequest, Produced,
 };
 use crate::record::{BatchBuilder, BatchHeader};
+use crate::types::Backoff;
 
 /// How long a broker may wait for its replicas before it answers.
 const BROKER_WAIT_MAX: Duration = Duration::from_secs(30);
@@ -110,7 +111,7 @@ impl PartitionSender {
             is_known: false,
             in_flight: VecDeque::new(),
             resends: VecDeque::new(),
-            backoff: Backoff::START,
+            backoff: BACKOFF,
         };
         tokio::spawn(sender.run());
     }
@@ -201,7 +202,7 @@ impl PartitionSender {
                     (self.next_sequence, self.is_known) = (0, false);
                 }
                 Err(cause) if Instant::now() >= deadline => return Err(self.out_of_time(cause)),
-                Err(_) => sleep(self.backoff.next_pause()).await,
+                Err(_) => sleep(jittered(self.backoff.next_pause())).await,
             }
         }
         Ok(())
@@ -290,7 +291,7 @@ impl PartitionSender {
     async fn on_outcome(&mut self, outcome: Outcome) {
         let Some(sent) = self.in_flight.pop_front() else { return };
         if matches!(outcome, Outcome::Acked(_)) {
-            self.backoff = Backoff::START;
+            self.backoff.reset();
             self.settle(vec![(sent, outcome)]);
             return;
         }
@@ -306,7 +307,7 @@ impl PartitionSender {
         }
         let Some(first) = self.resends.front() else { return };
         let deadline = first.deadline;
-        sleep(self.backoff.next_pause()).await;
+        sleep(jittered(self.backoff.next_pause())).await;
         // Without an answer the old view is as good as any.
         let _ = timeout_at(deadline, self.cluster.refresh(&self.cluster.view())).await;
         if renumber {

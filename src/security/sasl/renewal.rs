@@ -11,7 +11,7 @@ use tokio::time::{sleep_until, timeout_at};
 use tracing::{info, warn};
 
 use super::{Failure, Settings};
-use crate::types::{random, time};
+use crate::types::{Backoff, random, time};
 
 /// How long a renewal may delay logins that could use the current value.
 const RENEWAL_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -26,24 +26,11 @@ pub(super) struct Lease<T> {
     pub(super) lifetime: Duration,
 }
 
-/// The pause after a failure. It doubles up to `max`.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Backoff {
-    pub(super) first: Duration,
-    pub(super) max: Duration,
-}
-
-impl Backoff {
-    pub(super) fn of(settings: &Settings, prefix: &str) -> Result<Self, String> {
-        Ok(Self {
-            first: millis(settings, &format!("{prefix}.retry.backoff.ms"), 100)?,
-            max: millis(settings, &format!("{prefix}.retry.backoff.max.ms"), 10_000)?,
-        })
-    }
-
-    fn after(self, failures: u32) -> Duration {
-        self.first.saturating_mul(2u32.saturating_pow(failures)).min(self.max)
-    }
+/// The pauses after failed attempts, from the settings under `prefix`.
+pub(super) fn retry_backoff(settings: &Settings, prefix: &str) -> Result<Backoff, String> {
+    let first = millis(settings, &format!("{prefix}.retry.backoff.ms"), 100)?;
+    let max = millis(settings, &format!("{prefix}.retry.backoff.max.ms"), 10_000)?;
+    Ok(Backoff::new(first, max))
 }
 
 pub(super) fn millis(settings: &Settings, key: &str, default: u64) -> Result<Duration, String> {
@@ -84,7 +71,6 @@ pub(super) struct Renewal<T> {
     /// The value's name in the log.
     name: &'static str,
     obtain: Box<Obtain<T>>,
-    backoff: Backoff,
     state: watch::Sender<State<T>>,
     timer: Once,
 }
@@ -98,7 +84,7 @@ struct State<T> {
     is_running: bool,
     /// Of the latest finished attempt.
     failure: Option<Failure>,
-    failures: u32,
+    backoff: Backoff,
 }
 
 impl<T> State<T> {
@@ -121,9 +107,9 @@ impl<T: Send + Sync + 'static> Renewal<T> {
             began_at: time::now(),
             is_running: false,
             failure: None,
-            failures: 0,
+            backoff,
         });
-        Arc::new(Self { name, obtain: Box::new(obtain), backoff, state, timer: Once::new() })
+        Arc::new(Self { name, obtain: Box::new(obtain), state, timer: Once::new() })
     }
 
     /// From now on the value is also renewed between logins, until `self` is dropped.
@@ -237,12 +223,12 @@ impl<T: Send + Sync + 'static> Renewal<T> {
                 Ok(Lease { value, renew_after, lifetime }) => {
                     replaced = state.current.replace((Arc::new(value), state.began_at + lifetime));
                     state.due_at = state.began_at + renew_after;
-                    (state.failure, state.failures) = (None, 0);
+                    state.failure = None;
+                    state.backoff.reset();
                 }
                 Err(failure) => {
-                    state.due_at = time::now() + self.backoff.after(state.failures);
+                    state.due_at = time::now() + state.backoff.next_pause();
                     state.failure = Some(failure);
-                    state.failures = state.failures.saturating_add(1);
                 }
             }
         });
@@ -266,18 +252,12 @@ mod tests {
         assert_eq!(schedule.lease((), Duration::MAX).lifetime, FOREVER);
     }
 
-    #[test]
-    fn backoff_doubles_up_to_its_maximum() {
-        let backoff = Backoff { first: Duration::from_secs(1), max: Duration::from_secs(5) };
-        assert_eq!([0, 1, 2, 3, u32::MAX].map(|it| backoff.after(it).as_secs()), [1, 2, 4, 5, 5]);
-    }
-
     #[tokio::test]
     async fn a_failure_is_reused_until_its_backoff_ends() {
         let attempts = AtomicU32::new(1);
         let fail =
             move || Err(Failure::denied(attempts.fetch_add(1, Ordering::SeqCst).to_string()));
-        let renewal = Renewal::<()>::new("value", Backoff { first: FOREVER, max: FOREVER }, fail);
+        let renewal = Renewal::<()>::new("value", Backoff::new(FOREVER, FOREVER), fail);
         for _ in 0..3 {
             assert_eq!(renewal.get().await.unwrap_err().reason, "1");
             renewal.renew_early(Duration::ZERO);

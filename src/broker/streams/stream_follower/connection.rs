@@ -22,7 +22,7 @@ use crate::protocol::native::{
     AckedPartition, Frame, Kind, Purpose, PushEntry, PushEvent, ReplicaAck, ReplicaPush,
     ReplicaSubscribe, Subscription,
 };
-use crate::types::{NodeId, TopicIdPartition, random};
+use crate::types::{Backoff, NodeId, TopicIdPartition, random};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pauses before a connection is tried again; jitter comes on top.
@@ -100,17 +100,17 @@ impl Stream {
     }
 
     async fn keep_connected(self: Arc<Self>, peers: Peers) {
-        let mut pause = RETRY_MIN;
+        let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
         loop {
             let wanted = self.state.lock().wanted_connection();
             let Some((target, generation)) = wanted else {
                 self.reconnect.notified().await;
-                pause = RETRY_MIN;
+                backoff.reset();
                 continue;
             };
             match self.connect(&peers, &target).await {
                 Ok((reader, writer)) => {
-                    pause = RETRY_MIN;
+                    backoff.reset();
                     self.serve(generation, reader, writer).await;
                 }
                 Err(reason) => {
@@ -118,8 +118,8 @@ impl Stream {
                 }
             }
             tokio::select! {
-                () = tokio::time::sleep(with_jitter(pause)) => pause = (pause * 2).min(RETRY_MAX),
-                () = self.reconnect.notified() => pause = RETRY_MIN,
+                () = tokio::time::sleep(with_jitter(backoff.next_pause())) => {}
+                () = self.reconnect.notified() => backoff.reset(),
             }
         }
     }

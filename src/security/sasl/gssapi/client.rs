@@ -12,7 +12,7 @@ use super::library::Context;
 use super::options::{Options, SERVICE_NAME, configured_library};
 use super::tickets::{TicketSource, Tickets};
 use crate::net::BoxFuture;
-use crate::security::sasl::renewal::{Backoff, Renewal, Schedule, fraction, millis};
+use crate::security::sasl::renewal::{Renewal, Schedule, fraction, millis, retry_backoff};
 use crate::security::sasl::{ClientExchange, ClientMechanism, Failure, Settings, Workers};
 
 const RECENT_TARGETS_MAX: usize = 256;
@@ -52,7 +52,7 @@ pub(crate) fn client(settings: &Settings) -> Result<Arc<dyn ClientMechanism>, St
         fetch_service_tickets(&tickets, &targets);
         Ok(schedule.lease(tickets, lifetime))
     };
-    let tickets = Renewal::new("Kerberos ticket", Backoff::of(settings, "sasl.login")?, obtain);
+    let tickets = Renewal::new("Kerberos ticket", retry_backoff(settings, "sasl.login")?, obtain);
     Ok(Arc::new(Initiator { service, tickets, recent_targets, relogin_min: schedule.period_min }))
 }
 

@@ -13,7 +13,7 @@ use tracing::warn;
 
 use super::endpoint::{Endpoint, read_file};
 use super::keys::Keys;
-use crate::security::sasl::renewal::{Backoff, FOREVER, Lease, Renewal, millis};
+use crate::security::sasl::renewal::{FOREVER, Lease, Renewal, millis, retry_backoff};
 use crate::security::sasl::{Failure, Settings};
 use crate::types::time;
 
@@ -45,7 +45,7 @@ impl KeyStore {
         let metrics = Arc::new(OnceLock::<KeyMetrics>::new());
         let (reported, listener) =
             (metrics.clone(), settings.listener().unwrap_or_default().to_owned());
-        let backoff = Backoff::of(settings, "sasl.oauthbearer.jwks.endpoint")?;
+        let backoff = retry_backoff(settings, "sasl.oauthbearer.jwks.endpoint")?;
         let keys = Renewal::new("JWKS", backoff, move || {
             let fetched = fetch(&endpoint);
             if let Some(metrics) = reported.get() {

@@ -14,7 +14,7 @@ use super::endpoint::{Endpoint, Http, read_file};
 use super::jwt::unverified_expiry_ms;
 use super::message::is_token;
 use super::{check_class, is_true, quoted};
-use crate::security::sasl::renewal::{Backoff, Renewal, Schedule, fraction};
+use crate::security::sasl::renewal::{Renewal, Schedule, fraction, retry_backoff};
 use crate::security::sasl::{Failure, Settings, Workers};
 use crate::types::time;
 
@@ -58,7 +58,11 @@ impl TokenSource {
         let grant = Grant::of(settings, http)?;
         let obtain =
             move || grant.request().map(|(token, lifetime)| schedule.lease(token, lifetime));
-        Ok(Self::Grant(Renewal::new("access token", Backoff::of(settings, "sasl.login")?, obtain)))
+        Ok(Self::Grant(Renewal::new(
+            "access token",
+            retry_backoff(settings, "sasl.login")?,
+            obtain,
+        )))
     }
 
     pub(super) async fn token(&self, workers: &Workers) -> Result<Arc<String>, Failure> {
