@@ -17,7 +17,6 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
-use super::agenda::Agenda;
 use super::checkpoint::{OffsetMap, format_offsets};
 use super::compaction::Compaction;
 use super::config::OnTrouble;
@@ -32,7 +31,7 @@ use super::syncer::SyncQueue;
 use super::{Error, PartitionLog, Result, StorageConfig};
 use crate::metadata::config::{Durability, TopicConfig};
 use crate::types::time::now;
-use crate::types::{TopicIdPartition, TopicPartition};
+use crate::types::{Agenda, TopicIdPartition, TopicPartition};
 
 pub(super) const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
 pub(super) const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
@@ -169,9 +168,9 @@ pub(super) struct Chores {
     /// Logs whose start was moved since it was written.
     pub(super) moved_starts: Vec<Arc<PartitionLog>>,
     /// When retention looks at which log.
-    pub(super) retention: Agenda<TopicPartition>,
+    pub(super) retention: Agenda<TopicPartition, Instant>,
     /// When which log is flushed, in page-cache mode.
-    pub(super) flushes: Agenda<TopicPartition>,
+    pub(super) flushes: Agenda<TopicPartition, Instant>,
     pub(super) clean_ends: bool,
     pub(super) stopping: bool,
 }

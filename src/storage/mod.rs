@@ -9,7 +9,6 @@
 
 #[cfg(test)]
 mod tests;
-mod agenda;
 mod checkpoint;
 mod compaction;
 mod config;

@@ -3,6 +3,7 @@
 //! Invariant: nothing here does I/O, except `time`, which is the only place that reads a clock, and `random`, the only
 //! place that asks the operating system for entropy.
 
+mod agenda;
 mod backoff;
 mod epoch;
 mod ids;
@@ -28,6 +29,7 @@ pub(crate) mod text_file;
 pub mod time;
 pub(crate) mod wakes;
 
+pub(crate) use agenda::Agenda;
 pub(crate) use backoff::Backoff;
 pub use epoch::{BrokerEpoch, LeaderEpoch, PartitionEpoch};
 pub use ids::{

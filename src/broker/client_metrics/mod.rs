@@ -29,7 +29,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{GetTelemetrySubscriptionsResponse, PushTelemetryRequest};
 use crate::record::{self, Compression};
 use crate::types::metrics::{counters, gauge, label_value};
-use crate::types::{TimestampMs, Uuid, random, time};
+use crate::types::{Agenda, TimestampMs, Uuid, random, time};
 
 /// As in Kafka. A further instance replaces the one that expires first.
 const INSTANCES_MAX: usize = 16_384;
@@ -116,7 +116,7 @@ struct State {
     /// Instances that are asked for the same metrics share one list.
     prefix_lists: BTreeSet<Arc<[String]>>,
     instances: BTreeMap<Uuid, Instance>,
-    expiries: BTreeSet<(TimestampMs, Uuid)>,
+    expiries: Agenda<Uuid, TimestampMs>,
     /// Of all instances.
     series_count: usize,
     dropped: u64,
@@ -130,7 +130,6 @@ struct Instance {
     /// The version of the subscriptions that `terms` come from.
     version: Option<u64>,
     terms: Terms,
-    expires_ms: TimestampMs,
     values: Arc<BTreeMap<Series, f64>>,
 }
 
@@ -300,10 +299,8 @@ impl State {
                 self.series_count -= std::mem::take(&mut instance.values).len();
             }
         }
-        self.expiries.remove(&(instance.expires_ms, id));
         let lifetime_ms = LIFETIME_MIN_MS.max(3 * i64::from(instance.terms.interval_ms));
-        instance.expires_ms = at.now_ms + lifetime_ms;
-        self.expiries.insert((instance.expires_ms, id));
+        self.expiries.set(&id, at.now_ms + lifetime_ms);
         Ok(&mut instance.terms)
     }
 
@@ -317,13 +314,13 @@ impl State {
     }
 
     fn expire(&mut self, now_ms: TimestampMs) {
-        while self.expiries.first().is_some_and(|(expires_ms, _)| *expires_ms <= now_ms) {
+        while self.expiries.next().is_some_and(|expires_ms| expires_ms <= now_ms) {
             self.remove_first();
         }
     }
 
     fn remove_first(&mut self) {
-        let removed = self.expiries.pop_first().and_then(|(_, id)| self.instances.remove(&id));
+        let removed = self.expiries.take_first().and_then(|id| self.instances.remove(&id));
         self.series_count -= removed.map_or(0, |instance| instance.values.len());
     }
 

@@ -131,7 +131,7 @@ impl GroupShard {
         let (id, instance_id) = (&*request.member_id, request.group_instance_id.as_ref());
         let generation = request.generation_id_or_member_epoch;
         let is_anonymous = generation < 0 && id.is_empty() && instance_id.is_none();
-        let group = self.groups.get_mut(&*request.group_id).map(|group| &mut group.classic);
+        let group = self.groups.get_mut(&*request.group_id);
         let Some(group) = group else {
             return if generation < 0 { Ok(()) } else { Err(ErrorCode::IllegalGeneration) };
         };

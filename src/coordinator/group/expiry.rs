@@ -59,7 +59,7 @@ impl GroupShard {
         if let Some(group) = self.streams.find(id) {
             return unused(group.empty_since_ms(), &|topic| group.subscribes_to(topic));
         }
-        let group = self.groups.get(id).map(|group| &group.classic);
+        let group = self.groups.get(id);
         // Topics that members read do not expire, however rarely something is committed; nor does anything while it is
         // not settled who reads what.
         let mut subscribed = None;

@@ -23,7 +23,7 @@ impl GroupShard {
     /// A group of the classic protocol, or one that only keeps offsets.
     pub fn describe(&self, id: &str) -> Result<DescribedGroup, Refusal> {
         let group = match self.groups.get(id) {
-            Some(group) => &group.classic,
+            Some(group) => group,
             None if self.type_of(id).is_some() => return Err(self.not_a(id, "classic")),
             None if self.consumer.find(id).is_none() && self.exists(id) => &Classic::default(),
             None => return Err(self.not_a(id, "classic")),
@@ -55,7 +55,7 @@ impl GroupShard {
         };
         let ids = self.ids();
         let listed = ids.iter().filter_map(|id| {
-            let group = self.groups.get(id).map(|group| &group.classic);
+            let group = self.groups.get(id);
             let (kind, state, protocol_type) = match self.consumer.find(id) {
                 Some(group) => (CONSUMER, group.state(), Some("consumer".into())),
                 None if let Some(typed) = self.type_of(id) => {
@@ -87,7 +87,7 @@ impl GroupShard {
             _ if typed.is_some_and(|typed| typed.has_members(id)) => Some(ErrorCode::NonEmptyGroup),
             _ if self.is_modern(id) => Some(ErrorCode::NonEmptyGroup),
             None if !self.exists(id) => Some(ErrorCode::GroupIdNotFound),
-            Some(group) if group.classic.phase != Phase::Empty => Some(ErrorCode::NonEmptyGroup),
+            Some(group) if group.phase != Phase::Empty => Some(ErrorCode::NonEmptyGroup),
             _ => None,
         };
         if let Some(code) = refused {
@@ -97,7 +97,7 @@ impl GroupShard {
         records.extend(self.end_of_empty(id));
         records.extend(typed.into_iter().flat_map(|typed| typed.tombstones(id)));
         if let Some(group) = self.groups.get_mut(id) {
-            group.classic.forget_pending();
+            group.forget_pending();
             records.push(group_record(id, None));
         }
         (Changes::of(records), Ok(()))
@@ -110,7 +110,7 @@ impl GroupShard {
         _: &Context<'_>,
     ) -> (Changes<Self>, OffsetDeleteResponse) {
         let id = &*request.group_id;
-        let group = self.groups.get(id).map(|group| &group.classic);
+        let group = self.groups.get(id);
         let has_members = group.is_some_and(|group| group.phase != Phase::Empty);
         let refused = if !self.exists(id) || self.is_share_group(id) {
             Some(ErrorCode::GroupIdNotFound)

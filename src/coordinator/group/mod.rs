@@ -25,7 +25,7 @@ mod transaction_test;
 mod typed;
 mod usage;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use classic::Caller;
@@ -45,7 +45,7 @@ use crate::protocol::kafka::{
     GroupMetadataValue, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeavingMember,
     SyncGroupRequest, SyncGroupResponse,
 };
-use crate::types::TimestampMs;
+use crate::types::{Agenda, TimestampMs};
 
 /// One shard of all groups.
 #[derive(Debug)]
@@ -57,23 +57,16 @@ pub struct GroupShard {
     /// Groups of the classic protocol as the log has them, until it is read to its end.
     stored: BTreeMap<Arc<str>, GroupMetadataValue>,
     /// Groups of the classic protocol.
-    groups: BTreeMap<Arc<str>, Group>,
+    groups: BTreeMap<Arc<str>, Classic>,
     /// Groups whose assignment is made here.
     consumer: ConsumerGroups,
     streams: StreamsGroups,
     /// When groups want to hear of the time, none of them too late.
-    wakes: BTreeSet<(TimestampMs, Arc<str>)>,
+    wakes: Agenda<Arc<str>, TimestampMs>,
     /// When offsets are to be looked at; `None` before the shard is loaded.
     expiry_due_ms: Option<TimestampMs>,
     usage: Option<usage::Usage>,
     observer: Option<Arc<dyn RebalanceObserver>>,
-}
-
-#[derive(Debug, Default)]
-struct Group {
-    classic: Classic,
-    /// Its entry among the wakes.
-    armed_ms: Option<TimestampMs>,
 }
 
 /// Answers to members that waited for the others.
@@ -102,7 +95,7 @@ impl GroupShard {
             groups: BTreeMap::new(),
             consumer: ConsumerGroups::default(),
             streams: StreamsGroups::default(),
-            wakes: BTreeSet::new(),
+            wakes: Agenda::default(),
             expiry_due_ms: None,
             usage: None,
             observer: None,
@@ -148,7 +141,7 @@ impl GroupShard {
         turn.changes.records.extend(self.streams.tombstones(&request.group_id));
         let id = self.id(&request.group_id);
         let group = self.groups.entry(id.clone()).or_default();
-        group.classic.join(ticket, request, caller, &mut turn);
+        group.join(ticket, request, caller, &mut turn);
         let changes = turn.changes;
         self.arm(&id);
         changes
@@ -171,7 +164,7 @@ impl GroupShard {
             return turn.changes;
         }
         match self.groups.get_mut(&*request.group_id) {
-            Some(group) => group.classic.sync(ticket, request, &mut turn),
+            Some(group) => group.sync(ticket, request, &mut turn),
             None => turn.refuse_sync(ticket, ErrorCode::UnknownMemberId),
         }
         let changes = turn.changes;
@@ -189,7 +182,7 @@ impl GroupShard {
         }
         let turn = Turn::new(&request.group_id, &self.config, context);
         let group = self.groups.get_mut(&*request.group_id).ok_or(ErrorCode::UnknownMemberId)?;
-        group.classic.heartbeat(request, &turn)
+        group.heartbeat(request, &turn)
     }
 
     /// One result per member.
@@ -206,7 +199,7 @@ impl GroupShard {
             return (turn.changes, results);
         }
         let results = match self.groups.get_mut(group_id) {
-            Some(group) => group.classic.leave(members, &mut turn),
+            Some(group) => group.leave(members, &mut turn),
             None => members.iter().map(|_| Err(ErrorCode::UnknownMemberId)).collect(),
         };
         let changes = turn.changes;
@@ -230,37 +223,27 @@ impl GroupShard {
 
     /// Sees to it that the group hears of the time, or forgets it if nothing is left of it.
     fn arm(&mut self, id: &str) {
-        let begun = self.groups.get_mut(id).and_then(|group| group.classic.unreported.take());
+        let begun = self.groups.get_mut(id).and_then(|group| group.unreported.take());
         self.report(id, begun.map(|begun| *begun));
         let Some((id, group)) = self.groups.get_key_value(id) else { return };
-        let wake_ms = group.classic.wake_ms;
-        let is_over = group.classic.is_vacant() && !group.classic.is_recorded;
-        let (id, armed_ms) = (id.clone(), group.armed_ms);
-        if armed_ms.is_some_and(|armed_ms| armed_ms <= wake_ms) && !is_over {
-            return;
-        }
-        if let Some(armed_ms) = armed_ms {
-            self.wakes.remove(&(armed_ms, id.clone()));
-        }
+        let wake_ms = group.wake_ms;
+        let is_over = group.is_vacant() && !group.is_recorded;
+        let id = id.clone();
         if is_over {
+            self.wakes.remove(&id);
             self.groups.remove(&id);
             self.recount_soon();
-        } else if let Some(group) = self.groups.get_mut(&id) {
-            group.armed_ms = (wake_ms != TimestampMs::MAX).then_some(wake_ms);
-            self.wakes.extend(group.armed_ms.map(|armed_ms| (armed_ms, id)));
+        } else if wake_ms != TimestampMs::MAX {
+            self.wakes.bring_forward(&id, wake_ms);
         }
     }
 
     fn on_wakes(&mut self, context: &Context<'_>) -> Changes<Self> {
         let (config, mut all) = (self.config.clone(), Changes::none());
-        while let Some((due_ms, _)) = self.wakes.first()
-            && *due_ms <= context.now_ms
-            && let Some((_, id)) = self.wakes.pop_first()
-        {
+        while let Some(id) = self.wakes.take_due(context.now_ms) {
             if let Some(group) = self.groups.get_mut(&id) {
-                group.armed_ms = None;
                 let mut turn = Turn::new(&id, &config, context);
-                group.classic.on_time(&mut turn);
+                group.on_time(&mut turn);
                 let changes = turn.changes;
                 all = all.and(changes);
             }
@@ -298,7 +281,7 @@ impl StateMachine for GroupShard {
             GroupRecord::Group { key, value: None } => {
                 self.stored.remove(&*key.group);
                 if let Some(group) = self.groups.get_mut(&*key.group) {
-                    group.classic.is_recorded = false;
+                    group.is_recorded = false;
                 }
                 self.arm(&key.group);
             }
@@ -327,7 +310,7 @@ impl StateMachine for GroupShard {
                 classic.rebalance(&mut turn);
                 all = all.and(turn.changes);
             }
-            self.groups.insert(id.clone(), Group { classic, ..Group::default() });
+            self.groups.insert(id.clone(), classic);
             self.arm(&id);
         }
         self.start_share_sessions(context);
@@ -343,7 +326,7 @@ impl StateMachine for GroupShard {
     }
 
     fn next_deadline_ms(&self) -> Option<TimestampMs> {
-        let wake_ms = self.wakes.first().map(|(due_ms, _)| *due_ms);
+        let wake_ms = self.wakes.next();
         let is_empty = self.groups.is_empty()
             && self.consumer.iter().next().is_none()
             && self.typed_ids().next().is_none()

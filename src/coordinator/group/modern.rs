@@ -6,11 +6,11 @@
 
 use std::sync::Arc;
 
+use super::GroupShard;
 use super::classic::{Caller, Classic, KNOWN_ID_FROM, Turn, new_member_id};
 use super::consumer::{Client, ConsumerGroup, Decision, RegexScope, Told, check_heartbeat};
 use super::rebalance::Cause;
 use super::record::group_record;
-use super::{Group, GroupShard};
 use crate::controller::Refusal;
 use crate::coordinator::{Changes, Context, CoordinatorRecord, Ticket};
 use crate::protocol::ErrorCode;
@@ -88,7 +88,7 @@ impl GroupShard {
         if let Some(records) = made_of {
             turn.changes.records.extend(records);
             if let Some(classic) = self.groups.get_mut(&name) {
-                classic.classic.dismiss(turn);
+                classic.dismiss(turn);
             }
             self.consumer.set_timers(&name, group.timers(&settings), context.now_ms);
         }
@@ -110,12 +110,12 @@ impl GroupShard {
             return Ok((ConsumerGroup::default(), None));
         };
         let classic_is_gone = group_record(name, None);
-        if group.classic.members.is_empty() {
+        if group.members.is_empty() {
             return Ok((ConsumerGroup::default(), Some(vec![classic_is_gone])));
         }
-        let fits = group.classic.members.len() <= turn.config.consumer.size_max;
-        let upgraded = (turn.config.migration.upgrades && fits && group.classic.is_consumer())
-            .then(|| ConsumerGroup::upgraded(&group.classic.snapshot(), turn.context))
+        let fits = group.members.len() <= turn.config.consumer.size_max;
+        let upgraded = (turn.config.migration.upgrades && fits && group.is_consumer())
+            .then(|| ConsumerGroup::upgraded(&group.snapshot(), turn.context))
             .flatten();
         let Some((group, records)) = upgraded else { return Err(self.not_a(name, "consumer")) };
         let records = records.iter().map(|record| record.encode(name));
@@ -175,7 +175,7 @@ impl GroupShard {
             classic.note_cause(Cause::ProtocolChanged, None, None);
             classic.rebalance(turn);
         }
-        self.groups.insert(name.clone(), Group { classic, ..Group::default() });
+        self.groups.insert(name.clone(), classic);
         self.arm(name);
         true
     }

@@ -328,7 +328,7 @@ impl World {
                     return self.rejoin(at, code);
                 }
                 let next = self.acknowledged + 1;
-                let current = self.bench.shard.groups[GROUP].classic.generation;
+                let current = self.bench.shard.groups[GROUP].generation;
                 if self.bench.commit(&id, generation, next, None).is_ok() {
                     assert_eq!(generation, current, "a commit of an earlier generation counted");
                     self.acknowledged = next;
@@ -378,7 +378,7 @@ impl World {
 
     fn is_stable(&self) -> bool {
         let group: &GroupShard = &self.bench.shard;
-        let members = group.groups.get(GROUP).map_or(0, |group| group.classic.members.len());
+        let members = group.groups.get(GROUP).map_or(0, |group| group.members.len());
         let live = self.clients.iter().filter(|client| !client.is_stopped).count();
         let expected = if live == 0 { "Empty" } else { "Stable" };
         members == live && self.bench.state().is_none_or(|state| state == expected)

@@ -323,7 +323,7 @@ fn ids_that_nobody_joins_with_are_forgotten() {
     let first = bench.new_id();
     bench.pass(1);
     let ids: Vec<Text> = (0..PENDING_MAX).map(|_| bench.new_id()).collect();
-    assert_eq!(bench.shard.groups[GROUP].classic.pending.len(), PENDING_MAX);
+    assert_eq!(bench.shard.groups[GROUP].pending.len(), PENDING_MAX);
     let join = bench.join(&joining(&first, &["range"]), 5);
     assert_eq!(bench.joined(join), Some(Err((ErrorCode::UnknownMemberId, first))));
     let join = bench.join(&joining(&ids[0], &["range"]), 5);

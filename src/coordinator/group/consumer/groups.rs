@@ -1,11 +1,11 @@
 //! All consumer groups of one shard: durable state by name, and the time-outs of their members beside it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{ConsumerGroup, ConsumerRecord, Timer, TimerChange};
 use crate::coordinator::{Context, Malformed, RecordView};
-use crate::types::{MetadataIndex, TimestampMs};
+use crate::types::{Agenda, MetadataIndex, TimestampMs};
 
 /// A time-out of a member of a group.
 type TimerKey = (Arc<str>, Arc<str>, Timer);
@@ -17,16 +17,10 @@ pub struct ConsumerGroups {
     seen: BTreeMap<Arc<str>, MetadataIndex>,
     /// By group: the image with which a member last resolved each regular expression.
     resolved: BTreeMap<Arc<str>, BTreeMap<Arc<str>, MetadataIndex>>,
-    timers: BTreeMap<TimerKey, Running>,
-    queue: BTreeSet<(TimestampMs, TimerKey)>,
-}
-
-/// A time-out that runs. Each heartbeat moves its end; its place in the queue follows only when it comes up.
-#[derive(Debug)]
-struct Running {
-    until_ms: TimestampMs,
-    /// Not after the end.
-    queued_ms: TimestampMs,
+    /// The end of each running time-out. Every heartbeat moves it.
+    timers: BTreeMap<TimerKey, TimestampMs>,
+    /// When to look at each time-out: not after its end. An entry follows a later end only when it comes up.
+    queue: Agenda<TimerKey, TimestampMs>,
 }
 
 /// By group.
@@ -59,7 +53,7 @@ impl ConsumerGroups {
     }
 
     pub fn next_deadline_ms(&self) -> Option<TimestampMs> {
-        self.queue.first().map(|(at_ms, _)| *at_ms)
+        self.queue.next()
     }
 
     /// Members whose time is over, by group, and their time-outs, which run no more. Not more than `count_max`: the others
@@ -68,13 +62,11 @@ impl ConsumerGroups {
         let mut due = DueMembers::new();
         let mut count = 0;
         while count < count_max
-            && self.queue.first().is_some_and(|(at_ms, _)| *at_ms <= now_ms)
-            && let Some((_, key)) = self.queue.pop_first()
+            && let Some(key) = self.queue.take_due(now_ms)
         {
-            let Some(running) = self.timers.get_mut(&key) else { continue };
-            if running.until_ms > now_ms {
-                running.queued_ms = running.until_ms;
-                self.queue.insert((running.until_ms, key));
+            let Some(&until_ms) = self.timers.get(&key) else { continue };
+            if until_ms > now_ms {
+                self.queue.set(&key, until_ms);
                 continue;
             }
             self.timers.remove(&key);
@@ -120,34 +112,28 @@ impl ConsumerGroups {
         let from = (name.clone(), Arc::from(""), Timer::Session);
         let of_group = self.timers.range(from..).take_while(|((group, ..), _)| group == name);
         for key in of_group.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
-            self.stop(key);
+            self.stop(&key);
         }
     }
 
-    fn stop(&mut self, key: TimerKey) {
-        if let Some(running) = self.timers.remove(&key) {
-            self.queue.remove(&(running.queued_ms, key));
-        }
+    fn stop(&mut self, key: &TimerKey) {
+        self.timers.remove(key);
+        self.queue.remove(key);
     }
 
     pub fn set_timers(&mut self, name: &Arc<str>, changes: Vec<TimerChange>, now_ms: TimestampMs) {
         for TimerChange { member, timer, after_ms } in changes {
             let key = (name.clone(), member, timer);
             let Some(after_ms) = after_ms else {
-                self.stop(key);
+                self.stop(&key);
                 continue;
             };
-            let until_ms = now_ms + TimestampMs::from(after_ms);
-            match self.timers.get_mut(&key) {
-                Some(_) if timer == Timer::Join => continue,
-                Some(running) if running.queued_ms <= until_ms => {
-                    running.until_ms = until_ms;
-                    continue;
-                }
-                _ => self.stop(key.clone()),
+            if timer == Timer::Join && self.timers.contains_key(&key) {
+                continue;
             }
-            self.timers.insert(key.clone(), Running { until_ms, queued_ms: until_ms });
-            self.queue.insert((until_ms, key));
+            let until_ms = now_ms + TimestampMs::from(after_ms);
+            self.queue.bring_forward(&key, until_ms);
+            self.timers.insert(key, until_ms);
         }
     }
 }

@@ -226,8 +226,7 @@ impl GroupShard {
             let timeout_ms = self.settings.number(context.image, name, "share.session.timeout.ms");
             let expires_ms = context.now_ms + timeout_ms;
             group.members.values_mut().for_each(|member| member.expires_ms = expires_ms);
-            group.wake_ms = Some(expires_ms);
-            wakes.insert((expires_ms, name.clone()));
+            wakes.set(name, expires_ms);
         }
     }
 
@@ -236,11 +235,8 @@ impl GroupShard {
         context: &Context<'_>,
     ) -> Changes<Self> {
         let mut records = Vec::new();
-        while self.share.next_deadline_ms().is_some_and(|due_ms| due_ms <= context.now_ms)
-            && let Some((_, name)) = self.share.wakes.pop_first()
-        {
-            let Some(group) = self.share.groups.get_mut(&name) else { continue };
-            group.wake_ms = None;
+        while let Some(name) = self.share.wakes.take_due(context.now_ms) {
+            let Some(group) = self.share.groups.get(&name) else { continue };
             let (over, live): (Vec<_>, Vec<_>) =
                 group.members.iter().partition(|(_, member)| member.expires_ms <= context.now_ms);
             let next_ms = live.iter().map(|(_, member)| member.expires_ms).min();
@@ -296,16 +292,12 @@ impl GroupShard {
 
 impl ShareGroups {
     pub(in crate::coordinator::group) fn next_deadline_ms(&self) -> Option<TimestampMs> {
-        self.wakes.first().map(|(due_ms, _)| *due_ms)
+        self.wakes.next()
     }
 
     fn wake_by(&mut self, name: &Arc<str>, due_ms: TimestampMs) {
-        let Some(group) = self.groups.get_mut(name) else { return };
-        if group.wake_ms.is_none_or(|wake_ms| wake_ms > due_ms) {
-            if let Some(wake_ms) = group.wake_ms.replace(due_ms) {
-                self.wakes.remove(&(wake_ms, name.clone()));
-            }
-            self.wakes.insert((due_ms, name.clone()));
+        if self.groups.contains_key(name) {
+            self.wakes.bring_forward(name, due_ms);
         }
     }
 }

@@ -17,7 +17,7 @@ pub(crate) mod window;
 #[cfg(test)]
 mod window_test;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub(crate) use self::acknowledgement::{Acknowledgement, parse_acknowledgements};
@@ -35,7 +35,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     ShareGroupMemberMetadataValue, ShareGroupMetadataValue, SharePartitionValue,
 };
-use crate::types::{MetadataIndex, Offset, TimestampMs, TopicIdPartition};
+use crate::types::{Agenda, MetadataIndex, Offset, TimestampMs, TopicIdPartition};
 
 /// The highest offset that a request may name. It leaves room for arithmetic.
 const OFFSET_MAX: Offset = Offset::MAX / 2;
@@ -45,7 +45,7 @@ const OFFSET_MAX: Offset = Offset::MAX / 2;
 pub(super) struct ShareGroups {
     groups: BTreeMap<Arc<str>, ShareGroup>,
     /// For each group with members, a time no later than the first end of a session.
-    wakes: BTreeSet<(TimestampMs, Arc<str>)>,
+    wakes: Agenda<Arc<str>, TimestampMs>,
 }
 
 #[derive(Debug, Default)]
@@ -57,7 +57,6 @@ struct ShareGroup {
     assignment: Option<Assignment>,
     /// The image against which `metadata.metadata_hash` was last checked.
     seen: Option<MetadataIndex>,
-    wake_ms: Option<TimestampMs>,
 }
 
 #[derive(Debug, Default)]
@@ -114,9 +113,8 @@ impl ShareGroups {
                 self.entry(name).partitions.insert(id, value);
             }
             ShareRecord::Group(None) => {
-                if let Some(wake_ms) = self.groups.remove(name).and_then(|group| group.wake_ms) {
-                    self.wakes.remove(&(wake_ms, name.clone()));
-                }
+                self.groups.remove(name);
+                self.wakes.remove(name);
             }
             ShareRecord::Member(id, None) => {
                 self.groups.get_mut(name).and_then(|group| group.members.remove(&id));

@@ -1,6 +1,6 @@
 //! All streams groups of one shard: their stored state, and the state that ends with the coordinator.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::StreamsGroup;
@@ -12,7 +12,7 @@ use crate::coordinator::group::rebalance::Cause;
 use crate::coordinator::group::typed::TypedGroups;
 use crate::coordinator::{CoordinatorRecord, Malformed, RecordView};
 use crate::metadata::MetadataImage;
-use crate::types::{MetadataIndex, TimestampMs};
+use crate::types::{Agenda, MetadataIndex, TimestampMs};
 
 #[derive(Debug, Default)]
 pub(in crate::coordinator::group) struct StreamsGroups {
@@ -20,7 +20,7 @@ pub(in crate::coordinator::group) struct StreamsGroups {
     /// Of the groups that have members.
     pub(super) live: BTreeMap<Arc<str>, Live>,
     /// When to look at each live group: not after its first timeout.
-    wakes: BTreeSet<(TimestampMs, Arc<str>)>,
+    wakes: Agenda<Arc<str>, TimestampMs>,
 }
 
 /// The state of a group that is not stored.
@@ -33,7 +33,6 @@ pub(super) struct Live {
     pub(super) delayed_until_ms: TimestampMs,
     /// The first member that asked for a shutdown. The request holds until the group is empty.
     pub(super) shutdown_by: Option<Arc<str>>,
-    wake_ms: Option<TimestampMs>,
 }
 
 #[derive(Debug, Default)]
@@ -91,7 +90,7 @@ impl StreamsGroups {
     }
 
     pub(in crate::coordinator::group) fn next_deadline_ms(&self) -> Option<TimestampMs> {
-        self.wakes.first().map(|(at_ms, _)| *at_ms)
+        self.wakes.next()
     }
 
     /// Starts or extends the session of a member of `group`, and starts or stops its rebalance timeout.
@@ -110,12 +109,7 @@ impl StreamsGroups {
             session.revoke_until_ms.unwrap_or(now_ms + i64::from(member.rebalance_timeout_ms))
         });
         let (end_ms, _) = session.end();
-        if live.wake_ms.is_none_or(|wake_ms| end_ms < wake_ms) {
-            if let Some(wake_ms) = live.wake_ms.replace(end_ms) {
-                self.wakes.remove(&(wake_ms, name.clone()));
-            }
-            self.wakes.insert((end_ms, name.clone()));
-        }
+        self.wakes.bring_forward(name, end_ms);
         live
     }
 
@@ -138,21 +132,20 @@ impl StreamsGroups {
 
     /// Forgets the state of a group that has lost its last member.
     pub(super) fn retire(&mut self, name: &Arc<str>) {
-        if let Some(wake_ms) = self.live.remove(name).and_then(|live| live.wake_ms) {
-            self.wakes.remove(&(wake_ms, name.clone()));
-        }
+        self.live.remove(name);
+        self.wakes.remove(name);
     }
 
     /// The next group that is due, and its members whose time is over. The caller must remove them.
     pub(super) fn take_due(&mut self, now_ms: TimestampMs) -> Option<(Arc<str>, Expired)> {
-        self.next_deadline_ms().filter(|due_ms| *due_ms <= now_ms)?;
-        let (_, name) = self.wakes.pop_first()?;
-        let live = self.live.get_mut(&name)?;
+        let name = self.wakes.take_due(now_ms)?;
+        let live = self.live.get(&name)?;
         let ends = live.sessions.iter().map(|(id, session)| (id, session.end()));
         let (over, running): (Vec<_>, Vec<_>) =
             ends.partition(|(_, (end_ms, _))| *end_ms <= now_ms);
-        live.wake_ms = running.iter().map(|(_, (end_ms, _))| *end_ms).min();
-        self.wakes.extend(live.wake_ms.map(|wake_ms| (wake_ms, name.clone())));
+        if let Some(wake_ms) = running.iter().map(|(_, (end_ms, _))| *end_ms).min() {
+            self.wakes.set(&name, wake_ms);
+        }
         Some((name, over.into_iter().map(|(id, (_, cause))| (id.clone(), cause)).collect()))
     }
 }

@@ -70,7 +70,7 @@ impl GroupShard {
         }
         let is_taken = self.consumer.find(name).is_some()
             || self.type_of(name).is_some()
-            || self.groups.get(name).is_some_and(|group| !group.classic.members.is_empty());
+            || self.groups.get(name).is_some_and(|group| !group.members.is_empty());
         match request.member_epoch {
             epoch if is_taken || epoch < 0 => Err(self.not_a(name, "streams")),
             0 => Ok(self.admit_group(name).map(|()| StreamsGroup::default())?),
@@ -100,7 +100,7 @@ impl GroupShard {
         };
 
         if let Some(empty) = self.groups.get_mut(&name) {
-            empty.classic.dismiss(turn);
+            empty.dismiss(turn);
             turn.changes.records.push(group_record(&name, None));
         }
         turn.changes.records.extend(records);
