@@ -17,6 +17,7 @@ mod configs;
 mod context;
 mod controller;
 mod coordinators;
+mod counts;
 mod denied;
 mod dry_run;
 mod groups;

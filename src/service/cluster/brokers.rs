@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::{ClusterService, Result};
 use crate::client::ClusterView;
+use crate::service::counts::ReplicaCounts;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::NodeId;
 
@@ -40,24 +41,30 @@ impl ClusterService {
 }
 
 pub(super) fn summaries(view: &ClusterView) -> Vec<BrokerSummary> {
-    let partitions = || view.topics.values().flat_map(|topic| &topic.partitions);
-    let summaries = view.brokers.iter().map(|(&id, broker)| BrokerSummary {
-        id,
-        state: match (broker.fenced, broker.in_controlled_shutdown) {
-            (true, _) => "fenced",
-            (false, true) => "draining",
-            (false, false) => "active",
-        },
-        epoch: broker.broker_epoch,
-        kafka: broker.endpoints.client.to_string(),
-        peer: broker.endpoints.peer.to_string(),
-        admin: broker.endpoints.admin.to_string(),
-        rack: broker.rack.clone(),
-        is_controller: view.controller == Some(id),
-        leads: partitions().filter(|partition| partition.leader == id).count(),
-        replicas: partitions().filter(|partition| partition.replicas.contains(&id)).count(),
-        offline_replicas: broker.offline_replicas,
-        offline_directories: broker.offline_directories.clone(),
+    let summaries = view.brokers.iter().map(|(&id, broker)| {
+        let counts = replica_counts(view, id);
+        BrokerSummary {
+            id,
+            state: match (broker.fenced, broker.in_controlled_shutdown) {
+                (true, _) => "fenced",
+                (false, true) => "draining",
+                (false, false) => "active",
+            },
+            epoch: broker.broker_epoch,
+            kafka: broker.endpoints.client.to_string(),
+            peer: broker.endpoints.peer.to_string(),
+            admin: broker.endpoints.admin.to_string(),
+            rack: broker.rack.clone(),
+            is_controller: view.controller == Some(id),
+            leads: counts.leaders,
+            replicas: counts.replicas,
+            offline_replicas: broker.offline_replicas,
+            offline_directories: broker.offline_directories.clone(),
+        }
     });
     summaries.collect()
+}
+
+pub(super) fn replica_counts(view: &ClusterView, broker: NodeId) -> ReplicaCounts {
+    ReplicaCounts::of(broker, view.topics.values().flat_map(|topic| &topic.partitions))
 }

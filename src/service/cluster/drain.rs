@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::brokers::replica_counts;
 use super::{ClusterService, Result};
 use crate::client::unexpected;
 use crate::controller::{ControllerRequest, OperationReply, OperationRequest, StopCheck};
@@ -60,14 +61,14 @@ impl ClusterService {
         self.policy.authorize(context, AclOperation::Alter, Resource::Cluster)?;
         let before = self.visible_metadata(context).await?;
         self.source.submit(context, request).await?;
-        let partitions = || before.topics.values().flat_map(|topic| &topic.partitions);
+        let counts = replica_counts(&before, id);
         Ok(Drain {
             id,
             dry_run,
             was_drained: before.brokers.get(&id).is_some_and(|it| it.in_controlled_shutdown),
             fenced: before.brokers.get(&id).is_some_and(|it| it.fenced),
-            leaders: partitions().filter(|it| it.leader == id).count(),
-            replicas: partitions().filter(|it| it.replicas.contains(&id)).count(),
+            leaders: counts.leaders,
+            replicas: counts.replicas,
         })
     }
 

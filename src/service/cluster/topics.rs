@@ -12,6 +12,7 @@ use super::{ClusterService, Error, Result};
 use crate::client::{Admin, ClusterView, NewTopic};
 use crate::controller::{CreatedTopic, DEFAULT_REPLICATION_FACTOR};
 use crate::protocol::ErrorCode;
+use crate::service::counts::PartitionCounts;
 use crate::service::inventory::{CONFIGS_HIDDEN, PartitionView};
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::text::count;
@@ -133,16 +134,18 @@ impl ClusterService {
 
     pub(crate) async fn list_topics(&self, context: &RequestContext) -> Result<Vec<TopicSummary>> {
         let view = self.visible_metadata(context).await?;
-        let summaries = view.topics.values().map(|topic| TopicSummary {
-            name: topic.name.clone(),
-            topic_id: topic.topic_id.to_string(),
-            partitions: topic.partitions.len(),
-            replication_factor: topic.partitions.first().map_or(0, |first| first.replicas.len()),
-            under_replicated: topic
-                .partitions
-                .iter()
-                .filter(|it| it.isr.len() < it.replicas.len())
-                .count(),
+        let summaries = view.topics.values().map(|topic| {
+            let counts = PartitionCounts::of(&topic.partitions);
+            TopicSummary {
+                name: topic.name.clone(),
+                topic_id: topic.topic_id.to_string(),
+                partitions: counts.total,
+                replication_factor: topic
+                    .partitions
+                    .first()
+                    .map_or(0, |first| first.replicas.len()),
+                under_replicated: counts.under_replicated,
+            }
         });
         Ok(summaries.collect())
     }

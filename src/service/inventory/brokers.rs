@@ -1,19 +1,20 @@
 //! The cluster summary, the quorum and the brokers.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::CHANGE_TIMEOUT;
 use super::topic_changes::{only, unexpected_reply};
-use super::topics::is_under_replicated;
 use crate::controller::{
     ConfigChange, ConfigOperation, ControllerReply, ControllerRequest, Refusal,
 };
-use crate::metadata::{BrokerImage, MetadataImage};
+use crate::metadata::{BrokerImage, MetadataImage, PartitionImage};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{QuorumMember, QuorumStatus};
+use crate::service::counts::{PartitionCounts, ReplicaCounts};
 use crate::service::{AclOperation, RequestContext, Resource, Service};
 use crate::types::{ConfigResource, NodeId};
 
@@ -164,7 +165,12 @@ impl Service {
 }
 
 fn cluster(image: &MetadataImage, status: &QuorumStatus, stale: bool) -> ClusterView {
-    let mut view = ClusterView {
+    let counts = PartitionCounts::of(partitions(image));
+    let under_min_isr = image.topics.values().map(|topic| {
+        let min_isr = image.min_isr(&topic.name);
+        topic.partitions.iter().filter(|it| it.isr.len() < min_isr.of(it.settled_count())).count()
+    });
+    ClusterView {
         cluster_id: status.cluster_id.to_string(),
         node_id: status.node_id.0,
         controller_id: status.leader_id.map(|id| id.0),
@@ -175,22 +181,15 @@ fn cluster(image: &MetadataImage, status: &QuorumStatus, stale: bool) -> Cluster
             active: image.brokers.values().filter(|broker| broker.is_active()).count(),
         },
         topics: image.topics.len(),
-        partitions: 0,
-        leaderless_partitions: 0,
-        under_replicated_partitions: 0,
-        under_min_isr_partitions: 0,
-    };
-    for topic in image.topics.values() {
-        let min_isr = image.min_isr(&topic.name);
-        for partition in &topic.partitions {
-            view.partitions += 1;
-            view.leaderless_partitions += usize::from(partition.leader.known().is_none());
-            view.under_replicated_partitions += usize::from(is_under_replicated(partition));
-            let is_under_min_isr = partition.isr.len() < min_isr.of(partition.settled_count());
-            view.under_min_isr_partitions += usize::from(is_under_min_isr);
-        }
+        partitions: counts.total,
+        leaderless_partitions: counts.leaderless,
+        under_replicated_partitions: counts.under_replicated,
+        under_min_isr_partitions: under_min_isr.sum(),
     }
-    view
+}
+
+fn partitions(image: &MetadataImage) -> impl Iterator<Item = &Arc<PartitionImage>> {
+    image.topics.values().flat_map(|topic| &topic.partitions)
 }
 
 fn quorum(status: &QuorumStatus) -> QuorumView {
@@ -229,7 +228,7 @@ fn view(image: &MetadataImage, broker: &BrokerImage) -> BrokerView {
     let registration = &broker.registration;
     let id = registration.node_id;
     let offline = image.offline.get(&id);
-    let partitions = || image.topics.values().flat_map(|topic| &topic.partitions);
+    let ReplicaCounts { leaders, replicas } = ReplicaCounts::of(id, partitions(image));
     BrokerView {
         node_id: id.0,
         state: match broker {
@@ -243,8 +242,8 @@ fn view(image: &MetadataImage, broker: &BrokerImage) -> BrokerView {
         admin: registration.endpoints.admin.to_string(),
         broker_epoch: broker.broker_epoch.0,
         incarnation: registration.incarnation.to_string(),
-        leaders: partitions().filter(|partition| partition.leader == id).count(),
-        replicas: partitions().filter(|partition| partition.replicas.contains(&id)).count(),
+        leaders,
+        replicas,
         offline_replicas: offline.map_or(0, |it| it.replicas.len()),
         offline_directories: offline.map(|it| it.directories.clone()).unwrap_or_default(),
     }

@@ -8,8 +8,9 @@ use serde::Serialize;
 
 use super::CONFIGS_HIDDEN;
 use crate::controller::Refusal;
-use crate::metadata::{PartitionImage, TopicImage};
+use crate::metadata::TopicImage;
 use crate::protocol::{ErrorCode, native};
+use crate::service::counts::PartitionCounts;
 use crate::service::{AclOperation, RequestContext, Resource, Service};
 use crate::types::{ConfigResource, LeaderEpoch, NodeId, PartitionEpoch, nearest};
 
@@ -135,21 +136,14 @@ fn partitions(topic: &TopicImage) -> Vec<PartitionView> {
     views.collect()
 }
 
-/// Fewer replicas in sync than assigned.
-pub(super) fn is_under_replicated(partition: &PartitionImage) -> bool {
-    partition.isr.len() < partition.replicas.len()
-}
-
 fn summary(topic: &TopicImage) -> TopicSummary {
-    let count = |holds: fn(&PartitionImage) -> bool| {
-        topic.partitions.iter().filter(|partition| holds(partition)).count()
-    };
+    let counts = PartitionCounts::of(&topic.partitions);
     TopicSummary {
         name: topic.name.to_string(),
         topic_id: topic.topic_id.to_string(),
-        partition_count: topic.partitions.len(),
+        partition_count: counts.total,
         replication_factor: topic.replication_factor(),
-        leaderless_partitions: count(|partition| partition.leader.known().is_none()),
-        under_replicated_partitions: count(is_under_replicated),
+        leaderless_partitions: counts.leaderless,
+        under_replicated_partitions: counts.under_replicated,
     }
 }
