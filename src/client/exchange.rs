@@ -5,22 +5,14 @@ use std::fmt::{self, Display};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
 use tokio::time::{Instant, timeout};
 
-use super::Error;
-use super::error::failed_at;
-use super::kafka::{framed, login, read_frame};
 use super::metadata::{Cluster, ClusterView};
 use super::retry::{Retry, first_answer, is_retriable};
-use crate::controller::Refusal;
-use crate::net::login::renewal_time;
-use crate::net::{self, Stream};
-use crate::protocol::ErrorCode;
-use crate::protocol::kafka::{
-    self, FindCoordinatorRequest, Request, Text, decode_response, encode_request,
-};
-use crate::protocol::native::{Purpose, TopicView};
+use super::{Error, KafkaConnection};
+use crate::protocol::kafka::{FindCoordinatorRequest, Request};
+use crate::protocol::native::TopicView;
+use crate::protocol::{ErrorCode, Refusal};
 use crate::types::HostPort;
 
 /// A broker that is frozen or cut off does not answer; somebody else may by then.
@@ -44,7 +36,7 @@ pub(super) enum Whom {
 #[derive(Debug)]
 pub(super) struct Exchange {
     cluster: Arc<Cluster>,
-    idle: BTreeMap<HostPort, Session>,
+    idle: BTreeMap<HostPort, KafkaConnection>,
     /// Where they were last.
     coordinators: BTreeMap<Whom, HostPort>,
 }
@@ -120,10 +112,9 @@ impl Exchange {
         refused: impl Fn(&Q::Response) -> i16,
     ) -> Result<Q::Response, Error> {
         let address = self.find(whom).await?;
-        let (frame, within) = (frame(version, request)?, self.answer_max());
-        let answer =
-            call(self.cluster.clone(), self.idle.remove(&address), address, frame, within).await?;
-        let response = self.read::<Q>(version, answer)?;
+        let idle = self.idle.remove(&address);
+        let (connection, response) = call(&self.cluster, idle, &address, version, request).await?;
+        self.idle.insert(address, connection);
         refused_as(refused(&response), whom).map(|()| response)
     }
 
@@ -144,18 +135,19 @@ impl Exchange {
         }
         let coordinator_keys = vec![key.to_string().into()];
         let request = FindCoordinatorRequest { coordinator_keys, key_type, ..Default::default() };
-        let (frame, within) = (frame(FIND_VERSION, &request)?, self.answer_max());
         // Any broker knows.
         let brokers = self.cluster.view().serving()?;
         let asks = (brokers.into_iter()).map(|address| {
-            call(self.cluster.clone(), self.idle.remove(&address), address, frame.clone(), within)
+            let (cluster, request) = (self.cluster.clone(), request.clone());
+            let idle = self.idle.remove(&address);
+            async move { call(&cluster, idle, &address, FIND_VERSION, &request).await }
         });
         let answer = first_answer(asks).await;
         // A silent broker fails last, and must not hide a refused login.
-        let answer = answer.map_err(|errors| {
+        let (connection, found) = answer.map_err(|errors| {
             errors.into_iter().max_by_key(Error::is_access_denied).unwrap_or(Error::Closed)
         })?;
-        let found = self.read::<FindCoordinatorRequest>(FIND_VERSION, answer)?;
+        self.idle.insert(connection.address().clone(), connection);
         let found = found.coordinators.into_iter().next().ok_or_else(no_row)?;
         refused_as(found.error_code, whom)?;
         let port = u16::try_from(found.port).map_err(|_| no_row())?;
@@ -163,70 +155,28 @@ impl Exchange {
         self.coordinators.insert(whom.clone(), address.clone());
         Ok(address)
     }
-
-    fn answer_max(&self) -> Duration {
-        ANSWER_MAX.min(self.cluster.deadline)
-    }
-
-    /// Understands an answer, and keeps the connection that it came over.
-    fn read<Q: Request>(&mut self, version: i16, answer: Answer) -> Result<Q::Response, Error> {
-        let (_, response) = decode_response::<Q>(version, answer.frame).map_err(malformed)?;
-        self.idle.insert(answer.address, answer.session);
-        Ok(response)
-    }
-}
-
-#[derive(Debug)]
-struct Session {
-    stream: Stream,
-    /// When to stop using it, because its SASL login expires.
-    renew_at: Option<Instant>,
-}
-
-struct Answer {
-    address: HostPort,
-    session: Session,
-    frame: BytesMut,
 }
 
 /// Sends one request over `idle`, or over a new connection. It comes back with the answer: what is cancelled or fails
 /// leaves no half answer to the next request.
-async fn call(
-    cluster: Arc<Cluster>,
-    idle: Option<Session>,
-    address: HostPort,
-    frame: Bytes,
-    within: Duration,
-) -> Result<Answer, Error> {
+async fn call<Q: Request>(
+    cluster: &Cluster,
+    idle: Option<KafkaConnection>,
+    address: &HostPort,
+    version: i16,
+    request: &Q,
+) -> Result<(KafkaConnection, Q::Response), Error> {
     let exchange = async {
-        let mut session = match idle.filter(|it| it.renew_at.is_none_or(|at| Instant::now() < at)) {
-            Some(session) => session,
-            None => {
-                let (mut stream, route) = cluster.connector.open(&address, Purpose::Client).await?;
-                let renew_at = renewal_time(login::log_in(&mut stream, &route).await?);
-                Session { stream, renew_at }
-            }
+        let mut connection = match idle.filter(|it| !it.is_expiring()) {
+            Some(connection) => connection,
+            None => KafkaConnection::connect(&cluster.connector, address).await?,
         };
-        session.stream.send(&frame).await?;
-        let response = read_frame(&mut session.stream).await?;
-        Ok::<_, std::io::Error>((session, response))
+        let response = connection.call_in(version, request).await?;
+        Ok((connection, response))
     };
-    match timeout(within, exchange).await {
-        Ok(Ok((session, frame))) => Ok(Answer { address, session, frame }),
-        Ok(Err(source)) => {
-            Err(failed_at(&address, &net::Error::Connect { address: address.clone(), source }))
-        }
-        Err(_) => Err(Error::Unreachable { tried: vec![address], cause: "no answer".to_owned() }),
-    }
-}
-
-fn frame<Q: Request>(version: i16, request: &Q) -> Result<Bytes, Error> {
-    let encoded = encode_request(version, 1, Some(Text::from("kontiki")), request);
-    Ok(framed(&encoded.map_err(malformed)?).into())
-}
-
-fn malformed(error: kafka::Error) -> Error {
-    Error::Protocol(error.to_string())
+    timeout(ANSWER_MAX.min(cluster.deadline), exchange).await.unwrap_or_else(|_| {
+        Err(Error::Unreachable { tried: vec![address.clone()], cause: "no answer".to_owned() })
+    })
 }
 
 /// Whether the same request may succeed later.

@@ -8,12 +8,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
+use super::Error;
 use super::exchange::{Exchange, Whom};
 use super::kafka::{framed, read_frame};
 use super::scripted_test::{World, brokers};
 use crate::protocol::kafka::{
-    Api, Coordinator, FindCoordinatorRequest, FindCoordinatorResponse, ListGroupsRequest,
-    ListGroupsResponse, ListedGroup, Reader, RequestHeader, encode_response,
+    Api, ApiVersionRange, ApiVersionsRequest, ApiVersionsResponse, Coordinator,
+    FindCoordinatorRequest, FindCoordinatorResponse, ListGroupsRequest, ListGroupsResponse,
+    ListedGroup, Reader, RequestHeader, encode_response,
 };
 
 /// What brokers do with Kafka's requests.
@@ -26,6 +28,10 @@ pub(super) struct Script {
     frozen: Option<i32>,
     /// How often somebody was told where a coordinator is.
     searches: usize,
+    /// Brokers know only the first version of this API.
+    outdated: Option<Api>,
+    /// How often versions were asked for.
+    handshakes: usize,
 }
 
 /// Serves a connection of which the length of the first frame was read.
@@ -55,6 +61,18 @@ pub(super) async fn serve(stream: TcpStream, length: [u8; 4], me: i32, world: Ar
 fn answer(me: i32, header: &RequestHeader, world: &mut World) -> Vec<u8> {
     let (version, id) = (header.api_version, header.correlation_id);
     let encoded = match Api::from_key(header.api_key) {
+        Some(Api::ApiVersions) => {
+            world.script.handshakes += 1;
+            let api_keys = Api::ALL.iter().map(|&api| {
+                let (min_version, newest) = api.served().into_inner();
+                let is_outdated = world.script.outdated == Some(api);
+                let max_version = if is_outdated { min_version } else { newest };
+                ApiVersionRange { api_key: api.key(), min_version, max_version }
+            });
+            let response =
+                ApiVersionsResponse { api_keys: api_keys.collect(), ..Default::default() };
+            encode_response::<ApiVersionsRequest>(version, id, &response)
+        }
         Some(Api::FindCoordinator) => {
             world.script.searches += 1;
             let address = &world.addresses[1];
@@ -99,4 +117,20 @@ async fn each_coordinator_is_looked_for_once_though_a_broker_is_frozen() {
     let took = started.elapsed();
     assert!(took < Duration::from_secs(5), "{took:?}");
     assert_eq!(world.lock().script.searches, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_version_that_the_broker_lacks_is_named_and_not_retried() {
+    let (world, client) = brokers(1, 0).await;
+    world.lock().script.outdated = Some(Api::ListGroups);
+    let address = world.lock().addresses[0].clone();
+    let mut exchange = Exchange::new(client.cluster.clone());
+    let (whom, request) = (Whom::Broker(address.clone()), ListGroupsRequest::default());
+    for _ in 0..2 {
+        exchange.ask(&whom, 0, &request, |it| it.error_code).await.expect("it has this version");
+    }
+    let refused = exchange.ask(&whom, 5, &request, |it| it.error_code).await;
+    let message = format!("the broker at {address} does not serve version 5 of ListGroups");
+    assert_eq!(refused.err(), Some(Error::Protocol(message)));
+    assert_eq!(world.lock().script.handshakes, 1);
 }

@@ -1,19 +1,22 @@
-//! One connection in Kafka's protocol, for requests whose state belongs to the connection, such as share sessions.
+//! One connection in Kafka's protocol: for groups and transactions, and for requests whose state belongs to the
+//! connection, such as share sessions.
 //!
-//! It carries one request at a time and never retries. Drop it after an error.
+//! It carries one request at a time and never retries. Drop it after an error or a cancelled call.
 
 use std::io;
 use std::time::Duration;
 
-use bytes::Bytes;
-use tokio::time::timeout;
+use bytes::{Bytes, BytesMut};
+use tokio::time::{Instant, timeout};
 
 use super::translate::{Versions, whole_batches};
-use super::{framed, invalid, login, read_frame, shake_hands};
+use super::{framed, login, read_frame, shake_hands};
 use crate::client::decode::decode;
+use crate::client::error::failed_at;
 use crate::client::{ConsumedRecord, Error, Security};
-use crate::net::Stream;
-use crate::protocol::kafka::{Api, Request, decode_response, encode_request};
+use crate::net::login::renewal_time;
+use crate::net::{self, Connector, Stream};
+use crate::protocol::kafka::{self, Api, Encoded, Request, decode_response, encode_request};
 use crate::protocol::native::Purpose;
 use crate::types::HostPort;
 
@@ -23,6 +26,8 @@ pub(crate) struct KafkaConnection {
     stream: Stream,
     versions: Versions,
     correlation_id: i32,
+    /// When to stop using it, because its SASL login expires.
+    renew_at: Option<Instant>,
 }
 
 impl KafkaConnection {
@@ -32,19 +37,30 @@ impl KafkaConnection {
         security: &Security,
         within: Duration,
     ) -> Result<Self, Error> {
-        let connector = security.connector();
+        bounded(address, within, Self::connect(&security.connector(), address)).await
+    }
+
+    /// As [`Self::open`], without a time limit.
+    pub(in crate::client) async fn connect(
+        connector: &Connector,
+        address: &HostPort,
+    ) -> Result<Self, Error> {
         let opening = async {
             let (stream, route) = connector.open(address, Purpose::Client).await?;
             let (mut stream, versions) = shake_hands(stream).await?;
-            login::log_in(&mut stream, &route).await?;
-            Ok::<_, io::Error>(Self {
-                address: address.clone(),
-                stream,
-                versions,
-                correlation_id: 0,
-            })
+            let renew_at = renewal_time(login::log_in(&mut stream, &route).await?);
+            Ok(Self { address: address.clone(), stream, versions, correlation_id: 0, renew_at })
         };
-        bounded(address, within, Box::pin(opening)).await
+        Box::pin(opening).await.map_err(|source| failed(address, source))
+    }
+
+    pub(in crate::client) fn address(&self) -> &HostPort {
+        &self.address
+    }
+
+    /// Whether its login expires soon, so that a new connection should replace it.
+    pub(in crate::client) fn is_expiring(&self) -> bool {
+        self.renew_at.is_some_and(|at| at <= Instant::now())
     }
 
     /// The highest version that both sides know.
@@ -54,26 +70,48 @@ impl KafkaConnection {
         })
     }
 
+    /// Sends the request in the highest version that both sides know.
     pub(crate) async fn call<Q: Request>(
         &mut self,
         request: &Q,
         within: Duration,
     ) -> Result<Q::Response, Error> {
-        let version = self.version(Q::API)?;
+        let (address, version) = (self.address.clone(), self.version(Q::API)?);
+        bounded(&address, within, self.call_in(version, request)).await
+    }
+
+    /// For a request whose meaning depends on its version. Has no time limit, and sends nothing to a broker that lacks
+    /// the version.
+    pub(in crate::client) async fn call_in<Q: Request>(
+        &mut self,
+        version: i16,
+        request: &Q,
+    ) -> Result<Q::Response, Error> {
+        self.check_served(Q::API, version)?;
         self.correlation_id = self.correlation_id.wrapping_add(1);
-        let (id, stream) = (self.correlation_id, &mut self.stream);
-        let exchange = async move {
-            let encoded = encode_request(version, id, Some("kontiki".into()), request);
-            let frame = framed(&encoded.map_err(invalid)?);
-            stream.send(&frame).await?;
-            let answer = read_frame(stream).await?;
-            decode_response::<Q>(version, answer).map_err(invalid)
-        };
-        let (answered, response) = bounded(&self.address, within, exchange).await?;
+        let id = self.correlation_id;
+        let encoded =
+            encode_request(version, id, Some("kontiki".into()), request).map_err(malformed)?;
+        let answer = self.round_trip(&encoded).await.map_err(|it| failed(&self.address, it))?;
+        let (answered, response) = decode_response::<Q>(version, answer).map_err(malformed)?;
         if answered != id {
             return Err(Error::Protocol(format!("correlation id {answered}, expected {id}")));
         }
         Ok(response)
+    }
+
+    fn check_served(&self, api: Api, version: i16) -> Result<(), Error> {
+        if self.versions.has(api, version) {
+            return Ok(());
+        }
+        let (address, name) = (&self.address, api.name());
+        let message = format!("the broker at {address} does not serve version {version} of {name}");
+        Err(Error::Protocol(message))
+    }
+
+    async fn round_trip(&mut self, request: &Encoded) -> io::Result<BytesMut> {
+        self.stream.send(&framed(request)).await?;
+        read_frame(&mut self.stream).await
     }
 }
 
@@ -86,12 +124,18 @@ pub(crate) fn decode_records(bytes: &[u8]) -> Result<Vec<ConsumedRecord>, Error>
 async fn bounded<T>(
     address: &HostPort,
     within: Duration,
-    step: impl Future<Output = io::Result<T>>,
+    step: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, Error> {
-    let cause = match timeout(within, step).await {
-        Ok(Ok(done)) => return Ok(done),
-        Ok(Err(error)) => error.to_string(),
-        Err(_) => format!("no answer within {within:?}"),
-    };
-    Err(Error::Unreachable { tried: vec![address.clone()], cause })
+    timeout(within, step).await.unwrap_or_else(|_| {
+        let cause = format!("no answer within {within:?}");
+        Err(Error::Unreachable { tried: vec![address.clone()], cause })
+    })
+}
+
+fn failed(address: &HostPort, source: io::Error) -> Error {
+    failed_at(address, &net::Error::Connect { address: address.clone(), source })
+}
+
+fn malformed(error: kafka::Error) -> Error {
+    Error::Protocol(error.to_string())
 }

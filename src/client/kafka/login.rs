@@ -17,10 +17,7 @@ use crate::protocol::kafka::{
 const VERSION: i16 = 1;
 
 /// Logs in if the route has credentials. Returns the session's lifetime, if it has one.
-pub(in crate::client) async fn log_in(
-    stream: &mut Stream,
-    route: &Route,
-) -> io::Result<Option<Duration>> {
+pub(super) async fn log_in(stream: &mut Stream, route: &Route) -> io::Result<Option<Duration>> {
     let Some(credentials) = &route.dial.login else { return Ok(None) };
     let mechanism = credentials.mechanism();
     match propose(stream, mechanism).await? {

@@ -7,7 +7,7 @@
 //! Invariant: what has no counterpart in Kafka's protocol is refused, never left out.
 
 pub(super) mod connection;
-pub(super) mod login;
+mod login;
 mod produce;
 mod translate;
 

@@ -5,6 +5,7 @@
 mod translate_test;
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
@@ -39,22 +40,26 @@ pub(super) type Topics = Mutex<BTreeMap<TopicId, String>>;
 pub(super) type ReadReply =
     Box<dyn FnOnce(BytesMut) -> Result<(i32, (Bytes, Bytes)), Error> + Send>;
 
-/// The highest that both sides know, by API.
+/// The versions that both sides know, by API.
 #[derive(Debug)]
-pub(super) struct Versions(BTreeMap<i16, i16>);
+pub(super) struct Versions(BTreeMap<i16, RangeInclusive<i16>>);
 
 impl Versions {
     pub(super) fn of(answer: &wire::ApiVersionsResponse) -> Self {
         let common = answer.api_keys.iter().filter_map(|range| {
             let own = wire::Api::from_key(range.api_key)?.served();
-            let version = range.max_version.min(*own.end());
-            (version >= range.min_version.max(*own.start())).then_some((range.api_key, version))
+            let common = range.min_version.max(*own.start())..=range.max_version.min(*own.end());
+            (!common.is_empty()).then_some((range.api_key, common))
         });
         Self(common.collect())
     }
 
     pub(super) fn highest(&self, api: wire::Api) -> Option<i16> {
-        self.0.get(&api.key()).copied()
+        self.0.get(&api.key()).map(|common| *common.end())
+    }
+
+    pub(super) fn has(&self, api: wire::Api, version: i16) -> bool {
+        self.0.get(&api.key()).is_some_and(|common| common.contains(&version))
     }
 }
 
@@ -91,7 +96,7 @@ impl Translator {
         read: impl FnOnce(Q::Response) -> (R, Bytes) + Send + 'static,
     ) -> Translated {
         let missing = || WireError::Failed(format!("the broker is too old for {}", Q::API.name()));
-        let version = *self.versions.0.get(&Q::API.key()).ok_or_else(missing)?;
+        let version = self.versions.highest(Q::API).ok_or_else(missing)?;
         if Q::API == wire::Api::Metadata && version < METADATA_MIN {
             return Err(missing());
         }
