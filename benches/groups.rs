@@ -10,13 +10,12 @@ mod harness;
 
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use harness::Cluster;
+use harness::kafka::AsyncConnection;
 use kontiki::protocol::ErrorCode;
 use kontiki::protocol::kafka::*;
 use kontiki::types::time;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 
 const GROUPS: usize = 1_000;
@@ -36,46 +35,13 @@ async fn main() {
     load().await;
 }
 
-/// A connection.
-struct Link {
-    stream: TcpStream,
-    unread: BytesMut,
-}
-
-impl Link {
-    async fn to(port: u16) -> Self {
-        let stream = TcpStream::connect(("127.0.0.1", port)).await.expect("a broker listens");
-        stream.set_nodelay(true).expect("a socket");
-        Self { stream, unread: BytesMut::new() }
-    }
-
-    async fn send<Q: Request>(&mut self, version: i16, request: &Q) {
-        let frame = encode_request(version, 1, Some(Text::from("load")), request).expect("fits");
-        let size = u32::try_from(frame.bytes.len()).expect("small").to_be_bytes();
-        let frame = [&size[..], &frame.bytes].concat();
-        self.stream.write_all(&frame).await.expect("connected");
-    }
-
-    async fn receive<Q: Request>(&mut self, version: i16) -> Q::Response {
-        let size = self.stream.read_u32().await.expect("an answer") as usize;
-        self.unread.resize(size, 0);
-        self.stream.read_exact(&mut self.unread).await.expect("an answer");
-        decode_response::<Q>(version, self.unread.split()).expect("well formed").1
-    }
-
-    async fn ask<Q: Request>(&mut self, version: i16, request: &Q) -> Q::Response {
-        self.send(version, request).await;
-        self.receive::<Q>(version).await
-    }
-}
-
 /// The port of each group's coordinator.
 async fn coordinators(cluster: &Cluster, groups: &[Text]) -> Vec<u16> {
-    let mut link = Link::to(cluster.client_port(1)).await;
+    let mut link = AsyncConnection::to(cluster.client_port(1)).await;
     let request =
         FindCoordinatorRequest { coordinator_keys: groups.to_vec(), ..Default::default() };
     loop {
-        let found = link.ask(4, &request).await.coordinators;
+        let found = link.call(4, &request).await.coordinators;
         if found.iter().all(|it| it.error_code == 0) {
             return found.iter().map(|it| u16::try_from(it.port).expect("a port")).collect();
         }
@@ -84,7 +50,7 @@ async fn coordinators(cluster: &Cluster, groups: &[Text]) -> Vec<u16> {
 }
 
 struct Member {
-    link: Link,
+    link: AsyncConnection,
     id: Text,
     epoch: i32,
     assigned: Option<Vec<TopicIdPartitions>>,
@@ -102,7 +68,12 @@ impl Group {
         let mut members = Vec::new();
         for number in 0..MEMBERS {
             let id = if is_classic { Text::default() } else { format!("{name}-{number}").into() };
-            members.push(Member { link: Link::to(port).await, id, epoch: 0, assigned: None });
+            members.push(Member {
+                link: AsyncConnection::to(port).await,
+                id,
+                epoch: 0,
+                assigned: None,
+            });
         }
         let mut group = Self { name, is_classic, members, round: 0 };
         group.rebalance().await;
@@ -328,7 +299,7 @@ async fn load() {
 }
 
 async fn commit(groups: Vec<Text>, port: u16) {
-    let mut link = Link::to(port).await;
+    let mut link = AsyncConnection::to(port).await;
     for group_id in groups {
         let partition = |partition_index| OffsetCommitPartition {
             partition_index,
@@ -346,7 +317,7 @@ async fn commit(groups: Vec<Text>, port: u16) {
             topics: vec![topic],
             ..Default::default()
         };
-        let done = link.ask(8, &request).await;
+        let done = link.call(8, &request).await;
         assert!(done.topics[0].partitions.iter().all(|row| row.error_code == 0));
     }
 }

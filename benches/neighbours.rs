@@ -9,7 +9,7 @@
 mod harness;
 
 use std::fs::{self, File};
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use harness::Cluster;
+use harness::kafka::{decode, frame, read_frame, read_frame_into};
 use kontiki::protocol::kafka::*;
 use kontiki::record::{BatchBuilder, Compression};
 use kontiki::types::time;
@@ -106,7 +107,7 @@ fn cold_reader(leader: &Leader) {
 
 /// Reads the backlog again and again, and evicts it from the page cache before each pass. Returns the bytes read.
 fn read_backlog(leader: &Leader, stop: &AtomicBool) -> usize {
-    let (mut stream, mut response, mut total) = (connect(leader), Vec::new(), 0);
+    let (mut stream, mut response, mut total) = (connect(leader), BytesMut::new(), 0);
     let size = BATCHES_PER_FETCH * batch(BACKLOG_BATCH_RECORDS).len();
     for first in (0..BACKLOG_BATCHES).step_by(BATCHES_PER_FETCH).cycle() {
         if stop.load(Ordering::Relaxed) {
@@ -121,8 +122,10 @@ fn read_backlog(leader: &Leader, stop: &AtomicBool) -> usize {
             ..Default::default()
         }];
         let topics = vec![FetchTopic { topic: TOPIC.into(), partitions, ..Default::default() }];
-        stream.write_all(&frame(11, &FetchRequest { topics, ..Default::default() })).expect("sent");
-        receive(&mut stream, &mut response);
+        stream
+            .write_all(&frame(11, 1, &FetchRequest { topics, ..Default::default() }))
+            .expect("sent");
+        read_frame_into(&mut stream, &mut response);
         assert!(response.len() > size, "the fetch returned too little");
         total += size;
     }
@@ -230,25 +233,11 @@ fn produce_frame(topic: &'static str, records: usize) -> Vec<u8> {
         vec![ProduceTopic { name: topic.into(), partition_data, ..Default::default() }];
     let request =
         ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 30_000, topic_data };
-    frame(PRODUCE_VERSION, &request)
-}
-
-fn frame<Q: Request>(version: i16, request: &Q) -> Vec<u8> {
-    let bytes = encode_request(version, 1, Some("bench".into()), request).expect("it fits").bytes;
-    [&u32::try_from(bytes.len()).expect("small").to_be_bytes(), &bytes[..]].concat()
-}
-
-fn receive(stream: &mut TcpStream, response: &mut Vec<u8>) {
-    let mut size = [0; 4];
-    stream.read_exact(&mut size).expect("a response");
-    response.resize(u32::from_be_bytes(size) as usize, 0);
-    stream.read_exact(response).expect("a whole response");
+    frame(PRODUCE_VERSION, 1, &request)
 }
 
 /// The error code of the next response.
 fn produce_error(stream: &mut TcpStream) -> i16 {
-    let mut bytes = Vec::new();
-    receive(stream, &mut bytes);
-    let decoded = decode_response::<ProduceRequest>(PRODUCE_VERSION, BytesMut::from(&bytes[..]));
-    decoded.expect("a valid response").1.responses[0].partition_responses[0].error_code
+    let response = decode::<ProduceRequest>(PRODUCE_VERSION, 1, read_frame(stream));
+    response.responses[0].partition_responses[0].error_code
 }

@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use harness::Cluster;
+use harness::kafka::{AsyncConnection, frame};
 use kontiki::protocol::kafka::*;
 use kontiki::record::{BatchBuilder, Compression};
 use kontiki::types::time;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::io::AsyncWriteExt;
 
 const TOPIC: &str = "bench";
 const ACLS: usize = 10_000;
@@ -89,7 +89,7 @@ async fn quota_accuracy(duration: Duration) {
 }
 
 /// A cluster, and a connection to the leader of its topic.
-async fn start(with_acls: bool) -> (Cluster, Connection) {
+async fn start(with_acls: bool) -> (Cluster, AsyncConnection) {
     let mut settings = vec![("log.durability", "page-cache")];
     if with_acls {
         settings.push((
@@ -111,9 +111,7 @@ async fn start(with_acls: bool) -> (Cluster, Connection) {
     cluster.create_topic(TOPIC, 1).await;
     let topic = cluster.client().await.admin().describe_topic(TOPIC).await.expect("created");
     let port = cluster.client_port(topic.partitions[0].leader.0);
-    let stream = TcpStream::connect(("127.0.0.1", port)).await.expect("it listens");
-    stream.set_nodelay(true).expect("a TCP socket");
-    let mut connection = Connection(stream);
+    let mut connection = AsyncConnection::to(port).await;
     if with_acls {
         connection.create_acls(1..ACLS).await;
         let denied = connection.call(9, &produce_request().0).await;
@@ -160,25 +158,7 @@ fn produce_request() -> (ProduceRequest, usize) {
     (ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 30_000, topic_data }, size)
 }
 
-fn frame<Q: Request>(version: i16, request: &Q) -> Vec<u8> {
-    let bytes = encode_request(version, 1, Some("bench".into()), request).expect("it fits").bytes;
-    [&u32::try_from(bytes.len()).expect("small").to_be_bytes(), &bytes[..]].concat()
-}
-
-struct Connection(TcpStream);
-
-impl Connection {
-    async fn call<Q: Request>(&mut self, version: i16, request: &Q) -> Q::Response {
-        self.0.write_all(&frame(version, request)).await.expect("sent");
-        self.receive::<Q>(version).await
-    }
-
-    async fn receive<Q: Request>(&mut self, version: i16) -> Q::Response {
-        let mut bytes = BytesMut::zeroed(self.0.read_u32().await.expect("a response") as usize);
-        self.0.read_exact(&mut bytes).await.expect("a whole response");
-        decode_response::<Q>(version, bytes).expect("a valid response").1
-    }
-
+impl AsyncConnection {
     async fn create_acls(&mut self, numbers: std::ops::Range<usize>) {
         for acls in numbers.map(acl).collect::<Vec<_>>().chunks(1000) {
             for result in
@@ -192,10 +172,10 @@ impl Connection {
     /// Returns the acknowledged bytes.
     async fn produce_while(&mut self, goes_on: impl Fn(usize) -> bool) -> f64 {
         let (request, size) = produce_request();
-        let (frame, mut sent, mut acknowledged) = (frame(9, &request), 0, 0);
+        let (frame, mut sent, mut acknowledged) = (frame(9, Self::CORRELATION_ID, &request), 0, 0);
         loop {
             while sent < acknowledged + IN_FLIGHT && goes_on(sent) {
-                self.0.write_all(&frame).await.expect("sent");
+                self.stream.write_all(&frame).await.expect("sent");
                 sent += 1;
             }
             if acknowledged == sent {

@@ -5,8 +5,12 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of a test")]
 
+#[allow(dead_code, reason = "it has more than this test needs")]
+#[path = "cluster/harness/kafka.rs"]
+mod kafka;
+
 use std::alloc::System;
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::time::Duration;
@@ -67,23 +71,20 @@ fn measure<Q: Request>(
     version: i16,
     request: &Q,
 ) -> (Q::Response, usize, usize) {
-    let body = encode_request(version, 1, Some("test".into()), request).unwrap().bytes;
-    let frame = [&u32::try_from(body.len()).unwrap().to_be_bytes(), &body[..]].concat();
-    let (mut response, mut size) = (BytesMut::with_capacity(1 << 20), [0; 4]);
+    let frame = kafka::frame(version, 1, request);
+    let mut response = BytesMut::with_capacity(1 << 20);
     let (mut counts, mut bytes) = (Vec::new(), Vec::new());
     for _ in 0..REQUESTS {
         let region = Region::new(ALLOCATOR);
         stream.write_all(&frame).unwrap();
-        stream.read_exact(&mut size).unwrap();
-        response.resize(u32::from_be_bytes(size) as usize, 0);
-        stream.read_exact(&mut response).unwrap();
+        kafka::read_frame_into(stream, &mut response);
         let change = region.change();
         counts.push(change.allocations + change.reallocations);
         bytes.push(change.bytes_allocated);
     }
     counts.sort_unstable();
     bytes.sort_unstable();
-    (decode_response::<Q>(version, response).unwrap().1, counts[REQUESTS / 4], bytes[REQUESTS / 4])
+    (kafka::decode::<Q>(version, 1, response), counts[REQUESTS / 4], bytes[REQUESTS / 4])
 }
 
 /// With the size of its batch.

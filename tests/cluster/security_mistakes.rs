@@ -10,7 +10,7 @@ use kontiki::protocol::kafka::*;
 use kontiki::types::ConfigResource;
 
 use crate::acls::{USERS, User, start_with};
-use crate::environment::wire::Kafka;
+use crate::harness::kafka::Connection;
 use crate::harness::{Cluster, Ports, eventually, kontiki};
 
 async fn start() -> Cluster {
@@ -72,7 +72,7 @@ async fn security_tables_are_not_topic_configs() {
     let (before, security) = (stored(), Security::from_file(&user.config).unwrap());
     let config = ClientConfig::new(&cluster.bootstrap()).unwrap();
     let admin = Client::connect_secured(config, &security).await.unwrap().admin();
-    let mut kafka = Kafka::connect(&cluster.bootstrap()[0]);
+    let mut kafka = Connection::to(&cluster.bootstrap()[0]);
     kafka.call(1, &SaslHandshakeRequest { mechanism: "PLAIN".into() });
     kafka.call(1, &SaslAuthenticateRequest { auth_bytes: "\0admin\0secret".into() });
     let codes = [ErrorCode::UnknownTopicOrPartition, ErrorCode::InvalidTopicException];

@@ -1,17 +1,19 @@
 //! A node, and connections that speak to it in chosen versions.
 
+#[allow(dead_code, reason = "it has more than these tests need")]
+#[path = "../cluster/harness/kafka.rs"]
+mod kafka;
+
 use std::io::{Read, Write};
-use std::net::TcpStream;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
 use kontiki::config::Config;
 use kontiki::node::Node;
-use kontiki::protocol::kafka::{
-    CreatableConfig, CreatableTopic, CreateTopicsRequest, Request, decode_response, encode_request,
-};
+use kontiki::protocol::kafka::{CreatableConfig, CreatableTopic, CreateTopicsRequest};
 use kontiki::types::{Endpoints, Uuid};
+
+pub(crate) use self::kafka::Connection;
 
 /// No answer takes longer, even on a busy machine.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
@@ -118,48 +120,13 @@ impl Drop for Server {
     }
 }
 
-#[derive(Debug)]
-pub(crate) struct Connection {
-    stream: TcpStream,
-    sent: i32,
-}
-
 impl Connection {
-    pub(crate) fn to(address: &str) -> Self {
-        let stream = TcpStream::connect(address).expect("it listens");
-        stream.set_read_timeout(Some(DEADLINE)).expect("a timeout above zero");
-        Self { stream, sent: 0 }
-    }
-
-    pub(crate) fn call<Q: Request>(&mut self, version: i16, request: &Q) -> Q::Response {
-        self.send(version, request);
-        self.receive::<Q>(version)
-    }
-
-    pub(crate) fn send<Q: Request>(&mut self, version: i16, request: &Q) {
-        self.sent += 1;
-        let request = encode_request(version, self.sent, Some("test".into()), request);
-        self.send_bytes(&request.expect("it fits").bytes);
-    }
-
     pub(crate) fn send_bytes(&mut self, request: &[u8]) {
-        let size = u32::try_from(request.len()).expect("small").to_be_bytes();
-        self.stream.write_all(&[&size, request].concat()).expect("taken");
+        self.stream.write_all(&kafka::sized(request)).expect("taken");
     }
 
-    pub(crate) fn receive<Q: Request>(&mut self, version: i16) -> Q::Response {
-        let answer = decode_response::<Q>(version, BytesMut::from(&self.receive_bytes()[..]));
-        let (correlation_id, response) = answer.expect("every field of the version is there");
-        assert_eq!(correlation_id, self.sent);
-        response
-    }
-
-    pub(crate) fn receive_bytes(&mut self) -> Arc<[u8]> {
-        let mut size = [0; 4];
-        self.stream.read_exact(&mut size).expect("an answer");
-        let mut answer = vec![0; u32::from_be_bytes(size) as usize];
-        self.stream.read_exact(&mut answer).expect("all of it");
-        answer.into()
+    pub(crate) fn receive_bytes(&mut self) -> BytesMut {
+        kafka::read_frame(&mut self.stream)
     }
 
     /// The server closes the connection, be it within an answer.

@@ -1,6 +1,6 @@
 //! Logins and permissions on the admin port of a broker and of a dedicated controller.
 
-use std::io::{Read as _, Write as _};
+use std::io::Write as _;
 
 use kontiki::client::NewTopic;
 use kontiki::controller::UserChange;
@@ -12,6 +12,7 @@ use kontiki::metadata::security::{AclFilter, ScramCredential, ScramMechanism};
 use serde_json::json;
 
 use super::site::{BROKER, CONTROLLER, Caller, PLAIN, PLANTED, Site, allow, filled};
+use crate::harness::kafka::{read_frame, sized};
 
 const CLUSTER: &str = "kafka-cluster";
 const LOG_CONFIG: &str = r#"{"configs": {"log.retention.ms": "86400000"}}"#;
@@ -314,7 +315,6 @@ async fn only_a_node_can_act_for_another_principal() {
     );
     site.nodes[BROKER].set("listener.name.internal.plain.sasl.jaas.config", &users);
     site.start().await.admin().create_topic(NewTopic::new("orders")).await.unwrap();
-    let sized = |bytes: &[u8]| [&u32::try_from(bytes.len()).unwrap().to_be_bytes(), bytes].concat();
     for (user, sees_topic) in [("node", true), ("eve", false)] {
         let mut stream = site.dial(&site.address(BROKER, 1), None).unwrap();
         stream.write_all(&[b"\xffFWD", &sized(b"127.0.0.1 User:admin")[..]].concat()).unwrap();
@@ -322,11 +322,7 @@ async fn only_a_node_can_act_for_another_principal() {
             stream
                 .write_all(&sized(&[&[0, api, 0, version, 0, 0, 0, 1, 0, 0], body].concat()))
                 .unwrap();
-            let mut size = [0; 4];
-            stream.read_exact(&mut size).unwrap();
-            let mut response = vec![0; u32::from_be_bytes(size) as usize];
-            stream.read_exact(&mut response).unwrap();
-            String::from_utf8_lossy(&response).into_owned()
+            String::from_utf8_lossy(&read_frame(&mut stream)).into_owned()
         };
         // SaslHandshake, SaslAuthenticate, and Metadata for all topics.
         ask(17, 1, b"\0\x05PLAIN");

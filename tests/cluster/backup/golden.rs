@@ -6,8 +6,8 @@ use std::path::Path;
 use kontiki::protocol::kafka::OffsetFetchRequest;
 use serde_json::{Value, json};
 
-use super::kafka::call;
 use super::site::{AUTHORIZER, Server, Site, records};
+use crate::harness::kafka::call;
 
 fn manifest(path: &Path) -> Value {
     let text = std::fs::read_to_string(path).expect("a valid manifest");

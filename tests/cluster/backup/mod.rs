@@ -3,8 +3,6 @@
 mod directory;
 mod golden;
 mod increments;
-#[path = "../../upgrade/kafka.rs"]
-mod kafka;
 mod load;
 mod site;
 mod writers;

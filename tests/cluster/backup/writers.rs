@@ -16,7 +16,7 @@ use kontiki::record::{BatchBuilder, Compression};
 use kontiki::types::time;
 use parking_lot::Mutex;
 
-use super::kafka::call;
+use crate::harness::kafka::call;
 use crate::harness::{DEADLINE, eventually};
 
 pub(super) const SOURCE: &str = "ledger";

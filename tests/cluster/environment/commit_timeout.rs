@@ -7,7 +7,7 @@ use kontiki::protocol::kafka::{
 };
 use kontiki::types::time;
 
-use super::wire::Kafka;
+use crate::harness::kafka::Connection;
 use crate::harness::{Cluster, eventually};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -20,11 +20,12 @@ async fn a_commit_does_not_time_out_before_the_configured_time() {
     ])
     .await;
     cluster.create_topic("t", 1).await;
-    let connect = |id| Kafka::connect(&format!("127.0.0.1:{}", cluster.client_port(id)));
+    let connect = |id| Connection::to(&format!("127.0.0.1:{}", cluster.client_port(id)));
     let partitions = vec![OffsetCommitPartition::default()];
     let topics = vec![OffsetCommitTopic { name: "t".into(), partitions, ..Default::default() }];
     let request = OffsetCommitRequest { group_id: "g".into(), topics, ..Default::default() };
-    let commit = |kafka: &mut Kafka| kafka.call(7, &request).topics[0].partitions[0].error_code;
+    let commit =
+        |kafka: &mut Connection| kafka.call(7, &request).topics[0].partitions[0].error_code;
     let coordinator = eventually("a commit succeeds", || async {
         let found =
             connect(1).call(2, &FindCoordinatorRequest { key: "g".into(), ..Default::default() });

@@ -6,7 +6,7 @@ use kontiki::protocol::ErrorCode;
 use kontiki::protocol::kafka::*;
 use kontiki::record::{BatchBuilder, Compression};
 
-use super::wire::Kafka;
+use crate::harness::kafka::Connection;
 
 /// Type and name.
 pub(super) type Resource = (i8, &'static str);
@@ -15,7 +15,7 @@ pub(super) const BROKER: Resource = (RESOURCE_BROKER, "1");
 pub(super) const CLUSTER: Resource = (RESOURCE_BROKER, "");
 pub(super) const TOPIC: Resource = (RESOURCE_TOPIC, "t");
 
-impl Kafka {
+impl Connection {
     /// `key=value` sets a config, and `key` deletes it. Changes are separated by spaces.
     pub(super) fn alter(
         &mut self,

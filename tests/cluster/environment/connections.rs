@@ -69,7 +69,7 @@ async fn a_half_closed_kafka_connection_gets_every_response() {
     // A request that is served alone, with others queued behind it.
     let mut kafka = server.kafka();
     kafka.send(5, &creation("t", 1));
-    kafka.produce("t", 0, &batch(None)).0.shutdown(Shutdown::Write).expect("connected");
+    kafka.produce("t", 0, &batch(None)).stream.shutdown(Shutdown::Write).expect("connected");
     assert_eq!(kafka.receive::<CreateTopicsRequest>(5).topics[0].error_code, 0);
     assert_eq!(kafka.offset(), Ok(0));
 
@@ -77,11 +77,11 @@ async fn a_half_closed_kafka_connection_gets_every_response() {
     for _ in 1..=1000 {
         kafka.produce("t", 0, &batch(None));
     }
-    kafka.0.shutdown(Shutdown::Write).expect("connected");
+    kafka.stream.shutdown(Shutdown::Write).expect("connected");
     for offset in 1..=1000 {
         assert_eq!(kafka.offset(), Ok(offset));
     }
-    assert_eq!(kafka.0.read(&mut [0]).expect("an orderly close"), 0);
+    assert_eq!(kafka.stream.read(&mut [0]).expect("an orderly close"), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

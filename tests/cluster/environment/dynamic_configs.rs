@@ -136,7 +136,7 @@ async fn connection_limits_apply_to_new_connections_and_revert() {
         // ApiVersions, version 0.
         let request = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 255, 255];
         eventually(what, || async {
-            let mut stream = server.kafka().0;
+            let mut stream = server.kafka().stream;
             let answer = stream.write_all(&request).and_then(|()| stream.read_exact(&mut [0; 4]));
             (answer.is_ok() == expected).then_some(()).ok_or(format!("{answer:?}"))
         })

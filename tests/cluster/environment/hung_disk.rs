@@ -97,8 +97,8 @@ async fn other_directories_are_served(flag: &str) {
     eventually("the hung directory refuses requests", || async {
         let mut kafka = servers[0].kafka();
         kafka.produce(bad[0].0, bad[0].1, &batch(Some((1, 1))));
-        kafka.0.set_read_timeout(Some(std::time::Duration::from_secs(1))).expect("above zero");
-        kafka.0.peek(&mut [0]).map_err(|error| error.to_string())?;
+        kafka.stream.set_read_timeout(Some(std::time::Duration::from_secs(1))).expect("above zero");
+        kafka.stream.peek(&mut [0]).map_err(|error| error.to_string())?;
         (kafka.offset() == Err(ErrorCode::KafkaStorageError)).then_some(()).ok_or_else(String::new)
     })
     .await;

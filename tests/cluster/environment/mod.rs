@@ -10,4 +10,4 @@ mod quotas;
 mod server;
 mod signals;
 mod static_configs;
-pub(crate) mod wire;
+mod wire;

@@ -9,8 +9,9 @@ use kontiki::protocol::kafka::{
 };
 
 use super::server::Server;
-use super::wire::{Kafka, batch};
+use super::wire::batch;
 use crate::harness::eventually;
+use crate::harness::kafka::Connection;
 
 const OK: ErrorCode = ErrorCode::None;
 const GROUP: i8 = 0;
@@ -22,7 +23,11 @@ fn assert_refused<T: std::fmt::Debug>(result: Result<T, client::Error>, limit: &
 }
 
 /// The first answer of a coordinator that is ready.
-async fn coordinated(server: &Server, key_type: i8, ask: impl Fn(&mut Kafka) -> i16) -> ErrorCode {
+async fn coordinated(
+    server: &Server,
+    key_type: i8,
+    ask: impl Fn(&mut Connection) -> i16,
+) -> ErrorCode {
     eventually("the coordinator answers", || async {
         let mut kafka = server.kafka();
         kafka.call(3, &FindCoordinatorRequest { key: "a".into(), key_type, ..Default::default() });

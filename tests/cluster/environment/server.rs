@@ -8,7 +8,7 @@ use kontiki::client::{Client, NewTopic};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use super::wire::Kafka;
+use crate::harness::kafka::Connection;
 use crate::harness::{Ports, eventually, request};
 
 pub(super) const CLIENTS: u16 = 0;
@@ -131,8 +131,8 @@ impl Server {
         Client::connect(&[self.address(CLIENTS)]).await.expect("connected")
     }
 
-    pub(super) fn kafka(&self) -> Kafka {
-        Kafka::connect(&self.address(CLIENTS))
+    pub(super) fn kafka(&self) -> Connection {
+        Connection::to(&self.address(CLIENTS))
     }
 
     pub(super) async fn create_topic(&self, name: &str, partitions: i32) {

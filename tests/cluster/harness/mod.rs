@@ -1,7 +1,8 @@
-//! Processes, ports, HTTP and waiting: what scenarios and the benchmark stand on.
+//! Processes, ports, HTTP, Kafka's protocol and waiting: what scenarios and the benchmark stand on.
 
 mod cluster;
 mod http;
+pub(crate) mod kafka;
 mod node;
 mod ports;
 mod wait;

@@ -1,31 +1,14 @@
 //! Each listener answers with its own addresses, and only the inter-broker listener takes peer traffic.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::time::Duration;
 
-use bytes::BytesMut;
 use kontiki::net::{Identity, Limits, Peers, ProbeOutcome};
-use kontiki::protocol::kafka::{
-    DescribeClusterRequest, FindCoordinatorRequest, MetadataRequest, Request, decode_response,
-    encode_request,
-};
+use kontiki::protocol::kafka::{DescribeClusterRequest, FindCoordinatorRequest, MetadataRequest};
 use kontiki::types::{NodeId, random};
 
 use super::deployment::{Deployment, Listener};
-use crate::harness::{DEADLINE, eventually};
-
-fn call<Q: Request>(address: &str, version: i16, request: &Q) -> Q::Response {
-    let mut stream = TcpStream::connect(address).expect("it listens");
-    stream.set_read_timeout(Some(DEADLINE)).expect("above zero");
-    let request = encode_request(version, 1, None, request).expect("it fits").bytes;
-    let mut size = u32::try_from(request.len()).expect("small").to_be_bytes();
-    stream.write_all(&[&size[..], &request[..]].concat()).expect("sent");
-    stream.read_exact(&mut size).expect("a response");
-    let mut response = BytesMut::zeroed(u32::from_be_bytes(size) as usize);
-    stream.read_exact(&mut response).expect("all of it");
-    decode_response::<Q>(version, response).expect("well formed").1
-}
+use crate::harness::eventually;
+use crate::harness::kafka::call;
 
 #[tokio::test]
 async fn responses_name_the_listener_that_was_asked_and_no_controller() {

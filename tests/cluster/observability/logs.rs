@@ -10,7 +10,7 @@ use kontiki::protocol::kafka::{
 };
 use serde_json::Value;
 
-use crate::environment::wire::Kafka;
+use crate::harness::kafka::Connection;
 use crate::harness::{Cluster, Node, eventually};
 
 const BROKER_LOGGER: i8 = 8;
@@ -35,7 +35,7 @@ async fn logged(node: &Node, text: &str) -> Value {
     eventually(text, || ready(find(node, text).ok_or_else(|| node.log()))).await
 }
 
-fn level(kafka: &mut Kafka, logger: &'static str) -> String {
+fn level(kafka: &mut Connection, logger: &'static str) -> String {
     let resources = vec![DescribeConfigsResource {
         resource_type: BROKER_LOGGER,
         resource_name: "1".into(),
@@ -49,7 +49,12 @@ fn level(kafka: &mut Kafka, logger: &'static str) -> String {
 
 type Change = (&'static str, i8, &'static str);
 
-fn alter(kafka: &mut Kafka, node: &'static str, changes: &[Change], dry_run: bool) -> ErrorCode {
+fn alter(
+    kafka: &mut Connection,
+    node: &'static str,
+    changes: &[Change],
+    dry_run: bool,
+) -> ErrorCode {
     let configs = changes.iter().map(|&(name, config_operation, value)| AlterableConfig {
         name: name.into(),
         config_operation,
@@ -71,7 +76,7 @@ async fn levels_change_at_run_time_and_audit_stays_on() {
     cluster.node(1).variables.push(("RUST_LOG", "verbose,kontiki::net=warn,sled=debug".to_owned()));
     (1..=3).for_each(|id| cluster.launch(id));
     cluster.ready().await;
-    let kafka = &mut Kafka::connect(&cluster.bootstrap()[0]);
+    let kafka = &mut Connection::to(&cluster.bootstrap()[0]);
     let node = &*cluster.node(1);
     assert_eq!(logged(node, "RUST_LOG").await["fields"]["directive"], "verbose");
     assert_eq!(logged(node, "starting").await["level"], "INFO");
@@ -102,7 +107,7 @@ async fn levels_change_at_run_time_and_audit_stays_on() {
     assert_eq!(logged(node, r#""kontiki.server":"DEBUG""#).await["target"], "audit");
     assert_eq!(alter(kafka, "1", &[("kontiki.net", DELETE, "")], false), ErrorCode::None);
     assert_eq!(["kontiki.broker", "kontiki.net"].map(|it| level(kafka, it)), ["OFF", "WARN"]);
-    drop(Kafka::connect(node.setting("listeners")).call(0, &ApiVersionsRequest::default()));
+    drop(Connection::to(node.setting("listeners")).call(0, &ApiVersionsRequest::default()));
     eventually("a debug line of the server", || {
         let is_new = |it: &Value| {
             it["level"] == "DEBUG"

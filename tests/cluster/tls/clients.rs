@@ -5,12 +5,11 @@ use std::net::TcpStream;
 
 use bytes::BytesMut;
 use kontiki::client::Protocol;
-use kontiki::protocol::kafka::{
-    FetchPartition, FetchRequest, FetchTopic, Records, decode_response, encode_request,
-};
+use kontiki::protocol::kafka::{FetchPartition, FetchRequest, FetchTopic, Records};
 
 use super::authority::Authority;
 use super::site::{COMBINED, Port, Site, TOPIC, produce, value, verify};
+use crate::harness::kafka::{decode, frame};
 use crate::harness::{DEADLINE, eventually, kontiki};
 
 fn single() -> Site {
@@ -23,9 +22,7 @@ fn send_fetch(stream: &mut impl Write, fetch_offset: i64) {
         vec![FetchPartition { fetch_offset, partition_max_bytes: max_bytes, ..Default::default() }];
     let topics = vec![FetchTopic { topic: TOPIC.into(), partitions, ..Default::default() }];
     let request = FetchRequest { max_bytes, topics, ..Default::default() };
-    let request = encode_request(12, 1, None, &request).expect("it fits").bytes;
-    let size = u32::try_from(request.len()).expect("small").to_be_bytes();
-    stream.write_all(&[&size[..], &request].concat()).expect("sent");
+    stream.write_all(&frame(12, 1, &request)).expect("sent");
 }
 
 /// Reads in small pieces.
@@ -34,7 +31,7 @@ fn receive_records(stream: &mut impl Read) -> BytesMut {
     stream.read_exact(&mut size).expect("a response");
     let mut response = BytesMut::zeroed(u32::from_be_bytes(size) as usize);
     response.chunks_mut(500).for_each(|piece| stream.read_exact(piece).expect("more"));
-    let mut response = decode_response::<FetchRequest>(12, response).expect("well-formed").1;
+    let mut response = decode::<FetchRequest>(12, 1, response);
     match response.responses.remove(0).partitions.remove(0).records {
         Records::Bytes(bytes) => bytes,
         other => panic!("{other:?}"),
