@@ -15,7 +15,6 @@ mod directories;
 mod environment;
 mod groups;
 pub(crate) mod initial_users;
-mod keys;
 mod listeners;
 mod misplaced;
 mod peers;
@@ -44,7 +43,6 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -54,12 +52,10 @@ use crate::coordinator::group::{GroupConfig, MigrationPolicy};
 use crate::coordinator::transaction::TransactionConfig;
 use crate::metadata::config::{Durability, list_items};
 use crate::storage::CompactionConfig;
+use crate::types::settings::keys::{self, *};
+use crate::types::settings::{INT_MAX, Reader};
 use crate::types::{HostPort, NodeId};
 
-use self::keys::*;
-use self::ranges::INT_MAX;
-
-pub use self::keys::{KEYS, Key};
 pub(crate) use self::listeners::{NamedListener, Topology};
 pub(crate) use self::peers::{PeerListener, PeerSecurity};
 pub(crate) use self::review::{Review, Status};
@@ -67,6 +63,7 @@ pub(crate) use self::sasl::NodeSasl;
 pub(crate) use self::saved::SAVED_SETTINGS;
 pub(crate) use self::sources::{Sources, read_properties};
 pub(crate) use self::tls::NodeTls;
+pub use crate::types::settings::keys::{KEYS, Key};
 
 /// The settings of one process, complete and valid.
 #[derive(Clone)]
@@ -196,13 +193,7 @@ impl Config {
     }
 }
 
-/// Takes values out of what was set, and collects what is wrong with them.
-struct Reader<'a> {
-    set: BTreeMap<&'a str, &'a str>,
-    problems: Vec<String>,
-}
-
-impl<'a> Reader<'a> {
+impl Reader<'_> {
     fn config(&mut self) -> Config {
         let node_id = NodeId(self.number(NODE_ID, 0..=i64::from(i32::MAX)));
         let topology = self.topology(node_id);
@@ -359,44 +350,6 @@ impl<'a> Reader<'a> {
             replication_factor: self.number(factor, 1..=i64::from(i16::MAX)),
             segment_bytes: self.number(segment, 1 << 20..=i64::from(i32::MAX)),
         }
-    }
-
-    fn text(&self, name: &str) -> &'a str {
-        let default = || KEYS.iter().find(|key| key.name == name).map_or("", |key| key.default);
-        self.set.get(name).copied().unwrap_or_else(default)
-    }
-
-    fn parsed<T: FromStr<Err: fmt::Display>>(&mut self, name: &str, otherwise: T) -> T {
-        let text = self.text(name);
-        text.parse().unwrap_or_else(|error| {
-            let missing = text.is_empty() && !self.set.contains_key(name);
-            self.problems.push(if missing {
-                format!("{name} must be set")
-            } else {
-                format!("{name}={text}: {error}")
-            });
-            otherwise
-        })
-    }
-
-    /// Bounds are inclusive and fit the type.
-    fn number<T: TryFrom<i64> + Default>(
-        &mut self,
-        name: &str,
-        bounds: std::ops::RangeInclusive<i64>,
-    ) -> T {
-        let problems = self.problems.len();
-        let number = self.parsed(name, *bounds.start());
-        let inside = Some(number).filter(|number| bounds.contains(number));
-        if inside.is_none() && problems == self.problems.len() {
-            let (low, high) = (bounds.start(), bounds.end());
-            self.problems.push(format!("{name}={number}: must be between {low} and {high}"));
-        }
-        inside.and_then(|number| T::try_from(number).ok()).unwrap_or_default()
-    }
-
-    fn duration(&mut self, name: &str) -> Duration {
-        Duration::from_millis(self.clamped(name, 1, 1..=INT_MAX))
     }
 }
 

@@ -2,8 +2,7 @@
 //!
 //! The values stay in `texts`, where `GroupSettings` reads them.
 
-use super::ranges::INT_MAX;
-use super::{Config, Reader};
+use super::{Config, INT_MAX, Reader};
 use crate::metadata::config::{bound_settings, list_items};
 use crate::types::settings;
 

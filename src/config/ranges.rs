@@ -1,26 +1,12 @@
 //! Values that are valid in Kafka and lie outside the range that Kontiki works with, such as "no limit".
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::keys::*;
-use super::{Reader, sizing};
-
-pub(super) const INT_MAX: i64 = i32::MAX as i64;
+use super::{INT_MAX, Reader, sizing};
 
 impl Reader<'_> {
-    /// Any number from `lowest`, moved to the nearest end of `usable`.
-    pub(super) fn clamped<T: TryFrom<i64> + Default>(
-        &mut self,
-        name: &str,
-        lowest: i64,
-        usable: RangeInclusive<i64>,
-    ) -> T {
-        let number: i64 = self.number(name, lowest..=i64::MAX);
-        T::try_from(number.clamp(*usable.start(), *usable.end())).unwrap_or_default()
-    }
-
     pub(super) fn connection_idle_max(&mut self) -> Duration {
         if self.text(CONNECTIONS_IDLE).parse::<i64>().is_ok_and(i64::is_negative) {
             return Duration::from_millis(INT_MAX.unsigned_abs());

@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::keys::{
-    CLIENT_SERIES, COMMIT_TIMEOUT, DELETE_TOPICS, KEYS, LOG_FORMAT, LOGIN_TIMEOUT, METRICS_SERIES,
+    CLIENT_SERIES, COMMIT_TIMEOUT, DELETE_TOPICS, LOG_FORMAT, LOGIN_TIMEOUT, METRICS_SERIES,
     PARTITIONS_PER_RESPONSE,
 };
-use super::ranges::INT_MAX;
-use super::{Config, Problems, Reader};
+use super::{Config, INT_MAX, Problems, Reader};
 use crate::logging::Format;
 use crate::types::settings::{self, EXPLICIT, is_secret};
 
@@ -62,7 +61,7 @@ impl Config {
         texts
     }
 
-    /// Everything that may be shown: all of [`KEYS`] and the other keys that were set, without secrets.
+    /// Everything that may be shown: all of [`super::KEYS`] and the other keys that were set, without secrets.
     pub(crate) fn effective(&self) -> BTreeMap<String, String> {
         let is_shown = |key: &str| key != EXPLICIT && !is_secret(key);
         self.texts.clone().into_iter().filter(|(key, _)| is_shown(key)).collect()
@@ -70,14 +69,7 @@ impl Config {
 
     /// Fails only if a program has put invalid values into `texts` after loading.
     pub(super) fn read<T>(&self, read: impl FnOnce(&mut Reader<'_>) -> T) -> Result<T, Problems> {
-        let is_default = |key: &str, value: &str| {
-            !self.is_set(key) && KEYS.iter().any(|own| (own.name, own.default) == (key, value))
-        };
-        let set = self.texts.iter().map(|(key, value)| (key.as_str(), value.as_str()));
-        let set = set.filter(|(key, value)| !is_default(key, value)).collect();
-        let mut reader = Reader { set, problems: Vec::new() };
-        let value = read(&mut reader);
-        if reader.problems.is_empty() { Ok(value) } else { Err(Problems(reader.problems)) }
+        Reader::read(&self.texts, read).map_err(Problems)
     }
 
     pub(crate) fn log_format(&self) -> Format {

@@ -1,14 +1,18 @@
 //! Kafka's broker settings, and what Kontiki does with each: honoured, accepted without effect, or refused.
 //!
 //! `kafka.txt` lists every public setting of Kafka 4.4. `other.txt` lists removed, internal and vendor keys. Start-up,
-//! `kontiki config check`, the config APIs and `docs/settings.md` all read these tables.
+//! `kontiki config check`, the config APIs and `docs/settings.md` all read these tables. [`keys`] lists the settings that a
+//! node reads, with its own defaults.
 
+pub(crate) mod keys;
 mod kind;
+mod reader;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 pub(crate) use self::kind::Kind;
+pub(crate) use self::reader::{INT_MAX, Reader};
 
 /// One row of a table.
 #[derive(Debug, PartialEq, Eq)]

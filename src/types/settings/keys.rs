@@ -10,7 +10,7 @@ pub struct Key {
 
 macro_rules! keys {
     ($($constant:ident $name:literal = $default:literal, $documentation:literal;)*) => {
-        $(pub(super) const $constant: &str = $name;)*
+        $(pub(crate) const $constant: &str = $name;)*
         /// Every key, in the order of the documentation.
         pub const KEYS: &[Key] = &[$(Key {
             name: $name,
