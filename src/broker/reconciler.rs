@@ -32,7 +32,7 @@ use super::registry::Registry;
 use super::salvage::{self, Salvages};
 use super::streams::stream_follower::{FollowerStreams, Target};
 use super::ticks::Ticks;
-use crate::metadata::config::{Durability, MOVE_RATE, TopicConfig};
+use crate::metadata::config::{Durability, MOVE_RATE, TopicSettings};
 use crate::metadata::{
     BrokerDelta, BrokerImage, MetadataDelta, MetadataImage, PartitionDelta, PartitionImage,
 };
@@ -229,14 +229,14 @@ impl Reconciler {
             last = Some((id.topic_id, config.clone()));
             let log = match self.recovered.remove(id) {
                 Some(log) => {
-                    log.update_config(config);
+                    log.update_settings(config);
                     Ok(log)
                 }
                 None if self.offline.is_missing(*id, was_assigned) => {
                     missing += 1;
                     continue;
                 }
-                None => self.logs.create(&name, id.topic_id, config),
+                None => self.logs.create_with(&name, id.topic_id, config),
             };
             match log {
                 Ok(log) => {
@@ -288,8 +288,11 @@ impl Reconciler {
         }
     }
 
-    fn config(&self, image: &MetadataImage, topic: &str) -> Arc<TopicConfig> {
-        let config = image.topic_config(topic, self.me());
+    fn config(&self, image: &MetadataImage, topic: &str) -> Arc<TopicSettings> {
+        let config = image.topic_settings(topic, self.me());
+        for config in &config.invalid {
+            warn!(topic, config, "cannot parse a stored topic config; using the built-in default");
+        }
         if config.durability.unwrap_or(self.durability) == Durability::PageCache {
             self.lives.uses_page_cache();
         }
@@ -398,7 +401,7 @@ impl Reconciler {
                 let id = TopicIdPartition { topic_id: *topic_id, partition };
                 if let Some(partition) = self.registry.get(id) {
                     if partition.is_responsive() {
-                        partition.update_config(config.clone());
+                        partition.update_settings(config.clone());
                     } else {
                         self.deferred.configs.insert(*topic_id);
                     }

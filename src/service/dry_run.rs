@@ -113,7 +113,7 @@ fn check_record(
     let Some(leader) = partition.leader.known() else {
         return Err(Refusal::new(ErrorCode::LeaderNotAvailable, "the partition has no leader"));
     };
-    let config = image.topic_config(&record.topic, leader);
+    let config = image.topic_settings(&record.topic, leader);
     let in_sync = partition.isr.len();
     let needed = config.min_isr(partition.settled_count());
     if in_sync < needed {

@@ -22,7 +22,7 @@ use super::start::{self, OpenedDir, Opener};
 use super::{
     Error, PartitionLog, Result, StorageConfig, flusher, housekeeper, ownership, placement, syncer,
 };
-use crate::metadata::config::TopicConfig;
+use crate::metadata::config::{TopicConfig, TopicSettings};
 use crate::types::time::now;
 use crate::types::{BrokerEpoch, DirectoryId, TopicId, TopicPartition, random};
 
@@ -183,6 +183,16 @@ impl LogDirs {
         topic_id: TopicId,
         config: Arc<TopicConfig>,
     ) -> Result<Arc<PartitionLog>> {
+        self.create_with(name, topic_id, Arc::new(config.into()))
+    }
+
+    /// As [`LogDirs::create`], with all configs of the topic.
+    pub(crate) fn create_with(
+        &self,
+        name: &TopicPartition,
+        topic_id: TopicId,
+        config: Arc<TopicSettings>,
+    ) -> Result<Arc<PartitionLog>> {
         let mut online = Vec::with_capacity(self.inner.dirs.len());
         let mut offline = no_directory();
         for OpenedDir { dir, .. } in &self.inner.dirs {
@@ -217,7 +227,7 @@ impl LogDirs {
     /// Frees the name at once; the files go after `file.delete.delay.ms`.
     pub fn delete(&self, log: &Arc<PartitionLog>) {
         let Some(path) = self.put_away(log, "delete") else { return };
-        let delay_ms = log.config().file_delete_delay_ms.max(0).cast_unsigned();
+        let delay_ms = log.settings().file_delete_delay_ms.max(0).cast_unsigned();
         let due = now() + Duration::from_millis(delay_ms);
         log.dir().chores.add(|chores| chores.doom(due, [path]));
     }

@@ -29,7 +29,7 @@ use super::progress::Progress;
 use super::room::Room;
 use super::syncer::SyncQueue;
 use super::{Error, PartitionLog, Result, StorageConfig};
-use crate::metadata::config::{Durability, TopicConfig};
+use crate::metadata::config::{Durability, TopicSettings};
 use crate::types::time::now;
 use crate::types::{Agenda, TopicIdPartition, TopicPartition};
 
@@ -228,7 +228,7 @@ impl LogDir {
         Self { journal: Journal::new(size_max), ..self }
     }
 
-    pub(super) fn durability_of(&self, config: &TopicConfig) -> Durability {
+    pub(super) fn durability_of(&self, config: &TopicSettings) -> Durability {
         config.durability.unwrap_or(self.durability)
     }
 
@@ -285,7 +285,8 @@ impl LogDir {
             let logs = self.logs.lock();
             found.extend(logs.values().map(|log| OfflineLog {
                 id: log.id(),
-                lossy: log.config().durability.unwrap_or(self.durability) == Durability::PageCache,
+                lossy: log.settings().durability.unwrap_or(self.durability)
+                    == Durability::PageCache,
             }));
         }
     }

@@ -22,7 +22,7 @@ use super::{
     Error, OnDurable, PartitionLog, Result, StorageConfig, duplicates, identity, journal, lock,
     ownership, syncer,
 };
-use crate::metadata::config::{Durability, TopicConfig};
+use crate::metadata::config::{Durability, TopicSettings};
 use crate::types::time::now;
 use crate::types::{BrokerEpoch, DirectoryId};
 
@@ -273,7 +273,7 @@ pub(super) fn recover(
     // Of topics of one name, the metadata knows at most one: the broker sets aside the logs of the others.
     let found = duplicates::resolve(found, opener)?;
     let (threads, progress) = (config.recovery_threads, &config.progress);
-    let config = Arc::new(TopicConfig::default());
+    let config = Arc::new(TopicSettings::default());
     let count = found.len();
     let started = now();
     progress.begin(count);

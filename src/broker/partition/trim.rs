@@ -36,7 +36,7 @@ impl Partition {
     ) -> Result<oneshot::Receiver<TrimResult>, PartitionError> {
         self.update(|state, context, after| {
             let high_watermark = state.leader(self.me)?.high_watermark();
-            let policy = self.log.config().cleanup_policy;
+            let policy = self.log.settings().cleanup_policy;
             if policy.compact && !policy.delete {
                 let message = "cannot delete records by offset from a compacted topic";
                 return Err(PartitionError::new(ErrorCode::PolicyViolation, message));

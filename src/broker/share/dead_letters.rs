@@ -19,13 +19,13 @@ use super::persistence::BACKOFF;
 use crate::broker::{Broker, cold_read};
 use crate::controller::{ControllerReply, ControllerRequest, CreatableTopic};
 use crate::coordinator::group::share::window::{DeadLetters, Failure};
+use crate::metadata::config::ACCEPTS_DEAD_LETTERS;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{DeadLettersReply, DeadLettersRequest, Kind};
 use crate::record::{self, BatchBuilder, Compression, DECOMPRESSED_SIZE_MAX};
 use crate::types::metrics::shortened;
-use crate::types::{ConfigResource, Offset, TimestampMs, TopicIdPartition, random, time};
+use crate::types::{Offset, TimestampMs, TopicIdPartition, random, time};
 
-const ENABLE_KEY: &str = "errors.deadletterqueue.group.enable";
 const PREFIX_KEY: &str = "errors.deadletterqueue.topic.name.prefix";
 const CREATE_KEY: &str = "errors.deadletterqueue.auto.create.topics.enable";
 const COPY_KEY: &str = "errors.deadletterqueue.copy.record.enable";
@@ -173,12 +173,8 @@ impl Broker {
         let topic = image
             .topic(name)
             .ok_or_else(|| Trouble::Retry(format!("topic {name} is being created")))?;
-        let configs = image.configs.get(&ConfigResource::Topic(name.into()));
-        if !configs
-            .and_then(|it| it.get(ENABLE_KEY))
-            .is_some_and(|it| it.eq_ignore_ascii_case("true"))
-        {
-            return Err(Trouble::Drop(format!("topic {name} needs {ENABLE_KEY}=true")));
+        if !image.topic_settings(name, self.node_id()).accepts_dead_letters {
+            return Err(Trouble::Drop(format!("topic {name} needs {ACCEPTS_DEAD_LETTERS}=true")));
         }
         let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
         Ok(TopicIdPartition {
@@ -194,7 +190,9 @@ impl Broker {
             partition_count: -1,
             replication_factor: -1,
             assignments: BTreeMap::new(),
-            configs: [(ENABLE_KEY.to_owned(), Some("true".to_owned()))].into_iter().collect(),
+            configs: [(ACCEPTS_DEAD_LETTERS.to_owned(), Some("true".to_owned()))]
+                .into_iter()
+                .collect(),
         };
         let create = ControllerRequest::CreateTopics { topics: vec![topic], validate_only: false };
         let refusal = match self.admin("coordinator", create, TIMEOUT).await {

@@ -20,6 +20,7 @@ mod static_defaults;
 mod subscriptions;
 mod throttle;
 mod topic;
+mod topic_settings;
 mod value;
 
 pub use defs::{
@@ -44,4 +45,5 @@ pub(crate) use static_config::StaticConfig;
 pub(crate) use static_defaults::{ELECTION_KEYS, MIN_ISR};
 pub(crate) use subscriptions::{PUSH_INTERVAL_MS, SELECTORS, Subscription, subscription_def, validate_subscription};
 pub(crate) use throttle::KEEP_THROTTLE;
+pub(crate) use topic_settings::{ACCEPTS_DEAD_LETTERS, TopicSettings};
 pub(crate) use value::list_items;

@@ -1,11 +1,11 @@
 //! What holds for one topic, typed.
 
 use std::str::FromStr;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use imbl::OrdMap;
 
-use super::defs::{topic_def, topic_defs};
+use super::defs::topic_def;
 use super::static_defaults::{MIN_ISR, UNCLEAN_ELECTION, is_inherited};
 use super::throttle::ThrottledReplicas;
 use super::value::list_items;
@@ -133,8 +133,6 @@ impl Default for TopicConfig {
     }
 }
 
-static BUILT_IN: LazyLock<Arc<TopicConfig>> = LazyLock::new(Arc::default);
-
 impl TopicConfig {
     /// How many in-sync replicas an acknowledgement of all needs, of a partition with so many replicas.
     pub fn min_isr(&self, replica_count: usize) -> usize {
@@ -164,9 +162,8 @@ impl TopicConfig {
         Some((compression, level))
     }
 
-    /// Values were validated when they were set. One that is not valid any more, because a later version is stricter,
-    /// is passed over: metadata that is already agreed on must not stop a broker.
-    fn set(&mut self, key: &str, value: &str) {
+    /// Returns false, and changes nothing, if the value cannot be parsed.
+    pub(super) fn set(&mut self, key: &str, value: &str) -> bool {
         match key {
             "segment.bytes" => assign(&mut self.segment_bytes, value),
             "preallocate" => assign(&mut self.preallocate, value),
@@ -181,57 +178,68 @@ impl TopicConfig {
             "index.interval.bytes" => assign(&mut self.index_interval_bytes, value),
             "max.message.bytes" => assign(&mut self.max_message_bytes, value),
             "max.decompressed.message.bytes" => {
-                assign(&mut self.max_decompressed_message_bytes, value);
+                assign(&mut self.max_decompressed_message_bytes, value)
             }
             "compression.type" => {
-                self.compression_type = match value {
-                    "uncompressed" => Some(Compression::None),
-                    codec => Compression::from_name(codec),
-                }
+                let codec = match value {
+                    "producer" => Some(None),
+                    "uncompressed" => Some(Some(Compression::None)),
+                    codec => Compression::from_name(codec).map(Some),
+                };
+                store(&mut self.compression_type, codec)
             }
             "compression.gzip.level" => assign(&mut self.compression_gzip_level, value),
             "compression.lz4.level" => assign(&mut self.compression_lz4_level, value),
             "compression.zstd.level" => assign(&mut self.compression_zstd_level, value),
             "message.timestamp.type" => {
-                self.message_timestamp_type = match value {
-                    "LogAppendTime" => TimestampType::LogAppendTime,
-                    _ => TimestampType::CreateTime,
-                }
+                let kind = match value {
+                    "LogAppendTime" => Some(TimestampType::LogAppendTime),
+                    "CreateTime" => Some(TimestampType::CreateTime),
+                    _ => None,
+                };
+                store(&mut self.message_timestamp_type, kind)
             }
             "message.timestamp.before.max.ms" => {
-                assign(&mut self.message_timestamp_before_max_ms, value);
+                assign(&mut self.message_timestamp_before_max_ms, value)
             }
             "message.timestamp.after.max.ms" => {
-                assign(&mut self.message_timestamp_after_max_ms, value);
+                assign(&mut self.message_timestamp_after_max_ms, value)
             }
             "cleanup.policy" => {
                 let has = |policy| list_items(value).any(|item| item == policy);
                 self.cleanup_policy =
                     CleanupPolicy { compact: has("compact"), delete: has("delete") };
+                // An unknown policy must not fall back to the default, which deletes.
+                true
             }
             "delete.retention.ms" => assign(&mut self.delete_retention_ms, value),
             "min.compaction.lag.ms" => assign(&mut self.min_compaction_lag_ms, value),
             "max.compaction.lag.ms" => assign(&mut self.max_compaction_lag_ms, value),
             "min.cleanable.dirty.ratio" => {
-                self.min_cleanable_dirty_ppm = parse_ratio(value).unwrap_or_default();
+                store(&mut self.min_cleanable_dirty_ppm, parse_ratio(value))
             }
-            "min.insync.replicas" => self.min_insync_replicas = value.parse().ok(),
-            "log.durability" => self.durability = Durability::from_str(value).ok(),
+            "min.insync.replicas" => {
+                store(&mut self.min_insync_replicas, value.parse().ok().map(Some))
+            }
+            "log.durability" => store(&mut self.durability, value.parse().ok().map(Some)),
             "leader.replication.throttled.replicas" => {
-                self.throttled_at_leader = ThrottledReplicas::parse(value).unwrap_or_default();
+                store(&mut self.throttled_at_leader, ThrottledReplicas::parse(value))
             }
             "follower.replication.throttled.replicas" => {
-                self.throttled_at_follower = ThrottledReplicas::parse(value).unwrap_or_default();
+                store(&mut self.throttled_at_follower, ThrottledReplicas::parse(value))
             }
-            _ => {}
+            _ => true,
         }
     }
 }
 
-fn assign<T: FromStr>(field: &mut T, value: &str) {
-    if let Ok(value) = value.parse() {
-        *field = value;
-    }
+/// Returns whether the value could be parsed.
+pub(super) fn assign<T: FromStr>(field: &mut T, value: &str) -> bool {
+    store(field, value.parse().ok())
+}
+
+fn store<T>(field: &mut T, parsed: Option<T>) -> bool {
+    parsed.map(|value| *field = value).is_some()
 }
 
 /// A number from 0 to 1, in canonical spelling, in millionths.
@@ -274,34 +282,7 @@ impl MetadataImage {
     /// brokers, then static and built-in ones. Also answers for topics that do not exist. Not for hot paths: keep the result
     /// until a delta names the topic.
     pub fn topic_config(&self, topic: &str, node_id: NodeId) -> Arc<TopicConfig> {
-        let of_topic = self.topic_configs(topic);
-        let of_broker = self.configs.get(&ConfigResource::Broker(node_id));
-        let of_cluster = self.configs.get(&ConfigResource::Cluster);
-        if of_topic.is_none()
-            && of_broker.is_none()
-            && of_cluster.is_none()
-            && !self.has_static_defaults()
-        {
-            return BUILT_IN.clone();
-        }
-        let mut config = TopicConfig::default();
-        for def in topic_defs() {
-            let own = of_topic.and_then(|configs| configs.get(def.name));
-            let default = || {
-                let name = def.cluster_name?;
-                of_broker.and_then(|it| it.get(name)).or_else(|| of_cluster?.get(name))
-            };
-            let of_file = || {
-                // Storage has the static durability already: recovery needs it before the registration.
-                let name = def.cluster_name.filter(|name| *name != "log.durability")?;
-                let value = self.static_default(name, node_id)?;
-                is_inherited(topic, def, value).then_some(value)
-            };
-            if let Some(value) = own.or_else(default).map(String::as_str).or_else(of_file) {
-                config.set(def.name, value);
-            }
-        }
-        Arc::new(config)
+        Arc::clone(self.topic_settings(topic, node_id).config())
     }
 
     /// `min.insync.replicas` of a topic, without making all of its config.
@@ -334,7 +315,7 @@ impl MetadataImage {
 mod tests {
     use super::*;
     use crate::metadata::MetadataRecord;
-    use crate::metadata::config::{topic_def, validate_topic};
+    use crate::metadata::config::topic_defs;
     use crate::metadata::test_support::*;
 
     fn set(resource: ConfigResource, key: &str, value: &str) -> MetadataRecord {
@@ -379,52 +360,6 @@ mod tests {
             from_table,
             TopicConfig { durability: Some(Durability::Fsync), ..Default::default() }
         );
-    }
-
-    #[test]
-    fn every_implemented_config_has_an_effect() {
-        let other_values = [
-            ("cleanup.policy", "compact"),
-            ("delete.retention.ms", "5"),
-            ("max.compaction.lag.ms", "5"),
-            ("min.cleanable.dirty.ratio", "0.25"),
-            ("min.compaction.lag.ms", "5"),
-            ("segment.bytes", "2000000"),
-            ("preallocate", "true"),
-            ("segment.ms", "5"),
-            ("segment.jitter.ms", "5"),
-            ("retention.ms", "5"),
-            ("retention.bytes", "5"),
-            ("file.delete.delay.ms", "5"),
-            ("flush.messages", "5"),
-            ("flush.ms", "5"),
-            ("segment.index.bytes", "4096"),
-            ("index.interval.bytes", "5"),
-            ("max.message.bytes", "5"),
-            ("max.decompressed.message.bytes", "5"),
-            ("compression.type", "uncompressed"),
-            ("compression.gzip.level", "5"),
-            ("compression.lz4.level", "5"),
-            ("compression.zstd.level", "-5"),
-            ("message.timestamp.type", "LogAppendTime"),
-            ("message.timestamp.before.max.ms", "5"),
-            ("message.timestamp.after.max.ms", "5"),
-            ("min.insync.replicas", "5"),
-            ("log.durability", "page-cache"),
-            ("leader.replication.throttled.replicas", "0:1"),
-            ("follower.replication.throttled.replicas", "*"),
-        ];
-        // What only the controller or share groups read.
-        let elsewhere = ["unclean.leader.election.enable", "errors.deadletterqueue.group.enable"];
-        for (key, value) in other_values {
-            assert_eq!(validate_topic(key, value), Ok(value.to_owned()));
-            let mut config = TopicConfig::default();
-            config.set(key, value);
-            assert_ne!(config, TopicConfig::default(), "{key}");
-        }
-        let implemented = topic_defs().iter().filter(|def| def.implemented).count();
-        assert_eq!(implemented, other_values.len() + elsewhere.len());
-        assert!(topic_def("log.durability").is_some());
     }
 
     #[test]

@@ -7,7 +7,7 @@ use super::choice::{Dirt, Verdict, judge, time_until};
 use super::pace::Pace;
 use super::pass::{Stop, clean};
 use super::{Compaction, State};
-use crate::metadata::config::TopicConfig;
+use crate::metadata::config::TopicSettings;
 use crate::storage::PartitionLog;
 use crate::types::time::wall_ms;
 use crate::types::{TimestampMs, TopicPartition};
@@ -26,7 +26,7 @@ struct Tracked {
     /// The earliest delete horizon that the last pass came across.
     horizon_ms: Option<TimestampMs>,
     /// When a pass found it unreadable: the configs, and how often it had been cut by then.
-    uncleanable: Option<(Arc<TopicConfig>, u64)>,
+    uncleanable: Option<(Arc<TopicSettings>, u64)>,
     /// The size limit of the map in its last pass. With a larger one, an uncleanable log is tried again.
     map_bytes_max: usize,
     dirty_ppm: u32,
@@ -97,7 +97,7 @@ impl Cleaner {
                 return true;
             }
             if let Some((config, cuts)) = &tracked.uncleanable {
-                if Arc::ptr_eq(config, &log.config()) && *cuts == log.cuts() && map_bytes_max <= tracked.map_bytes_max {
+                if Arc::ptr_eq(config, &log.settings()) && *cuts == log.cuts() && map_bytes_max <= tracked.map_bytes_max {
                     tracked.look_ms = None;
                     return true;
                 }
@@ -167,7 +167,7 @@ impl Cleaner {
             }
             Err(Stop::Unreadable(error)) => {
                 tracing::error!(log = %log.name(), %error, "cannot compact log");
-                tracked.uncleanable = Some((log.config(), log.cuts()));
+                tracked.uncleanable = Some((log.settings(), log.cuts()));
                 tracked.look_ms = None;
             }
             // Its directory is offline, and said why.

@@ -11,7 +11,7 @@ use super::super::segment::Segment;
 use super::super::transactions::Admission;
 use super::super::{AppendError, Result, ownership};
 use super::{EPOCHS, PARTITION_METADATA, PartitionLog, Writer};
-use crate::metadata::config::{TimestampType, TopicConfig};
+use crate::metadata::config::{TimestampType, TopicSettings};
 use crate::record::{
     self, Batch, BatchHeader, ProduceRules, Refusal, STORED_SIZE_MAX, Validated, batches,
     end_marker,
@@ -41,7 +41,7 @@ pub struct Appended {
 
 /// Checks a batch against the configs of its topic.
 pub(crate) fn check_batch(
-    config: &TopicConfig,
+    config: &TopicSettings,
     batch: &mut [u8],
     now_ms: TimestampMs,
     by_coordinator: bool,
@@ -221,7 +221,7 @@ impl PartitionLog {
         &self,
         writer: &mut Writer,
         bytes: &[u8],
-        config: &TopicConfig,
+        config: &TopicSettings,
         now_ms: TimestampMs,
     ) -> Result<(), AppendError> {
         let dir = self.dir();
@@ -244,7 +244,7 @@ impl PartitionLog {
         &self,
         writer: &mut Writer,
         bytes: &[u8],
-        config: &TopicConfig,
+        config: &TopicSettings,
         now_ms: TimestampMs,
     ) -> Result<(), AppendError> {
         let mut rest = bytes;
@@ -302,7 +302,7 @@ impl PartitionLog {
         &self,
         writer: &mut Writer,
         header: &BatchHeader,
-        config: &TopicConfig,
+        config: &TopicSettings,
         now_ms: TimestampMs,
     ) -> Result<Arc<Segment>> {
         let segments = self.segments.load_full();
@@ -390,7 +390,7 @@ impl PartitionLog {
 fn longest_run(
     segment: &Segment,
     bytes: &[u8],
-    config: &TopicConfig,
+    config: &TopicSettings,
     now_ms: TimestampMs,
 ) -> usize {
     let mut size = 0;

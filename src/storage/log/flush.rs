@@ -12,7 +12,7 @@ use super::super::segment::Segment;
 use super::super::{Error, Result};
 use super::journaling::{Cover, JournalState};
 use super::{EPOCHS, PARTITION_METADATA, PartitionLog};
-use crate::metadata::config::TopicConfig;
+use crate::metadata::config::TopicSettings;
 use crate::types::Offset;
 use crate::types::time::now;
 
@@ -193,7 +193,7 @@ impl PartitionLog {
     }
 
     /// In page-cache mode nobody waits for a flush; `flush.messages` and `flush.ms` say when there is one all the same.
-    pub(super) fn flush_as_configured(&self, config: &TopicConfig) {
+    pub(super) fn flush_as_configured(&self, config: &TopicSettings) {
         let flushed = self.durable_end_offset.load(Ordering::Acquire);
         if self.end_offset() - flushed >= config.flush_messages {
             self.flush_soon();

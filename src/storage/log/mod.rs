@@ -55,7 +55,7 @@ use super::producers::Producers;
 use super::segment::{Segment, file_name};
 use super::transactions::{Unstable, Verifications};
 use super::{AppendError, Result};
-use crate::metadata::config::{Durability, TopicConfig};
+use crate::metadata::config::{Durability, TopicConfig, TopicSettings};
 use crate::types::time::now;
 use crate::types::{LeaderEpoch, Offset, TopicId, TopicIdPartition, TopicPartition};
 use damage::Health;
@@ -74,7 +74,7 @@ pub struct PartitionLog {
     topic_id: TopicId,
     /// Where its directory is; see `relocate`.
     dir: ArcSwap<LogDir>,
-    config: ArcSwap<TopicConfig>,
+    config: ArcSwap<TopicSettings>,
     page_cache: AtomicBool,
     /// Its topic's configs are known. A log that was found at start does not know them at first.
     is_configured: AtomicBool,
@@ -149,7 +149,7 @@ impl PartitionLog {
         dir: &Arc<LogDir>,
         name: TopicPartition,
         topic_id: TopicId,
-        config: Arc<TopicConfig>,
+        config: Arc<TopicSettings>,
     ) -> Arc<Self> {
         let page_cache = dir.durability_of(&config) == Durability::PageCache;
         Arc::new_cyclic(|me| Self {
@@ -229,9 +229,16 @@ impl PartitionLog {
     }
 
     pub fn config(&self) -> Arc<TopicConfig> {
-        self.config.load_full()
+        Arc::clone(self.config.load().config())
     }
     pub fn update_config(&self, config: Arc<TopicConfig>) {
+        self.update_settings(self.settings().with_config(config));
+    }
+
+    pub(crate) fn settings(&self) -> Arc<TopicSettings> {
+        self.config.load_full()
+    }
+    pub(crate) fn update_settings(&self, config: Arc<TopicSettings>) {
         let page_cache = self.dir().durability_of(&config) == Durability::PageCache;
         let retention = config.retention();
         let before = self.config.swap(config);

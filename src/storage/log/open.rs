@@ -21,7 +21,7 @@ use super::prepare::{is_repairing, prepare};
 use super::replay::Replay;
 use super::truncate::remove_segment;
 use super::{PartitionLog, Writer};
-use crate::metadata::config::{Durability, TopicConfig};
+use crate::metadata::config::{Durability, TopicSettings};
 use crate::record::{BatchHeader, EndMarker};
 use crate::types::time::{steady_ms, wall_ms};
 use crate::types::{LeaderEpoch, Offset, TimestampMs};
@@ -29,7 +29,7 @@ use crate::types::{LeaderEpoch, Offset, TimestampMs};
 pub(in super::super) fn open_log(
     dir: &Arc<LogDir>,
     mut found: FoundLog,
-    config: Arc<TopicConfig>,
+    config: Arc<TopicSettings>,
 ) -> Result<Arc<PartitionLog>> {
     let log = PartitionLog::new(dir, found.name.clone(), found.entry.topic_id, config);
     let distrusted = Damage::read(&log.path())?.map(|damage| damage.segment);

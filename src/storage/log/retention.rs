@@ -15,7 +15,7 @@ use super::super::segment::Segment;
 use super::super::{AppendError, Result};
 use super::truncate::into_error;
 use super::{PartitionLog, Writer};
-use crate::metadata::config::TopicConfig;
+use crate::metadata::config::TopicSettings;
 use crate::types::time::now;
 use crate::types::{Offset, TimestampMs};
 
@@ -110,7 +110,7 @@ impl PartitionLog {
     }
 
     /// What has expired at `now_ms`, and what would have to happen for more.
-    fn look(&self, config: &TopicConfig, now_ms: TimestampMs) -> Result<Look> {
+    fn look(&self, config: &TopicSettings, now_ms: TimestampMs) -> Result<Look> {
         let segments = self.segments.load_full();
         let high_watermark = self.high_watermark_checkpoint();
         let retention_bytes = u64::try_from(config.retention_bytes).unwrap_or(u64::MAX);

@@ -29,7 +29,7 @@ use verify::Checked;
 use super::index::{Index, OffsetEntry, TimeEntry};
 use super::transactions::Aborted;
 use super::{Error, ReadError, Result, fs};
-use crate::metadata::config::TopicConfig;
+use crate::metadata::config::TopicSettings;
 use crate::record::{BatchHeader, batches};
 use crate::types::{Offset, TimestampMs};
 
@@ -103,7 +103,7 @@ impl Segment {
     pub(super) fn create(
         dir: &Path,
         base_offset: Offset,
-        config: &TopicConfig,
+        config: &TopicSettings,
         now_ms: TimestampMs,
     ) -> Result<Self> {
         let path = dir.join(file_name(base_offset, "log"));
@@ -277,7 +277,7 @@ impl Segment {
         &self,
         header: &BatchHeader,
         pending: usize,
-        config: &TopicConfig,
+        config: &TopicSettings,
         now_ms: TimestampMs,
     ) -> bool {
         if header.last_offset() - self.base_offset > i64::from(i32::MAX) {
@@ -304,7 +304,7 @@ impl Segment {
     }
 
     /// How much earlier than others this segment ends, always the same: below `segment.jitter.ms` and `segment.ms`.
-    fn jitter_ms(&self, config: &TopicConfig) -> TimestampMs {
+    fn jitter_ms(&self, config: &TopicSettings) -> TimestampMs {
         let bound = config.segment_jitter_ms.min(config.segment_ms);
         if bound <= 1 {
             return 0;
@@ -316,7 +316,7 @@ impl Segment {
     }
 
     /// Writes batches, which are whole and in order, with one system call.
-    pub(super) fn append(&self, bytes: &[u8], config: &TopicConfig) -> Result<()> {
+    pub(super) fn append(&self, bytes: &[u8], config: &TopicSettings) -> Result<()> {
         let position = self.state.lock().size;
         let file = self.file()?;
         if let Err(error) = fs::write(&file, &self.path, bytes, position) {
