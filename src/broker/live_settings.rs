@@ -9,7 +9,7 @@ use tracing::{info, warn};
 use super::{Broker, BrokerConfig};
 use crate::metadata::MetadataImage;
 use crate::metadata::config::{
-    CLEANER_MEMORY, CLEANER_RATE, GroupSettings, PRODUCER_EXPIRATION, StaticConfig,
+    CLEANER_MEMORY, CLEANER_RATE, PRODUCER_EXPIRATION, ResolvedGroup, StaticConfig,
 };
 use crate::storage::{CompactionConfig, LogDirs};
 use crate::types::settings::is_secret;
@@ -31,8 +31,8 @@ impl Broker {
         &self.publication.statics
     }
 
-    pub(crate) fn group_settings(&self) -> &GroupSettings {
-        &self.publication.group_settings
+    pub(crate) fn group_settings(&self, group: &str) -> Arc<ResolvedGroup> {
+        self.publication.with_image(|image| self.publication.group_settings.of(image, group))
     }
 }
 

@@ -3,8 +3,6 @@
 use crate::broker::Broker;
 use crate::coordinator::group::share::window::Limits;
 
-pub(super) const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
-
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ShareConfig {
     pub(crate) limits: Limits,
@@ -14,23 +12,17 @@ pub(crate) struct ShareConfig {
 
 impl Broker {
     pub(crate) fn share_config(&self, group: &str) -> ShareConfig {
-        let settings = self.group_settings();
-        self.publication.with_image(|image| {
-            let (text, number) =
-                (|key| settings.text(image, group, key), |key| settings.number(image, group, key));
-            ShareConfig {
-                limits: Limits {
-                    lock_ms: number("share.record.lock.duration.ms").try_into().unwrap_or(i32::MAX),
-                    deliveries_max: number("share.delivery.count.limit")
-                        .try_into()
-                        .unwrap_or(i16::MAX),
-                    locks_max: number("share.partition.max.record.locks"),
-                    has_dead_letters: !text(DEAD_LETTER_TOPIC).is_empty(),
-                },
-                may_renew: text("share.renew.acknowledge.enable").eq_ignore_ascii_case("true"),
-                committed_only: text("share.isolation.level")
-                    .eq_ignore_ascii_case("read_committed"),
-            }
-        })
+        let resolved = self.group_settings(group);
+        let share = &resolved.share;
+        ShareConfig {
+            limits: Limits {
+                lock_ms: share.lock_ms,
+                deliveries_max: share.deliveries_max,
+                locks_max: share.locks_max,
+                has_dead_letters: !resolved.dead_letters.topic.is_empty(),
+            },
+            may_renew: share.may_renew,
+            committed_only: share.committed_only,
+        }
     }
 }

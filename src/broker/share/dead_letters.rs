@@ -13,22 +13,17 @@ use bytes::{Bytes, BytesMut};
 use tokio::time::sleep;
 use tracing::warn;
 
-use super::config::DEAD_LETTER_TOPIC;
 use super::partition::SharePartition;
 use super::persistence::BACKOFF;
 use crate::broker::{Broker, cold_read};
 use crate::controller::{ControllerReply, ControllerRequest, CreatableTopic};
 use crate::coordinator::group::share::window::{DeadLetters, Failure};
-use crate::metadata::config::ACCEPTS_DEAD_LETTERS;
+use crate::metadata::config::{ACCEPTS_DEAD_LETTERS, DeadLetterValues};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{DeadLettersReply, DeadLettersRequest, Kind};
 use crate::record::{self, BatchBuilder, Compression, DECOMPRESSED_SIZE_MAX};
 use crate::types::metrics::shortened;
 use crate::types::{Offset, TimestampMs, TopicIdPartition, random, time};
-
-const PREFIX_KEY: &str = "errors.deadletterqueue.topic.name.prefix";
-const CREATE_KEY: &str = "errors.deadletterqueue.auto.create.topics.enable";
-const COPY_KEY: &str = "errors.deadletterqueue.copy.record.enable";
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes that are read from the source at a time, and after which a batch of dead letters is sent.
@@ -153,19 +148,18 @@ impl Broker {
         &self,
         shared: &SharePartition,
     ) -> Result<TopicIdPartition, Trouble> {
-        let (image, settings) = (self.image(), self.group_settings());
-        let name = settings.text(&image, &shared.group, DEAD_LETTER_TOPIC);
-        let prefix = settings.broker_text(&image, PREFIX_KEY);
+        let settings = &self.group_settings(&shared.group).dead_letters;
+        let (name, prefix) = (settings.topic.as_str(), settings.prefix.as_str());
         if name.is_empty() || !name.starts_with(prefix) {
+            let (name_key, prefix_key) = (DeadLetterValues::TOPIC, DeadLetterValues::PREFIX);
             return Err(Trouble::Drop(format!(
-                "{DEAD_LETTER_TOPIC}={name} does not start with {PREFIX_KEY}={prefix}"
+                "{name_key}={name} does not start with {prefix_key}={prefix}"
             )));
         }
-        if image.topic(name).is_none() {
-            if !settings.broker_text(&image, CREATE_KEY).eq_ignore_ascii_case("true") {
-                return Err(Trouble::Drop(format!(
-                    "topic {name} does not exist, and {CREATE_KEY}=false"
-                )));
+        if self.image().topic(name).is_none() {
+            if !settings.creates_topic {
+                let key = DeadLetterValues::CREATES_TOPIC;
+                return Err(Trouble::Drop(format!("topic {name} does not exist, and {key}=false")));
             }
             self.create_dead_letter_topic(name).await?;
         }
@@ -240,12 +234,8 @@ impl Broker {
         }
         let mut bytes = Vec::new();
         read.slice.read_into(&mut bytes).map_err(|error| unreadable(&error))?;
-        let image = self.image();
         let copies = form != Form::OneWithoutCopy
-            && self
-                .group_settings()
-                .text(&image, &shared.group, COPY_KEY)
-                .eq_ignore_ascii_case("true");
+            && self.group_settings(&shared.group).dead_letters.copies_records;
         let end = if bytes.is_empty() { end } else { end.min(read.slice.next_offset) };
         let mut letters = Letters { batch: BatchBuilder::new(Compression::None), end };
         for batch in record::batches(&bytes) {

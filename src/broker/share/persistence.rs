@@ -14,7 +14,7 @@ use super::partition::SharePartition;
 use crate::broker::{Broker, cold_read};
 use crate::coordinator::group::share::window::{Tally, Window};
 use crate::coordinator::{InternalTopic, partition_of};
-use crate::metadata::config::reset_duration_ms;
+use crate::metadata::config::OffsetReset;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{
     Kind, OffsetQuery, ShareSnapshot, ShareStateAction, ShareStateReply, ShareStateRequest,
@@ -178,13 +178,12 @@ impl Task<'_> {
         broker: &Broker,
         committed_only: bool,
     ) -> Result<Offset, ErrorCode> {
-        let image = broker.image();
-        let policy =
-            broker.group_settings().text(&image, &self.shared.group, "share.auto.offset.reset");
-        let query = match reset_duration_ms(policy) {
-            Some(age_ms) => OffsetQuery::Timestamp(time::wall_ms().saturating_sub(age_ms).max(0)),
-            None if policy.eq_ignore_ascii_case("earliest") => OffsetQuery::Earliest,
-            None => OffsetQuery::Latest,
+        let query = match broker.group_settings(&self.shared.group).share.offset_reset {
+            OffsetReset::Earliest => OffsetQuery::Earliest,
+            OffsetReset::Latest => OffsetQuery::Latest,
+            OffsetReset::ByDuration { age_ms } => {
+                OffsetQuery::Timestamp(time::wall_ms().saturating_sub(age_ms).max(0))
+            }
         };
         let list = |query| {
             let listed = broker.list_offset(

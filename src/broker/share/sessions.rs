@@ -10,11 +10,11 @@ use parking_lot::Mutex;
 use crate::broker::Broker;
 use crate::controller::Refusal;
 use crate::coordinator::group::share::window::Tally;
+use crate::metadata::config::ShareValues;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{SHARE_SESSION_CLOSE, SHARE_SESSION_OPEN};
 use crate::types::TopicIdPartition;
 
-const SESSIONS_MAX_KEY: &str = "group.share.max.share.sessions";
 /// A session keeps partitions that this broker has not heard of yet, but only so many.
 const UNKNOWN_MAX: usize = 1024;
 
@@ -89,9 +89,10 @@ impl Broker {
         let (image, shares) = (self.image(), &self.metrics.workload.shares);
         let mut sessions = shares.sessions.lock();
         if epoch == SHARE_SESSION_OPEN {
-            let max = self.group_settings().broker_number(&image, SESSIONS_MAX_KEY);
+            let max = self.group_settings(&member.group).share.sessions_max;
             if sessions.len() as i64 >= max && !sessions.open.contains_key(member) {
-                let message = format!("this broker has reached {SESSIONS_MAX_KEY}={max}");
+                let message =
+                    format!("this broker has reached {}={max}", ShareValues::SESSIONS_MAX);
                 return Err(Refusal::new(ErrorCode::ShareSessionLimitReached, message));
             }
             sessions.last_number += 1;

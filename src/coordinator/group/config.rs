@@ -6,7 +6,7 @@ use std::str::FromStr;
 use super::consumer::ConsumerSettings;
 use crate::metadata::MetadataImage;
 use crate::metadata::config::GroupSettings;
-use crate::types::{ConfigResource, TimestampMs};
+use crate::types::TimestampMs;
 
 /// "group.consumer.migration.policy": whether groups change their kind while they have members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,20 +68,15 @@ impl GroupConfig {
         group: &str,
         image: &MetadataImage,
     ) -> Cow<'_, ConsumerSettings> {
-        let Some(own) = image.configs.get(&ConfigResource::Group(group.into())) else {
-            return Cow::Borrowed(&self.consumer);
-        };
-        let number = |key, otherwise| {
-            let own = own.get(key).and_then(|_| settings.text(image, group, key).parse().ok());
-            own.unwrap_or(otherwise)
-        };
-        let of_all = &self.consumer;
+        let (own, of_all) = (&settings.of(image, group).consumer, &self.consumer);
+        if own.session_timeout_ms.is_none() && own.heartbeat_interval_ms.is_none() {
+            return Cow::Borrowed(of_all);
+        }
         Cow::Owned(ConsumerSettings {
-            session_timeout_ms: number("consumer.session.timeout.ms", of_all.session_timeout_ms),
-            heartbeat_interval_ms: number(
-                "consumer.heartbeat.interval.ms",
-                of_all.heartbeat_interval_ms,
-            ),
+            session_timeout_ms: own.session_timeout_ms.unwrap_or(of_all.session_timeout_ms),
+            heartbeat_interval_ms: own
+                .heartbeat_interval_ms
+                .unwrap_or(of_all.heartbeat_interval_ms),
             ..of_all.clone()
         })
     }

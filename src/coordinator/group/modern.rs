@@ -74,8 +74,7 @@ impl GroupShard {
             None => return Err(self.not_a(&name, "consumer")),
         };
         let is_resolved = self.consumer.has_resolved(&name, &request.member_id, context);
-        let interval_ms =
-            self.settings.number(context.image, &name, "consumer.assignment.interval.ms");
+        let interval_ms = self.settings.of(context.image, &name).consumer.assignment_interval_ms;
         let decision = group.scoped_heartbeat(
             request,
             Client { id: &caller.client_id, host: &caller.client_host },

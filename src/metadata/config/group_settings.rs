@@ -1,20 +1,82 @@
 //! The value of a group config for one group, as the broker that coordinates or serves the group sees it.
 
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use imbl::OrdMap;
+use imbl::ordmap::DiffItem;
+
 use super::StaticConfig;
 use super::group_defs::{bound_settings, group_config_level, group_def};
+use super::resolved_group::ResolvedGroup;
 use crate::metadata::MetadataImage;
 use crate::types::{ConfigResource, NodeId, settings};
 
 /// Resolves group configs on one node. The default has no static settings.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Default)]
 pub(crate) struct GroupSettings {
     node_id: Option<NodeId>,
     node: StaticConfig,
+    cache: Mutex<Cache>,
+}
+
+/// What was parsed from one version of the configs. It never changes a result, so decisions stay pure.
+#[derive(Default)]
+struct Cache {
+    configs: OrdMap<ConfigResource, OrdMap<String, String>>,
+    /// For all groups that have no configs of their own.
+    default: Option<Arc<ResolvedGroup>>,
+    groups: BTreeMap<Arc<str>, Arc<ResolvedGroup>>,
+}
+
+impl Cache {
+    /// Drops the entries that depend on a config that differs in this image.
+    fn follow(&mut self, image: &MetadataImage) {
+        if self.configs.ptr_eq(&image.configs) {
+            return;
+        }
+        for change in self.configs.diff(&image.configs) {
+            let (DiffItem::Add(resource, _)
+            | DiffItem::Remove(resource, _)
+            | DiffItem::Update { new: (resource, _), .. }) = change;
+            match resource {
+                ConfigResource::Topic(_) => {}
+                ConfigResource::Group(name) => drop(self.groups.remove(name)),
+                ConfigResource::Cluster | ConfigResource::Broker(_) => {
+                    self.default = None;
+                    self.groups.clear();
+                }
+            }
+        }
+        self.configs = image.configs.clone();
+    }
+}
+
+/// Leaves out `configs`, which also holds the tables of credentials.
+impl fmt::Debug for Cache {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Cache").field("groups", &self.groups).finish_non_exhaustive()
+    }
 }
 
 impl GroupSettings {
     pub(crate) fn new(node_id: NodeId, node: StaticConfig) -> Self {
-        Self { node_id: Some(node_id), node }
+        Self { node_id: Some(node_id), node, cache: Mutex::default() }
+    }
+
+    /// The configs that apply to a group in this image. They are parsed once per change.
+    pub(crate) fn of(&self, image: &MetadataImage, group: &str) -> Arc<ResolvedGroup> {
+        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        cache.follow(image);
+        if let Some(resolved) = cache.groups.get(group) {
+            return resolved.clone();
+        }
+        let parse = || Arc::new(ResolvedGroup::parse(self, image, group));
+        match image.configs.contains_key(&ConfigResource::Group(group.into())) {
+            true => cache.groups.entry(group.into()).or_insert_with(parse).clone(),
+            false => cache.default.get_or_insert_with(parse).clone(),
+        }
     }
 
     /// Those of node 1, started with these broker settings.
@@ -26,7 +88,7 @@ impl GroupSettings {
 
     /// A group config such as `share.session.timeout.ms`: the group's own value, else the broker's, else Kafka's
     /// default. A number is kept within this broker's bounds, which may have changed since the value was set.
-    pub(crate) fn text<'a>(&'a self, image: &'a MetadataImage, group: &str, key: &str) -> &'a str {
+    pub(super) fn text<'a>(&'a self, image: &'a MetadataImage, group: &str, key: &str) -> &'a str {
         let def = group_def(key);
         debug_assert!(def.is_some(), "{key} is not a group config");
         let Some(def) = def else { return "" };
@@ -49,12 +111,12 @@ impl GroupSettings {
         }
     }
 
-    pub(crate) fn number(&self, image: &MetadataImage, group: &str, key: &str) -> i64 {
+    pub(super) fn number(&self, image: &MetadataImage, group: &str, key: &str) -> i64 {
         self.text(image, group, key).parse().unwrap_or_default()
     }
 
     /// A broker setting such as `group.share.max.size`: the dynamic value, else the static one, else Kafka's default.
-    pub(crate) fn broker_text<'a>(&'a self, image: &'a MetadataImage, key: &str) -> &'a str {
+    pub(super) fn broker_text<'a>(&'a self, image: &'a MetadataImage, key: &str) -> &'a str {
         let levels = self.node_id.map(ConfigResource::Broker).into_iter();
         let mut levels = levels.chain([ConfigResource::Cluster]);
         let dynamic = levels.find_map(|level| image.configs.get(&level)?.get(key));
@@ -63,10 +125,11 @@ impl GroupSettings {
             debug_assert!(setting.is_some(), "{key} is not a broker setting");
             setting?.default
         };
-        dynamic.map(String::as_str).or_else(|| self.node.get(key)).or_else(default).unwrap_or("")
+        let value = dynamic.map(String::as_str).or_else(|| self.node.get(key)).or_else(default);
+        value.unwrap_or("").trim()
     }
 
-    pub(crate) fn broker_number(&self, image: &MetadataImage, key: &str) -> i64 {
+    pub(super) fn broker_number(&self, image: &MetadataImage, key: &str) -> i64 {
         self.broker_text(image, key).parse().unwrap_or_default()
     }
 }
@@ -104,6 +167,33 @@ mod tests {
         assert_eq!(settings.text(&image, "g", "streams.assignor.name"), "sticky");
         assert_eq!(settings.number(&image, "g", "streams.task.offset.interval.ms"), 60_000);
         assert_eq!(settings.broker_number(&image, "group.share.max.share.sessions"), 2000);
+    }
+
+    #[test]
+    fn configs_are_parsed_again_only_after_a_change_that_concerns_the_group() {
+        const KEY: &str = "share.assignment.interval.ms";
+        let (mut image, settings) = (image_with_brokers(1), GroupSettings::with(&[]));
+        let group = |name: &str| ConfigResource::Group(name.into());
+        let unconfigured = image.clone();
+        assert!(Arc::ptr_eq(&settings.of(&image, "g"), &settings.of(&image, "other")));
+
+        set(&mut image, group("g"), KEY, "4");
+        let own = settings.of(&image, "g");
+        assert_eq!(own.share.assignment_interval_ms, 4);
+        assert_eq!(settings.of(&image, "other").share.assignment_interval_ms, 1000);
+        set(&mut image, group("other"), KEY, "5");
+        assert!(Arc::ptr_eq(&own, &settings.of(&image, "g")));
+        set(&mut image, group("g"), KEY, "6");
+        assert_eq!(settings.of(&image, "g").share.assignment_interval_ms, 6);
+
+        set(&mut image, ConfigResource::Cluster, "group.streams.assignment.interval.ms", "7");
+        for name in ["g", "third"] {
+            assert_eq!(settings.of(&image, name).streams.assignment_interval_ms, 7);
+        }
+        // Shards that share the settings can be at different images.
+        let earlier = settings.of(&unconfigured, "g");
+        assert_eq!(earlier.share.assignment_interval_ms, 1000);
+        assert_eq!(earlier.streams.assignment_interval_ms, 1000);
     }
 
     #[test]

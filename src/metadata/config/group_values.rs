@@ -103,7 +103,7 @@ fn is_reset_strategy(value: &str) -> bool {
 }
 
 /// The duration in a `share.auto.offset.reset` of `by_duration:PnDTnHnMn.nS`, in the syntax of Java's `Duration`.
-pub(crate) fn reset_duration_ms(value: &str) -> Option<i64> {
+pub(super) fn reset_duration_ms(value: &str) -> Option<i64> {
     static DURATION: LazyLock<Regex> = LazyLock::new(|| {
         let pattern = r"(?i-u)^([-+]?)P(?:([-+]?\d+)D)?(?:T(?:([-+]?\d+)H)?(?:([-+]?\d+)M)?(?:([-+]?\d+)(?:[.,](\d{0,9}))?S)?)?$";
         Regex::new(pattern).expect("a valid pattern")

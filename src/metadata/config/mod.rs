@@ -15,6 +15,7 @@ mod entry;
 mod group_defs;
 mod group_settings;
 mod group_values;
+mod resolved_group;
 mod static_config;
 mod static_defaults;
 mod subscriptions;
@@ -40,7 +41,9 @@ pub(crate) use dynamic::{
 pub(crate) use entry::{ConfigEntry, Synonym};
 pub(crate) use group_defs::{bound_settings, group_config_level};
 pub(crate) use group_settings::GroupSettings;
-pub(crate) use group_values::reset_duration_ms;
+pub(crate) use resolved_group::{
+    DeadLetterValues, OffsetReset, ResolvedGroup, ShareValues, StreamsValues,
+};
 pub(crate) use static_config::StaticConfig;
 pub(crate) use static_defaults::{ELECTION_KEYS, MIN_ISR};
 pub(crate) use subscriptions::{PUSH_INTERVAL_MS, SELECTORS, Subscription, subscription_def, validate_subscription};

@@ -110,7 +110,7 @@ impl GroupShard {
             self.admit_share_group(name, context)?;
         }
         let group = self.share.groups.get(name);
-        let size_max = || self.settings.broker_number(context.image, "group.share.max.size");
+        let size_max = || self.settings.of(context.image, name).share.size_max;
         match group.and_then(|group| Some((group, group.members.get(id)?))) {
             Some((group, member))
                 if epoch > 0 && !(member.heard_epoch..=group.metadata.epoch).contains(&epoch) =>
@@ -147,15 +147,15 @@ impl GroupShard {
         request: &ShareGroupHeartbeatRequest,
         context: &Context<'_>,
     ) -> ShareGroupHeartbeatResponse {
-        let setting = |key| self.settings.number(context.image, name, key);
-        let expires_ms = context.now_ms + setting("share.session.timeout.ms");
-        let mut interval_ms = setting("share.heartbeat.interval.ms");
+        let settings = &self.settings.of(context.image, name).share;
+        let expires_ms = context.now_ms + settings.session_timeout_ms;
+        let mut interval_ms = settings.heartbeat_interval_ms;
         let group = self.share.entry(name);
         let assignment = match group.assignment.take() {
             Some(last) if last.epoch == group.metadata.epoch => last,
             Some(last)
                 if let wait_ms @ 1.. =
-                    last.computed_ms + setting("share.assignment.interval.ms") - context.now_ms =>
+                    last.computed_ms + settings.assignment_interval_ms - context.now_ms =>
             {
                 interval_ms = interval_ms.min(wait_ms);
                 last
@@ -223,7 +223,7 @@ impl GroupShard {
     pub(in crate::coordinator::group) fn start_share_sessions(&mut self, context: &Context<'_>) {
         let ShareGroups { groups, wakes } = &mut self.share;
         for (name, group) in groups.iter_mut().filter(|(_, group)| !group.members.is_empty()) {
-            let timeout_ms = self.settings.number(context.image, name, "share.session.timeout.ms");
+            let timeout_ms = self.settings.of(context.image, name).share.session_timeout_ms;
             let expires_ms = context.now_ms + timeout_ms;
             group.members.values_mut().for_each(|member| member.expires_ms = expires_ms);
             wakes.set(name, expires_ms);

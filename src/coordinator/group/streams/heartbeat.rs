@@ -7,12 +7,12 @@ use super::groups::{Live, Reported};
 use super::layout::Layout;
 use super::membership::unknown_member;
 use super::record::Fact;
-use super::settings::Settings;
 use super::tasks::{Role, Task, Tasks, from_lists, to_list};
 use super::{Member, Plan};
 use crate::controller::{Refusal, invalid};
 use crate::coordinator::Context;
 use crate::coordinator::group::Caller;
+use crate::metadata::config::StreamsValues;
 use crate::protocol::kafka::{
     StreamsGroupHeartbeatRequest as Request, StreamsGroupHeartbeatResponse as Response,
     StreamsGroupMetadataValue, StreamsStatus, StreamsTaskOffset,
@@ -27,7 +27,7 @@ pub(super) struct Heartbeat<'a> {
     pub(super) id: &'a Arc<str>,
     pub(super) request: &'a Request,
     pub(super) caller: &'a Caller,
-    pub(super) settings: &'a Settings,
+    pub(super) settings: &'a StreamsValues,
     pub(super) context: &'a Context<'a>,
     /// `None` for a group without members.
     pub(super) live: Option<&'a Live>,

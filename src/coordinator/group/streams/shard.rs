@@ -5,14 +5,13 @@ use std::sync::Arc;
 use super::groups::records_of_stored;
 use super::heartbeat::{Heartbeat, Outcome};
 use super::membership::{check_request, unknown_member};
-use super::settings::Settings;
 use super::{Plan, StreamsGroup};
 use crate::controller::{Refusal, invalid};
 use crate::coordinator::group::rebalance::{Cause, Culprit, Rebalance};
 use crate::coordinator::group::record::group_record;
 use crate::coordinator::group::{Caller, GroupShard, Turn};
 use crate::coordinator::{Changes, Context};
-use crate::metadata::config::list_items;
+use crate::metadata::config::StreamsValues;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     DescribedStreamsGroup, STATIC_LEAVE_EPOCH, StreamsGroupHeartbeatRequest as Request,
@@ -57,10 +56,10 @@ impl GroupShard {
         request: &Request,
         context: &Context<'_>,
     ) -> Result<StreamsGroup, Refusal> {
-        const PROTOCOLS: &str = "group.coordinator.rebalance.protocols";
-        let protocols = self.settings.broker_text(context.image, PROTOCOLS);
-        if !list_items(protocols).any(|protocol| protocol.eq_ignore_ascii_case("streams")) {
-            let message = format!("Streams groups are disabled by {PROTOCOLS}={protocols}.");
+        let settings = self.settings.of(context.image, request.group_id.as_str());
+        if let Some(protocols) = &settings.streams.disabled_by {
+            let key = StreamsValues::PROTOCOLS;
+            let message = format!("Streams groups are disabled by {key}={protocols}.");
             return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
         }
         check_request(request)?;
@@ -89,9 +88,9 @@ impl GroupShard {
         let context = turn.context;
         let (name, id): (Arc<str>, Arc<str>) =
             (turn.group.into(), request.member_id.as_str().into());
-        let settings = Settings::of(&self.settings, context.image, &name);
+        let settings = &self.settings.of(context.image, &name).streams;
         let (mut plan, live) = (Plan::new(group), self.streams.live.get(&name));
-        let heartbeat = Heartbeat { id: &id, request, caller, settings: &settings, context, live };
+        let heartbeat = Heartbeat { id: &id, request, caller, settings, context, live };
         let Outcome { response, layout, reported } = heartbeat.decide(&mut plan)?;
         let records =
             plan.facts.iter().map(|it| it.encode(&name).ok().filter(|it| it.fits(context)));
@@ -165,7 +164,7 @@ impl GroupShard {
     /// Gives every member of a loaded group a full session.
     pub(in crate::coordinator::group) fn start_streams_sessions(&mut self, context: &Context<'_>) {
         for (name, group) in self.streams.stored.clone() {
-            let timeout_ms = Settings::of(&self.settings, context.image, &name).session_timeout_ms;
+            let timeout_ms = self.settings.of(context.image, &name).streams.session_timeout_ms;
             for id in group.members.keys() {
                 self.streams.renew((&name, &group), id, context.now_ms, timeout_ms);
             }
