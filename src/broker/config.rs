@@ -40,7 +40,7 @@ pub struct BrokerConfig {
     pub groups: Arc<GroupConfig>,
     pub transactions: Arc<TransactionConfig>,
     pub internal_topics: InternalTopicsConfig,
-    /// The configuration of the process, by key: for display, and for topic defaults.
+    /// The configuration of the process, by key: for display, for topic defaults, and for settings without a field here.
     pub static_configs: BTreeMap<String, String>,
     /// How often the active controller hears of this broker.
     pub heartbeat_interval: Duration,

@@ -24,7 +24,6 @@ mod deferred;
 mod describe;
 pub(crate) mod disk_watch;
 mod events;
-mod live_settings;
 mod log_reporter;
 pub(crate) mod membership;
 mod metrics;
@@ -39,6 +38,7 @@ mod reconciler;
 mod registry;
 mod salvage;
 mod serving;
+mod settings;
 pub(crate) mod share;
 mod start;
 mod streams;
@@ -46,6 +46,7 @@ mod streams;
 pub(crate) mod testing;
 mod ticks;
 mod transactions;
+mod wiring;
 
 use std::fmt;
 use std::sync::Arc;
@@ -65,6 +66,7 @@ pub use metrics::Metrics;
 pub use partition::*;
 pub use purgatory::{FetchWaiter, ProduceResult, ProduceWaiter};
 pub(crate) use quotas::Quotas;
+pub(crate) use settings::{BrokerSettings, BrokerSetup};
 pub use start::Error;
 pub use streams::outbox::Outbox;
 pub use transactions::{Enlisting, TransactionProtocol};
@@ -108,7 +110,10 @@ pub struct Broker {
     coordinators: Arc<Coordinators>,
     marker_demands: Demands,
     internal_topics: InternalTopicsConfig,
-    live_settings: watch::Receiver<live_settings::LiveSettings>,
+    settings: BrokerSettings,
+    live_settings: watch::Receiver<settings::live::LiveSettings>,
+    /// `None`: the broker has no limits.
+    quotas: Option<Quotas>,
     metrics: Metrics,
     leader_streams: Arc<LeaderStreams>,
     data: Handle,

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use tokio::sync::watch;
 
+use super::settings::rates::{Rates, ThrottleRates};
 use crate::metadata::MetadataImage;
 use crate::metadata::config::{GroupSettings, StaticConfig};
 use crate::types::{MetadataIndex, NodeId};
@@ -18,6 +19,7 @@ pub(super) struct Publication {
     /// Shown in the registration and in config descriptions.
     pub(super) statics: StaticConfig,
     pub(super) group_settings: Arc<GroupSettings>,
+    rates: ArcSwap<ThrottleRates>,
 }
 
 impl Publication {
@@ -27,7 +29,8 @@ impl Publication {
 
     pub(super) fn with_statics(node_id: NodeId, statics: StaticConfig) -> Self {
         let group_settings = Arc::new(GroupSettings::new(node_id, statics.clone()));
-        Self { image: ArcSwap::default(), applied: watch::channel(0).0, statics, group_settings }
+        let (image, rates) = (ArcSwap::default(), ArcSwap::default());
+        Self { image, applied: watch::channel(0).0, statics, group_settings, rates }
     }
 
     pub(super) fn image(&self) -> Arc<MetadataImage> {
@@ -40,7 +43,15 @@ impl Publication {
     }
 
     pub(super) fn publish(&self, image: Arc<MetadataImage>) {
+        if let Some(rates) = ThrottleRates::changed(&self.image.load(), &image) {
+            self.rates.store(Arc::new(rates));
+        }
         self.image.store(image);
+    }
+
+    /// The throttles of a broker in the published image.
+    pub(super) fn rates(&self, broker: NodeId) -> Rates {
+        self.rates.load().of(broker)
     }
 
     /// Everything here follows the image of this index.

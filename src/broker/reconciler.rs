@@ -20,7 +20,6 @@ use tracing::{debug, error, info, warn};
 use super::coordinator::Coordinators;
 use super::deferred::Deferred;
 use super::disk_watch;
-use super::live_settings::SettingsFollower;
 use super::membership::departures::Departures;
 use super::membership::lifecycle::Signals;
 use super::membership::previous_life::Lives;
@@ -30,9 +29,10 @@ use super::partition::{Partition, PartitionEvents};
 use super::publication::Publication;
 use super::registry::Registry;
 use super::salvage::{self, Salvages};
+use super::settings::live::SettingsFollower;
 use super::streams::stream_follower::{FollowerStreams, Target};
 use super::ticks::Ticks;
-use crate::metadata::config::{Durability, MOVE_RATE, TopicSettings};
+use crate::metadata::config::{Durability, TopicSettings};
 use crate::metadata::{
     BrokerDelta, BrokerImage, MetadataDelta, MetadataImage, PartitionDelta, PartitionImage,
 };
@@ -393,7 +393,7 @@ impl Reconciler {
     }
 
     fn follow_configs(&mut self, delta: &MetadataDelta, image: &MetadataImage) {
-        self.logs.set_move_rate(image.throttled_rate(MOVE_RATE, self.me()).unwrap_or(u64::MAX));
+        self.logs.set_move_rate(self.publication.rates(self.me()).moves.unwrap_or(u64::MAX));
         for topic_id in &delta.topics_reconfigured {
             let Some(topic) = image.topic_by_id(*topic_id) else { continue };
             let config = self.config(image, &topic.name);

@@ -134,7 +134,7 @@ impl Broker {
             )));
         }
         let admitted = self.find_writable(id).and_then(|partition| {
-            if let Some(quotas) = &self.metrics.quotas {
+            if let Some(quotas) = &self.quotas {
                 producer_limit::admit(&quotas.producer_ids, &partition, &batch).map_err(
                     |limit| PartitionError::new(ErrorCode::PolicyViolation, limit.to_string()),
                 )?;

@@ -1,43 +1,27 @@
 //! Starting and stopping a broker.
 
-use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 use tracing::{error, info};
 
 use super::coordinator::keep_replicated;
-use super::events::Events;
-use super::live_settings::{SettingsFollower, static_config};
 use super::log_reporter::LogReporter;
-use super::membership::departures::Departures;
 use super::membership::isolation::Isolation;
-use super::membership::lifecycle::{Lifecycle, Phase, Signals};
-use super::membership::previous_life::{Lives, kept_page_cache};
-use super::membership::visibility::Visibility;
-use super::offline::{Offline, OfflineReporter};
-use super::producer_ids::ProducerIds;
+use super::membership::lifecycle::Phase;
 use super::producer_limit::keep_counted;
-use super::publication::Publication;
 use super::reconciler::Reconciler;
 use super::registry::Registry;
-use super::salvage::Salvages;
-use super::streams::alter_partition::{AlterPartitionSender, IsrChanges};
-use super::streams::stream_follower::FollowerStreams;
-use super::streams::stream_leader::LeaderStreams;
-use super::streams::throttle::Throttle;
+use super::streams::alter_partition::AlterPartitionSender;
 use super::ticks::Ticks;
-use super::transactions::{Demands, Markers};
-use super::{Broker, BrokerConfig, ControlPlane, Coordinators};
+use super::wiring::Wiring;
+use super::{Broker, BrokerConfig, BrokerSetup, ControlPlane};
 use crate::metadata::MetadataImage;
 use crate::net::{Identity, Peers};
-use crate::quorum::RecentWrites;
-use crate::replication::Timing;
-use crate::storage::{self, LogDirs, PartitionLog, RecoveredLogs, StorageConfig};
+use crate::storage::{self, LogDirs};
 use crate::types::BrokerEpoch;
 
 /// Why a broker cannot start.
@@ -51,170 +35,44 @@ pub enum Error {
 
 impl Broker {
     /// Recovers the logs, and starts to follow the metadata and to register. Returns before the registration is
-    /// accepted; [`Broker::readiness`] tells.
+    /// accepted; [`Broker::readiness`] tells. Fails if `static_configs` has an invalid value.
     pub async fn start(
         config: BrokerConfig,
         identity: Arc<Identity>,
         control: Arc<dyn ControlPlane>,
         peers: Peers,
     ) -> Result<Arc<Self>, Error> {
-        let (registry, signals) = (Arc::<Registry>::default(), Arc::new(Signals::new()));
-        let news = Arc::new(watch::Sender::new(()));
-        let (logs, recovered) = open_logs(&config, &identity, &registry, &news).await?;
-        let offline = Arc::new(Offline::new(logs.clone(), news));
-        offline.warn_of_removed_directories(&config.metadata_at_start, identity.node_id);
-        let lives = Arc::new(Lives::new(logs.online(), config.durability));
-        let statics = static_config(&config);
-        let publication = Arc::new(Publication::with_statics(identity.node_id, statics));
-        let settings = SettingsFollower::new(identity.node_id, &config, logs.clone());
-        let live_settings = settings.subscribe();
-        config.metrics.observe_compaction(&logs);
-        config.metrics.journal.observe(&logs);
-        config.metrics.observe(identity.node_id, publication.clone(), logs.clone());
-        let (isr_changes, ticks) = (Arc::<IsrChanges>::default(), Arc::<Ticks>::default());
-        let metrics = config.metrics.clone();
-        let data = config.data.clone();
-        let data_peers = peers.on(data.clone());
-        let visibility = Visibility {
-            node_id: identity.node_id,
-            peers: peers.clone(),
-            publication: publication.clone(),
-        };
-        let isolation = Isolation::new(visibility.clone(), config.session_timeout);
-        let lifecycle = Lifecycle {
-            isolation: isolation.clone(),
-            control: control.clone(),
-            identity: identity.clone(),
-            publication: publication.clone(),
-            endpoints: config.endpoints,
-            rack: config.rack,
-            accepts_lost_dirs: config.accepts_lost_dirs,
-            previous_broker_epoch: lives.previous_broker_epoch(logs.previous_broker_epoch()),
-            lives: lives.clone(),
-            heartbeat_interval: config.heartbeat_interval,
-            controlled_shutdown_max: config.controlled_shutdown_max,
-            signals: signals.clone(),
-            offline: offline.clone(),
-            metrics: metrics.clone(),
-        };
-        let log_reporter = Arc::new(LogReporter::new(
-            identity.clone(),
-            config.metadata_at_start.clone(),
-            lifecycle.previous_broker_epoch,
-            logs.previous_broker_epoch() != BrokerEpoch::NONE,
-        ));
-        let clean_broker_epoch = logs.previous_broker_epoch().min(lifecycle.previous_broker_epoch);
-        let reporter = OfflineReporter {
-            control: control.clone(),
-            identity: identity.clone(),
-            publication: publication.clone(),
-            offline: offline.clone(),
-        };
-        let departures = Arc::<Departures>::default();
-        let recent_writes = Arc::<RecentWrites>::default();
-        let markers = Arc::<Markers>::default();
-        let commit_timeout_ms = config.static_configs.get("offsets.commit.timeout.ms");
-        let coordinators = Arc::new(Coordinators::new(
-            identity.node_id,
-            data.clone(),
-            registry.clone(),
-            publication.clone(),
-            (config.groups, commit_timeout_ms.and_then(|text| text.parse().ok())),
-            (config.transactions, markers.clone()),
-            &metrics,
-        ));
-        let reconciler = Reconciler {
-            coordinators: coordinators.clone(),
-            departures: departures.clone(),
-            identity: identity.clone(),
-            publication: publication.clone(),
-            registry: registry.clone(),
-            streams: Arc::new(FollowerStreams::new(peers.clone(), data.clone(), metrics.clone())),
-            signals: signals.clone(),
-            ticks: ticks.clone(),
-            events: Arc::new(Events {
-                publication: publication.clone(),
-                isr_changes: isr_changes.clone(),
-                log_reporter: log_reporter.clone(),
-                ticks: ticks.clone(),
-                isolation: isolation.clone(),
-                evictions: departures.evictions.clone(),
-                recent_writes: recent_writes.clone(),
-            }),
-            logs: logs.clone(),
-            offline,
-            recovered: recovered.into_iter().map(|log| (log.id(), log)).collect::<HashMap<_, _>>(),
-            metadata_at_start: config.metadata_at_start,
-            timing: Timing { lag_max: config.replica_lag_max, ..Timing::default() },
-            metrics: metrics.clone(),
-            lives,
-            durability: config.durability,
-            followed: Arc::default(),
-            puts_off_repair: false,
-            salvages: Salvages::default(),
-            deferred: Default::default(),
-            settings,
-        };
-        let sender = AlterPartitionSender {
-            control: control.clone(),
-            identity: identity.clone(),
-            registry: registry.clone(),
-            changes: isr_changes,
-            recent_writes: recent_writes.clone(),
-            metrics: metrics.clone(),
-        };
-        let leader_streams = LeaderStreams::new(
-            registry.clone(),
-            publication.clone(),
-            metrics.clone(),
-            departures.clone(),
-            Throttle::new(identity.node_id, publication.clone()),
-        );
-        let images = control.images();
-        let work = Work {
-            reconciler,
-            sender,
-            log_reporter,
-            control: control.clone(),
-            ticks,
-            isolation: isolation.clone(),
-            registry: registry.clone(),
-            logs: logs.clone(),
-        };
-        let thread = PartitionsThread::start(work, images)?;
-        let broker = Arc::new(Self {
-            identity,
-            control,
-            publication,
-            registry,
-            signals,
-            producer_ids: Arc::<ProducerIds>::default(),
-            data_peers,
-            visibility,
-            logs,
-            coordinators,
-            marker_demands: Demands::default(),
-            internal_topics: config.internal_topics,
-            live_settings,
-            leader_streams: Arc::new(leader_streams),
-            departures,
-            recent_writes,
-            isolation,
-            metrics,
-            data,
-            clean_broker_epoch,
-            partitions_thread: Mutex::new(Some(thread)),
-        });
+        // `Error` is released and has no variant for settings.
+        let setup = BrokerSetup::parse(config).map_err(|problems| storage::Error::Malformed {
+            path: "static_configs".into(),
+            reason: problems.join("\n"),
+        })?;
+        Self::start_with(setup, identity, control, peers).await
+    }
+
+    /// As [`Broker::start`], with settings that are parsed already.
+    pub(crate) async fn start_with(
+        setup: BrokerSetup,
+        identity: Arc<Identity>,
+        control: Arc<dyn ControlPlane>,
+        peers: Peers,
+    ) -> Result<Arc<Self>, Error> {
+        let (wiring, recovered) = Wiring::open(&setup, identity, control.clone(), peers).await?;
+        let work = wiring.partition_work(recovered);
+        let live_settings = work.reconciler.settings.subscribe();
+        let thread = PartitionsThread::start(work, control.images())?;
+        let broker = Arc::new(wiring.broker(thread, live_settings));
+        let control = &setup.config.control;
         broker.metrics.workload.start(&broker);
-        config.control.spawn(lifecycle.run());
-        config.control.spawn(reporter.run());
-        config.control.spawn(keep_producer_ids(Arc::downgrade(&broker)));
-        broker.data.spawn(markers.run(Arc::downgrade(&broker)));
-        config.control.spawn(keep_replicated(Arc::downgrade(&broker)));
-        if let Some(quotas) = broker.metrics.quotas.clone() {
+        control.spawn(wiring.lifecycle().run());
+        control.spawn(wiring.offline_reporter().run());
+        control.spawn(keep_producer_ids(Arc::downgrade(&broker)));
+        broker.data.spawn(wiring.markers.run(Arc::downgrade(&broker)));
+        control.spawn(keep_replicated(Arc::downgrade(&broker)));
+        if let Some(quotas) = broker.quotas.clone() {
             let (registry, metrics) = (Arc::downgrade(&broker.registry), broker.metrics.clone());
             broker.data.spawn(keep_counted(quotas.producer_ids.clone(), registry, metrics));
-            config.control.spawn(quotas.report_refusals());
+            control.spawn(quotas.report_refusals());
         }
         Ok(broker)
     }
@@ -257,48 +115,6 @@ impl Broker {
     }
 }
 
-async fn open_logs(
-    config: &BrokerConfig,
-    identity: &Identity,
-    registry: &Arc<Registry>,
-    news: &Arc<watch::Sender<()>>,
-) -> Result<(LogDirs, RecoveredLogs), Error> {
-    let news = news.clone();
-    let cluster_id = identity.cluster_id().expect("a broker starts in a cluster");
-    let owner = storage::Owner { cluster_id, node_id: identity.node_id };
-    let storage = StorageConfig {
-        metadata: config.metadata_at_start.clone(),
-        retention_check_interval: config.retention_check_interval,
-        producer_expiration_ms: config.producer_expiration_ms,
-        recovery_threads: config.data.metrics().num_workers(),
-        compaction: config.compaction.clone(),
-        min_free: config.log_dirs_min_free,
-        progress: config.recovery.clone(),
-        on_trouble: Arc::new(move || news.send_replace(())),
-        ..StorageConfig::new(owner, config.log_dirs.clone(), config.durability)
-    };
-    let registry = registry.clone();
-    let on_durable: storage::OnDurable = Arc::new(move |log: &PartitionLog| {
-        if let Some(partition) = registry.get(log.id()) {
-            partition.on_durable();
-        }
-    });
-    let journal_size = config.static_configs.get(storage::journal::SIZE_KEY);
-    let journal_size = journal_size.and_then(|text| text.trim().parse().ok());
-    let journal_size = journal_size.unwrap_or(storage::journal::SIZE_DEFAULT);
-    // Recovery reads what was not flushed cleanly: seconds, after a crash with much data.
-    let opened = tokio::task::spawn_blocking(move || {
-        LogDirs::open_for_broker(
-            &storage,
-            &on_durable,
-            kept_page_cache(&storage.dirs),
-            journal_size,
-        )
-    })
-    .await;
-    Ok(opened.map_err(io::Error::other)??)
-}
-
 /// After a controller did not give any.
 const PRODUCER_IDS_RETRY: Duration = Duration::from_secs(1);
 
@@ -323,15 +139,15 @@ async fn keep_producer_ids(broker: std::sync::Weak<Broker>) {
 }
 
 /// What the partitions thread does.
-struct Work {
-    reconciler: Reconciler,
-    sender: AlterPartitionSender,
-    log_reporter: Arc<LogReporter>,
-    control: Arc<dyn ControlPlane>,
-    ticks: Arc<Ticks>,
-    isolation: Arc<Isolation>,
-    registry: Arc<Registry>,
-    logs: LogDirs,
+pub(super) struct Work {
+    pub(super) reconciler: Reconciler,
+    pub(super) sender: AlterPartitionSender,
+    pub(super) log_reporter: Arc<LogReporter>,
+    pub(super) control: Arc<dyn ControlPlane>,
+    pub(super) ticks: Arc<Ticks>,
+    pub(super) isolation: Arc<Isolation>,
+    pub(super) registry: Arc<Registry>,
+    pub(super) logs: LogDirs,
 }
 
 /// Runs everything that may wait for a partition's lock without serving anybody. Ends when this is dropped.

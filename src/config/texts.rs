@@ -72,6 +72,10 @@ impl Config {
         Reader::read(&self.texts, read).map_err(Problems)
     }
 
+    pub(crate) fn broker_settings(&self) -> Result<crate::broker::BrokerSettings, Problems> {
+        self.read(crate::broker::BrokerSettings::read)
+    }
+
     pub(crate) fn log_format(&self) -> Format {
         self.read(|reader| reader.parsed(LOG_FORMAT, Format::Text)).unwrap_or_default()
     }

@@ -25,7 +25,7 @@ use super::wiring::{plan, quorum_config, server_config};
 use super::{Error, Node, RUNTIME_STOP_MAX};
 use crate::broker::cold_read::ColdReads;
 use crate::broker::disk_watch::DiskWatch;
-use crate::broker::{Broker, BrokerConfig};
+use crate::broker::{Broker, BrokerConfig, BrokerSetup};
 use crate::config::{Config, NodeSasl, NodeTls, PeerSecurity, Topology};
 use crate::metadata::MetadataImage;
 use crate::net::{Acceptor, Connector, Identity, Limits, PeerGate, PeerServer, Peers};
@@ -57,6 +57,7 @@ struct Start<'a> {
     policy: Policy,
     connections: Connections,
     metrics: broker::Metrics,
+    quotas: broker::Quotas,
     server_metrics: server::Metrics,
     control: &'a ControlThread,
     data: Handle,
@@ -144,7 +145,8 @@ impl Node {
                     ..Policy::default()
                 },
                 connections,
-                metrics: broker::Metrics::with_quotas(sizing.quotas),
+                metrics: broker::Metrics::default(),
+                quotas: sizing.quotas,
                 server_metrics,
                 control: &control,
                 data: data.handle().clone(),
@@ -384,8 +386,11 @@ impl Start<'_> {
             authorizer,
             acl_guard: self.policy.acl_guard.clone(),
         });
+        let settings = config.broker_settings().map_err(io::Error::other)?;
+        let setup =
+            BrokerSetup { config: broker_config, settings, quotas: Some(self.quotas.clone()) };
         let broker =
-            Broker::start(broker_config, self.identity.clone(), quorum, self.peers.clone()).await?;
+            Broker::start_with(setup, self.identity.clone(), quorum, self.peers.clone()).await?;
         parts.quorum.prioritize(broker.recent_writes.clone());
         Ok(broker)
     }

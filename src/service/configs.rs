@@ -190,8 +190,7 @@ impl BrokerService {
 
     /// Partition count and replication factor of an auto-created topic: this broker's if set, else -1 for the controller's.
     pub(crate) fn auto_create_defaults(&self) -> (i32, i16) {
-        let set = |key| self.broker.static_config().explicit(key).unwrap_or_default();
-        let factor = set("default.replication.factor").parse().ok().filter(|factor| *factor > 0);
-        (set("num.partitions").parse().unwrap_or(-1), factor.unwrap_or(-1))
+        let settings = self.broker.settings();
+        (settings.partition_count.unwrap_or(-1), settings.replication_factor.unwrap_or(-1))
     }
 }

@@ -14,10 +14,6 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::time;
 
-/// The setting that bounds the series of each metric with a topic or group label.
-pub(crate) const SERIES_MAX_KEY: &str = "metrics.max.series";
-pub(crate) const SERIES_MAX_DEFAULT: usize = 1000;
-
 /// Syncs of partition logs and journals, in this process.
 pub(crate) static LOG_SYNCS: Latency = Latency::new();
 /// Syncs of the metadata log, in this process.

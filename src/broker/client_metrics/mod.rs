@@ -91,12 +91,11 @@ impl Broker {
     }
 
     fn telemetry_situation<'a>(&self, image: &'a MetadataImage) -> Situation<'a> {
-        let number = |key| self.static_config().get(key).and_then(|text| text.parse().ok());
         Situation {
             image,
             now_ms: time::steady_ms(),
-            size_max: number("telemetry.max.bytes").unwrap_or(1 << 20),
-            series_max: number("metrics.max.client.series").unwrap_or(10_000),
+            size_max: self.settings.telemetry_bytes_max,
+            series_max: self.settings.client_series_max,
         }
     }
 }

@@ -106,8 +106,8 @@ impl Broker {
         if topic == InternalTopic::TransactionState {
             // A transaction may have been committed in a part of its partitions by what would be lost.
             configs.push(("unclean.leader.election.enable", "false".to_owned()));
-            let min_isr = self.static_config().explicit("transaction.state.log.min.isr");
-            configs.extend(min_isr.map(|count| ("min.insync.replicas", count.to_owned())));
+            let min_isr = self.settings.transactions_min_isr;
+            configs.extend(min_isr.map(|count| ("min.insync.replicas", count.to_string())));
         }
         let configs = configs.into_iter().map(|(key, value)| (key.to_owned(), Some(value)));
         let wanted = CreatableTopic {

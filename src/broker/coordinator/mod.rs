@@ -30,12 +30,12 @@ pub(super) use self::internal_topics::keep_replicated;
 pub use self::internal_topics::{InternalTopicConfig, InternalTopicsConfig};
 use self::operation::Operation;
 use self::shard::{COMMIT_TIMEOUT, Shard};
-use super::Metrics;
+use super::BrokerSetup;
 use super::publication::Publication;
 use super::registry::Registry;
 use crate::broker::transactions::{Demand, Markers};
-use crate::coordinator::group::{GroupConfig, GroupShard};
-use crate::coordinator::transaction::{TransactionConfig, TransactionShard};
+use crate::coordinator::group::GroupShard;
+use crate::coordinator::transaction::TransactionShard;
 use crate::coordinator::{Changes, Context, InternalTopic, StateMachine, Ticket, partition_of};
 use crate::metadata::{MetadataDelta, MetadataImage, PartitionDelta};
 use crate::protocol::ErrorCode;
@@ -58,18 +58,19 @@ pub struct Coordinators {
 impl Coordinators {
     pub(super) fn new(
         node_id: NodeId,
-        data: Handle,
+        setup: &BrokerSetup,
         registry: Arc<Registry>,
         publication: Arc<Publication>,
-        (groups, commit_timeout_ms): (Arc<GroupConfig>, Option<u64>),
-        (transactions, markers): (Arc<TransactionConfig>, Arc<Markers>),
-        metrics: &Metrics,
+        markers: Arc<Markers>,
     ) -> Self {
-        let (quotas, rebalances) = (metrics.quotas.clone(), metrics.workload.rebalances.clone());
+        let config = &setup.config;
+        let (groups, transactions) = (config.groups.clone(), config.transactions.clone());
+        let (quotas, rebalances) =
+            (setup.quotas.clone(), config.metrics.workload.rebalances.clone());
         let settings = publication.group_settings.clone();
         let surroundings = Arc::new(Surroundings {
             node_id,
-            data,
+            data: config.data.clone(),
             registry,
             publication,
             started: time::now(),
@@ -88,7 +89,7 @@ impl Coordinators {
             Shards::new(InternalTopic::ConsumerOffsets, surroundings.clone(), make, |effect| {
                 match effect.what {}
             });
-        groups.commit_timeout = commit_timeout_ms.map_or(COMMIT_TIMEOUT, Duration::from_millis);
+        groups.commit_timeout = setup.settings.commit_timeout;
         let make = move || {
             let mut shard = TransactionShard::new(transactions.clone());
             if let Some(ids) = &ids {

@@ -76,6 +76,8 @@ pub(in crate::broker) struct Lifecycle {
     pub(in crate::broker) endpoints: Endpoints,
     pub(in crate::broker) rack: Option<String>,
     pub(in crate::broker) accepts_lost_dirs: bool,
+    /// `max.partitions`, which the active controller enforces.
+    pub(in crate::broker) partitions_max: Option<u32>,
     /// The registration before, if nothing that counted under it can be lost.
     pub(in crate::broker) previous_broker_epoch: BrokerEpoch,
     pub(in crate::broker) lives: Arc<Lives>,
@@ -243,8 +245,8 @@ impl Lifecycle {
             features: supported_features(),
         };
         self.publication.statics.advertise(&mut registration.features);
-        if let Some(quotas) = &self.metrics.quotas {
-            partition_limit::advertise(&mut registration.features, quotas.partitions_max);
+        if let Some(partitions_max) = self.partitions_max {
+            partition_limit::advertise(&mut registration.features, partitions_max);
         }
         self.call(ControllerRequest::RegisterBroker(RegisterBrokerRequest {
             cluster_id: identity.cluster_id().unwrap_or(crate::types::Uuid::ZERO),

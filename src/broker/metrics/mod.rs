@@ -38,8 +38,6 @@ pub struct Metrics {
     pub(super) isr_change_requests: Counter,
     pub(super) reconcile_failures: Counter,
     pub(super) heartbeats_unanswered: Counter,
-    /// The counters that have a bound. `None`: the broker has no limits.
-    pub(super) quotas: Option<Quotas>,
     observed: Arc<OnceLock<Observed>>,
     compaction: CompactionMetrics,
     pub(super) journal: super::metrics::journal_metrics::JournalMetrics,
@@ -47,10 +45,6 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    pub(crate) fn with_quotas(quotas: Quotas) -> Self {
-        Self { quotas: Some(quotas), ..Self::default() }
-    }
-
     /// Adds all of them to the registry of the process.
     pub fn register(&self, registry: &mut Registry) {
         registry.register_collector(Box::new(self.workload.clone()));
@@ -83,8 +77,7 @@ impl Metrics {
         ] {
             registry.register_with_unit(name, help, Unit::Bytes, counter.clone());
         }
-        registry
-            .register_collector(Box::new(FromImage(self.observed.clone(), self.quotas.clone())));
+        registry.register_collector(Box::new(FromImage(self.observed.clone())));
         registry.register_collector(Box::new(self.compaction.clone()));
         registry.register_collector(Box::new(self.journal.clone()));
     }
@@ -95,9 +88,15 @@ impl Metrics {
     }
 
     /// From now on the figures that come from the image are shown.
-    pub(super) fn observe(&self, node_id: NodeId, publication: Arc<Publication>, logs: LogDirs) {
+    pub(super) fn observe(
+        &self,
+        node_id: NodeId,
+        publication: Arc<Publication>,
+        logs: LogDirs,
+        quotas: Option<Quotas>,
+    ) {
         // A second broker over the same metrics shows the first one's image.
-        let _ = self.observed.set(Observed { node_id, publication, logs });
+        let _ = self.observed.set(Observed { node_id, publication, logs, quotas });
     }
 }
 
@@ -105,6 +104,7 @@ struct Observed {
     node_id: NodeId,
     publication: Arc<Publication>,
     logs: LogDirs,
+    quotas: Option<Quotas>,
 }
 
 impl fmt::Debug for Observed {
@@ -114,7 +114,7 @@ impl fmt::Debug for Observed {
 }
 
 #[derive(Debug)]
-struct FromImage(Arc<OnceLock<Observed>>, Option<Quotas>);
+struct FromImage(Arc<OnceLock<Observed>>);
 
 /// What the image says about this broker's replicas.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -159,7 +159,7 @@ impl Observed {
 impl Collector for FromImage {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
         let Some(observed) = self.0.get() else { return Ok(()) };
-        if let Some(quotas) = &self.1 {
+        if let Some(quotas) = &observed.quotas {
             quotas.encode(&observed.publication.image(), &mut encoder)?;
         }
         let replicas = observed.replicas();
@@ -243,7 +243,7 @@ mod tests {
             crate::metadata::config::Durability::Fsync,
         );
         let (logs, _) = LogDirs::open(storage, Arc::new(|_| {})).expect("an empty directory");
-        metrics.observe(NodeId(1), Arc::new(Publication::new()), logs);
+        metrics.observe(NodeId(1), Arc::new(Publication::new()), logs, None);
         metrics.produced_bytes.inc_by(5);
         let mut text = String::new();
         prometheus_client::encoding::text::encode(&mut text, &registry).expect("into memory");

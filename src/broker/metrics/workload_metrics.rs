@@ -14,7 +14,6 @@ use crate::broker::Broker;
 use crate::broker::client_metrics::ClientMetrics;
 use crate::broker::partition::Partition;
 use crate::broker::share::Shares;
-use crate::types::metrics::{SERIES_MAX_DEFAULT, SERIES_MAX_KEY};
 
 /// Cheap to clone: all clones count together.
 #[derive(Debug, Clone, Default)]
@@ -28,11 +27,9 @@ pub(in crate::broker) struct WorkloadMetrics {
 }
 
 impl WorkloadMetrics {
-    /// Reads the limit and starts the samplers. Call it before the broker serves clients.
+    /// Sets the limit and starts the samplers. Call it before the broker serves clients.
     pub(in crate::broker) fn start(&self, broker: &Arc<Broker>) {
-        let setting = broker.static_config().explicit(SERIES_MAX_KEY);
-        let series_max =
-            setting.and_then(|it| it.trim().parse().ok()).unwrap_or(SERIES_MAX_DEFAULT);
+        let series_max = broker.settings.series_max;
         self.series_max.store(series_max, Ordering::Relaxed);
         let (topics, registry) = (self.topics.clone(), Arc::downgrade(&broker.registry));
         broker.data.spawn(async move { topics.keep_sizes(registry, series_max).await });

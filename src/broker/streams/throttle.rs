@@ -13,7 +13,6 @@ use parking_lot::Mutex;
 use crate::broker::partition::Partition;
 use crate::broker::publication::Publication;
 use crate::metadata::MetadataImage;
-use crate::metadata::config::THROTTLED_RATES;
 use crate::types::{NodeId, time};
 
 /// How long it is held for true how many brokers feed a follower.
@@ -67,9 +66,8 @@ impl Throttle {
             return Turn::Unlimited;
         }
         let image = self.publication.image();
-        let [of_leader, of_follower] = THROTTLED_RATES;
-        let own = at_leader.then(|| image.throttled_rate(of_leader, self.me)).flatten();
-        let theirs = at_follower.then(|| image.throttled_rate(of_follower, follower)).flatten();
+        let own = self.publication.rates(self.me).leader.filter(|_| at_leader);
+        let theirs = self.publication.rates(follower).follower.filter(|_| at_follower);
         if own.is_none() && theirs.is_none() {
             return Turn::Unlimited;
         }

@@ -5,5 +5,5 @@ mod nodes;
 mod scripted_control;
 
 pub(crate) use nodes::{Nodes, batch};
-pub(super) use nodes::{rack, until};
+pub(super) use nodes::{rack, try_start, until};
 pub(super) use scripted_control::{Answer, ScriptedControl};

@@ -25,12 +25,52 @@ use crate::net::{
 use crate::protocol::native::{Frame, NodeHello, PartitionError, Produced, WireError};
 use crate::record::{BatchBuilder, Compression, batches};
 use crate::storage::{self, CompactionConfig};
+use crate::types::settings::keys::JOURNAL_BYTES;
 use crate::types::{
     Endpoints, HostPort, LeaderEpoch, NodeId, Offset, TopicId, TopicIdPartition, random, time,
 };
 
 /// No condition in a test takes longer, even on a busy machine.
 const LONG: Duration = Duration::from_secs(120);
+
+fn broker_config(log_dirs: Vec<PathBuf>, static_configs: BTreeMap<String, String>) -> BrokerConfig {
+    let here = HostPort { host: "127.0.0.1".to_owned(), port: 0 };
+    BrokerConfig {
+        endpoints: Endpoints { client: here.clone(), peer: here.clone(), admin: here },
+        rack: None,
+        log_dirs,
+        metadata_at_start: Arc::default(),
+        accepts_lost_dirs: false,
+        log_dirs_min_free: Some(0),
+        durability: Durability::Fsync,
+        recovery: Arc::default(),
+        retention_check_interval: Duration::from_secs(300),
+        producer_expiration_ms: 86_400_000,
+        compaction: CompactionConfig::default(),
+        groups: Arc::default(),
+        transactions: Arc::default(),
+        internal_topics: InternalTopicsConfig::default(),
+        static_configs,
+        heartbeat_interval: Duration::from_millis(100),
+        session_timeout: LONG,
+        controlled_shutdown_max: LONG,
+        replica_lag_max: Duration::from_secs(10),
+        control: Handle::current(),
+        data: Handle::current(),
+        metrics: Metrics::default(),
+    }
+}
+
+/// Starts a broker without a listener on the current runtime, for tests of a start that fails.
+pub(in crate::broker) async fn try_start(
+    log_dir: PathBuf,
+    static_configs: BTreeMap<String, String>,
+) -> Result<Arc<Broker>, Error> {
+    let identity = Arc::new(Identity::new(NodeId(1), random::uuid(), Some(CLUSTER_ID)));
+    let peers = Peers::new(identity.clone(), Limits::DEFAULT);
+    let config = broker_config(vec![log_dir], static_configs);
+    Broker::start(config, identity, MemoryController::new(), peers).await
+}
 
 /// Each broker stands in one of its own.
 pub(in crate::broker) fn rack(node_id: NodeId) -> String {
@@ -95,11 +135,11 @@ impl Nodes {
 
     /// For tests that damage synced records: a journal would have to be checkpointed first.
     pub(crate) async fn start_without_journal(count: i32) -> Self {
-        let off = (crate::storage::journal::SIZE_KEY.to_owned(), "0".to_owned());
+        let off = (JOURNAL_BYTES.to_owned(), "0".to_owned());
         Self::start_with(count, Durability::Fsync, BTreeMap::from([off])).await
     }
 
-    async fn start_with(
+    pub(in crate::broker) async fn start_with(
         count: i32,
         durability: Durability,
         static_configs: BTreeMap<String, String>,
@@ -166,26 +206,10 @@ impl Nodes {
             let config = BrokerConfig {
                 endpoints: Endpoints { client: here.clone(), peer: here.clone(), admin: here },
                 rack: Some(rack(node_id)),
-                log_dirs,
                 metadata_at_start,
-                accepts_lost_dirs: false,
-                log_dirs_min_free: Some(0),
                 durability,
-                recovery: Arc::default(),
-                retention_check_interval: Duration::from_secs(300),
-                producer_expiration_ms: 86_400_000,
-                compaction: CompactionConfig::default(),
-                groups: Arc::default(),
-                transactions: Arc::default(),
-                internal_topics: InternalTopicsConfig::default(),
-                static_configs,
-                heartbeat_interval: Duration::from_millis(100),
-                session_timeout: LONG,
-                controlled_shutdown_max: LONG,
-                replica_lag_max: Duration::from_secs(10),
-                control: Handle::current(),
                 data: data_handle,
-                metrics: Metrics::default(),
+                ..broker_config(log_dirs, static_configs)
             };
             // Threads of an earlier life hold its directories for a moment longer.
             let broker = loop {

@@ -44,8 +44,7 @@ use crate::types::{Uuid, random};
 
 pub(super) const JOURNAL: &str = "kontiki-journal";
 
-/// The setting that bounds a journal, its default and its range.
-pub(crate) const SIZE_KEY: &str = "log.journal.bytes";
+/// The default and the range of `log.journal.bytes`.
 pub(crate) const SIZE_DEFAULT: u64 = 64 << 20;
 pub(crate) const SIZE_MIN: u64 = 32 << 10;
 pub(crate) const SIZE_MAX: u64 = 1 << 30;

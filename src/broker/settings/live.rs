@@ -6,7 +6,8 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
-use super::{Broker, BrokerConfig};
+use super::BrokerSettings;
+use crate::broker::{Broker, BrokerConfig};
 use crate::metadata::MetadataImage;
 use crate::metadata::config::{
     CLEANER_MEMORY, CLEANER_RATE, PRODUCER_EXPIRATION, ResolvedGroup, StaticConfig,
@@ -15,7 +16,8 @@ use crate::storage::{CompactionConfig, LogDirs};
 use crate::types::settings::is_secret;
 use crate::types::{NodeId, java_double};
 
-/// The dynamic settings in force on this broker. A key that is absent has its static value.
+/// The dynamic settings in force on this broker. A key that is absent has its static value. Each subscriber parses its
+/// own keys once per change.
 pub(crate) type LiveSettings = Arc<BTreeMap<String, String>>;
 
 /// The range in which the cleaner works. Kafka accepts values beyond it.
@@ -27,6 +29,11 @@ impl Broker {
         self.live_settings.clone()
     }
 
+    pub(crate) fn settings(&self) -> &BrokerSettings {
+        &self.settings
+    }
+
+    /// For config descriptions.
     pub(crate) fn static_config(&self) -> &StaticConfig {
         &self.publication.statics
     }
@@ -36,21 +43,8 @@ impl Broker {
     }
 }
 
-/// The static configuration, with the defaults that depend on other settings filled in.
-pub(super) fn static_config(config: &BrokerConfig) -> StaticConfig {
-    let mut statics = StaticConfig::new(&config.static_configs);
-    let dirs = config.log_dirs.iter().map(|dir| std::path::absolute(dir).unwrap_or(dir.clone()));
-    let dirs: Vec<String> = dirs.map(|dir| dir.display().to_string()).collect();
-    statics.derive("log.dirs", dirs.join(","));
-    statics.derive("log.dir", dirs.join(","));
-    statics.derive("advertised.listeners", format!("PLAINTEXT://{}", config.endpoints.client));
-    statics.derive("advertised.peer.listener", config.endpoints.peer.to_string());
-    statics.derive("advertised.admin.listener", config.endpoints.admin.to_string());
-    statics
-}
-
 /// Applies the dynamic settings of each image. The reconciler calls it before it reports the image as applied.
-pub(super) struct SettingsFollower {
+pub(in crate::broker) struct SettingsFollower {
     node_id: NodeId,
     logs: LogDirs,
     live: watch::Sender<LiveSettings>,
@@ -62,7 +56,7 @@ pub(super) struct SettingsFollower {
 
 impl SettingsFollower {
     /// Starts with the stored metadata, so that limits hold before the quorum is reached.
-    pub(super) fn new(node_id: NodeId, config: &BrokerConfig, logs: LogDirs) -> Self {
+    pub(in crate::broker) fn new(node_id: NodeId, config: &BrokerConfig, logs: LogDirs) -> Self {
         let follower = Self {
             node_id,
             logs,
@@ -75,23 +69,23 @@ impl SettingsFollower {
         follower
     }
 
-    pub(super) fn subscribe(&self) -> watch::Receiver<LiveSettings> {
+    pub(in crate::broker) fn subscribe(&self) -> watch::Receiver<LiveSettings> {
         self.live.subscribe()
     }
 
-    pub(super) fn follow(&self, image: &MetadataImage) {
+    pub(in crate::broker) fn follow(&self, image: &MetadataImage) {
         let settings = image.dynamic_settings(self.node_id);
         if settings == **self.live.borrow() {
             return;
         }
         let (lowest, highest) = CLEANER_MEMORY_RANGE;
-        let memory = settings.get(CLEANER_MEMORY).and_then(|value| value.parse::<usize>().ok());
-        let rate = settings.get(CLEANER_RATE).and_then(|value| java_double::whole(value));
+        let memory = dynamic(&settings, CLEANER_MEMORY, |it| it.parse::<usize>().ok());
+        let rate = dynamic(&settings, CLEANER_RATE, java_double::whole);
         self.logs.set_compaction_limits(
             memory.map_or(self.static_compaction.memory_max, |it| it.clamp(lowest, highest)),
             rate.unwrap_or(self.static_compaction.bytes_per_second_max),
         );
-        let expiration = settings.get(PRODUCER_EXPIRATION).and_then(|value| value.parse().ok());
+        let expiration = dynamic(&settings, PRODUCER_EXPIRATION, |it| it.parse().ok());
         self.logs.set_producer_expiration(expiration.unwrap_or(self.static_producer_expiration_ms));
         let shown: BTreeMap<_, _> = settings.iter().filter(|(key, _)| !is_secret(key)).collect();
         info!(settings = ?shown, "dynamic broker settings changed");
@@ -99,7 +93,11 @@ impl SettingsFollower {
     }
 
     /// Warns once when a static election or retention setting of this node is not the one in force.
-    pub(super) fn report_overruled(&mut self, image: &MetadataImage, statics: &StaticConfig) {
+    pub(in crate::broker) fn report_overruled(
+        &mut self,
+        image: &MetadataImage,
+        statics: &StaticConfig,
+    ) {
         let mut overruled = image.overruled_defaults(self.node_id);
         overruled.retain(|key| !self.live.borrow().contains_key(*key));
         for key in overruled.iter().filter(|key| !self.overruled.contains(key)) {
@@ -113,4 +111,18 @@ impl SettingsFollower {
         }
         self.overruled = overruled;
     }
+}
+
+/// The controller has validated the value. Committed metadata must not stop a broker, so an invalid one is only logged.
+fn dynamic<T>(
+    settings: &BTreeMap<String, String>,
+    key: &str,
+    parse: fn(&str) -> Option<T>,
+) -> Option<T> {
+    let value = settings.get(key)?;
+    let parsed = parse(value);
+    if parsed.is_none() {
+        warn!(setting = key, value, "cannot parse a dynamic setting; using the static value");
+    }
+    parsed
 }

@@ -1,0 +1,283 @@
+//! Builds the parts of a broker from its setup, and connects them. `start` runs them.
+
+use std::io;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use super::events::Events;
+use super::log_reporter::LogReporter;
+use super::membership::departures::Departures;
+use super::membership::isolation::Isolation;
+use super::membership::lifecycle::{Lifecycle, Signals};
+use super::membership::previous_life::{Lives, kept_page_cache};
+use super::membership::visibility::Visibility;
+use super::offline::{Offline, OfflineReporter};
+use super::publication::Publication;
+use super::reconciler::Reconciler;
+use super::registry::Registry;
+use super::salvage::Salvages;
+use super::settings::live::{LiveSettings, SettingsFollower};
+use super::start::{PartitionsThread, Work};
+use super::streams::alter_partition::{AlterPartitionSender, IsrChanges};
+use super::streams::stream_follower::FollowerStreams;
+use super::streams::stream_leader::LeaderStreams;
+use super::streams::throttle::Throttle;
+use super::ticks::Ticks;
+use super::transactions::{Demands, Markers};
+use super::{Broker, BrokerSetup, ControlPlane, Coordinators, Error};
+use crate::net::{Identity, Peers};
+use crate::quorum::RecentWrites;
+use crate::replication::Timing;
+use crate::storage::{self, LogDirs, PartitionLog, RecoveredLogs, StorageConfig};
+use crate::types::BrokerEpoch;
+
+/// What several parts of a broker share.
+pub(super) struct Wiring<'a> {
+    setup: &'a BrokerSetup,
+    identity: Arc<Identity>,
+    control: Arc<dyn ControlPlane>,
+    peers: Peers,
+    logs: LogDirs,
+    offline: Arc<Offline>,
+    lives: Arc<Lives>,
+    /// The epoch of the previous registration, if no record that counted under it can be lost.
+    previous_broker_epoch: BrokerEpoch,
+    registry: Arc<Registry>,
+    publication: Arc<Publication>,
+    visibility: Visibility,
+    isolation: Arc<Isolation>,
+    signals: Arc<Signals>,
+    departures: Arc<Departures>,
+    recent_writes: Arc<RecentWrites>,
+    coordinators: Arc<Coordinators>,
+    pub(super) markers: Arc<Markers>,
+}
+
+impl<'a> Wiring<'a> {
+    /// Recovers the logs.
+    pub(super) async fn open(
+        setup: &'a BrokerSetup,
+        identity: Arc<Identity>,
+        control: Arc<dyn ControlPlane>,
+        peers: Peers,
+    ) -> Result<(Self, RecoveredLogs), Error> {
+        let (config, node_id) = (&setup.config, identity.node_id);
+        let (registry, news) = (Arc::<Registry>::default(), Arc::new(watch::Sender::new(())));
+        let (logs, recovered) = open_logs(setup, &identity, &registry, &news).await?;
+        let offline = Arc::new(Offline::new(logs.clone(), news));
+        offline.warn_of_removed_directories(&config.metadata_at_start, node_id);
+        let lives = Arc::new(Lives::new(logs.online(), config.durability));
+        let publication = Arc::new(Publication::with_statics(node_id, setup.static_config()));
+        config.metrics.observe_compaction(&logs);
+        config.metrics.journal.observe(&logs);
+        config.metrics.observe(node_id, publication.clone(), logs.clone(), setup.quotas.clone());
+        let visibility =
+            Visibility { node_id, peers: peers.clone(), publication: publication.clone() };
+        let markers = Arc::<Markers>::default();
+        let coordinators = Coordinators::new(
+            node_id,
+            setup,
+            registry.clone(),
+            publication.clone(),
+            markers.clone(),
+        );
+        let wiring = Self {
+            previous_broker_epoch: lives.previous_broker_epoch(logs.previous_broker_epoch()),
+            isolation: Isolation::new(visibility.clone(), config.session_timeout),
+            signals: Arc::new(Signals::new()),
+            departures: Arc::default(),
+            recent_writes: Arc::default(),
+            coordinators: Arc::new(coordinators),
+            setup,
+            identity,
+            control,
+            peers,
+            logs,
+            offline,
+            lives,
+            registry,
+            publication,
+            visibility,
+            markers,
+        };
+        Ok((wiring, recovered))
+    }
+
+    pub(super) fn lifecycle(&self) -> Lifecycle {
+        let config = &self.setup.config;
+        Lifecycle {
+            isolation: self.isolation.clone(),
+            control: self.control.clone(),
+            identity: self.identity.clone(),
+            publication: self.publication.clone(),
+            endpoints: config.endpoints.clone(),
+            rack: config.rack.clone(),
+            accepts_lost_dirs: config.accepts_lost_dirs,
+            partitions_max: self.setup.quotas.as_ref().map(|quotas| quotas.partitions_max),
+            previous_broker_epoch: self.previous_broker_epoch,
+            lives: self.lives.clone(),
+            heartbeat_interval: config.heartbeat_interval,
+            controlled_shutdown_max: config.controlled_shutdown_max,
+            signals: self.signals.clone(),
+            offline: self.offline.clone(),
+            metrics: config.metrics.clone(),
+        }
+    }
+
+    pub(super) fn offline_reporter(&self) -> OfflineReporter {
+        OfflineReporter {
+            control: self.control.clone(),
+            identity: self.identity.clone(),
+            publication: self.publication.clone(),
+            offline: self.offline.clone(),
+        }
+    }
+
+    pub(super) fn partition_work(&self, recovered: RecoveredLogs) -> Work {
+        let (isr_changes, ticks) = (Arc::<IsrChanges>::default(), Arc::<Ticks>::default());
+        let log_reporter = Arc::new(LogReporter::new(
+            self.identity.clone(),
+            self.setup.config.metadata_at_start.clone(),
+            self.previous_broker_epoch,
+            self.logs.previous_broker_epoch() != BrokerEpoch::NONE,
+        ));
+        let events = Events {
+            publication: self.publication.clone(),
+            isr_changes: isr_changes.clone(),
+            log_reporter: log_reporter.clone(),
+            ticks: ticks.clone(),
+            isolation: self.isolation.clone(),
+            evictions: self.departures.evictions.clone(),
+            recent_writes: self.recent_writes.clone(),
+        };
+        Work {
+            reconciler: self.reconciler(recovered, events),
+            sender: AlterPartitionSender {
+                control: self.control.clone(),
+                identity: self.identity.clone(),
+                registry: self.registry.clone(),
+                changes: isr_changes,
+                recent_writes: self.recent_writes.clone(),
+                metrics: self.setup.config.metrics.clone(),
+            },
+            log_reporter,
+            control: self.control.clone(),
+            ticks,
+            isolation: self.isolation.clone(),
+            registry: self.registry.clone(),
+            logs: self.logs.clone(),
+        }
+    }
+
+    fn reconciler(&self, recovered: RecoveredLogs, events: Events) -> Reconciler {
+        let config = &self.setup.config;
+        let streams =
+            FollowerStreams::new(self.peers.clone(), config.data.clone(), config.metrics.clone());
+        Reconciler {
+            coordinators: self.coordinators.clone(),
+            departures: self.departures.clone(),
+            identity: self.identity.clone(),
+            publication: self.publication.clone(),
+            registry: self.registry.clone(),
+            streams: Arc::new(streams),
+            signals: self.signals.clone(),
+            ticks: events.ticks.clone(),
+            events: Arc::new(events),
+            logs: self.logs.clone(),
+            offline: self.offline.clone(),
+            recovered: recovered.into_iter().map(|log| (log.id(), log)).collect(),
+            metadata_at_start: config.metadata_at_start.clone(),
+            timing: Timing { lag_max: config.replica_lag_max, ..Timing::default() },
+            metrics: config.metrics.clone(),
+            lives: self.lives.clone(),
+            durability: config.durability,
+            followed: Arc::default(),
+            puts_off_repair: false,
+            salvages: Salvages::default(),
+            deferred: Default::default(),
+            settings: SettingsFollower::new(self.identity.node_id, config, self.logs.clone()),
+        }
+    }
+
+    pub(super) fn broker(
+        &self,
+        thread: PartitionsThread,
+        live_settings: watch::Receiver<LiveSettings>,
+    ) -> Broker {
+        let config = &self.setup.config;
+        let leader_streams = LeaderStreams::new(
+            self.registry.clone(),
+            self.publication.clone(),
+            config.metrics.clone(),
+            self.departures.clone(),
+            Throttle::new(self.identity.node_id, self.publication.clone()),
+        );
+        Broker {
+            identity: self.identity.clone(),
+            control: self.control.clone(),
+            publication: self.publication.clone(),
+            registry: self.registry.clone(),
+            signals: self.signals.clone(),
+            producer_ids: Arc::default(),
+            data_peers: self.peers.on(config.data.clone()),
+            visibility: self.visibility.clone(),
+            logs: self.logs.clone(),
+            coordinators: self.coordinators.clone(),
+            marker_demands: Demands::default(),
+            internal_topics: config.internal_topics.clone(),
+            settings: self.setup.settings.clone(),
+            live_settings,
+            quotas: self.setup.quotas.clone(),
+            leader_streams: Arc::new(leader_streams),
+            departures: self.departures.clone(),
+            recent_writes: self.recent_writes.clone(),
+            isolation: self.isolation.clone(),
+            metrics: config.metrics.clone(),
+            data: config.data.clone(),
+            clean_broker_epoch: self.logs.previous_broker_epoch().min(self.previous_broker_epoch),
+            partitions_thread: Mutex::new(Some(thread)),
+        }
+    }
+}
+
+async fn open_logs(
+    setup: &BrokerSetup,
+    identity: &Identity,
+    registry: &Arc<Registry>,
+    news: &Arc<watch::Sender<()>>,
+) -> Result<(LogDirs, RecoveredLogs), Error> {
+    let (config, news) = (&setup.config, news.clone());
+    let cluster_id = identity.cluster_id().expect("a broker starts in a cluster");
+    let owner = storage::Owner { cluster_id, node_id: identity.node_id };
+    let storage = StorageConfig {
+        metadata: config.metadata_at_start.clone(),
+        retention_check_interval: config.retention_check_interval,
+        producer_expiration_ms: config.producer_expiration_ms,
+        recovery_threads: config.data.metrics().num_workers(),
+        compaction: config.compaction.clone(),
+        min_free: config.log_dirs_min_free,
+        progress: config.recovery.clone(),
+        on_trouble: Arc::new(move || news.send_replace(())),
+        ..StorageConfig::new(owner, config.log_dirs.clone(), config.durability)
+    };
+    let registry = registry.clone();
+    let on_durable: storage::OnDurable = Arc::new(move |log: &PartitionLog| {
+        if let Some(partition) = registry.get(log.id()) {
+            partition.on_durable();
+        }
+    });
+    let journal_size = setup.settings.journal_bytes;
+    // Recovery reads what was not flushed cleanly: seconds, after a crash with much data.
+    let opened = tokio::task::spawn_blocking(move || {
+        LogDirs::open_for_broker(
+            &storage,
+            &on_durable,
+            kept_page_cache(&storage.dirs),
+            journal_size,
+        )
+    })
+    .await;
+    Ok(opened.map_err(io::Error::other)??)
+}
