@@ -3,14 +3,13 @@
 //! Keys are Kafka's where Kafka has them. [`KEYS`] holds the keys that a process reads, with defaults and meanings;
 //! `types::settings` classifies the rest of Kafka's. Sources, strongest first: `--set key=value` and flags, environment
 //! variables (only for `kontiki server`), the properties file, the defaults. Loading reports all problems at once, and
-//! names the nearest known key for an unknown one.
+//! names the nearest known key for an unknown one. A node works with `Settings`, which parses what has no field in
+//! [`Config`].
 
 mod admin_access;
 mod audit;
-mod authorizer;
 mod bitnami;
 mod classify;
-mod connections;
 mod directories;
 mod environment;
 mod groups;
@@ -20,16 +19,14 @@ mod misplaced;
 mod peers;
 mod properties;
 mod providers;
-mod quotas;
 mod ranges;
 mod review;
 mod sasl;
 mod saved;
-mod sizing;
+mod settings;
 mod sources;
 mod texts;
 mod tls;
-mod tokens;
 mod variables;
 
 #[cfg(test)]
@@ -60,7 +57,8 @@ pub(crate) use self::listeners::{NamedListener, Topology};
 pub(crate) use self::peers::{PeerListener, PeerSecurity};
 pub(crate) use self::review::{Review, Status};
 pub(crate) use self::sasl::NodeSasl;
-pub(crate) use self::saved::SAVED_SETTINGS;
+pub(crate) use self::saved::{SAVED_SETTINGS, dynamic_threads};
+pub(crate) use self::settings::{ConnectionSettings, Settings};
 pub(crate) use self::sources::{Sources, read_properties};
 pub(crate) use self::tls::NodeTls;
 pub use crate::types::settings::keys::{KEYS, Key};
@@ -166,30 +164,13 @@ impl Config {
         if !explicit.contains_key(SESSION_TIMEOUT) {
             ranges::fit_session_to_heartbeat(&mut set);
         }
-        sizing::fill_defaults(&mut set, environment::Environment::detect());
+        settings::sizing::fill_defaults(&mut set, environment::Environment::detect());
         let own = set.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
         let mut reader = Reader { set: own, problems: Vec::new() };
         let mut config = reader.config();
         config.record_explicit(explicit);
-        reader.check_texts();
-        // Only validated here; see `Config::sizing`.
-        reader.sizing();
-        if !reader.problems.is_empty() {
-            return Err(Problems(reader.problems));
-        }
-        // These depend on valid listeners.
-        let topology = config.topology()?;
-        let mut problems = match (config.tls(&topology), config.sasl(&topology)) {
-            (Ok(tls), Ok(sasl)) => {
-                config.peer_security(&topology, &tls, &sasl).err().map_or_else(Vec::new, |it| it.0)
-            }
-            (tls, sasl) => tls.err().into_iter().chain(sasl.err()).flat_map(|it| it.0).collect(),
-        };
-        problems.extend(config.connection_limits(&topology, &BTreeMap::new()).err());
-        problems.extend(config.authorizer().err().into_iter().flat_map(|found| found.0));
-        problems.extend(config.allows_unenforced_acls().err().into_iter().flat_map(|it| it.0));
-        problems.extend(config.audit(&topology).err().into_iter().flat_map(|it| it.0));
-        if problems.is_empty() { Ok(config) } else { Err(Problems(problems)) }
+        Settings::check(&config, reader.problems)?;
+        Ok(config)
     }
 }
 

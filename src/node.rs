@@ -43,6 +43,8 @@ mod repair;
 mod restart_test;
 mod routes;
 mod security_tasks;
+#[cfg(test)]
+mod settings_test;
 mod signals;
 mod start;
 #[cfg(test)]
@@ -197,7 +199,7 @@ mod tests {
         let ports = ["listeners", "peer.listener", "admin.listener"].map(any);
         let settings = [&ports[..], &[("node.id".to_owned(), "1".to_owned())]].concat();
         let config = Config::load(None, &settings).unwrap();
-        let listeners = Listeners::bind(&config).unwrap();
+        let listeners = Listeners::bind(config.topology().unwrap()).unwrap();
         let HostPort { host, port } = listeners.endpoints(&config).client;
         let connect = || std::net::TcpStream::connect((host.as_str(), port));
         assert_eq!(connect().unwrap_err().kind(), io::ErrorKind::ConnectionRefused);

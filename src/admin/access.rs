@@ -33,7 +33,7 @@ pub(crate) enum Anonymous {
 }
 
 /// The default serves every caller.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Access {
     pub(crate) anonymous: Anonymous,
     /// Credentials are valid if any of these accepts them.

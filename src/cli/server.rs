@@ -113,9 +113,10 @@ pub(super) fn run(args: ServerArgs) -> Result<(), Failure> {
         lifeline::hold();
     }
     let (review, config) = args.settings.review()?;
-    logging::init(config.as_ref().map(Config::log_format).unwrap_or_default());
+    let config = config.and_then(|config| Ok((config.log_format()?, config)));
+    logging::init(config.as_ref().map(|(format, _)| *format).unwrap_or_default());
     review.log();
-    let config = config.map_err(|problems| Failure::usage(problems.to_string()))?;
+    let (_, config) = config.map_err(|problems| Failure::usage(problems.to_string()))?;
     #[cfg(not(feature = "simulation"))]
     crate::quorum::allow_restart();
     runner.run(config).map_err(refused)

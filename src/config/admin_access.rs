@@ -4,23 +4,21 @@ use super::keys::*;
 use super::tls::strip_https;
 use super::{Config, NodeSasl, Problems, Reader, Topology};
 use crate::admin::{Access, Anonymous};
-use crate::security::audit::Audit;
 
 const AUTHORIZER: &str = "authorizer.class.name";
 const ADMIN_MECHANISMS: &str = "listener.name.admin.sasl.enabled.mechanisms";
 
 impl Config {
-    pub(crate) fn admin_access(
+    pub(super) fn admin_access(
         &self,
         topology: &Topology,
         sasl: &NodeSasl,
-        audit: Audit,
     ) -> Result<Access, Problems> {
         let authenticators = match &sasl.admin {
             Some(own) => vec![own.clone()],
             None => sasl.all().cloned().collect(),
         };
-        self.read(|reader| Access { authenticators, audit, ..reader.admin_rules(topology) })
+        self.read(|reader| Access { authenticators, ..reader.admin_rules(topology) })
     }
 }
 
@@ -91,7 +89,7 @@ mod tests {
         let set: Vec<_> = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
         let config = Config::load(None, &set)?;
         let topology = config.topology()?;
-        config.admin_access(&topology, &config.sasl(&topology)?, Audit::default())
+        config.admin_access(&topology, &config.sasl(&topology)?)
     }
 
     #[test]

@@ -9,7 +9,7 @@ use crate::security::audit::{Destination, FileSettings};
 const FILE_SIZE_MIN: u64 = 64 << 10;
 
 impl Config {
-    pub(crate) fn audit(&self, topology: &Topology) -> Result<Destination, Problems> {
+    pub(super) fn audit(&self, topology: &Topology) -> Result<Destination, Problems> {
         self.read(|reader| {
             let path = reader.text(AUDIT_FILE);
             let is_on = match reader.text(AUDIT).to_ascii_lowercase().as_str() {

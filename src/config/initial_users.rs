@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
+use super::Reader;
 use super::keys::INITIAL_USERS;
-use super::{Config, Problems, Reader};
 use crate::controller::{SecurityRequest, UserSeed};
 use crate::metadata::security::{ScramCredential, ScramMechanism, SecretBytes};
 use crate::security::sasl::scram::random_salt;
@@ -19,28 +19,17 @@ const FIELDS: [&str; 6] =
 
 type Fields<'a> = BTreeMap<&'a str, &'a str>;
 /// Computes a salted password.
-type Hasher = fn(ScramMechanism, &[u8], &[u8], u32) -> SecretBytes;
+pub(super) type Hasher = fn(ScramMechanism, &[u8], &[u8], u32) -> SecretBytes;
 
 /// For checks, which need no usable credential.
-const SKIP_HASHING: Hasher = |_, _, _, _| SecretBytes::default();
+pub(super) const SKIP_HASHING: Hasher = |_, _, _, _| SecretBytes::default();
 
 impl Reader<'_> {
-    pub(super) fn check_initial_users(&mut self) {
-        self.initial_users(SKIP_HASHING);
-    }
-
-    fn initial_users(&mut self, hash: Hasher) -> Vec<UserSeed> {
+    pub(super) fn initial_users(&mut self, hash: Hasher) -> Vec<UserSeed> {
         parse(self.text(INITIAL_USERS), hash).unwrap_or_else(|reason| {
             self.problems.push(format!("{INITIAL_USERS}: {reason}"));
             Vec::new()
         })
-    }
-}
-
-impl Config {
-    /// Hashes each password, which takes milliseconds.
-    pub(crate) fn initial_users(&self) -> Result<Vec<UserSeed>, Problems> {
-        self.read(|reader| reader.initial_users(ScramMechanism::salt_password))
     }
 }
 
@@ -195,6 +184,7 @@ pub(crate) fn fuzz(data: &[u8]) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Config;
 
     #[test]
     fn a_password_and_its_salted_form_give_the_keys_of_rfc_7677() {

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::keys::*;
-use super::{INT_MAX, Reader, sizing};
+use super::settings::sizing;
+use super::{INT_MAX, Reader};
 
 impl Reader<'_> {
     pub(super) fn connection_idle_max(&mut self) -> Duration {

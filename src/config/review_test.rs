@@ -125,7 +125,8 @@ fn values_are_read_by_their_types_in_kafka() {
         connections.max.idle.ms=-1\nnode.memory.bytes=536870912\nqueued.max.request.bytes=-1
         producer.id.expiration.ms=9999999999",
     );
-    assert!(config.auto_create_topics && !config.delete_topic_enable());
+    assert!(config.auto_create_topics);
+    assert!(!super::Settings::of(&config).unwrap().requests.delete_topic_enable);
     assert_eq!(config.rack.as_deref(), Some("dc1:north"));
     assert_eq!(config.compaction.bytes_per_second_max, 1_500_000);
     assert_eq!(

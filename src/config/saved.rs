@@ -8,11 +8,16 @@ use std::path::PathBuf;
 use std::{fs, io};
 
 use super::{Config, Problems};
-use crate::metadata::config::is_renewal_setting;
+use crate::metadata::config::{IO_THREADS, IO_THREADS_MAX, is_renewal_setting};
 use crate::types::roles::Roles;
 
 /// In the metadata directory: a JSON object of strings. Absent if there are no such settings.
 pub(crate) const SAVED_SETTINGS: &str = "dynamic-settings.json";
+
+/// The dynamic `num.io.threads`, if it is set. The controller accepts no value outside this range.
+pub(crate) fn dynamic_threads(dynamic: &BTreeMap<String, String>) -> Option<usize> {
+    dynamic.get(IO_THREADS)?.parse().ok().filter(|count| (1..=IO_THREADS_MAX).contains(count))
+}
 
 impl Config {
     pub(super) fn saved_settings_path(&self) -> PathBuf {

@@ -1,37 +1,16 @@
-//! Settings that have no field in [`Config`]. They are kept in `texts` and read from there when needed.
+//! `Config::texts`: every setting as text, and which of them the operator set. [`super::Settings`] parses them.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::keys::{
-    CLIENT_SERIES, COMMIT_TIMEOUT, DELETE_TOPICS, LOG_FORMAT, LOGIN_TIMEOUT, METRICS_SERIES,
-    PARTITIONS_PER_RESPONSE,
-};
-use super::{Config, INT_MAX, Problems, Reader};
+use super::keys::LOG_FORMAT;
+use super::{Config, Problems, Reader};
 use crate::logging::Format;
 use crate::types::settings::{self, EXPLICIT, is_secret};
 
 impl Reader<'_> {
-    /// Validates the settings that other modules read from `texts`.
-    pub(super) fn check_texts(&mut self) {
-        const TRANSACTIONS_MIN_ISR: &str = "transaction.state.log.min.isr";
-        self.parsed(DELETE_TOPICS, true);
-        self.number::<i32>(LOGIN_TIMEOUT, 1..=INT_MAX);
-        self.parsed(LOG_FORMAT, Format::Text);
-        self.number::<i32>(METRICS_SERIES, 0..=1_000_000);
-        self.number::<i32>(CLIENT_SERIES, 0..=1_000_000);
-        if self.set.contains_key("telemetry.max.bytes") {
-            self.number::<i32>("telemetry.max.bytes", 1..=INT_MAX);
-        }
-        self.quota_settings();
-        self.tokens();
-        self.check_group_types();
-        self.check_initial_users();
-        self.number::<i32>(PARTITIONS_PER_RESPONSE, 1..=INT_MAX);
-        self.number::<i32>(COMMIT_TIMEOUT, 1..=INT_MAX);
-        if self.set.contains_key(TRANSACTIONS_MIN_ISR) {
-            self.number::<i32>(TRANSACTIONS_MIN_ISR, 1..=INT_MAX);
-        }
+    pub(super) fn log_format(&mut self) -> Format {
+        self.parsed(LOG_FORMAT, Format::Text)
     }
 }
 
@@ -72,21 +51,9 @@ impl Config {
         Reader::read(&self.texts, read).map_err(Problems)
     }
 
-    pub(crate) fn broker_settings(&self) -> Result<crate::broker::BrokerSettings, Problems> {
-        self.read(crate::broker::BrokerSettings::read)
-    }
-
-    pub(crate) fn log_format(&self) -> Format {
-        self.read(|reader| reader.parsed(LOG_FORMAT, Format::Text)).unwrap_or_default()
-    }
-
-    pub(crate) fn delete_topic_enable(&self) -> bool {
-        self.read(|reader| reader.parsed(DELETE_TOPICS, true)) == Ok(true)
-    }
-
-    /// `max.request.partition.size.limit`, which was validated when the configuration was loaded.
-    pub(crate) fn partitions_per_page_max(&self) -> usize {
-        self.read(|reader| reader.number(PARTITIONS_PER_RESPONSE, 1..=INT_MAX)).unwrap_or(1)
+    /// Needed before a node starts.
+    pub(crate) fn log_format(&self) -> Result<Format, Problems> {
+        self.read(|reader| reader.log_format())
     }
 }
 

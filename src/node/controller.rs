@@ -1,6 +1,5 @@
 //! What the admin port and the controller listeners serve on a dedicated controller, which runs no broker.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,7 +20,7 @@ pub(super) struct DedicatedController {
     pub(super) identity: Arc<Identity>,
     pub(super) quorum: Quorum,
     pub(super) peers: Peers,
-    pub(super) settings: BTreeMap<String, String>,
+    pub(super) statics: StaticConfig,
     pub(super) acl_guard: Option<Arc<AclGuard>>,
 }
 
@@ -91,7 +90,7 @@ impl Administered for DedicatedController {
                 };
                 let (node_id, statics) = match broker.map(|broker| &broker.registration) {
                     Some(broker) => (broker.node_id, broker.static_config()),
-                    None => (me, StaticConfig::new(&self.settings)),
+                    None => (me, self.statics.clone()),
                 };
                 Ok(image.config_entries(resource, node_id, &statics))
             }

@@ -7,13 +7,12 @@ use tokio::task::spawn_blocking;
 use tracing::warn;
 
 use crate::broker::Broker;
-use crate::config::{Config, Topology};
+use crate::config::ConnectionSettings;
 use crate::net::Admission;
 
 #[derive(Debug)]
 pub(super) struct LimitsFollower {
-    pub(super) config: Config,
-    pub(super) topology: Topology,
+    pub(super) settings: ConnectionSettings,
     /// The client connections that the open-file limit allows.
     pub(super) descriptors: usize,
     pub(super) admission: Arc<Admission>,
@@ -36,7 +35,7 @@ impl LimitsFollower {
     }
 
     async fn apply(&self, dynamic: &BTreeMap<String, String>) {
-        match self.config.connection_limits(&self.topology, dynamic) {
+        match self.settings.limits(dynamic) {
             Ok(mut limits) => {
                 limits.descriptors = Some(self.descriptors);
                 let admission = self.admission.clone();
@@ -51,6 +50,7 @@ impl LimitsFollower {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::{Config, Settings};
     use crate::types::time;
 
     #[tokio::test]
@@ -58,8 +58,8 @@ mod tests {
         const RATE: &str = "max.connection.creation.rate";
         for key in [RATE.to_owned(), format!("listener.name.plaintext.{RATE}")] {
             let config = Config::load(None, &[("node.id".to_owned(), "1".to_owned())]).unwrap();
-            let (topology, admission) = (config.topology().unwrap(), Arc::default());
-            let follower = LimitsFollower { config, topology, descriptors: 10, admission };
+            let settings = Settings::of(&config).unwrap().listeners.connections;
+            let follower = LimitsFollower { settings, descriptors: 10, admission: Arc::default() };
             let now = time::now();
             let admit = || follower.admission.admit(&"PLAINTEXT".into(), [127, 0, 0, 1].into());
             let waits_ms = || [(); 4].map(|()| admit().unwrap().charge(now).as_millis());

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use tracing::{debug, info};
 
-use crate::config::Config;
 use crate::controller::{
     ConfigChange, ConfigOperation, ControllerCall, ControllerReply, ControllerRequest,
 };
@@ -19,8 +18,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_millis(200);
 
 /// Starts a task on the current runtime. It ends once the cluster has a value.
-pub(super) fn spawn(config: &Config, quorum: &Quorum) {
-    if let Some(count @ 2..) = config.texts.get(MIN_ISR).and_then(|it| it.parse::<u32>().ok()) {
+pub(super) fn spawn(min_isr: Option<u32>, quorum: &Quorum) {
+    if let Some(count @ 2..) = min_isr {
         tokio::spawn(seed(quorum.clone(), count));
     }
 }
@@ -32,10 +31,7 @@ async fn seed(quorum: Quorum, count: u32) {
         if let Some(index) = submit(&quorum, count, true).await {
             let current = images.wait_for(|it| it.index >= index && !it.brokers.is_empty());
             let Ok(image) = current.await.map(|image| image.clone()) else { return };
-            let dynamic = image.configs.get(&ConfigResource::Cluster);
-            if dynamic.is_some_and(|it| it.contains_key(MIN_ISR))
-                || image.agreed_default(MIN_ISR).is_some()
-            {
+            if image.has_min_isr_default() {
                 return;
             }
             if submit(&quorum, count, false).await.is_some() {

@@ -27,8 +27,7 @@ pub(super) struct Listeners {
 }
 
 impl Listeners {
-    pub(super) fn bind(config: &Config) -> Result<Self, Error> {
-        let mut topology = config.topology().map_err(io::Error::other)?;
+    pub(super) fn bind(mut topology: Topology) -> Result<Self, Error> {
         let Ports(clients) = Ports::bind(&mut topology.clients)?;
         let (shared, client) = clients.into_iter().partition(|(it, _)| topology.is_shared(it));
         Ok(Self {

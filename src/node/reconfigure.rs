@@ -11,8 +11,8 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use crate::broker::Broker;
-use crate::config::{Config, NodeTls, SAVED_SETTINGS};
-use crate::metadata::config::{IO_THREADS, IO_THREADS_MAX, is_renewal_setting};
+use crate::config::{Config, NodeTls, SAVED_SETTINGS, dynamic_threads};
+use crate::metadata::config::{IO_THREADS, is_renewal_setting};
 use crate::net::tls::Tls;
 use crate::quorum::directory::write_durably;
 use crate::types::settings::is_listener_store;
@@ -21,11 +21,6 @@ const CATCH_UP_POLL: Duration = Duration::from_millis(20);
 const SAVE_RETRY: Duration = Duration::from_secs(10);
 
 type Dynamic = BTreeMap<String, String>;
-
-/// The dynamic `num.io.threads`, if it is set.
-fn dynamic_threads(dynamic: &Dynamic) -> Option<usize> {
-    dynamic.get(IO_THREADS)?.parse().ok().filter(|count| (1..=IO_THREADS_MAX).contains(count))
-}
 
 #[derive(Debug)]
 pub(super) struct Reconfigurer {
@@ -84,7 +79,7 @@ impl Reconfigurer {
         self.tls.iter().for_each(|tls| tls.rotate(&wanted));
         let configured = dynamic_threads(&wanted).unwrap_or(self.static_threads);
         let running = self.running_threads;
-        if configured != running && wanted.get(IO_THREADS) != self.saved.get(IO_THREADS) {
+        if configured != running && dynamic_threads(&wanted) != dynamic_threads(&self.saved) {
             warn!(running, configured, "{IO_THREADS} takes effect at the next start of this node");
         }
         let removed = self.saved.keys().filter(|key| !wanted.contains_key(*key));

@@ -1,14 +1,13 @@
 //! Starts a node a second time after its damaged metadata directory was repaired.
 
 use std::pin::pin;
-use std::sync::Arc;
 
 use tokio::runtime::Builder;
 
 use super::routes::PeerRoutes;
 use super::wiring::plan;
 use super::{Error, Node};
-use crate::config::Config;
+use crate::config::{Config, Settings};
 use crate::net::tls::watch_stores;
 use crate::quorum;
 use crate::quorum::repair::{DamagedNode, is_repairable};
@@ -22,25 +21,16 @@ impl Node {
         if let Some(warning) = config.check_directories().map_err(std::io::Error::other)? {
             tracing::warn!("{warning}");
         }
-        let topology = config.topology().map_err(std::io::Error::other)?;
-        let tls = config.tls(&topology).map_err(std::io::Error::other)?;
-        let sasl = config.sasl(&topology).map_err(std::io::Error::other)?;
-        let peers =
-            Arc::new(config.peer_security(&topology, &tls, &sasl).map_err(std::io::Error::other)?);
-        watch_stores(tls.all())?;
-        topology
-            .notes
-            .iter()
-            .chain(&tls.notes)
-            .chain(&sasl.notes)
-            .chain(&peers.notes)
-            .for_each(|note| tracing::warn!("{note}"));
+        let settings = Settings::of(&config).map_err(std::io::Error::other)?;
+        let listeners = &settings.listeners;
+        watch_stores(listeners.tls.all())?;
+        listeners.notes().for_each(|note| tracing::warn!("{note}"));
         let mut cancelled = pin!(cancelled);
-        let damage = match Self::start_once(config.clone(), &tls, &sasl, &peers, &mut cancelled) {
+        let damage = match Self::start_once(&config, &settings, &mut cancelled) {
             Err(Error::Quorum(quorum::Error::Directory(error))) if is_repairable(&error) => error,
             started => return started,
         };
-        let mut seeds = plan(&config, &topology).seeds();
+        let mut seeds = plan(&config, &listeners.topology).seeds();
         seeds.retain(|(_, address)| *address != config.peer.advertised);
         let node = DamagedNode {
             path: &config.data_dir.join("meta"),
@@ -48,7 +38,9 @@ impl Node {
             peer: &config.peer.advertised,
             seeds: &seeds,
         };
-        let connect = |identity| PeerRoutes::new(&peers, &topology, &config).peers(identity);
+        let connect = |identity| {
+            PeerRoutes::new(&listeners.peers, &listeners.topology, &config).peers(identity)
+        };
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let repaired = runtime.block_on(async {
             tokio::select! {
@@ -60,6 +52,6 @@ impl Node {
         runtime.shutdown_background();
         let Some(repaired) = repaired else { return Ok(None) };
         repaired.map_err(quorum::Error::from)?;
-        Self::start_once(config, &tls, &sasl, &peers, cancelled)
+        Self::start_once(&config, &settings, cancelled)
     }
 }

@@ -21,19 +21,18 @@ use super::quorum_metrics::QuorumMetrics;
 use super::reconfigure::Reconfigurer;
 use super::registration::WithListeners;
 use super::routes::PeerRoutes;
-use super::wiring::{plan, quorum_config, server_config};
+use super::wiring::{plan, policy, quorum_config, server_config};
 use super::{Error, Node, RUNTIME_STOP_MAX};
 use crate::broker::cold_read::ColdReads;
 use crate::broker::disk_watch::DiskWatch;
 use crate::broker::{Broker, BrokerConfig, BrokerSetup};
-use crate::config::{Config, NodeSasl, NodeTls, PeerSecurity, Topology};
+use crate::config::{Config, Settings, Topology};
 use crate::metadata::MetadataImage;
+use crate::metadata::config::StaticConfig;
 use crate::net::{Acceptor, Connector, Identity, Limits, PeerGate, PeerServer, Peers};
 use crate::quorum::{self, MetaDirectory, Quorum};
 use crate::security::acl::AclGuard;
 use crate::security::audit::Audit;
-use crate::security::initial_users::InitialUsers;
-use crate::security::quota::ClientQuotas;
 use crate::server::{self, ClientServer, ControllerListener};
 use crate::service::cluster::BrokerAccess;
 use crate::service::{AdminService, BrokerService, NodeRule, Policy, Service, StandardAuthorizer};
@@ -45,183 +44,76 @@ use crate::{admin, broker, telemetry};
 /// What the steps of a start share. They run in the context of the control runtime.
 struct Start<'a> {
     config: &'a Config,
+    settings: &'a Settings,
+    /// With the ports that were bound.
     topology: Topology,
-    tls: &'a NodeTls,
-    sasl: &'a NodeSasl,
-    peer_security: &'a PeerSecurity,
+    routes: Arc<PeerRoutes>,
     gates: Gates,
     endpoints: Endpoints,
     identity: Arc<Identity>,
     peers: Peers,
     clients: Arc<ClientServer>,
+    authorizer: Option<Arc<StandardAuthorizer>>,
     policy: Policy,
     connections: Connections,
     metrics: broker::Metrics,
-    quotas: broker::Quotas,
     server_metrics: server::Metrics,
     control: &'a ControlThread,
     data: Handle,
+    disk_watch: Option<Arc<DiskWatch>>,
     stopped: watch::Receiver<bool>,
 }
 
 impl Node {
     /// One attempt of [`Node::start_unless`].
     pub(super) fn start_once(
-        config: Config,
-        tls: &NodeTls,
-        sasl: &NodeSasl,
-        peer_security: &Arc<PeerSecurity>,
+        config: &Config,
+        settings: &Settings,
         cancelled: impl Future,
     ) -> Result<Option<Self>, Error> {
-        let sizing = config.sizing().map_err(io::Error::other)?;
-        let authorizer =
-            config.authorizer().map_err(io::Error::other)?.map(StandardAuthorizer::new);
-        let is_guarded =
-            authorizer.is_none() && !config.allows_unenforced_acls().map_err(io::Error::other)?;
         let connections = Connections::of_process(config.connections_max);
-        let listeners = Listeners::bind(&config)?;
-        let (endpoints, roles) = (listeners.endpoints(&config), listeners.topology.roles);
-        let tokens = config.tokens().map_err(io::Error::other)?;
-        let users = InitialUsers(config.initial_users().map_err(io::Error::other)?.into());
-        // Users are stored after a broker registers, and brokers are often started once the controllers are ready.
-        let awaited_users =
-            if roles == Roles::Controller { InitialUsers::default() } else { users.clone() };
-        let directory = MetaDirectory::open_or_format(config.metadata_dir(), config.node_id)
-            .map_err(quorum::Error::from)?;
-        directory.mark_controller_only(roles == Roles::Controller)?;
-        publish_directory_id(&config, roles, directory.directory_id());
-        let identity = Arc::new(Identity::new(
-            config.node_id,
-            directory.directory_id(),
-            directory.cluster_id(),
-        ));
-        let reconfigurer = Reconfigurer::new(&config, tls, sizing.data_threads)?;
+        let listeners = Listeners::bind(settings.listeners.topology.clone())?;
+        let (endpoints, roles) = (listeners.endpoints(config), listeners.topology.roles);
+        let (directory, identity) = open_directory(config, roles)?;
+        let reconfigurer =
+            Reconfigurer::new(config, &settings.listeners.tls, settings.sizing.data_threads)?;
         let data_threads =
             if roles == Roles::Controller { 1 } else { reconfigurer.running_threads };
-        let clients =
-            listeners.topology.clients.iter().map(|it| it.addresses.advertised.to_string());
-        info!(
-            node_id = %config.node_id,
-            directory_id = %identity.directory_id,
-            %roles,
-            clients = %clients.collect::<Vec<_>>().join(","),
-            peers = %endpoints.peer,
-            admin = %endpoints.admin,
-            memory_bytes = sizing.memory_bytes,
-            data_threads,
-            max_partitions = sizing.quotas.partitions_max,
-            "starting"
-        );
-        let audit = config.audit(&listeners.topology).map_err(io::Error::other)?;
-        let audit = Audit::start(config.node_id, audit)?;
+        log_start(&identity, &listeners.topology, &endpoints, settings, data_threads);
+        let audit = Audit::start(config.node_id, settings.access.audit.clone())?;
         let control = ControlThread::start()?;
         let disk_watch = (config.log_dirs.len() > 1).then(|| DiskWatch::new(data_threads));
         let data = data_runtime(data_threads, disk_watch.clone())?;
         let (stop, stopped) = watch::channel(false);
         let server_metrics = server::Metrics::default();
-        let server_config = server_config(&config, &endpoints, connections, server_metrics.clone());
-        let routes = PeerRoutes::new(peer_security, &listeners.topology, &config);
+        let server_config = server_config(config, &endpoints, connections, server_metrics.clone());
+        let routes = PeerRoutes::new(&settings.listeners.peers, &listeners.topology, config);
+        let authorizer = settings.access.authorizer.clone().map(StandardAuthorizer::new);
         let started = control.handle().block_on(async {
             let mut start = Start {
-                config: &config,
-                topology: listeners.topology,
-                tls,
-                sasl,
-                peer_security,
+                config,
+                settings,
+                topology: listeners.topology.clone(),
                 gates: Gates::new(routes.clone(), audit.clone()),
                 endpoints: endpoints.clone(),
+                identity: identity.clone(),
                 peers: routes.peers(identity.clone()),
-                identity,
+                routes,
                 clients: ClientServer::new(server_config, stopped.clone()),
-                policy: Policy {
-                    authorizer: authorizer.clone().map(|it| it as _),
-                    delete_topic_enable: config.delete_topic_enable(),
-                    audit: audit.clone(),
-                    quotas: Arc::new(ClientQuotas::new(config.quota_settings())),
-                    tokens: tokens.clone(),
-                    awaited_users: awaited_users.clone(),
-                    partitions_per_page_max: config.partitions_per_page_max(),
-                    tls: tls.all().cloned().collect(),
-                    ..Policy::default()
-                },
+                policy: policy(settings, authorizer.clone(), audit.clone()),
+                authorizer,
                 connections,
                 metrics: broker::Metrics::default(),
-                quotas: sizing.quotas,
                 server_metrics,
                 control: &control,
                 data: data.handle().clone(),
+                disk_watch,
                 stopped,
             };
-            sasl.all().for_each(|authenticator| authenticator.activate());
-            sasl.shared.set_audit(audit.clone());
-            start.clients.set_authenticators(sasl.listeners());
-            let parts = start.open_quorum(directory).await?;
-            let acl_guard = is_guarded.then(|| AclGuard::new(parts.quorum.images(), roles));
-            start.policy.acl_guard.clone_from(&acl_guard);
-            start.policy.quorum = Some(parts.quorum.clone());
-            if let Some((name, _)) = &start.topology.controller {
-                start.policy.controller_listener = name.clone();
-            }
-            routes.follow(&parts.quorum);
-            super::quotas::connect(&mut start.policy, &parts.quorum, &start.peers);
-            tokio::spawn(super::heap_trim::run(parts.quorum.images()));
-            tokio::spawn(super::listener_check::run(parts.quorum.images()));
-            let serving = async {
-                let metadata_at_start = parts.quorum.image();
-                let peer_server = start.serve_peers(&parts, listeners.peer, listeners.shared)?;
-                start.serve_admin(&parts, listeners.admin)?;
-                tokio::select! {
-                    biased; // A node that is told to stop opens no logs.
-                    _ = cancelled => return Ok(false),
-                    () = super::decommission::wait(&parts.quorum, &start.identity) => {
-                        return Err(super::decommission::refusal());
-                    }
-                    joined = parts.quorum.enter(&config.voters) => joined?,
-                }
-                if let Some(guard) = &acl_guard {
-                    let awaits_verdict =
-                        roles != Roles::Controller && !metadata_at_start.acls().is_empty();
-                    super::acl_guard::start(guard, &parts.quorum, awaits_verdict).await?;
-                }
-                super::credentials::spawn(
-                    sasl,
-                    &parts.quorum,
-                    &start.identity,
-                    tokens.clone(),
-                    users.clone(),
-                );
-                tokio::spawn(super::authorizer::run(authorizer, parts.quorum.clone()));
-                super::security_tasks::spawn(&parts.quorum, &users, &tokens, &audit);
-                if roles == Roles::Controller {
-                    super::min_isr_seed::spawn(&config, &parts.quorum);
-                    let node = start.dedicated_controller(&parts);
-                    let service = Service::new(node.clone(), start.policy.clone());
-                    start.clients.open_controller_listeners(AdminService::new(service, node));
-                } else {
-                    let broker = start.start_broker(&parts, metadata_at_start).await?;
-                    if let Some(watch) = disk_watch {
-                        tokio::spawn(watch.run(Arc::downgrade(&broker)));
-                    }
-                    start.limits_follower().start(&broker).await;
-                    tokio::spawn(reconfigurer.run(Arc::downgrade(&broker)));
-                    if let Err(error) =
-                        start.serve_clients(&parts, &broker, listeners.client, &peer_server)
-                    {
-                        broker.shut_down().await;
-                        return Err(error);
-                    }
-                }
-                Ok(true)
-            };
-            let is_serving = serving.await;
-            // A quorum that is dropped while it runs ends the process before the error is shown.
-            if !matches!(is_serving, Ok(true)) {
-                parts.quorum.shut_down().await;
-            }
-            is_serving
-                .map(|is_serving| is_serving.then_some((parts, acl_guard, start.identity.clone())))
+            let parts = start.run(directory, listeners, reconfigurer, cancelled).await?;
+            Ok::<_, Error>(parts.map(|parts| (parts, start.policy)))
         })?;
-        let Some((parts, acl_guard, identity)) = started else {
+        let Some((parts, Policy { awaited_users, acl_guard, .. })) = started else {
             control.stop(RUNTIME_STOP_MAX);
             return Ok(None);
         };
@@ -241,6 +133,101 @@ impl Node {
 }
 
 impl Start<'_> {
+    /// `None` if `cancelled` completes before the node has found its cluster.
+    async fn run(
+        &mut self,
+        directory: MetaDirectory,
+        listeners: Listeners,
+        reconfigurer: Reconfigurer,
+        cancelled: impl Future,
+    ) -> Result<Option<Arc<Parts>>, Error> {
+        let sasl = &self.settings.listeners.sasl;
+        sasl.all().for_each(|authenticator| authenticator.activate());
+        sasl.shared.set_audit(self.policy.audit.clone());
+        self.clients.set_authenticators(sasl.listeners());
+        let parts = self.open_quorum(directory).await?;
+        self.follow_quorum(&parts.quorum);
+        let is_serving = self.serve(&parts, listeners, reconfigurer, cancelled).await;
+        // A quorum that is dropped while it runs ends the process before the error is shown.
+        if !matches!(is_serving, Ok(true)) {
+            parts.quorum.shut_down().await;
+        }
+        Ok(is_serving?.then_some(parts))
+    }
+
+    /// Completes the policy, and starts the tasks that follow the metadata from the first image on.
+    fn follow_quorum(&mut self, quorum: &Quorum) {
+        let guards_acls = self.settings.access.guards_acls;
+        self.policy.acl_guard =
+            guards_acls.then(|| AclGuard::new(quorum.images(), self.topology.roles));
+        self.policy.quorum = Some(quorum.clone());
+        if let Some((name, _)) = &self.topology.controller {
+            self.policy.controller_listener = name.clone();
+        }
+        self.routes.follow(quorum);
+        super::quotas::connect(&mut self.policy, quorum, &self.peers);
+        tokio::spawn(super::heap_trim::run(quorum.images()));
+        tokio::spawn(super::listener_check::run(quorum.images()));
+    }
+
+    /// Serves peers and the admin port, enters the cluster, and then serves clients. False if it was cancelled.
+    async fn serve(
+        &self,
+        parts: &Arc<Parts>,
+        listeners: Listeners,
+        reconfigurer: Reconfigurer,
+        cancelled: impl Future,
+    ) -> Result<bool, Error> {
+        let metadata_at_start = parts.quorum.image();
+        let peer_server = self.serve_peers(parts, listeners.peer, listeners.shared)?;
+        self.serve_admin(parts, listeners.admin)?;
+        tokio::select! {
+            biased; // A node that is told to stop opens no logs.
+            _ = cancelled => return Ok(false),
+            () = super::decommission::wait(&parts.quorum, &self.identity) => {
+                return Err(super::decommission::refusal());
+            }
+            joined = parts.quorum.enter(&self.config.voters) => joined?,
+        }
+        self.start_security(&parts.quorum, &metadata_at_start).await?;
+        if self.topology.roles == Roles::Controller {
+            super::min_isr_seed::spawn(self.settings.min_isr, &parts.quorum);
+            let node = self.dedicated_controller(parts);
+            let service = Service::new(node.clone(), self.policy.clone());
+            self.clients.open_controller_listeners(AdminService::new(service, node));
+            return Ok(true);
+        }
+        let broker = self.start_broker(parts, metadata_at_start).await?;
+        if let Some(watch) = self.disk_watch.clone() {
+            tokio::spawn(watch.run(Arc::downgrade(&broker)));
+        }
+        self.limits_follower().start(&broker).await;
+        tokio::spawn(reconfigurer.run(Arc::downgrade(&broker)));
+        if let Err(error) = self.serve_clients(parts, &broker, listeners.client, &peer_server) {
+            broker.shut_down().await;
+            return Err(error);
+        }
+        Ok(true)
+    }
+
+    async fn start_security(
+        &self,
+        quorum: &Quorum,
+        metadata_at_start: &MetadataImage,
+    ) -> Result<(), Error> {
+        if let Some(guard) = &self.policy.acl_guard {
+            let awaits_verdict =
+                self.topology.roles != Roles::Controller && !metadata_at_start.acls().is_empty();
+            super::acl_guard::start(guard, quorum, awaits_verdict).await?;
+        }
+        let (sasl, logins) = (&self.settings.listeners.sasl, &self.settings.logins);
+        let (tokens, users) = (&logins.tokens, &logins.users);
+        super::credentials::spawn(sasl, quorum, &self.identity, tokens.clone(), users.clone());
+        tokio::spawn(super::authorizer::run(self.authorizer.clone(), quorum.clone()));
+        super::security_tasks::spawn(quorum, users, tokens, &self.policy.audit);
+        Ok(())
+    }
+
     async fn open_quorum(&self, directory: MetaDirectory) -> Result<Arc<Parts>, Error> {
         let config = quorum_config(self.config, directory, &self.endpoints);
         let quorum = Quorum::open(config, self.identity.clone(), self.peers.clone()).await?;
@@ -283,12 +270,12 @@ impl Start<'_> {
     }
 
     fn serve_admin(&self, parts: &Arc<Parts>, listener: TcpListener) -> io::Result<()> {
-        let mut registry = telemetry::registry();
-        if self.tls.all().next().is_some() {
-            self.tls.metrics.register(&mut registry);
+        let (mut registry, listeners) = (telemetry::registry(), &self.settings.listeners);
+        if listeners.tls.all().next().is_some() {
+            listeners.tls.metrics.register(&mut registry);
         }
-        if self.sasl.all().next().is_some() {
-            self.sasl.shared.metrics.register(&mut registry);
+        if listeners.sasl.all().next().is_some() {
+            listeners.sasl.shared.metrics.register(&mut registry);
         }
         self.gates.register(&mut registry);
         registry.register_collector(Box::new(QuorumMetrics(parts.quorum.clone())));
@@ -298,7 +285,7 @@ impl Start<'_> {
         registry.register_collector(Box::new(disks));
         self.policy.audit.register(&mut registry);
         self.policy.quotas.metrics.register(&mut registry);
-        let access = self.config.admin_access(&self.topology, self.sasl, self.policy.audit.clone());
+        let access = admin::Access { audit: self.policy.audit.clone(), ..listeners.admin.clone() };
         let node: Arc<dyn admin::Node> = if self.topology.roles == Roles::Controller {
             self.dedicated_controller(parts)
         } else {
@@ -308,7 +295,7 @@ impl Start<'_> {
         };
         let inter_broker = self.topology.inter_broker.0.clone();
         let connector =
-            Connector::of_client().with_routes(Arc::new(self.peer_security.to_brokers.clone()));
+            Connector::of_client().with_routes(Arc::new(listeners.peers.to_brokers.clone()));
         let brokers = BrokerAccess::new(connector, inter_broker);
         let unrestricted = Service::new(
             node.clone(),
@@ -321,7 +308,7 @@ impl Start<'_> {
         ));
         let front = admin::Front {
             service: Service::new(node, self.policy.clone()),
-            access: Arc::new(access.map_err(io::Error::other)?),
+            access: Arc::new(access),
             registry: Arc::new(registry),
             brokers: Some(brokers),
             host: Some(self.endpoints.admin.host.as_str().into()),
@@ -331,7 +318,7 @@ impl Start<'_> {
         let acceptor = Acceptor::new("ADMIN", tokio::net::TcpListener::from_std(listener)?);
         tokio::spawn(admin::serve_at_most(
             self.connections.admin,
-            acceptor.with_tls(self.tls.admin.clone()),
+            acceptor.with_tls(listeners.tls.admin.clone()),
             front,
             self.stopped.clone(),
         ));
@@ -343,7 +330,7 @@ impl Start<'_> {
             identity: self.identity.clone(),
             quorum: parts.quorum.clone(),
             peers: self.peers.clone(),
-            settings: self.config.described_texts(),
+            statics: StaticConfig::new(&self.config.described_texts()),
             acl_guard: self.policy.acl_guard.clone(),
         })
     }
@@ -353,8 +340,24 @@ impl Start<'_> {
         parts: &Parts,
         metadata_at_start: Arc<MetadataImage>,
     ) -> Result<Arc<Broker>, broker::Error> {
+        let setup = self.broker_setup(parts, metadata_at_start);
+        let topology = self.topology.clone();
+        let authorizer = self.settings.access.authorizer.as_ref().map(|it| it.fingerprint());
+        let quorum = Arc::new(WithListeners {
+            quorum: parts.quorum.clone(),
+            topology,
+            authorizer,
+            acl_guard: self.policy.acl_guard.clone(),
+        });
+        let broker =
+            Broker::start_with(setup, self.identity.clone(), quorum, self.peers.clone()).await?;
+        parts.quorum.prioritize(broker.recent_writes.clone());
+        Ok(broker)
+    }
+
+    fn broker_setup(&self, parts: &Parts, metadata_at_start: Arc<MetadataImage>) -> BrokerSetup {
         let config = self.config;
-        let broker_config = BrokerConfig {
+        let config = BrokerConfig {
             endpoints: self.endpoints.clone(),
             rack: config.rack.clone(),
             log_dirs: config.log_dirs.clone(),
@@ -378,21 +381,8 @@ impl Start<'_> {
             data: self.data.clone(),
             metrics: self.metrics.clone(),
         };
-        let topology = self.topology.clone();
-        let authorizer = config.authorizer().ok().flatten().map(|it| it.fingerprint());
-        let quorum = Arc::new(WithListeners {
-            quorum: parts.quorum.clone(),
-            topology,
-            authorizer,
-            acl_guard: self.policy.acl_guard.clone(),
-        });
-        let settings = config.broker_settings().map_err(io::Error::other)?;
-        let setup =
-            BrokerSetup { config: broker_config, settings, quotas: Some(self.quotas.clone()) };
-        let broker =
-            Broker::start_with(setup, self.identity.clone(), quorum, self.peers.clone()).await?;
-        parts.quorum.prioritize(broker.recent_writes.clone());
-        Ok(broker)
+        let quotas = Some(self.settings.sizing.quotas.clone());
+        BrokerSetup { config, settings: self.settings.broker.clone(), quotas }
     }
 
     fn serve_clients(
@@ -408,7 +398,7 @@ impl Start<'_> {
         }
         self.clients.open(BrokerService::new(broker.clone(), self.policy.clone()));
         for listener in ports.listen()? {
-            let replicates = self.peer_security.serves_diverted
+            let replicates = self.settings.listeners.peers.serves_diverted
                 && listener.0.name == self.topology.inter_broker.0;
             let peers =
                 replicates.then(|| peer_server.replication_only().behind(self.gate(&listener)));
@@ -422,8 +412,7 @@ impl Start<'_> {
 
     fn limits_follower(&self) -> Arc<LimitsFollower> {
         Arc::new(LimitsFollower {
-            config: self.config.clone(),
-            topology: self.topology.clone(),
+            settings: self.settings.listeners.connections.clone(),
             descriptors: Connections::clients_ceiling(),
             admission: self.clients.admission(),
         })
@@ -437,9 +426,41 @@ impl Start<'_> {
         let _entered = runtime.enter();
         let socket = tokio::net::TcpListener::from_std(socket)?;
         Ok(Acceptor::new(listener.name.as_str(), socket)
-            .with_tls(self.tls.of(&listener.name))
+            .with_tls(self.settings.listeners.tls.of(&listener.name))
             .with_optional_tls(self.topology.accepts_plaintext(&listener.name)))
     }
+}
+
+/// Locks the metadata directory, and formats it on a first start.
+fn open_directory(config: &Config, roles: Roles) -> Result<(MetaDirectory, Arc<Identity>), Error> {
+    let directory = MetaDirectory::open_or_format(config.metadata_dir(), config.node_id)
+        .map_err(quorum::Error::from)?;
+    directory.mark_controller_only(roles == Roles::Controller)?;
+    publish_directory_id(config, roles, directory.directory_id());
+    let identity = Identity::new(config.node_id, directory.directory_id(), directory.cluster_id());
+    Ok((directory, Arc::new(identity)))
+}
+
+fn log_start(
+    identity: &Identity,
+    topology: &Topology,
+    endpoints: &Endpoints,
+    settings: &Settings,
+    data_threads: usize,
+) {
+    let clients = topology.clients.iter().map(|it| it.addresses.advertised.to_string());
+    info!(
+        node_id = %identity.node_id,
+        directory_id = %identity.directory_id,
+        roles = %topology.roles,
+        clients = %clients.collect::<Vec<_>>().join(","),
+        peers = %endpoints.peer,
+        admin = %endpoints.admin,
+        memory_bytes = settings.sizing.memory_bytes,
+        data_threads,
+        max_partitions = settings.sizing.quotas.partitions_max,
+        "starting"
+    );
 }
 
 /// Leaves a `meta.properties` where `kafka-metadata-quorum add-controller` looks for one. Log directories have their own.

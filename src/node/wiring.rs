@@ -1,11 +1,18 @@
-//! Derives the configuration of the quorum and of the client server from that of the node.
+//! Derives the configuration of the quorum, the client server and the request policy from that of the node.
+
+use std::sync::Arc;
 
 use super::descriptors::Connections;
-use crate::config::{Config, Topology};
+use crate::config::{Config, Settings, Topology};
 use crate::quorum::{MetaDirectory, Plan, QuorumConfig, Timing};
+use crate::security::audit::Audit;
+use crate::security::initial_users::InitialUsers;
+use crate::security::quota::ClientQuotas;
 use crate::server::{self, ServerConfig};
+use crate::service::{Policy, StandardAuthorizer};
 use crate::storage::origin::find_owner;
 use crate::types::Endpoints;
+use crate::types::roles::Roles;
 
 pub(super) fn plan(config: &Config, topology: &Topology) -> Plan {
     let quorum = topology.quorum.clone();
@@ -56,5 +63,29 @@ pub(super) fn server_config(
         nearest_replicas: config.nearest_replicas,
         auto_create_topics: config.auto_create_topics,
         metrics,
+    }
+}
+
+/// Without the parts that need the quorum.
+pub(super) fn policy(
+    settings: &Settings,
+    authorizer: Option<Arc<StandardAuthorizer>>,
+    audit: Audit,
+) -> Policy {
+    // Users are stored after a broker registers, and brokers are often started once the controllers are ready.
+    let awaited_users = match settings.listeners.topology.roles {
+        Roles::Controller => InitialUsers::default(),
+        Roles::Broker | Roles::Combined => settings.logins.users.clone(),
+    };
+    Policy {
+        authorizer: authorizer.map(|it| it as _),
+        delete_topic_enable: settings.requests.delete_topic_enable,
+        audit,
+        quotas: Arc::new(ClientQuotas::new(settings.requests.quotas)),
+        tokens: settings.logins.tokens.clone(),
+        awaited_users,
+        partitions_per_page_max: settings.requests.partitions_per_page_max,
+        tls: settings.listeners.tls.all().cloned().collect(),
+        ..Policy::default()
     }
 }

@@ -102,7 +102,9 @@ impl Reader<'_> {
         if !is_loopback(&topology.admin.bind.host) && !admin_authenticates {
             open.push(format!("{ADMIN_LISTENER}={}", topology.admin.bind));
         }
-        if !open.is_empty() && !self.parsed(ALLOW_UNAUTHENTICATED, false) {
+        let is_allowed = self.given(ALLOW_UNAUTHENTICATED).is_some()
+            && self.parsed(ALLOW_UNAUTHENTICATED, false);
+        if !open.is_empty() && !is_allowed {
             self.problems.push(format!(
                 "listeners beyond loopback would accept unauthenticated connections ({}); \
                  set {ALLOW_UNAUTHENTICATED}=true if the network is trusted, or use SASL, or SSL with ssl.client.auth=required",

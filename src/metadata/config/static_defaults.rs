@@ -12,7 +12,7 @@ use std::ops::Bound;
 use super::defs::{ConfigDef, cluster_defs};
 use super::{StaticConfig, list_items, validate_cluster};
 use crate::metadata::{InternalTopic, MetadataImage, RECOVERY_TIMEOUT, RegisterBrokerRecord};
-use crate::types::NodeId;
+use crate::types::{ConfigResource, NodeId};
 
 const PREFIX: &str = "config:";
 
@@ -91,6 +91,12 @@ impl MetadataImage {
         let built_in = if name == MIN_ISR { "2" } else { super::cluster_def(name)?.default };
         let is_set_on_all = || self.static_values(name).count() == self.brokers.len();
         (safety(safest) >= safety(built_in) || is_set_on_all()).then_some(safest)
+    }
+
+    /// Whether the cluster has a default for `min.insync.replicas`, dynamic or static.
+    pub(crate) fn has_min_isr_default(&self) -> bool {
+        let dynamic = self.configs.get(&ConfigResource::Cluster);
+        dynamic.is_some_and(|it| it.contains_key(MIN_ISR)) || self.agreed_default(MIN_ISR).is_some()
     }
 
     /// The policies that every broker has.

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::environment::Environment;
-use super::keys::*;
-use super::{Config, Problems, Reader};
 use crate::broker::Quotas;
+use crate::config::Reader;
+use crate::config::environment::Environment;
+use crate::config::keys::*;
 use crate::metadata::partition_limit;
 use crate::storage::journal;
 use crate::types::quota::Quota;
@@ -39,7 +39,10 @@ pub(crate) struct Sizing {
 }
 
 /// Gives a value to each derived setting that the operator has not set.
-pub(super) fn fill_defaults(set: &mut BTreeMap<String, String>, environment: Environment) {
+pub(in crate::config) fn fill_defaults(
+    set: &mut BTreeMap<String, String>,
+    environment: Environment,
+) {
     let stated = set.get(MEMORY).and_then(|text| text.parse().ok());
     let memory = stated.unwrap_or(environment.memory_bytes).max(MEMORY_MIN);
     // Data threads do file I/O inline, so a second one helps even on a single CPU.
@@ -51,22 +54,16 @@ pub(super) fn fill_defaults(set: &mut BTreeMap<String, String>, environment: Env
 }
 
 /// The default of a setting on a node with this much memory; 0 if it does not depend on memory.
-pub(super) fn derived(name: &str, memory: u64) -> u64 {
+pub(in crate::config) fn derived(name: &str, memory: u64) -> u64 {
     let row = BY_MEMORY.into_iter().find(|(key, ..)| *key == name);
     row.map_or(0, |(_, bytes, min, max)| (memory / bytes).clamp(min, max))
 }
 
-impl Reader<'_> {
-    pub(super) fn sizing(&mut self) -> Sizing {
-        let partitions_max = self.number(MAX_PARTITIONS, 1..=partition_limit::HIGHEST.into());
-        // Only validated here; the broker reads it from its static configs.
-        let journal_size: u64 = self.number(JOURNAL_BYTES, 0..=journal::SIZE_MAX.cast_signed());
-        if (1..journal::SIZE_MIN).contains(&journal_size) {
-            let min = journal::SIZE_MIN;
-            self.problems
-                .push(format!("{JOURNAL_BYTES}={journal_size}: must be 0 or at least {min}"));
-        }
-        let mut quota = |key| Quota::new(key, self.number(key, 1..=i64::MAX));
+impl Sizing {
+    /// Expects that [`fill_defaults`] has run.
+    pub(super) fn read(reader: &mut Reader<'_>) -> Self {
+        let partitions_max = reader.number(MAX_PARTITIONS, 1..=partition_limit::HIGHEST.into());
+        let mut quota = |key| Quota::new(key, reader.number(key, 1..=i64::MAX));
         let quotas = Quotas {
             partitions_max,
             groups: quota(MAX_GROUPS),
@@ -74,29 +71,18 @@ impl Reader<'_> {
             producer_ids: quota(MAX_PRODUCER_IDS),
             transactional_ids: quota(MAX_TRANSACTIONAL_IDS),
         };
-        Sizing {
-            memory_bytes: self.number(MEMORY, MEMORY_MIN.cast_signed()..=i64::MAX),
-            data_threads: self.number(DATA_THREADS, 1..=1024),
+        Self {
+            memory_bytes: reader.number(MEMORY, MEMORY_MIN.cast_signed()..=i64::MAX),
+            data_threads: reader.number(DATA_THREADS, 1..=1024),
             quotas,
         }
-    }
-}
-
-impl Config {
-    /// Read from `texts`. Fails only if a program has put invalid values there after loading.
-    pub(crate) fn sizing(&self) -> Result<Sizing, Problems> {
-        let mut texts = self.texts.clone();
-        fill_defaults(&mut texts, Environment::detect());
-        let set = texts.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
-        let mut reader = Reader { set, problems: Vec::new() };
-        let sizing = reader.sizing();
-        if reader.problems.is_empty() { Ok(sizing) } else { Err(Problems(reader.problems)) }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::{Config, Problems, Settings};
 
     fn load(set: &[(&str, &str)]) -> Result<Config, Problems> {
         let set = set.iter().chain(&[(NODE_ID, "1")]);
@@ -107,7 +93,7 @@ mod tests {
     fn budgets_follow_memory_unless_they_are_set() {
         let config = load(&[(MEMORY, "536870912"), (MAX_GROUPS, "7")]).unwrap();
         assert_eq!((config.requests_size_max, config.compaction.memory_max), (64 << 20, 32 << 20));
-        let quotas = config.sizing().unwrap().quotas;
+        let quotas = Settings::of(&config).unwrap().sizing.quotas;
         assert_eq!((quotas.partitions_max, quotas.groups.max), (32_768, 7));
     }
 
@@ -143,7 +129,11 @@ mod tests {
             let lines = ["\u{feff}# limits", "node.id=1", "# small", "max.partitions=12"];
             std::fs::write(file.path(), lines.join(ending)).unwrap();
             let config = Config::load(Some(file.path()), &[]).unwrap();
-            assert_eq!(config.sizing().unwrap().quotas.partitions_max, 12, "{ending:?}");
+            assert_eq!(
+                Settings::of(&config).unwrap().sizing.quotas.partitions_max,
+                12,
+                "{ending:?}"
+            );
         }
     }
 

@@ -1,16 +1,31 @@
-//! Reads the authorizer's settings.
+//! Authorization and audit.
 
-use super::keys::ALLOW_UNENFORCED_ACLS;
-use super::{Config, Problems};
+use super::both;
+use crate::config::keys::ALLOW_UNENFORCED_ACLS;
+use crate::config::{Config, Problems, Topology};
 use crate::security::acl::AclSettings;
+use crate::security::audit::Destination;
+
+#[derive(Debug)]
+pub(crate) struct AccessSettings {
+    pub(crate) authorizer: Option<AclSettings>,
+    /// The node has no authorizer, and must not serve a cluster that has ACLs.
+    pub(crate) guards_acls: bool,
+    pub(crate) audit: Destination,
+}
+
+impl AccessSettings {
+    pub(super) fn read(config: &Config, topology: &Topology) -> Result<Self, Problems> {
+        let allows_unenforced = config.read(|reader| reader.boolean(ALLOW_UNENFORCED_ACLS));
+        let ((authorizer, allows_unenforced), audit) =
+            both(both(config.authorizer(), allows_unenforced), config.audit(topology))?;
+        Ok(Self { guards_acls: authorizer.is_none() && !allows_unenforced, authorizer, audit })
+    }
+}
 
 impl Config {
-    pub(crate) fn allows_unenforced_acls(&self) -> Result<bool, Problems> {
-        self.read(|reader| reader.parsed(ALLOW_UNENFORCED_ACLS, false))
-    }
-
     /// `None` if the node has no authorizer.
-    pub(crate) fn authorizer(&self) -> Result<Option<AclSettings>, Problems> {
+    pub(in crate::config) fn authorizer(&self) -> Result<Option<AclSettings>, Problems> {
         AclSettings::parse(|key| self.texts.get(key).map(String::as_str))
             .map_err(|problem| Problems(vec![problem]))
     }

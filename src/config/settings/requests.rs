@@ -1,39 +1,47 @@
-//! The windows of client quotas.
+//! Limits on what clients may request, and the windows of client quotas.
 
 use std::time::Duration;
 
-use super::keys::{MUTATION_WINDOW_SIZE, MUTATION_WINDOWS, QUOTA_WINDOW_SIZE, QUOTA_WINDOWS};
-use super::{Config, Reader};
+use crate::config::keys::*;
+use crate::config::{INT_MAX, Reader};
 use crate::security::quota::{QuotaSettings, Windows};
 
-impl Reader<'_> {
-    pub(super) fn quota_settings(&mut self) -> QuotaSettings {
-        let mut windows = |count, size| Windows {
-            count: self.clamped(count, 1, 1..=100_000),
-            size: Duration::from_secs(self.clamped(size, 1, 1..=86_400)),
-        };
-        QuotaSettings {
-            clients: windows(QUOTA_WINDOWS, QUOTA_WINDOW_SIZE),
-            mutations: windows(MUTATION_WINDOWS, MUTATION_WINDOW_SIZE),
-        }
-    }
+#[derive(Debug)]
+pub(crate) struct RequestSettings {
+    pub(crate) delete_topic_enable: bool,
+    /// Of one DescribeTopicPartitions response.
+    pub(crate) partitions_per_page_max: usize,
+    pub(crate) quotas: QuotaSettings,
 }
 
-impl Config {
-    /// Validated when the configuration was loaded.
-    pub(crate) fn quota_settings(&self) -> QuotaSettings {
-        self.read(|reader| reader.quota_settings()).unwrap_or_default()
+impl RequestSettings {
+    pub(super) fn read(reader: &mut Reader<'_>) -> Self {
+        let mut windows = |count, size| Windows {
+            count: reader.clamped(count, 1, 1..=100_000),
+            size: Duration::from_secs(reader.clamped(size, 1, 1..=86_400)),
+        };
+        let quotas = QuotaSettings {
+            clients: windows(QUOTA_WINDOWS, QUOTA_WINDOW_SIZE),
+            mutations: windows(MUTATION_WINDOWS, MUTATION_WINDOW_SIZE),
+        };
+        Self {
+            delete_topic_enable: reader.boolean(DELETE_TOPICS),
+            partitions_per_page_max: reader.number(PARTITIONS_PER_RESPONSE, 1..=INT_MAX),
+            quotas,
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::{Config, Settings};
 
     fn load(settings: &[(&str, &str)]) -> Result<QuotaSettings, String> {
         let settings = settings.iter().chain(&[("node.id", "1")]);
         let settings: Vec<_> = settings.map(|it| (it.0.to_owned(), it.1.to_owned())).collect();
-        Config::load(None, &settings).map(|it| it.quota_settings()).map_err(|it| it.to_string())
+        let config = Config::load(None, &settings).map_err(|it| it.to_string())?;
+        Ok(Settings::of(&config).unwrap().requests.quotas)
     }
 
     #[test]
