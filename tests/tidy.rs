@@ -3,6 +3,9 @@
 //! Each rule is a function of one file's path and text that returns what it found, and each has a test that shows it a
 //! violation: a rule that cannot fail checks nothing.
 
+#[path = "tidy/settings.rs"]
+mod settings;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
