@@ -3,6 +3,7 @@
 //! Both are sans-io: bytes in, values out. Error codes are Kafka's in both, so that a refusal means the same wherever
 //! it is read.
 
+pub(crate) mod envelope;
 mod error_code;
 mod error_encoding;
 pub mod kafka;
