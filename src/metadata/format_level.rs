@@ -47,6 +47,7 @@ impl MetadataRecord {
     /// The format level that introduced this record.
     pub(crate) fn format_level(&self) -> i16 {
         match self {
+            Self::Config { .. } if let Some(change) = self.row_change() => change.format_level(),
             Self::Config { resource, .. } if resource.is_reserved() => GROUP_TYPES_LEVEL,
             Self::RegisterBroker(_)
             | Self::UnregisterBroker { .. }

@@ -8,6 +8,7 @@
 
 pub mod config;
 mod delta;
+pub(crate) mod envelope;
 mod explain;
 mod format_level;
 mod frozen;

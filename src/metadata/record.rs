@@ -1,8 +1,8 @@
 //! The facts of the metadata log.
 //!
 //! A batch is what one turn of the controller loop proposes and what every node replays whole or not at all. Records
-//! say what *is*, never what somebody asked for (design D3). New variants are appended at the end of the enum, and are
-//! written only when `metadata.version` allows them; a node that reads a variant it does not know stops.
+//! say what *is*, never what somebody asked for (design D3). The enum is closed: a new kind of metadata is a table of
+//! `metadata::envelope`, written only when `metadata.version` allows it. A node that reads an unknown record stops.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

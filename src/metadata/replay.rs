@@ -152,6 +152,9 @@ impl MetadataImage {
             }
             MetadataRecord::Partition(record) => self.replay_partition(record, states),
             MetadataRecord::PartitionChange(record) => self.replay_partition_change(record, states),
+            MetadataRecord::Config { .. } if let Some(change) = record.row_change() => {
+                self.replay_row(&change).map_err(ReplayError::Contradiction)
+            }
             MetadataRecord::Config { resource, key, value } => {
                 self.replay_config(resource, key, value.as_deref())
             }

@@ -40,7 +40,10 @@ impl MetadataImage {
         for _ in 0..missing_lists {
             body.to_mut().extend(codec::encode::<[u8]>(&[]));
         }
-        codec::decode(SNAPSHOT.what, &body, SNAPSHOT.size_max).map(ImageV1::thaw)
+        let what = SNAPSHOT.what;
+        let image = codec::decode(what, &body, SNAPSHOT.size_max).map(ImageV1::thaw)?;
+        image.check_rows().map_err(|reason| codec::Error::Malformed { what, reason })?;
+        Ok(image)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Where an image keeps the security metadata and the operations.
+//! Where an image keeps the security metadata, the operations and the tables of [`envelope`].
 //!
 //! The fields of [`MetadataImage`] are public API, so none can be added. Each table is therefore an entry of `configs`,
 //! under a name that no topic can have; config requests and records reach only topics that exist. Keys and values are
@@ -15,12 +15,12 @@ use imbl::ordmap::DiffItem;
 use serde::de::DeserializeOwned;
 use serde::{Serialize, Serializer};
 
-use super::MetadataImage;
+use super::{MetadataImage, envelope};
 use crate::codec;
 use crate::types::ConfigResource;
 
-type Rows = OrdMap<String, String>;
-type Configs = OrdMap<ConfigResource, Rows>;
+pub(super) type Rows = OrdMap<String, String>;
+pub(super) type Configs = OrdMap<ConfigResource, Rows>;
 
 /// An index into [`RESOURCES`].
 #[derive(Clone, Copy)]
@@ -61,10 +61,17 @@ static RESOURCES: LazyLock<[ConfigResource; 12]> = LazyLock::new(|| {
 /// One table of one image. A clone shares its rows; reading a row decodes it. Rows are in no meaningful order.
 pub(crate) struct Table<K, V> {
     rows: Option<Rows>,
-    types: PhantomData<fn() -> (K, V)>,
+    decode_value: fn(&str) -> V,
+    key_type: PhantomData<fn() -> K>,
 }
 
-impl<K: Serialize + DeserializeOwned, V: DeserializeOwned> Table<K, V> {
+impl<K, V> Table<K, V> {
+    pub(super) fn new(rows: Option<&Rows>, decode_value: fn(&str) -> V) -> Self {
+        Self { rows: rows.cloned(), decode_value, key_type: PhantomData }
+    }
+}
+
+impl<K: Serialize + DeserializeOwned, V> Table<K, V> {
     /// Whether no record touched the table between the two images. Compares pointers only.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         match (&self.rows, &other.rows) {
@@ -82,7 +89,7 @@ impl<K: Serialize + DeserializeOwned, V: DeserializeOwned> Table<K, V> {
     }
 
     pub(crate) fn get(&self, key: &K) -> Option<V> {
-        self.rows.as_ref()?.get(&encode(key)).map(|value| decode(value))
+        self.rows.as_ref()?.get(&encode(key)).map(|value| (self.decode_value)(value))
     }
 
     pub(crate) fn keys(&self) -> impl Iterator<Item = K> {
@@ -90,7 +97,7 @@ impl<K: Serialize + DeserializeOwned, V: DeserializeOwned> Table<K, V> {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (K, V)> {
-        self.rows.iter().flatten().map(|(key, value)| (decode(key), decode(value)))
+        self.rows.iter().flatten().map(|(key, value)| (decode(key), (self.decode_value)(value)))
     }
 
     /// The rows that differ from `old`, with `None` for a removed one. Shared parts are skipped.
@@ -98,7 +105,7 @@ impl<K: Serialize + DeserializeOwned, V: DeserializeOwned> Table<K, V> {
         let [old, new] = [old, self].map(|it| it.rows.clone().unwrap_or_default());
         let changes = old.diff(&new).map(|change| match change {
             DiffItem::Add(key, value) | DiffItem::Update { new: (key, value), .. } => {
-                (decode(key), Some(decode(value)))
+                (decode(key), Some((self.decode_value)(value)))
             }
             DiffItem::Remove(key, _) => (decode(key), None),
         });
@@ -108,13 +115,13 @@ impl<K: Serialize + DeserializeOwned, V: DeserializeOwned> Table<K, V> {
 
 impl<K, V> Clone for Table<K, V> {
     fn clone(&self) -> Self {
-        Self { rows: self.rows.clone(), types: PhantomData }
+        Self::new(self.rows.as_ref(), self.decode_value)
     }
 }
 
-impl<K, V> Default for Table<K, V> {
+impl<K, V: DeserializeOwned> Default for Table<K, V> {
     fn default() -> Self {
-        Self { rows: None, types: PhantomData }
+        Self::new(None, decode)
     }
 }
 
@@ -124,14 +131,17 @@ impl<K, V> fmt::Debug for Table<K, V> {
     }
 }
 
-fn encode(value: &impl Serialize) -> String {
+pub(super) fn encode(value: &impl Serialize) -> String {
     BASE64.encode(codec::encode(value))
 }
 
+pub(super) fn try_decode<T: DeserializeOwned>(text: &str) -> Option<T> {
+    let bytes = BASE64.decode(text).ok()?;
+    codec::decode("metadata table", &bytes, bytes.len() as u64).ok()
+}
+
 fn decode<T: DeserializeOwned>(text: &str) -> T {
-    let bytes = BASE64.decode(text).ok();
-    let value = bytes.and_then(|it| codec::decode("metadata table", &it, it.len() as u64).ok());
-    value.expect("only replay writes rows, and snapshots have a checksum")
+    try_decode(text).expect("only replay writes rows, and snapshots have a checksum")
 }
 
 impl MetadataImage {
@@ -145,8 +155,8 @@ impl MetadataImage {
         })
     }
 
-    pub(super) fn table<K, V>(&self, name: Name) -> Table<K, V> {
-        Table { rows: self.configs.get(&RESOURCES[name as usize]).cloned(), types: PhantomData }
+    pub(super) fn table<K, V: DeserializeOwned>(&self, name: Name) -> Table<K, V> {
+        Table::new(self.configs.get(&RESOURCES[name as usize]), decode)
     }
 
     pub(super) fn set_row(
@@ -155,11 +165,19 @@ impl MetadataImage {
         key: &impl Serialize,
         value: Option<impl Serialize>,
     ) {
-        let resource = &RESOURCES[name as usize];
+        self.set_encoded_row(&RESOURCES[name as usize], encode(key), value.map(|it| encode(&it)));
+    }
+
+    pub(super) fn set_encoded_row(
+        &mut self,
+        resource: &ConfigResource,
+        key: String,
+        value: Option<String>,
+    ) {
         let rows = self.configs.entry(resource.clone()).or_default();
         match value {
-            Some(value) => rows.insert(encode(key), encode(&value)),
-            None => rows.remove(&encode(key)),
+            Some(value) => rows.insert(key, value),
+            None => rows.remove(&key),
         };
         if rows.is_empty() {
             self.configs.remove(resource);
@@ -168,11 +186,11 @@ impl MetadataImage {
 }
 
 pub(super) fn without_tables(configs: &Configs) -> Configs {
-    let mut configs = configs.clone();
-    for table in &*RESOURCES {
-        configs.remove(table);
+    let mut rest = configs.clone();
+    for table in RESOURCES.iter().chain(envelope::tables_in(configs)) {
+        rest.remove(table);
     }
-    configs
+    rest
 }
 
 pub(super) fn serialize_configs<S: Serializer>(

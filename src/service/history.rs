@@ -113,6 +113,9 @@ fn describe(image: &MetadataImage, record: &MetadataRecord) -> Option<String> {
         MetadataRecord::PartitionChange(it) => {
             format!("{}-{}: {}", name(&it.topic_id), it.partition, state(&it.state))
         }
+        MetadataRecord::Config { .. } if let Some(change) = record.row_change() => {
+            change.describe(image)?
+        }
         MetadataRecord::Config { resource, key, value } => config(resource, key, value.as_deref()),
         MetadataRecord::ProducerIds { next } => format!("producer ids below {next} allocated"),
         MetadataRecord::FeatureLevel { name, level } => format!("feature {name} at level {level}"),
@@ -212,7 +215,17 @@ fn config(resource: &ConfigResource, key: &str, value: Option<&str>) -> String {
 mod tests {
     use super::*;
     use crate::metadata::Cause;
+    use crate::metadata::envelope::testing::Note;
     use crate::metadata::test_support::{batch, image_with_topic, led_by};
+
+    #[test]
+    fn a_row_is_described_by_its_table() {
+        let image = MetadataImage::default();
+        let put = MetadataRecord::put_row(&1, &Note::new("hello", None));
+        assert_eq!(describe(&image, &put).unwrap(), "note 1: hello");
+        let removal = MetadataRecord::remove_row::<Note>(&1);
+        assert_eq!(describe(&image, &removal).unwrap(), "note 1: removed");
+    }
 
     #[test]
     fn each_request_gets_its_own_records_and_passwords_are_hidden() {
