@@ -26,6 +26,8 @@ impl ControllerRequest {
     /// The format level that the cluster must have finalised before this request is sent or decided.
     pub(crate) fn format_level(&self) -> i16 {
         match self {
+            // An unreadable envelope is refused at every level.
+            _ if let Some(Ok(request)) = self.enveloped() => request.schema.level,
             Self::RegisterBroker(_)
             | Self::Heartbeat(_)
             | Self::AlterPartition(_)

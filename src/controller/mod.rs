@@ -11,6 +11,7 @@ mod comparison;
 mod configs;
 mod create_partitions;
 mod drain;
+pub(crate) mod envelope;
 pub(crate) mod formats;
 #[cfg(test)]
 mod golden_test;
@@ -200,6 +201,9 @@ fn decide_call(
     call: &ControllerCall,
 ) -> Result<Decision, Refusal> {
     match &call.request {
+        request if let Some(opened) = request.enveloped() => {
+            opened?.decide(image, context, &call.principal)
+        }
         ControllerRequest::RegisterBroker(request) => {
             configs::follow_static_defaults(image, brokers::register(image, context, request)?)
         }

@@ -130,6 +130,7 @@ impl ControllerRequest {
             | Self::AlterConfigs { validate_only, .. } => *validate_only,
             Self::Security(request) => request.is_validate_only(),
             Self::Operation(request) => request.is_validate_only(),
+            _ if let Some(Ok(request)) = self.enveloped() => !request.is_change,
             _ => false,
         }
     }
@@ -147,7 +148,8 @@ impl ControllerRequest {
                 | Self::ElectUnclean { .. }
                 | Self::Reassign { .. }
         ) || matches!(self, Self::Security(request) if !request.is_describe())
-            || matches!(self, Self::Operation(request) if !request.is_describe());
+            || matches!(self, Self::Operation(request) if !request.is_describe())
+            || matches!(self.enveloped(), Some(Ok(_)));
         is_change && !self.is_validate_only()
     }
 }

@@ -139,7 +139,7 @@ fn may_be_split(record: &MetadataRecord) -> bool {
             | MetadataRecord::Config { .. }
             | MetadataRecord::Offline { .. }
             | MetadataRecord::Answer { .. }
-    )
+    ) && record.row_change().is_none()
 }
 
 /// The active brokers with a replica of a leaderless partition. After steps that were broken off they may be able to

@@ -275,6 +275,9 @@ fn cause(image: &MetadataImage, request: &DecisionRequest, record_count: usize) 
 
 fn describe(image: &MetadataImage, request: &ControllerRequest) -> String {
     match request {
+        _ if let Some(opened) = request.enveloped() => {
+            opened.map_or_else(|refusal| refusal.message, |request| request.summary)
+        }
         ControllerRequest::RegisterBroker(request) => {
             let node_id = request.registration.node_id;
             match request.previous_broker_epoch {

@@ -15,6 +15,7 @@ use super::raft::Member;
 use super::{Error, Inner};
 use crate::controller::formats::require_level;
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
+use crate::metadata::security::SECURITY_LEVEL;
 use crate::net;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{Kind, QuorumMember, QuorumStatus, WireError};
@@ -93,10 +94,11 @@ impl Inner {
         within: Duration,
     ) -> Result<Reply, Error> {
         let deadline = time::now() + within;
-        if matches!(call.request, ControllerRequest::Security(_) | ControllerRequest::Operation(_)) {
+        let level = call.request.format_level();
+        if level >= SECURITY_LEVEL {
             self.wait_until_formed(within).await;
         }
-        if let Err(refusal) = require_level(&self.images.borrow(), call.request.format_level()) {
+        if let Err(refusal) = require_level(&self.images.borrow(), level) {
             return Ok(Err(refusal));
         }
         loop {

@@ -1,0 +1,106 @@
+//! A test request through the controller's turn.
+
+use super::testing::PutNote;
+use super::*;
+use crate::codec::encode;
+use crate::codec::testing::Golden;
+use crate::controller::test_support::World;
+use crate::controller::{ConfigChange, ConfigOperation, ControllerCall, DecisionRequest};
+use crate::metadata::envelope::testing::{Note, level_record};
+use crate::metadata::test_support::{apply, uuid};
+use crate::protocol::envelope::testing::unreadable;
+
+fn world_at(level: i16) -> World {
+    let mut world = World::new(1);
+    apply(&mut world.image, vec![level_record(level)]);
+    world
+}
+
+fn put(world: &mut World, request: &PutNote) -> Result<Option<String>, Refusal> {
+    PutNote::read_reply(&world.call(request.to_request())?)
+}
+
+#[test]
+fn a_request_writes_its_row_and_gets_its_reply() {
+    let mut world = world_at(5);
+    assert_eq!(put(&mut world, &PutNote::new(1, "a")), Ok(None));
+    let reply = world.call(PutNote::new(1, "b").to_request()).unwrap();
+    assert_eq!(PutNote::read_reply(&reply), Ok(Some("a".to_owned())));
+    let settled = world.image.index;
+    assert!(matches!(reply, ControllerReply::Operation { index, .. } if index == settled));
+    assert_eq!(world.image.rows::<Note>().get(&1), Some(Note::new("b", Some("test"))));
+    assert_eq!(world.log.last().unwrap().causes[0].request, "put note 1");
+    assert!(PutNote::read_reply(&ControllerReply::Done).is_err());
+}
+
+#[test]
+fn a_dry_run_and_a_refused_request_write_nothing() {
+    let mut world = world_at(5);
+    let before = world.image.clone();
+    let dry_run = PutNote { validate_only: true, ..PutNote::new(1, "a") };
+    assert!(dry_run.to_request().is_validate_only() && !dry_run.to_request().must_happen_once());
+    assert_eq!(put(&mut world, &dry_run), Ok(None));
+    assert_eq!(put(&mut world, &PutNote::new(1, "")).unwrap_err().message, "a note needs a text");
+    assert_eq!(world.image, before);
+}
+
+#[test]
+fn a_repeated_change_gets_its_first_reply() {
+    let mut world = world_at(5);
+    let request = PutNote::new(1, "a").to_request();
+    assert!(request.must_happen_once());
+    let call = ControllerCall { once: Some(uuid(1)), ..ControllerCall::new("test", request) };
+    world.run(DecisionRequest::Call(call.clone())).unwrap();
+    put(&mut world, &PutNote::new(1, "b")).unwrap();
+    let repeated = world.run(DecisionRequest::Call(call)).unwrap();
+    assert_eq!(PutNote::read_reply(&repeated), Ok(None));
+    assert_eq!(world.image.rows::<Note>().get(&1).unwrap().text, "b");
+}
+
+#[test]
+fn a_request_needs_its_format_level() {
+    // A dry run has no record that could be refused instead.
+    let dry_run = PutNote { validate_only: true, ..PutNote::new(1, "a") };
+    let refusal = put(&mut world_at(4), &dry_run).unwrap_err();
+    assert_eq!(refusal.code, ErrorCode::UnsupportedVersion);
+    assert!(refusal.message.contains("needs format level 5"), "{refusal}");
+}
+
+#[test]
+fn an_unreadable_request_is_refused() {
+    use ErrorCode::{InvalidRequest, UnsupportedVersion};
+    let mut world = world_at(5);
+    let codes = [UnsupportedVersion, UnsupportedVersion, InvalidRequest];
+    for ((sealed, words), code) in unreadable(PutNote::SCHEMA).into_iter().zip(codes) {
+        let refusal = world.call(carrier_of(&sealed)).unwrap_err();
+        assert!(refusal.code == code && refusal.message.contains(&words), "{refusal}");
+    }
+}
+
+#[test]
+fn a_config_request_cannot_write_a_row() {
+    let mut world = world_at(5);
+    put(&mut world, &PutNote::new(1, "a")).unwrap();
+    let before = world.image.clone();
+    let MetadataRecord::Config { resource, key, .. } = MetadataRecord::remove_row::<Note>(&1)
+    else {
+        panic!("a row is a config record");
+    };
+    let changes = vec![ConfigChange { resource, operations: vec![(key, ConfigOperation::Delete)] }];
+    let reply = world.call(ControllerRequest::AlterConfigs { changes, validate_only: false });
+    let Ok(ControllerReply::AlterConfigs { results, .. }) = reply else { panic!("{reply:?}") };
+    assert!(results[0].is_err());
+    assert_eq!(world.image, before);
+}
+
+#[test]
+fn the_carriers_match_their_golden_bytes() {
+    let request = PutNote::new(1, "a").to_request();
+    let reply = world_at(5).call(request.clone()).unwrap();
+    let ControllerReply::Operation { reply, .. } = reply else { panic!("{reply:?}") };
+    let reply = ControllerReply::Operation { reply, index: 7 };
+    Golden::new("envelope-controller")
+        .with_bytes("Request", "test request PutNote, id 1, text a", &encode(&request))
+        .with_bytes("Reply", "its reply None, at index 7", &encode(&reply))
+        .check();
+}
