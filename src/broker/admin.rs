@@ -11,6 +11,7 @@ use super::membership::visibility::{VISIBLE_WAIT_MAX, reply_index};
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
 use crate::net::Reply;
 use crate::protocol::ErrorCode;
+use crate::protocol::envelope::Sealed;
 use crate::protocol::native::{Frame, Kind, WireError};
 use crate::types::ProducerId;
 
@@ -90,6 +91,10 @@ impl Broker {
                 let served = self.data.spawn(async move { broker.high_watermarks(&request) });
                 let reply = served.await.map_err(|error| WireError::Failed(error.to_string()))?;
                 Ok(Reply::new(&reply?))
+            }
+            _ if Sealed::is_in(&frame) => {
+                let served = self.data.spawn(self.clone().on_enveloped_call(frame));
+                served.await.map_err(|error| WireError::Failed(error.to_string()))
             }
             _ => Err(WireError::Unexpected),
         }

@@ -23,6 +23,7 @@ mod coordinator;
 mod deferred;
 mod describe;
 pub(crate) mod disk_watch;
+mod envelope;
 mod events;
 mod log_reporter;
 pub(crate) mod membership;

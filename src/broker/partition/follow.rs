@@ -117,6 +117,11 @@ impl Partition {
         })
     }
 
+    /// The outbox and the slot of this replica's subscription.
+    pub(in crate::broker) fn stream_to_leader(&self) -> Option<(Arc<Outbox>, u32)> {
+        self.state.lock().acks.as_ref().map(|acks| (acks.outbox.clone(), acks.slot))
+    }
+
     /// The leader has ended the slot with an error.
     pub fn on_refused(
         &self,

@@ -101,6 +101,13 @@ impl Partition {
         }
     }
 
+    /// The outbox and the slot of a subscribed follower.
+    pub(in crate::broker) fn stream_to_follower(&self, node: NodeId) -> Option<(Arc<Outbox>, u32)> {
+        let state = self.state.lock();
+        let stream = state.streams.iter().find(|stream| stream.node == node)?;
+        Some((stream.outbox.clone(), stream.slot))
+    }
+
     /// The follower has dropped the slot, or its stream has ended.
     pub fn unsubscribe(&self, follower: NodeId, slot: u32) {
         self.update(|state, _, _| {

@@ -4,7 +4,9 @@
 //! as a rule once until it is looked at ([`Partition`](crate::broker::partition::Partition) keeps that flag); the stream's task
 //! takes all of them at once. So there is one wake-up per pair of brokers, however many partitions moved.
 //! The leader's outbox also holds *staged* entries, which partitions have prepared for the next frame (`partition::stage`).
+//! Both hold *posted* frames, which carry envelopes (`envelope::stream`).
 
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Poll, Waker};
@@ -12,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::protocol::native::{PushEntry, PushEvent};
+use crate::protocol::native::{Frame, PushEntry, PushEvent};
 use crate::types::tasks::timeout_at;
 use crate::types::{time, wakes};
 
@@ -35,6 +37,8 @@ struct Dirty {
     soon: Vec<u32>,
     /// `None` if the task takes only slots.
     staged: Option<Staged>,
+    /// By slot and envelope kind, which bounds them. An error reply has no kind.
+    posted: BTreeMap<(u32, Option<u16>), Frame>,
     /// All must go at once.
     is_urgent: bool,
     /// When `soon` must go even if alone.
@@ -113,6 +117,18 @@ impl Outbox {
             urge(dirty, relay);
         }
         true
+    }
+
+    /// Sends a whole frame at once, in place of an unsent one of the same slot and kind.
+    pub(in crate::broker) fn post(&self, slot: u32, kind: Option<u16>, frame: Frame) {
+        let mut dirty = self.dirty.lock();
+        dirty.posted.insert((slot, kind), frame);
+        urge(dirty, &mut Relay::default());
+    }
+
+    /// Must follow each take of the due slots, which consumes the wake-up of a post.
+    pub(in crate::broker) fn take_posted(&self) -> Vec<Frame> {
+        std::mem::take(&mut self.dirty.lock().posted).into_values().collect()
     }
 
     /// The follower of some slot is in sync now, or no more. What was taken may have to be sent in another order.

@@ -19,6 +19,7 @@ use tracing::{debug, info, warn};
 
 use super::outbox::{Outbox, Staged};
 use super::throttle::{Throttle, Turn};
+use crate::broker::envelope::stream as envelope;
 use crate::broker::membership::departures::Departures;
 use crate::broker::metrics::Metrics;
 use crate::broker::partition::Partition;
@@ -29,8 +30,8 @@ use crate::codec;
 use crate::net::{self, FrameReader, FrameWriter, SendBuffer};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{
-    AckedPartition, FrameHeader, Kind, NodeHello, PushEntry, PushEvent, ReplicaAck, ReplicaPush,
-    ReplicaSubscribe, Subscription,
+    AckedPartition, Frame, FrameHeader, Kind, NodeHello, PushEntry, PushEvent, ReplicaAck,
+    ReplicaPush, ReplicaSubscribe, Subscription,
 };
 use crate::types::{MetadataIndex, NodeId};
 
@@ -174,6 +175,7 @@ impl Stream {
                     ack.partitions.iter().for_each(|acked| self.on_ack(acked));
                 }
                 Kind::ReplicaSubscribe => self.on_subscribe(&frame.body().map_err(invalid_data)?),
+                _ if let Some(slot) = envelope::slot_of(&frame) => self.on_envelope(slot, &frame),
                 kind => {
                     let reason = format!("unexpected {kind:?} frame on a replica stream");
                     return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
@@ -190,6 +192,18 @@ impl Stream {
             Some(partition) => partition.on_ack(self.follower(), acked),
             // Otherwise it was dropped while the ack was under way.
             None => self.update_early(acked),
+        }
+    }
+
+    fn on_envelope(&self, slot: u32, frame: &Frame) {
+        let partition = self.slots.lock().get(&slot).cloned();
+        match partition {
+            Some(partition) if partition.is_blocked() => self.suspend(slot),
+            Some(partition) => {
+                envelope::on_report(frame, slot, &partition, &self.outbox, self.follower());
+            }
+            // The subscription has ended, or still waits for its image.
+            None => {}
         }
     }
 
@@ -308,6 +322,9 @@ impl Stream {
                 let [staged, read] = push.payloads();
                 writer.write_chain(Buf::chain(&push.head[..], staged).chain(read)).await?;
                 self.metrics.replicated_out_bytes.inc_by((staged.len() + read.len()) as u64);
+            }
+            for frame in self.outbox.take_posted() {
+                writer.write_frame(&frame).await?;
             }
         }
     }

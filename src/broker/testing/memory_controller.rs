@@ -14,6 +14,8 @@ use crate::controller::{
     heartbeat_reply,
 };
 use crate::metadata::MetadataImage;
+use crate::metadata::envelope::testing::level_record;
+use crate::metadata::test_support::apply;
 use crate::net::BoxFuture;
 use crate::protocol::native::QuorumStatus;
 use crate::types::{ClusterId, NodeId, Uuid, time};
@@ -52,6 +54,14 @@ impl MemoryController {
 
     pub(in crate::broker) fn image(&self) -> Arc<MetadataImage> {
         self.images.borrow().clone()
+    }
+
+    /// Also lowers the level, which no request can: a new cluster has the newest one.
+    pub(in crate::broker) fn set_format_level(&self, level: i16) {
+        let _between_turns = self.liveness.lock();
+        let mut image = (*self.image()).clone();
+        apply(&mut image, vec![level_record(level)]);
+        self.images.send_replace(Arc::new(image));
     }
 
     pub(in crate::broker) fn lose_answers(&self, count: u32) {

@@ -13,6 +13,7 @@ use tracing::{debug, error, info, warn};
 use super::Target;
 use super::subscriptions::{Followed, Subscriptions};
 use crate::broker::disk_watch;
+use crate::broker::envelope::stream as envelope;
 use crate::broker::metrics::Metrics;
 use crate::broker::partition::{NextStep, Partition};
 use crate::broker::streams::outbox::Outbox;
@@ -188,6 +189,9 @@ impl Stream {
                 writer.write_bytes(&Frame::new(Kind::ReplicaAck, 0, &ack).encode_head()).await?;
                 ack.partitions.clear();
             }
+            for frame in self.acks.take_posted() {
+                writer.write_frame(&frame).await?;
+            }
             let retry = async {
                 match next_retry {
                     Some(at) => sleep_until(at).await,
@@ -214,6 +218,13 @@ impl Stream {
 
     /// Adds to `acks` what can be acknowledged at once.
     fn on_push(&self, frame: Frame, acks: &mut Vec<AckedPartition>) -> io::Result<()> {
+        if let Some(slot) = envelope::slot_of(&frame) {
+            if let Some(partition) = self.usable_partition(slot) {
+                let next = envelope::on_push(&frame, slot, &partition, &self.acks);
+                self.go_on(slot, partition.id(), next);
+            }
+            return Ok(());
+        }
         if frame.kind != Kind::ReplicaPush {
             return Err(malformed(format!("unexpected {:?} frame", frame.kind)));
         }

@@ -1,0 +1,66 @@
+//! Enveloped calls from one broker to another. A call is answered with `Result<Reply, Refusal>`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::broker::Broker;
+use crate::controller::Refusal;
+use crate::controller::formats::require_level;
+use crate::net::{self, BoxFuture, Reply};
+use crate::protocol::envelope::{FRAME_KIND, Message, Registry, Schema, Sealed};
+use crate::protocol::native::Frame;
+use crate::types::NodeId;
+
+/// Every version of every call.
+const CALLS: Registry<Handler> = Registry::new(&[
+    #[cfg(test)]
+    call::<super::envelope_test::AskNodeId>(),
+]);
+
+pub(in crate::broker) trait PeerCall: Message {
+    /// Frozen with the version of the call.
+    type Reply: Serialize + DeserializeOwned;
+
+    /// Runs on the data runtime.
+    fn serve(self, broker: &Broker) -> impl Future<Output = Result<Self::Reply, Refusal>> + Send;
+}
+
+type Handler = for<'a> fn(&'a Broker, Sealed) -> BoxFuture<'a, Result<Reply, Refusal>>;
+
+const fn call<C: PeerCall>() -> (Schema, Handler) {
+    (C::SCHEMA, |broker, sealed| {
+        Box::pin(async move {
+            let call: C = sealed.open()?;
+            Ok(Reply::new(&call.serve(broker).await))
+        })
+    })
+}
+
+impl Broker {
+    /// Sends nothing before the call's level is finalised. The other broker refuses the call until it has applied that
+    /// level too.
+    pub(in crate::broker) async fn ask_peer<C: PeerCall>(
+        &self,
+        node_id: NodeId,
+        call: &C,
+        within: Duration,
+    ) -> Result<Result<C::Reply, Refusal>, net::Error> {
+        if let Err(refusal) = require_level(&self.image(), C::SCHEMA.level) {
+            return Ok(Err(refusal));
+        }
+        Ok(self.call_peer(node_id, FRAME_KIND, &Sealed::new(call), within).await?.0)
+    }
+
+    pub(in crate::broker) async fn on_enveloped_call(self: Arc<Self>, frame: Frame) -> Reply {
+        let served = async {
+            let sealed = Sealed::from_frame(&frame)?;
+            let (schema, serve) = CALLS.handler_of(&sealed)?;
+            require_level(&self.image(), schema.level)?;
+            serve(&self, sealed).await
+        };
+        served.await.unwrap_or_else(|refusal| Reply::new(&Err::<(), _>(refusal)))
+    }
+}

@@ -1,0 +1,225 @@
+//! Test kinds between brokers on loopback: a call, a push and a report.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use super::calls::PeerCall;
+use super::stream::{Push, Report, on_push, on_report, post};
+use crate::broker::testing::{Nodes, until};
+use crate::broker::{Broker, NextStep, Outbox, Partition};
+use crate::codec::encode;
+use crate::codec::testing::Golden;
+use crate::controller::{ControllerRequest, Refusal};
+use crate::metadata::Durability;
+use crate::protocol::ErrorCode;
+use crate::protocol::envelope::testing::{schema, unreadable};
+use crate::protocol::envelope::{FRAME_KIND, Message, Schema, Sealed};
+use crate::protocol::native::{Frame, Kind, WireError};
+use crate::types::{NodeId, Offset, TopicIdPartition};
+
+const LONG: Duration = Duration::from_secs(120);
+
+/// Answered with its token and the id of the broker.
+#[derive(Serialize, Deserialize)]
+pub(super) struct AskNodeId(u8);
+
+impl Message for AskNodeId {
+    const SCHEMA: Schema = schema("AskNodeId", 60_000);
+}
+
+impl PeerCall for AskNodeId {
+    type Reply = (u8, NodeId);
+
+    async fn serve(self, broker: &Broker) -> Result<(u8, NodeId), Refusal> {
+        Ok((self.0, broker.node_id()))
+    }
+}
+
+/// Token 0 ends the subscription instead.
+#[derive(Serialize, Deserialize)]
+pub(super) struct AskLogEnd(u8);
+
+impl Message for AskLogEnd {
+    const SCHEMA: Schema = schema("AskLogEnd", 60_000);
+}
+
+impl Push for AskLogEnd {
+    type Answer = LogEndReport;
+
+    fn apply(self, partition: &Partition, _: u32) -> Result<Option<LogEndReport>, NextStep> {
+        match self.0 {
+            0 => Err(NextStep::SubscribeAgain),
+            token => Ok(Some(LogEndReport(token, partition.log().end_offset()))),
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub(super) struct LogEndReport(u8, Offset);
+
+impl Message for LogEndReport {
+    const SCHEMA: Schema = schema("LogEndReport", 60_000);
+}
+
+/// What the leaders of all tests received, with the follower and its slot. Topic ids are random.
+static RECEIVED: Mutex<Vec<(TopicIdPartition, NodeId, u32, LogEndReport)>> = Mutex::new(Vec::new());
+
+impl Report for LogEndReport {
+    fn apply(self, partition: &Partition, follower: NodeId, slot: u32) {
+        RECEIVED.lock().push((partition.id(), follower, slot, self));
+    }
+}
+
+/// Two brokers with one record in one partition.
+struct Pair {
+    nodes: Nodes,
+    leader: Arc<Partition>,
+    follower: Arc<Partition>,
+    follower_id: NodeId,
+}
+
+impl Pair {
+    async fn at_level(level: i16) -> Self {
+        let nodes = Nodes::start(2, Durability::PageCache).await;
+        nodes.set_format_level(level);
+        let topic_id = nodes.create_topic(NodeId(1), "t", 1, 2).await;
+        let id = TopicIdPartition { topic_id, partition: 0 };
+        nodes.produce_surely(id, "a").await;
+        let leader_id = nodes.leader(id);
+        let follower_id = NodeId(3 - leader_id.0);
+        let [leader, follower] =
+            [leader_id, follower_id].map(|node| nodes.broker(node).partition(id).unwrap());
+        until("the follower has the record", || follower.log().end_offset() == 1).await;
+        Self { nodes, leader, follower, follower_id }
+    }
+
+    fn slot(&self) -> Option<u32> {
+        self.leader.stream_to_follower(self.follower_id).map(|(_, slot)| slot)
+    }
+
+    fn push(&self, token: u8) -> Result<bool, Refusal> {
+        self.leader.send_push(&self.nodes.controller.image(), self.follower_id, &AskLogEnd(token))
+    }
+
+    fn report(&self, report: LogEndReport) -> Result<bool, Refusal> {
+        self.follower.send_report(&self.nodes.controller.image(), &report)
+    }
+
+    async fn until_received(&self, slot: u32, report: LogEndReport) {
+        let expected = (self.leader.id(), self.follower_id, slot, report);
+        until("the leader has the report", || RECEIVED.lock().contains(&expected)).await;
+    }
+
+    /// Bypasses the sender's check of the level.
+    async fn call(&self, sealed: &Sealed) -> Result<(u8, NodeId), Refusal> {
+        let broker = self.nodes.broker(NodeId(1));
+        broker.call_peer(NodeId(2), FRAME_KIND, sealed, LONG).await.unwrap().0
+    }
+}
+
+#[tokio::test]
+async fn a_call_is_answered_also_after_unreadable_ones() {
+    let pair = Pair::at_level(5).await;
+    for (sealed, words) in unreadable(AskNodeId::SCHEMA) {
+        let refusal = pair.call(&sealed).await.unwrap_err();
+        assert!(refusal.message.contains(&words), "{refusal}");
+    }
+    let reply = pair.nodes.broker(NodeId(1)).ask_peer(NodeId(2), &AskNodeId(7), LONG).await;
+    assert_eq!(reply.unwrap(), Ok((7, NodeId(2))));
+}
+
+#[tokio::test]
+async fn pushes_answers_and_reports_cross_a_replica_stream() {
+    let pair = Pair::at_level(5).await;
+    let slot = pair.slot().unwrap();
+    assert_eq!(pair.push(7), Ok(true));
+    pair.until_received(slot, LogEndReport(7, 1)).await;
+    assert_eq!(pair.report(LogEndReport(8, 42)), Ok(true));
+    pair.until_received(slot, LogEndReport(8, 42)).await;
+
+    let image = pair.nodes.controller.image();
+    assert_eq!(pair.leader.send_push(&image, NodeId(9), &AskLogEnd(1)), Ok(false));
+    assert_eq!(pair.leader.send_report(&image, &LogEndReport(1, 1)), Ok(false));
+
+    assert_eq!(pair.push(0), Ok(true));
+    until("the follower subscribes again", || pair.slot().is_some_and(|it| it != slot)).await;
+}
+
+#[tokio::test]
+async fn an_unreadable_envelope_gets_an_error_and_the_stream_survives() {
+    let pair = Pair::at_level(5).await;
+    let (to_follower, slot) = pair.leader.stream_to_follower(pair.follower_id).unwrap();
+    let (to_leader, _) = pair.follower.stream_to_leader().unwrap();
+    let replies = Outbox::default();
+    let assert_error = |words: &str| {
+        let frames = replies.take_posted();
+        assert_eq!((frames.len(), frames[0].kind), (1, Kind::Error));
+        assert_eq!(frames[0].request_id, u64::from(slot));
+        let error = frames[0].body::<WireError>().unwrap().to_string();
+        assert!(error.contains(words), "{error}");
+    };
+    let frame = |sealed: &Sealed| Frame::new(FRAME_KIND, slot.into(), sealed);
+    for (sealed, words) in unreadable(AskLogEnd::SCHEMA) {
+        on_push(&frame(&sealed), slot, &pair.follower, &replies);
+        assert_error(&words);
+    }
+    for (sealed, words) in unreadable(LogEndReport::SCHEMA) {
+        on_report(&frame(&sealed), slot, &pair.leader, &replies, pair.follower_id);
+        assert_error(&words);
+    }
+
+    // A new connection would have a new slot. By the third answer, each side has read the other's error frame.
+    let [(unknown, _), ..] = unreadable(AskLogEnd::SCHEMA);
+    post(&to_follower, slot, &unknown).unwrap();
+    post(&to_leader, slot, &unknown).unwrap();
+    for token in 1..=3 {
+        assert_eq!(pair.push(token), Ok(true));
+        pair.until_received(slot, LogEndReport(token, 1)).await;
+    }
+}
+
+#[tokio::test]
+async fn every_kind_is_refused_until_its_level_is_finalised() {
+    let pair = Pair::at_level(4).await;
+    let broker = pair.nodes.broker(NodeId(1));
+    // An attempt to reach this unknown broker would be a network error.
+    let unsent = broker.ask_peer(NodeId(9), &AskNodeId(7), LONG).await.unwrap();
+    let refusals = [
+        unsent.unwrap_err(),
+        pair.call(&Sealed::new(&AskNodeId(7))).await.unwrap_err(),
+        pair.push(7).unwrap_err(),
+        pair.report(LogEndReport(7, 1)).unwrap_err(),
+    ];
+    for refusal in refusals {
+        assert_eq!(refusal.code, ErrorCode::UnsupportedVersion);
+        assert!(refusal.message.contains("needs format level 5"), "{refusal}");
+    }
+    let finalize = ControllerRequest::FinalizeFormat { level: 5, validate_only: false };
+    broker.admin("test", finalize, LONG).await.unwrap();
+    assert_eq!(pair.push(7), Ok(true));
+}
+
+#[test]
+fn an_unsent_message_is_replaced_by_the_next_of_its_kind_and_slot() {
+    let outbox = Outbox::default();
+    let sealed = |token| Sealed::new(&AskLogEnd(token));
+    for (slot, token) in [(1, 1), (2, 2), (1, 3)] {
+        post(&outbox, slot, &sealed(token)).unwrap();
+    }
+    let expected = [Frame::new(FRAME_KIND, 1, &sealed(3)), Frame::new(FRAME_KIND, 2, &sealed(2))];
+    assert_eq!(outbox.take_posted(), expected);
+    assert!(outbox.take_posted().is_empty());
+}
+
+#[test]
+fn the_test_kinds_match_their_golden_bytes() {
+    let golden = |golden: Golden, name, sealed: Sealed| {
+        golden.with_bytes(name, "test kind 60000, token 7", &encode(&sealed))
+    };
+    let all = golden(Golden::new("envelope-broker"), "AskNodeId", Sealed::new(&AskNodeId(7)));
+    let all = golden(all, "AskLogEnd", Sealed::new(&AskLogEnd(7)));
+    golden(all, "LogEndReport", Sealed::new(&LogEndReport(7, 1))).check();
+}

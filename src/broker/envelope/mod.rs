@@ -1,0 +1,8 @@
+//! Envelopes between brokers: the place for new calls, and for new messages on a replica stream.
+
+#![cfg_attr(not(test), expect(dead_code, reason = "the first kind comes with format level 6"))]
+
+pub(super) mod calls;
+#[cfg(test)]
+mod envelope_test;
+pub(super) mod stream;

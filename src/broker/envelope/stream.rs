@@ -1,0 +1,162 @@
+//! Envelopes on a replica stream: pushes of the leader, and answers and reports of the follower.
+//!
+//! A message belongs to one subscription, whose slot is the frame's request id. It describes a state, and is not
+//! acknowledged: it replaces an unsent message of its kind and slot, is not ordered with batches and acks, and is lost
+//! when the subscription ends or the leader has not accepted it yet. So a sender repeats it for each new subscription.
+//!
+//! Only the sender checks the format level. The receiver's image may be behind, and the sender would not retry.
+//!
+//! Invariant: an unreadable envelope is answered with an error frame, and the stream goes on.
+
+use tracing::warn;
+
+use crate::broker::partition::{NextStep, Partition};
+use crate::broker::streams::outbox::Outbox;
+use crate::controller::Refusal;
+use crate::controller::formats::require_level;
+use crate::metadata::MetadataImage;
+use crate::net::Limits;
+use crate::protocol::ErrorCode;
+use crate::protocol::envelope::{Error, FRAME_KIND, Message, Registry, Schema, Sealed};
+use crate::protocol::native::{FRAME_HEADER_SIZE, Frame, Kind, WireError};
+use crate::types::NodeId;
+
+/// Every version of every push.
+const PUSHES: Registry<PushHandler> = Registry::new(&[
+    #[cfg(test)]
+    push::<super::envelope_test::AskLogEnd>(),
+]);
+
+/// Every version of every report, including the answers to pushes.
+const REPORTS: Registry<ReportHandler> = Registry::new(&[
+    #[cfg(test)]
+    report::<super::envelope_test::LogEndReport>(),
+]);
+
+/// From the leader of a partition to a follower.
+pub(in crate::broker) trait Push: Message {
+    type Answer: Report;
+
+    /// Runs in the follower's stream task. `Err` ends the subscription and says when to make the next one.
+    fn apply(self, partition: &Partition, slot: u32) -> Result<Option<Self::Answer>, NextStep>;
+}
+
+/// From a follower to the leader, unasked or in answer to a push.
+pub(in crate::broker) trait Report: Message {
+    /// Runs in the leader's stream task. As with an ack, `slot` may belong to an earlier leadership.
+    fn apply(self, partition: &Partition, follower: NodeId, slot: u32);
+}
+
+type PushHandler = fn(&Sealed, &Partition, u32) -> Result<Result<Option<Sealed>, NextStep>, Error>;
+type ReportHandler = fn(&Sealed, &Partition, NodeId, u32) -> Result<(), Error>;
+
+const fn push<P: Push>() -> (Schema, PushHandler) {
+    assert!(P::Answer::SCHEMA.level <= P::SCHEMA.level, "an answer needs no later level");
+    (P::SCHEMA, |sealed, partition, slot| {
+        let applied = sealed.open::<P>()?.apply(partition, slot);
+        Ok(applied.map(|answer| answer.as_ref().map(Sealed::new)))
+    })
+}
+
+const fn report<R: Report>() -> (Schema, ReportHandler) {
+    (R::SCHEMA, |sealed, partition, follower, slot| {
+        sealed.open::<R>().map(|report| report.apply(partition, follower, slot))
+    })
+}
+
+impl Partition {
+    /// Returns `false` if the follower is not subscribed.
+    pub(in crate::broker) fn send_push<P: Push>(
+        &self,
+        image: &MetadataImage,
+        follower: NodeId,
+        push: &P,
+    ) -> Result<bool, Refusal> {
+        require_level(image, P::SCHEMA.level)?;
+        let Some((outbox, slot)) = self.stream_to_follower(follower) else { return Ok(false) };
+        post(&outbox, slot, &Sealed::new(push)).map(|()| true)
+    }
+
+    /// Returns `false` if this replica is not subscribed at a leader.
+    pub(in crate::broker) fn send_report<R: Report>(
+        &self,
+        image: &MetadataImage,
+        report: &R,
+    ) -> Result<bool, Refusal> {
+        require_level(image, R::SCHEMA.level)?;
+        let Some((outbox, slot)) = self.stream_to_leader() else { return Ok(false) };
+        post(&outbox, slot, &Sealed::new(report)).map(|()| true)
+    }
+}
+
+pub(super) fn post(outbox: &Outbox, slot: u32, sealed: &Sealed) -> Result<(), Refusal> {
+    let frame = Frame::new(FRAME_KIND, slot.into(), sealed);
+    let size = FRAME_HEADER_SIZE + frame.body.len();
+    // The receiver would close the stream of all partitions.
+    if size > Limits::DEFAULT.frame_size_max {
+        let message = format!("a message of {size} bytes does not fit into a frame");
+        return Err(Refusal::new(ErrorCode::MessageTooLarge, message));
+    }
+    outbox.post(slot, Some(sealed.number()), frame);
+    Ok(())
+}
+
+/// The slot of a frame that holds an envelope, or the error reply to one. `None` for any other frame.
+pub(in crate::broker) fn slot_of(frame: &Frame) -> Option<u32> {
+    let is_ours = Sealed::is_in(frame) || frame.kind == Kind::Error;
+    u32::try_from(frame.request_id).ok().filter(|_| is_ours)
+}
+
+/// Handles a frame that [`slot_of`] accepted, on the follower. Its answer goes to `outbox`.
+pub(in crate::broker) fn on_push(
+    frame: &Frame,
+    slot: u32,
+    partition: &Partition,
+    outbox: &Outbox,
+) -> NextStep {
+    let mut next = NextStep::Ignore;
+    receive(frame, slot, partition, outbox, |sealed| {
+        match (PUSHES.handler_of(sealed)?.1)(sealed, partition, slot)? {
+            Ok(Some(answer)) => return post(outbox, slot, &answer),
+            Ok(None) => {}
+            Err(step) => next = step,
+        }
+        Ok(())
+    });
+    next
+}
+
+/// As [`on_push`], on the leader.
+pub(in crate::broker) fn on_report(
+    frame: &Frame,
+    slot: u32,
+    partition: &Partition,
+    outbox: &Outbox,
+    follower: NodeId,
+) {
+    receive(frame, slot, partition, outbox, |sealed| {
+        Ok((REPORTS.handler_of(sealed)?.1)(sealed, partition, follower, slot)?)
+    });
+}
+
+fn receive(
+    frame: &Frame,
+    slot: u32,
+    partition: &Partition,
+    outbox: &Outbox,
+    handle: impl FnOnce(&Sealed) -> Result<(), Refusal>,
+) {
+    let partition = partition.name();
+    if frame.kind == Kind::Error {
+        let error =
+            frame.body::<WireError>().map_or_else(|error| error.to_string(), |it| it.to_string());
+        warn!(%partition, error, "the other replica refused a replica stream message");
+        return;
+    }
+    let handled = Sealed::from_frame(frame).map_err(Refusal::from).and_then(|it| handle(&it));
+    if let Err(Refusal { message: error, .. }) = handled {
+        warn!(%partition, error, "cannot handle a replica stream message");
+        let reply = Frame::new(Kind::Error, slot.into(), &WireError::Failed(error));
+        outbox.post(slot, None, reply);
+    }
+}
