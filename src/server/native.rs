@@ -27,6 +27,7 @@ use crate::controller::{ControllerCall, Refusal};
 use crate::net::login::accept_login;
 use crate::net::{FrameReader, Limits, Reply, Stream, accept_hello};
 use crate::protocol::ErrorCode;
+use crate::protocol::envelope::Sealed;
 use crate::protocol::native::{
     DeleteRecordsReply, DeleteRecordsRequest, DescribeConfigsRequest, DescribeReplicaRequest,
     ExplainRequest, FetchReply, FetchRequest, Fetched, Frame, InitProducerIdReply,
@@ -346,6 +347,7 @@ impl Service {
                 let call: ControllerCall = body(&frame)?;
                 Ok(Reply::new(&operations.submit_call(context, call, ADMIN_WAIT_MAX).await))
             }
+            _ if Sealed::is_in(&frame) => Ok(operations.enveloped_call(context, &frame).await),
             _ => Err(WireError::Unexpected),
         }
     }

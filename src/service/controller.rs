@@ -110,6 +110,9 @@ impl Service {
         let on_cluster = |operation| {
             self.authorize(context, operation, Resource::Cluster).map(|()| Denied::none())
         };
+        if let Some(opened) = request.enveloped() {
+            return self.require_access(context, &opened?.access).map(|()| Denied::none());
+        }
         match request {
             ControllerRequest::CreateTopics { topics, .. } => {
                 // A client must not choose an id: that of a deleted topic could bring its records back.

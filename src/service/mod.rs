@@ -20,6 +20,7 @@ mod coordinators;
 mod counts;
 mod denied;
 mod dry_run;
+pub(crate) mod envelope;
 mod groups;
 mod history;
 pub(crate) mod identity;

@@ -2,6 +2,7 @@
 
 mod client_metrics;
 mod enforcement;
+mod envelope;
 mod filtering;
 mod kafka;
 mod matrix;

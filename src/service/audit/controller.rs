@@ -5,6 +5,7 @@
 use serde_json::{Map, Value, json};
 
 use super::{CLUSTER, Trail};
+use crate::controller::envelope::{Access, Opened};
 use crate::controller::{
     ConfigChange, ConfigOperation, ControllerReply, ControllerRequest, CreatableTopic,
     NewOperation, OperationRequest, Refusal, TopicSelector,
@@ -28,6 +29,7 @@ impl Service {
         let of_node =
             |operation, id: &NodeId| vec![Change::new(operation, "Node", &id.to_string())];
         match request {
+            _ if let Some(opened) = request.enveloped() => vec![enveloped_change(opened)],
             R::CreateTopics { topics, .. } => each(topics, topic_creation),
             R::DeleteTopics { topics } => each(topics, |topic| match topic {
                 TopicSelector::Name(name) => Change::new("DeleteTopic", "Topic", name),
@@ -176,6 +178,18 @@ pub(super) fn each<T>(items: &[T], describe: impl Fn(&T) -> Change) -> Vec<Chang
 
 pub(super) fn error<T>(result: &Result<T, Refusal>) -> Option<ErrorCode> {
     result.as_ref().err().map(|refusal| refusal.code)
+}
+
+fn enveloped_change(opened: Result<Opened, Refusal>) -> Change {
+    let Ok(Opened { schema, access, summary, .. }) = opened else {
+        return Change::new("UnknownRequest", "Cluster", CLUSTER);
+    };
+    let change = match &access {
+        Access::NodesOnly => Change::new("NodeRequest", "Cluster", CLUSTER),
+        Access::Cluster(_) => Change::new(schema.name, "Cluster", CLUSTER),
+        Access::Topic(_, name) => Change::new(schema.name, "Topic", name),
+    };
+    change.with(json!({ "request": summary }))
 }
 
 fn topic_creation(topic: &CreatableTopic) -> Change {

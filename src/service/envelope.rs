@@ -1,0 +1,113 @@
+//! Envelopes from clients: their permissions, and the place for new native calls.
+//!
+//! A call is answered with `Result<Reply, Refusal>`. It only reads: a change is a controller request, which is audited.
+
+#![cfg_attr(not(test), expect(dead_code, reason = "the first call comes with format level 6"))]
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::controller::for_nodes_only;
+use super::{BrokerService, RequestContext, Resource, Service};
+use crate::controller::Refusal;
+use crate::controller::envelope::Access;
+use crate::controller::formats::require_level;
+use crate::net::{BoxFuture, Reply};
+use crate::protocol::envelope::{Message, Registry, Schema, Sealed};
+use crate::protocol::native::Frame;
+
+/// Every version of every call.
+const CALLS: Registry<Handler> = Registry::new(&[
+    #[cfg(test)]
+    call::<testing::CountPartitions>(),
+]);
+
+pub(super) trait ClientCall: Message {
+    /// Frozen with the version of the call.
+    type Reply: Serialize + DeserializeOwned;
+
+    fn access(&self) -> Access;
+
+    /// Runs only if the caller has that access.
+    fn serve(
+        self,
+        service: &BrokerService,
+        context: &RequestContext,
+    ) -> impl Future<Output = Result<Self::Reply, Refusal>> + Send;
+}
+
+type Served<'a> = BoxFuture<'a, Result<Reply, Refusal>>;
+type Handler = for<'a> fn(&'a BrokerService, &'a RequestContext, Sealed) -> Served<'a>;
+
+const fn call<C: ClientCall>() -> (Schema, Handler) {
+    (C::SCHEMA, |service, context, sealed| {
+        Box::pin(async move {
+            let call: C = sealed.open()?;
+            service.require_access(context, &call.access())?;
+            require_level(&service.node.image(), C::SCHEMA.level)?;
+            Ok(Reply::new(&call.serve(service, context).await))
+        })
+    })
+}
+
+impl Service {
+    pub(super) fn require_access(
+        &self,
+        context: &RequestContext,
+        access: &Access,
+    ) -> Result<(), Refusal> {
+        match access {
+            Access::NodesOnly => Err(for_nodes_only()),
+            Access::Cluster(operation) => self.authorize(context, *operation, Resource::Cluster),
+            Access::Topic(operation, name) => {
+                self.authorize(context, *operation, Resource::Topic(name))
+            }
+        }
+    }
+}
+
+impl BrokerService {
+    pub(crate) async fn enveloped_call(&self, context: &RequestContext, frame: &Frame) -> Reply {
+        let served = async {
+            let sealed = Sealed::from_frame(frame)?;
+            let (_, serve) = CALLS.handler_of(&sealed)?;
+            serve(self, context, sealed).await
+        };
+        served.await.unwrap_or_else(|refusal| Reply::new(&Err::<(), _>(refusal)))
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod testing {
+    //! A call that exists only in unit tests.
+
+    use serde::Deserialize;
+
+    use super::*;
+    use crate::protocol::envelope::testing::schema;
+    use crate::service::AclOperation;
+
+    /// Names a topic.
+    #[derive(Serialize, Deserialize)]
+    pub(crate) struct CountPartitions(pub(crate) String);
+
+    impl Message for CountPartitions {
+        const SCHEMA: Schema = schema("CountPartitions", 60_000);
+    }
+
+    impl ClientCall for CountPartitions {
+        type Reply = Option<usize>;
+
+        fn access(&self) -> Access {
+            Access::Topic(AclOperation::Describe, self.0.clone())
+        }
+
+        async fn serve(
+            self,
+            service: &BrokerService,
+            _: &RequestContext,
+        ) -> Result<Option<usize>, Refusal> {
+            Ok(service.node.image().topic(&self.0).map(|topic| topic.partitions.len()))
+        }
+    }
+}
