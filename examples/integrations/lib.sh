@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # Shared by the examples: a Kontiki cluster, downloads, background processes, the input, the faults and the checks.
-# README.md describes the variables BIN, BASE_PORT and TIMEOUT.
+# README.md describes the variables BIN, TOOLS, BASE_PORT and TIMEOUT.
 set -euo pipefail
 export LC_ALL=C
 
@@ -17,6 +17,7 @@ for tool in java javac jar mvn curl jq ss; do command -v "$tool" >/dev/null || m
 [ ${#missing[@]} = 0 ] || fail "missing tools: ${missing[*]}; see $repository/examples/integrations/README.md"
 
 target=$(cd "$repository" && realpath -m "${CARGO_TARGET_DIR:-target}")
+maven_repository=$(realpath -m "${TOOLS:-$target/ecosystem}")/maven
 if [ -z "${BIN:-}" ]; then
   (cd "$repository" && cargo build --release --locked)
   BIN=$target/release/kontiki
@@ -114,7 +115,7 @@ expect_loopback_only() {
 
 # jars POM: downloads the dependencies of POM and prints their class path.
 jars() {
-  JDK_JAVA_OPTIONS=$maven_java_options quietly mvn -q -B -f "$here/$1" -Dmaven.repo.local="$target/ecosystem/maven" \
+  JDK_JAVA_OPTIONS=$maven_java_options quietly mvn -q -B -f "$here/$1" -Dmaven.repo.local="$maven_repository" \
     org.apache.maven.plugins:maven-dependency-plugin:2.8:build-classpath -Dmdep.outputFile="$work/classpath"
   cat classpath
 }

@@ -1,21 +1,21 @@
 """Breaks a cluster step by step and waits for the shipped alerts. tests/alerts/run starts this in its own namespaces."""
 
+import functools
 import json
 import os
 import pathlib
 import re
 import subprocess
 import tempfile
-import time
 import urllib.parse
 import urllib.request
 
-BIN = os.environ["BIN"]
+import cluster
+
 NODES = (1, 2, 3)
 PROMETHEUS = "127.0.0.1:9090"
-DEADLINE = 600
-STARTED = time.monotonic()
 HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+wait = functools.partial(cluster.wait, retried=OSError, seconds=600, pause=2)
 
 
 def get(address, path):
@@ -32,44 +32,14 @@ def alerts(name=".+", state="firing"):
     return [it["metric"] for it in query(f'ALERTS{{alertname=~"{name}",alertstate=~"{state}"}}')]
 
 
-def wait(what, condition, meanwhile=lambda: None):
-    deadline = time.monotonic() + DEADLINE
-    while True:
-        try:
-            result = condition()
-        except OSError:
-            result = None
-        if result:
-            print(f"{time.monotonic() - STARTED:4.0f} s  {what}", flush=True)
-            return result
-        assert time.monotonic() < deadline, f"not within {DEADLINE} s: {what}"
-        meanwhile()
-        time.sleep(2)
-
-
-def kontiki(line, stdin=""):
-    command = [BIN, *line.split(), "--bootstrap", "127.0.0.1:9091"]
-    subprocess.run(command, input=stdin, text=True, check=True, stdout=subprocess.DEVNULL)
-
-
-def start(root, name, command):
-    with open(root / f"{name}.log", "w") as log:
-        return subprocess.Popen(command, stdout=log, stderr=log)
-
-
-def start_node(root, node):
-    peers = ",".join(f"{it}@127.0.0.1:919{it}" for it in NODES)
-    flags = f"--node-id {node} --peers {peers} --listen 127.0.0.1:909{node} --admin-listen 127.0.0.1:929{node}"
-    return start(root, f"node-{node}", [BIN, "server", "--no-env", *flags.split(), "--data", root / str(node)])
-
-
-def start_prometheus(root):
+def start_prometheus(nodes):
+    root = nodes.root
     config = pathlib.Path("deploy/prometheus/prometheus.yml").read_text()
-    config = re.sub(r"node(\d):9292", r"127.0.0.1:929\1", config).replace("15s", "5s")
+    config = re.sub(r"node(\d):9292", lambda it: nodes.admin[int(it[1])], config).replace("15s", "5s")
     config = config.replace("alerts.yml", os.path.abspath("deploy/prometheus/alerts.yml"))
     (root / "prometheus.yml").write_text(config)
     flags = [f"--config.file={root}/prometheus.yml", f"--storage.tsdb.path={root}/tsdb", f"--web.listen-address={PROMETHEUS}"]
-    start(root, "prometheus", ["prometheus", *flags])
+    nodes.spawn("prometheus", root / "prometheus.log", "prometheus", *flags)
 
 
 def check_dashboard():
@@ -79,24 +49,28 @@ def check_dashboard():
             assert query(expression), f"the panel {panel['title']!r} has no data"
 
 
-def check_names():
-    text = get("127.0.0.1:9291", "/metrics")
+def check_names(address):
+    text = get(address, "/metrics")
     linted = subprocess.run(["promtool", "check", "metrics"], input=text, text=True, capture_output=True, check=False)
     remarks = (linted.stdout + linted.stderr).splitlines()
     assert all("disk_stall_milliseconds" in it for it in remarks), remarks
 
 
-def scenario(root):
+def scenario(nodes):
+    def kontiki(line, stdin=""):
+        cluster.run(cluster.BINARY, *line.split(), "--bootstrap", nodes.client[1], input=stdin)
+
+    root = nodes.root
     for node in NODES:
         (root / str(node)).mkdir()
         subprocess.run(["mount", "-t", "tmpfs", "-o", "size=128m", "tmpfs", root / str(node)], check=True)
-    nodes = {node: start_node(root, node) for node in NODES}
-    wait("the nodes are ready", lambda: all(get(f"127.0.0.1:929{node}", "/readyz") for node in NODES))
+        nodes.start(node)
+    wait("the nodes are ready", lambda: all(get(nodes.admin[node], "/readyz") for node in NODES))
     kontiki("topic create orders --partitions 3")
     kontiki("topic create strict --partitions 1")
     kontiki("topic config strict --set min.insync.replicas=3")
     kontiki("group reset-offsets stalled --topic orders --to earliest")
-    start_prometheus(root)
+    start_prometheus(nodes)
     wait("Prometheus has all nodes and the lag", lambda: len(query("up == 1")) == 3 and query("kontiki_group_lag"))
     assert not alerts(state="firing|pending"), alerts(state="firing|pending")
 
@@ -106,22 +80,22 @@ def scenario(root):
     disk = os.statvfs(root / "1")
     (root / "1" / "filler").write_bytes(bytes((disk.f_bavail - disk.f_blocks // 8) * disk.f_frsize))
     found = wait("KontikiDiskFilling fires", lambda: alerts("KontikiDiskFilling"), produce)
-    assert {it["instance"] for it in found} == {"127.0.0.1:9291"}, found
+    assert {it["instance"] for it in found} == {nodes.admin[1]}, found
     check_dashboard()
-    check_names()
+    check_names(nodes.admin[1])
 
-    nodes[3].kill()
+    nodes.kill(3)
     wait("KontikiUnderMinIsr fires", lambda: alerts("KontikiUnderMinIsr"), produce)
     found = wait("KontikiConsumerLagGrowing fires", lambda: alerts("KontikiConsumerLagGrowing"), produce)
     assert [(it["group"], it["topic"]) for it in found] == [("stalled", "orders")], found
     assert not alerts("KontikiQuorumLost|KontikiOfflinePartitions"), alerts()
 
-    nodes[2].kill()
+    nodes.kill(2)
     wait("KontikiQuorumLost fires", lambda: alerts("KontikiQuorumLost"))
     wait("KontikiNodeDown fires", lambda: alerts("KontikiNodeDown"))
 
     for node in (2, 3):
-        start_node(root, node)
+        nodes.start(node)
     wait("the alerts resolve", lambda: not alerts("KontikiQuorumLost|KontikiUnderMinIsr|KontikiNodeDown", "firing|pending"))
     rules = [rule for group in json.loads(get(PROMETHEUS, "/api/v1/rules"))["data"]["groups"] for rule in group["rules"]]
     assert all(rule["health"] == "ok" for rule in rules), rules
@@ -133,12 +107,8 @@ def main():
     root = pathlib.Path(tempfile.gettempdir()) / "kontiki-alerts"
     root.mkdir(exist_ok=True)
     subprocess.run(["mount", "-t", "tmpfs", "tmpfs", root], check=True)
-    try:
-        scenario(root)
-    except BaseException:
-        for log in sorted(root.glob("*.log")):
-            print(f"--- {log.name}", *log.read_text().splitlines()[-15:], sep="\n")
-        raise
+    with cluster.Nodes(root, len(NODES)) as nodes:
+        scenario(nodes)
     print("alerts-test passed")
 
 

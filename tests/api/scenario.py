@@ -1,70 +1,26 @@
 """Scales a cluster under load through a client generated from its OpenAPI document, then runs schemathesis on it."""
 
-import contextlib
+import functools
 import importlib
 import os
 import pathlib
-import socket
 import subprocess
 import sys
 import tempfile
 import threading
-import time
 
+import cluster as launcher
 import confluent_kafka
 import httpx
 
-BIN = os.environ["BIN"]
 DEADLINE = 300
 # Partitions, and bytes per record.
 TOPICS = {"large": (12, 20_000), "medium": (18, 4_000), "small": (30, 100)}
-STARTED = time.monotonic()
 os.environ["NO_PROXY"] = "127.0.0.1"
+wait = functools.partial(launcher.wait, retried=httpx.TransportError, seconds=DEADLINE)
 
 
-def wait(what, condition):
-    deadline = time.monotonic() + DEADLINE
-    while True:
-        with contextlib.suppress(httpx.TransportError):
-            if result := condition():
-                print(f"{time.monotonic() - STARTED:4.0f} s  {what}", flush=True)
-                return result
-        assert time.monotonic() < deadline, f"not within {DEADLINE} s: {what}"
-        time.sleep(0.1)
-
-
-def free_ports(count):
-    """Below the ephemeral range, so that no outgoing connection takes the port of a stopped node."""
-    for port in range(20_000 + os.getpid() % 500 * 20, 32_000):
-        with socket.socket() as probe, contextlib.suppress(OSError):
-            probe.bind(("127.0.0.1", port))
-            count -= 1
-            yield port
-        if not count:
-            return
-
-
-class Cluster:
-    def __init__(self, root):
-        ports = free_ports(15)
-        self.root = root
-        self.addresses = {node: [f"127.0.0.1:{next(ports)}" for _ in range(3)] for node in range(1, 6)}
-        self.processes = {}
-
-    def url(self, node):
-        return f"http://{self.addresses[node][2]}"
-
-    def start(self, node):
-        client, peer, admin = self.addresses[node]
-        peers = ",".join(f"{it}@{self.addresses[it][1]}" for it in (1, 2, 3))
-        flags = f"--node-id {node} --peers {peers} --listen {client} --peer-listen {peer} --admin-listen {admin}"
-        with open(self.root / f"node-{node}.log", "a") as log:
-            command = [BIN, "server", "--no-env", *flags.split(), "--data", self.root / str(node)]
-            self.processes[node] = subprocess.Popen(command, stdout=log, stderr=log)
-
-    def bootstrap(self):
-        return ",".join(it[0] for it in self.addresses.values())
-
+class Cluster(launcher.Nodes):
     def generate_client(self):
         wait("the nodes are ready", lambda: all(httpx.get(f"{self.url(it)}/readyz").is_success for it in (1, 2, 3)))
         generate = ["openapi-python-client", "generate", "--meta", "none", "--url", f"{self.url(1)}/v1/openapi.json"]
@@ -151,8 +107,7 @@ def balance(cluster):
     wait("replicas are moving", lambda: getattr(cluster.call(4, "describe_operation", plan.operation_id), "moves_active", 0))
     controller = cluster.call(4, "cluster").controller_id
     assert cluster.call(4, "describe_operation", plan.operation_id).state == "running"
-    cluster.processes[controller].kill()
-    cluster.processes[controller].wait()
+    cluster.kill(controller)
     wait(f"controller {controller} is replaced", lambda: cluster.call(4, "cluster").controller_id not in (None, controller))
     cluster.start(controller)
     finish(cluster, 4, plan)
@@ -199,22 +154,12 @@ def schema(cluster):
 
 def main():
     parts = {"scale": scale, "schema": schema}
-    with tempfile.TemporaryDirectory() as root:
-        cluster = Cluster(pathlib.Path(root))
-        try:
-            for node in (1, 2, 3):
-                cluster.start(node)
-            cluster.generate_client()
-            for name in sys.argv[1:] or parts:
-                parts[name](cluster)
-        except BaseException:
-            for log in sorted(cluster.root.glob("*.log")):
-                print(log.name, *log.read_text().splitlines()[-15:], sep="\n", file=sys.stderr)
-            raise
-        finally:
-            for process in cluster.processes.values():
-                process.kill()
-                process.wait()
+    with tempfile.TemporaryDirectory() as root, Cluster(pathlib.Path(root), 5) as cluster:
+        for node in (1, 2, 3):
+            cluster.start(node)
+        cluster.generate_client()
+        for name in sys.argv[1:] or parts:
+            parts[name](cluster)
 
 
 if __name__ == "__main__":

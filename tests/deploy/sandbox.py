@@ -10,14 +10,9 @@ import subprocess
 import threading
 from pathlib import Path
 
-BINARY = os.environ["BIN"]
+from cluster import BINARY, run
+
 _numbers = itertools.count(2)
-
-
-def run(*command, **options):
-    done = subprocess.run(command, capture_output=True, text=True, timeout=180, **options)
-    assert done.returncode == 0, f"{command}: exit code {done.returncode}\n{done.stdout}{done.stderr}"
-    return done.stdout
 
 
 def ip(arguments):
@@ -41,9 +36,11 @@ class Container:
         self.name, self.command, self.workdir, self.environment = name, command, workdir, environment
         self.uid, self.gid = user
         self.process = None
-        for library in re.findall(r"(/\S+) \(0x", run("ldd", BINARY)):
-            shutil.copy(library, self.path(library))
-        shutil.copy(BINARY, self.path("/usr/bin/kontiki"))
+        # The image has curl for its health check and for the chart's preStop hook.
+        for name, program in {"kontiki": BINARY, "curl": shutil.which("curl")}.items():
+            for library in re.findall(r"(/\S+) \(0x", run("ldd", program)):
+                shutil.copy(library, self.path(library))
+            shutil.copy(program, self.path(f"/usr/bin/{name}"))
         self.path("/proc").mkdir()
         for path, text in {"/etc/nsswitch.conf": "hosts: files\n", **files}.items():
             self.path(path).write_text(text)

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import yaml
 
-from cluster import Authority, write_properties
-from sandbox import BINARY, Container, create_network, ip, run
+from cluster import BINARY, Authority, run, write_properties
+from sandbox import Container, create_network, ip
 
 CHART = ["deploy/helm/kontiki", "--set", "image.repository=example.test/kontiki,allowUnauthenticatedListeners=true"]
 ALL_OPTIONS = ["--values", "tests/deploy/values.yaml"]
