@@ -54,18 +54,24 @@ mod utc;
 
 use std::future::Future;
 use std::process::ExitCode;
+use std::sync::LazyLock;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use self::connect::Connect;
 use self::error::Failure;
 use crate::client::moment;
+use crate::metadata::FORMAT_LEVEL_MAX;
+
+/// Scripts take the second word of `kontiki --version` as the version.
+static VERSION: LazyLock<String> =
+    LazyLock::new(|| format!("{} (format level {FORMAT_LEVEL_MAX})", env!("CARGO_PKG_VERSION")));
 
 /// A Kafka-compatible replicated log in one binary
 #[derive(Debug, Parser)]
 #[command(
     name = "kontiki",
-    version,
+    version = VERSION.as_str(),
     propagate_version = true,
     disable_help_subcommand = true,
     after_help = "Quick start:\n  kontiki dev\n  kontiki topic create greetings\n  echo hello | kontiki produce greetings\n  kontiki consume greetings --until-end\n\nExit codes: 0 success, 1 refused, 2 usage error, 3 no broker reachable, 10 unhealthy"

@@ -1,12 +1,13 @@
-//! The format level as `kafka-features` and `kontiki cluster upgrade` see it.
+//! The format level as `kafka-features`, `kontiki cluster upgrade` and `kontiki --version` see it.
 
+use kontiki::metadata::FORMAT_LEVEL_MAX;
 use kontiki::protocol::ErrorCode;
 use kontiki::protocol::kafka::{ApiVersionsRequest, FeatureUpdate, UpdateFeaturesRequest};
 use serde_json::json;
 
-use crate::data_directory::GoldenNode;
-use crate::harness::{Cluster, eventually};
+use crate::harness::{Cluster, eventually, kontiki};
 use crate::kafka;
+use crate::node::GoldenNode;
 use crate::release::Release::New;
 
 const FEATURE: &str = "kontiki.format.version";
@@ -35,9 +36,18 @@ fn update(address: &str, updates: &[(&'static str, i16, i8)], validate_only: boo
     ErrorCode::from_code(response.error_code)
 }
 
+#[test]
+fn the_version_line_has_the_number_second_and_then_the_newest_level() {
+    let output = kontiki().arg("--version").output().expect("the binary starts");
+    let version = env!("CARGO_PKG_VERSION");
+    let expected = format!("kontiki {version} (format level {FORMAT_LEVEL_MAX})\n");
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(String::from_utf8_lossy(&output.stdout), expected);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn update_features_finalizes_only_on_a_valid_upgrade() {
-    let mut golden = GoldenNode::prepare();
+    let mut golden = GoldenNode::of("level-1");
     golden.start().await;
     let address = &golden.address;
     let (upgrade, invalid) = ((FEATURE, 2, UPGRADE), ErrorCode::InvalidUpdateVersion);

@@ -1,4 +1,4 @@
-//! The data directory that the level-1 release wrote, finalising it, and the completeness of the golden bytes.
+//! The data directories that earlier releases wrote, finalising them, and the completeness of the golden bytes.
 
 #![allow(dead_code, unused_imports, reason = "the shared modules have more than these tests need")]
 
@@ -14,6 +14,8 @@ mod seed;
 mod coverage;
 mod data_directory;
 mod features;
+mod level_5;
+mod node;
 
 use std::fs;
 use std::path::{Path, PathBuf};
