@@ -1,4 +1,4 @@
-//! Rolling upgrades from the level-1 release, with real processes of both builds. Run it with `make upgrade-test`.
+//! Rolling upgrades from each release, with real processes of both builds. Run it with `make upgrade-test`.
 
 #![allow(dead_code, unused_imports, reason = "the harness has more than these scenarios need")]
 

@@ -1,28 +1,28 @@
-//! The old release's command line and examples against new nodes.
+//! The old releases' command lines and examples against new nodes.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::process::{Child, Command};
 
 use crate::harness::{Cluster, eventually};
-use crate::release::Release::Old;
+use crate::release::Release::{self, Old};
 use crate::release::old_program;
 use crate::seed::{COMPACTED, GROUP, OPEN_TRANSACTION, TRANSACTIONAL};
 
 pub(crate) async fn check(cluster: &Cluster) {
-    check_commands(cluster);
+    check_commands(cluster, Old);
     check_examples(cluster).await;
 }
 
-fn check_commands(cluster: &Cluster) {
+pub(crate) fn check_commands(cluster: &Cluster, old: Release) {
     let bootstrap = &cluster.bootstrap().join(",");
     let file = cluster.directory().join("lines");
     fs::write(&file, "one\ntwo\n").expect("written");
-    Old.run(bootstrap, "topic create scratch");
-    assert!(Old.refusal(bootstrap, "topic create scratch").contains("TOPIC_ALREADY_EXISTS"));
-    Old.run(bootstrap, &format!("produce scratch --file {}", file.display()));
-    assert_eq!(Old.run(bootstrap, "consume scratch --until-end"), "one\ntwo\n");
-    Old.run(bootstrap, "partition compare scratch");
+    old.run(bootstrap, "topic create scratch");
+    assert!(old.refusal(bootstrap, "topic create scratch").contains("TOPIC_ALREADY_EXISTS"));
+    old.run(bootstrap, &format!("produce scratch --file {}", file.display()));
+    assert_eq!(old.run(bootstrap, "consume scratch --until-end"), "one\ntwo\n");
+    old.run(bootstrap, "partition compare scratch");
     for (line, expected) in [
         ("topic list".to_owned(), "scratch"),
         (format!("topic describe {COMPACTED}"), "compact"),
@@ -32,10 +32,10 @@ fn check_commands(cluster: &Cluster) {
         (format!("group describe {GROUP}"), COMPACTED),
         (format!("txn describe {OPEN_TRANSACTION}"), TRANSACTIONAL),
     ] {
-        let printed = Old.run(bootstrap, &line);
+        let printed = old.run(bootstrap, &line);
         assert!(printed.contains(expected), "`kontiki {line}` printed {printed}");
     }
-    Old.run(bootstrap, "topic delete scratch");
+    old.run(bootstrap, "topic delete scratch");
 }
 
 struct KillOnDrop(Child);

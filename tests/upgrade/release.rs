@@ -1,13 +1,18 @@
-//! The two builds under test, and their command lines.
+//! The builds under test, and their command lines.
 
 use std::path::PathBuf;
 use std::process::{Command, Output};
 
 use serde_json::Value;
 
+use crate::harness::kontiki;
+
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Release {
+    /// Commit 57761fd, at format level 1.
     Old,
+    /// Commit e642f39.
+    Level5,
     New,
 }
 
@@ -21,7 +26,10 @@ impl Release {
     pub(crate) fn program(self) -> PathBuf {
         match self {
             Self::Old => old_program("kontiki"),
-            Self::New => env!("CARGO_BIN_EXE_kontiki").into(),
+            Self::Level5 => std::env::var_os("KONTIKI_LEVEL_5_BIN")
+                .expect("KONTIKI_LEVEL_5_BIN is set by `make upgrade-test`")
+                .into(),
+            Self::New => kontiki().get_program().into(),
         }
     }
 

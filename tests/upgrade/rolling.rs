@@ -6,10 +6,11 @@ use std::path::{Path, PathBuf};
 
 use kontiki::client::{Client, ClientConfig, Error, ProducerConfig, Record};
 use kontiki::controller::ConfigOperation;
+use kontiki::metadata::FORMAT_LEVEL_MAX;
 use kontiki::types::ConfigResource;
 
 use crate::harness::{Cluster, DEADLINE, eventually};
-use crate::release::Release::{self, New, Old};
+use crate::release::Release::{self, Level5, New, Old};
 use crate::transactions::TransactionLoad;
 use crate::workload::Load;
 use crate::{old_clients, seed};
@@ -91,16 +92,16 @@ impl Upgrade {
         New.run(&self.bootstrap, "cluster upgrade finalize --dry-run");
         self.assert_level(1, true);
         New.run(&self.bootstrap, "cluster upgrade finalize");
-        self.assert_level(5, false);
+        self.assert_level(FORMAT_LEVEL_MAX, false);
     }
 
-    async fn assert_old_release_is_refused(&mut self, id: i32) {
+    async fn assert_release_is_refused(&mut self, id: i32, release: Release) {
         self.cluster.stop(id).await;
         self.cluster.expect_errors("upgrade this node");
         let node = self.cluster.node(id);
         let directory = PathBuf::from(node.setting("data.dir"));
         let before = checksums(&directory);
-        node.set_program(&Old.program());
+        node.set_program(&release.program());
         node.start();
         let exit = node.exit().await;
         assert!(!exit.status.success() && exit.log.contains("upgrade this node"), "{exit:?}");
@@ -176,7 +177,7 @@ async fn a_cluster_under_load_is_upgraded_node_by_node_and_finalized() -> Result
     let refusal = New.refusal(&upgrade.bootstrap, "cluster upgrade finalize --level 1");
     assert!(refusal.contains("downgrade is not supported"), "{refusal}");
     old_clients::check(&upgrade.cluster).await;
-    upgrade.assert_old_release_is_refused(2).await;
+    upgrade.assert_release_is_refused(2, Old).await;
 
     seed::check(client).await?;
     open_transaction.commit().await?;
@@ -207,13 +208,76 @@ async fn a_cluster_founded_by_both_releases_survives_crashes_at_level_1() -> Res
     Ok(())
 }
 
-/// With one replica, no peer can hide that a release misreads the other's files, or trusts its own outdated ones.
+/// Commands that store what levels 3 and 5 added, each with one that shows it.
+const LEVEL_5_STATE: [(&str, &str); 3] = [
+    ("quota set --user alice producer_byte_rate=1234567", "quota list"),
+    ("group config workers --set share.record.lock.duration.ms=23456", "group config workers"),
+    ("topic config payments --set max.message.bytes=3456789", "topic config payments"),
+];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_level_5_cluster_under_load_is_upgraded_and_goes_back() -> Result<(), Error> {
+    let mut upgrade = Upgrade::start([Level5; 3]).await?;
+    let (client, bootstrap) = (&upgrade.client.clone(), &upgrade.bootstrap.clone());
+    seed::create_topics(client).await?;
+    let mut open_transaction = seed::write(client).await?;
+    let transactions = TransactionLoad::start(client).await?;
+    upgrade.assert_level(5, false);
+    for (change, _) in LEVEL_5_STATE {
+        Level5.run(bootstrap, change);
+    }
+
+    for release in [New, Level5, New] {
+        upgrade.replace(1, release).await;
+        for controller in [2, 1] {
+            upgrade.control_from(controller).await?;
+        }
+        upgrade.replace(2, release).await;
+        // The other release finds a journal to replay.
+        upgrade.cluster.kill(3);
+        upgrade.restart(3, release).await;
+        seed::check(client).await?;
+        old_clients::check_commands(&upgrade.cluster, Level5);
+        for (change, show) in LEVEL_5_STATE {
+            let (_, value) = change.split_once('=').expect("a setting");
+            let shown = release.json(bootstrap, show).to_string();
+            assert!(shown.contains(value), "`kontiki {show}` printed {shown}");
+        }
+    }
+
+    let has_newer_level = FORMAT_LEVEL_MAX > 5;
+    upgrade.assert_level(5, has_newer_level);
+    New.run(bootstrap, "cluster upgrade finalize");
+    upgrade.assert_level(FORMAT_LEVEL_MAX, false);
+    if has_newer_level {
+        upgrade.assert_release_is_refused(2, Level5).await;
+    } else {
+        upgrade.replace(2, Level5).await;
+    }
+    open_transaction.commit().await?;
+    seed::wait_for_committed(client, seed::TRANSACTIONAL, &["committed", "open"]).await;
+    seed::overwrite_and_compact(client, 2).await?;
+    println!("{} transactions committed exactly once", transactions.check(client).await?);
+    upgrade.finish().await;
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn unreplicated_logs_survive_full_restarts_back_and_forward() -> Result<(), Error> {
+    restart_back_and_forward(Old).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unreplicated_level_5_logs_survive_full_restarts_back_and_forward() -> Result<(), Error> {
+    restart_back_and_forward(Level5).await
+}
+
+/// With one replica, no peer can hide that a release misreads the other's files, or trusts its own outdated ones.
+async fn restart_back_and_forward(old: Release) -> Result<(), Error> {
     let settings = [SETTINGS, &[("default.replication.factor", "1")]].concat();
     let mut cluster = Cluster::prepare(&settings, |_| Vec::new()).await;
     let bootstrap = &cluster.bootstrap().join(",");
-    for (round, release) in (0..).zip([Old, New, Old, New]) {
+    for (round, release) in (0..).zip([old, New, old, New]) {
         for id in 1..=3 {
             cluster.node(id).set_program(&release.program());
             cluster.launch(id);

@@ -10,9 +10,10 @@ use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, pr
 
 use super::wait::DEADLINE;
 
-/// The program under test.
+/// The program under test: this build, unless `KONTIKI_NEW_BIN` names another, as in `make release-check`.
 pub(crate) fn kontiki() -> Command {
-    command_of(Path::new(env!("CARGO_BIN_EXE_kontiki")))
+    let other = std::env::var_os("KONTIKI_NEW_BIN");
+    command_of(Path::new(other.as_deref().unwrap_or(env!("CARGO_BIN_EXE_kontiki").as_ref())))
 }
 
 fn command_of(program: &Path) -> Command {
