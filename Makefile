@@ -15,9 +15,22 @@ test:
 lint:
 	.ci/lint
 
-# A rolling upgrade under load from 57761fd, which is built from git history unless KONTIKI_OLD_BIN has its binaries.
+# Every suite that CI leaves out, against one release binary or BIN. SUITES selects some; ARGS=--install only installs.
+.PHONY: release-check api-check
+release-check:
+	tests/release/run $(ARGS)
+
+# cargo-semver-checks against e642f39: a breaking change to the Rust API fails, whatever the version number says.
+api-check:
+	tests/api-check/run
+
+# The Rust harness starts this binary instead of the debug build, if BIN names one.
+WITH_BIN = $(if $(BIN),KONTIKI_NEW_BIN='$(abspath $(BIN))')
+
+# Rolling upgrades under load from 57761fd and from e642f39, to BIN or a debug build. See tests/upgrade/build-old.
 upgrade-test:
-	old=$$(tests/upgrade/build-old) && KONTIKI_OLD_BIN=$$old \
+	first=$$(tests/upgrade/build-old 57761fd) && second=$$(tests/upgrade/build-old e642f39) && \
+	KONTIKI_OLD_BIN=$$first KONTIKI_LEVEL_5_BIN=$$second $(WITH_BIN) \
 	cargo test --locked --test upgrade -- rolling:: --test-threads 1 --nocapture $(ARGS)
 
 # Whole clusters in one thread, in virtual time: N seeds from SEED on; SEED alone runs one and tells what happened.
@@ -36,7 +49,7 @@ test-disk:
 
 # Three controllers and three brokers, with inside and outside clients in separate network namespaces. Needs root and iproute2.
 test-namespaces:
-	cargo test --locked --test namespaces -- --nocapture $(ARGS)
+	$(WITH_BIN) cargo test --locked --test namespaces -- --nocapture $(ARGS)
 
 # Power loss of all three nodes at once, under load, ROUNDS times, on the release build.
 ROUNDS ?= 50
@@ -96,11 +109,12 @@ chaos:
 	cargo run --release --locked -- chaos --duration $(DURATION) $(if $(SEED),--seed $(SEED)) $(ARGS)
 
 # The share workload against brokers with one known bug at a time. Fails unless the checker reports each bug's anomaly.
+share-drill: BUILT = $(or $(CARGO_TARGET_DIR),target)
 share-drill:
 	cargo build --locked --features mutants --bin kontiki
 	set -e; for pair in SkipShareStateWrite:resurrected SkipRecordsOnShareLoad:lost; do \
-	  out=target/share-drill/$${pair%:*}; rm -rf $$out; mkdir -p $$out; \
-	  KONTIKI_MUTANT=$${pair%:*} target/debug/kontiki chaos --workload share --faults kill --target leader --times 3 \
+	  out=$(BUILT)/share-drill/$${pair%:*}; rm -rf $$out; mkdir -p $$out; \
+	  KONTIKI_MUTANT=$${pair%:*} $(BUILT)/debug/kontiki chaos --workload share --faults kill --target leader --times 3 \
 	    --rate 150 --out $$out $(ARGS) | tee $$out/verdict; \
 	  grep -q VIOLATED $$out/verdict; grep -qw $${pair#*:} $$out/verdict; \
 	done
@@ -121,8 +135,8 @@ kafka-power-loss:
 
 # Clients of other people against the release build, and the programs in SWEEP (see the script). Needs Python, Java and Maven.
 compat:
-	cargo build --release --locked
-	tests/compat/run target/release/kontiki
+	$(if $(BIN),,cargo build --release --locked)
+	tests/compat/run $(or $(BIN),target/release/kontiki)
 
 # Java, librdkafka and franz-go with every kind of login; Kerberos and OAuth. Names the tools it lacks. BIN skips the build.
 .PHONY: security-test
@@ -152,8 +166,8 @@ console-test:
 # Exactly once, while a node is killed every EVERY seconds: kafka-clients copy RECORDS, Kafka Streams counts words. Needs Java
 # and Maven.
 exactly-once:
-	cargo build --release --locked
-	tests/compat/exactly-once/run target/release/kontiki
+	$(if $(BIN),,cargo build --release --locked)
+	tests/compat/exactly-once/run $(or $(BIN),target/release/kontiki)
 
 # Damaged batches, indexes, snapshots and segments, for SECONDS each. A failure prints its seed; SEED begins with it.
 SECONDS ?= 60

@@ -1,0 +1,76 @@
+"""The suites that CI leaves out. Those that compile nothing come first."""
+
+import sys
+from pathlib import Path
+
+from needs import Need
+from runner import Suite, main
+
+
+def debian(*tools: str) -> list[Need]:
+    """Each is TOOL:PACKAGE, or one name for both."""
+    return [Need(tool.split(":")[0], apt=tool.split(":")[-1]) for tool in tools]
+
+
+def pip(requirement: str) -> str:
+    return f'python3 -m venv "$CACHE/python" && "$CACHE/python/bin/pip" install -q {requirement}'
+
+
+ROOT = Need("root", probe='[ "$EUID" = 0 ]')
+CARGO = [Need("cargo"), Need("cc", apt="build-essential")]
+VENV = Need("Python's venv", probe="python3 -c 'import ensurepip'", apt="python3-venv")
+JAVA = debian("javac:default-jdk-headless", "mvn:maven")
+NAMESPACES = [ROOT, *debian("ip:iproute2", "unshare:util-linux")]
+NODE = Need("npm", apt="npm", conda="nodejs")
+DEPLOY = [
+    *NAMESPACES,
+    *debian("systemd-analyze:systemd", "shellcheck", "curl", "openssl"),
+    VENV,
+    NODE,
+    Need("helm", conda="kubernetes-helm"),
+    # Debian's is version 1, which prints no JSON.
+    Need("docker-compose", conda="docker-compose>=2"),
+    # It brings PyYAML, which the suite needs too.
+    Need(
+        "kubernetes-validate",
+        probe='"$CACHE/python/bin/kubernetes-validate" --help',
+        command=pip("kubernetes-validate"),
+    ),
+    Need("dockerfile-utils", command='npm install --prefix "$CACHE/npm" --no-audit --ignore-scripts dockerfile-utils'),
+]
+SECURITY = [
+    VENV,
+    *JAVA,
+    *debian("openssl", "curl", "krb5kdc:krb5-kdc", "kadmin.local:krb5-admin-server", "kinit:krb5-user"),
+    Need("go", conda="go"),
+    Need("librdkafka", probe="/usr/bin/python3 -c 'import confluent_kafka'", apt="python3-confluent-kafka"),
+    Need("SASL GSSAPI", probe="ls /usr/lib/*/sasl2/libgssapiv2.so*", apt="libsasl2-modules-gssapi-mit"),
+]
+
+
+def with_libraries(name: str, script: str, needs: list[Need], arguments: str = "") -> Suite:
+    """For a script that keeps its libraries in TOOLS, and only fetches them when given --install."""
+    command = f'TOOLS="$CACHE/{name}" {script}'
+    return Suite(name, f"{command} {arguments}".strip(), needs, download=f"{command} --install")
+
+
+SUITES = [
+    Suite("deploy", 'PATH="$CACHE/python/bin:$PATH" tests/deploy/run', DEPLOY),
+    Suite("alerts", "tests/alerts/run", [*NAMESPACES, *debian("prometheus", "promtool:prometheus")]),
+    with_libraries("security", "tests/security/run", SECURITY),
+    with_libraries("console", "tests/console/run", [NODE, *debian("chromium")]),
+    with_libraries("api", "tests/api/run", [VENV]),
+    with_libraries("compat", "tests/compat/run", [VENV, *JAVA], '"$BIN"'),
+    with_libraries("ecosystem", "examples/integrations/run", [*JAVA, *debian("curl", "jq", "ss:iproute2")]),
+    Suite("namespaces", "make test-namespaces", [*CARGO, *NAMESPACES]),
+    Suite("upgrade", "make upgrade-test", CARGO),
+    Suite("api-check", "make api-check", CARGO),
+    Suite("install", "DEBUG_BUILDS=1 tests/install/run", [*CARGO, ROOT, *debian("jq", "dpkg-shlibdeps:dpkg-dev")]),
+    Suite("share-drill", "make share-drill", CARGO),
+    Suite("drill", "make drill", CARGO),
+    # From 2,000 seeds on, the simulator also demands that every rare path was taken.
+    Suite("sim", 'make sim SEED="$(date +%s)0000" N=2000', CARGO),
+]
+
+if __name__ == "__main__":
+    sys.exit(main(SUITES, Path(__file__).resolve().parents[2]))
