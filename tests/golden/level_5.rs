@@ -40,7 +40,10 @@ fn consume(address: &str, what: &str) -> String {
 
 fn records(address: &str, what: &str, fields: &str) -> Vec<String> {
     let lines = consume(address, &format!("{what} --output json"));
-    rows(&lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()).collect(), fields)
+    rows(
+        &lines.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON")).collect(),
+        fields,
+    )
 }
 
 fn assert_config(address: &str, command: &str, expected: &str) {

@@ -4,8 +4,6 @@
 
 #[path = "../cluster/harness/mod.rs"]
 mod harness;
-#[path = "../upgrade/kafka.rs"]
-mod kafka;
 #[path = "../upgrade/release.rs"]
 mod release;
 #[path = "../upgrade/seed.rs"]
@@ -19,6 +17,8 @@ mod node;
 
 use std::fs;
 use std::path::{Path, PathBuf};
+
+use harness::kafka;
 
 fn repository() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))

@@ -10,10 +10,10 @@ use kontiki::client::{Client, Error};
 use kontiki::protocol::kafka::UnregisterBrokerRequest;
 use kontiki::types::NodeId;
 
-use crate::harness::{Node, eventually};
+use crate::harness::{Node, eventually, kafka};
 use crate::release::Release::Old;
 use crate::rolling::change_metadata;
-use crate::{kafka, seed};
+use crate::seed;
 
 /// The directory remembers these addresses, so no other test may use them.
 fn address(id: i32, port: u16) -> String {

@@ -8,7 +8,6 @@ mod harness;
 mod workload;
 
 mod golden_data;
-mod kafka;
 mod old_clients;
 mod release;
 mod rolling;
