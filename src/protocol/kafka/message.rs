@@ -44,6 +44,7 @@ macro_rules! message {
         }
 
         impl Default for $name {
+            #[inline]
             fn default() -> Self {
                 Self { $($field: message!(@default $type $(= $default)?),)* }
             }
@@ -53,7 +54,9 @@ macro_rules! message {
             $(message!(@throttle $field);)*
         }
 
+        // `inline` leaves out the direction that no code uses: a broker reads requests and writes responses.
         impl $crate::protocol::kafka::Wire for $name {
+            #[inline]
             fn read(
                 reader: &mut $crate::protocol::kafka::Reader,
             ) -> Result<Self, $crate::protocol::kafka::Error> {
@@ -63,7 +66,7 @@ macro_rules! message {
                     message!(@read message reader $field $(tag $tag)?);
                 })*
                 if reader.flexible {
-                    reader.tagged_fields(|tag, reader| {
+                    reader.tagged_fields(&mut |tag, reader| {
                         $(message!(@read_tagged message reader version tag ($($versions)+) $field $(tag $tag)?);)*
                         let _ = (tag, reader);
                         Ok(false)
@@ -72,6 +75,7 @@ macro_rules! message {
                 Ok(message)
             }
 
+            #[inline]
             fn write(&self, writer: &mut $crate::protocol::kafka::Writer) {
                 let version = writer.version;
                 $(if ($($versions)+).contains(&version) {

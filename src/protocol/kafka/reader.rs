@@ -152,7 +152,7 @@ impl Reader {
     /// Hands each tagged field to `read`, which says whether it knew the tag; unknown ones are skipped.
     pub(super) fn tagged_fields(
         &mut self,
-        mut read: impl FnMut(u32, &mut Self) -> Result<bool, Error>,
+        read: &mut dyn FnMut(u32, &mut Self) -> Result<bool, Error>,
     ) -> Result<(), Error> {
         for _ in 0..self.varint()? {
             let tag = self.varint()?;
@@ -168,7 +168,7 @@ impl Reader {
     }
 
     pub(super) fn skip_tagged_fields(&mut self) -> Result<(), Error> {
-        self.tagged_fields(|_, _| Ok(false))
+        self.tagged_fields(&mut |_, _| Ok(false))
     }
 }
 
