@@ -35,29 +35,14 @@ impl Unread {
     /// Fails if anything is left over.
     pub(super) fn into_input<I: Input>(mut self) -> Result<I, Problem> {
         let input = I::read(&mut self)?;
-        if let Some((name, _)) = self.parameters.first() {
-            let advice = match nearest(name, self.known.iter().map(String::as_str)) {
-                Some(known) => format!("did you mean {known}?"),
-                None if self.known.is_empty() => "this route takes none".to_owned(),
-                None => format!("this route takes {}", self.known.join(", ")),
-            };
-            return Err(Problem::bad_request(format!(
-                "unknown query parameter {name:?}; {advice}"
-            )));
-        }
-        self.body.map_or(Ok(()), |body| body.require_empty())?;
-        Ok(input)
+        self.finish().map(|()| input)
     }
-}
 
-/// The fields of `T` as query parameters. A list is given by repeating its parameter.
-pub(super) struct Query<T>(pub(super) T);
-
-impl<T: DeserializeOwned + JsonSchema + Send + 'static> Input for Query<T> {
-    fn read(unread: &mut Unread) -> Result<Self, Problem> {
+    /// Removes the `wanted` parameters, and returns them as JSON of their types.
+    fn take_fields(&mut self, wanted: Vec<Parameter>) -> Result<Map<String, Value>, Problem> {
         let mut fields = Map::new();
-        for Parameter { name, schema, .. } in parameters::<T>() {
-            let given: Vec<_> = unread.parameters.extract_if(.., |it| it.0 == name).collect();
+        for Parameter { name, schema, .. } in wanted {
+            let given: Vec<_> = self.parameters.extract_if(.., |it| it.0 == name).collect();
             let value = match &given[..] {
                 [] => None,
                 all if schema["type"] == "array" => {
@@ -68,8 +53,32 @@ impl<T: DeserializeOwned + JsonSchema + Send + 'static> Input for Query<T> {
                 _ => return Err(Problem::bad_request(format!("{name} is given more than once"))),
             };
             fields.extend(value.map(|value| (name.clone(), value)));
-            unread.known.push(name);
+            self.known.push(name);
         }
+        Ok(fields)
+    }
+
+    fn finish(self) -> Result<(), Problem> {
+        if let Some((name, _)) = self.parameters.first() {
+            let advice = match nearest(name, self.known.iter().map(String::as_str)) {
+                Some(known) => format!("did you mean {known}?"),
+                None if self.known.is_empty() => "this route takes none".to_owned(),
+                None => format!("this route takes {}", self.known.join(", ")),
+            };
+            return Err(Problem::bad_request(format!(
+                "unknown query parameter {name:?}; {advice}"
+            )));
+        }
+        self.body.map_or(Ok(()), |body| body.require_empty())
+    }
+}
+
+/// The fields of `T` as query parameters. A list is given by repeating its parameter.
+pub(super) struct Query<T>(pub(super) T);
+
+impl<T: DeserializeOwned + JsonSchema + Send + 'static> Input for Query<T> {
+    fn read(unread: &mut Unread) -> Result<Self, Problem> {
+        let fields = unread.take_fields(parameters::<T>())?;
         serde_json::from_value(fields.into())
             .map(Self)
             .map_err(|error| Problem::bad_request(format!("invalid query: {error}")))
@@ -90,7 +99,10 @@ struct Parameter {
 
 fn parameters<T: JsonSchema>() -> Vec<Parameter> {
     let settings = SchemaSettings::draft2020_12().with(|it| it.inline_subschemas = true);
-    let root = settings.into_generator().into_root_schema_for::<T>().to_value();
+    parameters_of(&settings.into_generator().into_root_schema_for::<T>().to_value())
+}
+
+fn parameters_of(root: &Value) -> Vec<Parameter> {
     let properties = root["properties"].as_object().into_iter().flatten();
     let parameter = |(name, schema): (&String, &Value)| {
         let mut schema = schema.clone();
