@@ -70,6 +70,7 @@ use crate::security::acl::AclGuard;
 use crate::security::audit::Audit;
 use crate::security::initial_users::InitialUsers;
 use crate::types::roles::Roles;
+use crate::types::tasks::boxed_local;
 use crate::types::{Endpoints, HostPort, time};
 use crate::{admin, broker, quorum};
 
@@ -146,14 +147,14 @@ impl Node {
     pub fn shut_down(mut self) {
         let (control, data) = (self.control.take(), self.data.take());
         if let Some(control) = &control {
-            control.handle().block_on(async {
+            control.handle().block_on(boxed_local(async {
                 if let Some(broker) = self.parts.broker.get() {
                     broker.shut_down().await;
                 }
                 // While peers are served: whoever takes over asks this node for its vote, and then tells it.
                 self.parts.quorum.shut_down().await;
                 self.stop.send_replace(true);
-            });
+            }));
         }
         if let Some(data) = data {
             data.shutdown_timeout(RUNTIME_STOP_MAX);

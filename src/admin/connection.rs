@@ -22,6 +22,7 @@ use super::problem::Problem;
 use super::route::Routes;
 use super::{AdminApi, Front};
 use crate::net::{self, Acceptor, Place, Places};
+use crate::types::tasks::boxed;
 
 /// Connections at a time. One more replaces the longest idle one; if all are busy, it is told so and closed.
 pub(crate) const CONNECTIONS_MAX: usize = 256;
@@ -58,12 +59,12 @@ pub(crate) async fn serve_at_most(
             Some(place) => {
                 let connection = Connection { api: api.clone(), routes: routes.clone(), place };
                 let shutdown = shutdown.clone();
-                tokio::spawn(async move {
+                tokio::spawn(boxed(async move {
                     if was_full && connection.stays_silent(&incoming).await {
                         return incoming.refuse(too_many(connections_max).as_bytes());
                     }
                     connection.run(incoming, shutdown).await;
-                });
+                }));
             }
             None => incoming.refuse(too_many(connections_max).as_bytes()),
         }

@@ -21,6 +21,7 @@ use super::{Front, console, exposition, origin};
 use crate::net::Place;
 use crate::service::cluster::ClusterService;
 use crate::service::{NO_CONTROLLER, RequestContext};
+use crate::types::tasks::boxed;
 
 /// Serves one request. Never fails: what goes wrong is a problem document.
 pub(super) async fn handle<B>(
@@ -87,7 +88,7 @@ where
     };
     // A set aborts its task when the request times out or its connection ends.
     let mut task = JoinSet::new();
-    task.spawn_on(answer, &runtime);
+    task.spawn_on(boxed(answer), &runtime);
     match task.join_next().await {
         Some(Ok(Err(problem))) if problem.may_be_outage() && node.lacks_controller() => {
             Err(problem.caused_by(NO_CONTROLLER))

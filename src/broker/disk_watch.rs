@@ -25,6 +25,7 @@ use tokio::task::{JoinHandle, block_in_place};
 
 use super::Broker;
 use crate::storage::PartitionLog;
+use crate::types::tasks::boxed;
 use crate::types::time;
 
 const TICK_MS: u64 = 50;
@@ -117,7 +118,7 @@ impl DiskWatch {
             let mut oldest = self.age_calls();
             if !oldest.is_empty() {
                 // If the worker that polled the sockets hangs, the sleeping ones take over only once woken.
-                broker.data.spawn(async {});
+                broker.data.spawn(boxed(async {}));
             }
             oldest.retain(|_, ticks| *ticks >= BLOCKED_TICKS);
             broker.logs.set_blocked(|key| oldest.get(&key).map_or(0, |ticks| ticks * TICK_MS));
@@ -244,7 +245,7 @@ pub(super) async fn run_until_blocked(
         return None;
     };
     let (ping, mut pings) = mpsc::channel(1);
-    let mut task = tokio::spawn(async move {
+    let mut task = tokio::spawn(boxed(async move {
         let mut work = std::pin::pin!(work);
         loop {
             tokio::select! {
@@ -253,7 +254,7 @@ pub(super) async fn run_until_blocked(
                 () = &mut work => return,
             }
         }
-    });
+    }));
     let (mut alarm, mut missed) = (watch.alarm.subscribe(), 0);
     while missed < MISSED_PINGS_MAX {
         tokio::select! {

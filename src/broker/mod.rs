@@ -87,6 +87,7 @@ use crate::net::{FrameReader, FrameWriter, Identity, Peers};
 use crate::protocol::native::{NodeHello, QuorumStatus};
 use crate::quorum::RecentWrites;
 use crate::storage::LogDirs;
+use crate::types::tasks::boxed;
 use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 
 /// How long a broker that has just started may take to catch up before it tells clients what it knew when it stopped. Where
@@ -234,6 +235,6 @@ impl Broker {
 
     /// Takes over the connection of a follower.
     pub fn on_replica_stream(&self, node: NodeHello, reader: FrameReader, writer: FrameWriter) {
-        self.data.spawn(self.leader_streams.clone().serve(node, reader, writer));
+        self.data.spawn(boxed(self.leader_streams.clone().serve(node, reader, writer)));
     }
 }

@@ -23,6 +23,7 @@ use crate::metadata::MetadataImage;
 use crate::net::{Identity, Peers};
 use crate::storage::{self, LogDirs};
 use crate::types::BrokerEpoch;
+use crate::types::tasks::{boxed, boxed_local};
 
 /// Why a broker cannot start.
 #[derive(Debug, thiserror::Error)]
@@ -64,15 +65,15 @@ impl Broker {
         let broker = Arc::new(wiring.broker(thread, live_settings));
         let control = &setup.config.control;
         broker.metrics.workload.start(&broker);
-        control.spawn(wiring.lifecycle().run());
-        control.spawn(wiring.offline_reporter().run());
-        control.spawn(keep_producer_ids(Arc::downgrade(&broker)));
-        broker.data.spawn(wiring.markers.run(Arc::downgrade(&broker)));
-        control.spawn(keep_replicated(Arc::downgrade(&broker)));
+        control.spawn(boxed(wiring.lifecycle().run()));
+        control.spawn(boxed(wiring.offline_reporter().run()));
+        control.spawn(boxed(keep_producer_ids(Arc::downgrade(&broker))));
+        broker.data.spawn(boxed(wiring.markers.run(Arc::downgrade(&broker))));
+        control.spawn(boxed(keep_replicated(Arc::downgrade(&broker))));
         if let Some(quotas) = broker.quotas.clone() {
             let (registry, metrics) = (Arc::downgrade(&broker.registry), broker.metrics.clone());
-            broker.data.spawn(keep_counted(quotas.producer_ids.clone(), registry, metrics));
-            control.spawn(quotas.report_refusals());
+            broker.data.spawn(boxed(keep_counted(quotas.producer_ids.clone(), registry, metrics)));
+            control.spawn(boxed(quotas.report_refusals()));
         }
         Ok(broker)
     }
@@ -164,7 +165,7 @@ impl PartitionsThread {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
         let thread =
             std::thread::Builder::new().name("partitions".to_owned()).spawn(move || {
-                runtime.block_on(async move {
+                runtime.block_on(boxed_local(async move {
                     tokio::select! {
                         _ = stopped => {}
                         () = work.reconciler.run(images) => {}
@@ -173,7 +174,7 @@ impl PartitionsThread {
                         () = work.ticks.run(&work.registry, &work.logs) => {}
                         () = work.isolation.run(&work.registry) => {}
                     }
-                });
+                }));
             })?;
         Ok(Self { stop, thread })
     }

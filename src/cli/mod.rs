@@ -62,6 +62,7 @@ use self::connect::Connect;
 use self::error::Failure;
 use crate::client::moment;
 use crate::metadata::FORMAT_LEVEL_MAX;
+use crate::types::tasks::boxed_local;
 
 /// Scripts take the second word of `kontiki --version` as the version.
 static VERSION: LazyLock<String> =
@@ -167,13 +168,14 @@ fn is_quorum_lost(matches: &ArgMatches) -> bool {
 }
 
 /// Runs a command that is a client.
+#[inline]
 fn block_on(command: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
         .build()
         .map_err(|error| Failure::refused(format!("cannot start threads: {error}")))?;
-    let done = runtime.block_on(command);
+    let done = runtime.block_on(boxed_local(command));
     // A thread that still reads standard input must not hold up the exit.
     runtime.shutdown_background();
     done

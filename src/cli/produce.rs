@@ -25,6 +25,7 @@ use super::error::Failure;
 use super::output::{Progress, count, say};
 use crate::client::{Acks, Compression, Delivery, Error, Producer, ProducerConfig, Record};
 use crate::types::Offset;
+use crate::types::tasks::boxed;
 
 /// Bytes that are read at once.
 const READ_SIZE: usize = 256 << 10;
@@ -107,7 +108,7 @@ pub(super) async fn run(args: ProduceArgs) -> Result<(), Failure> {
     let producer = client.producer(config(&args));
     let (outcomes, to_see) = mpsc::channel(OUTCOMES_MAX);
     let noun = if size.is_some() { "bytes" } else { "records" };
-    let seen = tokio::spawn(see(to_see, Progress::start(size, noun), size.is_some()));
+    let seen = tokio::spawn(boxed(see(to_see, Progress::start(size, noun), size.is_some())));
     let mut unsent = None;
     let sent = send_all(&args, &producer, input, &outcomes, &mut unsent).await;
     drop(outcomes);

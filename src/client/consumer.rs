@@ -23,6 +23,7 @@ use crate::net;
 use crate::protocol::native::{
     FetchEntry, FetchReply, FetchRequest, Fetched, Kind, ListedOffset, OffsetQuery, PartitionError,
 };
+use crate::types::tasks::boxed;
 use crate::types::{Backoff, HostPort, LeaderEpoch, Offset, TimestampMs};
 
 /// A fetch without an answer is given up when the broker is this much late.
@@ -286,7 +287,7 @@ impl Consumer {
         };
         let (cluster, within) = (self.cluster.clone(), self.config.wait + ANSWER_GRACE);
         let serial = (cluster.protocol == Protocol::Kafka).then(|| address.clone());
-        let task = self.under_way.spawn(async move {
+        let task = self.under_way.spawn(boxed(async move {
             // When a node falls silent its partitions move, all of them: one is enough to notice.
             let first =
                 entries.first().map(|(asked, leader)| (asked.key.0.clone(), leader.clone()));
@@ -305,18 +306,18 @@ impl Consumer {
                 () = moved => Err(net::Error::Lost("the partition's leader changed".to_owned())),
             };
             Event::Fetched { asked, answer, answered_at: Instant::now() }
-        });
+        }));
         self.latest_fetches.extend(serial.map(|address| (address, task.id())));
     }
 
     fn refresh(&mut self) {
         if !std::mem::replace(&mut self.refreshing, true) {
             let cluster = self.cluster.clone();
-            self.under_way.spawn(async move {
+            self.under_way.spawn(boxed(async move {
                 // Without an answer the old view is as good as any; fetches that fail ask again.
                 let _ = cluster.refresh(&cluster.view()).await;
                 Event::Refreshed
-            });
+            }));
         }
     }
 

@@ -24,6 +24,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::native::{
     BrokerView, Kind, MetadataReply, MetadataRequest, PartitionError, PartitionView, TopicView,
 };
+use crate::types::tasks::boxed;
 use crate::types::{ClusterId, HostPort, NodeId, TopicId, nearest, random};
 
 /// How long a request may be out before it is asked whether its partition has moved.
@@ -189,10 +190,10 @@ impl Cluster {
         }
         *viewed_at = Instant::now();
         let cluster = self.clone();
-        tokio::spawn(async move {
+        tokio::spawn(boxed(async move {
             // Without an answer the old view is as good as any.
             let _ = cluster.refresh(&cluster.view()).await;
-        });
+        }));
     }
 
     /// Has refreshes ask for a topic that the view does not have. Whoever goes on using one says so: somebody else, who

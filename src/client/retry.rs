@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use tokio::task::JoinSet;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::protocol::ErrorCode;
+use crate::types::tasks::boxed;
 use crate::types::{Backoff, random};
 
 const PAUSE_FIRST: Duration = Duration::from_millis(10);
@@ -54,20 +56,18 @@ where
     E: Send + 'static,
     A: Future<Output = Result<R, E>> + Send + 'static,
 {
-    let (mut asked, mut errors) = (JoinSet::new(), Vec::new());
+    let (mut asked, mut errors) = (FuturesUnordered::new(), Vec::new());
     loop {
         if let Some(next) = left.next() {
-            asked.spawn(next);
+            asked.push(boxed(next));
         }
         let answered = tokio::select! {
-            answered = asked.join_next() => answered,
+            answered = asked.next() => answered,
             () = sleep(HEDGE_AFTER), if left.len() > 0 => continue,
         };
         match answered {
-            Some(Ok(Ok(answer))) => return Ok(answer),
-            Some(Ok(Err(error))) => errors.push(error),
-            // It panicked, or the runtime is going down.
-            Some(Err(_)) => {}
+            Some(Ok(answer)) => return Ok(answer),
+            Some(Err(error)) => errors.push(error),
             None => return Err(errors),
         }
     }

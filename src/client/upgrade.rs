@@ -16,6 +16,7 @@ use crate::controller::{ControllerReply, ControllerRequest, Refusal};
 use crate::metadata::KAFKA_FORMAT_FEATURE;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{ApiVersionsRequest, ApiVersionsResponse};
+use crate::types::tasks::boxed;
 use crate::types::{HostPort, NodeId};
 
 /// A node that takes longer is reported as not answering.
@@ -45,7 +46,7 @@ impl Admin {
         for broker in &brokers {
             let exchange = Exchange::new(self.cluster.clone());
             let (node_id, address) = (broker.node_id, broker.endpoints.client.clone());
-            asked.spawn(async move { (node_id, api_versions(exchange, address).await) });
+            asked.spawn(boxed(async move { (node_id, api_versions(exchange, address).await) }));
         }
         let answers = asked.join_all().await;
         let levels = answers.iter().filter_map(|(_, answer)| answer.as_ref().map(finalized_level));

@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use super::Stream;
 use super::tls::Tls;
 use crate::types::HostPort;
+use crate::types::tasks::{boxed, boxed_local};
 
 pub(crate) const BODY_SIZE_MAX: usize = 1 << 20;
 
@@ -33,13 +34,13 @@ impl Fetch {
     pub(crate) fn send(&self, request: Request<Bytes>) -> Result<(StatusCode, Bytes), String> {
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| error.to_string())?;
-        let response = runtime.block_on(async {
+        let response = runtime.block_on(boxed_local(async {
             let stream = timeout(self.connect_timeout, Box::pin(self.connect())).await;
             let stream = stream.map_err(|_| "cannot connect: timed out")?;
             let stream = stream.map_err(|error| format!("cannot connect: {error}"))?;
             let response = timeout(self.read_timeout, exchange(stream, request)).await;
             response.map_err(|_| "the response timed out")?
-        });
+        }));
         // A name look-up cannot be cancelled.
         runtime.shutdown_background();
         response
@@ -57,7 +58,7 @@ impl Fetch {
 async fn exchange(stream: Stream, request: Request<Bytes>) -> Result<(StatusCode, Bytes), String> {
     let failed = |error: hyper::Error| format!("HTTP request failed: {error}");
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(failed)?;
-    tokio::spawn(connection);
+    tokio::spawn(boxed(connection));
     let response = sender.send_request(request.map(Full::new)).await.map_err(failed)?;
     let status = response.status();
     match Limited::new(response.into_body(), BODY_SIZE_MAX).collect().await {

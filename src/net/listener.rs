@@ -27,6 +27,7 @@ use crate::protocol::native::{
     CLIENT_PREFACE, FRAME_HEADER_SIZE, Frame, FrameHeader, Hello, Kind, NodeHello, Purpose,
     Refused, WhoAmIReply, WireError,
 };
+use crate::types::tasks::boxed;
 
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -239,7 +240,7 @@ impl PeerServer {
         place: Place,
     ) {
         let (server, mut shutdown) = (self.clone(), self.shutdown.clone());
-        self.runtime.spawn(async move {
+        self.runtime.spawn(boxed(async move {
             let serving = async {
                 let Some((stream, first)) = opening.await? else { return Ok(()) };
                 serve_connection(stream, &first, address, &place, &server).await
@@ -253,7 +254,7 @@ impl PeerServer {
                     }
                 }
             }
-        });
+        }));
     }
 }
 
@@ -407,7 +408,7 @@ async fn serve_calls(
             }
             let (kind, request_id) = (frame.kind, frame.request_id);
             let answer = service.clone().on_call(from, frame);
-            tokio::spawn(async move {
+            tokio::spawn(boxed(async move {
                 let frame = match answer.await {
                     Ok(Reply { body, payload }) => {
                         Frame { kind, request_id, body: body.into(), payload }
@@ -417,7 +418,7 @@ async fn serve_calls(
                 // A closed channel means that the connection is gone, and with it whoever asked.
                 let _ = replies.send(frame).await;
                 drop(permit);
-            });
+            }));
         }
         io::Result::Ok(())
     };

@@ -32,6 +32,7 @@ use crate::protocol::native::{
     CLIENT_PREFACE, Frame, Hello, HelloReply, Kind, Purpose, WhoAmI, WhoAmIReply, WireError,
 };
 use crate::types::HostPort;
+use crate::types::tasks::boxed;
 
 /// A side that only listens has no bytes on their way, and would listen for ever to a host that is gone, or that gave the
 /// connection up while the network was cut. So the kernel asks after this time.
@@ -325,7 +326,7 @@ impl Peers {
         }
         // On the connection's own runtime, so that its socket is polled there whoever called.
         let (peers, address) = (self.clone(), to.clone());
-        let opened = self.shared.runtime.spawn(async move {
+        let opened = self.shared.runtime.spawn(boxed(async move {
             let expiring = peer.connection.lock().take();
             if let Some(expiring) = expiring {
                 expiring.finish_writes().await;
@@ -334,7 +335,7 @@ impl Peers {
             *peer.connection.lock() = Some(connection.clone());
             drop(opening);
             Ok(connection)
-        });
+        }));
         opened.await.map_err(|error| Error::Lost(error.to_string()))?
     }
 
@@ -411,26 +412,26 @@ impl Connection {
             }
         };
         let ended = waiting.clone();
-        tokio::spawn(async move {
+        tokio::spawn(boxed(async move {
             tokio::select! {
                 () = read => {}
                 () = write => {}
             }
             // Drops every waiter: their outcome is unknown. No new call can enter.
             ended.lock().take();
-        });
+        }));
         Self::new(to_write, waiting, lifetime)
     }
 
     fn of_line((to_write, mut replies): Line, lifetime: Option<Duration>) -> Arc<Self> {
         let waiting: Arc<Waiting> = Arc::new(Mutex::new(Some(HashMap::new())));
         let ended = waiting.clone();
-        tokio::spawn(async move {
+        tokio::spawn(boxed(async move {
             while let Some(frame) = replies.recv().await {
                 deliver(&ended, frame);
             }
             ended.lock().take();
-        });
+        }));
         Self::new(to_write, waiting, lifetime)
     }
 

@@ -12,6 +12,7 @@ use crate::broker::{ControlPlane, Unanswered};
 use crate::controller::{ControllerCall, ControllerRequest, Refusal};
 use crate::quorum::Quorum;
 use crate::security::acl::AclGuard;
+use crate::types::tasks::boxed;
 
 /// How long a node with ACLs on its disk waits to learn that they have been deleted.
 const VERDICT_WAIT: Duration = Duration::from_secs(10);
@@ -23,11 +24,11 @@ pub(super) async fn start(
     awaits_verdict: bool,
 ) -> Result<(), Error> {
     let (deciding, quorum) = (guard.clone(), quorum.clone());
-    tokio::spawn(async move {
+    tokio::spawn(boxed(async move {
         if catch_up(&quorum).await {
             deciding.decide();
         }
-    });
+    }));
     if awaits_verdict && timeout(VERDICT_WAIT, guard.stops_node()).await.unwrap_or(true) {
         return Err(refused_start());
     }

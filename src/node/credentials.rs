@@ -11,6 +11,7 @@ use crate::quorum::Quorum;
 use crate::security::initial_users::InitialUsers;
 use crate::security::sasl::StoredCredentials;
 use crate::security::tokens::TokenSettings;
+use crate::types::tasks::boxed;
 
 pub(super) fn spawn(
     sasl: &NodeSasl,
@@ -25,7 +26,7 @@ pub(super) fn spawn(
     let stored =
         StoredCredentials { images: quorum.images(), tokens, cluster_id: identity.cluster_id() };
     let (shared, quorum) = (sasl.shared.clone(), quorum.clone());
-    tokio::spawn(async move {
+    tokio::spawn(boxed(async move {
         let mut images = quorum.images();
         // Clients give up after a refusal, so they must not be told that an initial user is unknown.
         if catch_up(&quorum).await
@@ -33,5 +34,5 @@ pub(super) fn spawn(
         {
             shared.set_credentials(Arc::new(stored));
         }
-    });
+    }));
 }

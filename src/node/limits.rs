@@ -9,6 +9,7 @@ use tracing::warn;
 use crate::broker::Broker;
 use crate::config::ConnectionSettings;
 use crate::net::Admission;
+use crate::types::tasks::boxed;
 
 #[derive(Debug)]
 pub(super) struct LimitsFollower {
@@ -26,12 +27,12 @@ impl LimitsFollower {
         // The static limits hold if the dynamic ones are invalid on this node.
         self.apply(&BTreeMap::new()).await;
         self.apply(&current).await;
-        tokio::spawn(async move {
+        tokio::spawn(boxed(async move {
             while settings.changed().await.is_ok() {
                 let current = settings.borrow_and_update().clone();
                 self.apply(&current).await;
             }
-        });
+        }));
     }
 
     async fn apply(&self, dynamic: &BTreeMap<String, String>) {

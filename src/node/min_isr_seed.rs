@@ -12,6 +12,7 @@ use crate::controller::{
 };
 use crate::metadata::config::MIN_ISR;
 use crate::quorum::Quorum;
+use crate::types::tasks::boxed;
 use crate::types::{ConfigResource, MetadataIndex};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -20,7 +21,7 @@ const RETRY: Duration = Duration::from_millis(200);
 /// Starts a task on the current runtime. It ends once the cluster has a value.
 pub(super) fn spawn(min_isr: Option<u32>, quorum: &Quorum) {
     if let Some(count @ 2..) = min_isr {
-        tokio::spawn(seed(quorum.clone(), count));
+        tokio::spawn(boxed(seed(quorum.clone(), count)));
     }
 }
 

@@ -12,6 +12,7 @@ use crate::protocol::native::{
 };
 use crate::quorum::Quorum;
 use crate::service::{MutationLedger, Policy};
+use crate::types::tasks::boxed;
 
 const CHARGE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -21,7 +22,7 @@ pub(super) fn connect(policy: &mut Policy, quorum: &Quorum, peers: &Peers) {
     policy.mutation_ledger = Some(Arc::new(ledger));
     let (quotas, mut images) = (policy.quotas.clone(), quorum.images());
     images.mark_changed();
-    tokio::spawn(async move {
+    tokio::spawn(boxed(async move {
         let mut applied = Table::default();
         while images.changed().await.is_ok() {
             let current = images.borrow_and_update().quotas();
@@ -33,7 +34,7 @@ pub(super) fn connect(policy: &mut Policy, quorum: &Quorum, peers: &Peers) {
                 applied = current;
             }
         }
-    });
+    }));
 }
 
 /// Serves [`Kind::ChargeMutations`].

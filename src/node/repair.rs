@@ -11,6 +11,7 @@ use crate::config::{Config, Settings};
 use crate::net::tls::watch_stores;
 use crate::quorum;
 use crate::quorum::repair::{DamagedNode, is_repairable};
+use crate::types::tasks::boxed_local;
 
 impl Node {
     /// As [`Node::start`]. `None` if `cancelled` completes before this node has found its cluster.
@@ -42,13 +43,13 @@ impl Node {
             PeerRoutes::new(&listeners.peers, &listeners.topology, &config).peers(identity)
         };
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        let repaired = runtime.block_on(async {
+        let repaired = runtime.block_on(boxed_local(async {
             tokio::select! {
                 biased; // A node that is told to stop changes nothing.
                 _ = &mut cancelled => None,
                 repaired = node.repair(damage, connect) => Some(repaired),
             }
-        });
+        }));
         runtime.shutdown_background();
         let Some(repaired) = repaired else { return Ok(None) };
         repaired.map_err(quorum::Error::from)?;

@@ -20,6 +20,7 @@ use crate::net::{Connector, Dial, Identity, Limits, Peers, Route, Routes};
 use crate::protocol::native::Purpose;
 use crate::quorum::{PeerDirectory, Quorum};
 use crate::types::listener::{ListenerName, SecurityProtocol};
+use crate::types::tasks::boxed;
 use crate::types::{HostPort, random};
 
 /// For reading another node's certificate. Shorter than the time that the caller waits for its hello.
@@ -87,9 +88,9 @@ impl PeerRoutes {
         let mut calls = JoinSet::new();
         for (peer, purpose) in candidates.values().cloned() {
             let connector = self.connector();
-            calls.spawn(timeout(CALL_BACK_TIMEOUT, async move {
+            calls.spawn(boxed(timeout(CALL_BACK_TIMEOUT, async move {
                 connector.connect(&peer, purpose).await
-            }));
+            })));
         }
         while calls.join_next().await.is_some() && !is_served() {}
         is_served()

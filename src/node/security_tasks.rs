@@ -14,6 +14,7 @@ use crate::quorum::Quorum;
 use crate::security::audit::{Actor, Audit, Change, Outcome};
 use crate::security::initial_users::InitialUsers;
 use crate::security::tokens::TokenSettings;
+use crate::types::tasks::boxed;
 use crate::types::time;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -22,10 +23,10 @@ const RETRY: Duration = Duration::from_millis(200);
 /// Starts, on the current runtime, the tasks that the settings call for.
 pub(super) fn spawn(quorum: &Quorum, users: &InitialUsers, tokens: &TokenSettings, audit: &Audit) {
     if !users.0.is_empty() {
-        tokio::spawn(seed(quorum.clone(), users.clone(), audit.clone()));
+        tokio::spawn(boxed(seed(quorum.clone(), users.clone(), audit.clone())));
     }
     if tokens.secret_key.is_some() {
-        tokio::spawn(sweep(quorum.clone(), tokens.sweep_interval));
+        tokio::spawn(boxed(sweep(quorum.clone(), tokens.sweep_interval)));
     }
 }
 

@@ -13,6 +13,7 @@ use tracing::{info, warn};
 
 use super::{Error, Node};
 use crate::config::Config;
+use crate::types::tasks::boxed_local;
 
 /// How long a stop waits for a step of the start that cannot be interrupted, such as log recovery.
 const START_STEP_WAIT: Duration = Duration::from_secs(4);
@@ -64,11 +65,11 @@ pub(crate) struct Runner {
 impl Runner {
     pub(crate) fn new() -> Result<Self, Error> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        let signals = runtime.block_on(async {
+        let signals = runtime.block_on(boxed_local(async {
             // With a handler, which stays installed, exceeding the file size limit is a failed write and no crash.
             drop(signal(SignalKind::from_raw(Number::XFSZ.as_raw()))?);
             StopSignals::new()
-        })?;
+        }))?;
         Ok(Self { signals, runtime })
     }
 
@@ -82,7 +83,7 @@ impl Runner {
         })?;
         let panicked = |_| io::Error::other("the start-up thread panicked");
         let mut outcome = Ok(());
-        let node = runtime.block_on(async {
+        let node = runtime.block_on(boxed_local(async {
             let signal = tokio::select! {
                 signal = signals.recv() => signal,
                 started = &mut started => {
@@ -104,7 +105,7 @@ impl Runner {
                 return Ok(None);
             };
             started.map_err(panicked)?
-        })?;
+        }))?;
         if let Some(node) = node {
             node.shut_down();
         }

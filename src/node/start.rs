@@ -38,6 +38,7 @@ use crate::service::cluster::BrokerAccess;
 use crate::service::{AdminService, BrokerService, NodeRule, Policy, Service, StandardAuthorizer};
 use crate::storage::home_properties;
 use crate::types::roles::Roles;
+use crate::types::tasks::{boxed, boxed_local};
 use crate::types::{DirectoryId, Endpoints};
 use crate::{admin, broker, telemetry};
 
@@ -89,7 +90,7 @@ impl Node {
         let server_config = server_config(config, &endpoints, connections, server_metrics.clone());
         let routes = PeerRoutes::new(&settings.listeners.peers, &listeners.topology, config);
         let authorizer = settings.access.authorizer.clone().map(StandardAuthorizer::new);
-        let started = control.handle().block_on(async {
+        let started = control.handle().block_on(boxed_local(async {
             let mut start = Start {
                 config,
                 settings,
@@ -112,7 +113,7 @@ impl Node {
             };
             let parts = start.run(directory, listeners, reconfigurer, cancelled).await?;
             Ok::<_, Error>(parts.map(|parts| (parts, start.policy)))
-        })?;
+        }))?;
         let Some((parts, Policy { awaited_users, acl_guard, .. })) = started else {
             control.stop(RUNTIME_STOP_MAX);
             return Ok(None);
@@ -166,8 +167,8 @@ impl Start<'_> {
         }
         self.routes.follow(quorum);
         super::quotas::connect(&mut self.policy, quorum, &self.peers);
-        tokio::spawn(super::heap_trim::run(quorum.images()));
-        tokio::spawn(super::listener_check::run(quorum.images()));
+        tokio::spawn(boxed(super::heap_trim::run(quorum.images())));
+        tokio::spawn(boxed(super::listener_check::run(quorum.images())));
     }
 
     /// Serves peers and the admin port, enters the cluster, and then serves clients. False if it was cancelled.
@@ -199,10 +200,10 @@ impl Start<'_> {
         }
         let broker = self.start_broker(parts, metadata_at_start).await?;
         if let Some(watch) = self.disk_watch.clone() {
-            tokio::spawn(watch.run(Arc::downgrade(&broker)));
+            tokio::spawn(boxed(watch.run(Arc::downgrade(&broker))));
         }
         self.limits_follower().start(&broker).await;
-        tokio::spawn(reconfigurer.run(Arc::downgrade(&broker)));
+        tokio::spawn(boxed(reconfigurer.run(Arc::downgrade(&broker))));
         if let Err(error) = self.serve_clients(parts, &broker, listeners.client, &peer_server) {
             broker.shut_down().await;
             return Err(error);
@@ -223,7 +224,7 @@ impl Start<'_> {
         let (sasl, logins) = (&self.settings.listeners.sasl, &self.settings.logins);
         let (tokens, users) = (&logins.tokens, &logins.users);
         super::credentials::spawn(sasl, quorum, &self.identity, tokens.clone(), users.clone());
-        tokio::spawn(super::authorizer::run(self.authorizer.clone(), quorum.clone()));
+        tokio::spawn(boxed(super::authorizer::run(self.authorizer.clone(), quorum.clone())));
         super::security_tasks::spawn(quorum, users, tokens, &self.policy.audit);
         Ok(())
     }
@@ -259,12 +260,12 @@ impl Start<'_> {
                 self.clients.on_controller_listener(listener, self.data.clone())
             });
             let server = server.behind(self.gate(&listener)).beside(clients);
-            tokio::spawn(server.serve(self.acceptor(listener, self.control.handle())?));
+            tokio::spawn(boxed(server.serve(self.acceptor(listener, self.control.handle())?)));
         }
         if let Some(listener) = shared {
             let server = server.behind(self.gate(&listener));
             let acceptor = self.acceptor(listener, &self.data)?;
-            self.data.spawn(self.clients.clone().serve(acceptor, Some(server)));
+            self.data.spawn(boxed(self.clients.clone().serve(acceptor, Some(server))));
         }
         Ok(server)
     }
@@ -301,11 +302,11 @@ impl Start<'_> {
             node.clone(),
             Policy { audit: self.policy.audit.clone(), ..Policy::default() },
         );
-        self.control.admin_api().spawn(super::balancer::run(
+        self.control.admin_api().spawn(boxed(super::balancer::run(
             parts.quorum.clone(),
             unrestricted,
             brokers.clone(),
-        ));
+        )));
         let front = admin::Front {
             service: Service::new(node, self.policy.clone()),
             access: Arc::new(access),
@@ -316,12 +317,12 @@ impl Start<'_> {
         };
         let _entered = self.control.admin().enter();
         let acceptor = Acceptor::new("ADMIN", tokio::net::TcpListener::from_std(listener)?);
-        tokio::spawn(admin::serve_at_most(
+        tokio::spawn(boxed(admin::serve_at_most(
             self.connections.admin,
             acceptor.with_tls(listeners.tls.admin.clone()),
             front,
             self.stopped.clone(),
-        ));
+        )));
         Ok(())
     }
 
@@ -402,8 +403,9 @@ impl Start<'_> {
                 && listener.0.name == self.topology.inter_broker.0;
             let peers =
                 replicates.then(|| peer_server.replication_only().behind(self.gate(&listener)));
-            self.data
-                .spawn(self.clients.clone().serve(self.acceptor(listener, &self.data)?, peers));
+            self.data.spawn(boxed(
+                self.clients.clone().serve(self.acceptor(listener, &self.data)?, peers),
+            ));
         }
         // Only now: `/readyz` sends clients here from then on.
         parts.broker.set(broker.clone()).expect("set once, here");

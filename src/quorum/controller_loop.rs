@@ -38,7 +38,7 @@ use crate::metadata::{MetadataImage, RegisterBrokerRecord};
 use crate::net::{BoxFuture, Identity};
 use crate::protocol::native::NodeHello;
 use crate::types::probes::{mark, mutated};
-use crate::types::tasks::{self, Ticks};
+use crate::types::tasks::{self, Ticks, boxed};
 use crate::types::{IncarnationId, NodeId, random, time};
 
 /// Requests that may wait for a turn.
@@ -406,7 +406,7 @@ impl ControllerLoop {
                 let probe = self.probe(node_id, incarnation);
                 let is_heard = self.is_heard_from(node_id, incarnation);
                 let events = self.tools.events.clone();
-                tasks::spawn(async move {
+                tasks::spawn(boxed(async move {
                     let verdict = probe.await;
                     if let ControllerRequest::RegisterBroker(request) = &mut call.request {
                         request.supersede = verdict == ProbeVerdict::Dead && !is_heard;
@@ -415,7 +415,7 @@ impl ControllerLoop {
                         // A loop that is gone answers nobody; the caller sees its answer dropped.
                         let _ = events.send(Event::Checked(call, answering)).await;
                     }
-                });
+                }));
             }
             ControllerRequest::ReportLogs(request) => {
                 let now = self.now();

@@ -28,7 +28,7 @@ use super::{Error, Inner, MetaDirectory, QuorumConfig, set_aside};
 use crate::controller::LivenessConfig;
 use crate::metadata::MetadataImage;
 use crate::net::Identity;
-use crate::types::tasks::{self, JoinHandle};
+use crate::types::tasks::{self, JoinHandle, boxed};
 
 pub(super) type ImageSender = watch::Sender<Arc<MetadataImage>>;
 
@@ -136,12 +136,12 @@ impl Engine {
             balance: config.balance,
         });
         if let Transport::Sockets(peers) = transport {
-            tasks::spawn(member_names::keep_resolved(raft.server_metrics(), peers.clone()));
+            tasks::spawn(boxed(member_names::keep_resolved(raft.server_metrics(), peers.clone())));
         }
         let stop = watch::Sender::new(false);
         let fault = config.fault.clone();
         let running = Mutex::new(vec![
-            tasks::spawn(guard(raft.clone(), controller, received, stop.subscribe(), fault)),
+            tasks::spawn(boxed(guard(raft.clone(), controller, received, stop.subscribe(), fault))),
             spawn_until(&stop, snapshot_by_size(raft.clone(), store.clone(), images)),
         ]);
         let me = identity.directory_id.raft_node_id();
@@ -235,13 +235,13 @@ pub(super) fn spawn_until(
     task: impl Future<Output = ()> + Send + 'static,
 ) -> JoinHandle<()> {
     let mut stop = stop.subscribe();
-    tasks::spawn(async move {
+    tasks::spawn(boxed(async move {
         tokio::select! {
             biased; // Either ends it.
             _ = stop.wait_for(|stop| *stop) => {}
             () = task => {}
         }
-    })
+    }))
 }
 
 /// Runs the controller loop. When it ends for another reason than a shutdown, this node may not go on.
@@ -252,7 +252,7 @@ async fn guard(
     mut stopping: watch::Receiver<bool>,
     fault: Fault,
 ) {
-    let mut running = tasks::spawn(controller.run(events));
+    let mut running = tasks::spawn(boxed(controller.run(events)));
     let ended = tokio::select! {
         biased; // A shutdown also ends the loop.
         _ = stopping.wait_for(|stop| *stop) => None,

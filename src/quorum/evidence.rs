@@ -18,6 +18,7 @@ use crate::controller::{DecisionRequest, LivenessEffect, ProbeVerdict, misplaced
 use crate::metadata::{MetadataBatch, MetadataImage, MetadataRecord};
 use crate::net::ProbeOutcome;
 use crate::types::probes::mark;
+use crate::types::tasks::boxed;
 use crate::types::{IncarnationId, NodeId, TopicIdPartition, tasks, time};
 
 /// Leaders that move at once.
@@ -142,7 +143,7 @@ impl ControllerLoop {
         if now.saturating_duration_since(last_sign) >= pause {
             self.last_sign = Some(now);
             // An error means that Raft has stopped.
-            tasks::spawn(async move { raft.trigger().heartbeat().await });
+            tasks::spawn(boxed(async move { raft.trigger().heartbeat().await }));
         }
     }
 
@@ -167,13 +168,13 @@ impl ControllerLoop {
                 LivenessEffect::Probe { node_id, incarnation } => {
                     let probe = self.probe(node_id, incarnation);
                     let events = self.tools.events.clone();
-                    tasks::spawn(async move {
+                    tasks::spawn(boxed(async move {
                         let verdict = probe.await;
                         if let Some(events) = events.upgrade() {
                             let probed = Event::Probed { node_id, incarnation, verdict };
                             let _ = events.send(probed).await;
                         }
-                    });
+                    }));
                 }
                 LivenessEffect::Fence { node_id, broker_epoch, cause } => {
                     // A fence in steps stays queued for a while, and the evidence keeps coming.
@@ -208,13 +209,13 @@ impl ControllerLoop {
         info!(%dead, "active controller is down; starting an election");
         let Timing { heartbeat, election_max, .. } = self.tools.timing;
         let raft = self.tools.raft.clone();
-        tasks::spawn(async move {
+        tasks::spawn(boxed(async move {
             tasks::sleep(election_max + heartbeat * rank).await;
             if raft.server_metrics().borrow_watched().vote == vote {
                 // Raft refuses by itself while a lease holds. An error means that it has stopped.
                 let _ = raft.trigger().elect(true).await;
             }
-        });
+        }));
     }
 
     /// Asks at the address that the broker registered. The listener of a dying process accepts a connection and drops it

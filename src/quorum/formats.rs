@@ -19,6 +19,7 @@ use crate::metadata::security::SECURITY_LEVEL;
 use crate::metadata::{FORMAT_LEVEL_MAX, MetadataImage};
 use crate::protocol::ErrorCode;
 use crate::types::roles::Roles;
+use crate::types::tasks::boxed;
 use crate::types::{NodeId, RaftNodeId, tasks};
 
 /// An unregistered node stays a learner, so a learner counts only while it answers the leader.
@@ -94,7 +95,7 @@ impl Inner {
     pub(super) fn record_format_levels(&self) {
         let (mut images, mut stopping) = (self.images.clone(), self.stopping.subscribe());
         let path = self.config.directory.path().to_owned();
-        self.tasks.lock().push(tasks::spawn(async move {
+        self.tasks.lock().push(tasks::spawn(boxed(async move {
             let mut level = 1;
             loop {
                 level = tokio::select! {
@@ -110,6 +111,6 @@ impl Inner {
                     warn!(level, %error, "cannot record the format level in the identity file");
                 }
             }
-        }));
+        })));
     }
 }

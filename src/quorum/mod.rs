@@ -72,7 +72,7 @@ use crate::net::{Identity, Peers, Reply};
 use crate::protocol::native::{
     FormRequest, Frame, JoinRequest, Kind, NodeHello, QuorumStatus, WireError,
 };
-use crate::types::tasks::{self, JoinHandle, timeout};
+use crate::types::tasks::{self, JoinHandle, boxed, timeout};
 use crate::types::{HostPort, MetadataIndex, NodeId, RaftNodeId};
 
 pub use config::{QuorumConfig, Timing};
@@ -164,7 +164,7 @@ impl Quorum {
         identity: Arc<Identity>,
         peers: Peers,
     ) -> Result<Self, Error> {
-        tasks::spawn(reserve::keep(config.directory.path().to_owned()));
+        tasks::spawn(boxed(reserve::keep(config.directory.path().to_owned())));
         peers.scale_timeouts(config.timing.election_min);
         let quorum = Self::open_on(config, identity, Transport::Sockets(peers)).await?;
         quorum.inner.record_format_levels();

@@ -15,6 +15,7 @@ use super::controller_loop::ControllerLoop;
 use super::membership::members::{Planned, Present};
 use crate::controller::{ControllerCall, ControllerRequest, DecisionRequest, OperationRequest};
 use crate::metadata::MetadataImage;
+use crate::types::tasks::boxed;
 use crate::types::{NodeId, RaftNodeId, tasks};
 
 const INTERVAL: Duration = Duration::from_millis(200);
@@ -117,11 +118,11 @@ impl ControllerLoop {
         }
         self.removal_due = None;
         let (raft, under_way) = (self.tools.raft.clone(), self.begin_change());
-        tasks::spawn(async move {
+        tasks::spawn(boxed(async move {
             if raft.change_membership(ChangeMembers::RemoveNodes(gone), true).await.is_ok() {
                 info!("removed a decommissioned node from the quorum");
             }
             drop(under_way);
-        });
+        }));
     }
 }

@@ -13,6 +13,7 @@ use openraft_rt_tokio::TokioRuntime as Tokio;
 
 use super::network::REPLY_PATIENCE;
 use super::slow_disk::VOTE_TIMEOUT;
+use crate::types::tasks::boxed;
 use crate::types::time;
 
 #[derive(Debug)]
@@ -36,7 +37,7 @@ impl AsyncRuntime for CoarseRuntime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        Tokio::spawn(future)
+        Tokio::spawn(boxed(future))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

@@ -26,6 +26,7 @@ use crate::service::{
     AdminService, Authentication, BrokerService, Claim, NodeRule, Principal, RequestContext,
 };
 use crate::types::listener::ListenerName;
+use crate::types::tasks::boxed;
 use crate::types::time;
 
 /// How long a new connection may stay silent before its first four bytes, once half of the places are taken.
@@ -115,16 +116,18 @@ impl ClientServer {
                     if peers.is_none() {
                         throttle(&admitted).await;
                     }
-                    tokio::spawn(self.clone().serve_admitted(
+                    tokio::spawn(boxed(self.clone().serve_admitted(
                         incoming,
                         admitted,
                         peers,
                         silence_max,
-                    ));
+                    )));
                 }
                 (Err(limit), Some(peers)) => match peers.admit(address).await {
                     Some(place) => {
-                        tokio::spawn(self.clone().serve_if_peer(incoming, limit, peers, place));
+                        tokio::spawn(boxed(
+                            self.clone().serve_if_peer(incoming, limit, peers, place),
+                        ));
                     }
                     None => self.report_refusal(address, &limit),
                 },

@@ -38,6 +38,7 @@ use crate::protocol::native::{
 use crate::security::quota::{ConnectionMeter, OWN_CLIENT_ID, timed, timed_polls};
 use crate::security::sasl::NativeLogin;
 use crate::service::{BrokerService, RequestContext};
+use crate::types::tasks::boxed;
 use crate::types::{LeaderEpoch, TopicIdPartition, random};
 
 /// How clients of format level 1 introduce themselves.
@@ -99,12 +100,12 @@ async fn serve_calls(
 
     let (replies, mut to_write) = mpsc::channel::<Outgoing>(REPLIES_MAX);
     let mut writing = JoinSet::new();
-    writing.spawn(async move {
+    writing.spawn(boxed(async move {
         while let Some(outgoing) = to_write.recv().await {
             timeout(STALL_MAX, writer.write_frame(&outgoing.frame)).await??;
         }
         io::Result::Ok(())
-    });
+    }));
     let meter = operations.connection_meter(&context);
     let service = Service {
         operations,

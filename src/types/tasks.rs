@@ -1,6 +1,7 @@
 //! Tasks and timers of the control plane: tokio's, or those of the simulator in its builds.
 
 use std::future::Future;
+use std::pin::Pin;
 use std::time::{Duration, Instant};
 
 use super::time;
@@ -15,6 +16,25 @@ pub use tokio::{
 pub use super::simulation::{
     Elapsed, JoinHandle, Sleep, Timeout, sleep, sleep_until, spawn, spawn_blocking, timeout,
 };
+
+/// Erases the type of a future that is about to be spawned.
+///
+/// tokio compiles its task machinery four times for each type that it is given, each time with a copy of every `async fn`
+/// that the future awaits. With this, all tasks of one output type share one copy.
+#[inline]
+pub(crate) fn boxed<F: Future + Send + 'static>(
+    future: F,
+) -> Pin<Box<dyn Future<Output = F::Output> + Send>> {
+    Box::pin(future)
+}
+
+/// As [`boxed`], for a future that a runtime blocks on.
+#[inline]
+pub(crate) fn boxed_local<'a, F: Future + 'a>(
+    future: F,
+) -> Pin<Box<dyn Future<Output = F::Output> + 'a>> {
+    Box::pin(future)
+}
 
 /// Ends at `deadline`.
 #[cfg(not(feature = "simulation"))]

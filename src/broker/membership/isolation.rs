@@ -24,6 +24,7 @@ use super::visibility::Visibility;
 use crate::broker::partition::Partition;
 use crate::broker::registry::Registry;
 use crate::metadata::{MetadataImage, PartitionImage};
+use crate::types::tasks::boxed;
 use crate::types::{NodeId, time};
 
 /// How long this broker may take to get metadata that another one has.
@@ -121,14 +122,14 @@ impl Isolation {
             }
             asked += 1;
             let this = self.clone();
-            tokio::spawn(async move {
+            tokio::spawn(boxed(async move {
                 let asked = this.visibility.ask(&peer, 0, Duration::ZERO, this.session / 2);
                 let Some(index) = asked.await else { return };
                 let publication = &this.visibility.publication;
                 if timeout(NEWS_WAIT, publication.wait_applied(index)).await.is_ok() {
                     this.vouched.lock().insert(node_id, time::now());
                 }
-            });
+            }));
         }
         asked
     }

@@ -17,6 +17,7 @@ use crate::controller::ControllerReply;
 use crate::metadata::MetadataImage;
 use crate::net::Peers;
 use crate::protocol::native::{Kind, WaitAppliedReply, WaitAppliedRequest};
+use crate::types::tasks::boxed;
 use crate::types::{HostPort, MetadataIndex, NodeId};
 
 /// An answer waits no longer than this for slow brokers.
@@ -52,9 +53,9 @@ impl Visibility {
                 let (visibility, images) = (self.clone(), images.clone());
                 let node_id = broker.registration.node_id;
                 let peer = broker.registration.endpoints.peer.clone();
-                tokio::spawn(timeout_at(deadline, async move {
+                tokio::spawn(boxed(timeout_at(deadline, async move {
                     visibility.wait_for(node_id, peer, images, index).await;
-                }))
+                })))
             })
             .collect();
         let mut everywhere = true;

@@ -14,6 +14,7 @@ use crate::broker::Broker;
 use crate::broker::client_metrics::ClientMetrics;
 use crate::broker::partition::Partition;
 use crate::broker::share::Shares;
+use crate::types::tasks::boxed;
 
 /// Cheap to clone: all clones count together.
 #[derive(Debug, Clone, Default)]
@@ -32,10 +33,10 @@ impl WorkloadMetrics {
         let series_max = broker.settings.series_max;
         self.series_max.store(series_max, Ordering::Relaxed);
         let (topics, registry) = (self.topics.clone(), Arc::downgrade(&broker.registry));
-        broker.data.spawn(async move { topics.keep_sizes(registry, series_max).await });
+        broker.data.spawn(boxed(async move { topics.keep_sizes(registry, series_max).await }));
         if series_max > 0 {
             let (lag, weak) = (self.lag.clone(), Arc::downgrade(broker));
-            broker.data.spawn(async move { lag.keep(weak, series_max).await });
+            broker.data.spawn(boxed(async move { lag.keep(weak, series_max).await }));
         }
     }
 

@@ -8,6 +8,7 @@ use tokio::task::block_in_place;
 use super::Partition;
 use super::state::State;
 use crate::broker::disk_watch::{self, PATIENCE, TICK};
+use crate::types::tasks::boxed;
 
 /// A mutex whose waiters do not keep a worker of a watched runtime from its other tasks.
 pub(super) struct StateLock(Mutex<State>);
@@ -51,11 +52,11 @@ impl Partition {
             return call(self);
         }
         let partition = self.clone();
-        tokio::spawn(async move {
+        tokio::spawn(boxed(async move {
             while partition.is_blocked() {
                 tokio::time::sleep(TICK).await;
             }
             call(&partition);
-        });
+        }));
     }
 }

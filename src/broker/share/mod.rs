@@ -35,6 +35,7 @@ use crate::protocol::native::{
     DeadLettersReply, DeadLettersRequest, Frame, Kind, OffsetQuery, PartitionError,
     ShareStateReply, WireError,
 };
+use crate::types::tasks::boxed;
 use crate::types::{LeaderEpoch, Offset, TopicIdPartition, time};
 
 /// Share-partitions that one broker keeps in memory. Each has a task.
@@ -110,7 +111,7 @@ impl Broker {
         let shared =
             cache.groups.entry(group.clone()).or_default().entry(id).or_insert_with(|| {
                 let shared = SharePartition::new(group.clone(), partition);
-                self.data.spawn(persistence::keep(Arc::downgrade(self), shared.clone()));
+                self.data.spawn(boxed(persistence::keep(Arc::downgrade(self), shared.clone())));
                 cache.count += 1;
                 shared
             });

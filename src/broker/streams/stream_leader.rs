@@ -33,6 +33,7 @@ use crate::protocol::native::{
     AckedPartition, Frame, FrameHeader, Kind, NodeHello, PushEntry, PushEvent, ReplicaAck,
     ReplicaPush, ReplicaSubscribe, Subscription,
 };
+use crate::types::tasks::boxed;
 use crate::types::{MetadataIndex, NodeId};
 
 /// Bytes of batches in one frame, give or take one batch.
@@ -399,10 +400,10 @@ impl Stream {
             Turn::UpTo { size, .. } => size.min(size_max),
             Turn::NotBefore(wait) => {
                 let outbox = self.outbox.clone();
-                tokio::spawn(async move {
+                tokio::spawn(boxed(async move {
                     tokio::time::sleep(wait).await;
                     outbox.mark(slot);
-                });
+                }));
                 return None;
             }
         };

@@ -25,6 +25,7 @@ use crate::metadata::MetadataImage;
 use crate::net;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{Kind, Marker, WriteMarkersReply, WriteMarkersRequest};
+use crate::types::tasks::boxed;
 use crate::types::{LeaderEpoch, NodeId, TopicIdPartition, TopicPartition};
 
 /// Markers in one request.
@@ -239,7 +240,7 @@ impl Sender {
                     given_up: self.given_up,
                     markers,
                 };
-                self.in_flight.spawn(call(broker.clone(), *leader, items, request));
+                self.in_flight.spawn(boxed(call(broker.clone(), *leader, items, request)));
             }
         }
         self.by_leader.retain(|_, queue| queue.in_flight > 0);
@@ -290,7 +291,7 @@ async fn write(
     if leader == broker.node_id() {
         // An append may hang: it holds up nobody but this task.
         let broker = broker.clone();
-        let written = tokio::spawn(async move { broker.write_markers_of(request).await });
+        let written = tokio::spawn(boxed(async move { broker.write_markers_of(request).await }));
         return Ok(written.await.unwrap_or_default());
     }
     let answer = broker.call_peer(leader, Kind::WriteMarkers, &request, CALL_TIMEOUT).await;
@@ -300,7 +301,7 @@ async fn write(
 /// Has the coordinator write down that the transaction is over.
 fn complete(job: Job, broker: &Arc<Broker>) {
     let (broker, job) = (Arc::downgrade(broker), Arc::new(job));
-    tokio::spawn(async move {
+    tokio::spawn(boxed(async move {
         while let Some(broker) = broker.upgrade() {
             let ended = job.clone();
             let shards = &broker.coordinators.transactions;
@@ -314,7 +315,7 @@ fn complete(job: Job, broker: &Arc<Broker>) {
                 Err(_) => sleep(RETRY).await,
             }
         }
-    });
+    }));
 }
 
 #[cfg(test)]

@@ -26,6 +26,7 @@ use super::error::Failure;
 use super::output::{Output, say, warn};
 use crate::client::{Client, NewTopic, Protocol};
 use crate::node::StopSignals;
+use crate::types::tasks::boxed_local;
 
 pub(super) fn run(args: &BenchArgs) -> Result<(), Failure> {
     let plan = Plan::new(args).map_err(Failure::usage)?;
@@ -34,7 +35,7 @@ pub(super) fn run(args: &BenchArgs) -> Result<(), Failure> {
         .enable_all()
         .build()
         .map_err(|error| Failure::refused(format!("cannot start threads: {error}")))?;
-    let done = runtime.block_on(bench(args, &plan));
+    let done = runtime.block_on(boxed_local(bench(args, &plan)));
     runtime.shutdown_background();
     done
 }

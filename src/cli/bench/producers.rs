@@ -15,6 +15,7 @@ use super::plan::Plan;
 use super::schedule::{Schedule, Step};
 use super::tally::Tally;
 use crate::client::{Client, Error, Observer, Producer, Record};
+use crate::types::tasks::boxed_local;
 
 /// Limits the wake-ups at high rates. A record is sent up to this much after it is due.
 const SLEEP_MIN: Duration = Duration::from_micros(200);
@@ -68,7 +69,7 @@ pub(super) fn start(
             stamp: run.map(|run| Stamp { run, producer: index, sequence: 0, due_ns: 0 }),
             tally: tally.clone(),
         };
-        threads.spawn_blocking(move || Handle::current().block_on(generator.run()));
+        threads.spawn_blocking(move || Handle::current().block_on(boxed_local(generator.run())));
     }
     threads
 }

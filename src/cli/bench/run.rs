@@ -21,6 +21,7 @@ use crate::cli::error::Failure;
 use crate::cli::output::{count, say};
 use crate::client::{Client, ClientConfig, Error, OffsetQuery, Security, StartAt};
 use crate::node::StopSignals;
+use crate::types::tasks::boxed;
 use crate::types::{Offset, random};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -118,10 +119,13 @@ pub(super) async fn run(
     let mut consumers = JoinSet::new();
     for reader in readers {
         match is_e2e {
-            true => consumers.spawn(reader.verify(tally.clone(), receipts.clone())),
-            false => {
-                consumers.spawn(reader.count(tally.clone(), plan.limit, plan.warmup, plan.timeout))
-            }
+            true => consumers.spawn(boxed(reader.verify(tally.clone(), receipts.clone()))),
+            false => consumers.spawn(boxed(reader.count(
+                tally.clone(),
+                plan.limit,
+                plan.warmup,
+                plan.timeout,
+            ))),
         };
     }
     let producers = producers::start(plan, sources, &tally, is_e2e.then_some(run));

@@ -54,6 +54,7 @@ use super::output::{Output, Progress, count, say};
 use super::report_html;
 use crate::checker::{self, Begin, Event};
 use crate::client::{Client, ClientConfig, Protocol, Security};
+use crate::types::tasks::boxed;
 use crate::types::{random, time};
 
 /// Inject faults into a cluster under load and check the clients' history
@@ -378,7 +379,7 @@ async fn torment(
     let load = Load::start(plan, recorder.clone()).await?;
     let watched = topics.iter().filter_map(|(name, key)| Some((name.clone(), (*key)?)));
     let watcher = Client::connect_secured(config, &security).await?;
-    let watching = tokio::spawn(watch::watch(watcher, watched.collect(), recorder.clone()));
+    let watching = tokio::spawn(boxed(watch::watch(watcher, watched.collect(), recorder.clone())));
     let broken = break_until_end(args, seed, victim, kinds, &load, &client, &mut interrupts).await;
     victim.calm();
     say("healed; reading everything back");

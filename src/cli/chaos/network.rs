@@ -20,6 +20,7 @@ use tokio::time::sleep;
 
 use crate::cli::dev::apart;
 use crate::cli::error::Failure;
+use crate::types::tasks::boxed;
 
 /// Between two looks whether a node is back.
 const RETRY: Duration = Duration::from_millis(20);
@@ -66,7 +67,7 @@ impl Network {
                     proxy.seen_at
                 ))
             })?;
-            proxies.spawn(proxy.run(listener));
+            proxies.spawn(boxed(proxy.run(listener)));
         }
         Ok(Self { links, _proxies: Arc::new(proxies) })
     }
@@ -158,13 +159,13 @@ impl Proxy {
         }
         let (read, write) = stream.into_split();
         let (node_read, node_write) = node.into_split();
-        connections.spawn(async move {
+        connections.spawn(boxed(async move {
             // Either end ends both.
             tokio::select! {
                 () = pump(read, node_write, there) => {}
                 () = pump(node_read, write, back) => {}
             }
-        });
+        }));
         false
     }
 }

@@ -23,6 +23,7 @@ use crate::cli::error::Failure;
 use crate::client::{Client, Protocol};
 use crate::controller::ControllerRequest;
 use crate::protocol::native::{QuorumMember, QuorumStatus};
+use crate::types::tasks::boxed;
 use crate::types::{NodeId, time};
 
 /// How much longer each chunk of bytes takes on a slow link: longer than a heartbeat, shorter than a session.
@@ -121,7 +122,7 @@ impl Victim {
         let mut actions = JoinSet::new();
         for &id in ids {
             let ground = self.ground.clone();
-            actions.spawn(async move {
+            actions.spawn(boxed(async move {
                 match ground {
                     Ground::Own(own) => own.act(act, id).await,
                     Ground::Foreign { commands } => {
@@ -129,7 +130,7 @@ impl Victim {
                         blocking(move || run(&command.replace("{}", &id.to_string()))).await
                     }
                 }
-            });
+            }));
         }
         let mut all_done = Ok(());
         while let Some(done) = actions.join_next().await {

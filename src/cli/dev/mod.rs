@@ -27,6 +27,7 @@ use super::error::Failure;
 use super::lifeline;
 use super::output::{Output, columns};
 use crate::types::text::shell_quote;
+use crate::types::tasks::boxed_local;
 
 /// Run a local cluster, and kill or pause its nodes
 #[derive(Debug, Args)]
@@ -116,7 +117,7 @@ pub(super) fn run(args: DevArgs) -> Result<(), Failure> {
         if args.exit_with_parent {
             lifeline::hold();
         }
-        return runtime.block_on(supervisor::run(layout, args.output));
+        return runtime.block_on(boxed_local(supervisor::run(layout, args.output)));
     };
     let request = match command {
         DevCommand::Status => Request::new(Command::Status, None),
@@ -129,10 +130,10 @@ pub(super) fn run(args: DevArgs) -> Result<(), Failure> {
             Request { shift_s, ..Request::new(Command::Clock, Some(id)) }
         }
     };
-    let reply = runtime.block_on(async {
+    let reply = runtime.block_on(boxed_local(async {
         let mut supervisor = control::find(args.data.as_deref()).await?;
         supervisor.ask(&request).await
-    })?;
+    }))?;
     if let Some(refused) = reply.refused {
         return Err(Failure::refused(refused));
     }

@@ -22,6 +22,7 @@ use super::secure::{self, Probe};
 use crate::cli::error::Failure;
 use crate::cli::output::{Output, count, say, table};
 use crate::node::StopSignals;
+use crate::types::tasks::boxed;
 use crate::types::text::shell_quote;
 use crate::types::time;
 
@@ -45,7 +46,7 @@ pub(super) async fn run(mut layout: Layout, output: Output) -> Result<(), Failur
     let (news, events) = mpsc::channel(64);
     let children = layout.ids().map(Child::new).collect();
     let states = watch::Sender::default();
-    tokio::spawn(Gateway::new(states.subscribe(), tls, news.clone()).serve(web));
+    tokio::spawn(boxed(Gateway::new(states.subscribe(), tls, news.clone()).serve(web)));
     let waiting = Vec::new();
     let mut supervisor =
         Supervisor { layout, program, children, news, waiting, output, console, states };
@@ -118,7 +119,7 @@ impl Supervisor {
                 _ = signals.stop.recv() => return Ok(()),
                 _ = signals.child.recv() => self.on_child_ended(all_were_ready)?,
                 Ok((stream, _)) = listener.accept() => {
-                    tokio::spawn(serve(Connection::new(stream), self.news.clone()));
+                    tokio::spawn(boxed(serve(Connection::new(stream), self.news.clone())));
                 }
                 Some(event) = events.recv() => match event {
                     Event::Ready { id, generation } => self.on_ready(id, generation),
@@ -153,13 +154,13 @@ impl Supervisor {
         child.start(&self.program, &self.layout)?;
         let (id, generation, news) = (child.id, child.generation, self.news.clone());
         let admin_port = self.layout.admin(id);
-        tokio::spawn(async move {
+        tokio::spawn(boxed(async move {
             match probe {
                 Some(probe) => wait_until_ready_over_tls(admin_port, probe).await,
                 None => wait_until_ready(admin_port).await,
             }
             let _ = news.send(Event::Ready { id, generation }).await;
-        });
+        }));
         Ok(())
     }
 

@@ -30,6 +30,7 @@ use crate::protocol::kafka::{
 };
 use crate::protocol::native::{Frame, Kind, Purpose, WireError};
 use crate::types::HostPort;
+use crate::types::tasks::boxed;
 
 /// Of ApiVersions: every broker knows it.
 const HANDSHAKE_VERSION: i16 = 0;
@@ -77,7 +78,13 @@ impl Dialect for KafkaDialect {
             let translator = Translator { versions, topics: self.topics.clone() };
             let (requests, queue) = mpsc::channel(Limits::DEFAULT.calls_max);
             let (answers, replies) = mpsc::channel(Limits::DEFAULT.calls_max);
-            tokio::spawn(speak(stream, translator, queue, answers, self.suspects_sasl.clone()));
+            tokio::spawn(boxed(speak(
+                stream,
+                translator,
+                queue,
+                answers,
+                self.suspects_sasl.clone(),
+            )));
             Ok(((requests, replies), lifetime))
         })
     }

@@ -26,6 +26,7 @@ use super::metadata::Cluster;
 use super::partitioner::{Sticky, partition_of_key};
 use super::{Error, ProducerConfig};
 use crate::protocol::native::TopicView;
+use crate::types::tasks::boxed;
 use crate::types::{Offset, TimestampMs, random, time};
 
 /// A record to write.
@@ -236,7 +237,7 @@ impl Producer {
     pub async fn flush(&self) {
         let mut flushes = tokio::task::JoinSet::new();
         for queue in self.queues() {
-            flushes.spawn(async move { queue.flush().await });
+            flushes.spawn(boxed(async move { queue.flush().await }));
         }
         while flushes.join_next().await.is_some() {}
     }

@@ -26,6 +26,7 @@ use crate::protocol::native::{
 };
 use crate::record::{BatchBuilder, BatchHeader};
 use crate::types::Backoff;
+use crate::types::tasks::boxed;
 
 /// How long a broker may wait for its replicas before it answers.
 const BROKER_WAIT_MAX: Duration = Duration::from_secs(30);
@@ -113,7 +114,7 @@ impl PartitionSender {
             resends: VecDeque::new(),
             backoff: BACKOFF,
         };
-        tokio::spawn(sender.run());
+        tokio::spawn(boxed(sender.run()));
     }
 
     async fn run(mut self) {

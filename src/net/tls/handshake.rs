@@ -20,6 +20,7 @@ use super::read_ahead::ReadAhead;
 use super::settings::MAPPING_RULES;
 use super::{Session, Tls};
 use crate::net::mismatch::{explain_close, is_close};
+use crate::types::tasks::boxed;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a refused client has to read the alert.
@@ -115,6 +116,6 @@ pub(in crate::net) async fn off_thread<T: Send + 'static>(
     });
     let runtime = RUNTIME.as_ref().map_err(|error| io::Error::other(error.to_string()))?;
     let mut task = JoinSet::new();
-    task.spawn_on(handshake, runtime.handle());
+    task.spawn_on(boxed(handshake), runtime.handle());
     task.join_next().await.expect("one task was spawned")?
 }

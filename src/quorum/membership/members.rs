@@ -26,6 +26,7 @@ use crate::quorum::Inner;
 use crate::quorum::controller_loop::{Answer, Answering, ControllerLoop, Unanswered};
 use crate::quorum::raft::{Member, Raft, TypeConfig};
 use crate::quorum::transport::Transport;
+use crate::types::tasks::boxed;
 use crate::types::{NodeId, RaftNodeId, tasks, time};
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -209,20 +210,20 @@ impl ControllerLoop {
     /// Whoever agrees now also agrees without the old membership, so no majority has to be looked for.
     fn finish_change(&mut self, voters: BTreeSet<RaftNodeId>) {
         let (raft, under_way) = (self.tools.raft.clone(), self.begin_change());
-        tasks::spawn(async move {
+        tasks::spawn(boxed(async move {
             info!(voters = node_ids(&raft, &voters), "completing an interrupted change of voters");
             if let Err(reason) = set_voters(&raft, voters).await {
                 warn!(reason, "change of voters failed; retrying");
             }
             drop(under_way);
-        });
+        }));
     }
 
     fn replace_lost_voters(&mut self) {
         let Some((present, voters)) = self.voters_without_lost() else { return };
         let may_vote = self.check_may_vote(&Vec::from_iter(&voters - &present.voters));
         let (raft, under_way) = (self.tools.raft.clone(), self.begin_change());
-        tasks::spawn(async move {
+        tasks::spawn(boxed(async move {
             info!(voters = node_ids(&raft, &voters), "replacing a voter that lost its disk");
             let replaced = match may_vote.await.and(present.check_majorities(&voters).await) {
                 Ok(()) => set_voters(&raft, voters).await,
@@ -232,7 +233,7 @@ impl ControllerLoop {
                 warn!(reason, "voter replacement failed; retrying");
             }
             drop(under_way);
-        });
+        }));
     }
 
     /// The quorum, and its voters after one replacement; `None` when none is due.
@@ -299,7 +300,7 @@ impl ControllerLoop {
             Planned::Nothing | Planned::Leader(_) => Vec::new(),
         });
         let (raft, under_way) = (self.tools.raft.clone(), self.begin_change());
-        tasks::spawn(async move {
+        tasks::spawn(boxed(async move {
             let answer = match may_vote.await {
                 Ok(()) => carry_out(&raft, &present, change).await,
                 Err(reason) => Ok(Err(Refusal::new(ErrorCode::InvalidRequest, reason))),
@@ -307,7 +308,7 @@ impl ControllerLoop {
             // Whoever hears it may ask for the next change at once.
             drop(under_way);
             report(answer);
-        });
+        }));
     }
 }
 
@@ -529,10 +530,10 @@ impl Present {
                 continue;
             };
             let transport = self.transport.clone();
-            probes.push(tasks::spawn(async move {
+            probes.push(tasks::spawn(boxed(async move {
                 let outcome = transport.probe(&peer, PROBE_TIMEOUT).await;
                 matches!(outcome, ProbeOutcome::Alive(_)).then_some(id)
-            }));
+            })));
         }
         let mut there = BTreeSet::from([self.me]);
         for probe in probes {

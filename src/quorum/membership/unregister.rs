@@ -15,6 +15,7 @@ use crate::net::ProbeOutcome;
 use crate::protocol::ErrorCode;
 use crate::quorum::Inner;
 use crate::quorum::controller_loop::{Answer, Answering, ControllerLoop, Event, Unanswered};
+use crate::types::tasks::boxed;
 use crate::types::{HostPort, NodeId, RaftNodeId, tasks};
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -45,7 +46,7 @@ impl ControllerLoop {
         };
         let (raft, transport) = (self.tools.raft.clone(), self.tools.transport.clone());
         let under_way = self.begin_change();
-        tasks::spawn(async move {
+        tasks::spawn(boxed(async move {
             let runs = match transport.probe(&peer, PROBE_TIMEOUT).await {
                 ProbeOutcome::Alive(who) => who.node_id == node_id,
                 ProbeOutcome::Refused => false,
@@ -62,7 +63,7 @@ impl ControllerLoop {
             };
             drop(under_way);
             let _ = answering.send(answer);
-        });
+        }));
     }
 
     fn learner_of(

@@ -12,6 +12,7 @@ use crate::net::{Caller, KafkaClients, Stream};
 use crate::server::kafka::{self, ControllerListener, Front};
 use crate::service::{Authentication, Principal, RequestContext};
 use crate::types::listener::ListenerName;
+use crate::types::tasks::boxed;
 
 /// Serves the clients of one controller listener, away from the runtime of the quorum.
 struct ControllerClients {
@@ -34,12 +35,12 @@ impl ClientServer {
 
 impl KafkaClients for ControllerClients {
     fn adopt(self: Arc<Self>, stream: Stream, caller: Caller, first: Vec<u8>) {
-        self.runtime.clone().spawn(async move {
+        self.runtime.clone().spawn(boxed(async move {
             match stream.rehome() {
                 Ok(stream) => self.serve(stream, caller, &first).await,
                 Err(error) => debug!(peer = %caller.address, %error, "a client's connection ended"),
             }
-        });
+        }));
     }
 }
 

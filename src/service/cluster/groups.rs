@@ -16,6 +16,7 @@ use crate::client::share_groups::{ShareProgress, is_share};
 use crate::client::{Admin, OffsetQuery};
 use crate::protocol::ErrorCode;
 use crate::service::{AclOperation, RequestContext, Resource};
+use crate::types::tasks::boxed;
 use crate::types::text::count;
 use crate::types::{Offset, TopicPartition};
 
@@ -252,10 +253,10 @@ async fn end_offsets(
             && let Some((topic, partitions)) = by_topic.pop_first()
         {
             let admin = admin.clone();
-            requests.spawn(async move {
+            requests.spawn(boxed(async move {
                 let found = admin.list_offsets(&topic, &partitions, OffsetQuery::Latest).await;
                 (topic, found)
-            });
+            }));
         }
         match requests.join_next().await {
             Some(Ok((topic, Ok(found)))) => {

@@ -17,6 +17,7 @@ use crate::metadata::config::MOVE_RATE;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::DescribeLogDirsResult;
 use crate::service::{AclOperation, RequestContext, Resource};
+use crate::types::tasks::boxed;
 use crate::types::{ConfigResource, HostPort, NodeId};
 
 pub(super) struct BrokerDirs {
@@ -128,7 +129,7 @@ impl ClusterService {
             let known = reachable.brokers.get(&broker.node_id).unwrap_or(broker);
             let (admin, node, address) =
                 (admin.clone(), broker.node_id, known.endpoints.client.clone());
-            asked.spawn(async move { (node, admin.log_dirs(&address).await, address) });
+            asked.spawn(boxed(async move { (node, admin.log_dirs(&address).await, address) }));
         }
         let (mut found, mut failures) = (BTreeMap::new(), Vec::new());
         for (node, answer, address) in asked.join_all().await {

@@ -23,6 +23,7 @@ use crate::protocol::native::{
     AckedPartition, Frame, Kind, Purpose, PushEntry, PushEvent, ReplicaAck, ReplicaPush,
     ReplicaSubscribe, Subscription,
 };
+use crate::types::tasks::boxed;
 use crate::types::{Backoff, NodeId, TopicIdPartition, random};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -91,12 +92,12 @@ impl Stream {
             self.reconnect.notify_one();
             self.acks.mark(self.next_slot.fetch_add(1, Ordering::Relaxed));
             let stream = self.clone();
-            tokio::spawn(async move {
+            tokio::spawn(boxed(async move {
                 // It runs on to its next await once the disk responds, and may disturb the subscriptions.
                 let _ = blocked.await;
                 stream.state.lock().generation += 1;
                 stream.reconnect.notify_one();
-            });
+            }));
         }
     }
 

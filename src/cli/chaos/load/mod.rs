@@ -28,6 +28,7 @@ use self::share::ShareGroup;
 use super::recorder::Recorder;
 use crate::checker::{Event, KeyEnd};
 use crate::client::{Client, ClientConfig, Error, NewTopic, OffsetQuery, Security};
+use crate::types::tasks::boxed;
 
 /// Processes of each kind are numbered from here.
 const FIRST_CONSUMER: u32 = 1_000;
@@ -194,14 +195,14 @@ impl Load {
                     Workload::Register => load.write(register::run(tools)),
                     Workload::Map => load.write(map::put(tools)),
                     Workload::Admin => load.write(churn::run(tools)),
-                    Workload::Copy => _ = load.copiers.spawn(copy::run(tools)),
-                    Workload::Bank => _ = load.writers.spawn(bank::run(tools)),
+                    Workload::Copy => _ = load.copiers.spawn(boxed(copy::run(tools))),
+                    Workload::Bank => _ = load.writers.spawn(boxed(bank::run(tools))),
                 }
             }
             if workload == Workload::Queue {
                 for process in FIRST_CONSUMER..FIRST_CONSUMER + load.plan.consumers {
                     let tools = load.tools(process).await?;
-                    load.consumers.spawn(queue::follow(tools));
+                    load.consumers.spawn(boxed(queue::follow(tools)));
                 }
             }
             if workload == Workload::Share {
@@ -216,7 +217,7 @@ impl Load {
 
     /// What this process was told is in the history, whatever that was.
     fn write(&mut self, process: impl Future<Output = ()> + Send + 'static) {
-        self.writers.spawn(process.map(Ok));
+        self.writers.spawn(boxed(process.map(Ok)));
     }
 
     /// Each process has connections of its own.

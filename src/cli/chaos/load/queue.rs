@@ -11,6 +11,7 @@ use super::value::encode;
 use super::{PROCESS_STRIDE, Tools, Workload};
 use crate::checker::{Event, Outcome, Send};
 use crate::client::{Delivery, ProducerConfig, Record};
+use crate::types::tasks::boxed;
 
 /// A producer that waits for so many acknowledgements sends no more.
 const PENDING_MAX: usize = 4096;
@@ -40,7 +41,7 @@ pub(super) async fn produce(mut tools: Tools, workload: Workload) {
     let (pending, mut outcomes) = mpsc::channel::<Pending>(PENDING_MAX);
     let (recorder, acknowledged) = (tools.recorder.clone(), tools.acknowledged.clone());
     let topic = plan.topic(workload);
-    let waiting = tokio::spawn(async move {
+    let waiting = tokio::spawn(boxed(async move {
         // Of one partition, outcomes come in the order of the records.
         while let Some(Pending { value, begin_us, delivery }) = outcomes.recv().await {
             let outcome = delivery.await;
@@ -54,7 +55,7 @@ pub(super) async fn produce(mut tools: Tools, workload: Workload) {
             }
             recorder.record(&Event::Send(send));
         }
-    });
+    }));
     let period = Duration::from_secs(1) * plan.producers / plan.rate.max(1);
     let mut ticks = interval(period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Burst);

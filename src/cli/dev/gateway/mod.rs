@@ -34,6 +34,7 @@ pub(super) use self::upstream::NodeState;
 use self::upstream::Upstream;
 use super::supervisor::Event;
 use crate::admin::{BODY_SIZE_MAX, CONNECTIONS_MAX, console};
+use crate::types::tasks::boxed;
 
 /// On every response. It tells the console to show the buttons.
 const DEV_HEADER: &str = "kontiki-dev";
@@ -77,10 +78,10 @@ impl Gateway {
                 continue;
             };
             let gateway = gateway.clone();
-            tokio::spawn(async move {
+            tokio::spawn(boxed(async move {
                 gateway.serve_connection(stream).await;
                 drop(place);
-            });
+            }));
         }
     }
 

@@ -20,6 +20,7 @@ use tokio_rustls::TlsConnector;
 use super::Answer;
 use crate::admin::console;
 use crate::cli::dev::child::State;
+use crate::types::tasks::boxed;
 
 /// Longer than the admin port's own limit, so that its answer arrives.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(35);
@@ -152,7 +153,7 @@ async fn exchange(
 ) -> hyper::Result<Answer> {
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     // It ends when the sender and the response are dropped.
-    tokio::spawn(connection);
+    tokio::spawn(boxed(connection));
     let (mut head, body) = sender.send_request(request.clone().map(Full::new)).await?.into_parts();
     head.headers.remove(CONNECTION);
     Ok(Response::from_parts(head, Full::new(body.collect().await?.to_bytes())))

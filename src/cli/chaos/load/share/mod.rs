@@ -26,6 +26,7 @@ use crate::protocol::kafka::{
     Text,
 };
 use crate::types::random;
+use crate::types::tasks::boxed;
 
 /// The highest `share.delivery.count.limit` within Kafka's default bounds.
 const DELIVERIES_MAX: i16 = 10;
@@ -95,8 +96,8 @@ impl ShareGroup {
         let identity = Identity { group: group_id(&tools.plan), member };
         let (assign, assigned) = watch::channel(BTreeSet::new());
         let (plan, progress) = (tools.plan.clone(), self.progress.clone());
-        self.tasks.spawn(membership::keep(plan, identity.clone(), assign, progress.clone()));
-        self.tasks.spawn(consumer::run(tools, identity, assigned, progress));
+        self.tasks.spawn(boxed(membership::keep(plan, identity.clone(), assign, progress.clone())));
+        self.tasks.spawn(boxed(consumer::run(tools, identity, assigned, progress)));
     }
 
     /// Waits until the group has nothing more to deliver before `ends`, and stops the members.
