@@ -49,6 +49,7 @@ pub(in super::super) fn run(shared: &Compaction) {
         cleaner.report(shared);
         if let Some((log, dirt)) = chosen {
             cleaner.clean(shared, &log, &dirt, wall_ms());
+            cleaner.report(shared);
         }
     }
 }

@@ -486,7 +486,12 @@ fn a_damaged_log_is_left_alone_and_others_are_not() {
     let path = disk.partition_path("bad").join("00000000000000000000.log");
     let mut bytes = std::fs::read(&path).unwrap();
     bytes[70] ^= 1;
-    std::fs::write(&path, bytes).unwrap();
+    std::fs::write(&path, &bytes).unwrap();
+    // The cleaner polls a high watermark that is behind only every 15 seconds; a new config wakes it.
+    let settle = |log: &Arc<PartitionLog>| {
+        settle(log);
+        log.update_config(Arc::new(compacted(400)));
+    };
     settle(&bad);
     wait_until("it is known", || disk.dirs().watch_compaction()().uncleanable_logs == 1);
     settle(&good);
@@ -495,8 +500,30 @@ fn a_damaged_log_is_left_alone_and_others_are_not() {
     assert_eq!(bad.view().clean_end, 0);
     assert!(disk.dirs().offline().is_empty());
     // When its configs change, somebody may have done something about it.
+    bytes[70] ^= 1;
+    std::fs::write(&path, &bytes).unwrap();
     bad.update_config(Arc::new(compacted(400)));
-    wait_until("it was looked at again", || disk.dirs().watch_compaction()().passes > 0);
+    wait_until("it was looked at again", || bad.view().clean_end == active);
+}
+
+#[test]
+fn the_only_log_is_reported_as_uncleanable_without_further_writes() {
+    let disk = busy_disk();
+    let idle = TopicConfig { min_cleanable_dirty_ppm: 1_000_000, ..compacted(400) };
+    let log = disk.create("t", &idle);
+    for n in 0..20 {
+        put(&log, n, "k", Some(&n.to_string()));
+    }
+    settle(&log);
+    log.update_config(Arc::new(idle));
+    let figures = disk.dirs().watch_compaction();
+    wait_until("the cleaner has looked", || figures().dirtiest_percent == 100);
+    let path = disk.partition_path("t").join("00000000000000000000.log");
+    let mut bytes = std::fs::read(&path).unwrap();
+    bytes[70] ^= 1;
+    std::fs::write(&path, bytes).unwrap();
+    log.update_config(Arc::new(compacted(400)));
+    wait_until("it is reported", || figures().uncleanable_logs == 1);
 }
 
 #[test]
