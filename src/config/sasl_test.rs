@@ -1,8 +1,10 @@
 //! SASL settings as operators write them, and their mistakes.
 
 use std::fs;
+use std::sync::Arc;
 
 use super::{NodeSasl, Review, Sources};
+use crate::security::sasl::NoCredentials;
 use crate::types::listener::ListenerName;
 
 const BASE: &str = "node.id=1
@@ -22,7 +24,10 @@ fn load(text: &str, variables: &str) -> Result<NodeSasl, String> {
     let reviewed = Review::of(Sources { file: Some(file.path()), variables, overrides: &[] });
     assert!(!format!("{reviewed:?}").contains("hunter2"), "{reviewed:?}");
     let config = reviewed.1.map_err(|problems| problems.to_string())?;
-    Ok(config.sasl(&config.topology().unwrap()).unwrap())
+    let sasl = config.sasl(&config.topology().unwrap()).unwrap();
+    // Otherwise the login of an unknown user waits for the node's metadata.
+    sasl.shared.set_credentials(Arc::new(NoCredentials));
+    Ok(sasl)
 }
 
 async fn accepts(sasl: &NodeSasl, listener: &str, user: &str) -> bool {

@@ -72,7 +72,7 @@ impl Credentials for StoredCredentials {
     }
 }
 
-pub(super) struct NoCredentials;
+pub(crate) struct NoCredentials;
 
 impl Credentials for NoCredentials {
     fn scram(&self, _: &str, _: ScramMechanism) -> Option<ScramCredential> {

@@ -30,6 +30,8 @@ mod login_test;
 
 pub(crate) use authenticator::{Authenticator, Shared};
 pub(crate) use client::ClientLogin;
+#[cfg(test)]
+pub(crate) use credentials::NoCredentials;
 pub(crate) use credentials::StoredCredentials;
 pub(crate) use exchange::{
     Authenticated, ClientExchange, ClientMechanism, Failure, Mechanism, ServerExchange,
