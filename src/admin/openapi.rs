@@ -1,17 +1,14 @@
 //! `/v1/openapi.json`, made from the table of routes and the types of their handlers.
 
-use std::borrow::Cow;
-
 use hyper::StatusCode;
 use schemars::generate::SchemaSettings;
-use schemars::{JsonSchema, Schema, SchemaGenerator};
+use schemars::{JsonSchema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
 use super::call::Call;
 use super::output::{Json, Reply};
 use super::problem::ProblemDocument;
 use super::route::{ROUTES, Route};
-use crate::types::{LeaderEpoch, NodeId, PartitionEpoch};
 
 pub(super) async fn serve(_: Call, (): ()) -> Reply<Map<String, Value>> {
     Ok(Json(document()))
@@ -137,27 +134,6 @@ impl Description<'_> {
         }
     }
 }
-
-/// These are plain numbers in JSON.
-macro_rules! numbers {
-    ($($type:ty),*) => {$(
-        impl JsonSchema for $type {
-            fn inline_schema() -> bool {
-                true
-            }
-
-            fn schema_name() -> Cow<'static, str> {
-                i32::schema_name()
-            }
-
-            fn json_schema(generator: &mut SchemaGenerator) -> Schema {
-                i32::json_schema(generator)
-            }
-        }
-    )*};
-}
-
-numbers!(NodeId, LeaderEpoch, PartitionEpoch);
 
 #[cfg(test)]
 mod tests {

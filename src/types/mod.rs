@@ -20,6 +20,7 @@ pub mod random;
 mod resource;
 pub(crate) mod pattern;
 pub(crate) mod roles;
+mod schema;
 pub(crate) mod settings;
 #[cfg(feature = "simulation")]
 pub mod simulation;
