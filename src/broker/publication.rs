@@ -33,6 +33,7 @@ impl Publication {
         Self { image, applied: watch::channel(0).0, statics, group_settings, rates }
     }
 
+    #[inline]
     pub(super) fn image(&self) -> Arc<MetadataImage> {
         self.image.load_full()
     }

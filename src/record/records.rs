@@ -71,6 +71,7 @@ impl SizeLimits {
 
 /// Steps over the records of a body that may be of any size: `visit` sees their outlines, by index. Each of them can be
 /// taken apart, to its last header. What follows the last one is left in `body`.
+#[inline]
 pub(super) fn visit_outlines(
     header: &BatchHeader,
     body: &mut dyn BufRead,

@@ -171,6 +171,7 @@ impl Leader {
     }
 
     /// Before an append with acks=all.
+    #[inline]
     pub fn has_enough_replicas(&self) -> bool {
         self.isr.committed().len() >= self.min_isr()
     }
@@ -216,6 +217,7 @@ impl Leader {
     }
 
     /// The own log has grown, or more of it is on disk.
+    #[inline]
     pub fn on_log(&mut self, ends: LogEnds, context: Context<'_>) -> Effects {
         if ends.end > self.ends.end {
             for remote in &mut self.remotes {

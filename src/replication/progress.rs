@@ -72,6 +72,7 @@ impl Remote {
     }
 
     /// Reports within a session never go back.
+    #[inline]
     pub fn report(&mut self, ends: LogEnds) {
         let known = self.ends.unwrap_or_default();
         self.ends = Some(LogEnds {
@@ -101,6 +102,7 @@ impl Remote {
     }
 
     /// Starts the clocks if it had everything until the leader's log grew from `old_end` to `new_end`.
+    #[inline]
     pub fn on_append(&mut self, old_end: Offset, new_end: Offset, now: Instant) {
         if !self.is_behind(old_end) {
             self.caught_up_at = Some(now);

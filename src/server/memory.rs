@@ -53,6 +53,7 @@ impl SharedMemory {
     }
 
     /// Whether a buffer that had room for something of this size may be kept for the next.
+    #[inline]
     pub(super) fn may_keep(&self, size: usize) -> bool {
         size <= FREE_SIZE || size <= KEPT_SIZE && !self.is_scarce()
     }

@@ -63,6 +63,7 @@ impl Metrics {
         registry.register_collector(Box::new(self.latency.clone()));
     }
 
+    #[inline]
     pub(super) fn count_request(&self, api: Api, size: usize) {
         if let Some((_, counter)) = self.by_api.iter().find(|(counted, _)| *counted == api) {
             counter.inc();

@@ -23,6 +23,7 @@ impl EpochCache {
     }
 
     /// Says that `epoch` starts at `start`. Entries that contradict it are dropped.
+    #[inline]
     pub(super) fn assign(&mut self, epoch: LeaderEpoch, start: Offset) {
         if epoch < LeaderEpoch(0)
             || self.entries.last().is_some_and(|last| last.0 == epoch && last.1 <= start)

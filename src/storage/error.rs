@@ -27,6 +27,7 @@ pub enum Error {
 
 impl Error {
     /// For `map_err`: says what was tried on which file.
+    #[inline]
     pub(super) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self + use<> {
         let path = path.to_path_buf();
         move |source| Self::Io { action, path, source: Arc::new(source) }

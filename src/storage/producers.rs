@@ -73,6 +73,7 @@ pub(super) struct Producers {
 impl Producers {
     /// Decides about a batch whose offsets are not assigned yet: `Some` when it was appended before. `verification` is
     /// that of its producer.
+    #[inline]
     pub(super) fn check(
         &self,
         header: &BatchHeader,

@@ -23,6 +23,7 @@ impl Progress {
         Self { origin: now(), under_way: AtomicU32::new(0), moved: AtomicU64::new(0) }
     }
 
+    #[inline]
     pub(super) fn begin(&self) -> UnderWay<'_> {
         // The time first: whoever sees that something is under way sees a time that is not too old.
         if !self.is_under_way() {
@@ -55,6 +56,7 @@ impl Progress {
 }
 
 impl Drop for UnderWay<'_> {
+    #[inline]
     fn drop(&mut self) {
         self.0.moved();
         self.0.under_way.fetch_sub(1, Ordering::AcqRel);

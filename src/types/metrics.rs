@@ -58,6 +58,7 @@ impl Latency {
     }
 
     /// Runs `work` and observes its duration.
+    #[inline]
     pub(crate) fn time<T>(&self, work: impl FnOnce() -> T) -> T {
         let start = time::now();
         let result = work();

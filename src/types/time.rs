@@ -29,6 +29,7 @@ pub fn shift_wall_clock(by_ms: i64) {
 
 /// The monotonic clock.
 #[expect(clippy::disallowed_methods, reason = "the only place that reads the monotonic clock")]
+#[inline]
 pub fn now() -> Instant {
     #[cfg(feature = "simulation")]
     if let Some(now) = super::simulation::find_in_world(|world| world.now()) {

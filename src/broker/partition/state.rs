@@ -155,6 +155,7 @@ impl State {
         })
     }
 
+    #[inline]
     pub(super) fn needs_tick(&self) -> bool {
         !self.committed.is_empty()
             || !self.durable.is_empty()

@@ -85,6 +85,7 @@ impl Outbox {
     }
 
     /// Something to send at once.
+    #[inline]
     pub fn mark(&self, slot: u32) {
         let mut dirty = self.dirty.lock();
         dirty.now.push(slot);
@@ -101,6 +102,7 @@ impl Outbox {
     }
 
     /// Adds an entry to the next frame, if there is room. It is urgent if it has batches.
+    #[inline]
     pub(in crate::broker) fn stage(
         &self,
         entry: PushEntry,

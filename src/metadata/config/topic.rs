@@ -135,6 +135,7 @@ impl Default for TopicConfig {
 
 impl TopicConfig {
     /// How many in-sync replicas an acknowledgement of all needs, of a partition with so many replicas.
+    #[inline]
     pub fn min_isr(&self, replica_count: usize) -> usize {
         MinIsr(self.min_insync_replicas).of(replica_count)
     }

@@ -26,10 +26,12 @@ pub enum Records {
 macro_rules! numbers {
     ($($type:ty)*) => {$(
         impl Wire for $type {
+            #[inline]
             fn read(reader: &mut Reader) -> Result<Self, Error> {
                 Ok(Self::from_be_bytes(reader.array()?))
             }
 
+            #[inline]
             fn write(&self, writer: &mut Writer) {
                 writer.put(&self.to_be_bytes());
             }
@@ -40,10 +42,12 @@ macro_rules! numbers {
 numbers! { i8 i16 u16 i32 i64 f64 }
 
 impl Wire for bool {
+    #[inline]
     fn read(reader: &mut Reader) -> Result<Self, Error> {
         Ok(i8::read(reader)? != 0)
     }
 
+    #[inline]
     fn write(&self, writer: &mut Writer) {
         i8::from(*self).write(writer);
     }

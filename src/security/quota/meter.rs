@@ -226,6 +226,7 @@ impl Meter {
 }
 
 /// Charges the time of `work` to `request_percentage`.
+#[inline]
 pub(crate) fn timed<T>(meter: Option<&Meter>, work: impl FnOnce() -> T) -> T {
     let started = meter.map(|meter| (meter, meter.quotas.clock.now()));
     let result = work();

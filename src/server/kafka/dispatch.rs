@@ -38,6 +38,7 @@ pub(super) struct Call {
 }
 
 impl Call {
+    #[inline]
     pub(super) fn service(&self) -> &BrokerService {
         self.front.service()
     }

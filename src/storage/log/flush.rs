@@ -170,6 +170,7 @@ impl Flushed {
     }
 
     /// The flush has ended. True when the durable end moved.
+    #[inline]
     pub(in super::super) fn publish(&self) -> bool {
         let flush = self.log.flush.lock();
         flush.generation == self.generation && self.log.raise_durable_end(self.end_offset)

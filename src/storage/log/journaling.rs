@@ -140,6 +140,7 @@ impl PartitionLog {
     }
 
     /// Copies the bytes that are not durable yet into the frame with this sequence number.
+    #[inline]
     pub(in super::super) fn copy_to_journal(
         self: &Arc<Self>,
         dir: &LogDir,

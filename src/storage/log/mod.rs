@@ -200,6 +200,7 @@ impl PartitionLog {
         self.end_offset.load(Ordering::Acquire)
     }
     /// Everything below counts as stored: `end_offset` itself in page-cache mode, what is on disk in fsync mode.
+    #[inline]
     pub fn durable_end_offset(&self) -> Offset {
         if self.is_page_cache() {
             self.end_offset()

@@ -28,6 +28,7 @@ impl PartitionLog {
     }
 
     /// As last given to [`LogDirs::set_blocked`](crate::storage::LogDirs::set_blocked) for its directory.
+    #[inline]
     pub(crate) fn blocked_for(&self) -> Duration {
         Duration::from_millis(self.dir.load().blocked_ms.load(Ordering::Relaxed))
     }

@@ -201,6 +201,7 @@ impl Segment {
         }
     }
 
+    #[inline]
     pub(super) fn size(&self) -> u64 {
         self.state.lock().size
     }
@@ -210,6 +211,7 @@ impl Segment {
     }
 
     /// Its size and next offset at one moment.
+    #[inline]
     pub(super) fn end(&self) -> (u64, Offset) {
         let state = self.state.lock();
         (state.size, state.next_offset)
@@ -268,6 +270,7 @@ impl Segment {
     }
 
     /// The `.log` file, if it is open.
+    #[inline]
     pub(super) fn find_open_file(&self) -> Option<Arc<File>> {
         self.file.lock().clone()
     }
