@@ -3,13 +3,33 @@
 .PHONY: run test lint upgrade-test test-disk test-namespaces power-loss kill-rounds damage quiet-run check fix raft-test cluster chaos failover kafka-power-loss bench bench-groups bench-storage bench-compaction fuzz fuzz-target doc clean crash start-time sim drill share-drill compat exactly-once
 
 # Three nodes on localhost, in the foreground. Ctrl-C stops them. `make run ARGS="--ephemeral"`.
-run:
+run: toolchain
+	@[ -x '$(or $(CARGO_TARGET_DIR),target)/release/kontiki' ] || \
+	echo 'The first build takes about 5 minutes on two cores, and 4 GB of memory. Later starts take a second.' >&2
 	cargo run --release --locked -- dev $(ARGS)
 
+# Stops with one sentence if Rust is missing or too old, or the C compiler is missing.
+RUST_MIN = $(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
+RUST_FOUND = $(shell cargo --version >/dev/null 2>&1 && rustc --version 2>/dev/null | cut -d' ' -f2)
+RUST_OLDER = $(shell printf '%s\n' $(RUST_MIN) $(RUST_FOUND) | sort -s -t. -k1,1n -k2,2n | head -n 1)
+.PHONY: toolchain
+toolchain:
+	$(if $(RUST_FOUND),,$(error Kontiki needs Rust $(RUST_MIN) or later: install it from https://rustup.rs))
+	$(if $(filter $(RUST_MIN),$(RUST_OLDER)),,$(error Kontiki needs Rust $(RUST_MIN) or later and found $(RUST_FOUND): run 'rustup update stable'))
+	$(if $(shell $(CC) --version 2>/dev/null),,$(error Kontiki needs a C compiler and '$(CC)' does not run: install build-essential or Xcode's command line tools))
+
+# Many tests wait for a disk or a time-out, so two more run at a time than there are cores.
+export RUST_TEST_THREADS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN 2>/dev/null || echo 2) + 2)))
+
 # Every test: units, properties, tidy, raft-tests, the cluster of real processes, examples, doc tests, and some seeds.
-test:
+test: toolchain
 	cargo test --locked --no-fail-fast $(ARGS)
 	cargo test --locked --features simulation --test sim
+
+# The unit tests of `storage` and the layers below it, without compiling the rest. `make unit-lower ARGS=storage::journal`.
+.PHONY: unit-lower
+unit-lower:
+	cargo test --locked --lib --features lower-layers $(ARGS)
 
 # rustfmt and clippy on the files added since 57761fd, tests included. Any warning fails.
 lint:
@@ -34,7 +54,7 @@ upgrade-test:
 	cargo test --locked --test upgrade -- rolling:: --test-threads 1 --nocapture $(ARGS)
 
 # Whole clusters in one thread, in virtual time: N seeds from SEED on; SEED alone runs one and tells what happened.
-SIM = nice cargo test --locked --config profile.dev.opt-level=2 --features simulation --test sim
+SIM = nice cargo test --locked --config profile.dev.package.kontiki.opt-level=2 --features simulation --test sim
 sim:
 	SEED=$(SEED) N=$(if $(SEED),$(N),$(or $(N),20000)) $(SIM)
 
