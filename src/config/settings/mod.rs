@@ -62,8 +62,10 @@ impl Settings {
         let sizing = Sizing::read(reader);
         let min_isr = reader.optional(MIN_ISR, 1..=INT_MAX);
         let broker = BrokerSettings::read(reader);
-        // A few settings are read here as well as for a field.
-        reader.problems.retain(|problem| !problems.contains(problem));
+        // A few settings are read here as well as for a field, whose message may be worded otherwise.
+        let subject = |problem: &String| problem.split(": ").next().map(str::to_owned);
+        let reported = Vec::from_iter(problems.iter().map(subject));
+        reader.problems.retain(|problem| !reported.contains(&subject(problem)));
         problems.append(&mut reader.problems);
         if !problems.is_empty() {
             return Err(Problems(problems));

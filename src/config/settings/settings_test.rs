@@ -91,7 +91,9 @@ fn each_subject_refuses_values_outside_its_range() {
 #[test]
 fn a_problem_is_reported_once() {
     let config = load(&[]).unwrap();
-    for key in [NUM_PARTITIONS, MIN_ISR, "telemetry.max.bytes", "group.streams.max.size"] {
+    for key in
+        [NUM_PARTITIONS, DURABILITY, MIN_ISR, "telemetry.max.bytes", "group.streams.max.size"]
+    {
         assert_eq!(load(&[(key, "0")]).unwrap_err().0.len(), 1, "{key}");
         assert_eq!(changed(&config, &[(key, WRONG)]).unwrap_err().0.len(), 1, "{key}");
     }
