@@ -5,7 +5,7 @@
 # Three nodes on localhost, in the foreground. Ctrl-C stops them. `make run ARGS="--ephemeral"`.
 run: toolchain
 	@[ -x '$(or $(CARGO_TARGET_DIR),target)/release/kontiki' ] || \
-	echo 'The first build takes about 5 minutes on two cores, and 4 GB of memory. Later starts take a second.' >&2
+	echo 'The first build takes about 6 minutes on two cores, and 4 GB of memory. Later starts take a second.' >&2
 	cargo run --release --locked -- dev $(ARGS)
 
 # Stops with one sentence if Rust is missing or too old, or the C compiler is missing.
@@ -246,7 +246,7 @@ bench-compaction:
 
 .PHONY: dist install-test deploy-test docs
 
-# A tarball and a .deb in target/dist. Needs jq, and dpkg-dev for the .deb. BIN packs an existing binary.
+# A tarball and a .deb in target/dist, built with LTO. Needs jq, and dpkg-dev for the .deb. BIN packs an existing binary.
 dist:
 	deploy/package/build
 
