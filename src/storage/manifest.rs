@@ -16,6 +16,7 @@ use std::sync::{Arc, Weak};
 use serde::{Deserialize, Serialize};
 
 use super::fs::{self, Durable};
+use super::lock::DirLock;
 use super::log_dir::LOCK;
 use super::{Owner, Result, identity};
 use crate::codec::Envelope;
@@ -200,7 +201,7 @@ pub(super) struct ManifestWriter {
     /// The note on disk names this series and `journal`. A later generation needs no sync: an old one invalidates nothing.
     is_note_synced: bool,
     journal: Option<JournalNote>,
-    lock: Weak<File>,
+    lock: Weak<DirLock>,
     /// Logs that are missing and may be on a disk that is offline. They stay listed for the next start.
     pub(super) absent: LogEntries,
     pub(super) copies: BTreeSet<(TopicPartition, TopicId)>,
@@ -212,7 +213,7 @@ impl ManifestWriter {
         owner: Owner,
         directory_id: DirectoryId,
         previous: Option<&Manifest>,
-        lock: &Arc<File>,
+        lock: &Arc<DirLock>,
     ) -> Self {
         Self {
             owner,

@@ -15,11 +15,12 @@ use super::expectation::{Checkpoint, Expectation, FoundLog};
 use super::flusher::Unsynced;
 use super::fs::{self, Durable, remove_if_exists, sync_dir};
 use super::listing::{Lister, Listing, set_aside};
+use super::lock::DirLock;
 use super::log::{MOVE_MARK, PARTITION_METADATA, open_log};
 use super::log_dir::{CLEAN_SHUTDOWN, LOCK, LogDir, partition_dir};
 use super::manifest::{Loaded, LogEntry, Manifest, ManifestWriter};
 use super::{
-    Error, OnDurable, PartitionLog, Result, StorageConfig, duplicates, identity, journal, lock,
+    Error, OnDurable, PartitionLog, Result, StorageConfig, duplicates, identity, journal,
     ownership, syncer,
 };
 use crate::metadata::config::{Durability, TopicSettings};
@@ -45,7 +46,7 @@ pub(super) struct OpenedDir {
     /// Copies of logs that were on their way here.
     pub(super) futures: Vec<PathBuf>,
     /// None of an offline directory.
-    _lock: Option<Arc<File>>,
+    _lock: Option<Arc<DirLock>>,
 }
 
 impl OpenedDir {
@@ -99,8 +100,8 @@ fn open_dir(
     fs::create_dir_all(path)?;
     let _ = dir.opened.set(File::open(path).map_err(Error::io("open", path))?);
     let lock_path = path.join(LOCK);
-    let lock = Arc::new(fs::open(&lock_path).or_else(|_| fs::open_or_create(&lock_path))?);
-    lock::acquire(path, &lock)?;
+    let lock = fs::open(&lock_path).or_else(|_| fs::open_or_create(&lock_path))?;
+    let lock = Arc::new(DirLock::acquire(path, lock)?);
     let loaded = Manifest::load(path, &lock)?;
     let lost_manifest = matches!(loaded, Loaded::Invalid(_));
     let manifest = match loaded {

@@ -94,7 +94,14 @@ pub struct MetaDirectory {
     path: PathBuf,
     stored: Mutex<Stored>,
     /// Unlocked by the operating system when the process ends, however it ends.
-    _lock: File,
+    lock: File,
+}
+
+impl Drop for MetaDirectory {
+    /// A child process that another thread is starting has a copy of the descriptor, which would keep the lock.
+    fn drop(&mut self) {
+        let _ = self.lock.unlock();
+    }
 }
 
 /// Free bytes without which a node does not start: room for a snapshot and some segments of the log store.
@@ -143,7 +150,7 @@ impl MetaDirectory {
             let cluster_id = cluster.cluster_id;
             return Err(Error::Emptied { path, missing: "its log", cluster_id });
         }
-        Ok(Self { path, stored: Mutex::new(stored), _lock: lock })
+        Ok(Self { path, stored: Mutex::new(stored), lock })
     }
 
     pub(crate) fn mark_controller_only(&self, is_controller_only: bool) -> io::Result<()> {
