@@ -10,7 +10,7 @@ mod ids;
 pub(crate) mod java_double;
 pub(crate) mod listener;
 pub(crate) mod metrics;
-#[cfg(feature = "mutants")]
+#[cfg(any(test, feature = "mutants"))]
 pub mod mutants;
 mod nearest;
 pub(crate) mod probes;

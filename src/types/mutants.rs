@@ -1,6 +1,6 @@
 //! Known old bugs of systems like this one, to be put back one at a time: a test that does not notice is worth nothing.
 //!
-//! Invariant: in builds of the feature `mutants` only, and off until asked for.
+//! Invariant: in unit tests and builds of the feature `mutants` only, and off until asked for.
 
 use std::cell::Cell;
 use std::sync::OnceLock;
@@ -61,7 +61,72 @@ impl Mutant {
     }
 }
 
+/// Bugs that a release had where two features meet. Its site asks `regressed!`, and the model test must find each.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Regression {
+    /// Compaction removes a marker or tombstone that an assigned replica has not copied.
+    CompactAheadOfReplicas,
+    /// A restore changes the defaults that the target's other topics depend on.
+    RestoreOverwritesDefaults,
+    /// A stopped broker does not count for the default replication factor of a new topic.
+    FactorFromLiveBrokers,
+    /// A replica that older metadata names is created again, empty, and counts as complete.
+    ReviveMovedReplica,
+    /// A new replica replaces a synced one while its copy is only in the page cache.
+    ReplaceWithUnsyncedCopy,
+    /// A follower keeps a tail below the leader's log start, where epochs cannot be compared.
+    KeepTailBelowLogStart,
+    /// A trim is acknowledged while a replica that can be elected lacks it.
+    TrimLiveReplicasOnly,
+    /// The producers of copied batches count as seen just now.
+    RefreshCopiedProducers,
+    /// A move counts the reserved space of a disk as free.
+    MoveIntoReservedSpace,
+    /// An operation waits for a reassignment whose target includes a broker that is leaving.
+    AwaitDoomedMove,
+    /// The empty replicas of a broker that has one log directory fewer count as lost.
+    LoseEmptyReplicas,
+    /// A follower that starts again at the leader's log start lacks the producers of the deleted records.
+    RestartWithoutProducers,
+}
+
+impl Regression {
+    /// Every bug, in the order of declaration.
+    pub fn every() -> impl Iterator<Item = Self> {
+        [
+            Self::CompactAheadOfReplicas,
+            Self::RestoreOverwritesDefaults,
+            Self::FactorFromLiveBrokers,
+            Self::ReviveMovedReplica,
+            Self::ReplaceWithUnsyncedCopy,
+            Self::KeepTailBelowLogStart,
+            Self::TrimLiveReplicasOnly,
+            Self::RefreshCopiedProducers,
+            Self::MoveIntoReservedSpace,
+            Self::AwaitDoomedMove,
+            Self::LoseEmptyReplicas,
+            Self::RestartWithoutProducers,
+        ]
+        .into_iter()
+    }
+
+    /// Puts a bug back, on this thread.
+    pub fn put_back(regression: Option<Self>) {
+        PUT_BACK.set(regression);
+    }
+
+    /// Whether the bug is there: on this thread, or in this process by `KONTIKI_MUTANT`.
+    pub fn is_present(self) -> bool {
+        static NAMED: OnceLock<Option<Regression>> = OnceLock::new();
+        let by_name = |name: String| Self::every().find(|it| format!("{it:?}") == name);
+        let named = || NAMED.get_or_init(|| std::env::var("KONTIKI_MUTANT").ok().and_then(by_name));
+        PUT_BACK.get().or_else(|| *named()) == Some(self)
+    }
+}
+
 thread_local! {
+    static PUT_BACK: Cell<Option<Regression>> = const { Cell::new(None) };
     static PRESENT: Cell<Option<Mutant>> = const { Cell::new(None) };
 }
 

@@ -11,6 +11,17 @@ macro_rules! mutated {
     }};
 }
 
+/// Whether the named [`Regression`](crate::types::mutants::Regression) is put back; false in every release.
+macro_rules! regressed {
+    ($regression:ident) => {{
+        #[cfg(any(test, feature = "mutants"))]
+        let is_there = $crate::types::mutants::Regression::$regression.is_present();
+        #[cfg(not(any(test, feature = "mutants")))]
+        let is_there = false;
+        is_there
+    }};
+}
+
 /// A rare path is taken: the simulator counts how often, and fails when it never was.
 macro_rules! mark {
     ($path:literal) => {
@@ -19,4 +30,4 @@ macro_rules! mark {
     };
 }
 
-pub(crate) use {mark, mutated};
+pub(crate) use {mark, mutated, regressed};
