@@ -15,7 +15,8 @@ use serde::{Serialize, de::DeserializeOwned};
 pub(crate) use self::sampler::samples;
 
 /// The directories under `tests/golden`, oldest first.
-pub(crate) const LEVELS: [&str; 5] = ["level-1", "level-2", "level-3", "level-4", "level-5"];
+pub(crate) const LEVELS: [&str; 6] =
+    ["level-1", "level-2", "level-3", "level-4", "level-5", "level-6"];
 
 pub(crate) fn golden_root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden")
