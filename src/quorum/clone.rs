@@ -8,7 +8,7 @@
 //! the last step is done, and every step can be repeated.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -26,7 +26,7 @@ use super::store::snapshot_store::SnapshotStore;
 use super::{check, recover};
 use crate::storage::{self, CopiedLogDir};
 use crate::types::random::Seeded;
-use crate::types::{ClusterId, HostPort, NodeId, RaftNodeId};
+use crate::types::{ClusterId, FileLock, HostPort, NodeId, RaftNodeId};
 
 /// The cluster ids that this directory has had, one per line, the original's first.
 const LINEAGE_FILE: &str = "cluster-ids";
@@ -57,7 +57,7 @@ pub(crate) struct ClonePlan {
     identity: Stored,
     lineage: Vec<ClusterId>,
     log_dirs: Vec<CopiedLogDir>,
-    _lock: Option<File>,
+    _lock: Option<FileLock>,
 }
 
 impl ClonePlan {
@@ -71,7 +71,7 @@ impl ClonePlan {
         let refuse =
             |reason: &str| Error::Refused { path: path.to_owned(), reason: reason.to_owned() };
         let io_error = |source| directory::Error::Io { path: path.to_owned(), source };
-        let lock = check::lock(path)?;
+        let lock = check::lock(path)?.map(FileLock);
         let identity = read_identity(path)?
             .ok_or_else(|| refuse("not the metadata directory of a Kontiki node"))?;
         let (node_id, present_id) = (identity.node_id, check::check(path, scratch)?.cluster_id);

@@ -22,7 +22,7 @@ use crate::codec;
 use crate::metadata::MetadataImage;
 use crate::net::{Identity, Peers};
 use crate::protocol::native::FormRequest;
-use crate::types::{HostPort, NodeId, random, tasks};
+use crate::types::{FileLock, HostPort, NodeId, random, tasks};
 
 /// How long a damaged node waits for the others, which may be starting too.
 const QUORUM_WAIT: Duration = Duration::from_secs(60);
@@ -115,7 +115,7 @@ impl DamagedNode<'_> {
 /// when that was done before.
 pub(crate) fn reset(path: &Path, dry_run: bool) -> Result<Option<PathBuf>, Error> {
     let io_error = |source| Error::Io { path: path.to_owned(), source };
-    let _lock = check::lock(path)?;
+    let _lock = check::lock(path)?.map(FileLock);
     // In this order, a crash leaves a directory that the next start repairs.
     let parts = [IDENTITY_FILE, SNAPSHOT_DIRECTORY, LOG_DIRECTORY];
     if !(path.join(IDENTITY_FILE).exists() || has_log_store(path) || set_aside::exists(path)) {

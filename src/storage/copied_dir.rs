@@ -1,12 +1,11 @@
 //! Hands a copied log directory to another cluster, for `kontiki cluster clone`.
 
-use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use super::fs::{self, Durable, read_if_exists};
 use super::identity::{self, IDENTITY, Owner};
 use super::{Error, Result, repair};
-use crate::types::{ClusterId, DirectoryId, NodeId};
+use crate::types::{ClusterId, DirectoryId, FileLock, NodeId};
 
 /// A log directory that no node can open while this value lives.
 #[derive(Debug)]
@@ -14,7 +13,7 @@ pub(crate) struct CopiedLogDir {
     identity_file: PathBuf,
     node_id: NodeId,
     directory_id: DirectoryId,
-    _lock: Option<File>,
+    _lock: Option<FileLock>,
 }
 
 impl CopiedLogDir {
@@ -28,7 +27,7 @@ impl CopiedLogDir {
             }
         }
         let directory_id = found.map_err(|reason| Error::malformed(&identity_file, reason))?;
-        Ok(Self { identity_file, node_id, directory_id, _lock: repair::lock(path)? })
+        Ok(Self { identity_file, node_id, directory_id, _lock: repair::lock(path)?.map(FileLock) })
     }
 
     /// Keeps the directory id, which the copied metadata refers to.

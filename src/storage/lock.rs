@@ -4,7 +4,6 @@
 //! Invariant: the holder never opens `.lock` a second time, because closing any descriptor releases a record lock.
 
 use std::fs::File;
-use std::ops::Deref;
 use std::path::Path;
 
 use rustix::fs::{FlockOperation, fcntl_lock, flock};
@@ -12,34 +11,6 @@ use rustix::io::Errno;
 
 use super::log_dir::LOCK;
 use super::{Error, Result};
-
-/// The open lock file of a locked directory. Dropping it unlocks the directory at once.
-///
-/// Closing the file is not enough: an `flock` lasts while any copy of the descriptor is open, and a child process that
-/// another thread is starting has a copy until its `exec`.
-#[derive(Debug)]
-pub(super) struct DirLock(File);
-
-impl DirLock {
-    pub(super) fn acquire(dir: &Path, file: File) -> Result<Self> {
-        acquire(dir, &file)?;
-        Ok(Self(file))
-    }
-}
-
-impl Deref for DirLock {
-    type Target = File;
-
-    fn deref(&self) -> &File {
-        &self.0
-    }
-}
-
-impl Drop for DirLock {
-    fn drop(&mut self) {
-        let _ = flock(&self.0, FlockOperation::NonBlockingUnlock);
-    }
-}
 
 /// Locks `dir` until `file`, its lock file, is closed.
 pub(super) fn acquire(dir: &Path, file: &File) -> Result<()> {

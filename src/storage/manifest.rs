@@ -16,13 +16,12 @@ use std::sync::{Arc, Weak};
 use serde::{Deserialize, Serialize};
 
 use super::fs::{self, Durable};
-use super::lock::DirLock;
 use super::log_dir::LOCK;
 use super::{Owner, Result, identity};
 use crate::codec::Envelope;
 use crate::types::{
-    BrokerEpoch, ClusterId, DirectoryId, LeaderEpoch, NodeId, Offset, TopicId, TopicPartition,
-    Uuid, random,
+    BrokerEpoch, ClusterId, DirectoryId, FileLock, LeaderEpoch, NodeId, Offset, TopicId,
+    TopicPartition, Uuid, random,
 };
 
 pub(super) const MANIFEST: &str = "kontiki-manifest";
@@ -201,7 +200,7 @@ pub(super) struct ManifestWriter {
     /// The note on disk names this series and `journal`. A later generation needs no sync: an old one invalidates nothing.
     is_note_synced: bool,
     journal: Option<JournalNote>,
-    lock: Weak<DirLock>,
+    lock: Weak<FileLock>,
     /// Logs that are missing and may be on a disk that is offline. They stay listed for the next start.
     pub(super) absent: LogEntries,
     pub(super) copies: BTreeSet<(TopicPartition, TopicId)>,
@@ -213,7 +212,7 @@ impl ManifestWriter {
         owner: Owner,
         directory_id: DirectoryId,
         previous: Option<&Manifest>,
-        lock: &Arc<DirLock>,
+        lock: &Arc<FileLock>,
     ) -> Self {
         Self {
             owner,

@@ -15,17 +15,16 @@ use super::expectation::{Checkpoint, Expectation, FoundLog};
 use super::flusher::Unsynced;
 use super::fs::{self, Durable, remove_if_exists, sync_dir};
 use super::listing::{Lister, Listing, set_aside};
-use super::lock::DirLock;
 use super::log::{MOVE_MARK, PARTITION_METADATA, open_log};
 use super::log_dir::{CLEAN_SHUTDOWN, LOCK, LogDir, partition_dir};
 use super::manifest::{Loaded, LogEntry, Manifest, ManifestWriter};
 use super::{
-    Error, OnDurable, PartitionLog, Result, StorageConfig, duplicates, identity, journal,
+    Error, OnDurable, PartitionLog, Result, StorageConfig, duplicates, identity, journal, lock,
     ownership, syncer,
 };
 use crate::metadata::config::{Durability, TopicSettings};
 use crate::types::time::now;
-use crate::types::{BrokerEpoch, DirectoryId};
+use crate::types::{BrokerEpoch, DirectoryId, FileLock};
 
 /// Who opens the log directories.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,7 +45,7 @@ pub(super) struct OpenedDir {
     /// Copies of logs that were on their way here.
     pub(super) futures: Vec<PathBuf>,
     /// None of an offline directory.
-    _lock: Option<Arc<DirLock>>,
+    _lock: Option<Arc<FileLock>>,
 }
 
 impl OpenedDir {
@@ -101,7 +100,8 @@ fn open_dir(
     let _ = dir.opened.set(File::open(path).map_err(Error::io("open", path))?);
     let lock_path = path.join(LOCK);
     let lock = fs::open(&lock_path).or_else(|_| fs::open_or_create(&lock_path))?;
-    let lock = Arc::new(DirLock::acquire(path, lock)?);
+    lock::acquire(path, &lock)?;
+    let lock = Arc::new(FileLock(lock));
     let loaded = Manifest::load(path, &lock)?;
     let lost_manifest = matches!(loaded, Loaded::Invalid(_));
     let manifest = match loaded {

@@ -6,6 +6,7 @@
 mod agenda;
 mod backoff;
 mod epoch;
+mod file_lock;
 mod ids;
 pub(crate) mod java_double;
 pub(crate) mod listener;
@@ -33,6 +34,7 @@ pub(crate) mod wakes;
 pub(crate) use agenda::Agenda;
 pub(crate) use backoff::Backoff;
 pub use epoch::{BrokerEpoch, LeaderEpoch, PartitionEpoch};
+pub(crate) use file_lock::FileLock;
 pub use ids::{
     ClusterId, DirectoryId, IncarnationId, NodeId, ProducerId, RaftNodeId, TopicId,
     TopicIdPartition, TopicPartition, Uuid,

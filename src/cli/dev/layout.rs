@@ -12,7 +12,7 @@ use super::secure::Secrets;
 use crate::cli::error::Failure;
 use crate::config::Config;
 use crate::types::text::shell_quote;
-use crate::types::{random, time};
+use crate::types::{FileLock, random, time};
 
 pub(super) const DATA_DEFAULT: &str = "kontiki-data";
 const NODES_DEFAULT: u16 = 3;
@@ -44,7 +44,7 @@ pub(super) struct Layout {
     pub(super) peers_apart: bool,
     pub(super) is_secure: bool,
     /// Held for as long as the cluster runs; the operating system releases it however that ends.
-    lock: Option<File>,
+    lock: Option<FileLock>,
 }
 
 /// What a directory remembers of its cluster.
@@ -170,7 +170,7 @@ impl Layout {
                 shell_quote(&data.to_string())
             )));
         }
-        self.lock = lock;
+        self.lock = lock.map(FileLock);
         self.check_ports()?;
         if let Some(secrets) = self.secrets() {
             let is_new = !secrets.directory().exists();

@@ -20,7 +20,7 @@ use crate::metadata::FORMAT_LEVEL_MAX;
 use crate::protocol::native::FormedCluster;
 use crate::quorum::permissions::restrict_to_owner;
 use crate::quorum::{reserve, set_aside};
-use crate::types::{ClusterId, DirectoryId, NodeId, random};
+use crate::types::{ClusterId, DirectoryId, FileLock, NodeId, random};
 
 const IDENTITY: Envelope =
     Envelope { what: "identity file", magic: *b"KTid", version: 1, size_max: 1 << 20 };
@@ -94,14 +94,7 @@ pub struct MetaDirectory {
     path: PathBuf,
     stored: Mutex<Stored>,
     /// Unlocked by the operating system when the process ends, however it ends.
-    lock: File,
-}
-
-impl Drop for MetaDirectory {
-    /// A child process that another thread is starting has a copy of the descriptor, which would keep the lock.
-    fn drop(&mut self) {
-        let _ = self.lock.unlock();
-    }
+    _lock: FileLock,
 }
 
 /// Free bytes without which a node does not start: room for a snapshot and some segments of the log store.
@@ -150,7 +143,7 @@ impl MetaDirectory {
             let cluster_id = cluster.cluster_id;
             return Err(Error::Emptied { path, missing: "its log", cluster_id });
         }
-        Ok(Self { path, stored: Mutex::new(stored), lock })
+        Ok(Self { path, stored: Mutex::new(stored), _lock: FileLock(lock) })
     }
 
     pub(crate) fn mark_controller_only(&self, is_controller_only: bool) -> io::Result<()> {

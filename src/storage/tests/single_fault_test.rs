@@ -20,7 +20,7 @@ use crate::storage::segment::{base_offset, file_name};
 use crate::storage::survey::Survey;
 use crate::storage::{Aborted, LogDirs, PartitionLog, RecoveredLogs, StorageConfig};
 use crate::types::random::Seeded;
-use crate::types::{BrokerEpoch, LeaderEpoch, Offset, Uuid};
+use crate::types::{BrokerEpoch, FileLock, LeaderEpoch, Offset, Uuid};
 
 /// The files of a log directory, by relative path.
 pub(in crate::storage) type Files = BTreeMap<PathBuf, Vec<u8>>;
@@ -213,8 +213,8 @@ fn slips(earlier: &Files, files: &Files, end: Offset, random: &mut Seeded) -> Ve
 }
 
 fn fsck_finds_loss(dir: &Path) -> bool {
-    let lock = crate::storage::repair::lock(dir).unwrap();
-    let mut survey = Survey::read(dir, lock.as_ref(), true).unwrap();
+    let lock = crate::storage::repair::lock(dir).unwrap().map(FileLock);
+    let mut survey = Survey::read(dir, lock.as_deref(), true).unwrap();
     if !survey.missing().unwrap().is_empty() {
         return true;
     }

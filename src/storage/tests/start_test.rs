@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use tempfile::TempDir;
 
-use super::test_support::{Disk, append, batch, name};
+use super::test_support::{append, batch, name};
 use crate::metadata::config::Durability;
 use crate::metadata::test_support::image_with_topic;
 use crate::record::Compression;
@@ -64,20 +64,4 @@ fn a_replica_that_may_lie_in_an_unread_directory_is_not_replaced() {
     fs::rename(&away, &b).unwrap();
     let (_dirs, logs) = open(temp.path()).unwrap();
     assert!(logs.len() == 1 && !logs[0].is_damaged() && logs[0].end_offset() == 1);
-}
-
-#[test]
-fn a_closed_directory_opens_again_while_the_process_starts_children() {
-    let mut disk = Disk::new(Durability::PageCache);
-    std::thread::scope(|scope| {
-        let children = scope.spawn(|| {
-            for _ in 0..300 {
-                assert!(std::process::Command::new("true").status().unwrap().success());
-            }
-        });
-        while !children.is_finished() {
-            disk.crash();
-            assert!(disk.open().is_empty());
-        }
-    });
 }

@@ -22,6 +22,7 @@ use serde::Serialize;
 
 use super::manifest::{self, DataFile, Index, Manifest};
 use super::{Error, Result};
+use crate::types::FileLock;
 
 const INDEX: &str = "kontiki-backup";
 const NEW_INDEX: &str = "kontiki-backup.new";
@@ -51,7 +52,7 @@ pub(super) struct Store {
     next_generation: u32,
     /// Data files that the generation being written has started.
     file_count: Cell<u32>,
-    _lock: Option<File>,
+    _lock: Option<FileLock>,
 }
 
 impl Store {
@@ -78,7 +79,13 @@ impl Store {
 
     fn new(dir: &Path, index: Index, lock: Option<File>) -> Self {
         let file_count = Cell::new(0);
-        Self { dir: dir.to_owned(), index, next_generation: 1, file_count, _lock: lock }
+        Self {
+            dir: dir.to_owned(),
+            index,
+            next_generation: 1,
+            file_count,
+            _lock: lock.map(FileLock),
+        }
     }
 
     /// Adds the generations that are newer than the index, in memory. Returns whether there were any.
