@@ -68,8 +68,8 @@ SUITES = [
     Suite("install", "DEBUG_BUILDS=1 tests/install/run", [*CARGO, ROOT, *debian("jq", "dpkg-shlibdeps:dpkg-dev")]),
     Suite("share-drill", "make share-drill", CARGO),
     Suite("drill", "make drill", CARGO),
-    # From 2,000 seeds on, the simulator also demands that every rare path was taken.
-    Suite("sim", 'make sim SEED="$(date +%s)0000" N=2000', CARGO),
+    # The simulator also demands that every rare path was taken, and some occur once in a few thousand seeds.
+    Suite("sim", 'make sim SEED="$(date +%s)0000" N=20000', CARGO),
 ]
 
 if __name__ == "__main__":
