@@ -47,6 +47,10 @@ impl PartitionEvents for Events {
         self.publication.with_image(|image| image.unclean.get(&partition).copied())
     }
 
+    fn format_level(&self) -> i16 {
+        self.publication.with_image(|image| image.format_level())
+    }
+
     fn comparison_wanted(&self, partition: TopicIdPartition) {
         self.log_reporter.want(partition);
     }

@@ -33,6 +33,7 @@ pub use error::{RecordError, Refusal};
 pub use marker::{EndMarker, end_marker};
 pub use records::{Record, Records, records, visit_timestamps};
 pub use selection::{KeyedRecord, Selection, select, without_records};
+pub(crate) use selection::{has_lost_tombstone_or_marker, with_horizon_only};
 pub use validate::{ProduceRules, Validated, validate};
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use std::ops::Range;
 use super::batch::{CODEC_MASK, DELETE_HORIZON};
 use super::decode::decompress;
 use super::records::{next_bytes, next_head};
-use super::{Batch, BatchHeader, Compression, HEADER_SIZE, Refusal, varint};
+use super::{Batch, BatchHeader, Compression, DECOMPRESSED_SIZE_MAX, HEADER_SIZE, Refusal, varint};
 use crate::types::{Offset, TimestampMs};
 
 /// What decides whether a record stays.
@@ -85,12 +85,22 @@ impl Selection<'_> {
     /// The batch with the records that stay, in its own codec. With `delete_horizon_ms`, that is when its tombstones, or
     /// its marker, may go.
     pub fn encode(&self, delete_horizon_ms: Option<TimestampMs>) -> Vec<u8> {
+        let flag = if delete_horizon_ms.is_some() { DELETE_HORIZON } else { 0 };
+        self.encode_as(self.header.attributes | flag, delete_horizon_ms)
+    }
+
+    /// The same without the delete horizon that the batch has.
+    pub(crate) fn encode_without_horizon(&self) -> Vec<u8> {
+        self.encode_as(self.header.attributes & !DELETE_HORIZON, Some(self.max_timestamp_ms))
+    }
+
+    fn encode_as(&self, attributes: i16, base_timestamp_ms: Option<TimestampMs>) -> Vec<u8> {
         let mut records = Vec::with_capacity(self.kept.iter().map(Range::len).sum());
         for range in &self.kept {
-            match delete_horizon_ms {
+            match base_timestamp_ms {
                 None => records.extend_from_slice(&self.body[range.clone()]),
-                Some(horizon_ms) => {
-                    let moved = self.header.base_timestamp_ms.wrapping_sub(horizon_ms);
+                Some(base_ms) => {
+                    let moved = self.header.base_timestamp_ms.wrapping_sub(base_ms);
                     move_timestamps(&self.body[range.clone()], moved, &mut records);
                 }
             }
@@ -98,10 +108,8 @@ impl Selection<'_> {
         let mut header = self.header;
         header.record_count = self.kept_count;
         header.max_timestamp_ms = self.max_timestamp_ms;
-        if let Some(horizon_ms) = delete_horizon_ms {
-            header.attributes |= DELETE_HORIZON;
-            header.base_timestamp_ms = horizon_ms;
-        }
+        header.attributes = attributes;
+        header.base_timestamp_ms = base_timestamp_ms.unwrap_or(header.base_timestamp_ms);
         let mut batch = vec![0; HEADER_SIZE];
         let codec = Compression::from_codec(header.codec()).expect("it was decompressed");
         codec.compress(&records, &mut batch);
@@ -136,6 +144,24 @@ pub fn without_records(header: &BatchHeader) -> Vec<u8> {
     let mut batch = vec![0; HEADER_SIZE];
     header.write(&mut batch);
     batch
+}
+
+/// As [`without_records`], but the delete horizon stays, to show that a tombstone or marker was removed.
+pub(crate) fn with_horizon_only(header: &BatchHeader) -> Vec<u8> {
+    let attributes = header.attributes & !CODEC_MASK;
+    let mut batch = vec![0; HEADER_SIZE];
+    BatchHeader { attributes, record_count: 0, ..*header }.write(&mut batch);
+    batch
+}
+
+/// Whether compaction has removed a tombstone or marker from `batch`: it has a delete horizon, and nothing to delete.
+pub(crate) fn has_lost_tombstone_or_marker(batch: &Batch<'_>) -> Result<bool, Refusal> {
+    let header = &batch.header;
+    if !header.has_delete_horizon() || header.is_control() {
+        return Ok(header.has_delete_horizon() && header.record_count == 0);
+    }
+    batch.check_crc()?;
+    Ok(select(batch, DECOMPRESSED_SIZE_MAX, |record| !record.has_value)?.is_empty())
 }
 
 #[cfg(test)]

@@ -90,6 +90,7 @@ impl Follower {
     pub fn on_high_watermark(&mut self, leaders: Offset, ends: LogEnds) -> Option<Offset> {
         let known = leaders.min(ends.end).max(ends.start);
         (known > self.high_watermark).then(|| {
+            assert!(known <= ends.end, "INV-27: high watermark {known} is past {ends:?}");
             self.high_watermark = known;
             known
         })

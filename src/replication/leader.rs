@@ -12,7 +12,7 @@ use super::{Context, Effects, IsrState, LogEnds, Settings};
 use crate::controller::{AlterPartition, AlterPartitionRefusal};
 use crate::metadata::PartitionImage;
 use crate::protocol::ErrorCode;
-use crate::types::probes::{mark, mutated};
+use crate::types::probes::{mark, mutated, regressed};
 use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionEpoch, TopicIdPartition};
 
 #[derive(Debug, Clone)]
@@ -29,6 +29,8 @@ pub struct Leader {
     isr: IsrState,
     /// There are eligible leaders outside of the ISR: they have everything that is committed.
     has_elr: bool,
+    /// Replicas outside of the ISR that can be elected: the ELR, and those that wait for a comparison of logs.
+    electable: Vec<NodeId>,
     /// The other assigned replicas.
     remotes: Vec<Remote>,
     high_watermark: Offset,
@@ -124,6 +126,7 @@ impl Leader {
             settled_count: 0,
             isr: IsrState::Committed(Vec::new()),
             has_elr: false,
+            electable: Vec::new(),
             remotes: Vec::new(),
             high_watermark,
             ends,
@@ -150,11 +153,22 @@ impl Leader {
         self.high_watermark
     }
 
-    /// The lowest log start of the live replicas, where `own` is this one's. Nothing before it comes back.
+    /// The lowest log start of the replicas that are live or can be elected, where `own` is this one's. Nothing before it comes back.
     pub fn low_watermark(&self, own: Offset, is_live: impl Fn(NodeId) -> bool) -> Offset {
-        let live = self.remotes.iter().filter(|remote| is_live(remote.node));
-        let starts = live.map(|remote| remote.start_offset().unwrap_or(0));
+        let can_be_elected = |node| self.can_be_elected(node) && !regressed!(TrimLiveReplicasOnly);
+        let counted = self.remotes.iter().filter(|it| is_live(it.node) || can_be_elected(it.node));
+        let starts = counted.map(|remote| remote.start_offset().unwrap_or(0));
         starts.fold(own, Offset::min)
+    }
+
+    /// Whether the controller counts, or may count, on this replica having the committed records.
+    pub(crate) fn can_be_elected(&self, node: NodeId) -> bool {
+        self.isr.maximal_contains(node) || self.electable.contains(&node)
+    }
+
+    /// The lowest log end of the followers that have subscribed in this leadership.
+    pub(crate) fn copied_end(&self) -> Offset {
+        self.remotes.iter().filter_map(Remote::end_offset).min().unwrap_or(Offset::MAX)
     }
 
     pub fn isr(&self) -> &IsrState {
@@ -376,6 +390,7 @@ impl Leader {
         self.settled_count = image.settled_count();
         self.isr = IsrState::Committed(image.isr.clone());
         self.has_elr = !image.elr.is_empty();
+        self.electable = [&image.elr[..], &image.last_known_elr].concat();
         self.remotes.retain(|remote| image.replicas.contains(&remote.node));
         self.remotes.reserve_exact((image.replicas.len() - 1).saturating_sub(self.remotes.len()));
         for &node in image.replicas.iter().filter(|&&node| node != self.me) {

@@ -275,6 +275,7 @@ impl LogDirs {
         let mut chores = dir.chores.work.lock();
         chores.retention.remove(log.name());
         chores.flushes.remove(log.name());
+        chores.snapshots.remove(log.name());
         target
     }
 

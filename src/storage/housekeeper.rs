@@ -87,6 +87,7 @@ fn do_chores(
     find_descriptor(dir);
     retain(dir);
     flush_due(dir);
+    write_snapshots(dir);
     let written = sync_sealed(dir, sealed)
         .and_then(|()| write_checkpoints(dir, due))
         .and_then(|()| write_log_starts(dir, due, on_durable));
@@ -104,6 +105,7 @@ fn next_deadline(chores: &Chores, due: &Timetable) -> Option<Instant> {
         chores.log_starts.then_some(due.log_starts),
         chores.retention.next(),
         chores.flushes.next(),
+        chores.snapshots.next(),
         (!chores.warm.is_empty()).then_some(due.cooling),
         chores.next_removal().map(|deadline| deadline.max(due.removals)),
     ]
@@ -209,6 +211,17 @@ fn flush_due(dir: &LogDir) {
         let Some(name) = dir.chores.work.lock().flushes.take_due(now()) else { return };
         if let Some(log) = dir.logs.lock().get(&name) {
             log.flush_soon();
+        }
+    }
+}
+
+/// A snapshot that is not written only lets expired producers come back after a crash.
+fn write_snapshots(dir: &LogDir) {
+    loop {
+        let Some(name) = dir.chores.work.lock().snapshots.take_due(now()) else { return };
+        let Some(log) = dir.logs.lock().get(&name).cloned() else { continue };
+        if let Err(error) = log.write_present_snapshot() {
+            tracing::debug!(log = %name, %error, "producer snapshot not written");
         }
     }
 }

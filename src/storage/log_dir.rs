@@ -171,6 +171,8 @@ pub(super) struct Chores {
     pub(super) retention: Agenda<TopicPartition, Instant>,
     /// When which log is flushed, in page-cache mode.
     pub(super) flushes: Agenda<TopicPartition, Instant>,
+    /// When which log writes a producer snapshot, because producers have expired.
+    pub(super) snapshots: Agenda<TopicPartition, Instant>,
     pub(super) clean_ends: bool,
     pub(super) stopping: bool,
 }

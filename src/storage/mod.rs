@@ -62,7 +62,7 @@ pub use error::{AppendError, Error, ReadError};
 #[doc(hidden)]
 pub use fs::tape;
 pub use identity::Owner;
-pub(crate) use log::check_batch;
+pub(crate) use log::{ProducerAges, check_batch};
 pub use log::{Appended, PartitionLog, TimestampedOffset, ValidBatch};
 pub(crate) use log_dir::LIFE_FILE;
 pub use log_dir::{Damages, OfflineLog};

@@ -68,6 +68,8 @@ pub(super) struct Producers {
     /// Whose transactions are open, by their first offsets.
     open: BTreeMap<Offset, ProducerId>,
     expired_ms: TimestampMs,
+    /// A producer has expired since [`Producers::take_has_expired`].
+    has_expired: bool,
 }
 
 impl Producers {
@@ -187,11 +189,58 @@ impl Producers {
     pub(super) fn expire(&mut self, now_ms: TimestampMs, expiration_ms: i64) {
         if now_ms.saturating_sub(self.expired_ms) >= EXPIRATION_CHECK_MS.min(expiration_ms) {
             self.expired_ms = now_ms;
-            self.by_id.retain(|_, producer| {
-                producer.transaction_first_offset >= 0
-                    || now_ms.saturating_sub(producer.seen_ms) < expiration_ms
-            });
+            self.expire_if(|_, producer| now_ms.saturating_sub(producer.seen_ms) >= expiration_ms);
         }
+    }
+
+    /// Forgets the producers that `snapshot`, of the same offset, lacks, unless it is of another log.
+    pub(super) fn expire_all_but(&mut self, snapshot: &Self) {
+        if self.disagreement(snapshot, 0).is_none() {
+            self.expire_if(|id, _| !snapshot.contains(id));
+        }
+    }
+
+    fn expire_if(&mut self, is_expired: impl Fn(ProducerId, &Producer) -> bool) {
+        let before = self.by_id.len();
+        self.by_id.retain(|id, it| it.transaction_first_offset >= 0 || !is_expired(*id, it));
+        self.has_expired |= self.by_id.len() < before;
+    }
+
+    pub(super) fn take_has_expired(&mut self) -> bool {
+        std::mem::take(&mut self.has_expired)
+    }
+
+    /// Notes that a producer last wrote `idle_ms` ago, and forgets it if it has expired since.
+    pub(super) fn backdate(
+        &mut self,
+        producer_id: ProducerId,
+        now_ms: TimestampMs,
+        idle_ms: i64,
+        expiration_ms: i64,
+    ) {
+        let Some(producer) = self.by_id.get_mut(&producer_id) else { return };
+        producer.seen_ms = now_ms.saturating_sub(idle_ms);
+        if idle_ms >= expiration_ms && producer.transaction_first_offset < 0 {
+            self.by_id.remove(&producer_id);
+            self.has_expired = true;
+        }
+    }
+
+    /// For each producer, the time since it last wrote.
+    pub(super) fn idle_ms(&self, now_ms: TimestampMs) -> Vec<(ProducerId, i64)> {
+        self.by_id.iter().map(|(id, it)| (*id, now_ms.saturating_sub(it.seen_ms))).collect()
+    }
+
+    /// The state that follows from the batches below `offset` and is still needed. Open transactions are left out: their
+    /// records below `offset` are deleted, and a later batch opens them again.
+    pub(super) fn below(&self, offset: Offset) -> Self {
+        let below = |(id, producer): (&ProducerId, &Producer)| {
+            let mut producer = Producer { transaction_first_offset: -1, ..producer.clone() };
+            let has_only_markers = producer.batches.is_empty();
+            producer.batches.retain(|batch| batch.last_offset < offset);
+            (has_only_markers || !producer.batches.is_empty()).then_some((*id, producer))
+        };
+        Self { by_id: self.by_id.iter().filter_map(below).collect(), ..Self::default() }
     }
 
     /// Where the first transaction begins that has no marker.
@@ -328,7 +377,7 @@ impl Producers {
             }
             by_id.insert(producer_id, producer);
         }
-        Some(Self { by_id, open, expired_ms: now_ms })
+        Some(Self { by_id, open, expired_ms: now_ms, has_expired: false })
     }
 }
 

@@ -35,6 +35,8 @@ use parking_lot::Mutex;
 /// with a bug could come to, as it proposes one batch at a time and begins from what its own term has committed.
 const PATHS: &[&str] = &[
     "a file is lost",
+    "a follower drops a tail below the log start of its leader",
+    "a follower gets the producers of deleted records",
     "a follower starts over at the log start of its leader",
     "a follower steps back by more than one epoch",
     "a follower truncates",

@@ -47,12 +47,10 @@ impl Message for AskLogEnd {
 }
 
 impl Push for AskLogEnd {
-    type Answer = LogEndReport;
-
-    fn apply(self, partition: &Partition, _: u32) -> Result<Option<LogEndReport>, NextStep> {
+    fn apply(self, partition: &Partition, _: u32) -> Result<Option<Sealed>, NextStep> {
         match self.0 {
             0 => Err(NextStep::SubscribeAgain),
-            token => Ok(Some(LogEndReport(token, partition.log().end_offset()))),
+            token => Ok(Some(Sealed::new(&LogEndReport(token, partition.log().end_offset())))),
         }
     }
 }

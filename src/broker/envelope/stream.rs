@@ -1,8 +1,9 @@
 //! Envelopes on a replica stream: pushes of the leader, and answers and reports of the follower.
 //!
 //! A message belongs to one subscription, whose slot is the frame's request id. It describes a state, and is not
-//! acknowledged: it replaces an unsent message of its kind and slot, is not ordered with batches and acks, and is lost
-//! when the subscription ends or the leader has not accepted it yet. So a sender repeats it for each new subscription.
+//! acknowledged: it replaces an unsent message of its kind and slot, and is lost when the subscription ends or the leader
+//! has not accepted it yet. So a sender repeats it for each new subscription. A push arrives before the batches that are
+//! read after it was posted, and may overtake earlier ones. Reports are not ordered with acks.
 //!
 //! Only the sender checks the format level. The receiver's image may be behind, and the sender would not retry.
 //!
@@ -10,7 +11,7 @@
 
 use tracing::warn;
 
-use crate::broker::partition::{NextStep, Partition};
+use crate::broker::partition::{LiveProducers, LogStart, NextStep, Partition};
 use crate::broker::streams::outbox::Outbox;
 use crate::controller::Refusal;
 use crate::controller::formats::require_level;
@@ -23,6 +24,8 @@ use crate::types::NodeId;
 
 /// Every version of every push.
 const PUSHES: Registry<PushHandler> = Registry::new(&[
+    push::<LogStart>(),
+    push::<LiveProducers>(),
     #[cfg(test)]
     push::<super::envelope_test::AskLogEnd>(),
 ]);
@@ -35,10 +38,9 @@ const REPORTS: Registry<ReportHandler> = Registry::new(&[
 
 /// From the leader of a partition to a follower.
 pub(in crate::broker) trait Push: Message {
-    type Answer: Report;
-
-    /// Runs in the follower's stream task. `Err` ends the subscription and says when to make the next one.
-    fn apply(self, partition: &Partition, slot: u32) -> Result<Option<Self::Answer>, NextStep>;
+    /// Runs in the follower's stream task, and may answer with a [`Report`] of the same level or an earlier one. `Err`
+    /// ends the subscription and says when to make the next one.
+    fn apply(self, partition: &Partition, slot: u32) -> Result<Option<Sealed>, NextStep>;
 }
 
 /// From a follower to the leader, unasked or in answer to a push.
@@ -51,11 +53,7 @@ type PushHandler = fn(&Sealed, &Partition, u32) -> Result<Result<Option<Sealed>,
 type ReportHandler = fn(&Sealed, &Partition, NodeId, u32) -> Result<(), Error>;
 
 const fn push<P: Push>() -> (Schema, PushHandler) {
-    assert!(P::Answer::SCHEMA.level <= P::SCHEMA.level, "an answer needs no later level");
-    (P::SCHEMA, |sealed, partition, slot| {
-        let applied = sealed.open::<P>()?.apply(partition, slot);
-        Ok(applied.map(|answer| answer.as_ref().map(Sealed::new)))
-    })
+    (P::SCHEMA, |sealed, partition, slot| Ok(sealed.open::<P>()?.apply(partition, slot)))
 }
 
 const fn report<R: Report>() -> (Schema, ReportHandler) {
@@ -89,7 +87,7 @@ impl Partition {
     }
 }
 
-pub(super) fn post(outbox: &Outbox, slot: u32, sealed: &Sealed) -> Result<(), Refusal> {
+pub(in crate::broker) fn post(outbox: &Outbox, slot: u32, sealed: &Sealed) -> Result<(), Refusal> {
     let frame = Frame::new(FRAME_KIND, slot.into(), sealed);
     let size = FRAME_HEADER_SIZE + frame.body.len();
     // The receiver would close the stream of all partitions.
@@ -99,6 +97,20 @@ pub(super) fn post(outbox: &Outbox, slot: u32, sealed: &Sealed) -> Result<(), Re
     }
     outbox.post(slot, Some(sealed.number()), frame);
     Ok(())
+}
+
+/// For the simulator, which carries the messages of a stream itself.
+#[cfg(feature = "simulation")]
+impl Partition {
+    /// The pushes that wait in a leader's outbox. Each belongs to the slot that is its request id.
+    pub fn take_simulated_pushes(outbox: &Outbox) -> Vec<Frame> {
+        outbox.take_posted()
+    }
+
+    /// Applies one of them at the follower.
+    pub fn on_simulated_push(&self, frame: &Frame, slot: u32) -> NextStep {
+        on_push(frame, slot, self, &Outbox::default())
+    }
 }
 
 /// The slot of a frame that holds an envelope, or the error reply to one. `None` for any other frame.

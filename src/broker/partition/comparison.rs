@@ -61,7 +61,7 @@ impl Partition {
     }
 
     /// Whether some replica missed an election since this log's last record.
-    fn predates_partial_election(&self, state: &State) -> bool {
+    pub(super) fn predates_partial_election(&self, state: &State) -> bool {
         spans_epoch_gap(self.last_record_epoch(), state.replica.leader_epoch())
     }
 

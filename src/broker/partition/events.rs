@@ -18,6 +18,10 @@ pub trait PartitionEvents: Send + Sync {
     fn comparison_wanted(&self, _partition: TopicIdPartition) {}
     /// The high watermark moved. Repeated every few seconds while it keeps moving.
     fn written(&self, _partition: TopicIdPartition) {}
+    /// The finalised format level, by the published image.
+    fn format_level(&self) -> i16 {
+        crate::metadata::FORMAT_LEVEL_MIN
+    }
     /// Put the partition into the set that is ticked, every 100 ms or so.
     fn tick_wanted(&self, partition: TopicIdPartition);
 }

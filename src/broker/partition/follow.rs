@@ -6,12 +6,13 @@ use tracing::{error, info, warn};
 
 use super::Partition;
 use super::error::{BACKOFF, FollowerError, NextStep};
-use super::state::{AckStream, State};
+use super::state::{AckStream, AfterUnlock, State};
 use crate::broker::streams::outbox::Outbox;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{AckedPartition, Subscription};
 use crate::record;
 use crate::replication::{Effects, Follower, FollowerRefusal, Reset};
+use crate::types::probes::regressed;
 use crate::types::{LeaderEpoch, NodeId, Offset};
 
 impl Partition {
@@ -31,14 +32,22 @@ impl Partition {
             }
             follower.subscribe(slot);
             let leader_epoch = follower.epoch();
-            state.acks = Some(AckStream { slot, outbox: Arc::clone(acks), marked: false });
-            let ends = self.log_ends();
+            let (outbox, join_sync) = (Arc::clone(acks), self.begin_catch_up(state, leader_epoch));
+            state.acks = Some(AckStream {
+                slot,
+                outbox,
+                marked: false,
+                is_new: true,
+                join_sync,
+                ages: None,
+            });
+            let durable_offset = self.vouched_offset(state);
             let subscription = Subscription {
                 slot,
                 partition: self.id,
                 leader_epoch,
-                fetch_offset: ends.end,
-                durable_offset: ends.durable,
+                fetch_offset: self.log.end_offset(),
+                durable_offset,
                 last_fetched_epoch: self.log.latest_epoch(),
                 log_start_offset: self.log.durable_start_offset(),
             };
@@ -71,27 +80,50 @@ impl Partition {
         self.update(|state, _, after| {
             let follower = follower(state)?;
             follower.on_push(slot, fetch_offset, self.log_ends())?;
+            check_epochs(batches, follower.epoch())?;
+            // From format level 6 on, the leader has said before this push whether the replica is complete.
+            self.drop_unverified_log(state, log_start_offset, state.is_complete)?;
+            let is_late = regressed!(TrimLiveReplicasOnly) || regressed!(KeepTailBelowLogStart);
+            if log_start_offset > self.log.start_offset() && !is_late {
+                // The append may need the space that this frees.
+                self.follow_offsets(state, high_watermark, log_start_offset, after)?;
+            }
             if !batches.is_empty() {
-                check_epochs(batches, follower.epoch())?;
-                self.log.append_as_follower(batches)?;
+                self.drop_outdated_log(state, batches, log_start_offset, high_watermark)?;
+                let ages = state.acks.as_ref().and_then(|acks| acks.ages.as_deref());
+                self.log.append_copied(batches, ages)?;
             }
-            let ends = self.log_ends();
-            if let Some(known) = follower.on_high_watermark(high_watermark, ends) {
-                let effects = Effects { high_watermark: Some(known), ..Effects::NONE };
-                self.take_effects(state, effects, after);
-            }
+            self.on_copied(state, high_watermark);
             if std::mem::take(&mut state.was_compared) {
                 self.warn_if_stale(state, fetch_offset);
             }
-            if log_start_offset > ends.start && log_start_offset <= ends.end {
-                self.log.raise_start_offset(log_start_offset)?;
-            }
+            self.follow_offsets(state, high_watermark, log_start_offset, after)?;
+            let ends = self.log_ends();
             if self.log.is_damaged() && ends.end >= high_watermark {
                 self.log.end_repair()?;
             }
             let vouched = !batches.is_empty() && ends.durable == ends.end;
-            Ok(vouched.then(|| self.acked(slot)))
+            Ok(vouched.then(|| self.acked(state, slot)))
         })
+    }
+
+    /// Adopts the leader's high watermark and log start, as far as this log reaches.
+    fn follow_offsets(
+        &self,
+        state: &mut State,
+        high_watermark: Offset,
+        log_start_offset: Offset,
+        after: &mut AfterUnlock,
+    ) -> Result<(), FollowerError> {
+        let ends = self.log_ends();
+        if let Some(known) = follower(state)?.on_high_watermark(high_watermark, ends) {
+            let effects = Effects { high_watermark: Some(known), ..Effects::NONE };
+            self.take_effects(state, effects, after);
+        }
+        if log_start_offset > ends.start && log_start_offset <= ends.end {
+            self.log.raise_start_offset(log_start_offset)?;
+        }
+        Ok(())
     }
 
     /// The acknowledgement of a marked slot; `None` when its subscription is over.
@@ -99,7 +131,7 @@ impl Partition {
         let mut state = self.state.lock();
         let acks = state.acks.as_mut().filter(|acks| acks.slot == slot)?;
         acks.marked = false;
-        Some(self.acked(slot))
+        Some(self.acked(&mut state, slot))
     }
 
     /// The leader's log diverges from this one (replication.md 2.7): truncates, then the caller subscribes again.
@@ -200,18 +232,18 @@ impl Partition {
         unclean.is_some_and(|unclean| self.log.latest_epoch() < unclean)
     }
 
-    fn acked(&self, slot: u32) -> AckedPartition {
-        let ends = self.log_ends();
+    fn acked(&self, state: &mut State, slot: u32) -> AckedPartition {
+        let durable_offset = self.vouched_offset(state);
         AckedPartition {
             slot,
-            end_offset: ends.end,
-            durable_offset: ends.durable,
+            end_offset: self.log.end_offset(),
+            durable_offset,
             log_start_offset: self.log.durable_start_offset(),
         }
     }
 }
 
-fn follower(state: &mut State) -> Result<&mut Follower, FollowerRefusal> {
+pub(super) fn follower(state: &mut State) -> Result<&mut Follower, FollowerRefusal> {
     state.replica.follower_mut().ok_or(FollowerRefusal::StaleSlot)
 }
 

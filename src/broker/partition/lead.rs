@@ -72,6 +72,7 @@ impl Partition {
                 }
                 Err(SubscribeRefusal::Code(code)) => return Err(refused(code)),
             };
+            self.hold_compaction(state);
             // Perhaps it comes back because what it was pushed is not what was written.
             self.log.look_again_from(subscription.fetch_offset);
             state.streams.retain(|stream| stream.node != follower);
@@ -158,6 +159,9 @@ impl Partition {
                 stream.mark();
             }
         }
+        if told == (-1, -1) {
+            self.tell_producers(&state, follower, from, ends.start, high_watermark);
+        }
         Ok(Some(FollowerRead {
             fetch_offset: from,
             slice,
@@ -177,6 +181,7 @@ impl Partition {
             };
             let effects = leader.on_ack(follower, ack.slot, ends, context);
             self.take_effects(state, effects, after);
+            self.hold_compaction(state);
             self.settle_trims(state, context, after);
         });
     }

@@ -8,6 +8,7 @@
 //! An idle partition has no task and no timer: one whose state time may change asks to be ticked.
 
 mod blocked;
+mod catch_up;
 mod comparison;
 mod coordinate;
 mod error;
@@ -19,6 +20,7 @@ mod lead;
 #[cfg(test)]
 mod partition_test;
 mod produce;
+mod producer_state;
 mod stage;
 mod state;
 mod transactions;
@@ -36,6 +38,7 @@ pub use fetch::{FetchLimits, FetchedSlice};
 pub use isr::AlterReply;
 pub use lead::FollowerRead;
 pub use produce::ProduceOutcome;
+pub(super) use producer_state::{LiveProducers, LogStart};
 pub use trim::TrimResult;
 
 use self::blocked::StateLock;
@@ -121,6 +124,10 @@ impl Partition {
                 slice::from_ref(&image.leader)
             };
             state.isolated = !self.events.may_serve(heard);
+            if applied.change != RoleChange::Ignored {
+                state.is_complete = image.isr.contains(&self.me) || image.elr.contains(&self.me);
+                self.hold_compaction(state);
+            }
             match applied.change {
                 RoleChange::Leader { epoch, new_epoch: true } => {
                     state.forget_streams();

@@ -1,5 +1,6 @@
 //! Partitions of two or three brokers on real logs; the test carries the messages between them.
 
+mod catch_up_test;
 mod own_sync_test;
 mod trim_test;
 
@@ -10,9 +11,12 @@ use std::time::Duration;
 use bytes::BytesMut;
 use parking_lot::Mutex;
 
+use super::catch_up::JoinSync;
 use super::*;
+use crate::broker::envelope::stream::on_push;
 use crate::broker::purgatory::{FetchWaiter, ProduceResult, ProduceWaiter};
 use crate::broker::streams::outbox::Outbox;
+use crate::broker::testing::until;
 use crate::broker::transactions::Demand;
 use crate::controller::AlterPartitionRefusal;
 use crate::metadata::LeaderRecovery;
@@ -20,7 +24,7 @@ use crate::metadata::config::Durability;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{OffsetQuery, PushEvent, Subscription};
 use crate::record::{BatchBuilder, Compression, EndMarker};
-use crate::storage::{Admission, LogDirs, StorageConfig, TransactionMarker};
+use crate::storage::{Admission, CompactionConfig, LogDirs, StorageConfig, TransactionMarker};
 use crate::types::{BrokerEpoch, PartitionEpoch, Uuid};
 
 const ALL: FetchLimits = FetchLimits {
@@ -40,6 +44,7 @@ struct Asked {
     is_isolated: Mutex<bool>,
     offline: Mutex<Option<NodeId>>,
     unclean_epoch: Mutex<Option<LeaderEpoch>>,
+    is_before_level_6: Mutex<bool>,
 }
 
 impl PartitionEvents for Asked {
@@ -58,6 +63,9 @@ impl PartitionEvents for Asked {
     fn unclean_epoch(&self, _: TopicIdPartition) -> Option<LeaderEpoch> {
         *self.unclean_epoch.lock()
     }
+    fn format_level(&self) -> i16 {
+        if *self.is_before_level_6.lock() { 5 } else { 6 }
+    }
     fn tick_wanted(&self, _: TopicIdPartition) {
         *self.ticks.lock() += 1;
     }
@@ -73,7 +81,7 @@ struct Broker {
     asked: Arc<Asked>,
     acks: Arc<Outbox>,
     slot: Mutex<u32>,
-    _dirs: LogDirs,
+    dirs: LogDirs,
     _temp: tempfile::TempDir,
 }
 
@@ -82,6 +90,7 @@ impl Broker {
         let temp = tempfile::tempdir().unwrap();
         let config = StorageConfig {
             on_trouble: Arc::new(|| panic!("trouble with a log directory")),
+            compaction: CompactionConfig { enabled: false, ..CompactionConfig::default() },
             ..StorageConfig::test_min(temp.path(), durability)
         };
         let registered: Arc<OnceLock<Arc<Partition>>> = Arc::default();
@@ -96,7 +105,7 @@ impl Broker {
         let partition = Partition::new(NodeId(id), log, Timing::default(), asked.clone());
         assert!(registered.set(partition.clone()).is_ok());
         let (acks, slot) = (Arc::default(), Mutex::default());
-        Self { id: NodeId(id), partition, asked, acks, slot, _dirs: dirs, _temp: temp }
+        Self { id: NodeId(id), partition, asked, acks, slot, dirs, _temp: temp }
     }
 
     fn produce(&self, values: &[&str], acks: i16) -> ProduceOutcome {
@@ -183,24 +192,42 @@ fn stream<'a>(leader: &'a Broker, follower: &'a Broker) -> Stream<'a> {
 impl Stream<'_> {
     /// One push, if there is something to push; its acknowledgement reaches the leader if it comes at once.
     fn push(&self) -> bool {
+        self.try_push().unwrap()
+    }
+
+    fn try_push(&self) -> Result<bool, FollowerError> {
         let read = self.leader.partition.read_for_follower(self.follower.id, self.slot, 1 << 20);
-        let Some(read) = read.unwrap() else { return false };
+        for frame in self.outbox.take_posted() {
+            let next = on_push(&frame, self.slot, &self.follower.partition, &self.follower.acks);
+            assert_eq!(next, NextStep::Ignore);
+        }
+        let Some(read) = read.unwrap() else { return Ok(false) };
         let mut batches = Vec::new();
         read.slice.read_into(&mut batches).unwrap();
         let (high_watermark, start) = (read.high_watermark, read.log_start_offset);
-        let acked = self
-            .follower
-            .partition
-            .append_from_leader(self.slot, read.fetch_offset, &batches, high_watermark, start)
-            .unwrap();
+        let acked = self.follower.partition.append_from_leader(
+            self.slot,
+            read.fetch_offset,
+            &batches,
+            high_watermark,
+            start,
+        )?;
         if let Some(acked) = acked {
             self.leader.partition.on_ack(self.follower.id, &acked);
         }
-        true
+        Ok(true)
     }
 
+    /// Includes the sync of a follower that is about to join the ISR.
     fn catch_up(&self) {
         while self.push() {}
+        let (follower, deadline) = (&self.follower.partition, time::now() + SOON);
+        let join_sync = || follower.state.lock().acks.as_ref().map(|acks| acks.join_sync);
+        while matches!(join_sync(), Some(JoinSync::Until(_))) {
+            assert!(time::now() < deadline, "the copy is never synced");
+            self.leader.partition.on_ack(self.follower.id, &follower.take_ack(self.slot).unwrap());
+            std::thread::yield_now();
+        }
     }
 }
 

@@ -57,20 +57,11 @@ impl Partition {
         expected_end: Offset,
         deadline: Instant,
     ) -> ProduceOutcome {
-        self.append_with(-1, deadline, |leader_epoch| {
-            self.log.append_imported(&mut batches, expected_end, leader_epoch)
-        })
-    }
-
-    pub(super) fn append_with(
-        &self,
-        acks: i16,
-        deadline: Instant,
-        append: impl FnOnce(LeaderEpoch) -> Result<Appended, AppendError>,
-    ) -> ProduceOutcome {
         self.update(|state, context, after| {
-            self.append(state, append, acks, deadline, context, after)
-                .unwrap_or_else(|error| ProduceOutcome::Done(Err(error)))
+            let append = |epoch| self.log.append_imported(&mut batches, expected_end, epoch);
+            let outcome = self.append(state, append, -1, deadline, context, after);
+            state.streams.iter().for_each(|stream| self.tell_live_producers(stream));
+            outcome.unwrap_or_else(|error| ProduceOutcome::Done(Err(error)))
         })
     }
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 use super::Partition;
+use super::catch_up::{FreshCopy, JoinSync};
 use super::error::not_leader;
 use super::events::PartitionEvents;
 use super::trim::{Trim, TrimResult};
@@ -14,6 +15,7 @@ use crate::broker::streams::outbox::Outbox;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::PartitionError;
 use crate::replication::{Effects, Leader, Replica, Role};
+use crate::storage::ProducerAges;
 use crate::types::probes::mutated;
 use crate::types::{LeaderEpoch, NodeId, Offset, TopicIdPartition, time};
 
@@ -41,6 +43,9 @@ pub(super) struct State {
     pub(super) was_compared: bool,
     /// The last leader epoch in which this process led.
     pub(super) led_epoch: Option<LeaderEpoch>,
+    /// In the ISR or the ELR, by the last image.
+    pub(super) is_complete: bool,
+    pub(super) fresh_copy: Option<FreshCopy>,
     /// When the broker was last told of writes.
     written_at: Option<Instant>,
 }
@@ -104,6 +109,11 @@ pub(super) struct AckStream {
     pub(super) slot: u32,
     pub(super) outbox: Arc<Outbox>,
     pub(super) marked: bool,
+    /// Nothing has come from the leader yet.
+    pub(super) is_new: bool,
+    pub(super) join_sync: JoinSync,
+    /// Of the old batches that the leader is about to push.
+    pub(super) ages: Option<Box<ProducerAges>>,
 }
 
 impl State {
@@ -120,6 +130,8 @@ impl State {
             contests: Vec::new(),
             was_compared: false,
             led_epoch: None,
+            is_complete: false,
+            fresh_copy: None,
             written_at: None,
         }
     }

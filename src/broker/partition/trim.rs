@@ -1,7 +1,7 @@
 //! Deleting records at the beginning of a partition, as leader (replication.md 2.11).
 //!
-//! The log start moves at once. The answer waits until it is on disk at every live replica, so that no failover brings
-//! the records back.
+//! The log start moves at once. The answer waits until it is on disk at every replica that is live or can be elected,
+//! so that no failover brings the records back.
 
 use std::time::Instant;
 
@@ -15,7 +15,7 @@ use crate::protocol::native::PartitionError;
 use crate::replication::Context;
 use crate::types::Offset;
 
-/// The low watermark: the lowest log start of all live replicas.
+/// The low watermark: the lowest log start of the replicas that are live or can be elected.
 pub type TrimResult = Result<Offset, PartitionError>;
 
 /// Somebody who waits for the low watermark.
@@ -86,7 +86,7 @@ impl Partition {
             let result = if trim.target <= low_watermark {
                 Ok(low_watermark)
             } else {
-                let message = "log start offset advanced, but not confirmed by every live replica before the timeout";
+                let message = "log start offset advanced, but not confirmed by every live or eligible leader replica before the timeout";
                 Err(PartitionError::new(ErrorCode::RequestTimedOut, message))
             };
             (trim.waiter, result)

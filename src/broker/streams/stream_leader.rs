@@ -318,14 +318,16 @@ impl Stream {
                 push.give_back_memory();
                 self.outbox.due().await;
             }
-            if self.next_frame(&mut push) {
+            let has_frame = self.next_frame(&mut push);
+            // What was posted while the batches were read concerns them.
+            for frame in self.outbox.take_posted() {
+                writer.write_frame(&frame).await?;
+            }
+            if has_frame {
                 push.encode_head();
                 let [staged, read] = push.payloads();
                 writer.write_chain(Buf::chain(&push.head[..], staged).chain(read)).await?;
                 self.metrics.replicated_out_bytes.inc_by((staged.len() + read.len()) as u64);
-            }
-            for frame in self.outbox.take_posted() {
-                writer.write_frame(&frame).await?;
             }
         }
     }

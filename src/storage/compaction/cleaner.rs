@@ -10,7 +10,7 @@ use super::{Compaction, State};
 use crate::metadata::config::TopicSettings;
 use crate::storage::PartitionLog;
 use crate::types::time::wall_ms;
-use crate::types::{TimestampMs, TopicPartition};
+use crate::types::{Offset, TimestampMs, TopicPartition};
 
 /// Until a log is looked at again that changed during a pass, or was not cleaned any further by it.
 const RETRY_MS: TimestampMs = 5_000;
@@ -25,6 +25,8 @@ struct Tracked {
     look_ms: Option<TimestampMs>,
     /// The earliest delete horizon that the last pass came across.
     horizon_ms: Option<TimestampMs>,
+    /// The last pass kept tombstones or markers below this offset for a follower.
+    held_end: Option<Offset>,
     /// When a pass found it unreadable: the configs, and how often it had been cut by then.
     uncleanable: Option<(Arc<TopicSettings>, u64)>,
     /// The size limit of the map in its last pass. With a larger one, an uncleanable log is tried again.
@@ -104,10 +106,14 @@ impl Cleaner {
                 }
                 tracked.uncleanable = None;
             }
+            if tracked.held_end.take_if(|end| *end <= log.copied_end()).is_some() {
+                tracked.horizon_ms = Some(now_ms);
+            }
             let dirt = match judge(&log, tracked.horizon_ms, now_ms) {
                 Ok(Verdict::Forget) => return false,
                 Ok(Verdict::Wait { until_ms, dirt }) => {
-                    tracked.look_ms = until_ms;
+                    let recheck_ms = tracked.held_end.map(|_| now_ms + RETRY_MS);
+                    tracked.look_ms = until_ms.into_iter().chain(recheck_ms).min();
                     tracked.notice(dirt.as_ref());
                     return true;
                 }
@@ -155,6 +161,7 @@ impl Cleaner {
                 tracing::debug!(log = %log.name(), range = ?dirt.range, ?done, "compacted");
                 log.set_clean_end(&dirt.view, done.clean_end);
                 tracked.horizon_ms = done.seen.next_horizon_ms;
+                tracked.held_end = done.seen.held_end;
                 let is_further = done.clean_end > dirt.range.start || dirt.range.is_empty();
                 tracked.look_ms = Some(if is_further { now_ms } else { now_ms + RETRY_MS });
                 let mut state = shared.state.lock();

@@ -72,6 +72,7 @@ pub(super) fn clean(
     let mut pass = Pass { log, view, config: log.settings(), pace };
     let mut rules = pass.map_keys(dirt, now_ms, map_bytes_max)?;
     rules.delete_retention_ms = pass.config.delete_retention_ms;
+    rules.copied_end = view.copied_end;
     rules.last_batches = log.last_batches_of_producers();
     // The log start, and with it the clean point, may lie in a segment that is written to, or not on disk yet.
     let complete = view.segments.split_last().map_or(&[][..], |(_active, complete)| complete);

@@ -1,5 +1,6 @@
 //! A group of segments becomes one. Nothing is written when nothing would change.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::super::segment::Segment;
@@ -15,6 +16,19 @@ struct Output {
     segment: Segment,
     /// Not written yet.
     buffer: Vec<u8>,
+    /// The last trace, if it is in the buffer.
+    trace: Option<Range<usize>>,
+}
+
+impl Output {
+    /// Adds a trace in place of the one before.
+    fn push_trace(&mut self, trace: &[u8]) {
+        if let Some(earlier) = self.trace.take() {
+            self.buffer.drain(earlier);
+        }
+        self.trace = Some(self.buffer.len()..self.buffer.len() + trace.len());
+        self.buffer.extend_from_slice(trace);
+    }
 }
 
 impl Pass<'_, '_> {
@@ -67,7 +81,8 @@ impl Pass<'_, '_> {
                     position += batch.header.size as u64;
                     let holds_end = position == size && Arc::ptr_eq(segment, last);
                     let fate = rules.judge(&batch, holds_end)?;
-                    if output.is_none() && fate != Fate::Keep {
+                    let is_same = matches!(&fate, Fate::Trace(trace) if trace == batch.bytes);
+                    if output.is_none() && fate != Fate::Keep && !is_same {
                         let begun = output.insert(self.begin(group, rules)?);
                         self.copy_prefix(segment, start, begun)?;
                     }
@@ -77,6 +92,7 @@ impl Pass<'_, '_> {
                     match fate {
                         Fate::Keep => output.buffer.extend_from_slice(batch.bytes),
                         Fate::Replace(bytes) => output.buffer.extend_from_slice(&bytes),
+                        Fate::Trace(bytes) => output.push_trace(&bytes),
                         Fate::Drop => {}
                     }
                     if output.buffer.len() >= CHUNK_SIZE {
@@ -91,7 +107,7 @@ impl Pass<'_, '_> {
     fn begin(&self, group: &[Arc<Segment>], rules: &Rules) -> Result<Output, Stop> {
         let segment = Segment::create_cleaned(&self.log.path(), group[0].base_offset, rules.now_ms)
             .map_err(|error| self.on_write_error(error))?;
-        Ok(Output { segment, buffer: Vec::with_capacity(CHUNK_SIZE + CHUNK_SIZE / 4) })
+        Ok(Output { segment, buffer: Vec::with_capacity(CHUNK_SIZE + CHUNK_SIZE / 4), trace: None })
     }
 
     /// What comes before the first change, which is at `end`.
@@ -127,6 +143,7 @@ impl Pass<'_, '_> {
             .map_err(|error| self.on_write_error(error))?;
         self.on_written(output.buffer.len())?;
         output.buffer.clear();
+        output.trace = None;
         Ok(())
     }
 

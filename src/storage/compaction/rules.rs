@@ -5,6 +5,9 @@
 //! transaction is left and its horizon has passed. The first batch of a leader epoch stays, if need be without records:
 //! whoever copies the log learns its epochs from the batches, and tells returning replicas where they end. Every batch
 //! of the log is shown in order, because some of this is known from those before it.
+//!
+//! A batch that loses a tombstone or marker keeps its delete horizon, and no other batch without one does. A follower
+//! that is sent such a *trace* knows that it may have missed something. Only the last trace of a log is needed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +15,7 @@ use super::offset_map::OffsetMap;
 use super::transactions::Outcomes;
 use crate::record::{
     Batch, BatchHeader, DECOMPRESSED_SIZE_MAX, Refusal, Selection, end_marker, select,
-    without_records,
+    with_horizon_only, without_records,
 };
 use crate::types::{LeaderEpoch, Offset, ProducerId, TimestampMs};
 
@@ -28,6 +31,8 @@ pub(super) struct Rules {
     pub(super) now_ms: TimestampMs,
     pub(super) delete_retention_ms: TimestampMs,
     pub(super) last_batches: LastBatches,
+    /// Tombstones and markers from here on stay, whatever their horizon: a follower has not copied them.
+    pub(super) copied_end: Offset,
     /// Of the batch before.
     leader_epoch: LeaderEpoch,
     /// Producers whose transaction, the one under way in the order of the log, has batches.
@@ -42,6 +47,8 @@ pub(super) struct Rules {
 pub(super) struct Seen {
     /// The earliest delete horizon of a batch that stayed.
     pub(super) next_horizon_ms: Option<TimestampMs>,
+    /// The end of the last tombstone or marker that stayed only for a follower.
+    pub(super) held_end: Option<Offset>,
     /// Records that have no key and so cannot stay.
     pub(super) without_key: u64,
 }
@@ -51,6 +58,8 @@ pub(super) enum Fate {
     Keep,
     Drop,
     Replace(Vec<u8>),
+    /// Only a trace is left of it, which a later trace makes unnecessary.
+    Trace(Vec<u8>),
 }
 
 impl Rules {
@@ -62,6 +71,7 @@ impl Rules {
             now_ms,
             delete_retention_ms: 0,
             last_batches: LastBatches::new(),
+            copied_end: Offset::MAX,
             leader_epoch: LeaderEpoch::NONE,
             with_batches: BTreeSet::new(),
             needed_aborts: BTreeSet::new(),
@@ -81,13 +91,18 @@ impl Rules {
         } else {
             self.judge_records(batch)?
         };
-        let left = match fate {
-            Fate::Drop if holds_end || self.is_last_of_producer(header) => without_records(header),
+        let emptied = match fate {
+            Fate::Drop => without_records,
+            Fate::Trace(_) => with_horizon_only,
+            Fate::Keep | Fate::Replace(_) => return Ok(fate),
+        };
+        let left = if holds_end || self.is_last_of_producer(header) {
+            emptied(header)
+        } else if header.leader_epoch != before {
             // Only the epoch counts. With its producer, it would keep the marker of its transaction, too.
-            Fate::Drop if header.leader_epoch != before => {
-                without_records(&header.without_producer())
-            }
-            fate => return Ok(fate),
+            emptied(&header.without_producer())
+        } else {
+            return Ok(fate);
         };
         Ok(if left == batch.bytes { Fate::Keep } else { Fate::Replace(left) })
     }
@@ -95,7 +110,7 @@ impl Rules {
     fn judge_marker(&mut self, batch: &Batch<'_>) -> Result<Fate, Refusal> {
         let header = &batch.header;
         if header.record_count == 0 {
-            return Ok(Fate::Drop);
+            return Ok(if header.has_delete_horizon() { trace_of(header) } else { Fate::Drop });
         }
         let Some(marker) = end_marker(batch)? else {
             return Ok(Fate::Keep);
@@ -108,10 +123,10 @@ impl Rules {
             Fate::Keep
         } else if !header.has_delete_horizon() {
             Fate::Replace(self.with_horizon(&select(batch, DECOMPRESSED_SIZE_MAX, |_| true)?))
-        } else if header.base_timestamp_ms <= self.now_ms {
-            return Ok(Fate::Drop);
+        } else if self.is_past_horizon(header) {
+            trace_of(header)
         } else {
-            self.wait_for(header.base_timestamp_ms);
+            self.wait_for_horizon(header);
             Fate::Keep
         };
         Ok(fate)
@@ -125,9 +140,9 @@ impl Rules {
                 return Ok(Fate::Drop);
             }
         }
-        let horizon_ms = header.has_delete_horizon().then_some(header.base_timestamp_ms);
-        let tombstones_go = horizon_ms.is_some_and(|horizon_ms| horizon_ms <= self.now_ms);
+        let tombstones_go = self.is_past_horizon(header);
         let (mut tombstones, mut without_key) = (0, 0);
+        let (mut had_tombstone, mut loses_tombstone) = (false, false);
         let selection = select(batch, DECOMPRESSED_SIZE_MAX, |record| {
             let Some(key) = record.key else {
                 without_key += 1;
@@ -135,18 +150,24 @@ impl Rules {
             };
             let is_last = self.map.get(key).is_none_or(|last| record.offset >= last);
             let stays = is_last && (record.has_value || !tombstones_go);
+            had_tombstone |= !record.has_value;
+            loses_tombstone |= is_last && !stays;
             tombstones += usize::from(stays && !record.has_value);
             stays
         })?;
         self.seen.without_key += without_key;
+        let is_trace = header.has_delete_horizon() && (loses_tombstone || !had_tombstone);
         if selection.is_empty() {
-            return Ok(Fate::Drop);
+            return Ok(if is_trace { trace_of(header) } else { Fate::Drop });
         }
-        if tombstones > 0 {
-            match horizon_ms {
-                None => return Ok(Fate::Replace(self.with_horizon(&selection))),
-                Some(horizon_ms) => self.wait_for(horizon_ms),
+        match (tombstones > 0, header.has_delete_horizon()) {
+            (true, false) => return Ok(Fate::Replace(self.with_horizon(&selection))),
+            (true, true) => self.wait_for_horizon(header),
+            // Later records replace its tombstones.
+            (false, true) if !is_trace => {
+                return Ok(Fate::Replace(selection.encode_without_horizon()));
             }
+            (false, _) => {}
         }
         if selection.is_whole() {
             return Ok(Fate::Keep);
@@ -158,6 +179,21 @@ impl Rules {
         let horizon_ms = self.now_ms.saturating_add(self.delete_retention_ms);
         self.wait_for(horizon_ms);
         selection.encode(Some(horizon_ms))
+    }
+
+    /// Whether the tombstones or the marker of the batch may go.
+    fn is_past_horizon(&self, header: &BatchHeader) -> bool {
+        header.has_delete_horizon()
+            && header.base_timestamp_ms <= self.now_ms
+            && header.next_offset() <= self.copied_end
+    }
+
+    fn wait_for_horizon(&mut self, header: &BatchHeader) {
+        if header.base_timestamp_ms <= self.now_ms {
+            self.seen.held_end = Some(header.next_offset());
+        } else {
+            self.wait_for(header.base_timestamp_ms);
+        }
     }
 
     fn wait_for(&mut self, horizon_ms: TimestampMs) {
@@ -172,4 +208,8 @@ impl Rules {
             None => header.is_control() && header.producer_epoch == *epoch,
         })
     }
+}
+
+fn trace_of(header: &BatchHeader) -> Fate {
+    Fate::Trace(with_horizon_only(&header.without_producer()))
 }

@@ -149,6 +149,15 @@ pub(in super::super) fn compact(log: &Arc<PartitionLog>, now_ms: TimestampMs) {
     pass(log, now_ms, LARGE_MAP).unwrap();
 }
 
+impl PartitionLog {
+    /// One pass over all that is committed, for tests of other layers.
+    pub(crate) fn compact_at(self: &Arc<Self>, now_ms: TimestampMs) {
+        self.roll_active().unwrap();
+        flush_sealed(self);
+        compact(self, now_ms);
+    }
+}
+
 /// A record as it is read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Entry {

@@ -10,6 +10,7 @@ use super::super::room;
 use super::super::segment::Segment;
 use super::super::transactions::Admission;
 use super::super::{AppendError, Result, ownership};
+use super::copied::{ProducerAges, age_ms};
 use super::{EPOCHS, PARTITION_METADATA, PartitionLog, Writer};
 use crate::metadata::config::{TimestampType, TopicSettings};
 use crate::record::{
@@ -166,6 +167,7 @@ impl PartitionLog {
             }
             self.dir().room.take(&self.dir().path, bytes.len() as u64, room::Writer::Client)?;
             self.write(&mut writer, bytes, &self.config.load(), wall_ms())?;
+            self.backdate_producers(&mut writer, bytes, &age_ms);
         }
         drop(writer);
         Ok(Appended {
@@ -179,6 +181,15 @@ impl PartitionLog {
 
     /// Appends batches as they are in the leader's log, all or (if one is refused) none. Returns the new end offset.
     pub fn append_as_follower(&self, bytes: &[u8]) -> Result<Offset, AppendError> {
+        self.append_copied(bytes, None)
+    }
+
+    /// As [`PartitionLog::append_as_follower`]. Without `ages`, the producers count as having written just now.
+    pub(crate) fn append_copied(
+        &self,
+        bytes: &[u8],
+        ages: Option<&ProducerAges>,
+    ) -> Result<Offset, AppendError> {
         let mut expected = None;
         for batch in batches(bytes) {
             let batch = batch?;
@@ -205,13 +216,21 @@ impl PartitionLog {
             if self.start_offset() != expected || first.next_offset() <= expected {
                 return Err(AppendError::NotNext { expected, found });
             }
-            restarted = self.restart_at(&mut writer, found, expected);
+            let inherited = writer.producers.below(found);
+            restarted = self
+                .restart_at(&mut writer, found, expected)
+                .and_then(|()| Ok(self.begin_with(&mut writer, inherited)?));
         }
         let written =
             restarted.and_then(|()| self.write(&mut writer, bytes, &self.config.load(), wall_ms()));
         if written.is_err() && self.end_offset() < expected {
             // Without the batch, nothing may be below the log start.
             self.restart_at(&mut writer, expected, expected)?;
+        }
+        if let Some(ages) = ages.filter(|_| written.is_ok()) {
+            self.backdate_producers(&mut writer, bytes, &|header, now_ms| {
+                ages.idle_ms(header, now_ms)
+            });
         }
         written.map(|()| end_offset)
     }
@@ -230,7 +249,10 @@ impl PartitionLog {
         if written.is_err() {
             // Bytes that were written and taken back may be on the disk.
             self.flush.lock().journal.uncover();
+        } else {
+            self.assert_order(writer);
         }
+        self.snapshot_if_expired(writer);
         self.keep_warm();
         if self.is_page_cache() {
             self.flush_as_configured(config);

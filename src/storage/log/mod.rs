@@ -10,6 +10,7 @@
 mod append;
 mod audit;
 mod close;
+mod copied;
 mod damage;
 mod discard;
 mod entry;
@@ -38,6 +39,7 @@ use parking_lot::Mutex;
 pub(crate) use append::check_batch;
 pub use append::{Appended, ValidBatch};
 pub(super) use audit::audit;
+pub(crate) use copied::ProducerAges;
 pub(super) use damage::{DAMAGE_MARK, REPAIR_MARK};
 pub(super) use flush::{Dirty, Flushed};
 pub(super) use journaling::Journaled;
@@ -86,6 +88,8 @@ pub struct PartitionLog {
     high_watermark: AtomicI64,
     /// Below, compaction has been.
     clean_end: AtomicI64,
+    /// The lowest end of this leader's known followers.
+    copied_end: AtomicI64,
     /// In order; the last one is active. Empty, without a directory, as long as nothing was written and the log
     /// ends at 0.
     segments: ArcSwap<Vec<Arc<Segment>>>,
@@ -166,6 +170,7 @@ impl PartitionLog {
             durable_end_offset: AtomicI64::new(0),
             high_watermark: AtomicI64::new(0),
             clean_end: AtomicI64::new(0),
+            copied_end: AtomicI64::new(Offset::MAX),
             segments: ArcSwap::default(),
             epochs: Mutex::default(),
             writer: Mutex::default(),
@@ -272,8 +277,7 @@ impl PartitionLog {
     }
 
     /// What was flushed, in either mode.
-    #[cfg(test)]
-    pub(super) fn flushed_offset(&self) -> Offset {
+    pub(crate) fn flushed_offset(&self) -> Offset {
         self.durable_end_offset.load(Ordering::Acquire)
     }
 
@@ -315,6 +319,17 @@ impl PartitionLog {
         }
         self.dir().check_online()?;
         Ok(self.check_repairable()?)
+    }
+
+    /// After each change of the log's end.
+    fn assert_order(&self, writer: &Writer) {
+        let (start, synced, end) = (self.start_offset(), self.flushed_offset(), self.end_offset());
+        let first_open = writer.producers.first_open();
+        assert!(
+            start <= end && synced <= end && first_open.is_none_or(|first| first < end),
+            "INV-27: {} has log start {start}, synced end {synced}, first open transaction {first_open:?} and end {end}",
+            self.name
+        );
     }
 
     /// Brings `leader-epoch-checkpoint` up to date, when a segment ends and when the log is cut off or closed. What is

@@ -9,6 +9,7 @@ use super::super::fs::{self, Durable, remove_if_exists};
 use super::super::inspect::PartitionFiles;
 use super::super::log_dir::LogDir;
 use super::super::manifest::LogEntry;
+use super::super::producers::Producers;
 use super::super::scan::Scanner;
 use super::super::segment::{RecoveryRules, Segment, file_name};
 use super::super::transactions::Aborted;
@@ -149,6 +150,7 @@ pub(super) fn load(
     writer.changed = is_changed && damage.is_none();
     writer.snapshots = snapshots;
     writer.producers = replay.producers;
+    log.snapshot_if_expired(writer);
     *log.unstable.lock() = replay.unstable;
     // Thousands of partitions may be opened; the files stay closed until somebody needs them.
     for segment in log.segments.load().iter() {
@@ -230,6 +232,10 @@ impl<'a> Opening<'a> {
         let synced = self.snapshots.partition_point(|&snapshot| snapshot <= self.suspect_from);
         self.doubtful.extend(self.snapshots.drain(synced..));
         self.replay = self.replay_to(Offset::MAX)?;
+        for &offset in &self.doubtful {
+            let content = fs::read_lossy(&self.log.snapshot_path(offset))?.unwrap_or_default();
+            self.replay.later.extend(Producers::decode(&content, offset, 0).map(|it| (offset, it)));
+        }
         Ok(())
     }
 

@@ -31,6 +31,8 @@ pub(in super::super) struct View {
     pub(in super::super) first_unstable: Offset,
     /// Below it, an earlier pass has been.
     pub(in super::super) clean_end: Offset,
+    /// Below it, every known follower has the log.
+    pub(in super::super) copied_end: Offset,
     /// Grows when the log is cut off.
     generation: u64,
 }
@@ -64,9 +66,20 @@ impl PartitionLog {
             flushed_end: flushed.last().map_or(0, |last| last.next_offset()),
             first_unstable: writer.producers.first_open().unwrap_or(Offset::MAX),
             clean_end: self.clean_end.load(Ordering::Acquire),
+            copied_end: self.copied_end().min(self.high_watermark_checkpoint()),
             generation: flush.generation(),
             segments,
         }
+    }
+
+    pub(in super::super) fn copied_end(&self) -> Offset {
+        self.copied_end.load(Ordering::Acquire)
+    }
+
+    /// From its return on, compaction removes no tombstone or marker from `offset` on.
+    pub(crate) fn set_copied_end(&self, offset: Offset) {
+        let _no_swap = (offset < self.copied_end()).then(|| self.writer.lock());
+        self.copied_end.store(offset, Ordering::Release);
     }
 
     /// How often records were cut off its end, as before a repair.
@@ -129,7 +142,9 @@ impl PartitionLog {
         let held = complete.get(first..first + originals.len()).unwrap_or_default();
         let are_held = originals.len() == held.len()
             && held.iter().zip(originals).all(|(held, original)| Arc::ptr_eq(held, original));
-        if !are_held || writer.closed || !self.is_as_viewed(view) {
+        let end = offsets_of(originals).end;
+        let has_new_follower = self.copied_end() < view.copied_end.min(end);
+        if !are_held || has_new_follower || writer.closed || !self.is_as_viewed(view) {
             return Ok(false);
         }
         self.void(offsets_of(originals))?;

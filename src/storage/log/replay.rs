@@ -1,5 +1,6 @@
 //! Producer state as of some offset: the newest snapshot that is of use, and the batches after it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::super::fs;
@@ -19,6 +20,8 @@ pub(super) struct Replay {
     /// Batches below are known already.
     pub(super) until: Offset,
     pub(super) steady_ms: TimestampMs,
+    /// Later snapshots that it cannot begin with, by their offsets. The producers that they lack had expired.
+    pub(super) later: BTreeMap<Offset, Producers>,
 }
 
 impl Replay {
@@ -32,7 +35,7 @@ impl Replay {
         high_watermark: Offset,
         steady_ms: TimestampMs,
     ) -> Result<Self> {
-        let mut newest = None;
+        let mut later = BTreeMap::new();
         let mut count = snapshots.partition_point(|&snapshot| snapshot <= end);
         while count > 0 {
             count -= 1;
@@ -45,18 +48,27 @@ impl Replay {
                 snapshots.remove(count);
                 continue;
             };
-            let is_exact = snapshot <= high_watermark || !producers.know_transactions();
-            let mut unstable = Unstable::default();
-            unstable.first_open = producers.first_open();
-            let replay = Self { producers, unstable, until: snapshot.max(first_base), steady_ms };
-            if is_exact {
-                return Ok(replay);
+            if snapshot <= high_watermark || !producers.know_transactions() {
+                return Ok(Self {
+                    later,
+                    ..Self::at(snapshot.max(first_base), producers, steady_ms)
+                });
             }
-            newest.get_or_insert(replay);
+            later.insert(snapshot, producers);
         }
         // What was before the log is in a snapshot only.
-        let newest = newest.filter(|_| first_base > 0);
-        Ok(newest.unwrap_or(Self { until: first_base, steady_ms, ..Self::default() }))
+        if first_base > 0
+            && let Some((snapshot, producers)) = later.pop_last()
+        {
+            return Ok(Self::at(snapshot.max(first_base), producers, steady_ms));
+        }
+        Ok(Self { later, ..Self::at(first_base, Producers::default(), steady_ms) })
+    }
+
+    fn at(until: Offset, producers: Producers, steady_ms: TimestampMs) -> Self {
+        let mut unstable = Unstable::default();
+        unstable.first_open = producers.first_open();
+        Self { producers, unstable, until, steady_ms, later: BTreeMap::new() }
     }
 
     /// Takes note of the next batch of the log. The transaction that it aborts.
@@ -70,6 +82,9 @@ impl Replay {
         }
         self.until = header.next_offset();
         let ended = self.producers.on_appended(header, marker, self.steady_ms);
+        if let Some(snapshot) = self.later.remove(&self.until) {
+            self.producers.expire_all_but(&snapshot);
+        }
         self.unstable.first_open = self.producers.first_open();
         let ended = ended?;
         self.unstable.on_ended(&ended);

@@ -82,6 +82,7 @@ impl PartitionLog {
         };
         let end_offset = cut().map_err(|error| self.on_cut_failed(error))?;
         self.publish_cut(end_offset, self.start_offset().min(end_offset))?;
+        self.assert_order(&writer);
         Ok(end_offset)
     }
 
@@ -161,10 +162,12 @@ impl PartitionLog {
 
     /// Removes the producer snapshots above `offset`: they tell of batches that are gone.
     fn drop_snapshots(&self, writer: &mut Writer, offset: Offset) -> Result<()> {
+        let count = writer.snapshots.len();
         while let Some(snapshot) = writer.snapshots.pop_if(|snapshot| *snapshot > offset) {
             remove_if_exists(&self.snapshot_path(snapshot))?;
         }
-        Ok(())
+        // If one came back, recovery would take the producers that it lacks for expired.
+        if writer.snapshots.len() < count { fs::sync_dir(&self.path()) } else { Ok(()) }
     }
 
     /// Producer state as of `end_offset`.
@@ -177,6 +180,7 @@ impl PartitionLog {
             Replay::begin(self, &mut writer.snapshots, range, high_watermark, steady_ms())?;
         replay.read(&segments)?;
         writer.producers = replay.producers;
+        self.snapshot_if_expired(writer);
         *self.unstable.lock() = replay.unstable;
         Ok(())
     }

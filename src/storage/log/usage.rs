@@ -19,6 +19,7 @@ impl PartitionLog {
         let mut writer = self.writer.try_lock()?;
         let expiration_ms = self.dir.load().producer_expiration_ms.load(Ordering::Relaxed);
         writer.producers.expire(steady_ms(), expiration_ms);
+        self.snapshot_if_expired(&mut writer);
         Some(writer.producers.count())
     }
 

@@ -8,6 +8,7 @@ mod inspect_test;
 mod model_test;
 mod move_test;
 mod ownership_test;
+mod producers_test;
 mod recovery_test;
 mod retention_test;
 mod roll_test;

@@ -96,6 +96,10 @@ impl PartitionEvents for Broker {
 struct Events(Weak<Broker>);
 
 impl PartitionEvents for Events {
+    fn format_level(&self) -> i16 {
+        self.0.upgrade().map_or(1, |broker| broker.image().format_level())
+    }
+
     fn comparison_wanted(&self, partition: TopicIdPartition) {
         if let Some(broker) = self.0.upgrade() {
             broker.log_reporter.want(partition);

@@ -1,5 +1,6 @@
 //! Both sides of the replica streams: who subscribes what, what is pushed, and what becomes of it.
 
+use kontiki::protocol::native::Frame;
 use tokio::sync::mpsc::error::TrySendError;
 
 use super::*;
@@ -24,6 +25,8 @@ enum ToLeader {
 #[derive(Debug, Clone)]
 struct Push {
     slot: u32,
+    /// They come before the event.
+    envelopes: Vec<Frame>,
     event: PushEvent,
     batches: Vec<u8>,
 }
@@ -170,7 +173,16 @@ impl Broker {
     /// Applies what the leader says.
     fn at_follower(&self, leader: NodeId, push: Push) {
         let followed = &self.leaders[&leader];
-        let Push { slot, event, batches } = push;
+        let Push { slot, envelopes, event, batches } = push;
+        for frame in envelopes {
+            let slot = u32::try_from(frame.request_id).expect("a slot");
+            let partition = followed.slots.lock().get(&slot).cloned();
+            if let Some(partition) = partition {
+                let next = partition.on_simulated_push(&frame, slot);
+                self.touch(partition.id());
+                self.go_on(leader, slot, &partition, next);
+            }
+        }
         let Some(partition) = followed.slots.lock().get(&slot).cloned() else {
             // Old news, for whoever follows now.
             for partition in self.all() {
@@ -224,10 +236,14 @@ impl Broker {
             assert!(is_sound, "{} cannot follow: {error}", self.node);
             error.next_step()
         });
+        self.go_on(leader, slot, &partition, next);
+    }
+
+    fn go_on(&self, leader: NodeId, slot: u32, partition: &Partition, next: NextStep) {
         if next == NextStep::Ignore {
             return;
         }
-        followed.slots.lock().remove(&slot);
+        self.leaders[&leader].slots.lock().remove(&slot);
         let (me, id) = (self.me.clone(), partition.id());
         let pause = match next {
             NextStep::SubscribeAgain => Duration::ZERO,
@@ -278,8 +294,9 @@ impl Broker {
     }
 
     async fn push(self: Arc<Self>, stream: Arc<LeaderStream>, down: mpsc::Sender<Push>) {
-        let push = |push: Push| {
-            let sent = down.try_send(push);
+        let push = |(slot, event, batches)| {
+            let envelopes = Partition::take_simulated_pushes(&stream.outbox);
+            let sent = down.try_send(Push { slot, envelopes, event, batches });
             // Whoever is gone does not get it.
             assert!(!matches!(sent, Err(TrySendError::Full(_))), "nobody is that far behind here");
         };
@@ -287,7 +304,7 @@ impl Broker {
         loop {
             let refusals = std::mem::take(&mut *stream.refusals.lock());
             for (slot, event) in refusals {
-                push(Push { slot, event, batches: Vec::new() });
+                push((slot, event, Vec::new()));
             }
             for slot in std::mem::take(&mut dirty) {
                 let Some(partition) = stream.slots.lock().get(&slot).cloned() else { continue };
@@ -306,11 +323,11 @@ impl Broker {
                             high_watermark: read.high_watermark,
                             log_start_offset: read.log_start_offset,
                         };
-                        Push { slot, event, batches }
+                        (slot, event, batches)
                     }
                     Err(event) => {
                         stream.slots.lock().remove(&slot);
-                        Push { slot, event, batches: Vec::new() }
+                        (slot, event, Vec::new())
                     }
                 });
             }

@@ -50,6 +50,7 @@ async fn records_are_deleted_once_every_live_replica_has_the_log_start() {
 
     // A replica that is out of service confirms nothing.
     *one.asked.offline.lock() = Some(three.id);
+    one.partition.apply_image(&image(&[1, 2], 1, 0, 1));
     to_two.catch_up();
     ack(&to_two);
     let low_watermark = tokio::time::timeout(SOON, trim(None).unwrap()).await.expect("an answer");

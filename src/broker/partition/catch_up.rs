@@ -1,0 +1,149 @@
+//! What a follower must make sure of while it catches up (`docs/replication.md`, "Catching up").
+//!
+//! The leader may have deleted what the follower needs in order to agree: the leader epochs below its log start, and
+//! the tombstones and transaction markers that compaction removed. A follower that cannot show that it is unaffected
+//! empties its log. A follower outside the ISR also syncs its copy before it reports that it has caught up.
+
+use tracing::info;
+
+use super::Partition;
+use super::error::FollowerError;
+use super::follow::follower;
+use super::state::State;
+use crate::record;
+use crate::replication::FollowerRefusal;
+use crate::types::probes::{mark, regressed};
+use crate::types::{LeaderEpoch, Offset};
+
+/// A log that was copied from one leader, from empty and without a step back. That leader has removed no tombstone or
+/// marker ahead of it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct FreshCopy {
+    pub(super) leader_epoch: LeaderEpoch,
+    pub(super) end_offset: Offset,
+}
+
+/// The one sync that a follower makes before it joins the ISR, whatever `log.durability` says.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum JoinSync {
+    /// It has not reached the leader's high watermark yet.
+    Later,
+    Until(Offset),
+    Done,
+}
+
+impl Partition {
+    /// At the start of a subscription in `leader_epoch`. Returns the sync that is needed.
+    pub(super) fn begin_catch_up(&self, state: &mut State, leader_epoch: LeaderEpoch) -> JoinSync {
+        let copy = Some(FreshCopy { leader_epoch, end_offset: self.log.end_offset() });
+        if state.fresh_copy != copy {
+            state.fresh_copy = copy.filter(|_| self.log.is_blank());
+        }
+        if state.is_complete || regressed!(ReplaceWithUnsyncedCopy) {
+            JoinSync::Done
+        } else {
+            JoinSync::Later
+        }
+    }
+
+    /// Before the first message of a subscription is applied. If this log ends at the leader's log start, the leader
+    /// had no epochs to compare it with. Records that are not known to be committed may then differ from the deleted
+    /// ones, and so may the producers and transactions that follow from them. They do not if this replica `is_complete`.
+    pub(super) fn drop_unverified_log(
+        &self,
+        state: &mut State,
+        leader_start: Offset,
+        is_complete: bool,
+    ) -> Result<(), FollowerError> {
+        if !state.acks.as_mut().is_some_and(|acks| std::mem::take(&mut acks.is_new)) {
+            return Ok(());
+        }
+        let is_unverified = !is_complete
+            && leader_start == self.log.end_offset()
+            && leader_start > self.log.start_offset()
+            && (state.replica.high_watermark() < leader_start
+                || self.is_of_before_unclean_election()
+                || self.predates_partial_election(state))
+            && !self.log.is_blank();
+        if !is_unverified || regressed!(KeepTailBelowLogStart) {
+            return Ok(());
+        }
+        mark!("a follower drops a tail below the log start of its leader");
+        self.empty_log(state, leader_start, "its end cannot be compared with the leader's log")
+    }
+
+    /// Before `batches` are appended. If compaction has removed a tombstone or marker from them, this log may hold
+    /// the records that it ended. The log is then emptied, and the error asks for a new subscription.
+    pub(super) fn drop_outdated_log(
+        &self,
+        state: &mut State,
+        batches: &[u8],
+        leader_start: Offset,
+        high_watermark: Offset,
+    ) -> Result<(), FollowerError> {
+        let offset = self.log.end_offset();
+        // An import can write such batches too. They reach the ISR before they are committed.
+        if offset >= high_watermark || state.fresh_copy.is_some() {
+            return Ok(());
+        }
+        for batch in record::batches(batches) {
+            let batch = batch?;
+            if batch.header.base_offset < high_watermark
+                && record::has_lost_tombstone_or_marker(&batch)?
+                && !regressed!(CompactAheadOfReplicas)
+            {
+                self.empty_log(state, leader_start, "it missed a compacted tombstone or marker")?;
+                return Err(FollowerRefusal::Gap { offset, end_offset: leader_start }.into());
+            }
+        }
+        Ok(())
+    }
+
+    fn empty_log(&self, state: &mut State, at: Offset, reason: &str) -> Result<(), FollowerError> {
+        let from = self.log.end_offset();
+        self.log.truncate_fully(at)?;
+        let follower = follower(state)?;
+        follower.lower_high_watermark(at);
+        follower.on_high_watermark(at, self.log_ends());
+        let leader_epoch = follower.epoch();
+        self.log.set_high_watermark_checkpoint(at);
+        state.fresh_copy = Some(FreshCopy { leader_epoch, end_offset: at });
+        info!(partition = %self.name(), from, at, reason, "log reset to the leader's log start offset");
+        Ok(())
+    }
+
+    /// After a push was applied.
+    pub(super) fn on_copied(&self, state: &mut State, high_watermark: Offset) {
+        let end_offset = self.log.end_offset();
+        if let Some(copy) = &mut state.fresh_copy {
+            copy.end_offset = end_offset;
+        }
+        let Some(acks) = &mut state.acks else { return };
+        acks.ages.take_if(|ages| ages.end_offset() <= end_offset);
+        if acks.join_sync == JoinSync::Later && end_offset >= high_watermark {
+            acks.join_sync = JoinSync::Until(end_offset);
+        }
+        if matches!(acks.join_sync, JoinSync::Until(end) if self.log.flushed_offset() < end) {
+            self.log.flush_soon();
+        }
+    }
+
+    /// The durable offset that this follower reports.
+    pub(super) fn vouched_offset(&self, state: &mut State) -> Offset {
+        let flushed = self.log.flushed_offset();
+        if let Some(acks) = &mut state.acks {
+            match acks.join_sync {
+                JoinSync::Done => {}
+                JoinSync::Until(end) if flushed >= end => acks.join_sync = JoinSync::Done,
+                JoinSync::Later | JoinSync::Until(_) => return flushed,
+            }
+        }
+        self.log.durable_end_offset()
+    }
+
+    /// Keeps the cleaner from removing tombstones and markers that a known follower has not copied.
+    pub(super) fn hold_compaction(&self, state: &mut State) {
+        let leader = state.replica.leader_mut().filter(|_| !regressed!(CompactAheadOfReplicas));
+        self.log.set_copied_end(leader.map_or(Offset::MAX, |leader| leader.copied_end()));
+    }
+}

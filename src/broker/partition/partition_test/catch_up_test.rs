@@ -1,0 +1,381 @@
+//! Followers that catch up with a leader which has compacted, trimmed or forgotten something meanwhile.
+
+use super::*;
+use crate::broker::testing::Nodes;
+use crate::metadata::config::CleanupPolicy;
+use crate::record;
+
+const DAY_MS: i64 = 86_400_000;
+
+fn alone(leader: i32, epoch: i32) -> PartitionImage {
+    image(&[leader], leader, epoch, epoch)
+}
+
+/// One replica in sync is enough.
+fn cluster(isr: &[i32], compact: bool) -> [Broker; 3] {
+    let brokers = brokers(Durability::PageCache, &image(isr, 1, 0, 0));
+    let config = Arc::new(TopicConfig {
+        cleanup_policy: CleanupPolicy { compact, delete: !compact },
+        min_insync_replicas: Some(1),
+        retention_ms: -1,
+        delete_retention_ms: 10,
+        ..TopicConfig::default()
+    });
+    brokers.iter().for_each(|broker| broker.partition.update_config(config.clone()));
+    brokers
+}
+
+fn apply(brokers: &[&Broker], image: &PartitionImage) {
+    for broker in brokers {
+        broker.partition.apply_image(image);
+    }
+}
+
+impl Broker {
+    /// `producer` is an id and a sequence; ids from 100 on are transactional. Returns the batch's offset.
+    fn put(&self, producer: Option<(i64, i32)>, key: &str, value: Option<&str>) -> Offset {
+        let mut builder = BatchBuilder::new(Compression::None);
+        let mut admission = Admission::default();
+        if let Some((id, sequence)) = producer {
+            builder.set_producer(id, 0, sequence);
+            if id >= 100 {
+                builder.set_transactional(false);
+                admission.guard =
+                    self.partition.begin_verification((id, 0), sequence, false).unwrap();
+            }
+        }
+        builder.push(1_000, Some(key.as_bytes()), value.map(str::as_bytes), &[]);
+        let batch = BytesMut::from(&builder.build()[..]);
+        match self.partition.produce(batch, 1, time::now() + SOON, admission) {
+            ProduceOutcome::Done(Ok(produced)) => produced.base_offset,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn end_transaction(&self, producer_id: i64, commits: bool) {
+        let end = EndMarker { commits, coordinator_epoch: 0 };
+        let marker =
+            TransactionMarker { producer_id, producer_epoch: 0, end, is_epoch_bumped: false };
+        drop(self.partition.write_marker(&marker, &Demand::lasting(), time::now() + SOON));
+    }
+
+    /// Until every tombstone and marker that may go is gone.
+    fn compact(&self) {
+        for pass in 1..=4 {
+            self.partition.log().compact_at(pass * DAY_MS);
+        }
+    }
+
+    /// The offsets of its records and markers.
+    fn offsets(&self) -> Vec<Offset> {
+        let log = self.partition.log();
+        let (mut next, mut bytes) = (log.start_offset(), Vec::new());
+        while next < log.end_offset() {
+            let slice = log.read(next, log.end_offset(), 1 << 20, true).unwrap();
+            let mut part = Vec::new();
+            slice.read_into(&mut part).unwrap();
+            bytes.extend(part);
+            next = slice.next_offset;
+        }
+        let headers = record::batches(&bytes).map(|batch| batch.unwrap().header);
+        headers.filter(|header| header.record_count > 0).map(|header| header.base_offset).collect()
+    }
+
+    fn producer_ids(&self) -> Vec<i64> {
+        self.partition.log().producers().iter().map(|it| it.producer_id).collect()
+    }
+
+    fn last_stable_offset(&self) -> Offset {
+        self.partition.log().last_stable_offset(self.partition.high_watermark())
+    }
+
+    fn trim(&self, offset: Offset) {
+        drop(self.partition.trim(Some(offset), time::now() + SOON).unwrap());
+    }
+}
+
+/// Does what the stream's task does, until the follower has everything. Returns the number of subscriptions.
+fn follow(leader: &Broker, follower: &Broker) -> usize {
+    'subscribe: for subscriptions in 1..=5 {
+        match subscribe(leader, follower) {
+            Ok(stream) => loop {
+                match stream.try_push() {
+                    Ok(true) => {}
+                    Ok(false) => return subscriptions,
+                    Err(error) => {
+                        assert!(matches!(error.next_step(), NextStep::SubscribeAfter(_)));
+                        continue 'subscribe;
+                    }
+                }
+            },
+            Err((slot, PushEvent::Diverging { epoch, end_offset })) => {
+                follower.partition.on_diverging(slot, epoch, end_offset).unwrap();
+            }
+            Err((slot, PushEvent::Refused { code, log_start_offset, end_offset })) => {
+                follower.partition.on_refused(slot, code, log_start_offset, end_offset).unwrap();
+            }
+            Err((_, event)) => panic!("{event:?}"),
+        }
+    }
+    panic!("the follower does not catch up");
+}
+
+/// Ends what was written at offset 0 in one of three ways, and writes on.
+fn end_and_go_on(leader: &Broker, ending: Option<bool>) {
+    match ending {
+        Some(commits) => leader.end_transaction(100, commits),
+        None => drop(leader.put(None, "k", None)),
+    }
+    if ending == Some(true) {
+        leader.put(None, "k", Some("new"));
+    }
+    leader.put(Some((100, i32::from(ending.is_some()))), "other", Some("committed"));
+    leader.end_transaction(100, true);
+    leader.put(None, "last", Some("active segment"));
+}
+
+const ENDINGS: [Option<bool>; 3] = [Some(false), Some(true), None];
+
+#[test]
+fn a_replica_that_missed_a_compacted_marker_or_tombstone_copies_the_log_again() {
+    for ending in ENDINGS {
+        let [one, two, three] = cluster(&[1], true);
+        one.put(ending.map(|_| (100, 0)), "k", Some("old"));
+        follow(&one, &two);
+        follow(&one, &three);
+        apply(&[&one, &two, &three], &alone(2, 1));
+        end_and_go_on(&two, ending);
+        two.compact();
+        assert!(two.offsets()[0] > 1, "{ending:?}: the record and its ending are gone");
+
+        follow(&two, &three);
+        assert_eq!(three.offsets(), two.offsets(), "{ending:?}");
+        assert_eq!(three.last_stable_offset(), two.partition.log().end_offset());
+
+        // The copy shows what is missing, too.
+        apply(&[&one, &three], &alone(3, 2));
+        three.compact();
+        follow(&three, &one);
+        assert_eq!(one.offsets(), three.offsets(), "{ending:?}");
+    }
+}
+
+#[test]
+fn a_leader_keeps_markers_and_tombstones_until_a_slow_follower_has_them() {
+    for ending in ENDINGS {
+        let [one, two, _] = cluster(&[1], true);
+        one.put(ending.map(|_| (100, 0)), "k", Some("old"));
+        follow(&one, &two);
+        end_and_go_on(&one, ending);
+        one.compact();
+        assert_eq!(one.offsets()[0], 1, "{ending:?}: only the record is gone");
+
+        assert_eq!(follow(&one, &two), 1, "the copy goes on where it was");
+        assert_eq!(two.offsets()[..2], [0, 1]);
+        one.compact();
+        assert!(one.offsets()[0] > 1, "{ending:?}: {:?}", one.offsets());
+    }
+}
+
+#[test]
+fn a_replaced_tombstone_makes_no_replica_start_again() {
+    let [one, two, three] = cluster(&[1], true);
+    one.put(None, "first", Some("kept"));
+    follow(&one, &two);
+    follow(&one, &three);
+    apply(&[&two, &three], &alone(2, 1));
+    let mut builder = BatchBuilder::new(Compression::None);
+    builder.push(1_000, Some(b"k"), None, &[]);
+    builder.push(1_001, Some(b"beside"), Some(b"kept"), &[]);
+    let batch = BytesMut::from(&builder.build()[..]);
+    drop(two.partition.produce(batch, 1, time::now() + SOON, Admission::default()));
+    two.put(None, "filler", Some("v"));
+    two.partition.log().compact_at(DAY_MS);
+    two.put(None, "k", Some("again"));
+    two.put(None, "last", Some("active segment"));
+    two.compact();
+    assert_eq!(follow(&two, &three), 1);
+    assert_eq!(three.offsets(), [0, 1, 3, 4, 5]);
+}
+
+#[test]
+fn a_dead_leaders_tail_goes_when_the_log_start_divides_a_batch() {
+    let [one, two, _] = cluster(&[1, 2], false);
+    drop(one.produce(&["committed"; 10], 1));
+    follow(&one, &two);
+    for _ in 0..5 {
+        drop(one.produce(&["tail"], 1));
+    }
+    apply(&[&one, &two], &alone(2, 1));
+    drop(two.produce(&["new"; 10], 1));
+    two.trim(12);
+    follow(&two, &one);
+    assert_eq!(one.log_bytes(), two.log_bytes());
+    assert_eq!((one.partition.log().start_offset(), one.partition.high_watermark()), (12, 20));
+}
+
+#[test]
+fn a_dead_leaders_transaction_goes_when_the_log_start_has_passed_it() {
+    let [one, two, _] = cluster(&[1, 2], false);
+    drop(one.produce(&["committed"; 10], 1));
+    follow(&one, &two);
+    one.put(Some((100, 0)), "k", Some("tail"));
+    // One has not heard that it left the ISR.
+    apply(&[&one], &image(&[1, 2], 2, 1, 1));
+    apply(&[&two], &image(&[2], 2, 1, 2));
+    two.end_transaction(100, false);
+    two.trim(11);
+    follow(&two, &one);
+    drop(two.produce(&["later"], 1));
+    follow(&two, &one);
+    assert_eq!(one.last_stable_offset(), 12);
+}
+
+#[test]
+fn a_member_of_the_isr_keeps_its_log_when_it_ends_at_the_log_start() {
+    for is_before_level_6 in [false, true] {
+        let [one, two, three] = cluster(&[1, 2, 3], false);
+        *two.asked.is_before_level_6.lock() = is_before_level_6;
+        let (to_two, to_three) = (stream(&one, &two), stream(&one, &three));
+        one.put(Some((7, 0)), "k", Some("v"));
+        to_three.push();
+        to_two.catch_up();
+        one.trim(1);
+        to_two.catch_up();
+        assert_eq!((two.partition.log().start_offset(), three.partition.high_watermark()), (1, 0));
+        apply(&[&two, &three], &image(&[2, 3], 2, 1, 1));
+        follow(&two, &three);
+        assert!(three.partition.log().size() > 0);
+        assert_eq!((three.partition.log().start_offset(), three.producer_ids()), (1, vec![7]));
+    }
+}
+
+#[test]
+fn a_follower_that_starts_at_the_log_start_knows_a_retry() {
+    // The log start is at the end, between two batches, and inside one.
+    for start in [5, 2, 3] {
+        let [one, two, _] = cluster(&[1], false);
+        one.put(Some((7, 0)), "k", Some("first"));
+        one.put(Some((7, 1)), "k", Some("second"));
+        drop(one.produce(&["a", "b", "c"], 1));
+        one.trim(start);
+        follow(&one, &two);
+        apply(&[&two], &alone(2, 1));
+        let retries = [0, 1].map(|sequence| two.put(Some((7, sequence)), "k", Some("again")));
+        assert_eq!((retries, two.partition.log().end_offset()), ([0, 1], 5), "from {start}");
+    }
+}
+
+#[test]
+fn a_copy_has_the_leaders_producers_and_none_that_expired() {
+    let [one, two, _] = cluster(&[1], false);
+    one.put(Some((1, 0)), "k", Some("v"));
+    one.put(Some((2, 0)), "k", Some("v"));
+    one.dirs.set_producer_expiration(0);
+    assert_eq!(one.partition.log().try_count_producers(), Some(0));
+    one.dirs.set_producer_expiration(DAY_MS);
+    // Its timestamp is as old as the others'.
+    one.put(Some((3, 0)), "k", Some("v"));
+    follow(&one, &two);
+    assert_eq!(two.producer_ids(), [3]);
+}
+
+#[test]
+fn imported_producers_expire_by_their_timestamps_on_every_replica() {
+    let [one, two, _] = cluster(&[1, 2], false);
+    let to_two = stream(&one, &two);
+    to_two.catch_up();
+    let mut batches = BytesMut::new();
+    for (id, timestamp_ms) in [(0, 1_000), (1, time::wall_ms())] {
+        let mut builder = BatchBuilder::new(Compression::None);
+        builder.set_producer(id, 0, 0);
+        builder.push(timestamp_ms, None, Some(b"v"), &[]);
+        let mut batch = builder.build();
+        record::assign_offset(&mut batch, id, LeaderEpoch(0));
+        batches.extend_from_slice(&batch);
+    }
+    drop(one.partition.import(batches, 0, time::now() + SOON));
+    to_two.catch_up();
+    assert_eq!((one.producer_ids(), two.producer_ids()), (vec![1], vec![1]));
+}
+
+#[test]
+fn below_format_level_6_a_follower_is_sent_only_batches() {
+    let [one, two, _] = cluster(&[1], false);
+    *one.asked.is_before_level_6.lock() = true;
+    one.put(Some((7, 0)), "k", Some("v"));
+    one.put(None, "k", Some("v"));
+    one.trim(1);
+    follow(&one, &two);
+    assert_eq!((two.offsets(), two.producer_ids()), (vec![1], vec![]));
+}
+
+#[test]
+fn a_replica_joins_the_isr_only_with_a_synced_copy() {
+    let [one, two, _] = cluster(&[1], false);
+    drop(one.produce(&["a", "b"], 1));
+    let to_two = stream(&one, &two);
+    to_two.catch_up();
+    assert!(one.partition.pending_alter().is_some());
+    assert_eq!(two.partition.log().flushed_offset(), 2);
+
+    // From then on the page cache is enough.
+    drop(one.produce(&["c"], 1));
+    to_two.catch_up();
+    assert_eq!((one.partition.high_watermark(), two.partition.log().flushed_offset()), (3, 2));
+}
+
+#[tokio::test]
+async fn a_trim_waits_for_a_stopped_replica_that_can_be_elected() {
+    for is_verified in [true, false] {
+        let [one, two] = brokers(Durability::PageCache, &image(&[1, 2], 1, 0, 0));
+        drop(one.produce(&["a", "b"], 1));
+        follow(&one, &two);
+        let mut shrunk = image(&[1], 1, 0, 1);
+        shrunk.replicas.truncate(2);
+        let eligible = if is_verified { &mut shrunk.elr } else { &mut shrunk.last_known_elr };
+        eligible.push(two.id);
+        one.partition.apply_image(&shrunk);
+        *one.asked.offline.lock() = Some(two.id);
+        let trimmed = one.partition.trim(Some(1), time::now() + SOON).unwrap();
+        until("the log start is on disk", || one.partition.log().durable_start_offset() == 1).await;
+        one.partition.on_tick(time::now() + 2 * SOON);
+        assert_eq!(trimmed.await.unwrap().unwrap_err().code, ErrorCode::RequestTimedOut);
+    }
+}
+
+#[test]
+fn a_follower_that_cannot_append_takes_the_log_start() {
+    let [one, two, _] = cluster(&[1], false);
+    drop(one.produce(&["a", "b"], 1));
+    follow(&one, &two);
+    let slot = stream(&one, &two).slot;
+    let mut unwritable = one.log_bytes();
+    *unwritable.last_mut().unwrap() ^= 1;
+    assert!(two.partition.append_from_leader(slot, 2, &unwritable, 4, 1).is_err());
+    assert_eq!(two.partition.log().start_offset(), 1);
+}
+
+#[tokio::test]
+async fn producer_state_crosses_a_real_stream_before_the_batches() {
+    let mut nodes = Nodes::start(2, Durability::PageCache).await;
+    nodes.set_format_level(6);
+    let id =
+        TopicIdPartition { topic_id: nodes.create_topic(NodeId(1), "t", 1, 2).await, partition: 0 };
+    nodes.produce_surely(id, "a").await;
+    let (leader_id, deadline) = (nodes.leader(id), time::now() + SOON);
+    let (leader, follower_id) =
+        (nodes.broker(leader_id).partition(id).unwrap(), NodeId(3 - leader_id.0));
+    nodes.kill(follower_id);
+    drop(leader.produce(batch_of(&["deleted"], Some(0)), 1, deadline, Admission::default()));
+    drop(leader.produce(batch(&["kept"]), 1, deadline, Admission::default()));
+    until("the leader commits alone", || leader.high_watermark() == 3).await;
+    drop(leader.trim(Some(2), deadline).unwrap());
+
+    nodes.restart(follower_id).await;
+    let follower = || nodes.broker(follower_id).partition(id);
+    until("the follower catches up", || follower().is_some_and(|it| it.high_watermark() == 3))
+        .await;
+    assert_eq!(follower().unwrap().log().producers(), leader.log().producers());
+    assert_eq!(leader.log().producers().len(), 1);
+}

@@ -1,0 +1,126 @@
+//! What a leader tells a follower about producers, because the batches do not say it (format level 6).
+//!
+//! Invariant: each message is posted before the batches that it concerns are handed to the stream, so it arrives first.
+
+use serde::{Deserialize, Serialize};
+use tracing::warn;
+
+use super::Partition;
+use super::error::{FollowerError, NextStep};
+use super::state::{FollowerStream, State};
+use crate::broker::envelope::stream::{Push, post};
+use crate::protocol::envelope::{Message, Schema, Sealed};
+use crate::replication::{Remote, Role};
+use crate::storage::ProducerAges;
+use crate::types::probes::{mark, regressed};
+use crate::types::{NodeId, Offset, ProducerId};
+
+/// For a follower that begins at the leader's log start, where it has no records to learn from or to compare with.
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::broker) struct LogStart {
+    log_start_offset: Offset,
+    /// The follower is known to have the committed records, and no others below the log start.
+    is_complete: bool,
+    /// The producers of the deleted records, so that the follower knows a retry. A producer snapshot.
+    producers: Option<Vec<u8>>,
+}
+
+/// For a follower that is about to get old batches: the producers below `end_offset` that have not expired.
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::broker) struct LiveProducers {
+    end_offset: Offset,
+    /// Milliseconds since each last wrote.
+    idle_ms: Vec<(ProducerId, i64)>,
+}
+
+impl Message for LogStart {
+    const SCHEMA: Schema = Schema { name: "LogStart", number: 1, version: 1, level: 6 };
+}
+
+impl Message for LiveProducers {
+    const SCHEMA: Schema = Schema { name: "LiveProducers", number: 2, version: 1, level: 6 };
+}
+
+impl Push for LogStart {
+    fn apply(self, partition: &Partition, slot: u32) -> Result<Option<Sealed>, NextStep> {
+        let inherited = partition.update(|state, _, _| -> Result<(), FollowerError> {
+            if state.acks.as_ref().is_none_or(|acks| acks.slot != slot) {
+                return Ok(());
+            }
+            partition.drop_unverified_log(state, self.log_start_offset, self.is_complete)?;
+            let Some(snapshot) = &self.producers else { return Ok(()) };
+            mark!("a follower gets the producers of deleted records");
+            Ok(partition.log.inherit_producers(self.log_start_offset, snapshot)?)
+        });
+        inherited.map(|()| None).map_err(|error| {
+            warn!(partition = %partition.name(), %error, "cannot store the leader's producer state");
+            error.next_step()
+        })
+    }
+}
+
+impl Push for LiveProducers {
+    fn apply(self, partition: &Partition, slot: u32) -> Result<Option<Sealed>, NextStep> {
+        let ages = ProducerAges::new(self.end_offset, &self.idle_ms);
+        if let Some(acks) = partition.state.lock().acks.as_mut().filter(|acks| acks.slot == slot) {
+            acks.ages = Some(Box::new(ages));
+        }
+        Ok(None)
+    }
+}
+
+impl Partition {
+    /// Before the first push of a subscription, which begins at `from`.
+    pub(super) fn tell_producers(
+        &self,
+        state: &State,
+        follower: NodeId,
+        from: Offset,
+        log_start_offset: Offset,
+        high_watermark: Offset,
+    ) {
+        let Role::Leader(leader) = state.replica.role() else { return };
+        let Some(stream) = state.streams.iter().find(|it| it.node == follower) else { return };
+        if from > 0 && from == log_start_offset {
+            let producers = self.log.producers_below(from);
+            let producers = producers.filter(|_| !regressed!(RestartWithoutProducers));
+            let remote = leader.remotes().iter().find(|remote| remote.node == follower);
+            if producers.is_some() || remote.and_then(Remote::start_offset) < Some(from) {
+                let is_complete = leader.can_be_elected(follower);
+                self.tell(stream, &LogStart { log_start_offset, is_complete, producers });
+            }
+        }
+        if from < high_watermark {
+            self.tell_live_producers(stream);
+        }
+    }
+
+    /// Before old batches are pushed.
+    pub(super) fn tell_live_producers(&self, stream: &FollowerStream) {
+        let (end_offset, idle_ms) = self.log.idle_producers();
+        self.tell(stream, &LiveProducers { end_offset, idle_ms });
+    }
+
+    fn tell<P: Push>(&self, stream: &FollowerStream, push: &P) {
+        if self.events.format_level() >= P::SCHEMA.level
+            && let Err(error) = post(&stream.outbox, stream.slot, &Sealed::new(push))
+        {
+            let follower = stream.node;
+            warn!(partition = %self.name(), %follower, %error, "cannot send producer state");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec::testing::Golden;
+
+    #[test]
+    fn the_pushes_match_their_golden_bytes() {
+        Golden::new("replica-stream")
+            .with::<LogStart>("LogStart")
+            .with::<LiveProducers>("LiveProducers")
+            .check();
+    }
+}

@@ -1,0 +1,68 @@
+//! Producer state that a replay of the batches would get wrong, across kills.
+
+use std::sync::Arc;
+
+use super::test_support::{Disk, append, wait_until};
+use crate::metadata::config::{Durability, TopicConfig};
+use crate::record::{BatchBuilder, Compression};
+use crate::storage::PartitionLog;
+
+fn write(log: &PartitionLog, producer_id: i64) -> bool {
+    let mut builder = BatchBuilder::new(Compression::None);
+    builder.set_producer(producer_id, 0, 0);
+    builder.push(1_000, None, Some(b"v"), &[]);
+    let appended = append(log, 0, builder.build()).unwrap();
+    log.set_high_watermark_checkpoint(log.end_offset());
+    !appended.duplicate
+}
+
+fn ids(log: &PartitionLog) -> Vec<i64> {
+    log.producers().iter().map(|it| it.producer_id).collect()
+}
+
+fn create(disk: &Disk, topic: &str) -> Arc<PartitionLog> {
+    disk.create(topic, &TopicConfig { retention_ms: -1, ..TopicConfig::default() })
+}
+
+fn snapshots(disk: &Disk) -> Vec<i64> {
+    let files = disk.files("t");
+    files.iter().filter_map(|name| name.strip_suffix(".snapshot")?.parse().ok()).collect()
+}
+
+#[test]
+fn expired_producers_stay_expired_after_a_kill() {
+    let mut disk = Disk::new(Durability::Fsync);
+    let mut log = create(&disk, "t");
+    for round in 1..=2 {
+        assert!(write(&log, round));
+        disk.dirs().set_producer_expiration(0);
+        wait_until("it has expired", || log.try_count_producers() == Some(0));
+        disk.dirs().set_producer_expiration(86_400_000);
+        let end = log.end_offset();
+        wait_until("one snapshot says so", || snapshots(&disk) == [end]);
+        assert!(write(&log, 10 * round));
+        disk.crash();
+        log = disk.open().remove(0);
+        assert_eq!(ids(&log), [10 * round]);
+    }
+}
+
+#[test]
+fn the_producers_of_deleted_records_survive_a_kill_and_a_truncation() {
+    let leaders = Disk::new(Durability::Fsync);
+    let leader = create(&leaders, "t");
+    assert!(write(&leader, 1) && write(&leader, 2));
+    let below = leader.producers_below(1).unwrap();
+
+    let mut disk = Disk::new(Durability::Fsync);
+    let log = create(&disk, "t");
+    log.truncate_fully(1).unwrap();
+    log.inherit_producers(1, &below).unwrap();
+    disk.crash();
+    let log = disk.open().remove(0);
+    assert_eq!((ids(&log), log.is_damaged()), (vec![1], false));
+    assert!(write(&log, 3));
+    log.truncate_to(1).unwrap();
+    assert_eq!(ids(&log), [1]);
+    assert!(!write(&log, 1), "a retry");
+}
