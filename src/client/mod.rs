@@ -49,6 +49,8 @@ mod outage_test;
 mod partitioner;
 mod places;
 mod producer;
+#[cfg(test)]
+mod restart_test;
 mod retry;
 #[cfg(test)]
 mod scripted_test;

@@ -35,17 +35,17 @@ pub(super) struct World {
     leader: i32,
     leader_epoch: i32,
     log: Vec<u8>,
-    end_offset: Offset,
+    pub(super) end_offset: Offset,
     /// By producer id: the last five (first sequence, last sequence, base offset).
-    producers: BTreeMap<i64, Vec<(i32, i32, Offset)>>,
+    pub(super) producers: BTreeMap<i64, Vec<(i32, i32, Offset)>>,
     next_producer_id: i64,
     random: u64,
     /// In a hundred produce requests, how many go wrong.
     faults: u64,
     /// Bytes of the largest batch that is taken.
-    batch_max: usize,
+    pub(super) batch_max: usize,
     /// So many batches with [`DOUBT`] are written without a promise.
-    doubts: usize,
+    pub(super) doubts: usize,
     /// All share the log.
     pub(super) partitions: i32,
     /// So many answers do not have the topic.
@@ -59,10 +59,11 @@ pub(super) struct World {
     /// So many requests for a producer id are not answered.
     pub(super) unidentified: usize,
     pub(super) script: exchange_test::Script,
+    pub(super) restart: Option<restart_test::Restart>,
 }
 
 /// What becomes of a request.
-enum Answer {
+pub(super) enum Answer {
     Reply(Frame),
     /// The connection breaks.
     Break,
@@ -90,7 +91,7 @@ impl World {
     }
 
     /// As replication.md 3.7 has it.
-    fn append(&mut self, batch: &[u8]) -> Result<Produced, ErrorCode> {
+    pub(super) fn append(&mut self, batch: &[u8]) -> Result<Produced, ErrorCode> {
         let header = BatchHeader::parse(batch).map_err(|_| ErrorCode::CorruptMessage)?;
         let produced =
             |base_offset| Ok(Produced { base_offset, log_append_time_ms: -1, log_start_offset: 0 });
@@ -117,6 +118,9 @@ impl World {
     fn produce(&mut self, me: i32, frame: &Frame) -> Answer {
         let request: ProduceRequest = frame.body().expect("from our client");
         assert_eq!(request.entries.len(), 1);
+        if let Some(answer) = self.interrupt(&frame.payload) {
+            return answer;
+        }
         if me != self.leader {
             return self.produced(frame, Err(self.refusal(ErrorCode::NotLeaderOrFollower)));
         }
@@ -336,9 +340,9 @@ fn reply<T: serde::Serialize>(frame: &Frame, body: &T) -> Answer {
 }
 
 /// Batches with this value are refused for good.
-const POISON: &str = "poison";
+pub(super) const POISON: &str = "poison";
 /// See [`World::doubts`].
-const DOUBT: &str = "doubt";
+pub(super) const DOUBT: &str = "doubt";
 
 fn holds(batch: &[u8], value: &str) -> bool {
     batch.windows(value.len()).any(|window| window == value.as_bytes())
@@ -397,6 +401,7 @@ pub(super) async fn brokers(seed: u64, faults: u64) -> (Arc<Mutex<World>>, Clien
         unaware: None,
         unidentified: 0,
         script: exchange_test::Script::default(),
+        restart: None,
     }));
     for me in 1..=2 {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
@@ -410,7 +415,7 @@ pub(super) async fn brokers(seed: u64, faults: u64) -> (Arc<Mutex<World>>, Clien
 }
 
 /// What the log holds.
-fn values(world: &Mutex<World>) -> Vec<String> {
+pub(super) fn values(world: &Mutex<World>) -> Vec<String> {
     let world = world.lock();
     let mut values = Vec::new();
     for batch in crate::record::batches(&world.log) {
@@ -423,7 +428,7 @@ fn values(world: &Mutex<World>) -> Vec<String> {
     values
 }
 
-fn tiny_batches() -> ProducerConfig {
+pub(super) fn tiny_batches() -> ProducerConfig {
     ProducerConfig { batch_bytes: 100, linger: Duration::ZERO, ..ProducerConfig::default() }
 }
 
@@ -490,29 +495,6 @@ async fn records_of_a_batch_that_is_too_large_travel_in_smaller_ones() {
     assert_eq!(large.await.expect_err("alone").code(), Some(ErrorCode::MessageTooLarge));
     let expected: Vec<String> = (0..300).map(|number| number.to_string()).collect();
     assert_eq!(values(&world), expected, "seed {seed}");
-}
-
-/// Brokers remember five batches of a producer, and take what came before them for out of order.
-#[tokio::test]
-async fn a_batch_in_doubt_is_not_forgotten_while_a_later_one_is_split() {
-    let (world, client) = brokers(1, 0).await;
-    let producer = client.producer(tiny_batches());
-    let send =
-        async |value: String| producer.send(Record::to(TOPIC).value(value)).await.expect("queued");
-    // Several are under way only when the broker knows the producer.
-    send(format!("{:020}", 0)).await.await.expect("written");
-    (world.lock().batch_max, world.lock().doubts) = (100, 5);
-    // One a batch; the last two fit in one, which the broker finds too large.
-    let mut values = vec![format!("{DOUBT:20}")];
-    values.extend((2..5).map(|number| format!("{number:020}")));
-    values.extend((5..7).map(|number| format!("{number:018}")));
-    let mut deliveries = Vec::new();
-    for value in values {
-        deliveries.push(send(value).await);
-    }
-    for (offset, delivery) in (1..).zip(deliveries) {
-        assert_eq!(delivery.await.expect("written once").offset, offset);
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

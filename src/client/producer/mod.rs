@@ -6,6 +6,7 @@
 //! Invariant: records of one partition are appended in the order in which they were sent, each at most once; with
 //! acknowledgements, each that was acknowledged exactly once.
 
+mod doubt;
 mod queue;
 mod sender;
 mod sequence;
@@ -97,7 +98,7 @@ impl Record {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Delivered {
     pub partition: i32,
-    /// -1 when the acknowledgement does not say: with [`super::Acks::None`].
+    /// -1 when the acknowledgement does not say: with [`super::Acks::None`], or rarely after Apache Kafka has restarted.
     pub offset: Offset,
     pub timestamp_ms: TimestampMs,
 }

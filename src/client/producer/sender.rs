@@ -10,6 +10,7 @@ use bytes::Bytes;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
+use super::doubt::{Doubt, LaterAck, Skew};
 use super::queue::{Batch, Queue};
 use super::sequence::{Outcome, Verdict, sequence_after, settle};
 use super::{Delivered, ProducerConfig};
@@ -32,6 +33,8 @@ use crate::types::tasks::boxed;
 const BROKER_WAIT_MAX: Duration = Duration::from_secs(30);
 /// A request without an answer is given up this much later.
 const ANSWER_GRACE: Duration = Duration::from_secs(5);
+/// After this long without an acknowledgement, the producer id may have expired at the broker.
+const KNOWN_FOR: Duration = Duration::from_secs(5);
 
 /// The task of one partition.
 pub(super) struct PartitionSender {
@@ -51,6 +54,11 @@ pub(super) struct PartitionSender {
     /// The broker knows our producer id. Before, it takes any sequence for the first one, so a second batch under way
     /// could end up before the first.
     is_known: bool,
+    acked_at: Instant,
+    /// Of the last batch that was acknowledged while none before it was unsettled.
+    skew: Option<Skew>,
+    /// [`Outcome::Undecided`] batches, in order. They come before all in `in_flight` and `resends`.
+    held: Vec<Sent>,
     in_flight: VecDeque<Sent>,
     /// To be sent again before anything else, in this order.
     resends: VecDeque<Sent>,
@@ -66,6 +74,7 @@ struct Sent {
     ordinal: usize,
     /// Nothing was under way when it was sent.
     is_alone: bool,
+    doubt: Doubt,
     outcome: PendingOutcome,
 }
 
@@ -76,13 +85,41 @@ fn known(outcome: Outcome) -> PendingOutcome {
 }
 
 impl Sent {
-    /// Out of order is a verdict only about a batch that went alone. Others may have overtaken the one before them, on
-    /// their way to a new leader. Too large is final for a single record.
+    /// Too large is final for a single record.
     async fn ended(&mut self) -> Outcome {
         match self.outcome.as_mut().await {
-            Outcome::OutOfOrder(error) if !self.is_alone => Outcome::Unknown(error.to_string()),
             Outcome::TooLarge(error) if self.batch.records.len() == 1 => Outcome::Rejected(error),
             outcome => outcome,
+        }
+    }
+
+    fn base_sequence(&self) -> i32 {
+        BatchHeader::parse(&self.bytes).expect("encoded here").base_sequence
+    }
+
+    /// What the outcome of an attempt means after the earlier ones. `follows_held`: a batch before it is undecided.
+    fn interpret(&mut self, outcome: Outcome, follows_held: bool) -> Outcome {
+        let error = match outcome {
+            Outcome::OutOfOrder(error) => error,
+            Outcome::Unknown(_) if self.doubt == Doubt::None => {
+                self.doubt = Doubt::Open;
+                return outcome;
+            }
+            _ => return outcome,
+        };
+        let knows_producer = error.code() == Some(ErrorCode::OutOfOrderSequenceNumber);
+        match self.doubt {
+            Doubt::Written(produced) => Outcome::Acked(produced),
+            // It may have overtaken the one before it, on its way to a new leader.
+            _ if !self.is_alone => Outcome::Unknown(error.to_string()),
+            Doubt::None if !follows_held => Outcome::OutOfOrder(error),
+            Doubt::None => Outcome::Undecided(error),
+            Doubt::Open if knows_producer => Outcome::Undecided(error),
+            Doubt::Open | Doubt::Lasting => {
+                let code = error.code().unwrap_or(ErrorCode::OutOfOrderSequenceNumber);
+                let message = "the records may be in the log: a response was lost, and the broker no longer knows the batch";
+                Outcome::Rejected(Refusal::new(code, message).into())
+            }
         }
     }
 }
@@ -110,6 +147,9 @@ impl PartitionSender {
             next_ordinal: 0,
             gap: false,
             is_known: false,
+            acked_at: Instant::now(),
+            skew: None,
+            held: Vec::new(),
             in_flight: VecDeque::new(),
             resends: VecDeque::new(),
             backoff: BACKOFF,
@@ -174,9 +214,19 @@ impl PartitionSender {
         let bytes = self.encode_next(&batch);
         let (ordinal, is_alone) = (self.next_ordinal, self.in_flight.is_empty());
         self.next_ordinal += 1;
+        self.is_known &= !is_alone || self.acked_at.elapsed() < KNOWN_FOR;
         let outcome = self.transmit(bytes.clone(), deadline).await;
         let outcome = outcome.unwrap_or_else(|error| known(Outcome::Rejected(error)));
-        self.in_flight.push_back(Sent { batch, bytes, deadline, ordinal, is_alone, outcome });
+        let doubt = Doubt::None;
+        self.in_flight.push_back(Sent {
+            batch,
+            bytes,
+            deadline,
+            ordinal,
+            is_alone,
+            doubt,
+            outcome,
+        });
     }
 
     async fn ensure_identity(&mut self, deadline: Instant) -> Result<(), Error> {
@@ -200,7 +250,7 @@ impl PartitionSender {
             match answer {
                 Ok(reply) => {
                     self.identity = Some((reply.producer_id, reply.producer_epoch));
-                    (self.next_sequence, self.is_known) = (0, false);
+                    (self.next_sequence, self.is_known, self.skew) = (0, false, None);
                 }
                 Err(cause) if Instant::now() >= deadline => return Err(self.out_of_time(cause)),
                 Err(_) => sleep(jittered(self.backoff.next_pause())).await,
@@ -294,6 +344,7 @@ impl PartitionSender {
         if matches!(outcome, Outcome::Acked(_)) {
             self.backoff.reset();
             self.settle(vec![(sent, outcome)]);
+            self.release_held();
             return;
         }
         // Nothing overtakes: the others end first, then all that must is sent again, in order.
@@ -306,6 +357,7 @@ impl PartitionSender {
         for sent in resends.into_iter().rev() {
             self.resends.push_front(sent);
         }
+        self.release_held();
         let Some(first) = self.resends.front() else { return };
         let deadline = first.deadline;
         sleep(jittered(self.backoff.next_pause())).await;
@@ -316,6 +368,44 @@ impl PartitionSender {
         }
     }
 
+    /// Has the held batches sent again, once later ones have shown whether they are in the log.
+    fn release_held(&mut self) {
+        let is_open = |sent: &Sent| sent.doubt == Doubt::Open;
+        if self.held.iter().any(is_open) && self.in_flight.iter().chain(&self.resends).any(is_open)
+        {
+            return;
+        }
+        while let Some(mut sent) = self.held.pop() {
+            if is_open(&sent) {
+                // The broker's last batch is none of those in doubt, so it is one before them.
+                sent.doubt = Doubt::None;
+            }
+            self.resends.push_front(sent);
+        }
+    }
+
+    /// Updates the doubts about `earlier` and the held batches with the verdict on a later one.
+    fn learn_from(&mut self, later: &Sent, verdict: &Verdict, earlier: &mut [Sent]) {
+        let (checks_sequences, is_first) =
+            (!self.held.is_empty(), self.held.is_empty() && earlier.is_empty());
+        let open = self.held.iter_mut().chain(earlier).filter(|it| it.doubt == Doubt::Open);
+        match verdict {
+            Verdict::Acked(produced) => {
+                let skew = Skew::of(produced, later.base_sequence());
+                let ack = LaterAck { skew_before: self.skew, skew, checks_sequences };
+                open.for_each(|sent| sent.doubt = sent.doubt.after(ack, sent.base_sequence()));
+                if is_first {
+                    self.skew = skew.or(self.skew);
+                }
+            }
+            // It may be the only batch that the broker would have recognised.
+            Verdict::Expired(_) if later.doubt != Doubt::None => {
+                open.for_each(|sent| sent.doubt = Doubt::Lasting);
+            }
+            _ => {}
+        }
+    }
+
     /// Tells those who wait, and returns what is to be sent again.
     fn settle(&mut self, ended: Vec<(Sent, Outcome)>) -> (Vec<Sent>, bool) {
         let now = Instant::now();
@@ -323,7 +413,8 @@ impl PartitionSender {
         let expired = |sent: &Sent| sent.deadline <= now || !self.is_idempotent;
         let (sents, outcomes): (Vec<Sent>, Vec<(Outcome, bool)>) = ended
             .into_iter()
-            .map(|(sent, outcome)| {
+            .map(|(mut sent, outcome)| {
+                let outcome = sent.interpret(outcome, !self.held.is_empty());
                 let expired = expired(&sent);
                 (sent, (outcome, expired))
             })
@@ -332,8 +423,10 @@ impl PartitionSender {
         let (mut resends, mut added) = (Vec::new(), 0);
         for (mut sent, verdict) in sents.into_iter().zip(settled.verdicts) {
             sent.ordinal += added;
+            self.learn_from(&sent, &verdict, &mut resends);
             match verdict {
                 Verdict::Resend => resends.push(sent),
+                Verdict::Hold => self.held.push(sent),
                 Verdict::Split => {
                     added += 1;
                     resends.extend(self.halves(sent));
@@ -341,7 +434,7 @@ impl PartitionSender {
                 Verdict::Failed(error) => self.fail(sent.batch, error),
                 Verdict::Expired(cause) => self.fail(sent.batch, self.out_of_time(cause)),
                 Verdict::Acked(produced) => {
-                    self.is_known = self.is_idempotent;
+                    (self.is_known, self.acked_at) = (self.is_idempotent, now);
                     let partition = self.partition;
                     let stamped = produced.log_append_time_ms;
                     let stamps: Vec<i64> =
@@ -364,14 +457,15 @@ impl PartitionSender {
 
     /// Of a batch that was refused as too large. They share its sequence numbers, of which the broker has seen none.
     fn halves(&self, sent: Sent) -> [Sent; 2] {
-        let sequence = BatchHeader::parse(&sent.bytes).expect("encoded here").base_sequence;
+        let sequence = sent.base_sequence();
         self.queue.shrink(sent.batch.bytes / 2);
         let [first, second] = sent.batch.halves();
         let second_sequence = sequence_after(sequence, first.records.len());
         let half = |batch, sequence, ordinal| {
             let (bytes, outcome) =
                 (self.encode(&batch, sequence), Box::pin(std::future::pending()));
-            Sent { batch, bytes, deadline: sent.deadline, ordinal, is_alone: false, outcome }
+            let (deadline, doubt) = (sent.deadline, Doubt::None);
+            Sent { batch, bytes, deadline, ordinal, is_alone: false, doubt, outcome }
         };
         [half(first, sequence, sent.ordinal), half(second, second_sequence, sent.ordinal + 1)]
     }
@@ -383,7 +477,7 @@ impl PartitionSender {
         for mut sent in std::mem::take(&mut self.resends) {
             match &identified {
                 Ok(()) => {
-                    sent.bytes = self.encode_next(&sent.batch);
+                    (sent.bytes, sent.doubt) = (self.encode_next(&sent.batch), Doubt::None);
                     self.resends.push_back(sent);
                 }
                 Err(error) => self.fail(sent.batch, error.clone()),

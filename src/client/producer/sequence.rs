@@ -19,6 +19,8 @@ pub(super) enum Outcome {
     Unknown(String),
     /// It is not in the log, because what comes before it is not, or because the broker has forgotten the producer.
     OutOfOrder(Error),
+    /// It is out of order, but it or one before it may be in the log. The batches after it will tell: see `doubt`.
+    Undecided(Error),
 }
 
 /// What to do about it.
@@ -29,6 +31,8 @@ pub(super) enum Verdict {
     Resend,
     /// It is to be sent again as two halves, under its numbers.
     Split,
+    /// It waits for the outcomes of later batches.
+    Hold,
     /// No time is left; the sentence is the last attempt's.
     Expired(String),
 }
@@ -47,7 +51,10 @@ pub(super) fn settle(outcomes: Vec<(Outcome, bool)>, gap: &mut bool) -> Settled 
             Outcome::TooLarge(error) if expired => Verdict::Failed(error),
             Outcome::TooLarge(_) => Verdict::Split,
             Outcome::Unknown(cause) if expired => Verdict::Expired(cause),
-            Outcome::OutOfOrder(error) if expired => Verdict::Expired(error.to_string()),
+            Outcome::OutOfOrder(error) | Outcome::Undecided(error) if expired => {
+                Verdict::Expired(error.to_string())
+            }
+            Outcome::Undecided(_) => Verdict::Hold,
             Outcome::Unknown(_) => Verdict::Resend,
             // The one before it comes first.
             Outcome::OutOfOrder(_) if resends => Verdict::Resend,
@@ -59,7 +66,7 @@ pub(super) fn settle(outcomes: Vec<(Outcome, bool)>, gap: &mut bool) -> Settled 
             Outcome::OutOfOrder(error) => Verdict::Failed(error),
         };
         *gap |= matches!(verdict, Verdict::Failed(_) | Verdict::Expired(_));
-        resends |= matches!(verdict, Verdict::Resend | Verdict::Split);
+        resends |= matches!(verdict, Verdict::Resend | Verdict::Split | Verdict::Hold);
         settled.verdicts.push(verdict);
     }
     if settled.renumber {
@@ -94,7 +101,7 @@ mod tests {
         Error::Refused(Refusal::new(code, ""))
     }
 
-    /// One letter a batch: Acked, Rejected, Large, Unknown, Order; small: and its time is up.
+    /// One letter a batch: Acked, Rejected, Large, Unknown, unDecided, Order; small: and its time is up.
     fn check(outcomes: &str, gap_before: bool, verdicts: &str, renumber: bool, gap_after: bool) {
         let outcomes = outcomes.chars().map(|letter| {
             let outcome = match letter.to_ascii_uppercase() {
@@ -102,6 +109,7 @@ mod tests {
                 'R' => Outcome::Rejected(error(ErrorCode::MessageTooLarge)),
                 'L' => Outcome::TooLarge(error(ErrorCode::MessageTooLarge)),
                 'U' => Outcome::Unknown("lost".to_owned()),
+                'D' => Outcome::Undecided(error(ErrorCode::OutOfOrderSequenceNumber)),
                 _ => Outcome::OutOfOrder(error(ErrorCode::OutOfOrderSequenceNumber)),
             };
             (outcome, letter.is_ascii_lowercase())
@@ -114,6 +122,7 @@ mod tests {
                 Verdict::Failed(_) => 'F',
                 Verdict::Resend => 'S',
                 Verdict::Split => 'H',
+                Verdict::Hold => 'W',
                 Verdict::Expired(_) => 'X',
             })
             .collect();
@@ -154,6 +163,12 @@ mod tests {
     fn a_broker_that_lost_acknowledged_records_is_reported() {
         check("O", false, "F", false, true);
         check("OO", false, "FS", true, false);
+    }
+
+    #[test]
+    fn a_batch_that_may_be_in_the_log_gets_no_new_numbers() {
+        check("DO", true, "WS", false, true);
+        check("d", false, "X", false, true);
     }
 
     #[test]
