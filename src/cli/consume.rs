@@ -20,7 +20,7 @@ use crate::types::Offset;
 /// Print records: one value per line, or all fields as JSON
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  kontiki consume greetings --until-end\n  kontiki consume orders --from 10m --key-separator ' '\n  kontiki consume orders --from latest --count 1 --output json\n\nControl characters are escaped on a terminal. A pipe or file receives the exact bytes."
+    after_help = "Examples:\n  kontiki consume greetings --until-end\n  kontiki consume orders --from 10m --key-separator ' '\n  kontiki consume orders --from latest --count 1 --output json\n\nPartitions that are added meanwhile are read from their first record, unless --partition or --until-end is given.\nControl characters are escaped on a terminal. A pipe or file receives the exact bytes."
 )]
 pub(super) struct ConsumeArgs {
     #[command(flatten)]
@@ -74,6 +74,8 @@ pub(super) async fn run(args: ConsumeArgs) -> Result<(), Failure> {
     for (partition, place) in &places {
         consumer.assign(&args.topic, *partition, StartAt::Offset(place.at)).await?;
     }
+    let (mut known, follows_growth) = (places.len(), args.partitions.is_empty() && !args.until_end);
+    let mut growth = Box::pin(admin.added_partitions(&args.topic, known));
     let unread = places.into_iter().filter(|(_, place)| args.until_end && place.at < place.end);
     let mut unread: BTreeMap<i32, Offset> =
         unread.map(|(partition, place)| (partition, place.end)).collect();
@@ -84,7 +86,18 @@ pub(super) async fn run(args: ConsumeArgs) -> Result<(), Failure> {
         left: args.count.unwrap_or(u64::MAX),
     };
     while printer.left > 0 && !(args.until_end && unread.is_empty()) {
-        let chunk = consumer.next().await?;
+        let chunk = tokio::select! {
+            biased; // Records that never pause must not hide new partitions.
+            added = &mut growth, if follows_growth => {
+                known += added.len();
+                growth = Box::pin(admin.added_partitions(&args.topic, known));
+                for partition in added {
+                    consumer.assign(&args.topic, partition, StartAt::Earliest).await?;
+                }
+                continue;
+            }
+            chunk = consumer.next() => chunk?,
+        };
         let end = unread.get(&chunk.partition).copied();
         if args.until_end && end.is_none() {
             continue;

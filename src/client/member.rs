@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::time::timeout;
 
 use super::exchange::{Exchange, Whom};
 use super::groups::fetch_offsets;
@@ -23,6 +24,8 @@ use crate::types::Offset;
 const PROTOCOL_VERSION: i16 = 1;
 const PROTOCOL: &str = "range";
 const PROTOCOL_TYPE: &str = "consumer";
+/// How long a heartbeat waits for the topic's metadata. The next one asks again.
+const METADATA_WAIT: Duration = Duration::from_secs(1);
 
 /// Call [`Member::heartbeat`] every few seconds, and [`Member::join`] again when it says so.
 #[derive(Debug)]
@@ -35,6 +38,8 @@ pub struct Member {
     id: String,
     generation: i32,
     partitions: Vec<i32>,
+    /// How many partitions it has assigned, if it leads the group.
+    assigned_count: Option<usize>,
 }
 
 impl Client {
@@ -53,6 +58,7 @@ impl Client {
             id: String::new(),
             generation: -1,
             partitions: Vec::new(),
+            assigned_count: None,
         };
         member.join().await?;
         Ok(member)
@@ -129,8 +135,10 @@ impl Member {
     /// The leader says who reads what; everybody is told.
     async fn sync(&mut self, joined: &JoinGroupResponse) -> Result<(), Error> {
         let mut assignments = Vec::new();
+        self.assigned_count = None;
         if joined.leader == joined.member_id {
             let view = self.exchange.topic(&self.topic).await?;
+            self.assigned_count = Some(view.partitions.len());
             let count = joined.members.len().max(1);
             for (place, member) in joined.members.iter().enumerate() {
                 let partitions = view.partitions.iter().map(|it| it.partition);
@@ -166,6 +174,7 @@ impl Member {
     }
 
     /// False when the group has another generation, or will have: join again before anything else is committed.
+    /// The group's leader is also told so when the topic has grown, so that the added partitions are assigned.
     pub async fn heartbeat(&mut self) -> Result<bool, Error> {
         let request = HeartbeatRequest {
             group_id: self.group.to_string().into(),
@@ -181,8 +190,18 @@ impl Member {
                 | ErrorCode::IllegalGeneration
                 | ErrorCode::UnknownMemberId,
             ) => Ok(false),
-            _ => answer.map(|_| true),
+            _ => {
+                answer?;
+                Ok(!self.has_topic_grown().await)
+            }
         }
+    }
+
+    /// In the classic protocol, only the leader can notice it.
+    async fn has_topic_grown(&mut self) -> bool {
+        let Some(assigned) = self.assigned_count else { return false };
+        let topic = timeout(METADATA_WAIT, self.exchange.topic(&self.topic)).await;
+        matches!(topic, Ok(Ok(topic)) if topic.partitions.len() > assigned)
     }
 
     /// Where the group goes on reading, by partition, once no open transaction will change it.

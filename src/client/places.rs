@@ -1,10 +1,15 @@
 //! Resolves a position (earliest, latest, an offset or a time) to an offset in each partition.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::time::sleep;
 
 use super::{Admin, Error, OffsetQuery, StartAt};
 use crate::protocol::native::ListedOffset;
 use crate::types::Offset;
+
+const GROWTH_CHECK: Duration = Duration::from_secs(2);
 
 /// A resolved position and the offset range of its partition.
 #[derive(Debug, Clone, Copy)]
@@ -16,6 +21,19 @@ pub(crate) struct Place {
 }
 
 impl Admin {
+    /// Waits until a topic has more than `known` partitions, and returns the added ones.
+    pub(crate) async fn added_partitions(&self, topic: &str, known: usize) -> Vec<i32> {
+        loop {
+            sleep(GROWTH_CHECK).await;
+            // Fetches report an outage or a deleted topic.
+            if let Ok(view) = self.describe_topic(topic).await
+                && view.partitions.len() > known
+            {
+                return view.partitions.iter().skip(known).map(|it| it.partition).collect();
+            }
+        }
+    }
+
     /// Resolves `at` in the chosen partitions, or in all if none is chosen.
     pub(crate) async fn find_places(
         &self,

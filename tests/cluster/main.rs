@@ -11,6 +11,7 @@ mod shim;
 mod workload;
 
 mod acls;
+mod added_partitions;
 mod admin_views;
 mod audited;
 mod backup;
