@@ -95,6 +95,9 @@ impl GroupShard {
                 .then_some(Cause::TopicsChanged)
         });
         records.extend(cause.map(|cause| self.bump_share_epoch(&name, cause, culprit, context)));
+        if cause.is_some() || !has_seen {
+            records.extend(self.start_subscribed_partitions(&name, context));
+        }
         let response = self.answer_share_member(&name, &id, request, context);
         Ok((records, ShareGroupHeartbeatResponse { member_id, ..response }))
     }

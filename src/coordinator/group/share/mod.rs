@@ -10,6 +10,7 @@ mod members;
 mod members_test;
 mod offsets;
 mod record;
+mod starts;
 mod state;
 #[cfg(test)]
 mod state_test;

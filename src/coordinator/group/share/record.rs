@@ -29,7 +29,7 @@ pub(in crate::coordinator::group) fn has_key_version(version: i16) -> bool {
     matches!(version, MEMBER_KEY | GROUP_KEY | PARTITION_KEY)
 }
 
-/// A share-partition, and its start offset if it has one.
+/// A share-partition, and its start offset if it has state. That is -1 until the first fetch.
 type StartOffset = ((String, TopicIdPartition), Option<Offset>);
 
 /// What a record of `__consumer_offsets` says of the start of a share-partition, if it is about one.
@@ -42,7 +42,7 @@ pub(crate) fn stored_start_offset(
     let (group, ShareRecord::Partition(id, value)) = ShareRecord::decode(record)? else {
         return Ok(None);
     };
-    Ok(Some(((group.to_string(), id), value.map(|it| it.start_offset).filter(|it| *it >= 0))))
+    Ok(Some(((group.to_string(), id), value.map(|it| it.start_offset))))
 }
 
 impl ShareRecord {

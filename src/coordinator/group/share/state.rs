@@ -90,22 +90,21 @@ impl GroupShard {
         request: &ShareStateRequest,
         context: &Context<'_>,
     ) -> (Changes<Self>, ShareStateReply) {
-        let (records, loaded) = match self.try_share_state(request, context) {
-            Ok((value, loaded)) => {
-                let name = self.share.name(&request.group);
-                let record = |it| ShareRecord::Partition(request.partition, Some(it)).encode(&name);
-                (value.map(record).into_iter().collect(), Ok(loaded))
-            }
-            Err(code) => (Vec::new(), Err(code)),
-        };
+        let (name, mut records) = (self.share.name(&request.group), Vec::new());
+        let loaded = self.try_share_state(request, &mut records, context).map(|(value, loaded)| {
+            let record = |it| ShareRecord::Partition(request.partition, Some(it)).encode(&name);
+            records.extend(value.map(record));
+            loaded
+        });
         (Changes::of(records), ShareStateReply { loaded })
     }
 
-    /// Returns the value to store, and the state for a load.
+    /// Returns the value to store after `records`, and the state for a load.
     #[expect(clippy::type_complexity, reason = "private, with one caller")]
     fn try_share_state(
         &mut self,
         request: &ShareStateRequest,
+        records: &mut Records,
         context: &Context<'_>,
     ) -> Result<(Option<SharePartitionValue>, Option<(ShareSnapshot, LeaderEpoch)>), ErrorCode>
     {
@@ -120,7 +119,12 @@ impl GroupShard {
                 None if !group.subscribes_to(*partition, context) => {
                     return Err(ErrorCode::UnknownTopicOrPartition);
                 }
-                None => self.new_share_partition().map_err(|it| it.code)?,
+                None => {
+                    let name = self.share.name(&request.group);
+                    let started = self.start_partitions(&name, partition.topic_id, context);
+                    records.extend(started.map_err(|it| it.code)?);
+                    self.share.entry(&name).partitions.get(partition).cloned().unwrap_or_default()
+                }
             };
             let loaded = snapshot(stored.start_offset, &stored.state_batches);
             let loaded = (loaded, LeaderEpoch(stored.leader_epoch));

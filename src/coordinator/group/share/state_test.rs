@@ -3,6 +3,8 @@
 use super::members_test::{beat, bench};
 use crate::coordinator::group::test_support::{Bench, GROUP};
 use crate::coordinator::{Changes, StateMachine};
+use crate::metadata::test_support::{apply, partition};
+use crate::metadata::{MetadataRecord, PartitionRecord};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{LEAVE_EPOCH, ShareStateBatch, WriteSharePartition};
 use crate::protocol::native::{ShareSnapshot, ShareStateAction, ShareStateRequest};
@@ -18,7 +20,16 @@ fn call(
     writer: i64,
     action: ShareStateAction,
 ) -> Result<Option<i64>, ErrorCode> {
-    let partition = id(bench);
+    call_for(bench, 0, writer, action)
+}
+
+fn call_for(
+    bench: &mut Bench,
+    partition: i32,
+    writer: i64,
+    action: ShareStateAction,
+) -> Result<Option<i64>, ErrorCode> {
+    let partition = TopicIdPartition { partition, ..id(bench) };
     let leader_epoch = bench.image.partition(partition).unwrap().leader_epoch;
     let request =
         ShareStateRequest { group: GROUP.into(), partition, leader_epoch, writer, action };
@@ -37,6 +48,60 @@ fn at_offset_20() -> Bench {
     assert_eq!(call(&mut bench, 1, ShareStateAction::Load), Ok(Some(-1)));
     call(&mut bench, 1, write(2, 20)).unwrap();
     bench
+}
+
+fn add_partition(bench: &mut Bench, number: i32) {
+    let (topic_id, state) = (id(bench).topic_id, partition(&[1, 2, 3]).into());
+    let record = PartitionRecord { topic_id, partition: number, state };
+    apply(&mut bench.image, vec![MetadataRecord::Partition(record)]);
+}
+
+/// The start offsets that the leaders of the first partitions load.
+fn starts(bench: &mut Bench, count: i32) -> Vec<i64> {
+    let load = |number| call_for(bench, number, 9, ShareStateAction::Load).unwrap().unwrap();
+    (0..count).map(load).collect()
+}
+
+#[test]
+fn an_added_partition_starts_at_its_first_record_however_the_group_comes_to_it() {
+    for ways in 0..16 {
+        let [has_read, is_empty, fails_over, beats] = [1, 2, 4, 8].map(|bit| ways & bit != 0);
+        let mut bench = if has_read { at_offset_20() } else { bench() };
+        beat(&mut bench, "a", 0).unwrap();
+        if is_empty {
+            beat(&mut bench, "a", LEAVE_EPOCH).unwrap();
+        }
+        add_partition(&mut bench, 4);
+        add_partition(&mut bench, 5);
+        if fails_over {
+            bench.fail_over();
+        }
+        if beats || is_empty {
+            beat(&mut bench, "a", 0).unwrap();
+        }
+        let expected = [if has_read { 20 } else { -1 }, -1, -1, -1, 0, 0];
+        assert_eq!(starts(&mut bench, 6), expected, "ways {ways}");
+        // A leader that fails before its first write changes nothing.
+        bench.fail_over();
+        assert_eq!(starts(&mut bench, 6), expected, "ways {ways}");
+    }
+}
+
+#[test]
+fn the_reset_setting_applies_to_every_partition_of_a_topic_that_is_new_to_the_group() {
+    let mut bench = at_offset_20();
+    bench.replace_topic();
+    add_partition(&mut bench, 4);
+    assert_eq!(starts(&mut bench, 5), [-1; 5], "created again, and fetched before a heartbeat");
+
+    beat(&mut bench, "a", LEAVE_EPOCH).unwrap();
+    let topics = [id(&bench).topic_id];
+    let (changes, _) =
+        bench.run(|shard, context| shard.delete_share_offsets(GROUP, &topics, context));
+    bench.take(changes);
+    add_partition(&mut bench, 5);
+    beat(&mut bench, "a", 0).unwrap();
+    assert_eq!(starts(&mut bench, 6), [-1; 6], "its offsets were deleted");
 }
 
 #[test]
@@ -72,7 +137,7 @@ fn a_reset_needs_an_empty_group_and_fences_the_leader() {
 fn state_ends_with_its_topic_or_its_group_and_not_with_time() {
     let mut bench = at_offset_20();
     bench.pass(30 * 24 * 3_600_000);
-    assert_eq!(bench.shard.share.partition_count(), 1);
+    assert_eq!(bench.shard.share.partition_count(), 4);
     bench.replace_topic();
     let changes = bench.run(|shard, context| shard.on_image(context));
     bench.take(changes);
