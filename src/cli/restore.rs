@@ -49,7 +49,7 @@ pub(super) async fn run(args: RestoreArgs) -> Result<(), Failure> {
     let request =
         RestoreRequest { dir, generation, selection, replication_factor, configs, resume };
     let Session { service, context, output } = &Session::open(&args.connect).await?;
-    let plan = service.plan_restore(context, &request, &Bars::default()).await?;
+    let plan = Box::pin(service.plan_restore(context, &request, &Bars::default())).await?;
     warn(&plan.report.warnings);
     let warned = plan.report.warnings.len();
     let report = if args.dry_run {

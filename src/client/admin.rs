@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -99,6 +100,13 @@ impl Admin {
     /// Reloads the broker addresses that calls to a single replica use.
     pub(crate) async fn refresh(&self) -> Result<Arc<ClusterView>, Error> {
         self.cluster.refresh(&self.cluster.view()).await
+    }
+
+    /// Loads the leaders of all topics, now and at each refresh. Otherwise every topic that is used causes a refresh, which
+    /// names all those before it.
+    pub(crate) async fn follow_all_topics(&self) -> Result<(), Error> {
+        self.cluster.wants_all.store(true, Ordering::Relaxed);
+        self.refresh().await.map(drop)
     }
 
     /// One topic, as of now.

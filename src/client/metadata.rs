@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -67,6 +68,8 @@ pub(super) struct Cluster {
     pub(super) viewed_at: Mutex<Instant>,
     /// Topics that refreshes ask for.
     wanted: Mutex<BTreeSet<String>>,
+    /// Refreshes ask for all topics instead.
+    pub(super) wants_all: AtomicBool,
     refreshing: tokio::sync::Mutex<()>,
     /// Who answered last.
     preferred: Mutex<Option<HostPort>>,
@@ -126,6 +129,7 @@ impl Cluster {
             view: ArcSwap::default(),
             viewed_at: Mutex::new(Instant::now()),
             wanted: Mutex::default(),
+            wants_all: AtomicBool::new(false),
             refreshing: tokio::sync::Mutex::default(),
             preferred: Mutex::default(),
         }
@@ -274,8 +278,9 @@ impl Cluster {
         if !Arc::ptr_eq(&current, seen) {
             return Ok(current);
         }
-        let wanted: Vec<String> = self.wanted.lock().iter().cloned().collect();
-        let question = MetadataRequest { topics: Some(wanted) };
+        let wanted = || self.wanted.lock().iter().cloned().collect();
+        let topics = (!self.wants_all.load(Ordering::Relaxed)).then(wanted);
+        let question = MetadataRequest { topics };
         let reply: MetadataReply =
             self.ask_until(deadline, Kind::ClientMetadata, question, Ok).await?;
         let mut view = ClusterView::from(reply);

@@ -1,8 +1,10 @@
 //! `kontiki backup` and `kontiki restore`, between real nodes.
 
+mod defaults;
 mod directory;
 mod golden;
 mod increments;
+mod limits;
 mod load;
 mod site;
 mod writers;

@@ -7,8 +7,10 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use super::super::ClusterService;
+use super::brokers::Brokers;
 use super::copy::{PartitionCopy, Pass};
 use super::cut::Cut;
+use super::defaults::{self, OFFSETS_RETENTION};
 use super::manifest::{Group, GroupOffset, Manifest, Partition, Summary, Topic};
 use super::prune::{Pruned, prune};
 use super::store::Store;
@@ -163,7 +165,12 @@ impl Job<'_> {
         self.observer.begin("copied", None);
         self.pass(None).await?;
         let cut = self.find_cut().await?;
-        let topics = self.describe_topics().await?;
+        let brokers = match Brokers::read(self.admin).await {
+            // With --skip broker-configs, the user need not be allowed to describe brokers.
+            Err(Error::Cluster(error)) if error.is_access_denied() => Brokers::default(),
+            brokers => brokers?,
+        };
+        let topics = self.describe_topics(&brokers).await?;
         let groups = self.describe_groups(&topics).await?;
         Ok(Manifest {
             generation: self.store.next_generation(),
@@ -173,6 +180,7 @@ impl Job<'_> {
             topics,
             groups,
             settings,
+            offsets_retention_minutes: brokers.numbers(OFFSETS_RETENTION).max(),
         })
     }
 
@@ -281,15 +289,15 @@ impl Job<'_> {
     }
 
     /// Leaves out the topics that were deleted meanwhile, whose copy may be partial.
-    async fn describe_topics(&self) -> Result<Vec<Topic>> {
+    async fn describe_topics(&self, brokers: &Brokers) -> Result<Vec<Topic>> {
         let described = self.topics.values().map(|view| async move {
             let configs = settings::of_topic(self.admin, &view.name).await?;
-            Ok(configs.map(|configs| (view, configs)))
+            Ok(configs.map(|(own, all)| (view, own, defaults::of_topic(view, &all, brokers))))
         });
         let described = concurrently(described).await?;
         let current = self.reader.refresh().await?.topics;
         let mut topics = Vec::new();
-        for (view, (configs, retention)) in described.into_iter().flatten() {
+        for (view, configs, (inherited, retention)) in described.into_iter().flatten() {
             if current.get(&view.name).is_none_or(|it| it.topic_id != view.topic_id) {
                 continue;
             }
@@ -302,6 +310,7 @@ impl Job<'_> {
                 replication_factor: i16::try_from(replicas.unwrap_or(1).max(1)).unwrap_or(i16::MAX),
                 configs,
                 retention,
+                inherited: Some(inherited),
                 partitions: copies.map(|copy| copy.state.clone()).collect(),
             });
         }

@@ -4,6 +4,7 @@
 
 use std::slice;
 
+use super::limits::RequestLimit;
 use super::manifest::{DataFile, Partition};
 use super::store::Store;
 use super::verify::FileReader;
@@ -17,8 +18,6 @@ use crate::types::{LeaderEpoch, Offset, ProducerId, TimestampMs, TopicIdPartitio
 
 /// Set in every restored producer id. Clusters count their ids from the clock in microseconds, and never reach it.
 const RESTORED_PRODUCER: ProducerId = 1 << 62;
-/// Bytes of one request, unless a batch is larger.
-const REQUEST_SIZE: usize = 1 << 20;
 
 /// The end offset after a restore: each open transaction takes one more offset for its abort marker.
 pub(super) fn restored_end(partition: &Partition) -> Offset {
@@ -98,6 +97,7 @@ impl<'a> Batches<'a> {
     pub(super) async fn import(
         mut self,
         admin: &Admin,
+        limit: RequestLimit,
         (topic, partition): (&str, i32),
         mut end: Offset,
         observer: &dyn Observer,
@@ -105,7 +105,8 @@ impl<'a> Batches<'a> {
         let (mut request, mut request_end) = (Vec::new(), end);
         loop {
             let next = self.next_batch()?;
-            let is_due = next.as_ref().is_none_or(|it| request.len() + it.0.size > REQUEST_SIZE);
+            let is_due =
+                next.as_ref().is_none_or(|it| request.len() + it.0.size > limit.content_size());
             if is_due && !request.is_empty() {
                 admin.import(topic, partition, std::mem::take(&mut request).into(), end).await?;
                 end = request_end;

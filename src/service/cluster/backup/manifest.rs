@@ -37,6 +37,9 @@ pub(super) struct Manifest {
     pub(super) topics: Vec<Topic>,
     pub(super) groups: BTreeMap<String, Group>,
     pub(super) settings: Settings,
+    /// The highest `offsets.retention.minutes` of the brokers. Earlier releases do not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) offsets_retention_minutes: Option<usize>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -48,6 +51,9 @@ pub(super) struct Topic {
     pub(super) configs: Configs,
     /// Effective values of the configs that delete records, wherever they were set.
     pub(super) retention: Configs,
+    /// The configs that it had from its brokers, unless they had the built-in default. Earlier releases do not record them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) inherited: Option<Configs>,
     pub(super) partitions: Vec<Partition>,
 }
 

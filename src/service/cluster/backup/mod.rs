@@ -2,16 +2,19 @@
 //!
 //! ```text
 //! create --> copy (one partition), cut (which transactions count), offsets (groups), settings --> store, manifest --> prune
-//! plan   --> verify, import (one partition), settings --> restore
+//! plan   --> verify, import (one partition), settings, defaults (inherited configs), limits --> restore
 //! ```
 //! Both are ordinary clients, and use blocking file I/O: they are for a process outside the cluster.
 //!
 //! Invariants: a generation is immutable once its manifest exists, and a restore writes nothing before all its checks pass.
 
+mod brokers;
 mod copy;
 mod create;
 mod cut;
+mod defaults;
 mod import;
+mod limits;
 mod manifest;
 mod offsets;
 mod plan;

@@ -6,7 +6,9 @@ use std::path::PathBuf;
 use serde::Serialize;
 
 use super::super::ClusterService;
+use super::defaults::{Origin, Target};
 use super::import::{Batches, restored_end};
+use super::limits::{self, NEW_PARTITIONS_MAX, RequestLimit};
 use super::manifest::{Configs, Manifest, Settings, Summary, Topic};
 use super::store::Store;
 use super::verify::check_file;
@@ -60,6 +62,7 @@ pub(crate) struct RestorePlan {
     pub(super) manifest: Manifest,
     /// Start and end offsets of the partitions of topics that exist.
     pub(super) existing: BTreeMap<String, Vec<(Offset, Offset)>>,
+    pub(super) limit: RequestLimit,
     pub(crate) report: RestoreReport,
 }
 
@@ -74,43 +77,59 @@ impl ClusterService {
         let admin = self.admin_for(context, AclOperation::Describe, Resource::Cluster).await?;
         let store = Store::open(&request.dir)?;
         let mut manifest = store.manifest(store.choose(request.generation)?)?;
+        let origin = Origin::of(&manifest);
         let mut warnings = narrow(&mut manifest, request)?;
         let reader = LogReader::new(admin);
         let view = reader.refresh().await?;
-        let brokers = view.brokers.values().filter(|broker| !broker.fenced);
-        let brokers: Vec<_> = brokers.map(|broker| broker.node_id).collect();
-        check_topics(&manifest, &view, brokers.len(), request)?;
+        let brokers = view.brokers.values().filter(|broker| !broker.fenced).count();
+        check_topics(&manifest, &view, brokers, request)?;
         check_groups(admin, &manifest).await?;
-        settings::adapt(admin, &mut manifest.settings, &brokers, &mut warnings).await?;
+        let target = Target::read(admin).await?;
+        let limit = RequestLimit::of(&target.brokers);
+        limits::check(&manifest, &view, &target.brokers)?;
+        let live: Vec<_> = target.brokers.live.keys().copied().collect();
+        settings::adapt(admin, limit, &mut manifest, &live, &mut warnings).await?;
         let validated = manifest.topics.iter().map(|topic| validate(admin, topic, &view));
         concurrently(validated).await?;
 
         observer.begin("verified", Some(manifest.summary().size));
-        manifest.files().try_for_each(|file| check_file(&store, file, observer))?;
+        for topic in &manifest.topics {
+            for file in topic.files() {
+                limit.check_batch(&topic.name, check_file(&store, file, observer)?)?;
+            }
+        }
         observer.begin("compared", None);
         let mut existing = BTreeMap::new();
         for topic in &manifest.topics {
             if let Some(found) = view.topics.get(&topic.name) {
-                let ranges = compare(&reader, &store, &manifest, topic, found, observer).await?;
+                let ranges =
+                    compare(&reader, limit, &store, &manifest, topic, found, observer).await?;
                 existing.insert(topic.name.clone(), ranges);
             }
         }
-        let mut finished = Vec::new();
-        for topic in &mut manifest.topics {
-            if let Some((found, ranges)) =
-                view.topics.get(&topic.name).zip(existing.get(&topic.name))
-                && is_finished(topic, found, ranges)
-            {
-                topic.configs = found.configs.clone();
-                topic.configs.extend(request.configs.iter().cloned());
-                topic.retention.clear();
-                finished.push(topic.name.clone());
-            }
-        }
+        let finished = keep_finished(&mut manifest, &view, &existing, request);
         if !finished.is_empty() {
-            let finished = some_of(&finished);
+            let finished = some_of(&Vec::from_iter(&finished));
             warnings.push(format!("these topics are complete, and keep their configs: {finished}"));
         }
+
+        let is_written = |topic: &Topic| !finished.contains(&topic.name);
+        let others = view.topics.values();
+        let others: Vec<_> = others
+            .filter(|it| finished.contains(&it.name) || !existing.contains_key(&it.name))
+            .collect();
+        let Manifest { topics, settings, .. } = &mut manifest;
+        target.spare_topics(admin, settings, &others, &mut warnings).await?;
+        warnings.extend(target.warn_of_replaced(settings));
+        let written = topics.iter_mut().filter(|it| is_written(it));
+        let pinned = target.pin(written, (&origin, &*settings), &view, &mut warnings);
+        let pinned = topics.iter().filter(|it| pinned.contains(&it.name));
+        concurrently(pinned.map(|topic| validate(admin, topic, &view))).await?;
+        warnings.extend(target.warn_of_differences(
+            manifest.topics.iter().filter(|it| is_written(it)),
+            (&origin, &manifest),
+            request.replication_factor.is_some(),
+        ));
         warnings.extend(warn_of_expiry(&manifest));
         let details = manifest.topics.iter().map(|topic| RestoredTopic {
             name: topic.name.clone(),
@@ -134,8 +153,29 @@ impl ClusterService {
             topic_details: details.collect(),
             warnings,
         };
-        Ok(RestorePlan { store, manifest, existing, report })
+        Ok(RestorePlan { store, manifest, existing, limit, report })
     }
+}
+
+/// Gives the topics that an earlier restore has finished the configs that they have now. Returns their names.
+fn keep_finished(
+    manifest: &mut Manifest,
+    view: &ClusterView,
+    existing: &BTreeMap<String, Vec<(Offset, Offset)>>,
+    request: &RestoreRequest,
+) -> BTreeSet<String> {
+    let mut finished = BTreeSet::new();
+    for topic in &mut manifest.topics {
+        if let Some((found, ranges)) = view.topics.get(&topic.name).zip(existing.get(&topic.name))
+            && is_finished(topic, found, ranges)
+        {
+            topic.configs = found.configs.clone();
+            topic.configs.extend(request.configs.iter().cloned());
+            topic.retention.clear();
+            finished.insert(topic.name.clone());
+        }
+    }
+    finished
 }
 
 /// Applies the request's selection and overrides. Returns warnings.
@@ -210,9 +250,12 @@ fn check_topics(
             "these topics already exist: {names}. Pass --resume if they are empty or from an interrupted restore; otherwise delete them, or pass --exclude-topic"
         ));
     }
-    if let Some(names) =
-        names(&|topic, found| found.is_some_and(|it| it.partitions.len() != topic.partitions.len()))
-    {
+    // A restore creates a large topic in steps, and may have been interrupted between them.
+    let fits = |topic: &Topic, found: &TopicView| {
+        let (present, wanted) = (found.partitions.len(), topic.partitions.len());
+        present == wanted || (present < wanted && is_being_restored(found))
+    };
+    if let Some(names) = names(&|topic, found| found.is_some_and(|it| !fits(topic, it))) {
         return refuse(format!(
             "these topics exist with another number of partitions than in the backup: {names}"
         ));
@@ -247,8 +290,10 @@ async fn check_groups(admin: &Admin, manifest: &Manifest) -> Result<()> {
     )))
 }
 
+/// The topic with as many of its partitions as one request may create.
 pub(super) fn new_topic(topic: &Topic, configs: Configs) -> NewTopic {
-    let partitions = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
+    let partitions = topic.partitions.len().min(NEW_PARTITIONS_MAX);
+    let partitions = i32::try_from(partitions).unwrap_or(i32::MAX);
     let new = NewTopic::new(topic.name.clone()).partitions(partitions);
     NewTopic {
         configs: configs.into_iter().collect(),
@@ -258,8 +303,7 @@ pub(super) fn new_topic(topic: &Topic, configs: Configs) -> NewTopic {
 
 /// Has the controller check the topic and its configs.
 async fn validate(admin: &Admin, topic: &Topic, view: &ClusterView) -> Result<()> {
-    let mut configs = topic.retention.clone();
-    configs.extend(topic.configs.clone());
+    let configs = topic.configs.clone();
     if view.topics.contains_key(&topic.name) {
         let resource = ConfigResource::Topic(topic.name.as_str().into());
         admin.alter_configs(resource, settings::to_operations(&configs), true).await?;
@@ -272,6 +316,7 @@ async fn validate(admin: &Admin, topic: &Topic, view: &ClusterView) -> Result<()
 /// The offsets of an existing topic's partitions, if each holds a beginning of the backup.
 async fn compare(
     reader: &LogReader,
+    limit: RequestLimit,
     store: &Store,
     manifest: &Manifest,
     topic: &Topic,
@@ -280,8 +325,11 @@ async fn compare(
 ) -> Result<Vec<(Offset, Offset)>> {
     let id = |partition| TopicIdPartition { topic_id: found.topic_id, partition };
     let ids: Vec<_> = found.partitions.iter().map(|it| id(it.partition)).collect();
-    let starts = reader.offsets(&ids, OffsetQuery::Earliest).await?;
-    let ends = reader.offsets(&ids, OffsetQuery::Latest).await?;
+    let (mut starts, mut ends) = (BTreeMap::new(), BTreeMap::new());
+    for ids in limit.split(&ids, |_| 0) {
+        starts.extend(reader.offsets(ids, OffsetQuery::Earliest).await?);
+        ends.extend(reader.offsets(ids, OffsetQuery::Latest).await?);
+    }
     let ranges: Option<Vec<_>> =
         ids.iter().map(|id| Some((*starts.get(id)?, *ends.get(id)?))).collect();
     let ranges =
@@ -306,12 +354,16 @@ async fn compare(
     Ok(ranges)
 }
 
-/// Whether the topic has all its records, and no longer the configs of a restore in progress.
-fn is_finished(topic: &Topic, found: &TopicView, ranges: &[(Offset, Offset)]) -> bool {
+fn is_being_restored(found: &TopicView) -> bool {
     let is_set =
         |(key, value): &(&str, &str)| found.configs.get(*key).is_some_and(|it| it == value);
+    settings::KEEP_ALL.iter().all(is_set)
+}
+
+/// Whether the topic has all its records, and no longer the configs of a restore in progress.
+fn is_finished(topic: &Topic, found: &TopicView, ranges: &[(Offset, Offset)]) -> bool {
     let complete = topic.partitions.iter().map(|it| (it.start_offset, restored_end(it)));
-    complete.eq(ranges.iter().copied()) && !settings::KEEP_ALL.iter().all(is_set)
+    complete.eq(ranges.iter().copied()) && !is_being_restored(found)
 }
 
 fn warn_of_expiry(manifest: &Manifest) -> Option<String> {

@@ -50,7 +50,7 @@ pub(super) fn prune(
         observer.begin("verified", None);
         let inherited = newest.files().filter(|file| file.generation != newest.generation);
         let replacing = spared_topics.iter().filter(|it| removed_topics.contains(&it.id));
-        let check = |file: &DataFile| check_file(store, file, observer);
+        let check = |file: &DataFile| check_file(store, file, observer).map(drop);
         inherited.chain(replacing.flat_map(Topic::files)).try_for_each(check)?;
     }
     store.prune(&pruned.removed)?;

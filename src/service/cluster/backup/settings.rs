@@ -1,13 +1,13 @@
 //! Reads configs, ACLs and quotas from a cluster, and writes them to another.
 
-use std::collections::BTreeMap;
-
-use super::manifest::{Configs, Quota, Settings, Topic};
-use super::{Error, Part, Result, Selection, some_of};
+use super::brokers::{Described, describe};
+use super::limits::RequestLimit;
+use super::manifest::{Configs, Manifest, Quota, Settings};
+use super::{Error, Part, Result, Selection, concurrently, some_of};
 use crate::client::{self, Admin};
 use crate::controller::{ConfigOperation, QuotaChange};
-use crate::metadata::config::{THROTTLED_REPLICAS, topic_def};
-use crate::metadata::security::{AclFilter, QuotaEntity, QuotaValue};
+use crate::metadata::config::{IO_THREADS, IO_THREADS_MAX, THROTTLED_REPLICAS};
+use crate::metadata::security::{AclBinding, AclFilter, QuotaEntity, QuotaValue};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::ConfigView;
 use crate::types::settings::is_listener_store;
@@ -16,11 +16,9 @@ use crate::types::{ConfigResource, NodeId};
 /// The topic configs that delete records, with the values under which nothing is deleted but the log start can move.
 pub(super) const KEEP_ALL: [(&str, &str); 3] =
     [("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")];
-/// ACLs or quotas in one request.
-const BATCH_MAX: usize = 1000;
 
-fn from_source(configs: &[ConfigView], source: &str) -> Configs {
-    let set = configs.iter().filter(|config| config.source == source);
+fn from_source<'a>(configs: impl IntoIterator<Item = &'a ConfigView>, source: &str) -> Configs {
+    let set = configs.into_iter().filter(|config| config.source == source);
     set.filter_map(|config| Some((config.name.clone(), config.value.clone()?))).collect()
 }
 
@@ -87,31 +85,35 @@ pub(super) async fn read(
     Ok(settings)
 }
 
-/// A topic's own configs and its effective retention; `None` if it no longer exists.
-pub(super) async fn of_topic(admin: &Admin, name: &str) -> Result<Option<(Configs, Configs)>> {
-    let all = match admin.describe_configs(ConfigResource::Topic(name.into())).await {
-        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => return Ok(None),
+/// A topic's own configs and all its effective ones; `None` if it no longer exists.
+pub(super) async fn of_topic(admin: &Admin, name: &str) -> Result<Option<(Configs, Described)>> {
+    let all = match describe(admin, ConfigResource::Topic(name.into())).await {
+        Err(Error::Cluster(error)) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
+            return Ok(None);
+        }
         other => other?,
     };
-    let mut own = from_source(&all, "topic");
+    let mut own = from_source(all.values(), "topic");
     // They name brokers, and belong to a reassignment.
     own.retain(|key, _| !THROTTLED_REPLICAS.contains(&key.as_str()));
-    let retention = all.into_iter().filter(|it| KEEP_ALL.iter().any(|(key, _)| *key == it.name));
-    Ok(Some((own, retention.filter_map(|it| Some((it.name, it.value?))).collect())))
+    Ok(Some((own, all)))
 }
 
 pub(super) async fn of_group(admin: &Admin, name: &str) -> Result<Configs> {
     Ok(from_source(&admin.describe_configs(ConfigResource::Group(name.into())).await?, "group"))
 }
 
-/// Validates the settings against the target, and removes those that belong to the old brokers.
+/// Validates the settings and the configs of groups against the target, and removes those that it cannot take.
 pub(super) async fn adapt(
     admin: &Admin,
-    settings: &mut Settings,
+    limit: RequestLimit,
+    manifest: &mut Manifest,
     brokers: &[NodeId],
     warnings: &mut Vec<String>,
 ) -> Result<()> {
-    keep_valid(admin, ConfigResource::Cluster, &mut settings.cluster_configs, warnings).await?;
+    let settings = &mut manifest.settings;
+    let cluster = ConfigResource::Cluster;
+    warnings.extend(keep_valid(admin, limit, cluster, &mut settings.cluster_configs).await?);
     for (id, configs) in &mut settings.broker_configs {
         let is_live = brokers.contains(&NodeId(*id));
         let left_out = configs.extract_if(.., |key, _| !is_live || is_listener_store(key));
@@ -123,19 +125,26 @@ pub(super) async fn adapt(
             warnings
                 .push(format!("configs of broker {id} are not restored, because {reason}: {keys}"));
         }
-        keep_valid(admin, ConfigResource::Broker(NodeId(*id)), configs, warnings).await?;
+        warnings
+            .extend(keep_valid(admin, limit, ConfigResource::Broker(NodeId(*id)), configs).await?);
     }
     if !settings.acls.is_empty() {
         let listed = admin.describe_acls(AclFilter::ANY).await;
         listed.map_err(|error| unsupported(error, Part::Acls))?;
     }
-    alter_quotas(admin, &settings.quotas, true).await?;
+    alter_quotas(admin, limit, &settings.quotas, true).await?;
     if !settings.users.is_empty() {
         warnings.push(format!(
             "a backup has no SCRAM credentials; create these users with `kontiki user create`: {}",
             some_of(&settings.users)
         ));
     }
+    let of_groups = manifest.groups.iter_mut().map(|(name, group)| {
+        keep_valid(admin, limit, ConfigResource::Group(name.as_str().into()), &mut group.configs)
+    });
+    let mut of_groups = concurrently(of_groups).await?.concat();
+    of_groups.sort();
+    warnings.extend(of_groups);
     Ok(())
 }
 
@@ -149,53 +158,132 @@ fn unsupported(error: client::Error, part: Part) -> Error {
     ))
 }
 
+type Operation = (String, ConfigOperation);
+
+fn text_size((key, operation): &Operation) -> usize {
+    key.len() + if let ConfigOperation::Set(value) = operation { value.len() } else { 0 }
+}
+
+/// Returns the refusal if a config is invalid.
+async fn try_alter(
+    admin: &Admin,
+    resource: &ConfigResource,
+    operations: &[Operation],
+    validate_only: bool,
+) -> Result<Option<client::Error>> {
+    match admin.alter_configs(resource.clone(), operations.to_vec(), validate_only).await {
+        Err(error) if error.code() == Some(ErrorCode::InvalidConfig) => Ok(Some(error)),
+        other => Ok(other.map(|()| None)?),
+    }
+}
+
+/// Returns a warning for each config that it removes.
 async fn keep_valid(
     admin: &Admin,
+    limit: RequestLimit,
     resource: ConfigResource,
     configs: &mut Configs,
-    warnings: &mut Vec<String>,
-) -> Result<()> {
-    let check =
-        async |operations| match admin.alter_configs(resource.clone(), operations, true).await {
-            Err(error) if error.code() == Some(ErrorCode::InvalidConfig) => Ok(Some(error)),
-            other => other.map(|()| None),
-        };
-    // Some values are valid only together.
-    if configs.is_empty() || check(to_operations(configs)).await?.is_none() {
-        return Ok(());
-    }
-    for (key, operation) in to_operations(configs) {
-        if let Some(error) = check(vec![(key.clone(), operation)]).await? {
-            warnings.push(format!("the broker config {key} is not restored: {error}"));
-            configs.remove(&key);
+) -> Result<Vec<String>> {
+    let (operations, threads) = without_threads(configs);
+    let mut invalid = Vec::new();
+    for operations in limit.split(&operations, text_size) {
+        // Some values are valid only together.
+        if try_alter(admin, &resource, operations, true).await?.is_none() {
+            continue;
+        }
+        for one in operations.chunks(1) {
+            let error = try_alter(admin, &resource, one, true).await?;
+            invalid.extend(error.map(|error| (one[0].0.as_str(), error)));
         }
     }
-    Ok(())
+    if let Some(wanted) = threads {
+        let error = first_thread_step(admin, &resource, wanted).await?.err();
+        invalid.extend(error.map(|error| (IO_THREADS, error)));
+    }
+    let mut warnings = Vec::new();
+    for (key, error) in invalid {
+        configs.remove(key);
+        warnings.push(match &resource {
+            ConfigResource::Group(name) => {
+                format!("the config {key} of group {name:?} is not restored: {error}")
+            }
+            _ => format!("the broker config {key} is not restored: {error}"),
+        });
+    }
+    Ok(warnings)
+}
+
+/// Sets `num.io.threads` apart: one change may at most halve or double it.
+fn without_threads(configs: &Configs) -> (Vec<Operation>, Option<usize>) {
+    let threads = configs.get(IO_THREADS).and_then(|it| it.parse().ok()).filter(|it| *it > 0);
+    let mut operations = to_operations(configs);
+    operations.retain(|(key, _)| threads.is_none() || key != IO_THREADS);
+    (operations, threads)
+}
+
+fn set_threads(count: usize) -> Vec<Operation> {
+    vec![(IO_THREADS.to_owned(), ConfigOperation::Set(count.to_string()))]
+}
+
+/// A thread count that the target takes now, or else its refusal of `wanted`.
+async fn first_thread_step(
+    admin: &Admin,
+    resource: &ConfigResource,
+    wanted: usize,
+) -> Result<Result<usize, client::Error>> {
+    let Some(error) = try_alter(admin, resource, &set_threads(wanted), true).await? else {
+        return Ok(Ok(wanted));
+    };
+    for count in (0..=IO_THREADS_MAX.ilog2()).map(|power| 1 << power) {
+        if try_alter(admin, resource, &set_threads(count), true).await?.is_none() {
+            return Ok(Ok(count));
+        }
+    }
+    Ok(Err(error))
 }
 
 pub(super) async fn write_configs(
     admin: &Admin,
+    limit: RequestLimit,
     resource: ConfigResource,
     configs: &Configs,
 ) -> Result<()> {
-    if !configs.is_empty() {
-        admin.alter_configs(resource, to_operations(configs), false).await?;
+    let (operations, threads) = without_threads(configs);
+    for operations in limit.split(&operations, text_size) {
+        admin.alter_configs(resource.clone(), operations.to_vec(), false).await?;
     }
-    Ok(())
+    let Some(wanted) = threads else { return Ok(()) };
+    let mut count = first_thread_step(admin, &resource, wanted).await??;
+    loop {
+        admin.alter_configs(resource.clone(), set_threads(count), false).await?;
+        if count == wanted {
+            return Ok(());
+        }
+        count = wanted.clamp(count / 2, count * 2);
+    }
 }
 
-pub(super) async fn write_broker_configs(admin: &Admin, settings: &Settings) -> Result<()> {
-    write_configs(admin, ConfigResource::Cluster, &settings.cluster_configs).await?;
+pub(super) async fn write_broker_configs(
+    admin: &Admin,
+    limit: RequestLimit,
+    settings: &Settings,
+) -> Result<()> {
+    write_configs(admin, limit, ConfigResource::Cluster, &settings.cluster_configs).await?;
     for (id, configs) in &settings.broker_configs {
-        write_configs(admin, ConfigResource::Broker(NodeId(*id)), configs).await?;
+        write_configs(admin, limit, ConfigResource::Broker(NodeId(*id)), configs).await?;
     }
     Ok(())
 }
 
 /// Comes last: quotas would slow the restore, and ACLs may take its permissions away.
-pub(super) async fn write_quotas_and_acls(admin: &Admin, settings: &Settings) -> Result<()> {
-    alter_quotas(admin, &settings.quotas, false).await?;
-    for acls in settings.acls.chunks(BATCH_MAX) {
+pub(super) async fn write_quotas_and_acls(
+    admin: &Admin,
+    limit: RequestLimit,
+    settings: &Settings,
+) -> Result<()> {
+    alter_quotas(admin, limit, &settings.quotas, false).await?;
+    let text_size = |it: &AclBinding| it.resource_name.len() + it.principal.len() + it.host.len();
+    for acls in limit.split(&settings.acls, text_size) {
         for result in admin.create_acls(acls.to_vec()).await? {
             result.map_err(client::Error::from)?;
         }
@@ -203,8 +291,18 @@ pub(super) async fn write_quotas_and_acls(admin: &Admin, settings: &Settings) ->
     Ok(())
 }
 
-async fn alter_quotas(admin: &Admin, quotas: &[Quota], validate_only: bool) -> Result<()> {
-    for quotas in quotas.chunks(BATCH_MAX) {
+async fn alter_quotas(
+    admin: &Admin,
+    limit: RequestLimit,
+    quotas: &[Quota],
+    validate_only: bool,
+) -> Result<()> {
+    // Each value takes its key again in bytes, at most.
+    let text_size = |quota: &Quota| {
+        let names = quota.entity.values().flatten().map(String::len);
+        names.chain(quota.values.keys().map(|key| 2 * key.len())).sum::<usize>()
+    };
+    for quotas in limit.split(quotas, text_size) {
         let mut changes = Vec::new();
         for Quota { entity, values } in quotas {
             let parts = entity.iter().map(|(kind, name)| (kind.as_str(), name.as_deref()));
@@ -218,21 +316,4 @@ async fn alter_quotas(admin: &Admin, quotas: &[Quota], validate_only: bool) -> R
         }
     }
     Ok(())
-}
-
-/// The cluster's defaults for the configs of [`KEEP_ALL`], by their topic-level names.
-pub(super) async fn retention_defaults(admin: &Admin) -> Result<Configs> {
-    let all = admin.describe_configs(ConfigResource::Cluster).await?;
-    let all: BTreeMap<_, _> = all.into_iter().map(|it| (it.name, it.value)).collect();
-    let default = |key: &str| all.get(topic_def(key)?.cluster_name?)?.clone();
-    Ok(KEEP_ALL.iter().filter_map(|(key, _)| Some(((*key).to_owned(), default(key)?))).collect())
-}
-
-/// The inherited retention configs of a topic that would differ under `defaults`. A restore sets them on the topic.
-pub(super) fn pinned(topic: &Topic, defaults: &Configs) -> Configs {
-    let mut pinned = topic.retention.clone();
-    pinned.retain(|key, value| {
-        !topic.configs.contains_key(key) && defaults.get(key) != Some(&*value)
-    });
-    pinned
 }

@@ -58,12 +58,14 @@ impl FileReader {
     }
 }
 
-pub(super) fn check_file(store: &Store, file: &DataFile, observer: &dyn Observer) -> Result<()> {
-    let mut reader = FileReader::open(store, file)?;
+/// Returns the size of the largest batch.
+pub(super) fn check_file(store: &Store, file: &DataFile, observer: &dyn Observer) -> Result<usize> {
+    let (mut reader, mut largest) = (FileReader::open(store, file)?, 0);
     while let Some((header, _)) = reader.next_batch()? {
         observer.advance(header.size as u64);
+        largest = largest.max(header.size);
     }
-    Ok(())
+    Ok(largest)
 }
 
 #[derive(Debug, Default, Serialize)]

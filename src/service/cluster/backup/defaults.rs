@@ -1,0 +1,415 @@
+//! The configs that topics inherit from their brokers, in the cluster that was backed up and in the target.
+//!
+//! Invariants: a restore changes no effective config of a topic that it does not restore. A restored topic has, on every
+//! broker, the values that it had in the old cluster, as far as the backup records them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::brokers::{Brokers, Described, describe};
+use super::manifest::{Configs, Manifest, Settings, Topic};
+use super::settings::KEEP_ALL;
+use super::{Error, Result, some_of};
+use crate::client::{Admin, ClusterView};
+use crate::metadata::InternalTopic;
+use crate::metadata::config::{ConfigDef, MIN_ISR, MinIsr, list_items, topic_defs, validate_topic};
+use crate::protocol::native::{ConfigView, TopicView};
+use crate::types::probes::regressed;
+use crate::types::{ConfigResource, NodeId, random};
+
+pub(super) const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
+const MIN_LAG: &str = "min.compaction.lag.ms";
+const MAX_LAG: &str = "max.compaction.lag.ms";
+/// With those of [`KEEP_ALL`], the configs that decide which records stay.
+const COMPACTION_DELAYS: [&str; 2] = ["delete.retention.ms", MIN_LAG];
+/// Stands for the built-in `min.insync.replicas`, which depends on the topic's replication factor.
+const AUTOMATIC: &str = "automatic";
+
+/// The topic configs that have an effect and a default on brokers, each with its name there.
+fn inheritable() -> impl Iterator<Item = (&'static ConfigDef, &'static str)> {
+    topic_defs().iter().filter(|it| it.implemented).filter_map(|it| Some((it, it.cluster_name?)))
+}
+
+fn built_in(def: &ConfigDef) -> &'static str {
+    if def.name == MIN_ISR { AUTOMATIC } else { def.default }
+}
+
+fn canonical(def: &ConfigDef, config: &ConfigView) -> Option<String> {
+    if def.name == MIN_ISR && config.source == "default" {
+        return Some(AUTOMATIC.to_owned());
+    }
+    let value = config.value.as_ref()?;
+    Some(validate_topic(def.name, value).unwrap_or_else(|_| value.clone()))
+}
+
+/// Of the values of different brokers, the one that keeps and accepts the most records.
+fn safest(key: &str, values: Vec<String>) -> Option<String> {
+    if key == "cleanup.policy" {
+        let all_have = |item: &&str| values.iter().all(|it| list_items(it).any(|it| it == *item));
+        return Some(Vec::from_iter(list_items(values.first()?).filter(all_have)).join(","));
+    }
+    values.into_iter().rev().max_by_key(|value| match value.parse::<i64>() {
+        Ok(..0) if key.starts_with("retention.") => i64::MAX,
+        Ok(number) if key.starts_with("flush.") => number.saturating_neg(),
+        Ok(number) => number,
+        Err(_) => i64::from(value == "fsync"),
+    })
+}
+
+/// For a backup: what a topic inherits on the brokers of its replicas. `described` is the topic as any broker sees it.
+///
+/// Returns [`Topic::inherited`] and [`Topic::retention`].
+pub(super) fn of_topic(
+    topic: &TopicView,
+    described: &Described,
+    brokers: &Brokers,
+) -> (Configs, Configs) {
+    let hosts: BTreeSet<_> = topic.partitions.iter().flat_map(|it| &it.replicas).collect();
+    let (mut inherited, mut retention) = (Configs::new(), Configs::new());
+    for (def, name) in inheritable() {
+        let Some(config) = described.get(def.name) else { continue };
+        let is_own = config.source == "topic";
+        let on_hosts = hosts.iter().filter(|_| !is_own);
+        let on_hosts = on_hosts.filter_map(|id| canonical(def, brokers.live.get(*id)?.get(name)?));
+        let value = safest(def.name, on_hosts.collect()).or_else(|| canonical(def, config));
+        let Some(value) = value else { continue };
+        if KEEP_ALL.iter().any(|(key, _)| *key == def.name) {
+            retention.insert(def.name.to_owned(), value.clone());
+        }
+        if !is_own && value != built_in(def) {
+            inherited.insert(def.name.to_owned(), value);
+        }
+    }
+    (inherited, retention)
+}
+
+/// The dynamic defaults of the old cluster. They stand in for [`Topic::inherited`] in backups that lack it.
+#[derive(Debug)]
+pub(super) struct Origin {
+    cluster: Configs,
+    brokers: Vec<Configs>,
+    /// Nothing in the backup shows a second broker.
+    has_one_broker: bool,
+}
+
+impl Origin {
+    pub(super) fn of(manifest: &Manifest) -> Self {
+        let settings = &manifest.settings;
+        let brokers: Vec<_> = settings.broker_configs.values().cloned().collect();
+        let has_one_broker =
+            brokers.len() <= 1 && manifest.topics.iter().all(|it| it.replication_factor == 1);
+        Self { cluster: settings.cluster_configs.clone(), brokers, has_one_broker }
+    }
+
+    /// What the topic inherited, if the backup tells.
+    fn value(&self, topic: &Topic, def: &ConfigDef, name: &str) -> Option<String> {
+        if let Some(inherited) = &topic.inherited {
+            return Some(inherited.get(def.name).map_or(built_in(def), String::as_str).to_owned());
+        }
+        let (sampled, of_cluster) = (topic.retention.get(def.name), self.cluster.get(name));
+        let mut values: Vec<_> =
+            self.brokers.iter().filter_map(|it| it.get(name)).cloned().collect();
+        if self.has_one_broker || values.is_empty() {
+            return sampled.or(values.first()).or(of_cluster).cloned();
+        }
+        // The backup does not say which brokers had the topic.
+        values.extend(sampled.cloned());
+        values.push(of_cluster.map_or(built_in(def), String::as_str).to_owned());
+        safest(def.name, values)
+    }
+}
+
+/// The cluster that is restored into.
+#[derive(Debug)]
+pub(super) struct Target {
+    pub(super) brokers: Brokers,
+    /// What applies on a broker that has no dynamic configs of its own.
+    cluster: Described,
+}
+
+/// One default, on one broker or for the cluster.
+struct Level<'a> {
+    /// `None` for the cluster.
+    broker: Option<NodeId>,
+    source: &'a str,
+    before: String,
+    after: String,
+}
+
+impl Target {
+    pub(super) async fn read(admin: &Admin) -> Result<Self> {
+        let cluster = describe(admin, ConfigResource::Cluster).await?;
+        Ok(Self { brokers: Brokers::read(admin).await?, cluster })
+    }
+
+    /// The values of one default before and after `settings` are written.
+    fn levels(&self, settings: &Settings, def: &ConfigDef, name: &str) -> Vec<Level<'_>> {
+        let brokers = self.brokers.live.iter().map(|(id, it)| (Some(*id), it));
+        let levels = brokers.chain([(None, &self.cluster)]).filter_map(|(broker, described)| {
+            let config = described.get(name)?;
+            let before = canonical(def, config)?;
+            let own = broker.and_then(|id| settings.broker_configs.get(&id.0)?.get(name));
+            let common = settings.cluster_configs.get(name).filter(|_| config.source != "broker");
+            let after = own.or(common).unwrap_or(&before).clone();
+            Some(Level { broker, source: &config.source, before, after })
+        });
+        levels.collect()
+    }
+
+    /// Removes from `settings` the defaults that would change one of `others`, the topics that are not restored.
+    pub(super) async fn spare_topics(
+        &self,
+        admin: &Admin,
+        settings: &mut Settings,
+        others: &[&Arc<TopicView>],
+        warnings: &mut Vec<String>,
+    ) -> Result<()> {
+        let mut may_hide = None;
+        for (def, name) in inheritable().filter(|_| !regressed!(RestoreOverwritesDefaults)) {
+            let levels = self.levels(settings, def, name);
+            let is_common = settings.cluster_configs.contains_key(name);
+            let is_set =
+                is_common || settings.broker_configs.values().any(|it| it.contains_key(name));
+            let changed = levels.iter().find(|it| it.before != it.after);
+            // A dynamic default replaces the file of a broker that is down, and that file is unknown.
+            let is_risky = is_common
+                && !self.brokers.down.is_empty()
+                && self.cluster.get(name).is_some_and(|it| it.source != "cluster");
+            let changes_all = changed.is_some() || is_risky;
+            // Internal topics ignore some static defaults, but no dynamic one.
+            let changes_internal = is_set && levels.iter().any(|it| it.source == "static");
+            let is_changed = |topic: &str| {
+                changes_all || (changes_internal && InternalTopic::of_name(topic).is_some())
+            };
+            let heirs = others.iter().filter(|it| !it.configs.contains_key(def.name));
+            let heirs = heirs.map(|it| it.name.as_str());
+            let mut heirs: Vec<_> = heirs.filter(|topic| is_changed(topic)).collect();
+            if heirs.is_empty() && changes_all {
+                if may_hide.is_none() {
+                    may_hide = Some(may_hide_topics(admin).await?);
+                }
+                let hidden = "any topics that this user may not describe";
+                heirs.extend((may_hide == Some(true)).then_some(hidden));
+            }
+            if heirs.is_empty() {
+                continue;
+            }
+            settings.cluster_configs.remove(name);
+            for configs in settings.broker_configs.values_mut() {
+                configs.remove(name);
+            }
+            let change = changed.map(|it| format!(" from {} to {}", it.before, it.after));
+            warnings.push(format!(
+                "the broker config {name} is not restored, because it would change {}{} for what is already in this cluster: {}",
+                def.name,
+                change.unwrap_or_default(),
+                some_of(&heirs)
+            ));
+        }
+        Ok(())
+    }
+
+    /// Names the dynamic configs of the target that get another value.
+    pub(super) fn warn_of_replaced(&self, settings: &Settings) -> Option<String> {
+        let of_brokers = settings.broker_configs.iter().filter_map(|(id, configs)| {
+            Some((self.brokers.live.get(&NodeId(*id))?, "broker", configs))
+        });
+        let mut replaced = BTreeSet::new();
+        for (described, source, configs) in
+            of_brokers.chain([(&self.cluster, "cluster", &settings.cluster_configs)])
+        {
+            for (key, new) in configs {
+                let present = described.get(key).filter(|it| it.source == source);
+                let old = present.and_then(|it| it.value.as_ref()).filter(|old| *old != new);
+                replaced.extend(old.map(|old| format!("{key}={old} by {new}")));
+            }
+        }
+        let replaced = Vec::from_iter(replaced).join(", ");
+        (!replaced.is_empty())
+            .then(|| format!("the restore replaces broker configs of this cluster: {replaced}"))
+    }
+
+    /// Sets on each topic the inherited values that would differ on any broker once `settings` are written. Returns the
+    /// names of the topics that got some.
+    pub(super) fn pin<'a>(
+        &self,
+        topics: impl Iterator<Item = &'a mut Topic>,
+        (origin, settings): (&Origin, &Settings),
+        view: &ClusterView,
+        warnings: &mut Vec<String>,
+    ) -> BTreeSet<String> {
+        let has_down = !self.brokers.down.is_empty();
+        let defaults = inheritable().map(|(def, name)| {
+            let levels = self.levels(settings, def, name).into_iter();
+            let values = levels.filter(|it| it.broker.is_some() || has_down).map(|it| it.after);
+            let deletes = KEEP_ALL.iter().any(|(key, _)| *key == def.name)
+                || COMPACTION_DELAYS.contains(&def.name);
+            (def, name, Vec::from_iter(values), deletes && has_down)
+        });
+        let defaults: Vec<_> = defaults.collect();
+        let mut by_pins: BTreeMap<Configs, Vec<String>> = BTreeMap::new();
+        let mut raised = Vec::new();
+        for topic in topics {
+            let replicas = topic.replication_factor.unsigned_abs().into();
+            let resolve = |value: &str| match value {
+                AUTOMATIC => MinIsr(None).of(replicas).to_string(),
+                value => value.to_owned(),
+            };
+            let mut pins = Configs::new();
+            for (def, name, values, is_unsure) in &defaults {
+                let old = origin.value(topic, def, name).map(|it| resolve(&it));
+                let Some(old) = old.filter(|_| !topic.configs.contains_key(def.name)) else {
+                    continue;
+                };
+                if let Some(value) = topic.retention.get_mut(def.name) {
+                    value.clone_from(&old);
+                }
+                // A topic that is resumed may have been created with a value of its own.
+                let found = view.topics.get(&topic.name).and_then(|it| it.configs.get(def.name));
+                let is_overruled =
+                    COMPACTION_DELAYS.contains(&def.name) && found.is_some_and(|it| *it != old);
+                if *is_unsure || is_overruled || values.iter().any(|it| resolve(it) != old) {
+                    pins.insert(def.name.to_owned(), old);
+                }
+            }
+            topic.configs.extend(pins.clone());
+            let is_pinned = pins.contains_key(MIN_LAG) || pins.contains_key(MAX_LAG);
+            if is_pinned && raise_max_lag(&mut topic.configs) {
+                pins.remove(MAX_LAG);
+                raised.push(topic.name.clone());
+            }
+            if !pins.is_empty() {
+                by_pins.entry(pins).or_default().push(topic.name.clone());
+            }
+        }
+        let reason = match self.brokers.down.first() {
+            Some(id) => format!("broker {id} is down and may have other defaults"),
+            None => "this cluster has other defaults".to_owned(),
+        };
+        for (pins, names) in &by_pins {
+            let pins = Vec::from_iter(pins.iter().map(|(key, value)| format!("{key}={value}")));
+            warnings.push(format!(
+                "{reason}, so the old values ({}) are set on these topics: {}",
+                pins.join(", "),
+                some_of(names)
+            ));
+        }
+        if !raised.is_empty() {
+            warnings.push(format!(
+                "the old {MAX_LAG} is below {MIN_LAG}, which a topic cannot set, so it is raised to that for: {}",
+                some_of(&raised)
+            ));
+        }
+        by_pins.into_values().flatten().chain(raised).collect()
+    }
+
+    /// Warns of old values that no topic config can bring back, or that the backup does not record.
+    pub(super) fn warn_of_differences<'a>(
+        &self,
+        topics: impl Iterator<Item = &'a Topic> + Clone,
+        (origin, manifest): (&Origin, &Manifest),
+        has_other_factor: bool,
+    ) -> Vec<String> {
+        let number = |topic: &Topic, key: &str| {
+            let (def, name) = inheritable().find(|(def, _)| def.name == key)?;
+            let value = topic.configs.get(key).cloned().or_else(|| origin.value(topic, def, name));
+            value.filter(|it| it != def.default)?.parse::<usize>().ok()
+        };
+        let mut warnings = Vec::new();
+        let mut warn = |problem: String, test: &dyn Fn(&Topic) -> bool| {
+            let names = topics.clone().filter(|it| test(it)).map(|it| it.name.as_str());
+            let names: Vec<_> = names.collect();
+            warnings.extend((!names.is_empty()).then(|| format!("{problem}: {}", some_of(&names))));
+        };
+        warn(
+            format!(
+                "an earlier release wrote this backup, without the defaults that the old brokers had from their files, except for retention.ms, retention.bytes and cleanup.policy. This cluster's apply in their place, such as {} and max.message.bytes; pass --config to set others on these topics",
+                COMPACTION_DELAYS.join(", ")
+            ),
+            &|topic| topic.inherited.is_none(),
+        );
+        warn(
+            format!("{MIN_ISR} is above the new replication factor, which limits it, for"),
+            &|topic| {
+                let replicas = usize::from(topic.replication_factor.unsigned_abs());
+                has_other_factor && number(topic, MIN_ISR).is_some_and(|it| it > replicas)
+            },
+        );
+        if let Some(limit) = self.brokers.numbers(super::limits::REQUEST_SIZE).min() {
+            warn(
+                format!(
+                    "this cluster's {}={limit} is below max.message.bytes, and limits new records of",
+                    super::limits::REQUEST_SIZE
+                ),
+                &|topic| number(topic, "max.message.bytes").is_some_and(|it| it > limit),
+            );
+        }
+        warnings.extend(self.warn_of_offsets_retention(manifest));
+        warnings
+    }
+
+    fn warn_of_offsets_retention(&self, manifest: &Manifest) -> Option<String> {
+        // The start offsets of share groups do not expire.
+        manifest.groups.values().find(|group| !group.offsets.is_empty())?;
+        let here = self.brokers.numbers(OFFSETS_RETENTION).min()?;
+        let old = match manifest.offsets_retention_minutes {
+            Some(old) if old <= here => return None,
+            Some(old) => format!("the old cluster had {old}"),
+            None => "the backup does not record the old value".to_owned(),
+        };
+        Some(format!(
+            "the offsets of groups that stay idle expire after this cluster's {OFFSETS_RETENTION}={here}; {old}"
+        ))
+    }
+}
+
+/// A topic cannot set a maximum lag below its minimum, although it can inherit one. The minimum keeps records, so it stays.
+fn raise_max_lag(configs: &mut Configs) -> bool {
+    let number = |key: &str| configs.get(key)?.parse::<i64>().ok();
+    let Some((min, _)) = number(MIN_LAG).zip(number(MAX_LAG)).filter(|(min, max)| min > max) else {
+        return false;
+    };
+    configs.insert(MAX_LAG.to_owned(), min.to_string());
+    true
+}
+
+/// Whether the user's permissions on topics depend on their names. Metadata omits the topics that it may not describe.
+async fn may_hide_topics(admin: &Admin) -> Result<bool> {
+    let unused = format!("kontiki-restore-{}", random::seed());
+    match admin.describe_configs(ConfigResource::Topic(unused.into())).await {
+        Err(error) if error.is_unreachable() => Err(Error::Cluster(error)),
+        described => Ok(described.is_err_and(|error| error.is_access_denied())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn of_different_values_the_one_that_keeps_the_most_wins() {
+        for (key, values, expected) in [
+            ("retention.ms", ["5", "-1", "9"], "-1"),
+            ("retention.bytes", ["5", "70", "9"], "70"),
+            ("cleanup.policy", ["compact,delete", "compact", "delete,compact"], "compact"),
+            ("cleanup.policy", ["compact", "delete", "delete"], ""),
+            ("flush.ms", ["50", "7", "9"], "7"),
+            ("log.durability", ["page-cache", "fsync", "page-cache"], "fsync"),
+            ("compression.type", ["lz4", "zstd", "gzip"], "lz4"),
+        ] {
+            assert_eq!(safest(key, values.map(Into::into).into()).unwrap(), expected, "{key}");
+        }
+    }
+
+    #[test]
+    fn an_old_backup_of_several_brokers_gives_no_topic_the_short_retention_of_one() {
+        let one = |key: &str, value: &str| Configs::from([(key.to_owned(), value.to_owned())]);
+        let topic = Topic { retention: one("retention.ms", "5"), ..Topic::default() };
+        let (def, name) = inheritable().find(|(def, _)| def.name == "retention.ms").unwrap();
+        for (has_one_broker, expected) in [(true, "5"), (false, "-1")] {
+            let (cluster, brokers) = (one(name, "-1"), vec![one(name, "5")]);
+            let origin = Origin { cluster, brokers, has_one_broker };
+            assert_eq!(origin.value(&topic, def, name).unwrap(), expected);
+        }
+    }
+}
