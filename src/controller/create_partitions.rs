@@ -81,7 +81,11 @@ fn grow(
     }
     let replication_factor = topic.replication_factor();
     let assignments = match &asked.assignments {
-        None => place(image, added, replication_factor, seed)?,
+        None => {
+            // A move to fewer replicas may still be cancelled.
+            let settled = topic.partitions.first().map_or(0, |first| first.settled_count());
+            place(image, added, replication_factor.max(settled), seed)?
+        }
         Some(assignments) => {
             check_assignments(image, assignments, current, added, replication_factor)?;
             assignments.clone()
@@ -175,6 +179,19 @@ mod tests {
         assert_eq!(world.partition(1, 0).replicas.len(), 4);
         assert_eq!(ask(&mut world, vec![more("a", 2, None)], false), [Ok(())]);
         assert_eq!(world.partition(1, 1).replicas.len(), 2);
+    }
+
+    #[test]
+    fn neither_a_stopped_broker_nor_an_unfinished_move_costs_new_partitions_a_replica() {
+        let mut world = World::new(4);
+        world.create("a", 1, &[&[1, 2, 3]]);
+        let partition = TopicIdPartition { topic_id: uuid(1), partition: 0 };
+        let partitions = vec![Reassignment { partition, replicas: Some(nodes(&[4])) }];
+        world.call(ControllerRequest::Reassign { partitions }).unwrap();
+        world.stop(3);
+        world.stop(4);
+        assert_eq!(ask(&mut world, vec![more("a", 2, None)], false), [Ok(())]);
+        assert_eq!(world.partition(1, 1).replicas.len(), 3);
     }
 
     #[test]

@@ -83,7 +83,7 @@ pub struct DecisionContext<'a> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterDefaults {
     pub partition_count: i32,
-    /// `None`: min(3, active brokers).
+    /// `None`: min(3, registered brokers).
     pub replication_factor: Option<i16>,
     pub cluster_id: ClusterId,
 }

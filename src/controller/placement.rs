@@ -63,7 +63,7 @@ impl Rack {
     }
 }
 
-/// Brokers that may get replicas: all that are registered and not about to leave.
+/// Brokers that may get replicas: all that are registered and not being decommissioned.
 pub(super) fn usable_brokers(image: &MetadataImage) -> usize {
     image.placeable_brokers().count()
 }

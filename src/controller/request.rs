@@ -303,7 +303,7 @@ pub struct CreatableTopic {
     pub topic_id: TopicId,
     /// -1: the cluster's default.
     pub partition_count: i32,
-    /// -1: the cluster's default, min(3, registered unfenced brokers).
+    /// -1: the cluster's default, min(3, registered brokers).
     pub replication_factor: i16,
     /// Partition number to replicas. Empty: placed by the controller.
     pub assignments: BTreeMap<i32, Vec<NodeId>>,

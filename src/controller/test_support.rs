@@ -118,6 +118,17 @@ impl World {
         self.run(request).unwrap();
     }
 
+    /// A controlled shutdown, to its end.
+    pub(super) fn stop(&mut self, node_id: i32) {
+        let broker_epoch = self.epoch(node_id);
+        self.run(DecisionRequest::BeginControlledShutdown {
+            node_id: NodeId(node_id),
+            broker_epoch,
+        })
+        .unwrap();
+        self.fence(node_id);
+    }
+
     /// A topic with id `uuid(id)`, whose partitions have exactly these replicas, all in sync.
     pub(super) fn create(&mut self, name: &str, id: u8, replicas: &[&[i32]]) {
         let partitions = replicas.iter().map(|replicas| partition(replicas)).collect();

@@ -7,8 +7,8 @@ use super::partition_budget::PartitionBudget;
 use super::placement::{place, usable_brokers};
 use super::request::refuse;
 use super::{
-    ControllerReply, CreatableTopic, CreatedTopic, Decision, DecisionContext, DeletedTopic,
-    RECORDS_MAX, Refusal, TopicSelector,
+    ClusterDefaults, ControllerReply, CreatableTopic, CreatedTopic, Decision, DecisionContext,
+    DeletedTopic, RECORDS_MAX, Refusal, TopicSelector,
 };
 use crate::metadata::config::validate_topic;
 use crate::metadata::{
@@ -16,7 +16,9 @@ use crate::metadata::{
     TopicRecord,
 };
 use crate::protocol::ErrorCode;
+use crate::types::probes::regressed;
 use crate::types::random::Seeded;
+use crate::types::text::nodes;
 use crate::types::{ConfigResource, LeaderEpoch, NodeId, PartitionEpoch, TopicId};
 
 /// Replicas that a topic gets where nobody said how many, if there are as many brokers.
@@ -34,6 +36,37 @@ pub(super) fn create(
     let results = topics.iter().map(|topic| creation.topic(topic, random.number())).collect();
     let records = if validate_only { Vec::new() } else { creation.records };
     Decision { records, reply: Ok(ControllerReply::CreateTopics { results, index: image.index }) }
+}
+
+/// Refuses, with a retriable error, topics whose default replication factor would be higher once the `starting` brokers
+/// have registered.
+pub(super) fn await_brokers(
+    image: &MetadataImage,
+    defaults: &ClusterDefaults,
+    starting: &BTreeSet<NodeId>,
+    topics: &[CreatableTopic],
+) -> Result<(), Refusal> {
+    let missing: Vec<_> =
+        starting.iter().copied().filter(|id| image.broker(*id).is_none()).collect();
+    let is_automatic = |topic: &CreatableTopic| {
+        topic.replication_factor == -1
+            && topic.assignments.is_empty()
+            && image.topic(&topic.name).is_none()
+    };
+    if missing.is_empty()
+        || defaults.replication_factor.is_some()
+        || usable_brokers(image) >= DEFAULT_REPLICATION_FACTOR
+        || !topics.iter().any(is_automatic)
+        || regressed!(FactorFromLiveBrokers)
+    {
+        return Ok(());
+    }
+    let message = format!(
+        "broker {} has not registered yet, and would be missing from the default replication factor; \
+         retry once it runs, or give a replication factor",
+        nodes(&missing)
+    );
+    refuse(ErrorCode::NotEnoughReplicas, message)
 }
 
 /// One request that creates topics, each on its own.

@@ -88,6 +88,41 @@ fn a_broker_that_is_away_still_counts_for_the_default() {
 }
 
 #[test]
+fn a_stopped_broker_counts_and_takes_replicas() {
+    let mut world = World::new(3);
+    world.stop(3);
+    let explicit = CreatableTopic { name: "b".to_owned(), ..sized(2, 1, 3) };
+    for result in create(&mut world, vec![creatable("a", 1), explicit]) {
+        assert_eq!(result.unwrap().replication_factor, 3);
+    }
+    world.stop(2);
+    create(&mut world, vec![creatable("c", 3)]).remove(0).unwrap();
+    let state = world.partition(3, 0);
+    assert_eq!((state.replicas.len(), &state.isr), (3, &nodes(&[1])));
+    assert_eq!(world.image.min_isr("c").of(state.settled_count()), 2);
+}
+
+#[test]
+fn the_default_factor_waits_for_brokers_that_are_starting() {
+    use super::super::{ControllerCall, DecisionRequest, Turn};
+    let refusal = |brokers, topic| {
+        let World { image, liveness, defaults, .. } = &World::new(brokers);
+        let context = DecisionContext { now_ms: 0, seed: 0, liveness, defaults };
+        let starting = nodes(&[3, 4]).into_iter().collect();
+        let mut turn = Turn::begin(image, context).with_starting_brokers(starting);
+        let request = ControllerRequest::CreateTopics { topics: vec![topic], validate_only: false };
+        let call = ControllerCall { once: Some(uuid(9)), ..ControllerCall::new("test", request) };
+        let refusal = turn.decide(&DecisionRequest::Call(call)).settled_at(0).err();
+        assert_eq!(turn.finish(1).is_none(), refusal.is_some(), "a retry is decided anew");
+        refusal.map(|it| it.code)
+    };
+    assert_eq!(refusal(2, creatable("a", 1)), Some(ErrorCode::NotEnoughReplicas));
+    assert_eq!(refusal(2, sized(1, 1, 2)), None);
+    assert_eq!(refusal(2, assigned(&[(0, &[1])])), None);
+    assert_eq!(refusal(3, creatable("a", 1)), None);
+}
+
+#[test]
 fn names_are_checked() {
     let mut world = World::new(1);
     let long = "x".repeat(250);

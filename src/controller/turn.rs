@@ -6,7 +6,7 @@ use super::brokers::{REGISTER_CAUSE, provisional_index};
 use super::steps::Steps;
 use super::{
     ControllerCall, ControllerReply, ControllerRequest, Decision, DecisionContext, DecisionRequest,
-    Refusal, TopicSelector, decide, formats, throttles,
+    Refusal, TopicSelector, decide, formats, throttles, topics,
 };
 use crate::metadata::{Cause, MetadataBatch, MetadataImage, MetadataRecord, batch_version};
 use crate::protocol::ErrorCode;
@@ -36,6 +36,7 @@ pub struct Turn<'a> {
     /// The broker epoch of a new life is the index of its batch, so a batch has room for one.
     has_registration: bool,
     members: BTreeSet<NodeId>,
+    starting_brokers: BTreeSet<NodeId>,
 }
 
 /// An answer that may be given once the turn's batch is applied; or, if the turn made no batch, once leadership was
@@ -107,12 +108,18 @@ impl<'a> Turn<'a> {
             causes: Vec::new(),
             has_registration: false,
             members: BTreeSet::new(),
+            starting_brokers: BTreeSet::new(),
         }
     }
 
     /// Names the quorum members that must be registered, and support a format level, before it is finalised.
     pub(crate) fn with_members(self, members: BTreeSet<NodeId>) -> Self {
         Self { members, ..self }
+    }
+
+    /// Names the nodes that are about to register as brokers. Topics with the default replication factor wait for them.
+    pub(crate) fn with_starting_brokers(self, starting_brokers: BTreeSet<NodeId>) -> Self {
+        Self { starting_brokers, ..self }
     }
 
     /// Decides a request against the image and everything that this turn has decided before.
@@ -148,7 +155,18 @@ impl<'a> Turn<'a> {
         let provisional = provisional_index(self.applied);
         let context = DecisionContext { seed: self.seeds.number(), ..self.context };
         let ungated = || decide(&self.image, &context, request);
-        let mut decision = formats::gate(&self.image, &self.members, request, ungated)
+        // Outside `decide`, which would store the refusal as the answer to every retry.
+        let is_ready = match request {
+            DecisionRequest::Call(ControllerCall {
+                request: ControllerRequest::CreateTopics { topics: asked, .. },
+                ..
+            }) => {
+                topics::await_brokers(&self.image, context.defaults, &self.starting_brokers, asked)
+            }
+            _ => Ok(()),
+        };
+        let mut decision = is_ready
+            .and_then(|()| formats::gate(&self.image, &self.members, request, ungated))
             .unwrap_or_else(Decision::refused);
         let asked = match request {
             DecisionRequest::Call(ControllerCall {

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::tables::{Name, Table};
 use super::{BrokerImage, MetadataImage};
+use crate::types::probes::regressed;
 use crate::types::{NodeId, RaftNodeId, TimestampMs, TopicId, TopicIdPartition};
 
 /// The format level that introduced this metadata.
@@ -162,12 +163,14 @@ impl MetadataImage {
         nodes.iter().filter(|node| !holds(node)).copied().collect()
     }
 
-    /// The brokers that may get new partitions: all but those that have shut down or are being decommissioned.
+    /// The brokers that may get new partitions: all but those that are being decommissioned. A stopped broker counts,
+    /// because a partition keeps its replicas long after the broker is back.
     pub(crate) fn placeable_brokers(&self) -> impl Iterator<Item = &BrokerImage> {
         let leaving = self.decommissioning();
         self.brokers.values().map(|broker| &**broker).filter(move |broker| {
-            let has_shut_down = broker.in_controlled_shutdown && broker.fenced;
-            !has_shut_down && !leaving.contains(&broker.registration.node_id)
+            let is_left_out =
+                regressed!(FactorFromLiveBrokers) && broker.in_controlled_shutdown && broker.fenced;
+            !is_left_out && !leaving.contains(&broker.registration.node_id)
         })
     }
 

@@ -464,7 +464,9 @@ impl ControllerLoop {
             liveness: &self.liveness,
             defaults,
         };
-        let mut turn = Turn::begin(&image, context).with_members(self.members_to_register());
+        let mut turn = Turn::begin(&image, context)
+            .with_members(self.members_to_register())
+            .with_starting_brokers(self.starting_brokers(&image));
         let mut answers: Vec<_> = self
             .refused
             .drain(..)

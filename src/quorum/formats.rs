@@ -57,6 +57,24 @@ impl ControllerLoop {
         &log_readers(&self.tools.raft) - &self.up_to_date_controllers()
     }
 
+    /// The members that have the broker role and are not registered yet. A founding voter that has not told its roles is
+    /// taken to have those of this node.
+    pub(super) fn starting_brokers(&self, image: &MetadataImage) -> BTreeSet<NodeId> {
+        let mut nodes = log_readers(&self.tools.raft);
+        nodes.retain(|id| image.broker(*id).is_none() && image.removed_brokers().get(id).is_none());
+        if nodes.is_empty() {
+            return nodes;
+        }
+        let contacts = &self.tools.contacts;
+        let (own, profiles) = (contacts.own_profile.lock().roles, contacts.profiles());
+        nodes.retain(|id| {
+            let told = profiles.iter().find(|(node, _)| node == id).map(|(_, it)| it.roles);
+            let is_like_me = *id == self.tools.identity.node_id || is_forming(image);
+            told.or(is_like_me.then_some(own)).is_some_and(|roles| roles != Roles::Controller)
+        });
+        nodes
+    }
+
     /// A new cluster takes its level with the last registration. This covers a dedicated controller that comes later.
     pub(super) fn finish_forming(&mut self) {
         let (image, level) = (self.image(), FORMAT_LEVEL_MAX);

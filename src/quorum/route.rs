@@ -24,6 +24,10 @@ use crate::types::{HostPort, RaftNodeId, Uuid, time};
 
 const RETRY: Duration = Duration::from_millis(10);
 
+/// How long the creation of a topic waits for brokers that are starting. Kafka's clients would not retry it.
+const REGISTRATION_WAIT_MAX: Duration = Duration::from_secs(10);
+const REGISTRATION_RETRY: Duration = Duration::from_millis(50);
+
 /// How long a forwarded request may wait here. Its sender has its own, shorter deadline.
 const FORWARDED_WAIT_MAX: Duration = Duration::from_secs(60);
 
@@ -94,6 +98,7 @@ impl Inner {
         within: Duration,
     ) -> Result<Reply, Error> {
         let deadline = time::now() + within;
+        let registration_deadline = time::now() + REGISTRATION_WAIT_MAX.min(within / 2);
         let level = call.request.format_level();
         if level >= SECURITY_LEVEL {
             self.wait_until_formed(within).await;
@@ -115,6 +120,12 @@ impl Inner {
                 None => Attempt::NotApplied,
             };
             match attempt {
+                Attempt::Answered(Err(refusal))
+                    if refusal.code == ErrorCode::NotEnoughReplicas
+                        && time::now() < registration_deadline =>
+                {
+                    sleep(REGISTRATION_RETRY).await;
+                }
                 Attempt::Answered(reply) => return Ok(reply),
                 Attempt::Unknown => return Err(Error::Unknown(within)),
                 Attempt::NotApplied => sleep(RETRY.min(left)).await,

@@ -320,10 +320,8 @@ async fn a_coordinator_that_cannot_write_is_not_loaded_all_the_time() {
 
 #[tokio::test]
 async fn an_internal_topic_gets_all_its_replicas_when_brokers_come() {
-    let mut nodes = Nodes::start(3, Durability::PageCache).await;
-    nodes.create_topic(NodeId(1), "t", 1, 3).await;
-    let others = [NodeId(2), NodeId(3)];
-    others.into_iter().for_each(|node| nodes.kill(node));
+    let mut nodes = Nodes::start(1, Durability::PageCache).await;
+    nodes.create_topic(NodeId(1), "t", 1, 1).await;
     commit_surely(&nodes, 5).await;
     let in_sync = |nodes: &Nodes| {
         let image = nodes.controller.image();
@@ -331,8 +329,8 @@ async fn an_internal_topic_gets_all_its_replicas_when_brokers_come() {
         topic.partitions.iter().map(|partition| partition.isr.len()).min()
     };
     assert_eq!(in_sync(&nodes), Some(1));
-    for node in others {
-        nodes.restart(node).await;
+    for node in [NodeId(2), NodeId(3)] {
+        nodes.add(node).await;
     }
     until("every partition has three replicas in sync", || in_sync(&nodes) == Some(3)).await;
     nodes.kill(NodeId(1));

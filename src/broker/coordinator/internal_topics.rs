@@ -94,8 +94,7 @@ impl Broker {
         image: &MetadataImage,
     ) -> Result<(), Refusal> {
         let config = self.internal_topics.of(topic);
-        let brokers = image.placeable_brokers().filter(|broker| !broker.fenced).count();
-        let brokers = i16::try_from(brokers).unwrap_or(i16::MAX);
+        let brokers = i16::try_from(image.placeable_brokers().count()).unwrap_or(i16::MAX);
         let mut configs = vec![
             ("cleanup.policy", "compact".to_owned()),
             ("compression.type", "producer".to_owned()),

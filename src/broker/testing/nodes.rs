@@ -154,8 +154,7 @@ impl Nodes {
             metadata: BTreeMap::new(),
         };
         for node_id in (1..=count).map(NodeId) {
-            nodes.directories.insert(node_id, tempfile::tempdir().expect("a directory"));
-            nodes.restart(node_id).await;
+            nodes.add(node_id).await;
         }
         for node in nodes.nodes.values() {
             until("every broker is ready", || node.broker.readiness().is_ok()).await;
@@ -175,6 +174,12 @@ impl Nodes {
     /// One of the two log directories of a broker.
     pub(in crate::broker) fn log_dir(&self, node_id: NodeId, name: &str) -> PathBuf {
         self.directories[&node_id].path().join(name)
+    }
+
+    /// Starts a broker with empty directories.
+    pub(in crate::broker) async fn add(&mut self, node_id: NodeId) {
+        self.directories.insert(node_id, tempfile::tempdir().expect("a directory"));
+        self.restart(node_id).await;
     }
 
     /// After it was killed.

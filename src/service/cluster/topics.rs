@@ -215,8 +215,9 @@ impl ClusterService {
         let admin = self.admin_for(context, AclOperation::Alter, Resource::Topic(name)).await?;
         // New partitions get as many replicas as the first.
         let topic = admin.describe_topic(name).await?;
+        let first = topic.partitions.first();
         let replication_factor =
-            topic.partitions.first().map_or(0, |it| it.replicas.len() - it.removing.len());
+            first.map_or(0, |it| it.replicas.len() - it.removing.len().min(it.adding.len()));
         admin.create_partitions(name, partitions, dry_run).await?;
         Ok(PartitionIncrease {
             name: topic.name,
@@ -254,7 +255,7 @@ async fn voting_brokers(admin: &Admin, voters: Vec<NodeId>) -> Vec<NodeId> {
     brokers
 }
 
-/// Warns if stopped or not yet registered brokers lowered the default replication factor.
+/// Warns if stopped or not yet registered brokers lowered the default replication factor, as under an older controller.
 fn fewer_replicas(view: &ClusterView, voters: &[NodeId], created: &CreatedTopic) -> Option<String> {
     let is_there = |id: &NodeId| {
         view.brokers.get(id).is_some_and(|it| !(it.in_controlled_shutdown && it.fenced))
@@ -263,7 +264,7 @@ fn fewer_replicas(view: &ClusterView, voters: &[NodeId], created: &CreatedTopic)
     let known: BTreeSet<NodeId> = view.brokers.keys().chain(voters).copied().collect();
     let (there, away): (Vec<NodeId>, Vec<NodeId>) = known.into_iter().partition(is_there);
     let replicas = usize::try_from(created.replication_factor).unwrap_or(0);
-    if away.is_empty() || replicas >= DEFAULT_REPLICATION_FACTOR || replicas < there.len() {
+    if away.is_empty() || replicas >= DEFAULT_REPLICATION_FACTOR || replicas != there.len() {
         return None;
     }
     Some(format!(
