@@ -1,6 +1,5 @@
 //! More partitions for topics that exist (replication.md 1.6). Fewer there cannot be.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::partition_budget::PartitionBudget;
@@ -12,6 +11,7 @@ use crate::metadata::{InternalTopic, MetadataImage, MetadataRecord, PartitionRec
 use crate::protocol::ErrorCode;
 use crate::types::NodeId;
 use crate::types::random::Seeded;
+use crate::types::repeats::repeated;
 
 pub(super) fn create(
     image: &MetadataImage,
@@ -20,10 +20,11 @@ pub(super) fn create(
     validate_only: bool,
 ) -> Decision {
     let mut random = Seeded(context.seed);
-    let (mut names, mut records) = (BTreeSet::new(), Vec::new());
+    let twice = repeated(topics.iter().map(|asked| asked.name.as_str()));
+    let mut records = Vec::new();
     let mut budget = PartitionBudget::of(image);
     let results = topics.iter().map(|asked| {
-        if !names.insert(asked.name.as_str()) {
+        if twice.contains(asked.name.as_str()) {
             return refuse(
                 ErrorCode::InvalidRequest,
                 format!("topic {} appears twice", asked.name),
@@ -220,7 +221,7 @@ mod tests {
             assert_eq!(ask(&mut world, vec![asked], false), [Err(expected)]);
         }
         let twice = vec![more("a", 3, None), more("a", 4, None)];
-        assert_eq!(ask(&mut world, twice, false), [Ok(()), Err(InvalidRequest)]);
-        assert_eq!(world.image.topic("a").unwrap().partitions.len(), 3);
+        assert_eq!(ask(&mut world, twice, false), [Err(InvalidRequest); 2]);
+        assert_eq!(world.image.topic("a").unwrap().partitions.len(), 2);
     }
 }

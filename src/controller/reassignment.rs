@@ -3,21 +3,20 @@
 //! New replicas are added at once and catch up; old ones are removed when all who shall stay are in sync. That end is
 //! found by `partition_change`, in the request of the leader that adds the last one to the ISR.
 
-use std::collections::BTreeSet;
-
 use super::request::refuse;
 use super::sweep::Sweep;
 use super::{ControllerReply, Decision, Reassignment, Refusal};
 use crate::metadata::{MetadataImage, MetadataRecord, PartitionImage};
 use crate::protocol::ErrorCode;
 use crate::types::NodeId;
+use crate::types::repeats::repeated;
 
 pub(super) fn reassign(image: &MetadataImage, asked: &[Reassignment]) -> Decision {
     let mut records = Vec::new();
     let mut results = Vec::with_capacity(asked.len());
-    let mut named = BTreeSet::new();
+    let twice = repeated(asked.iter().map(|it| it.partition));
     for reassignment in asked {
-        let decided = if !named.insert(reassignment.partition) {
+        let decided = if twice.contains(&reassignment.partition) {
             let number = reassignment.partition.partition;
             refuse(ErrorCode::InvalidRequest, format!("partition {number} is listed twice"))
         } else {

@@ -186,7 +186,8 @@ fn impossible_targets_are_refused() {
         ControllerReply::Reassign { results, .. } => {
             let codes: Vec<_> = results.into_iter().map(|r| r.err().map(|r| r.code)).collect();
             let expected = [ErrorCode::UnknownTopicOrPartition, ErrorCode::InvalidRequest];
-            assert_eq!(codes, [Some(expected[0]), None, Some(expected[1])]);
+            assert_eq!(codes, [Some(expected[0]), Some(expected[1]), Some(expected[1])]);
+            assert_eq!(shown(&world).0, [1, 2, 3]);
         }
         other => panic!("{other:?}"),
     }

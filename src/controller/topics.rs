@@ -18,6 +18,7 @@ use crate::metadata::{
 use crate::protocol::ErrorCode;
 use crate::types::probes::regressed;
 use crate::types::random::Seeded;
+use crate::types::repeats::repeated;
 use crate::types::text::nodes;
 use crate::types::{ConfigResource, LeaderEpoch, NodeId, PartitionEpoch, TopicId};
 
@@ -92,12 +93,7 @@ impl<'a> Creation<'a> {
         context: &'a DecisionContext<'a>,
         topics: &'a [CreatableTopic],
     ) -> Self {
-        let mut names = BTreeSet::new();
-        let repeated = topics
-            .iter()
-            .map(|topic| topic.name.as_str())
-            .filter(|name| !names.insert(*name))
-            .collect();
+        let repeated = repeated(topics.iter().map(|topic| topic.name.as_str()));
         let may_collide = topics.iter().any(|topic| topic.name.contains(['.', '_']));
         let taken = match may_collide {
             true => {
@@ -338,11 +334,11 @@ pub(super) fn new_partition(image: &MetadataImage, replicas: Vec<NodeId>) -> Par
 
 pub(super) fn delete(image: &MetadataImage, selectors: &[TopicSelector]) -> Decision {
     let mut records = Vec::new();
-    let mut deleted: BTreeSet<TopicId> = BTreeSet::new();
+    let twice = repeated(selectors.iter().filter_map(|it| Some(find(image, it).ok()?.topic_id)));
     let mut results = Vec::with_capacity(selectors.len());
     for selector in selectors {
         results.push(find(image, selector).and_then(|topic| {
-            if !deleted.insert(topic.topic_id) {
+            if twice.contains(&topic.topic_id) {
                 return refuse(
                     ErrorCode::InvalidRequest,
                     format!("topic {} appears twice", topic.name),

@@ -242,7 +242,7 @@ fn topics_are_deleted_by_name_or_id() {
     let codes: Vec<_> =
         results.into_iter().map(|r| r.map(|t| t.topic_id).map_err(|r| r.code)).collect();
     let expected = [
-        Ok(uuid(1)),
+        Err(ErrorCode::InvalidRequest),
         Err(ErrorCode::InvalidRequest),
         Ok(uuid(2)),
         Err(ErrorCode::UnknownTopicId),
@@ -250,5 +250,8 @@ fn topics_are_deleted_by_name_or_id() {
     ];
     assert_eq!(codes, expected);
     assert_eq!(index, world.image.index, "where it can be seen");
+    assert_eq!(Vec::from_iter(world.image.topics.keys()), [&uuid(1)], "it was named twice");
+    let topics = vec![TopicSelector::Name("a".to_owned())];
+    world.call(ControllerRequest::DeleteTopics { topics }).unwrap();
     assert!(world.image.topics.is_empty());
 }

@@ -18,6 +18,7 @@ pub(crate) mod probes;
 pub(crate) mod quota;
 pub(crate) mod quota_value;
 pub mod random;
+pub(crate) mod repeats;
 mod resource;
 pub(crate) mod pattern;
 pub(crate) mod roles;

@@ -8,8 +8,6 @@ mod security_test;
 mod tokens;
 mod users;
 
-use std::collections::BTreeSet;
-
 pub use request::{NewToken, QuotaChange, SecurityReply, SecurityRequest, UserChange, UserSeed};
 
 use super::request::refuse;
@@ -19,6 +17,7 @@ use crate::metadata::security::SecurityRecord;
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::protocol::ErrorCode;
 use crate::types::TimestampMs;
+use crate::types::repeats::repeated;
 
 /// The longest string that every version of Kafka's responses can hold.
 const TEXT_SIZE_MAX: usize = i16::MAX as usize;
@@ -107,12 +106,6 @@ fn each<'a, T, R: IntoIterator<Item = SecurityRecord>>(
     let mut records = Vec::new();
     let results = items.iter().map(|item| decide(item).map(|made| records.extend(made))).collect();
     (records, SecurityReply::Altered(results))
-}
-
-/// The keys that occur more than once.
-fn repeated<K: Ord + Copy>(keys: impl Iterator<Item = K>) -> BTreeSet<K> {
-    let mut seen = BTreeSet::new();
-    keys.filter(|key| !seen.insert(*key)).collect()
 }
 
 fn check_length(code: ErrorCode, what: &str, text: &str) -> Result<(), Refusal> {

@@ -1,5 +1,7 @@
 //! AlterPartitionReassignments: starts and cancels moves of replicas.
 
+use std::collections::BTreeMap;
+
 use super::admin_call::AdminCall;
 use super::dispatch::Reply;
 use super::refusal::{DONE, Outcome, each, outcome, outcome_of, refused, results_of};
@@ -44,11 +46,14 @@ pub(super) async fn handle(
     }
     let count = asked.len();
     let results = if request.allow_replication_factor_change || !changes_factor {
-        let reassign = ControllerRequest::Reassign { partitions: asked };
-        each(results_of!(call.submit(reassign, request.timeout_ms).await, Reassign), count)
-            .into_iter()
-            .map(outcome)
-            .collect::<Vec<_>>()
+        // As in Kafka, the last entry of a repeated partition counts. All of its entries get that result.
+        let last: BTreeMap<_, _> = asked.iter().map(|it| (it.partition, it)).collect();
+        let partitions = last.values().map(|it| Reassignment::clone(it)).collect();
+        let reassign = ControllerRequest::Reassign { partitions };
+        let results = results_of!(call.submit(reassign, request.timeout_ms).await, Reassign);
+        let results = each(results, last.len()).into_iter().map(outcome);
+        let outcomes: BTreeMap<_, _> = last.into_keys().zip(results).collect();
+        asked.iter().map(|it| outcomes[&it.partition].clone()).collect::<Vec<_>>()
     } else {
         let sentence = "the request disallows a replication factor change; nothing was moved";
         vec![refused(ErrorCode::InvalidReplicationFactor, sentence); count]

@@ -13,28 +13,22 @@ pub(super) async fn handle(
     call: Call,
     request: AlterReplicaLogDirsRequest,
 ) -> Reply<AlterReplicaLogDirsResponse> {
-    // A topic may be there once for each directory.
-    let mut topics: BTreeMap<&str, Vec<PartitionCode>> = BTreeMap::new();
+    // A topic may be there once for each directory. As in Kafka, the last directory of a repeated partition counts.
+    let mut topics: BTreeMap<&str, BTreeMap<i32, &Path>> = BTreeMap::new();
     for dir in &request.dirs {
         for topic in &dir.topics {
-            let partitions = topic.partitions.iter().map(|&partition_index| {
-                let moved = call.service().move_replica(
-                    &call.context,
-                    &topic.name,
-                    partition_index,
-                    Path::new(&*dir.path),
-                );
-                PartitionCode {
-                    partition_index,
-                    error_code: moved.err().map_or(0, |refusal| refusal.code.code()),
-                }
-            });
-            topics.entry(&topic.name).or_default().extend(partitions);
+            let targets = topic.partitions.iter().map(|&index| (index, Path::new(&*dir.path)));
+            topics.entry(&topic.name).or_default().extend(targets);
         }
     }
-    let results = topics.into_iter().map(|(name, partitions)| AlterReplicaLogDirTopicResult {
-        topic_name: name.to_owned().into(),
-        partitions,
+    let results = topics.into_iter().map(|(name, targets)| {
+        let partitions = targets.into_iter().map(|(partition_index, path)| {
+            let moved = call.service().move_replica(&call.context, name, partition_index, path);
+            let error_code = moved.err().map_or(0, |refusal| refusal.code.code());
+            PartitionCode { partition_index, error_code }
+        });
+        let topic_name = name.to_owned().into();
+        AlterReplicaLogDirTopicResult { topic_name, partitions: partitions.collect() }
     });
     AlterReplicaLogDirsResponse { results: results.collect(), ..Default::default() }.into()
 }

@@ -1,7 +1,7 @@
 //! CreatePartitions.
 
 use super::dispatch::{Call, Reply};
-use super::refusal::{each, outcome, results_of};
+use super::refusal::{each, filled_in, outcome, refuse_repeats, results_of};
 use crate::controller::{ControllerRequest, MorePartitions};
 use crate::protocol::kafka::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopicResult,
@@ -12,8 +12,10 @@ pub(super) async fn handle(
     call: Call,
     request: CreatePartitionsRequest,
 ) -> Reply<CreatePartitionsResponse> {
-    let CreatePartitionsRequest { topics: asked, timeout_ms, validate_only } = request;
-    let topics = asked.iter().map(|topic| MorePartitions {
+    let CreatePartitionsRequest { topics: mut asked, timeout_ms, validate_only } = request;
+    let unique = refuse_repeats(&mut asked, |topic| topic.name.as_str());
+    let topics = asked.iter().zip(&unique).filter(|(_, unique)| unique.is_ok());
+    let topics = topics.map(|(topic, _)| MorePartitions {
         name: topic.name.to_string(),
         count: topic.count,
         assignments: topic.assignments.as_ref().map(|all| {
@@ -21,9 +23,11 @@ pub(super) async fn handle(
             all.iter().map(|assignment| replicas(&assignment.broker_ids)).collect()
         }),
     });
-    let create = ControllerRequest::CreatePartitions { topics: topics.collect(), validate_only };
+    let topics: Vec<_> = topics.collect();
+    let count = topics.len();
+    let create = ControllerRequest::CreatePartitions { topics, validate_only };
     let results = results_of!(call.submit(create, timeout_ms).await, CreatePartitions);
-    let results = each(results, asked.len());
+    let results = filled_in(unique, each(results, count));
     let results = asked.into_iter().zip(results).map(|(topic, result)| {
         let (error_code, error_message) = outcome(result);
         CreatePartitionsTopicResult { name: topic.name, error_code, error_message }

@@ -1,10 +1,10 @@
 //! CreateTopics.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use super::describe_configs;
 use super::dispatch::{Call, Reply};
-use super::refusal::{each, filled_in, outcome_of, results_of};
+use super::refusal::{each, filled_in, outcome_of, refuse_repeats, results_of};
 use crate::controller::{self, ControllerRequest, Refusal};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
@@ -20,11 +20,10 @@ pub(super) async fn handle(
     call: Call,
     request: CreateTopicsRequest,
 ) -> Reply<CreateTopicsResponse> {
-    let CreateTopicsRequest { topics: asked, timeout_ms, validate_only } = request;
-    let checked: Vec<_> = {
-        let names = count_names(&asked);
-        asked.iter().map(|topic| check(topic, &names)).collect()
-    };
+    let CreateTopicsRequest { topics: mut asked, timeout_ms, validate_only } = request;
+    let unique = refuse_repeats(&mut asked, |topic| topic.name.as_str());
+    let checked: Vec<_> =
+        asked.iter().zip(unique).map(|(topic, unique)| unique.and_then(|()| check(topic))).collect();
     let topics: Vec<_> = checked.iter().filter_map(|topic| topic.as_ref().ok().cloned()).collect();
     let count = topics.len();
     let results = if count == 0 {
@@ -41,25 +40,9 @@ pub(super) async fn handle(
     CreateTopicsResponse { topics: topics.collect(), ..Default::default() }.into()
 }
 
-/// How often each name stands in the request.
-fn count_names(topics: &[CreatableTopic]) -> HashMap<&str, usize> {
-    let mut names = HashMap::new();
-    for topic in topics {
-        *names.entry(topic.name.as_str()).or_default() += 1;
-    }
-    names
-}
-
 /// What the controller cannot be asked, because its words have no room for the contradiction.
-fn check(
-    topic: &CreatableTopic,
-    names: &HashMap<&str, usize>,
-) -> Result<controller::CreatableTopic, Refusal> {
+fn check(topic: &CreatableTopic) -> Result<controller::CreatableTopic, Refusal> {
     let refuse = |code, message: String| Err(Refusal::new(code, message));
-    if names.get(topic.name.as_str()).is_some_and(|count| *count > 1) {
-        let message = format!("the request names topic {:?} more than once", topic.name);
-        return refuse(ErrorCode::InvalidRequest, message);
-    }
     if !topic.assignments.is_empty() && (topic.num_partitions, topic.replication_factor) != (-1, -1)
     {
         let message = format!(
@@ -155,19 +138,20 @@ mod tests {
         }
     }
 
-    fn code(topic: &CreatableTopic, all: &[CreatableTopic]) -> Option<ErrorCode> {
-        check(topic, &count_names(all)).err().map(|refusal| refusal.code)
+    fn code(topic: &CreatableTopic) -> Option<ErrorCode> {
+        check(topic).err().map(|refusal| refusal.code)
     }
 
     #[test]
     fn contradictions_are_refused_before_the_controller_is_asked() {
-        let all = [topic("a", 1, &[]), topic("b", 1, &[]), topic("a", 2, &[])];
-        assert_eq!(code(&all[0], &all), Some(ErrorCode::InvalidRequest));
-        assert_eq!(code(&all[1], &all), None);
-        assert_eq!(code(&topic("c", -1, &[(0, 1), (1, 2)]), &[]), None);
-        assert_eq!(code(&topic("c", 2, &[(0, 1)]), &[]), Some(ErrorCode::InvalidRequest));
+        let mut all = vec![topic("a", 1, &[]), topic("b", 1, &[]), topic("a", 2, &[])];
+        let unique = refuse_repeats(&mut all, |topic| topic.name.as_str());
+        let codes: Vec<_> = unique.into_iter().map(|it| it.err().map(|it| it.code)).collect();
+        assert_eq!((codes, all.len()), (vec![Some(ErrorCode::InvalidRequest), None], 2));
+        assert_eq!(code(&topic("c", -1, &[(0, 1), (1, 2)])), None);
+        assert_eq!(code(&topic("c", 2, &[(0, 1)])), Some(ErrorCode::InvalidRequest));
         assert_eq!(
-            code(&topic("c", -1, &[(0, 1), (0, 2)]), &[]),
+            code(&topic("c", -1, &[(0, 1), (0, 2)])),
             Some(ErrorCode::InvalidReplicaAssignment)
         );
     }
@@ -175,7 +159,7 @@ mod tests {
     #[test]
     fn every_topic_gets_an_id_of_its_own() {
         let (a, b) = (topic("a", 1, &[]), topic("b", 1, &[]));
-        let ids = [&a, &b].map(|topic| check(topic, &HashMap::new()).expect("fine").topic_id);
+        let ids = [&a, &b].map(|topic| check(topic).expect("fine").topic_id);
         assert!(ids[0] != ids[1] && !ids[0].is_zero());
     }
 }

@@ -1,12 +1,14 @@
 //! DeleteGroups: groups without members are forgotten, with their offsets.
 
 use super::dispatch::{Call, Reply};
+use super::view::name_once;
 use crate::protocol::kafka::{DeleteGroupsRequest, DeleteGroupsResponse, DeletedGroup, Text};
 
 pub(super) async fn handle(
     call: Call,
-    request: DeleteGroupsRequest,
+    mut request: DeleteGroupsRequest,
 ) -> Reply<DeleteGroupsResponse> {
+    name_once(&mut request.groups_names, Text::as_str);
     let delete = |id: Text| (id.clone(), call.service().delete_group(&call.context, id));
     let asked: Vec<_> = request.groups_names.into_iter().map(delete).collect();
     let mut results = Vec::with_capacity(asked.len());

@@ -1,10 +1,12 @@
 //! DeleteRecords: answered once all live replicas have the new log start.
 
+use std::collections::BTreeMap;
+
 use super::dispatch::{Call, Reply};
 use super::{timeout, view};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
-    DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse,
+    DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse, DeleteRecordsTopic,
     DeleteRecordsTopicResult,
 };
 use crate::service::AclOperation::Delete;
@@ -17,7 +19,7 @@ pub(super) async fn handle(
     let image = call.service().view(&call.context);
     let mut entries = Vec::new();
     let mut topics = Vec::with_capacity(request.topics.len());
-    for topic in request.topics {
+    for topic in merged(request.topics) {
         let found = image.topic(Delete, &topic.name);
         let partitions = topic.partitions.iter().map(|partition| {
             if let Ok(topic) = &found {
@@ -46,4 +48,26 @@ pub(super) async fn handle(
         }
     }
     DeleteRecordsResponse { topics, ..Default::default() }.into()
+}
+
+/// Each topic and partition once, at its first position. As in Kafka, the last offset of a repeated partition counts.
+fn merged(asked: Vec<DeleteRecordsTopic>) -> Vec<DeleteRecordsTopic> {
+    let (mut topics, mut topic_at, mut partition_at) =
+        (Vec::new(), BTreeMap::new(), BTreeMap::new());
+    for DeleteRecordsTopic { name, partitions } in asked {
+        let at = *topic_at.entry(name.to_string()).or_insert_with(|| {
+            topics.push(DeleteRecordsTopic { name, partitions: Vec::new() });
+            topics.len() - 1
+        });
+        let kept = &mut topics[at].partitions;
+        for partition in partitions {
+            let position =
+                *partition_at.entry((at, partition.partition_index)).or_insert(kept.len());
+            match kept.get_mut(position) {
+                Some(earlier) => *earlier = partition,
+                None => kept.push(partition),
+            }
+        }
+    }
+    topics
 }

@@ -13,6 +13,7 @@ use crate::protocol::kafka::{
     AlterConfigsResource, AlterConfigsResult, AlterableConfig, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse, RESOURCE_BROKER, Text,
 };
+use crate::types::repeats::repeated;
 
 /// The request has no timeout of its own.
 const TIMEOUT_MS: i32 = 30_000;
@@ -28,13 +29,18 @@ pub(super) async fn handle(
     let mut responses =
         alter(&call, changes.collect::<Vec<_>>().into_iter(), request.validate_only).await;
     // Loggers are no configs of the controller, so `change` has refused them.
+    let twice = repeated(request.resources.iter().map(key));
     for (asked, response) in request.resources.iter().zip(&mut responses) {
-        if asked.resource_type == RESOURCE_BROKER_LOGGER {
+        if asked.resource_type == RESOURCE_BROKER_LOGGER && !twice.contains(&key(asked)) {
             let altered = broker_loggers::alter(&call, asked, request.validate_only);
             (response.error_code, response.error_message) = outcome(altered);
         }
     }
     IncrementalAlterConfigsResponse { responses, ..Default::default() }.into()
+}
+
+fn key(asked: &AlterConfigsResource) -> (i8, &str) {
+    (asked.resource_type, asked.resource_name.as_str())
 }
 
 /// Makes the changes that could be read, of resources by type and name; the result of each, in their order.
@@ -54,6 +60,14 @@ pub(super) async fn alter(
         };
         resources.push((resource_type, resource_name, invalid));
         checked.push(change);
+    }
+    let twice = repeated(resources.iter().map(|(kind, name, _)| (*kind, name.as_str())));
+    for ((kind, name, _), change) in resources.iter().zip(&mut checked) {
+        if twice.contains(&(*kind, name.as_str())) {
+            // Kafka's message.
+            let message = "Each resource must appear at most once.";
+            *change = Err(Refusal::new(ErrorCode::InvalidRequest, message));
+        }
     }
     let mut changes: Vec<_> =
         checked.iter().filter_map(|change| change.as_ref().ok().cloned()).collect();

@@ -1,8 +1,14 @@
 //! The one place where refusals of the broker and the controller become fields of a response.
 
+use std::collections::BTreeSet;
+
 use crate::controller::Refusal;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{STRING_SIZE_MAX, Text};
+use crate::types::repeats::repeated;
+
+/// Kafka's message, which the test suites of clients match on.
+pub(super) const DUPLICATE_NAME: &str = "Duplicate topic name.";
 
 /// An error code and its message, as most responses have them side by side.
 pub(super) type Outcome = (i16, Option<Text>);
@@ -69,6 +75,22 @@ pub(super) fn each<T>(
 
 fn all_refused<T>(refusal: &Refusal, count: usize) -> Vec<Result<T, Refusal>> {
     (0..count).map(|_| Err(refusal.clone())).collect()
+}
+
+/// Keeps the first item of each topic name. Returns, for each item that stays, a refusal if its name was repeated.
+pub(super) fn refuse_repeats<T>(
+    items: &mut Vec<T>,
+    name: impl Fn(&T) -> &str,
+) -> Vec<Result<(), Refusal>> {
+    let twice = repeated(items.iter().map(&name));
+    let twice: BTreeSet<String> = twice.into_iter().map(str::to_owned).collect();
+    let mut seen = BTreeSet::new();
+    items.retain(|item| twice.get(name(item)).is_none_or(|name| seen.insert(name)));
+    let check = |item: &T| match twice.contains(name(item)) {
+        true => Err(Refusal::new(ErrorCode::InvalidRequest, DUPLICATE_NAME)),
+        false => Ok(()),
+    };
+    items.iter().map(check).collect()
 }
 
 /// The controller answered another question than the one that was asked.
