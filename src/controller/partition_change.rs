@@ -108,7 +108,7 @@ fn with_epochs(old: &PartitionImage, mut next: PartitionImage) -> Option<Partiti
 }
 
 /// A reassignment is complete when all who shall stay are in sync.
-fn complete_reassignment(next: &mut PartitionImage) {
+pub(super) fn complete_reassignment(next: &mut PartitionImage) {
     if !next.is_moving() {
         return;
     }
@@ -191,6 +191,8 @@ fn elect_uncleanly(next: &mut PartitionImage, leader: NodeId) {
     next.isr = vec![leader];
     next.elr.clear();
     next.recovery = LeaderRecovery::Recovering;
+    // If the leader is the whole target, no ISR change is to come that would complete the move.
+    complete_reassignment(next);
 }
 
 #[cfg(test)]

@@ -8,8 +8,8 @@ use super::sweep::Sweep;
 use super::{ControllerReply, Decision, Reassignment, Refusal};
 use crate::metadata::{MetadataImage, MetadataRecord, PartitionImage};
 use crate::protocol::ErrorCode;
-use crate::types::NodeId;
 use crate::types::repeats::repeated;
+use crate::types::{NodeId, TopicIdPartition};
 
 pub(super) fn reassign(image: &MetadataImage, asked: &[Reassignment]) -> Decision {
     let mut records = Vec::new();
@@ -46,6 +46,25 @@ pub(super) fn reassign_one(
     let acceptable = |node| image.is_active(node);
     let sweep = Sweep::new(image, &acceptable);
     Ok(sweep.change(id, old, wanted, min_isr))
+}
+
+/// As a request for `target`. Where that is refused because replicas of a move in progress have become needed, they stay
+/// until the new move is complete.
+pub(super) fn take_over(
+    image: &MetadataImage,
+    id: TopicIdPartition,
+    target: &[NodeId],
+) -> Result<Option<MetadataRecord>, Refusal> {
+    let asked = Reassignment { partition: id, replicas: Some(target.to_vec()) };
+    reassign_one(image, &asked).or_else(|refusal| {
+        let (topic, old) = image.topic_and_partition(id).ok_or(refusal)?;
+        let complete = [&old.isr[..], &old.elr, &old.last_known_elr].concat();
+        let adding = without(&old.adding, &without(&complete, target));
+        let wanted =
+            start(image, &PartitionImage { adding, ..PartitionImage::clone(old) }, target)?;
+        let acceptable = |node| image.is_active(node);
+        Ok(Sweep::new(image, &acceptable).change(id, old, wanted, image.min_isr(&topic.name)))
+    })
 }
 
 /// A second move replaces the first: replicas that only that one added go.
@@ -107,7 +126,7 @@ fn keep_copies(
             ErrorCode::InvalidReplicaAssignment,
             format!(
                 "cancelling would leave too few in-sync replicas ({} of {}, with min.insync.replicas={min_isr}); \
-                 wait for the original replicas to catch up",
+                 wait for the original replicas to catch up, or replace those that are lost with `kontiki partition move`",
                 staying(&old.isr),
                 old.isr.len()
             ),

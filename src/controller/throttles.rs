@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::brokers::provisional_index;
 use super::{ConfigChange, Reassignment};
 use crate::metadata::config::{KEEP_THROTTLE, THROTTLED_RATES, THROTTLED_REPLICAS, list_items};
 use crate::metadata::{GROUP_TYPES_LEVEL, MetadataImage, MetadataRecord};
@@ -50,8 +51,23 @@ pub(super) fn cleared(
             states.insert(id, change.state.is_moving());
         }
     }
+    let ended: Vec<_> =
+        states.into_iter().filter(|(_, is_moving)| !is_moving).map(|it| it.0).collect();
+    if ended.is_empty() {
+        return Vec::new();
+    }
+    // An operation can end one move and throttle others in one decision.
+    let is_config = |it: &&MetadataRecord| matches!(it, MetadataRecord::Config { .. });
+    let configs: Vec<_> = records.iter().filter(is_config).cloned().collect();
+    let mut after = image.clone();
+    let replayed = after.replay_records(provisional_index(image), &configs);
+    released(if replayed.is_ok() { &after } else { image }, &ended)
+}
+
+/// The records that take these partitions off the throttle lists.
+pub(super) fn released(image: &MetadataImage, ids: &[TopicIdPartition]) -> Vec<MetadataRecord> {
     let mut ended: BTreeMap<TopicId, BTreeSet<i32>> = BTreeMap::new();
-    for (id, _) in states.into_iter().filter(|(_, is_moving)| !is_moving) {
+    for id in ids {
         ended.entry(id.topic_id).or_default().insert(id.partition);
     }
     let mut cleared = Vec::new();

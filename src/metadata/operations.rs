@@ -82,6 +82,7 @@ pub struct Operation {
     pub moves_skipped: usize,
     /// So many moves at the end of the plan have not started.
     pub moves_queued: usize,
+    /// After a cancel: the moves that could not be reverted.
     pub active: Vec<PlannedMove>,
     pub bytes_total: u64,
     /// Of the queued and the active moves.

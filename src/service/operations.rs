@@ -13,7 +13,7 @@ use crate::controller::{
     ControllerReply, ControllerRequest, OperationReply, OperationRequest, Refusal, StopCheck,
 };
 use crate::metadata::MetadataImage;
-use crate::metadata::operations::Operation;
+use crate::metadata::operations::{Operation, OperationState};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{QuorumMember, QuorumStatus};
 use crate::types::text::{count, nodes};
@@ -43,7 +43,7 @@ impl Service {
                 OperationReply::Partitions(short.map(|(id, ..)| id).collect())
             }
             _ => OperationReply::List {
-                operations: image.operations(),
+                operations: without_ended_moves(&image),
                 waits_for: image
                     .running_operation()
                     .and_then(|it| waits_for(&image, &it, &self.node.quorum_status())),
@@ -97,6 +97,20 @@ impl Service {
             lagging => Err(format!("{} not in sync yet", count(lagging, "replica"))),
         }
     }
+}
+
+/// The operations. A cancelled one lists only those of its moves that are still in progress.
+fn without_ended_moves(image: &MetadataImage) -> Vec<Operation> {
+    let mut operations = image.operations();
+    for operation in operations.iter_mut().filter(|it| it.state != OperationState::Running) {
+        operation.active.retain(|planned| {
+            image.partition(planned.partition).is_some_and(|state| {
+                let target = state.replicas.iter().filter(|node| !state.removing.contains(node));
+                state.is_moving() && target.eq(&planned.to)
+            })
+        });
+    }
+    operations
 }
 
 fn stop_check(image: &MetadataImage, quorum: &QuorumStatus, node: NodeId) -> StopCheck {

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use super::draft::Draft;
 use super::{DiskUsage, plan};
-use crate::controller::reassignment::{reassign_one, without};
-use crate::controller::{Reassignment, Refusal, brokers, configs, preferred};
+use crate::controller::reassignment::{reassign_one, take_over, without};
+use crate::controller::{Reassignment, Refusal, brokers, configs, preferred, throttles};
 use crate::metadata::MetadataImage;
 use crate::metadata::operations::{
     Operation, OperationGoal, OperationRecord, OperationState, PlannedMove, total_bytes,
@@ -27,6 +27,7 @@ pub(super) fn advance(
     let Some(before) = draft.image.running_operation() else { return Ok(()) };
     let mut operation = before.clone();
     settle(draft, &mut operation)?;
+    skip_doomed(draft, &mut operation)?;
     start_next(draft, &mut operation)?;
     if operation.active.is_empty() && operation.moves_queued == 0 {
         conclude(draft, &mut operation, voters, members)?;
@@ -37,17 +38,45 @@ pub(super) fn advance(
     Ok(())
 }
 
+/// Moves that cannot be reverted go on, and stay listed as active.
 pub(super) fn cancel(draft: &mut Draft, mut operation: Operation) -> Result<(), Refusal> {
     settle(draft, &mut operation)?;
     for planned in std::mem::take(&mut operation.active) {
-        let back = Reassignment { partition: planned.partition, replicas: Some(planned.from) };
-        // A refused move goes on: its new replicas are needed, because old ones have fallen out of sync.
-        if let Ok(record) = reassign_one(&draft.image, &back) {
-            draft.extend(Vec::from_iter(record))?;
+        if !revert(draft, &planned)? {
+            operation.active.push(planned);
         }
     }
     end(draft, &mut operation, OperationState::Cancelled);
     draft.note(OperationRecord::State(operation))
+}
+
+/// False if the new replicas are needed, because old ones have fallen out of sync.
+fn revert(draft: &mut Draft, planned: &PlannedMove) -> Result<bool, Refusal> {
+    let Some(state) = draft.image.partition(planned.partition) else { return Ok(true) };
+    let original = without(&planned.from, &state.adding);
+    let original: Vec<_> = original.into_iter().filter(|it| state.replicas.contains(it)).collect();
+    // Only a plain cancel can keep a replica on an unregistered broker, and only a list restores the order.
+    let reverted = [Some(original), None].into_iter().find_map(|replicas| {
+        reassign_one(&draft.image, &Reassignment { partition: planned.partition, replicas }).ok()
+    });
+    let Some(record) = reverted else { return Ok(false) };
+    draft.extend(Vec::from_iter(record)).map(|()| true)
+}
+
+/// Gives up the moves to a broker that was unregistered since. Goals that are planned again take them over then.
+fn skip_doomed(draft: &mut Draft, operation: &mut Operation) -> Result<(), Refusal> {
+    for planned in std::mem::take(&mut operation.active) {
+        if planned.to.iter().all(|node| draft.image.broker(*node).is_some()) {
+            operation.active.push(planned);
+            continue;
+        }
+        if matches!(operation.goal, OperationGoal::Balance | OperationGoal::Reassignment) {
+            revert(draft, &planned)?;
+        }
+        operation.moves_skipped += 1;
+        operation.bytes_left = operation.bytes_left.saturating_sub(planned.bytes());
+    }
+    Ok(())
 }
 
 fn end(draft: &Draft, operation: &mut Operation, state: OperationState) {
@@ -90,10 +119,15 @@ fn start_next(draft: &mut Draft, operation: &mut Operation) -> Result<(), Refusa
             break;
         }
         operation.moves_queued -= 1;
-        let wanted =
-            Reassignment { partition: planned.partition, replicas: Some(planned.to.clone()) };
-        match is_as_planned(&draft.image, &planned).then(|| reassign_one(&draft.image, &wanted)) {
+        let id = planned.partition;
+        match is_as_planned(&draft.image, &planned)
+            .then(|| take_over(&draft.image, id, &planned.to))
+        {
             Some(Ok(record)) => {
+                if draft.image.partition(id).is_some_and(|it| it.is_moving()) {
+                    // The throttle of the replaced move would hold this one back.
+                    draft.extend(throttles::released(&draft.image, &[id]))?;
+                }
                 draft.extend(Vec::from_iter(record))?;
                 operation.active.push(planned);
             }
@@ -109,11 +143,14 @@ fn start_next(draft: &mut Draft, operation: &mut Operation) -> Result<(), Refusa
     }
 }
 
-/// A reassignment that an operator made since the planning wins.
+/// A reassignment that an operator made since the planning wins. One that the plan replaces must still be held up.
 fn is_as_planned(image: &MetadataImage, planned: &PlannedMove) -> bool {
-    image
-        .partition(planned.partition)
-        .is_some_and(|it| !it.is_moving() && it.replicas == planned.from)
+    let is_obstacle =
+        |node: &NodeId| !image.is_active(*node) || image.decommissioning().contains(node);
+    image.partition(planned.partition).is_some_and(|it| {
+        it.replicas == planned.from
+            && (!it.is_moving() || without(&it.replicas, &it.removing).iter().any(is_obstacle))
+    })
 }
 
 /// Called when no move is left. Plans again for partitions that still miss the goal.

@@ -6,6 +6,7 @@ use super::{BrokerLoad, BrokerOutlook, DiskUsage};
 use crate::controller::reassignment::without;
 use crate::metadata::operations::PlannedMove;
 use crate::metadata::{MetadataImage, PartitionImage};
+use crate::types::probes::regressed;
 use crate::types::{NodeId, TopicIdPartition};
 
 /// Keeps the sums of reported sizes far from overflowing.
@@ -17,6 +18,8 @@ pub(super) struct Broker<'a> {
     pub(super) rack: Option<&'a str>,
     /// Active and not leaving, so it may get replicas.
     pub(super) is_target: bool,
+    /// Leaving or unregistered, so a move that keeps or adds a replica there may never end.
+    pub(super) is_gone: bool,
     pub(super) load: BrokerLoad,
 }
 
@@ -27,12 +30,14 @@ pub(super) struct Partition<'a> {
     pub(super) size: u64,
     /// Indexes of [`Layout::brokers`], the preferred leader first. Changed only by [`Layout::assign`].
     pub(super) replicas: Vec<usize>,
+    /// The plan replaces its reassignment in progress.
+    pub(super) is_taken_over: bool,
 }
 
 impl Partition<'_> {
-    /// A partition that is being reassigned counts with its target replicas, and is left alone.
+    /// A partition that is being reassigned counts with its target replicas, and is left alone unless it is taken over.
     pub(super) fn is_movable(&self) -> bool {
-        !self.state.is_moving()
+        self.is_taken_over || !self.state.is_moving()
     }
 }
 
@@ -55,6 +60,7 @@ impl<'a> Layout<'a> {
             id,
             rack: image.broker(id).and_then(|it| it.registration.rack.as_deref()),
             is_target: image.is_active(id) && !leaving.contains(&id),
+            is_gone: image.broker(id).is_none() || leaving.contains(&id),
             load: BrokerLoad::default(),
         });
         let mut layout = Self { brokers: brokers.collect(), partitions: Vec::new() };
@@ -64,7 +70,8 @@ impl<'a> Layout<'a> {
                 let size =
                     sizes.and_then(|it| it.get(&partition)).map_or(0, |it| SIZE_MAX.min(*it));
                 let id = TopicIdPartition { topic_id: topic.topic_id, partition };
-                layout.partitions.push(Partition { id, state, size, replicas: Vec::new() });
+                let (replicas, is_taken_over) = (Vec::new(), false);
+                layout.partitions.push(Partition { id, state, size, replicas, is_taken_over });
                 let replicas = without(&state.replicas, &state.removing);
                 layout.assign(
                     layout.partitions.len() - 1,
@@ -90,6 +97,14 @@ impl<'a> Layout<'a> {
             load.bytes = load.bytes.saturating_add(partition.size);
         }
         partition.replicas = replicas;
+    }
+
+    /// Makes a partition that is being reassigned movable, if a broker of its target is an obstacle.
+    pub(super) fn take_over(&mut self, index: usize, is_obstacle: impl Fn(&Broker<'_>) -> bool) {
+        let partition = &mut self.partitions[index];
+        partition.is_taken_over = partition.state.is_moving()
+            && partition.replicas.iter().any(|it| is_obstacle(&self.brokers[*it]))
+            && !regressed!(AwaitDoomedMove);
     }
 
     pub(super) fn replace(&mut self, index: usize, from: usize, to: usize) {
@@ -144,7 +159,8 @@ impl<'a> Layout<'a> {
 
     pub(super) fn is_changed(&self, index: usize) -> bool {
         let partition = &self.partitions[index];
-        partition.is_movable() && self.nodes(index) != partition.state.replicas
+        partition.is_taken_over
+            || (partition.is_movable() && self.nodes(index) != partition.state.replicas)
     }
 
     pub(super) fn moves(&self) -> Vec<PlannedMove> {

@@ -210,6 +210,157 @@ fn the_only_copy_on_a_dead_broker_is_never_given_up() {
     assert_eq!((state.leader, &state.replicas), (NodeId::NONE, &nodes(&[2, 1])));
 }
 
+impl World {
+    fn reassign(&mut self, partition: i32, target: &[i32]) {
+        let partitions =
+            vec![Reassignment { partition: id(partition), replicas: Some(nodes(target)) }];
+        let reply = self.call(ControllerRequest::Reassign { partitions });
+        assert!(
+            matches!(&reply, Ok(ControllerReply::Reassign { results, .. }) if results[0].is_ok())
+        );
+    }
+
+    /// The new replicas on active brokers join the ISR of the first partition.
+    fn catch_up_live(&mut self) {
+        let state = self.partition(1, 0).clone();
+        let joining =
+            state.adding.iter().filter(|it| self.image.is_active(**it) && !state.isr.contains(it));
+        let isr: Vec<_> =
+            state.isr.iter().chain(joining).map(|it| (*it, BrokerEpoch::NONE)).collect();
+        let (leader_epoch, partition_epoch) = (state.leader_epoch, state.partition_epoch);
+        let proposal = AlterPartition {
+            partition: id(0),
+            leader_epoch,
+            partition_epoch,
+            isr,
+            recovered: true,
+        };
+        let request = AlterPartitionRequest {
+            node_id: state.leader,
+            broker_epoch: self.epoch(state.leader.0),
+            sequence: self.image.index,
+            partitions: vec![proposal],
+        };
+        self.call(ControllerRequest::AlterPartition(request)).unwrap();
+    }
+
+    /// Runs the operation to its end, and returns the sorted replicas of the first partition.
+    fn finish(&mut self) -> Vec<i32> {
+        for _ in 0..5 {
+            self.advance(&[], &[]);
+            self.catch_up_live();
+        }
+        let state = self.partition(1, 0);
+        assert_eq!(self.image.operations()[0].state, OperationState::Done, "{state:?}");
+        assert!(!state.is_moving(), "{state:?}");
+        let mut replicas: Vec<_> = state.replicas.iter().map(|it| it.0).collect();
+        replicas.sort_unstable();
+        replicas
+    }
+}
+
+/// Brokers 4 and 5 of `[1, 4, 5]` are lost, and a cancelled decommission of 4 has left a move that waits for 5.
+fn with_doomed_move() -> World {
+    let mut world = world(5, &[&[1, 4, 5]]);
+    world.fence(4);
+    world.fence(5);
+    world.decommission(4, Some(100));
+    world.advance(&[], &[]);
+    world.catch_up_live();
+    world.operate(OperationRequest::Cancel { id: 1, validate_only: false }).unwrap();
+    assert!(world.partition(1, 0).is_moving());
+    world
+}
+
+#[test]
+fn a_cancel_lists_the_moves_that_go_on() {
+    let cancelled = with_doomed_move().image.operations().remove(0);
+    assert_eq!((cancelled.state, cancelled.active.len()), (OperationState::Cancelled, 1));
+}
+
+#[test]
+fn every_goal_takes_over_a_move_that_waits_for_a_lost_broker() {
+    let mut world = with_doomed_move();
+    world.start(OperationGoal::Decommission { brokers: nodes(&[4, 5]) }, None).unwrap();
+    world.advance(&[], &[]);
+    assert_eq!(world.throttles(), [""; 0], "the throttle of the replaced move is lifted");
+    assert_eq!(world.finish(), [1, 2, 3]);
+
+    let mut world = with_doomed_move();
+    world.start(OperationGoal::ReplicationFactor { topic_id: uuid(1), factor: 2 }, None).unwrap();
+    assert_eq!(world.finish(), [1, 2]);
+
+    let mut world = with_doomed_move();
+    let new = NewOperation {
+        goal: OperationGoal::Reassignment,
+        assignments: vec![(id(0), nodes(&[3, 2, 1]))],
+        usage: DiskUsage::default(),
+        throttle: None,
+        validate_only: false,
+    };
+    world.operate(OperationRequest::Start(new)).unwrap();
+    assert_eq!(world.finish(), [1, 2, 3]);
+}
+
+#[test]
+fn a_decommission_takes_over_a_move_to_the_leaving_broker_and_a_cancel_restores_the_original() {
+    let mut world = world(4, &[&[1, 2]]);
+    world.reassign(0, &[3, 4]);
+    world.fence(4);
+    world.decommission(4, None);
+    world.advance(&[], &[]);
+    assert!(!world.partition(1, 0).replicas.contains(&NodeId(4)));
+    world.operate(OperationRequest::Cancel { id: 1, validate_only: false }).unwrap();
+    let state = world.partition(1, 0);
+    assert_eq!((&state.replicas, state.is_moving()), (&nodes(&[1, 2]), false));
+}
+
+#[test]
+fn a_move_that_can_end_is_left_to_its_operator() {
+    let mut world = world(4, &[&[1, 2]]);
+    world.reassign(0, &[2, 3]);
+    world.decommission(1, None);
+    assert_eq!(world.advance(&[], &[]).moves_total, 0);
+    assert_eq!(world.finish(), [2, 3]);
+}
+
+#[test]
+fn a_needed_copy_on_a_leaving_broker_stays_until_it_is_replaced() {
+    let mut world = world(5, &[&[1]]);
+    world.reassign(0, &[4, 5]);
+    world.fence(5);
+    world.catch_up_live();
+    world.fence(1);
+    world.start(OperationGoal::Decommission { brokers: nodes(&[4, 5]) }, None).unwrap();
+    world.advance(&[], &[]);
+    assert_eq!(world.partition(1, 0).isr, nodes(&[4]));
+    assert_eq!(world.finish(), [2, 3]);
+}
+
+#[test]
+fn replicas_on_an_unregistered_broker_are_replaced_too() {
+    for is_under_way in [false, true] {
+        let mut world = world(5, &[&[1, 4, 5]]);
+        world.fence(5);
+        world.decommission(4, None);
+        if is_under_way {
+            world.advance(&[], &[]);
+        }
+        world.call(ControllerRequest::UnregisterBroker { node_id: NodeId(5) }).unwrap();
+        assert_eq!(world.finish(), [1, 2, 3]);
+    }
+}
+
+#[test]
+fn an_unclean_election_completes_the_move_off_a_lost_broker() {
+    let mut world = world(2, &[&[1]]);
+    world.fence(1);
+    world.decommission(1, None);
+    world.advance(&[], &[]);
+    world.call(ControllerRequest::ElectUnclean { partitions: None, leader: None }).unwrap();
+    assert_eq!(world.advance(&[], &[]).state, OperationState::Done);
+}
+
 #[test]
 fn a_second_drain_is_refused_unless_forced_and_can_be_undone() {
     let mut world = world(3, &[&[1, 2, 3]]);

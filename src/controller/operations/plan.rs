@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 
 use super::layout::Layout;
 use super::{DiskUsage, OperationPlan, balance};
-use crate::controller::reassignment::reassign_one;
+use crate::controller::Refusal;
+use crate::controller::reassignment::take_over;
 use crate::controller::request::refuse;
-use crate::controller::{Reassignment, Refusal};
 use crate::metadata::operations::OperationGoal;
 use crate::metadata::{InternalTopic, MetadataImage};
 use crate::protocol::ErrorCode;
@@ -63,6 +63,7 @@ pub(super) fn plan(
     }
     for index in surplus {
         layout.assign(index, before.partitions[index].replicas.clone());
+        layout.partitions[index].is_taken_over = false;
     }
     let moves = layout.moves();
     if let Some(node) = inactive.iter().find(|node| moves.iter().any(|it| it.to.contains(node))) {
@@ -78,7 +79,14 @@ pub(super) fn plan(
             count(leaderless, "partition")
         ));
     }
-    let thinned = moves.iter().filter(|it| it.to.len() < it.from.len());
+    if let taken @ 1.. = layout.partitions.iter().filter(|it| it.is_taken_over).count() {
+        warnings.push(format!(
+            "the plan replaces {} in progress to a broker that is leaving or down",
+            count(taken, "reassignment")
+        ));
+    }
+    let thinned = layout.partitions.iter().zip(&before.partitions);
+    let thinned = thinned.filter(|(new, old)| new.replicas.len() < old.replicas.len());
     if let (OperationGoal::Reassignment, thinned @ 1..) = (goal, thinned.count()) {
         warnings.push(format!("{} will have fewer replicas than now", count(thinned, "partition")));
     }
@@ -119,10 +127,21 @@ fn evacuate(
         return refuse(ErrorCode::InvalidReplicationFactor, "no active broker would remain");
     }
     let mut crowded = 0;
+    let is_concerned = |layout: &Layout<'_>, index: usize| {
+        layout.partitions[index].state.replicas.iter().any(|node| brokers.contains(node))
+    };
+    for index in 0..layout.partitions.len() {
+        if is_concerned(layout, index) {
+            layout.take_over(index, |broker| broker.is_gone);
+        }
+    }
     for index in by_size(layout) {
+        if !is_concerned(layout, index) {
+            continue;
+        }
         let old = layout.partitions[index].replicas.clone();
         let (gone, mut kept): (Vec<usize>, Vec<usize>) =
-            old.iter().partition(|it| brokers.contains(&layout.brokers[**it].id));
+            old.iter().partition(|it| layout.brokers[**it].is_gone);
         for from in &gone {
             let Some(to) = layout.best_target(&kept, layout.partitions[index].size) else {
                 // Other topics may be hidden from the caller.
@@ -171,12 +190,22 @@ fn set_factor(
     if factor == 0 {
         return Err(invalid());
     }
+    for index in 0..layout.partitions.len() {
+        let partition = &layout.partitions[index];
+        let is_wrong = partition.replicas.len() != factor;
+        if partition.id.topic_id == topic_id {
+            layout.take_over(index, |broker| broker.is_gone || (is_wrong && !broker.is_target));
+        }
+    }
     for index in by_size(layout) {
         let partition = layout.partitions[index].clone();
-        if partition.id.topic_id != topic_id {
+        let mut replicas = partition.replicas;
+        if partition.id.topic_id != topic_id
+            || (replicas.len() == factor && !partition.is_taken_over)
+        {
             continue;
         }
-        let mut replicas = partition.replicas;
+        replicas.retain(|it| !layout.brokers[*it].is_gone);
         while replicas.len() < factor {
             replicas.push(layout.best_target(&replicas, partition.size).ok_or_else(invalid)?);
         }
@@ -187,6 +216,7 @@ fn set_factor(
                 let is_behind = !partition.state.isr.contains(&layout.brokers[broker].id);
                 (
                     is_behind,
+                    !layout.brokers[broker].is_target,
                     *position > 0,
                     layout.rack_mates(&replicas, broker, broker),
                     cost(broker),
@@ -223,13 +253,13 @@ fn reassign(
     for (number, (id, replicas)) in (1..).zip(assignments) {
         let of_entry =
             |it: Refusal| Refusal::new(it.code, format!("entry {number}: {}", it.message));
-        reassign_one(image, &Reassignment { partition: *id, replicas: Some(replicas.clone()) })
-            .map_err(of_entry)?;
+        take_over(image, *id, replicas).map_err(of_entry)?;
         let index = layout.partitions.partition_point(|it| it.id < *id);
         if !named.insert(index) {
             return refuse(ErrorCode::InvalidRequest, "the partition is listed twice")
                 .map_err(of_entry);
         }
+        layout.take_over(index, |broker| !broker.is_target);
         if !layout.partitions[index].is_movable() {
             let message =
                 "the partition is being reassigned; wait, or run `kontiki partition cancel`";

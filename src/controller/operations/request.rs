@@ -13,7 +13,7 @@ use crate::types::{NodeId, TopicIdPartition};
 pub enum OperationRequest {
     /// Answered with [`OperationReply::Plan`].
     Start(NewOperation),
-    /// Reverts the moves in progress. Finished moves stay.
+    /// Reverts the moves in progress, unless their new replicas are needed. Finished moves stay.
     Cancel {
         id: u64,
         validate_only: bool,

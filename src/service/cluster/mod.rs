@@ -10,6 +10,7 @@
 pub(crate) mod access;
 pub(crate) mod acls;
 pub(crate) mod backup;
+mod blockers;
 pub(crate) mod brokers;
 pub(crate) mod compare;
 mod configs;

@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::{ClusterService, Result, refused};
+use super::{ClusterService, Result, blockers, refused};
 use crate::client::{ClusterView, unexpected};
 use crate::controller::{ControllerReply, ControllerRequest, OperationReply, OperationRequest};
 use crate::metadata::operations::{
@@ -44,7 +44,7 @@ pub(crate) struct OperationView {
     /// By the partition sizes when the moves were planned.
     pub(crate) bytes_total: u64,
     pub(crate) bytes_left: u64,
-    /// What it waits for, or why it failed.
+    /// What it waits for, why it failed, or which moves a cancel could not revert.
     pub(crate) detail: Option<String>,
 }
 
@@ -102,9 +102,10 @@ impl ClusterService {
         else {
             return Err(unexpected());
         };
-        let names_topic =
-            |it: &Operation| matches!(it.goal, OperationGoal::ReplicationFactor { .. });
-        let cluster = match operations.iter().any(names_topic) {
+        let names_topic = |it: &Operation| {
+            matches!(it.goal, OperationGoal::ReplicationFactor { .. }) || !it.active.is_empty()
+        };
+        let cluster = match waits_for.is_some() || operations.iter().any(names_topic) {
             true => self.visible_metadata(context).await?,
             false => ClusterView::default(),
         };
@@ -113,7 +114,11 @@ impl ClusterService {
             let mut copied = 0;
             let _ = timeout(SAMPLE_TIMEOUT, self.sample_copied(&running.active, &mut copied)).await;
             views[0].bytes_left = running.bytes_left.saturating_sub(copied);
-            views[0].detail = waits_for;
+            views[0].detail =
+                waits_for.map(|reason| match blockers::of_running(&cluster, running) {
+                    Some(names) => format!("{reason}: {names}"),
+                    None => reason,
+                });
         }
         Ok(views)
     }
@@ -247,7 +252,8 @@ fn view(operation: &Operation, cluster: &ClusterView) -> OperationView {
         bytes_left: operation.bytes_left,
         detail: match &operation.state {
             OperationState::Failed { reason } => Some(reason.clone()),
-            _ => None,
+            OperationState::Cancelled => blockers::of_cancelled(cluster, operation),
+            OperationState::Running | OperationState::Done => None,
         },
     }
 }
