@@ -33,6 +33,13 @@ impl Broker {
             .topic(topic)
             .map(|topic| TopicIdPartition { topic_id: topic.topic_id, partition });
         match id.and_then(|id| self.registry.get(id)) {
+            Some(held) if !disk_watch::on_file(|| self.logs.has_room_to_move(held.log(), path)) => {
+                let message = format!(
+                    "{topic}-{partition} does not fit into {} above log.dirs.min.free",
+                    path.display()
+                );
+                Err(Refusal::new(ErrorCode::KafkaStorageError, message))
+            }
             Some(held) => self.logs.move_log(held.log(), path).map_err(refuse),
             None => {
                 let name = TopicPartition { topic: topic.into(), partition };

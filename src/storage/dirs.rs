@@ -289,6 +289,18 @@ impl LogDirs {
         Ok(())
     }
 
+    /// False if a move of the log to the online directory at `path` would use up the space reserved there.
+    pub(crate) fn has_room_to_move(&self, log: &PartitionLog, path: &Path) -> bool {
+        let Ok(to) = self.find_online(path) else { return true };
+        let is_under_way = {
+            let moves = self.inner.mover.moves.work.lock();
+            moves.wanted.get(log.name()).is_some_and(|it| Arc::ptr_eq(&it.to, to))
+        };
+        is_under_way
+            || Arc::ptr_eq(&log.dir(), to)
+            || to.room.has_room_for_move(&to.path, log.size())
+    }
+
     /// Where a replica is made that is not there yet.
     pub fn prefer(&self, name: TopicPartition, path: &Path) -> Result<(), MoveRefusal> {
         let to = self.find_online(path)?;

@@ -1,5 +1,5 @@
 //! Moves logs between the directories of a broker, one at a time, at a pace. What was copied when the process ends is
-//! taken up by the next one.
+//! taken up by the next one. A move whose target runs short of space is given up, and its copy is removed.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -127,8 +127,21 @@ impl Mover {
         let (log, to) = (next.log.name(), next.to.path.display());
         // Bytes that were copied too early.
         let (mut owed, mut since) = (0.0, now());
+        // The headroom has room for the first chunk, and for the one after each check.
+        let has_room = || {
+            let size = next.log.size();
+            let checked = next.to.room.check_copy(&next.to.path, 0, size);
+            let shortage = checked.err().filter(|_| size > 0);
+            shortage.inspect(|error| tracing::warn!(%log, %to, %error, "log move given up for lack of space")).is_none()
+        };
+        if !has_room() {
+            return;
+        }
         let done = next.run(
             |bytes| {
+                if !has_room() {
+                    return false;
+                }
                 owed += bytes as f64;
                 let mut moves = self.moves.work.lock();
                 while !moves.stopping && is_wanted(&moves, next) {

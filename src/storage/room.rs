@@ -3,17 +3,23 @@
 //! Below the floor clients are refused, so that what must go on can: the metadata log, checkpoints, and, down to
 //! a quarter of it, compaction, followers, coordinators and the ends of transactions. The disk is asked again after a
 //! fraction of what was spare.
+//!
+//! Copies that a move makes stop earlier, a headroom above the floor, so that they never get clients refused.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use super::AppendError;
+use crate::types::probes::regressed;
 
 /// Without a configured floor: this, but no more than a twentieth of the file system.
 const FLOOR: u64 = 256 << 20;
 const FLOOR_SHARE: u64 = 20;
 /// Written at most between two looks.
 const CREDIT_MAX: u64 = 1 << 20;
+/// A copy leaves this share of its size free above the floor: at least the minimum, else no more than the floor again.
+const HEADROOM_SHARE: u64 = 8;
+const HEADROOM_MIN: u64 = 4 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Writer {
@@ -29,6 +35,8 @@ pub(super) struct Room {
     /// Bytes that may be written without a look.
     credit: AtomicU64,
     is_full: AtomicBool,
+    /// The last copy that asked had no room.
+    stops_copies: AtomicBool,
 }
 
 /// Bytes of a file system.
@@ -44,6 +52,26 @@ impl Space {
         min_free.unwrap_or(FLOOR.min(total / FLOOR_SHARE))
     }
 
+    /// The bytes that a move may plan to copy here.
+    pub(crate) fn room_for_moves(self, min_free: Option<u64>) -> u64 {
+        let spare = self.free.saturating_sub(Self::floor(self.total, min_free));
+        self.free.saturating_sub(self.reserve(min_free, spare))
+    }
+
+    /// Whether a copy of `copy_size` bytes has used up its room.
+    pub(crate) fn stops_copy(self, min_free: Option<u64>, copy_size: u64) -> bool {
+        self.free < self.reserve(min_free, copy_size)
+    }
+
+    /// The free bytes that a copy of `copy_size` bytes must leave.
+    fn reserve(self, min_free: Option<u64>, copy_size: u64) -> u64 {
+        if regressed!(MoveIntoReservedSpace) {
+            return 0;
+        }
+        let floor = Self::floor(self.total, min_free);
+        floor.saturating_add((copy_size / HEADROOM_SHARE).min(floor).max(HEADROOM_MIN))
+    }
+
     pub(crate) fn of(dir: &Path) -> Option<Self> {
         let disk = rustix::fs::statvfs(dir).ok()?;
         Some(Self { free: disk.f_bavail * disk.f_frsize, total: disk.f_blocks * disk.f_frsize })
@@ -52,7 +80,8 @@ impl Space {
 
 impl Room {
     pub(super) fn new(min_free: Option<u64>) -> Self {
-        Self { min_free, credit: AtomicU64::new(0), is_full: AtomicBool::new(false) }
+        let [is_full, stops_copies] = [false; 2].map(AtomicBool::new);
+        Self { min_free, credit: AtomicU64::new(0), is_full, stops_copies }
     }
 
     /// Clients are refused, by the last look.
@@ -70,9 +99,37 @@ impl Room {
             .is_none_or(|Space { free, total }| free.saturating_sub(self.floor(total) / 4) > size)
     }
 
-    /// Whether `size` bytes can be taken without falling below the floor.
+    /// Whether `size` bytes can be taken without using up the headroom that copies leave to clients.
     pub(super) fn has_spare(&self, dir: &Path, size: u64) -> bool {
-        Space::of(dir).is_none_or(|it| it.free.saturating_sub(self.floor(it.total)) > size)
+        Space::of(dir).is_none_or(|it| it.free.saturating_sub(it.reserve(self.min_free, 0)) > size)
+    }
+
+    /// Whether a move of `size` bytes to `dir` can be started.
+    pub(super) fn has_room_for_move(&self, dir: &Path, size: u64) -> bool {
+        Space::of(dir).is_none_or(|it| size <= it.room_for_moves(self.min_free))
+    }
+
+    /// Room for the next `size` bytes of a copy of `copy_size` bytes. They may take half of the least headroom.
+    pub(super) fn check_copy(
+        &self,
+        dir: &Path,
+        size: u64,
+        copy_size: u64,
+    ) -> Result<(), AppendError> {
+        let Some(space) = Space::of(dir) else { return Ok(()) };
+        let (free, floor) = (space.free, self.floor(space.total));
+        let after =
+            Space { free: free.saturating_sub(size.saturating_sub(HEADROOM_MIN / 2)), ..space };
+        let is_stopped = after.stops_copy(self.min_free, copy_size);
+        let was_stopped = self.stops_copies.swap(is_stopped, Ordering::Relaxed);
+        if !is_stopped {
+            return Ok(());
+        }
+        if !was_stopped {
+            let dir = dir.display();
+            tracing::warn!(%dir, free, floor, "free space is near log.dirs.min.free; moves to this directory stop");
+        }
+        Err(AppendError::NoRoom { dir: dir.to_path_buf(), free, floor })
     }
 
     /// Room for `size` bytes in `dir`.
@@ -121,5 +178,22 @@ mod tests {
         let room = Room::new(Some(free / 2));
         assert!(take(&room, Writer::Client));
         assert!(room.credit.load(Ordering::Relaxed) <= CREDIT_MAX);
+    }
+
+    #[test]
+    fn a_planned_move_fits_and_leaves_clients_a_headroom() {
+        const MIB: u64 = 1 << 20;
+        for (free, total, min_free, room) in [
+            (50, 80, None, 42),
+            (7, 80, None, 0),
+            (100_000, 200_000, None, 100_000 - 512),
+            (100_080, 200_000, Some(100_000), 70),
+            (10, 80, Some(0), 6),
+        ] {
+            let (total, min_free) = (total * MIB, min_free.map(|it| it * MIB));
+            assert_eq!(Space { free: free * MIB, total }.room_for_moves(min_free), room * MIB);
+            let left = Space { free: (free - room) * MIB, total };
+            assert_eq!(left.stops_copy(min_free, room * MIB), room == 0);
+        }
     }
 }

@@ -115,6 +115,7 @@ impl Partition {
     /// Follows the image; never one from before this process was registered, under which it may have led with a log that
     /// it has lost the end of. When the result is a new leader epoch under another leader, the caller subscribes there.
     pub fn apply_image(&self, image: &PartitionImage) -> RoleChange {
+        self.log.set_incoming(image.adding.contains(&self.me) && !image.isr.contains(&self.me));
         self.update(|state, context, after| {
             let ends = self.log_ends();
             let applied = state.replica.apply_image(image, ends, context);

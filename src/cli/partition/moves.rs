@@ -1,11 +1,13 @@
 //! `kontiki partition move` and `status`: replicas go to other brokers, and how far they are.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 
 use crate::cli::error::Failure;
 use crate::cli::output::{Progress, count, nodes, table, warn};
 use crate::cli::session::Session;
-use crate::service::cluster::move_progress::MoveProgress;
+use crate::service::cluster::move_progress::{MoveProgress, waiting_for_space};
 use crate::service::cluster::moves::{Move, MoveRequest, MoveScope};
 use crate::types::NodeId;
 
@@ -94,8 +96,14 @@ fn progress_text(progress: &MoveProgress) -> String {
         (Some(seconds), Some(rate)) => format!("about {seconds} s at {rate} bytes per second"),
         _ => "no progress in the last second".to_owned(),
     };
+    let short: BTreeSet<_> =
+        progress.moving.iter().flat_map(|it| &it.short_of_space).copied().collect();
+    let shortage = match short.is_empty() {
+        true => String::new(),
+        false => format!("\n{}", waiting_for_space(&short)),
+    };
     format!(
-        "{}\n\n{}, {} bytes left, {time}",
+        "{}\n\n{}, {} bytes left, {time}{shortage}",
         table(headings, rows),
         count(progress.moving.len(), "partition"),
         progress.bytes_left

@@ -16,7 +16,7 @@ use crate::types::NodeId;
 pub(super) const ACTIVE_MAX: usize = 128;
 /// Beyond [`ACTIVE_MIN`] moves, another one starts only while those in progress copy less than this. Old and new replicas
 /// both take disk space until a move ends, and a cancelled one loses what it has copied.
-const ACTIVE_BYTES_MAX: u64 = 16 << 30;
+pub(super) const ACTIVE_BYTES_MAX: u64 = 16 << 30;
 const ACTIVE_MIN: usize = 8;
 
 pub(super) fn advance(

@@ -21,6 +21,8 @@ pub(super) struct Broker<'a> {
     /// Leaving or unregistered, so a move that keeps or adds a replica there may never end.
     pub(super) is_gone: bool,
     pub(super) load: BrokerLoad,
+    /// The most bytes that it has room for.
+    bytes_max: u64,
 }
 
 #[derive(Clone)]
@@ -62,6 +64,7 @@ impl<'a> Layout<'a> {
             is_target: image.is_active(id) && !leaving.contains(&id),
             is_gone: image.broker(id).is_none() || leaving.contains(&id),
             load: BrokerLoad::default(),
+            bytes_max: u64::MAX,
         });
         let mut layout = Self { brokers: brokers.collect(), partitions: Vec::new() };
         for topic in image.topics.values() {
@@ -78,6 +81,10 @@ impl<'a> Layout<'a> {
                     replicas.iter().map(|it| places[it]).collect(),
                 );
             }
+        }
+        for broker in &mut layout.brokers {
+            let free = usage.free.get(&broker.id).copied().unwrap_or(u64::MAX);
+            broker.bytes_max = broker.load.bytes.saturating_add(free);
         }
         layout
     }
@@ -130,12 +137,16 @@ impl<'a> Layout<'a> {
         replicas.iter().filter(|it| **it != except && self.brokers[**it].rack == rack).count()
     }
 
-    /// The target for another replica beside `replicas`: in the rack with the fewest of them, then the least loaded.
+    /// The target for another replica beside `replicas`: in the rack with the fewest of them, then one with room, then the
+    /// least loaded.
     pub(super) fn best_target(&self, replicas: &[usize], size: u64) -> Option<usize> {
         let cost = self.cost(size);
         let free = (0..self.brokers.len())
             .filter(|it| self.brokers[*it].is_target && !replicas.contains(it));
-        free.min_by_key(|it| (self.rack_mates(replicas, *it, *it), cost(*it)))
+        let lacks_room = |it: &Broker<'_>| it.load.bytes.saturating_add(size) > it.bytes_max;
+        free.min_by_key(|it| {
+            (self.rack_mates(replicas, *it, *it), lacks_room(&self.brokers[*it]), cost(*it))
+        })
     }
 
     /// What a replica of `size` adds to the variance of bytes and of replica counts, each relative to its total.

@@ -1,14 +1,15 @@
 //! Turns the goal of an operation into moves, or says why it cannot be reached.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::advance::ACTIVE_BYTES_MAX;
 use super::layout::Layout;
-use super::{DiskUsage, OperationPlan, balance};
+use super::{BrokerOutlook, DiskUsage, OperationPlan, balance};
 use crate::controller::Refusal;
 use crate::controller::reassignment::take_over;
 use crate::controller::request::refuse;
-use crate::metadata::operations::OperationGoal;
+use crate::metadata::operations::{OperationGoal, PlannedMove};
 use crate::metadata::{InternalTopic, MetadataImage};
 use crate::protocol::ErrorCode;
 use crate::types::text::{count, nodes};
@@ -91,15 +92,45 @@ pub(super) fn plan(
         warnings.push(format!("{} will have fewer replicas than now", count(thinned, "partition")));
     }
     let brokers = layout.outlook(&before);
-    for broker in &brokers {
-        let growth = broker.after.bytes.saturating_sub(broker.before.bytes);
-        if let Some(free) = usage.free.get(&broker.id).filter(|free| growth > **free) {
-            let message =
-                format!("broker {} would gain {growth} bytes, and has {free} free", broker.id);
-            return refuse(ErrorCode::InvalidReplicaAssignment, message);
+    check_room(&moves, &brokers, usage)?;
+    Ok(OperationPlan { id: None, moves, brokers, warnings })
+}
+
+/// A broker needs room for its growth, and for the copies that arrive before the replicas that it gives away are deleted.
+fn check_room(
+    moves: &[PlannedMove],
+    brokers: &[BrokerOutlook],
+    usage: &DiskUsage,
+) -> Result<(), Refusal> {
+    // The sum and the largest of the new replicas.
+    let mut arriving = BTreeMap::<NodeId, (u64, u64)>::new();
+    for planned in moves {
+        for node in planned.adding() {
+            let (sum, largest) = arriving.entry(node).or_default();
+            (*sum, *largest) = (sum.saturating_add(planned.size), planned.size.max(*largest));
         }
     }
-    Ok(OperationPlan { id: None, moves, brokers, warnings })
+    for broker in brokers {
+        let (sum, largest) = arriving.get(&broker.id).copied().unwrap_or_default();
+        let growth = broker.after.bytes.saturating_sub(broker.before.bytes);
+        usage
+            .check_gain(broker.id, sum.min(growth.saturating_add(largest.max(ACTIVE_BYTES_MAX))))?;
+    }
+    Ok(())
+}
+
+impl DiskUsage {
+    /// Refuses more bytes than the broker is known to have room for.
+    pub(crate) fn check_gain(&self, broker: NodeId, bytes: u64) -> Result<(), Refusal> {
+        let Some(free) = self.free.get(&broker).filter(|free| bytes > **free) else {
+            return Ok(());
+        };
+        let message = format!(
+            "broker {broker} would gain {bytes} bytes, and has {free} free beside the space reserved for \
+             log.dirs.min.free and for moves in progress"
+        );
+        refuse(ErrorCode::InvalidReplicaAssignment, message)
+    }
 }
 
 /// The movable partitions, largest first, so that small ones even out the rest.

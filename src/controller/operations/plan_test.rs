@@ -157,6 +157,23 @@ fn impossible_goals_are_refused() {
 }
 
 #[test]
+fn a_swap_needs_room_for_both_copies_and_a_full_broker_is_passed_over() {
+    let mut image = crate::metadata::test_support::image_with_brokers(3);
+    apply(&mut image, topic_records("t", 1, vec![partition(&[1]), partition(&[2])]));
+    let usage = |free: [u64; 3]| DiskUsage {
+        sizes: [("t".to_owned(), [(0, 100 * MB), (1, 100 * MB)].into())].into(),
+        free: (1..).map(NodeId).zip(free.map(|it| it * MB)).collect(),
+    };
+    let id = |partition| crate::types::TopicIdPartition { topic_id: uuid(1), partition };
+    let swap = [(id(0), nodes(&[2])), (id(1), nodes(&[1]))];
+    let swapped = |free| plan(&image, &OperationGoal::Reassignment, &swap, &usage(free));
+    assert!(swapped([100, 99, 0]).unwrap_err().message.starts_with("broker 2 would gain"));
+    assert_eq!(swapped([100, 100, 0]).unwrap().moves.len(), 2);
+    let leave = OperationGoal::Decommission { brokers: nodes(&[1]) };
+    assert_eq!(plan(&image, &leave, &[], &usage([0, 100, 99])).unwrap().moves[0].to, nodes(&[2]));
+}
+
+#[test]
 fn a_new_replication_factor_keeps_leaders_and_spreads_over_racks() {
     let mut site = Site::grown("aabc", vec![MB; 12]);
     for (factor, racks, warnings) in [(2, 2, 1), (3, 3, 0), (1, 1, 1)] {

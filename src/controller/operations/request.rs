@@ -65,6 +65,7 @@ pub struct NewOperation {
 pub struct DiskUsage {
     /// The largest replica, by topic and partition. Missing partitions count as empty.
     pub sizes: BTreeMap<String, BTreeMap<i32, u64>>,
+    /// What moves may use: without the reserved space, and without what moves in progress still have to copy.
     pub free: BTreeMap<NodeId, u64>,
 }
 

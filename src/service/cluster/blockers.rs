@@ -58,7 +58,7 @@ pub(super) fn moving(cluster: &ClusterView) -> impl Iterator<Item = (&TopicView,
     all.filter(|(_, view)| !view.adding.is_empty() || !view.removing.is_empty())
 }
 
-pub(super) fn is_listed(operation: &Operation, topic: &TopicView, view: &PartitionView) -> bool {
+fn is_listed(operation: &Operation, topic: &TopicView, view: &PartitionView) -> bool {
     let id = TopicIdPartition { topic_id: topic.topic_id, partition: view.partition };
     operation.active.iter().any(|it| it.partition == id)
 }

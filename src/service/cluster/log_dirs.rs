@@ -10,6 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
+use super::space::min_free;
 use super::{ClusterService, Error, Result, find_partition, refused};
 use crate::client::ClusterView;
 use crate::controller::ConfigOperation;
@@ -23,6 +24,8 @@ use crate::types::{ConfigResource, HostPort, NodeId};
 pub(super) struct BrokerDirs {
     pub(super) address: HostPort,
     pub(super) dirs: Vec<DescribeLogDirsResult>,
+    /// Its `log.dirs.min.free`. `None`: the default, or not asked for.
+    pub(super) min_free: Option<u64>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -71,16 +74,16 @@ pub(crate) struct LogMoveRequest {
 }
 
 /// A replica, or the copy of it that a move is making.
-struct Log<'a> {
-    dir: &'a str,
-    topic: &'a str,
-    partition: i32,
-    size: u64,
-    is_copy: bool,
+pub(super) struct Log<'a> {
+    pub(super) dir: &'a str,
+    pub(super) topic: &'a str,
+    pub(super) partition: i32,
+    pub(super) size: u64,
+    pub(super) is_copy: bool,
 }
 
 impl BrokerDirs {
-    fn logs(&self) -> impl Iterator<Item = Log<'_>> {
+    pub(super) fn logs(&self) -> impl Iterator<Item = Log<'_>> {
         let topics =
             self.dirs.iter().flat_map(|dir| dir.topics.iter().map(move |topic| (dir, topic)));
         topics.flat_map(|(dir, topic)| {
@@ -94,7 +97,7 @@ impl BrokerDirs {
         })
     }
 
-    fn moves(&self) -> Vec<LogMove> {
+    pub(super) fn moves(&self) -> Vec<LogMove> {
         let copies = self.logs().filter(|it| it.is_copy);
         let copies: BTreeMap<_, _> = copies.map(|it| ((it.topic, it.partition), it)).collect();
         let moving = self.logs().filter(|it| !it.is_copy).filter_map(|log| {
@@ -129,12 +132,20 @@ impl ClusterService {
             let known = reachable.brokers.get(&broker.node_id).unwrap_or(broker);
             let (admin, node, address) =
                 (admin.clone(), broker.node_id, known.endpoints.client.clone());
-            asked.spawn(boxed(async move { (node, admin.log_dirs(&address).await, address) }));
+            asked.spawn(boxed(async move {
+                let answer = match admin.log_dirs(&address).await {
+                    Ok(dirs) => {
+                        Ok(BrokerDirs { address, dirs, min_free: min_free(&admin, node).await })
+                    }
+                    Err(error) => Err(error),
+                };
+                (node, answer)
+            }));
         }
         let (mut found, mut failures) = (BTreeMap::new(), Vec::new());
-        for (node, answer, address) in asked.join_all().await {
+        for (node, answer) in asked.join_all().await {
             match answer {
-                Ok(dirs) => drop(found.insert(node, BrokerDirs { address, dirs })),
+                Ok(broker) => drop(found.insert(node, broker)),
                 Err(error) => failures.push((node, error)),
             }
         }
@@ -165,7 +176,7 @@ impl ClusterService {
         for dir in &mut dirs {
             dir.topics.retain(|topic| self.may_describe(context, Resource::Topic(&topic.name)));
         }
-        Ok(BrokerDirs { address, dirs })
+        Ok(BrokerDirs { address, dirs, min_free: None })
     }
 
     pub(crate) async fn log_dirs(&self, context: &RequestContext, node: NodeId) -> Result<LogDirs> {
@@ -191,7 +202,8 @@ impl ClusterService {
         dry_run: bool,
     ) -> Result<LogMoves> {
         let LogMoveRequest { to, from, topic, partition, throttle } = request;
-        let broker = self.dirs_of(context, AclOperation::Alter, node).await?;
+        let mut broker = self.dirs_of(context, AclOperation::Alter, node).await?;
+        broker.min_free = min_free(self.source.admin().await?, node).await;
         if topic.is_none() && (from.is_none() || partition.is_some()) {
             return Err(refused(
                 ErrorCode::InvalidRequest,
@@ -218,14 +230,8 @@ impl ClusterService {
                 && partition.is_none_or(|partition| log.partition == partition)
         });
         let moves: Vec<_> = chosen.map(|log| log.moved_to(&target.log_dir)).collect();
-        let bytes: u64 = moves.iter().map(|it| it.bytes_left).sum();
-        if u64::try_from(target.usable_bytes).is_ok_and(|free| bytes > free) {
-            let message = format!(
-                "{to} has {} bytes free, and the replicas take {bytes}",
-                target.usable_bytes
-            );
-            return Err(refused(ErrorCode::InvalidRequest, message));
-        }
+        let sizes = moves.iter().map(|it| ((&*it.topic, it.partition), it.bytes_left));
+        broker.check_room(target, sizes.collect())?;
         if let Some(rate) = throttle {
             let admin =
                 self.admin_for(context, AclOperation::AlterConfigs, Resource::Cluster).await?;

@@ -32,6 +32,7 @@ pub(crate) mod quotas;
 pub(crate) mod records;
 pub(crate) mod recovery;
 mod source;
+mod space;
 pub(crate) mod topics;
 pub(crate) mod transactions;
 pub(crate) mod trim;

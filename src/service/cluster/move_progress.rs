@@ -1,5 +1,6 @@
 //! Progress of partition reassignments: bytes left, rate and time left.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use schemars::JsonSchema;
@@ -11,6 +12,7 @@ use super::{ClusterService, Result};
 use crate::client::Admin;
 use crate::protocol::native::PartitionView;
 use crate::service::{AclOperation, RequestContext, Resource};
+use crate::types::text::nodes;
 use crate::types::{NodeId, TopicIdPartition, time};
 
 /// Between the two samples that give a rate.
@@ -33,6 +35,8 @@ pub(crate) struct MovingPartition {
     pub(crate) adding: Vec<NodeId>,
     pub(crate) removing: Vec<NodeId>,
     pub(crate) waits_for: Vec<NodeId>,
+    /// Those of them whose copy has stopped to keep `log.dirs.min.free` free.
+    pub(crate) short_of_space: Vec<NodeId>,
     /// `None` if the leader does not answer.
     pub(crate) bytes_left: Option<u64>,
 }
@@ -66,7 +70,9 @@ impl ClusterService {
 
     async fn sample_moves(&self, context: &RequestContext, admin: &Admin) -> Result<MoveProgress> {
         let mut progress = MoveProgress::default();
-        for topic in self.visible_metadata(context).await?.topics.into_values() {
+        let cluster = self.visible_metadata(context).await?;
+        let mut shortages = Box::pin(self.shortages(&cluster)).await;
+        for topic in cluster.topics.into_values() {
             for view in &topic.partitions {
                 if view.adding.is_empty() && view.removing.is_empty() {
                     continue;
@@ -82,12 +88,20 @@ impl ClusterService {
                     adding: view.adding.clone(),
                     removing: view.removing.clone(),
                     waits_for: waits_for(view),
+                    short_of_space: shortages
+                        .remove(&(topic.name.clone(), view.partition))
+                        .unwrap_or_default(),
                     bytes_left,
                 });
             }
         }
         Ok(progress)
     }
+}
+
+pub(crate) fn waiting_for_space(brokers: &BTreeSet<NodeId>) -> String {
+    let brokers = nodes(&Vec::from_iter(brokers.iter().copied()));
+    format!("waiting for free space on broker {brokers}, which is near log.dirs.min.free")
 }
 
 fn per_second(bytes: u64, elapsed: Duration) -> u64 {

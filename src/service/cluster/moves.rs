@@ -49,6 +49,9 @@ pub(crate) struct Move {
     /// The replicas before any reassignment in progress.
     #[serde(skip)]
     settled: Vec<NodeId>,
+    /// With those that a reassignment in progress is adding.
+    #[serde(skip)]
+    pub(super) assigned: Vec<NodeId>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -72,7 +75,7 @@ impl ClusterService {
         request: MoveRequest,
     ) -> Result<MovePlan> {
         let admin = self.admin_for(context, AclOperation::Alter, Resource::Cluster).await?;
-        let plan = self.plan_moves(context, request.scope, request.dry_run).await?;
+        let mut plan = self.plan_moves(context, request.scope, request.dry_run).await?;
         if request.throttle.is_some() {
             self.policy.authorize(context, AclOperation::AlterConfigs, Resource::Cluster)?;
             for Move { topic, .. } in &plan.moves {
@@ -83,6 +86,8 @@ impl ClusterService {
                 )?;
             }
         }
+        let cluster = self.visible_metadata(context).await?;
+        plan.warnings.extend(Box::pin(self.check_moves_fit(&cluster, &plan.moves)).await?);
         if !request.dry_run {
             if let Some(rate) = request.throttle {
                 throttle(admin, &plan.moves, rate).await?;
@@ -187,7 +192,16 @@ impl Move {
         let settled = without(&view.replicas, &view.adding);
         let (adding, removing) = (without(&to, &settled), without(&settled, &to));
         let (topic, partition) = (topic.to_owned(), view.partition);
-        Self { topic, partition, dry_run, to, adding, removing, settled }
+        Self {
+            topic,
+            partition,
+            dry_run,
+            to,
+            adding,
+            removing,
+            settled,
+            assigned: view.replicas.clone(),
+        }
     }
 }
 

@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
+use super::move_progress::waiting_for_space;
 use super::{ClusterService, Result, blockers, refused};
 use crate::client::{ClusterView, unexpected};
 use crate::controller::{ControllerReply, ControllerRequest, OperationReply, OperationRequest};
@@ -119,8 +120,24 @@ impl ClusterService {
                     Some(names) => format!("{reason}: {names}"),
                     None => reason,
                 });
+            if let Some(shortage) = Box::pin(self.shortage(&cluster)).await {
+                let other = views[0].detail.take().map(|it| format!("; {it}")).unwrap_or_default();
+                views[0].detail = Some(shortage + &other);
+            }
         }
         Ok(views)
+    }
+
+    /// Names the copies that wait for free space.
+    async fn shortage(&self, cluster: &ClusterView) -> Option<String> {
+        let shortages = self.shortages(cluster).await;
+        let waiting = blockers::moving(cluster)
+            .filter(|(topic, view)| shortages.contains_key(&(topic.name.clone(), view.partition)));
+        let names = blockers::list(&waiting.collect::<Vec<_>>())?;
+        Some(format!(
+            "{}: {names}",
+            waiting_for_space(&shortages.into_values().flatten().collect())
+        ))
     }
 
     async fn sample_copied(&self, active: &[PlannedMove], copied: &mut u64) -> Result<()> {

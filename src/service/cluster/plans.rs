@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::log_dirs::{BrokerDirs, find_dir};
 use super::operations::unnamed;
+use super::space::{size_of, usage};
 use super::{ClusterService, Error, Result, find_partition, refused};
 use crate::client::{ClusterView, unexpected};
 use crate::controller::{BrokerOutlook, DiskUsage, NewOperation, OperationReply, OperationRequest};
@@ -122,13 +123,9 @@ impl ClusterService {
             }
         };
         let throttle = throttle.map(NonZeroU64::get);
-        let new = NewOperation {
-            goal,
-            assignments,
-            usage: usage(&dirs),
-            throttle,
-            validate_only: dry_run,
-        };
+        let usage = usage(&cluster, &dirs);
+        check_placements(&dirs, &usage, &placements)?;
+        let new = NewOperation { goal, assignments, usage, throttle, validate_only: dry_run };
         if !dry_run && !placements.is_empty() {
             // Brokers must know the directories before the replicas arrive, and only of a plan that is valid.
             let check = NewOperation { validate_only: true, ..new.clone() };
@@ -253,19 +250,21 @@ impl ClusterService {
     }
 }
 
-fn usage(brokers: &BTreeMap<NodeId, BrokerDirs>) -> DiskUsage {
-    let mut usage = DiskUsage::default();
-    for (node, broker) in brokers {
-        let online = || broker.dirs.iter().filter(|dir| dir.error_code == 0);
-        let free: Option<u64> = online().map(|dir| u64::try_from(dir.usable_bytes).ok()).sum();
-        usage.free.extend(free.map(|free| (*node, free)));
-        for topic in online().flat_map(|dir| &dir.topics) {
-            let sizes = usage.sizes.entry(topic.name.to_string()).or_default();
-            for partition in topic.partitions.iter().filter(|it| it.partition_size > 0) {
-                let size = sizes.entry(partition.partition_index).or_default();
-                *size = partition.partition_size.unsigned_abs().max(*size);
-            }
+/// Refuses a plan whose replicas do not fit into the log directories that it names.
+fn check_placements(
+    dirs: &BTreeMap<NodeId, BrokerDirs>,
+    usage: &DiskUsage,
+    placements: &Placements,
+) -> Result<()> {
+    for (node, placed) in placements {
+        let broker = &dirs[node];
+        for dir in &broker.dirs {
+            let here = placed.iter().filter(|(path, ..)| **path == *dir.log_dir);
+            let sizes = here.map(|(_, topic, partition)| {
+                ((&**topic, *partition), size_of(usage, topic, *partition))
+            });
+            broker.check_room(dir, sizes.collect())?;
         }
     }
-    usage
+    Ok(())
 }

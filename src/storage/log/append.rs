@@ -207,7 +207,7 @@ impl PartitionLog {
 
         let mut writer = self.writer.lock();
         self.check_writable(&writer)?;
-        self.dir().room.take(&self.dir().path, bytes.len() as u64, room::Writer::Broker)?;
+        self.take_follower_room(bytes.len() as u64)?;
         let first = Batch::split_first(bytes)?.0.header;
         let (found, expected) = (first.base_offset, self.end_offset());
         let mut restarted = Ok(());

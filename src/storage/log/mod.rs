@@ -103,6 +103,8 @@ pub struct PartitionLog {
     warm: AtomicBool,
     /// Its directory was renamed, to be deleted.
     gone: AtomicBool,
+    /// A reassignment is adding this replica, and it is not in sync.
+    is_incoming: AtomicBool,
     is_damaged: AtomicBool,
     health: Mutex<Health>,
     entry_state: Mutex<EntryState>,
@@ -180,10 +182,25 @@ impl PartitionLog {
             compaction_queued: AtomicBool::new(false),
             warm: AtomicBool::new(false),
             gone: AtomicBool::new(false),
+            is_incoming: AtomicBool::new(false),
             is_damaged: AtomicBool::new(false),
             health: Mutex::default(),
             entry_state: Mutex::default(),
         })
+    }
+
+    /// An incoming replica stops copying before its disk refuses clients.
+    pub(crate) fn set_incoming(&self, is_incoming: bool) {
+        self.is_incoming.store(is_incoming, Ordering::Relaxed);
+    }
+
+    /// Takes room for `size` bytes from the leader.
+    fn take_follower_room(&self, size: u64) -> Result<(), AppendError> {
+        let dir = self.dir();
+        if self.is_incoming.load(Ordering::Relaxed) {
+            dir.room.check_copy(&dir.path, size, self.size())?;
+        }
+        dir.room.take(&dir.path, size, super::room::Writer::Broker)
     }
 
     pub fn name(&self) -> &TopicPartition {

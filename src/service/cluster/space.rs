@@ -1,0 +1,170 @@
+//! The disk space that moves may use: checks before they start, and which copies wait for more.
+//!
+//! Brokers stop a copy by themselves (`storage::room`). These checks only refuse early what could not end.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::blockers::moving;
+use super::log_dirs::BrokerDirs;
+use super::moves::{Move, without};
+use super::{ClusterService, Result, refused};
+use crate::client::{Admin, ClusterView};
+use crate::controller::DiskUsage;
+use crate::protocol::ErrorCode;
+use crate::protocol::kafka::DescribeLogDirsResult;
+use crate::storage::Space;
+use crate::types::settings::keys::LOG_DIRS_MIN_FREE;
+use crate::types::{ConfigResource, NodeId};
+
+/// A single move must be possible while some broker does not answer.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
+/// Progress is shown without the shortages if they take longer.
+const SAMPLE_TIMEOUT: Duration = Duration::from_secs(1);
+
+const UNCHECKED: &str =
+    "a broker did not report its disks, so the move may not fit; it then waits for free space";
+
+/// The brokers on which the copy of a partition waits for free space, by topic and partition.
+pub(super) type Shortages = BTreeMap<(String, i32), Vec<NodeId>>;
+
+/// `None` for the default, which is also assumed if the caller may not describe configs.
+pub(super) async fn min_free(admin: &Admin, node: NodeId) -> Option<u64> {
+    let configs = Box::pin(admin.describe_configs(ConfigResource::Broker(node))).await.ok()?;
+    configs.into_iter().find(|it| it.name == LOG_DIRS_MIN_FREE)?.value?.trim().parse().ok()
+}
+
+fn space_of(dir: &DescribeLogDirsResult) -> Option<Space> {
+    Some(Space { free: dir.usable_bytes.try_into().ok()?, total: dir.total_bytes.try_into().ok()? })
+}
+
+impl BrokerDirs {
+    fn room(&self, dir: &DescribeLogDirsResult) -> Option<u64> {
+        Some(space_of(dir)?.room_for_moves(self.min_free))
+    }
+
+    /// Refuses replicas of these sizes in `dir` if they do not fit beside those that are on their way there.
+    pub(super) fn check_room<'a>(
+        &'a self,
+        dir: &DescribeLogDirsResult,
+        mut sizes: BTreeMap<(&'a str, i32), u64>,
+    ) -> Result<()> {
+        // Both a replica and a copy in progress already have their bytes there.
+        for log in self.logs().filter(|it| it.dir == &*dir.log_dir) {
+            if let Some(size) = sizes.get_mut(&(log.topic, log.partition)) {
+                *size = if log.is_copy { size.saturating_sub(log.size) } else { 0 };
+            }
+        }
+        let asked: u64 = sizes.values().sum();
+        let queued = self.moves();
+        let queued = queued.iter().filter(|it| {
+            *it.to == *dir.log_dir && !sizes.contains_key(&(&*it.topic, it.partition))
+        });
+        let bytes = asked + queued.map(|it| it.bytes_left).sum::<u64>();
+        let Some(room) = self.room(dir).filter(|room| asked > 0 && bytes > *room) else {
+            return Ok(());
+        };
+        let message = format!(
+            "{} has {room} bytes free beside the space reserved for log.dirs.min.free, and the replicas take {bytes}",
+            dir.log_dir
+        );
+        Err(refused(ErrorCode::InvalidRequest, message))
+    }
+}
+
+/// The sizes of partitions, and the room that each broker has for further moves.
+pub(super) fn usage(cluster: &ClusterView, brokers: &BTreeMap<NodeId, BrokerDirs>) -> DiskUsage {
+    let mut usage = DiskUsage::default();
+    for log in brokers.values().flat_map(|broker| broker.logs()).filter(|it| it.size > 0) {
+        let sizes = usage.sizes.entry(log.topic.to_owned()).or_default();
+        let size = sizes.entry(log.partition).or_default();
+        *size = log.size.max(*size);
+    }
+    for (node, broker) in brokers {
+        let incoming = incoming(cluster, *node);
+        let total: u64 =
+            incoming.iter().map(|(topic, partition)| size_of(&usage, topic, *partition)).sum();
+        let copied =
+            broker.logs().filter(|it| !it.is_copy && incoming.contains(&(it.topic, it.partition)));
+        let pending = total.saturating_sub(copied.map(|it| it.size).sum());
+        let online = broker.dirs.iter().filter(|dir| dir.error_code == 0);
+        let room: Option<u64> = online.map(|dir| broker.room(dir)).sum();
+        usage.free.extend(room.map(|room| (*node, room.saturating_sub(pending))));
+    }
+    usage
+}
+
+pub(super) fn size_of(usage: &DiskUsage, topic: &str, partition: i32) -> u64 {
+    usage.sizes.get(topic).and_then(|it| it.get(&partition)).copied().unwrap_or(0)
+}
+
+/// The partitions that reassignments are copying to `node`.
+fn incoming(cluster: &ClusterView, node: NodeId) -> BTreeSet<(&str, i32)> {
+    let copying = moving(cluster)
+        .filter(|(_, view)| view.adding.contains(&node) && !view.isr.contains(&node));
+    copying.map(|(topic, view)| (&*topic.name, view.partition)).collect()
+}
+
+impl ClusterService {
+    /// Refuses moves that do not fit on their targets. Returns a warning if that cannot be told.
+    pub(super) async fn check_moves_fit(
+        &self,
+        cluster: &ClusterView,
+        moves: &[Move],
+    ) -> Result<Option<String>> {
+        let copies: Vec<_> = moves
+            .iter()
+            .map(|it| (it, without(&it.adding, &it.assigned)))
+            .filter(|(_, new)| !new.is_empty())
+            .collect();
+        if copies.is_empty() {
+            return Ok(None);
+        }
+        let Ok(Ok((dirs, failures))) = timeout(CHECK_TIMEOUT, self.all_log_dirs(cluster)).await
+        else {
+            return Ok(Some(UNCHECKED.to_owned()));
+        };
+        let usage = usage(cluster, &dirs);
+        let mut gains = BTreeMap::<NodeId, u64>::new();
+        for (planned, new) in copies {
+            for node in new {
+                *gains.entry(node).or_default() +=
+                    size_of(&usage, &planned.topic, planned.partition);
+            }
+        }
+        for (node, gain) in gains {
+            usage.check_gain(node, gain)?;
+        }
+        Ok((!failures.is_empty()).then(|| UNCHECKED.to_owned()))
+    }
+
+    pub(super) async fn shortages(&self, cluster: &ClusterView) -> Shortages {
+        let targets: BTreeSet<_> =
+            moving(cluster).flat_map(|(_, view)| without(&view.adding, &view.isr)).collect();
+        let mut asked = ClusterView { brokers: cluster.brokers.clone(), ..ClusterView::default() };
+        asked.brokers.retain(|node, _| targets.contains(node));
+        let mut shortages = Shortages::new();
+        if asked.brokers.is_empty() {
+            return shortages;
+        }
+        let Ok(Ok((brokers, _))) = timeout(SAMPLE_TIMEOUT, self.all_log_dirs(&asked)).await else {
+            return shortages;
+        };
+        for (node, broker) in &brokers {
+            let incoming = incoming(cluster, *node);
+            for log in broker
+                .logs()
+                .filter(|it| !it.is_copy && incoming.contains(&(it.topic, it.partition)))
+            {
+                let space =
+                    broker.dirs.iter().find(|dir| *dir.log_dir == *log.dir).and_then(space_of);
+                if space.is_some_and(|it| it.stops_copy(broker.min_free, log.size)) {
+                    shortages.entry((log.topic.to_owned(), log.partition)).or_default().push(*node);
+                }
+            }
+        }
+        shortages
+    }
+}
