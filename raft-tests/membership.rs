@@ -165,7 +165,7 @@ async fn a_survivor_of_a_lost_majority_becomes_a_quorum_and_the_others_follow() 
     assert_eq!(recover(&meta, true).await.expect("a dry run changed nothing"), survivor);
     recover(&meta, false).await.expect("recovered");
     let after = recover(&meta, true).await.expect("readable");
-    assert_eq!((after.voters, after.last.1), (vec![NodeId(1)], survivor.last.1 + 1));
+    assert_eq!((after.voters, after.last.1), (vec![NodeId(1)], survivor.last.1 + 2));
     assert!(after.last.0 > survivor.last.0, "another term");
 
     // Alone it decides, and has everything that it had.
@@ -176,7 +176,8 @@ async fn a_survivor_of_a_lost_majority_becomes_a_quorum_and_the_others_follow() 
     .await;
     cluster.node(1).register().await;
     cluster.node(1).allocated().await;
-    assert!(cluster.node(1).quorum.image().next_producer_id > before.next_producer_id);
+    let skipped = cluster.node(1).quorum.image().next_producer_id - before.next_producer_id;
+    assert!(skipped > 1 << 52, "beyond what a lost controller with any clock handed out");
     // A survivor follows, and votes again when it is asked to.
     cluster.open(2).await;
     done(&cluster, add(2)).await;

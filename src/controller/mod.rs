@@ -49,6 +49,7 @@ pub use operations::{
     OperationRequest, StopCheck,
 };
 pub use preferred::misplaced;
+pub(crate) use producer_ids::next_era as next_producer_id_era;
 pub use request::*;
 pub use security::{NewToken, QuotaChange, SecurityReply, SecurityRequest, UserChange, UserSeed};
 pub(crate) use steps::{STEP_MIN as EVICTION_STEP_MIN, stranded};

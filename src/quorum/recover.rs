@@ -1,22 +1,26 @@
 //! `kontiki quorum recover`: the majority is lost for good, and one survivor becomes a quorum of its own.
 //!
-//! One entry is added to its log, under a new term: a membership in which it is the only voter, and all others learn. So
-//! it elects itself when it starts, whatever was in its log counts as committed, and survivors follow it.
+//! Two entries are added to its log, under a new term. The first skips the producer ids that the lost voters can have handed
+//! out. The second is a membership in which it is the only voter, and all others learn. So it elects itself when it starts,
+//! whatever was in its log counts as committed, and survivors follow it.
 //!
 //! Invariant: nothing is removed, and nothing is written before the directory is locked and all of it was read.
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::Arc;
 
 use openraft::entry::{EntryPayload, RaftEntry};
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 use openraft::{LogId, Membership};
 
 use super::MetaDirectory;
-use super::raft::{Entry, Member, Vote};
+use super::raft::{Entry, Member, Proposal, Vote};
 use super::store::directory::{Error, read_identity};
 use super::store::log_store::LogStore;
 use super::store::snapshot_store::SnapshotStore;
+use crate::controller::next_producer_id_era;
+use crate::metadata::{Cause, MetadataBatch, MetadataImage, batch_version};
 use crate::types::{ClusterId, NodeId, RaftNodeId};
 
 /// What a survivor knows, and what becomes of the others.
@@ -83,12 +87,48 @@ pub async fn recover(path: &Path, dry_run: bool) -> Result<Survivor, Error> {
         let nodes: std::collections::BTreeMap<RaftNodeId, Member> = nodes.collect();
         let alone = Membership::new(vec![BTreeSet::from([me])], nodes)
             .map_err(|error| refuse(&error.to_string()))?;
-        let entry = Entry::new_membership(LogId::new(term.into(), last.index() + 1), alone);
+        let image = last_image(&mut store, &snapshots).await.map_err(io_error)?;
+        let log_id = |step: u64| LogId::new(term.into(), last.index() + step);
+        let payload =
+            skip_producer_ids(&image, term).map_or(EntryPayload::Blank, EntryPayload::Normal);
+        let skip = Entry { log_id: log_id(1), payload };
+        let entry = Entry::new_membership(log_id(2), alone);
         // The vote first: an entry of a term that was never voted on is no log.
         store.save_vote(&Vote::new(term, me)).await.map_err(io_error)?;
+        store.add(&skip).await.map_err(io_error)?;
         store.add(&entry).await.map_err(io_error)?;
     }
     Ok(survivor)
+}
+
+/// The metadata after the last entry of the log.
+async fn last_image(
+    store: &mut LogStore,
+    snapshots: &SnapshotStore,
+) -> std::io::Result<MetadataImage> {
+    let mut image =
+        snapshots.latest().map(|(_, image)| MetadataImage::clone(&image)).unwrap_or_default();
+    for entry in store.try_get_log_entries(..).await? {
+        if let EntryPayload::Normal(Proposal(batch)) = &entry.payload
+            && entry.log_id.index > image.index
+        {
+            image.replay(entry.log_id.index, batch).map_err(std::io::Error::other)?;
+        }
+    }
+    Ok(image)
+}
+
+fn skip_producer_ids(image: &MetadataImage, term: u64) -> Option<Proposal> {
+    let records = vec![next_producer_id_era(image)?];
+    let (principal, request) = ("operator".to_owned(), "recover the quorum".to_owned());
+    Some(Proposal(Arc::new(MetadataBatch {
+        version: batch_version(image, &records),
+        basis: image.batch_index,
+        controller_epoch: term,
+        time_ms: image.time_ms,
+        causes: vec![Cause { principal, request, record_count: 1 }],
+        records,
+    })))
 }
 
 type Members = Membership<RaftNodeId, Member>;
