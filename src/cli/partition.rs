@@ -66,7 +66,7 @@ enum PartitionCommand {
     },
     /// Run an unclean leader election for a leaderless partition, and report the data loss
     #[command(
-        after_help = "Examples:\n  kontiki partition recover orders 3 --dry-run\n  kontiki partition recover orders 3 --to 2\n\nA last resort: records that only unreachable replicas hold are lost, even if those replicas return. `kontiki explain partition` names the brokers to wait for instead. unclean.leader.election.enable does this automatically, but never elects a replica that a reassignment is still adding."
+        after_help = "Examples:\n  kontiki partition recover orders 3 --dry-run\n  kontiki partition recover orders 3 --to 2\n\nA last resort: records that only unreachable replicas hold are lost, even if those replicas return. `kontiki explain partition` names the brokers to wait for instead. unclean.leader.election.enable does this automatically, but elects a replica that a reassignment is still adding only after unclean.recovery.timeout.ms."
     )]
     Recover(recover::RecoverArgs),
     /// Compare the replicas of a topic, or of one partition, byte for byte below the high watermark

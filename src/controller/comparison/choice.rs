@@ -51,7 +51,10 @@ pub(super) fn choose<'a>(
     match field.among_eligible().or_else(|| field.among_last_known()) {
         Some((choice, wait)) if is_due(wait) => Some(choice),
         Some((choice, _)) => unclean().filter(|_| is_due(GRACE)).and(Some(choice)),
-        None => unclean().filter(|_| is_due(GRACE) || field.has_live_answers()),
+        None => unclean().filter(|_| is_due(GRACE) || field.has_live_answers()).or_else(|| {
+            let added = image.allows_unclean_election(&topic.name).then(|| field.among_added());
+            added.flatten().filter(|(_, wait)| round.age >= *wait).map(|(choice, _)| choice)
+        }),
     }
 }
 
@@ -114,6 +117,22 @@ impl<'a> Field<'a> {
         let settled = self.select(|node, _| !self.state.adding.contains(&node));
         // The operator has accepted the loss of whatever the absent replicas hold.
         Some(Choice { is_partial: false, ..self.choice(self.best(&settled)?, false) })
+    }
+
+    /// The same among the replicas that a reassignment is adding, and how long to wait for the original ones. Such a replica
+    /// may lack nearly all records, so a broker that only restarts gets time to return.
+    fn among_added(&self) -> Option<(Choice<'a>, Duration)> {
+        let original = || self.state.replicas.iter().filter(|it| !self.state.adding.contains(it));
+        let is_up = |node: &NodeId| {
+            self.image.broker(*node).is_some_and(|it| !it.fenced)
+                && self.image.is_online(*node, self.id)
+        };
+        let best = self.best(&self.reported).filter(|_| !original().any(is_up))?;
+        let leaving = self.image.decommissioning();
+        let is_given_up =
+            |node: &NodeId| self.image.broker(*node).is_none() || leaving.contains(node);
+        let wait = if original().all(is_given_up) { GRACE } else { self.image.recovery_timeout() };
+        Some((Choice { is_partial: false, ..self.choice(best, false) }, wait))
     }
 
     fn choice(&self, (leader, log): Report<'a>, is_clean: bool) -> Choice<'a> {

@@ -215,3 +215,25 @@ fn removing_an_unreadable_directory_counts_as_its_loss() {
     restart_with(&mut world, 2, |_| {});
     assert_eq!(report(&mut world, 2, log(&[], 0, 0), 0), -1);
 }
+
+#[test]
+fn an_added_replica_is_elected_uncleanly_once_the_original_counts_as_lost() {
+    for (is_unclean, is_unregistered, elected_after) in
+        [(true, false, Some(20)), (true, true, Some(2)), (false, true, None)]
+    {
+        let mut world = World::new(2);
+        world.image.features.insert("metadata.version".to_owned(), 2);
+        world.create("t", 7, &[&[1]]);
+        configure(&mut world, "unclean.leader.election.enable", &is_unclean.to_string());
+        world.fence(1);
+        let partitions =
+            vec![crate::controller::Reassignment { partition: id(), replicas: Some(nodes(&[2])) }];
+        world.call(ControllerRequest::Reassign { partitions }).unwrap();
+        if is_unregistered {
+            world.call(ControllerRequest::UnregisterBroker { node_id: NodeId(1) }).unwrap();
+        }
+        let elected = (0..60).find(|seconds| report(&mut world, 2, log(&[], 0, 0), *seconds) == 2);
+        assert_eq!(elected, elected_after);
+        assert_eq!(world.partition(7, 0).is_moving(), elected.is_none());
+    }
+}

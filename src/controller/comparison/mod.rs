@@ -22,6 +22,7 @@ pub(super) use reports::LogReports;
 
 use self::choice::{Choice, choose};
 use super::brokers::registered_broker;
+use super::partition_change::complete_reassignment;
 use super::{Decision, Refusal};
 use crate::metadata::{
     LeaderRecovery, MetadataImage, MetadataRecord, PartitionChangeRecord, PartitionImage,
@@ -69,6 +70,10 @@ fn elected(old: &PartitionImage, choice: &Choice<'_>, min_isr: usize) -> Partiti
     next.last_known_elr.retain(stays);
     if !choice.is_clean {
         next.recovery = LeaderRecovery::Recovering;
+    }
+    // No ISR change follows if the leader is the whole target. A replica that was not compared may have more, and stays.
+    if !choice.is_clean && !choice.is_partial {
+        complete_reassignment(&mut next);
     }
     // Restored metadata may be older than the log.
     let last = old.leader_epoch.max(choice.log.last_epoch());
