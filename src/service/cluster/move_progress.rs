@@ -10,6 +10,8 @@ use tokio::time::sleep;
 use super::moves::without;
 use super::{ClusterService, Result};
 use crate::client::Admin;
+use crate::controller::{OperationReply, OperationRequest};
+use crate::metadata::operations::OperationState;
 use crate::protocol::native::PartitionView;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::text::nodes;
@@ -51,10 +53,12 @@ impl ClusterService {
         mut on_sample: impl FnMut(u64, u64),
     ) -> Result<MoveProgress> {
         let admin = self.admin_for(context, AclOperation::Describe, Resource::Cluster).await?;
+        let mut is_queued = wait && self.has_queued_moves(context).await;
         let mut progress = self.sample_moves(context, admin).await?;
-        while !progress.moving.is_empty() {
+        while !progress.moving.is_empty() || is_queued {
             let (left_before, started) = (progress.bytes_left, time::now());
             sleep(SAMPLE_INTERVAL).await;
+            is_queued = wait && self.has_queued_moves(context).await;
             progress = self.sample_moves(context, admin).await?;
             let copied = left_before.saturating_sub(progress.bytes_left);
             let rate = per_second(copied, time::now() - started);
@@ -66,6 +70,13 @@ impl ClusterService {
             on_sample(copied, progress.bytes_left);
         }
         Ok(progress)
+    }
+
+    /// Whether an operation has moves that it has not started. Asked before a sample, which then shows those that it has.
+    async fn has_queued_moves(&self, context: &RequestContext) -> bool {
+        let listed = Box::pin(self.operate(context, OperationRequest::List)).await;
+        let Ok(OperationReply::List { operations, .. }) = listed else { return false };
+        operations.iter().any(|it| it.state == OperationState::Running && it.moves_queued > 0)
     }
 
     async fn sample_moves(&self, context: &RequestContext, admin: &Admin) -> Result<MoveProgress> {

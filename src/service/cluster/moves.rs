@@ -1,16 +1,19 @@
 //! Plans, starts and cancels partition reassignments, and elects preferred leaders.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::plans::{Goal, ReassignmentFile};
 use super::{ClusterService, Error, Result, find_partition, refused};
 use crate::client::{Admin, ClusterView};
 use crate::controller::ConfigOperation;
 use crate::metadata::config::{THROTTLED_RATES, THROTTLED_REPLICAS};
 use crate::protocol::ErrorCode;
+use crate::protocol::kafka::STRING_SIZE_MAX;
 use crate::protocol::native::PartitionView;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::{ConfigResource, NodeId};
@@ -89,8 +92,20 @@ impl ClusterService {
         let cluster = self.visible_metadata(context).await?;
         plan.warnings.extend(Box::pin(self.check_moves_fit(&cluster, &plan.moves)).await?);
         if !request.dry_run {
-            if let Some(rate) = request.throttle {
-                throttle(admin, &plan.moves, rate).await?;
+            if let Some(rate) = request.throttle
+                && !throttle(admin, &plan.moves, rate).await?
+            {
+                // An operation throttles only the moves that it has started.
+                let goal = Goal::Reassignment(ReassignmentFile::of(&plan.moves));
+                let rate = NonZeroU64::new(rate.max(1));
+                let started = Box::pin(self.start_operation(context, goal, rate, false)).await?;
+                plan.warnings.extend(started.operation_id.map(|id| {
+                    format!(
+                        "too many partitions to throttle at once, so operation {id} moves them in turn; \
+                         see `kontiki operation status {id}`"
+                    )
+                }));
+                return Ok(plan);
             }
             start(admin, &plan.moves).await?;
         }
@@ -251,7 +266,8 @@ async fn start(admin: &Admin, moves: &[Move]) -> Result<()> {
 }
 
 /// Sets Kafka's throttle configs on the topics and brokers involved. The controller clears them afterwards.
-async fn throttle(admin: &Admin, moves: &[Move], rate: u64) -> Result<()> {
+/// Returns false, and sets nothing, if a list of replicas is too long for a config.
+async fn throttle(admin: &Admin, moves: &[Move], rate: u64) -> Result<bool> {
     let mut lists: BTreeMap<&str, [Vec<String>; 2]> = BTreeMap::new();
     let mut brokers = BTreeSet::new();
     for m in moves.iter().filter(|m| !m.adding.is_empty()) {
@@ -268,8 +284,11 @@ async fn throttle(admin: &Admin, moves: &[Move], rate: u64) -> Result<()> {
         (ConfigResource::Topic(topic.into()), operations.collect::<Vec<_>>())
     });
     let lists: Vec<_> = lists.collect();
-    // A list that is too long for a config is refused before anything is throttled.
     for (topic, operations) in &lists {
+        let is_too_long = |it: &ConfigOperation| matches!(it, ConfigOperation::Append(list) if list.len() > STRING_SIZE_MAX);
+        if operations.iter().any(|(_, operation)| is_too_long(operation)) {
+            return Ok(false);
+        }
         admin.alter_configs(topic.clone(), operations.clone(), true).await?;
     }
     for broker in brokers {
@@ -285,5 +304,5 @@ async fn throttle(admin: &Admin, moves: &[Move], rate: u64) -> Result<()> {
     for (topic, operations) in lists {
         admin.alter_configs(topic, operations, false).await?;
     }
-    Ok(())
+    Ok(true)
 }

@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::log_dirs::{BrokerDirs, find_dir};
+use super::moves::Move;
 use super::operations::unnamed;
 use super::space::{size_of, usage};
 use super::{ClusterService, Error, Result, find_partition, refused};
@@ -47,6 +48,18 @@ struct ReassignmentEntry {
     replicas: Vec<NodeId>,
     /// For each replica, an absolute path or `any`.
     log_dirs: Option<Vec<String>>,
+}
+
+impl ReassignmentFile {
+    pub(super) fn of(moves: &[Move]) -> Self {
+        let entry = |it: &Move| ReassignmentEntry {
+            topic: it.topic.clone(),
+            partition: it.partition,
+            replicas: it.to.clone(),
+            log_dirs: None,
+        };
+        Self { version: None, partitions: moves.iter().map(entry).collect() }
+    }
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
