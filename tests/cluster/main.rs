@@ -21,6 +21,7 @@ mod bench;
 mod chaos;
 mod chaos_mishaps;
 mod commands;
+mod control;
 #[cfg(all(target_os = "linux", feature = "long-tests"))]
 mod descriptors;
 mod dev;

@@ -8,18 +8,22 @@ use super::harness::{Cluster, eventually};
 use super::tools::run;
 use super::workload::{TOPIC, under_load, write};
 
-fn attempt(cluster: &Cluster, line: &str) -> (i32, Value) {
+pub(super) fn attempt(cluster: &Cluster, line: &str) -> (i32, Value) {
     let bootstrap = cluster.bootstrap().join(",");
     run(&line.split(' ').chain(["--bootstrap", &bootstrap]).collect::<Vec<_>>())
 }
 
-fn command(cluster: &Cluster, line: &str) -> Value {
+pub(super) fn command(cluster: &Cluster, line: &str) -> Value {
     let (code, printed) = attempt(cluster, line);
     assert_eq!(code, 0, "{line}: {printed}");
     printed
 }
 
-async fn wait_for(cluster: &Cluster, line: &str, is_reached: impl Fn(&Value) -> bool) -> Value {
+pub(super) async fn wait_for(
+    cluster: &Cluster,
+    line: &str,
+    is_reached: impl Fn(&Value) -> bool,
+) -> Value {
     eventually(line, || async {
         let (_, printed) = attempt(cluster, line);
         if is_reached(&printed) { Ok(printed) } else { Err(printed.to_string()) }
@@ -35,7 +39,7 @@ fn ids(list: &Value) -> Vec<i64> {
 }
 
 /// Repeats a request that a broker which was fenced for a moment gets refused, and waits for the operation.
-async fn operate(cluster: &Cluster, line: &str) {
+pub(super) async fn operate(cluster: &Cluster, line: &str) {
     let plan = wait_for(cluster, line, |it| it["operation_id"].is_u64()).await;
     wait_for(cluster, &format!("operation status {}", plan["operation_id"]), |it| {
         it["state"] == "done"

@@ -417,3 +417,28 @@ fn a_log_that_is_cut_while_it_is_copied_moves_all_the_same() {
     assert!(is_in(&log, &b) && log.end_offset() == 1);
     assert!(read_all(&log, 0).len() > 900_000);
 }
+
+#[test]
+fn copies_stop_above_the_reserved_space_and_other_followers_do_not() {
+    let temp = tempfile::tempdir().unwrap();
+    let (a, b) = (temp.path().join("a"), temp.path().join("b"));
+    let (dirs, _) = open(temp.path(), u64::MAX);
+    drop(filled(&dirs, temp.path()));
+    dirs.shut_down(BrokerEpoch(1));
+    drop(dirs);
+    let min_free = Some(2 * crate::storage::Space::of(temp.path()).unwrap().free);
+    let config = StorageConfig { min_free, ..config(temp.path()) };
+    let (dirs, logs) = LogDirs::open(config, Arc::new(|_| {})).unwrap();
+    dirs.set_move_rate(u64::MAX);
+    dirs.move_log(&logs[0], &b).unwrap();
+    wait_until("the move has ended", || is_at_rest(&dirs));
+    assert!(is_in(&logs[0], &a) && !dirs.has_room_to_move(&logs[0], &b));
+
+    let replica = dirs.create(&name("t", 1), TOPIC_ID, Arc::default()).unwrap();
+    let mut bytes = batch(Compression::None, &[(1_000, 300)]);
+    crate::record::assign_offset(&mut bytes, 0, crate::types::LeaderEpoch(0));
+    for is_incoming in [true, false] {
+        replica.set_incoming(is_incoming);
+        assert_eq!(replica.append_as_follower(&bytes).is_err(), is_incoming);
+    }
+}

@@ -1,0 +1,6 @@
+//! Admin requests in a cluster that is not at rest: with stopped or lost brokers, full disks and repeated names.
+
+mod moves;
+mod new_topics;
+mod repeated_names;
+mod reserved_space;
