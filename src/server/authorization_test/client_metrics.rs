@@ -1,16 +1,10 @@
 //! Client metrics subscriptions over a socket: they belong to the cluster, and select clients by their connection.
 
 use super::*;
-use crate::controller::ControllerRequest;
 use crate::protocol::kafka::{RESOURCE_CLIENT_METRICS, RESOURCE_GROUP, RESOURCE_TOPIC};
 use crate::service::AclOperation::*;
 
 impl Fixture {
-    async fn finalize_level_5(&self) {
-        let finalize = ControllerRequest::FinalizeFormat { level: 5, validate_only: false };
-        self.broker().admin("", finalize, DEADLINE).await.unwrap();
-    }
-
     /// Sets a config, or deletes it if the value is empty. Returns the error code.
     async fn set_config(&self, (kind, name): (i8, &str), key: &'static str, value: &str) -> i16 {
         let config = message!(AlterableConfig, name: key.into(), value: Some(value.to_owned().into()), config_operation: value.is_empty().into());
@@ -35,7 +29,6 @@ const SUBSCRIPTION: (i8, &str) = (RESOURCE_CLIENT_METRICS, "s");
 async fn subscriptions_are_configs_of_the_cluster() {
     const STORED_AS: &str = "/client-metrics/s";
     let fixture = Fixture::start().await;
-    fixture.finalize_level_5().await;
     fixture.topic("t").await;
     assert_eq!(
         fixture.set_config((RESOURCE_GROUP, "g"), "share.delivery.count.limit", "3").await,
@@ -75,7 +68,6 @@ async fn subscriptions_are_configs_of_the_cluster() {
 #[tokio::test]
 async fn telemetry_is_offered_with_a_subscription_and_matches_the_connection() {
     let fixture = Fixture::start().await;
-    fixture.finalize_level_5().await;
     let mut stream = TcpStream::connect(fixture.address.to_string()).await.unwrap();
     let hello = message!(ApiVersionsRequest, client_software_name: "mine".into(), client_software_version: "1.2".into());
     let is_offered = async |stream: &mut TcpStream| {
