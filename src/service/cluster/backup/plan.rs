@@ -263,8 +263,13 @@ fn check_topics(
     let is_too_wide =
         |topic: &Topic| usize::try_from(topic.replication_factor).is_ok_and(|it| it > brokers);
     if let Some(names) = names(&|topic, found| found.is_none() && is_too_wide(topic)) {
+        // A stopped broker is no reason to have fewer replicas for good.
+        let remedy = match view.brokers.len() - brokers {
+            0 => format!("start more, or pass --replication-factor {brokers}"),
+            stopped => format!("start the {} first", count(stopped, "stopped broker")),
+        };
         return refuse(format!(
-            "the cluster has {}, too few for the replicas of {names}; start more, or pass --replication-factor {brokers}",
+            "the cluster has {}, too few for the replicas of {names}; {remedy}",
             count(brokers, "live broker")
         ));
     }
