@@ -164,6 +164,26 @@ fn torn(synced: &[u8], later: &[u8], dice: &mut Dice) -> Vec<u8> {
     torn
 }
 
+/// A node split before an append has a sync of its own. Where it crossed into a new segment that later headers rely on,
+/// the segments before that one are on disk. The new headers themselves are still torn.
+fn with_finished_segments(mut synced: Vec<u8>, later: &[u8]) -> Vec<u8> {
+    const SEGMENT: usize = 512 << 10;
+    let number = |segment: &[u8], at: usize| {
+        let stored = i64::from_le_bytes(segment[at..at + 8].try_into().expect("a header"));
+        (stored ^ i64::MAX) >> SEGMENT.ilog2()
+    };
+    let segments = || later.chunks(SEGMENT).filter(|segment| segment[..20] != [0; 20]);
+    let relied_on = segments().map(|segment| number(segment, 12)).max().expect("a segment");
+    for (index, segment) in later.chunks(SEGMENT).enumerate() {
+        if number(segment, 4) + 1 == relied_on {
+            let end = index * SEGMENT + segment.len();
+            synced.resize(synced.len().max(end), 0);
+            synced[index * SEGMENT..end].copy_from_slice(segment);
+        }
+    }
+    synced
+}
+
 #[tokio::test]
 async fn what_was_reported_durable_survives_power_loss() {
     for seed in 1..=12_u64 {
@@ -186,14 +206,10 @@ async fn what_was_reported_durable_survives_power_loss() {
             append(&mut log, durable.clone()).await;
             wanted.extend(durable);
         }
-        // An append that finds a full tree node syncs twice, and no power loss undoes the first sync. Rewriting
-        // the last entry splits such nodes now; `quorum::store::database` tests power loss during a split.
-        for _ in 0..2 {
-            append(&mut log, wanted.last().cloned()).await;
-        }
         let synced = database_file(directory.path());
         append(&mut log, batch(&mut dice)).await;
         let later = database_file(directory.path());
+        let synced = with_finished_segments(synced, &later);
         for round in 0..6 {
             let lost = crashed(directory.path(), &torn(&synced, &later, &mut dice));
             let (mut log, _) = open(lost.path());

@@ -4,6 +4,9 @@
 mod database_test;
 mod files;
 pub(in crate::quorum) mod panics;
+mod segments;
+#[cfg(test)]
+mod segments_test;
 mod staged;
 
 use std::io;

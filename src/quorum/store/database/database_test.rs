@@ -44,6 +44,17 @@ fn an_interrupted_start_does_not_prevent_the_next() {
 }
 
 #[test]
+fn an_interrupted_compaction_is_finished_from_its_complete_copy() {
+    let directory = tempfile::tempdir().unwrap();
+    let (path, copy) = (directory.path(), directory.path().join("compacting"));
+    drop(open(path));
+    let expected = written(&copy);
+    fs::rename(copy.join("db"), copy.join("complete")).unwrap();
+    assert_eq!(content(&open(path).1), expected);
+    assert!(!copy.exists());
+}
+
+#[test]
 fn an_io_error_is_not_reported_as_damage() {
     for name in ["db", "conf"] {
         let directory = tempfile::tempdir().unwrap();

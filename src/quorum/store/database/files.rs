@@ -1,6 +1,6 @@
 //! Looks after sled's files at start: leftovers of an interrupted start, access, and a data file that never shrinks.
 //!
-//! Invariant: after a crash at any point the directory is an ordinary sled database with the same content.
+//! Invariant: after a crash at any point, [`prepare`] leaves an ordinary sled database with the same content.
 
 use std::fs::{self, File};
 use std::io;
@@ -9,11 +9,14 @@ use std::path::{Path, PathBuf};
 use tracing::{info, warn};
 
 use super::open_sled;
+use super::segments::{drop_torn_tail, write_buffer, written_end};
 
 pub(super) const DATA_FILE: &str = "db";
 const CONFIG_FILE: &str = "conf";
 /// Where the compacted copy is built.
 const COPY_DIRECTORY: &str = "compacting";
+/// The copy's data file, in that directory, once it is complete and synced.
+const COMPLETE_COPY: &str = "complete";
 /// The data file is compacted when it exceeds its live bytes by this factor, plus the slack.
 const GROWTH_MAX: u64 = 4;
 const SLACK_SIZE: u64 = 8 << 20;
@@ -26,11 +29,16 @@ pub(super) fn prepare(path: &Path) -> io::Result<()> {
         fs::remove_file(&unfinished).map_err(naming(&unfinished))?;
         info!(path = %unfinished.display(), "removed a file left by an interrupted start");
     }
+    if path.join(COPY_DIRECTORY).join(COMPLETE_COPY).exists() {
+        install_copy(path)?;
+    }
     unless_missing(fs::remove_dir_all(path.join(COPY_DIRECTORY)))?;
     let data = path.join(DATA_FILE);
     let checked = File::options().read(true).write(true).open(&data).and_then(|mut file| {
         // sled takes a failed read for the end of its log, and erases what follows.
         io::copy(&mut file, &mut io::sink())?;
+        let newest = snapshots(path, "")?.iter().filter_map(|it| snapshot_end(it, "")).max();
+        drop_torn_tail(&file, newest.unwrap_or(0))?;
         // The snapshot that sled is about to write must not refer to unsynced data.
         file.sync_data()
     });
@@ -46,13 +54,16 @@ pub(super) fn prepare(path: &Path) -> io::Result<()> {
 /// Makes a new database durable, and compacts an old one that is mostly dead space.
 pub(super) fn finish(database: sled::Db, path: &Path) -> io::Result<sled::Db> {
     let (data, mut live_size) = (File::open(path.join(DATA_FILE))?, 0);
+    let mut synced = write_buffer(&database)?;
+    data.sync_data()?;
     for name in database.tree_names() {
         for item in &database.open_tree(name)? {
             let (key, value) = item?;
             live_size += (key.len() + value.len()) as u64;
             // Reading may have split or merged a node.
-            if database.flush()? > 0 {
+            if write_buffer(&database)? != synced {
                 data.sync_data()?;
+                synced = written_end(&database);
             }
         }
     }
@@ -72,14 +83,23 @@ pub(super) fn finish(database: sled::Db, path: &Path) -> io::Result<sled::Db> {
         return Ok(database);
     }
     drop(database);
-    // A snapshot of sled indexes one data file. Without one, sled scans the file.
-    snapshots(path, "")?.into_iter().try_for_each(fs::remove_file)?;
-    File::open(path)?.sync_all()?;
-    fs::rename(copy.join(DATA_FILE), path.join(DATA_FILE))?;
-    File::open(path)?.sync_all()?;
+    fs::rename(copy.join(DATA_FILE), copy.join(COMPLETE_COPY))?;
+    for directory in [&copy, path] {
+        File::open(directory)?.sync_all()?;
+    }
+    install_copy(path)?;
     fs::remove_dir_all(copy)?;
     info!(path = %path.display(), size, live_size, "compacted the metadata log");
     open_sled(path)
+}
+
+/// Replaces the data file. A start repeats this after a crash: the old file may be unreadable without its snapshot.
+fn install_copy(path: &Path) -> io::Result<()> {
+    // A snapshot of sled indexes one data file. Without one, sled scans the file.
+    snapshots(path, "")?.into_iter().try_for_each(fs::remove_file)?;
+    File::open(path)?.sync_all()?;
+    fs::rename(path.join(COPY_DIRECTORY).join(COMPLETE_COPY), path.join(DATA_FILE))?;
+    File::open(path)?.sync_all()
 }
 
 fn write_copy(database: &sled::Db, path: &Path) -> io::Result<()> {
@@ -104,13 +124,15 @@ fn write_copy(database: &sled::Db, path: &Path) -> io::Result<()> {
 fn snapshots(path: &Path, suffix: &str) -> io::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(path)? {
-        let name = entry?.file_name();
-        let digits = name.to_str().and_then(|it| it.strip_prefix("snap.")?.strip_suffix(suffix));
-        if digits.is_some_and(|it| it.len() == 16 && u64::from_str_radix(it, 16).is_ok()) {
-            found.push(path.join(name));
-        }
+        found.extend(Some(entry?.path()).filter(|it| snapshot_end(it, suffix).is_some()));
     }
     Ok(found)
+}
+
+/// The digits in the name of a snapshot: the position in sled's log up to which it reaches.
+fn snapshot_end(path: &Path, suffix: &str) -> Option<u64> {
+    let digits = path.file_name()?.to_str()?.strip_prefix("snap.")?.strip_suffix(suffix)?;
+    u64::from_str_radix(digits, 16).ok().filter(|_| digits.len() == 16)
 }
 
 fn unless_missing(removed: io::Result<()>) -> io::Result<()> {

@@ -14,6 +14,8 @@ use parking_lot::Mutex;
 use sled::transaction::{ConflictableTransactionResult, TransactionError};
 use sled::{IVec, Transactional};
 
+use super::segments::{write_buffer, written_end};
+
 /// A round takes no further write once it has this many keys: sled keeps their old values in memory until it ends.
 const ROUND_KEYS_MAX: usize = 2000;
 
@@ -62,7 +64,7 @@ impl Db {
         Self { sled, stage: Arc::default() }
     }
 
-    /// Call it once per name.
+    /// Call it once per name, and then [`Db::write_out`] before anything is staged.
     pub(crate) fn open_tree(&self, name: &str) -> sled::Result<Tree> {
         let sled = self.sled.open_tree(name)?;
         let items = Arc::new(Mutex::new(sled.iter().collect::<sled::Result<_>>()?));
@@ -86,23 +88,37 @@ impl Db {
                 round.push(write);
             }
             // A transaction reads its keys before its atomic part begins, so those reads must find nothing to do.
-            for (position, changes) in &round {
-                for key in changes.keys() {
-                    trees[*position].get(key)?;
-                    if self.sled.flush()? > 0 {
-                        sync()?;
-                    }
-                }
-            }
+            while self.read_keys(&trees, &round, &mut sync)? {}
             if keys > 0 {
                 apply(&trees, &round)?;
             }
-            self.sled.flush()?;
+            write_buffer(&self.sled)?;
             sync()?;
             if writes.is_empty() {
                 return Ok(());
             }
         }
+    }
+
+    /// Syncs after each read that split or merged a node. True if one did, which may give an earlier key more to do.
+    fn read_keys(
+        &self,
+        trees: &[sled::Tree],
+        round: &[(usize, Changes)],
+        sync: &mut impl FnMut() -> io::Result<()>,
+    ) -> io::Result<bool> {
+        let mut has_written = false;
+        for (position, changes) in round {
+            for key in changes.keys() {
+                let synced = written_end(&self.sled);
+                trees[*position].get(key)?;
+                if write_buffer(&self.sled)? != synced {
+                    sync()?;
+                    has_written = true;
+                }
+            }
+        }
+        Ok(has_written)
     }
 }
 
