@@ -257,7 +257,14 @@ impl LogDirs {
             || ownership::find_topic_id(&log.path()) == Some(log.topic_id());
         let target = has_files.then(|| dir.path.join(put_away_name(log.name(), suffix)));
         if let Some(target) = &target {
-            if let Err(error) = ownership::move_log(&log.path(), target)
+            let moved = match ownership::move_log(&log.path(), target) {
+                // A new name may need room, which only a removal gives.
+                Err(error) if error.is_full() && suffix == "delete" => {
+                    ownership::remove(&log.path())
+                }
+                moved => moved,
+            };
+            if let Err(error) = moved
                 && !error.is_not_found()
             {
                 dir.fail(error);

@@ -37,6 +37,8 @@ struct Reel {
     fault: Option<Fault>,
     /// Becomes the fault when something is renamed to a name with this end.
     trap: Option<(&'static str, Fault)>,
+    /// These kinds of operations find no room.
+    without_room: &'static [Kind],
 }
 
 /// Makes the one operation of the kind fail that comes after so many others of it.
@@ -128,6 +130,11 @@ impl Tape {
     /// As [`Tape::fail`], beginning after something was renamed to a name that ends like this.
     pub fn fail_once_renamed(&self, end: &'static str, fault: Fault) {
         self.shared.reel.lock().trap = Some((end, fault));
+    }
+
+    /// From now on every operation of these kinds finds no room, as on a full copy-on-write file system.
+    pub fn fill(&self, kinds: &'static [Kind]) {
+        self.shared.reel.lock().without_room = kinds;
     }
 
     /// What has not failed yet will not.
@@ -269,6 +276,9 @@ impl Reel {
     }
 
     fn next_fault(&mut self, op: &Op<'_>) -> Option<Errno> {
+        if self.without_room.contains(&op.kind()) {
+            return Some(Errno::NOSPC);
+        }
         let fault = self.fault.as_mut().filter(|fault| fault.kind == op.kind())?;
         if fault.after > 0 {
             fault.after -= 1;

@@ -1,5 +1,7 @@
 //! What the journal promises: acknowledged records survive a power loss, and nothing that was removed comes back.
 
+mod full_disk_test;
+
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
@@ -432,7 +434,7 @@ fn a_full_journal_holds_acknowledgements_back_and_still_allows_truncation() {
 
 #[test]
 fn after_a_failed_frame_nothing_is_acknowledged() {
-    for (kind, errno) in [(Kind::Sync, Errno::IO), (Kind::Write, Errno::NOSPC)] {
+    for (kind, errno) in [(Kind::Sync, Errno::IO), (Kind::Write, Errno::IO)] {
         let node = Node::new(AMPLE);
         let log = node.create(0);
         write(&log, 0, 100);

@@ -7,7 +7,8 @@ use std::path::Path;
 
 use super::super::log_dir::LogDir;
 use super::super::manifest::JournalNote;
-use super::super::{Result, identity, manifest};
+use super::super::{Result, fs, identity, manifest};
+use super::JOURNAL;
 use crate::types::Uuid;
 
 /// The journals that the directory names; they differ only if one of the two files is a stale copy.
@@ -34,4 +35,16 @@ pub(super) fn set(dir: &LogDir, id: Option<Uuid>) -> Result<()> {
 pub(super) fn clear(dir: &Path, lock: Option<&File>) -> Result<()> {
     identity::clear_journal_id(dir)?;
     lock.map_or(Ok(()), |lock| manifest::clear_journal_note(dir, lock))
+}
+
+/// Runs `clear`, when no record needs the journal any more. Where even an overwrite finds no room, the file goes first.
+pub(super) fn clear_making_room(dir: &Path, clear: impl Fn() -> Result<()>) -> Result<()> {
+    match clear() {
+        Err(error) if error.is_full() => {
+            fs::remove_if_exists(&dir.join(JOURNAL))?;
+            fs::sync_dir(dir)?;
+            clear()
+        }
+        cleared => cleared,
+    }
 }

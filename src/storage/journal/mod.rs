@@ -6,6 +6,7 @@
 //! ```
 //! It is a physical redo log: an entry names a segment, a position and the bytes that belong there. The file is created by
 //! the first small append of a run and removed by a clean stop or a replay. When it is full, logs sync their own segments.
+//! So they do when the disk has no room for a frame, as on a copy-on-write file system: the file is then removed for a while.
 //!
 //! Invariant: before journaled bytes of a segment change or are replaced, a void entry for them is durable.
 //! Lock order: a log's `writer`, the journal's `state`, the manifest, a log's `flush`, `voids`.
@@ -94,6 +95,10 @@ struct State {
     /// Set before the first attempt to create the file.
     id: Option<Uuid>,
     next_attempt: Option<Instant>,
+    /// Of the first frame of the next file. Logs remember sequence numbers, so they never repeat.
+    first_sequence: u64,
+    /// The file was removed, and there was no room to note that.
+    is_mark_stale: bool,
     is_closed: bool,
     size_max: u64,
     /// The logs with entries from the frame `listed_from` on.
@@ -169,7 +174,7 @@ impl Journal {
         if state.file.is_none() && logs.iter().any(|log| log.wants_journal()) {
             state.create_file(self.size_max, dir)?;
         }
-        self.begin_frame(state, dir)?;
+        self.begin_frame(state, dir).or_else(|error| self.remove_if_full(state, dir, error))?;
         let Some(file) = &mut state.file else {
             syncer::sync_soon(dir, logs.drain(..));
             return Ok(Vec::new());
@@ -205,7 +210,8 @@ impl Journal {
             syncer::checkpoint_by(dir, now() + AGE_MAX);
         }
         if !file.frame.is_empty() {
-            self.write(file, file.tail, dir)?;
+            let written = self.write(file, file.tail, dir);
+            written.or_else(|error| self.remove_if_full(state, dir, error))?;
         }
         state.request_work(dir, is_full);
         Ok(flushed)
@@ -234,21 +240,40 @@ impl Journal {
     /// A whole checkpoint on this thread, for a void entry that finds no room: afterwards no entry needs it.
     fn empty(&self, state: &mut State, dir: &LogDir) -> Result<()> {
         let Some(file) = &mut state.file else { return Ok(()) };
-        let logs: Vec<_> = dir.logs.lock().values().cloned().collect();
-        let mut unsynced = Unsynced::default();
-        logs.iter().for_each(|log| log.add_journaled_files(&mut unsynced));
-        syncer::sync_patiently(dir, || unsynced.sync(dir)).map_err(|error| fail(dir, &error))?;
-        dir.check_online()?;
+        sync_journaled_files(dir)?;
         file.begin();
         self.write(file, file.head, dir)?;
         file.begin();
         Ok(())
     }
 
-    /// A failure takes the directory offline: what the frame holds on disk is unknown.
+    /// Goes on without the file if `error` says that a frame found no room. Its entries, and those before, are then durable in
+    /// their segments, and no void entry is needed any more.
+    fn remove_if_full(&self, state: &mut State, dir: &LogDir, error: Error) -> Result<()> {
+        let Some(file) = state.file.take_if(|_| error.is_full()) else { return Err(error) };
+        tracing::warn!(%error, "no room for the journal; syncing segments until there is");
+        let first_sequence = file.head.sequence + 1;
+        drop(file);
+        sync_journaled_files(dir)?;
+        let cleared = mark::clear_making_room(&dir.path, || mark::set(dir, None));
+        fs::remove_if_exists(&dir.path.join(JOURNAL))
+            .and_then(|()| syncer::sync_patiently(dir, || fs::sync_dir(&dir.path)))
+            .map_err(|error| fail(dir, &error))?;
+        self.tail.store(first_sequence, Ordering::Release);
+        self.figures.used_bytes.store(0, Ordering::Relaxed);
+        self.figures.size_bytes.store(0, Ordering::Relaxed);
+        // They learn that they have no backlog any more.
+        syncer::sync_soon(dir, std::mem::take(&mut state.logs));
+        let next_attempt = Some(now() + CREATE_RETRY);
+        *state = State { id: state.id, next_attempt, first_sequence, ..State::default() };
+        state.listed_from = first_sequence;
+        state.on_mark_cleared(dir, cleared)
+    }
+
+    /// A failure takes the directory offline, unless it is for want of room: see [`Journal::remove_if_full`].
     fn write(&self, file: &mut JournalFile, tail: Cursor, dir: &LogDir) -> Result<()> {
         let _under_way = dir.syncs.begin();
-        let size = file.write(tail).map_err(|error| fail(dir, &error))?;
+        let size = file.write(tail).map_err(|it| if it.is_full() { it } else { fail(dir, &it) })?;
         self.tail.store(tail.sequence, Ordering::Release);
         self.synced.store(file.head.sequence - 1, Ordering::Release);
         self.figures.syncs.fetch_add(1, Ordering::Relaxed);
@@ -275,6 +300,9 @@ impl Journal {
     pub(super) fn begin_checkpoint(&self, dir: &LogDir) -> Option<Checkpoint> {
         let state = &mut *self.state.lock();
         dir.check_online().ok()?;
+        if state.is_mark_stale {
+            state.on_mark_cleared(dir, mark::set(dir, None)).ok()?;
+        }
         if state.file.as_ref()?.is_unlinked() {
             tracing::warn!(dir = %dir.path.display(), "the journal was removed; syncing its records and creating a new one");
             // Without room or a descriptor, the next checkpoint tries again.
@@ -296,6 +324,11 @@ impl Journal {
     pub(super) fn end_checkpoint(&self, dir: &LogDir, checkpoint: &Checkpoint) -> Result<()> {
         let state = &mut *self.state.lock();
         dir.check_online()?;
+        let moved = self.move_tail(state, dir, checkpoint);
+        moved.or_else(|error| self.remove_if_full(state, dir, error))
+    }
+
+    fn move_tail(&self, state: &mut State, dir: &LogDir, checkpoint: &Checkpoint) -> Result<()> {
         // The checkpoint has skipped deleted segments, whose void entries may still be queued.
         self.begin_frame(state, dir)?;
         let Some(file) = &mut state.file else { return Ok(()) };
@@ -314,7 +347,11 @@ impl Journal {
 
     /// Extends the file by one step. If there is no room, the next attempt follows the next checkpoint.
     pub(super) fn grow(&self, dir: &LogDir) -> Result<()> {
-        let Some(range) = self.state.lock().next_growth() else { return Ok(()) };
+        let (range, first_sequence) = {
+            let state = self.state.lock();
+            (state.next_growth(), state.first_sequence)
+        };
+        let Some(range) = range else { return Ok(()) };
         if !dir.room.has_spare(&dir.path, range.end - range.start) {
             return Ok(());
         }
@@ -323,7 +360,8 @@ impl Journal {
             extended => extended?,
         }
         let state = &mut *self.state.lock();
-        if let Some(file) = &mut state.file {
+        // It may be another file by now.
+        if let Some(file) = state.file.as_mut().filter(|_| state.first_sequence == first_sequence) {
             file.size = range.end;
         }
         state.is_growth_requested = false;
@@ -341,7 +379,7 @@ impl Journal {
         };
         self.tail.store(u64::MAX, Ordering::Release);
         if id.is_some() {
-            mark::set(dir, None)?;
+            mark::clear_making_room(&dir.path, || mark::set(dir, None))?;
             fs::remove_if_exists(&dir.path.join(JOURNAL))?;
         }
         Ok(())
@@ -369,18 +407,30 @@ impl State {
         let _under_way = dir.syncs.begin();
         let mut create = || -> Result<()> {
             if self.unmarked.is_none() {
-                self.unmarked = Some(JournalFile::create(path.clone(), id, size, 0)?);
+                let file = JournalFile::create(path.clone(), id, size, self.first_sequence)?;
+                self.unmarked = Some(file);
             }
             fs::sync_dir(&dir.path)?;
             mark::set(dir, Some(id))
         };
         match create() {
-            Ok(()) => self.file = self.unmarked.take(),
+            Ok(()) => (self.file, self.is_mark_stale) = (self.unmarked.take(), false),
             Err(error) if error.passes() && is_first => {
                 tracing::warn!(%error, "cannot create the journal yet; syncing segments instead");
             }
             Err(error) if error.passes() => {}
             Err(error) => return Err(dir.fail(error)),
+        }
+        Ok(())
+    }
+
+    /// After a power loss, a mark without its file passes for a loss of records. So the syncer tries until it is gone.
+    fn on_mark_cleared(&mut self, dir: &LogDir, cleared: Result<()>) -> Result<()> {
+        self.is_mark_stale = cleared.is_err();
+        match cleared {
+            Ok(()) => {}
+            Err(error) if error.passes() => syncer::checkpoint_by(dir, now() + CREATE_RETRY),
+            Err(error) => return Err(fail(dir, &error)),
         }
         Ok(())
     }
@@ -404,6 +454,15 @@ impl State {
             dir.sync.add(|queue| queue.grows_journal = true);
         }
     }
+}
+
+/// Syncs every file that a replay might write.
+fn sync_journaled_files(dir: &LogDir) -> Result<()> {
+    let logs: Vec<_> = dir.logs.lock().values().cloned().collect();
+    let mut unsynced = Unsynced::default();
+    logs.iter().for_each(|log| log.add_journaled_files(&mut unsynced));
+    syncer::sync_patiently(dir, || unsynced.sync(dir)).map_err(|error| fail(dir, &error))?;
+    dir.check_online()
 }
 
 /// Takes the directory offline, even for an error that would pass elsewhere.

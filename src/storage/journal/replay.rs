@@ -108,7 +108,7 @@ pub(in super::super) fn recover(expected: &Expectation, lock: Option<&File>) -> 
             keep_as_stray(&path)?;
         }
     }
-    mark::clear(dir, lock)?;
+    mark::clear_making_room(dir, || mark::clear(dir, lock))?;
     fs::remove_if_exists(&path)?;
     fs::sync_dir(dir)?;
     Ok(replay.result)

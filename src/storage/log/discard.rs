@@ -31,6 +31,8 @@ impl PartitionLog {
                 Ok(()) => discarded.push(target),
                 // Not every segment has every file.
                 Err(error) if error.is_not_found() => {}
+                // A new name may need room, which only a removal gives.
+                Err(error) if error.is_full() && fs::remove_if_exists(&path).is_ok() => {}
                 Err(error) => return Err(self.dir().fail(error)),
             }
         }

@@ -325,7 +325,9 @@ impl Segment {
         if let Err(error) = fs::write(&file, &self.path, bytes, position) {
             if error.is_full() {
                 // A part of it may be there. The next batch goes to the same place, and recovery must not meet it.
-                fs::truncate(&file, &self.path, position)?;
+                // On a copy-on-write file system even this may find no room. `seal` then cuts the rest off.
+                fs::truncate(&file, &self.path, position)
+                    .inspect_err(|_| self.state.lock().is_preallocated = true)?;
             }
             return Err(error);
         }
