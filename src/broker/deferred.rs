@@ -38,6 +38,17 @@ impl Deferred {
         let held = delta.partitions.iter().filter_map(|change| registry.get(change.partition));
         let blocked: HashSet<TopicPartition> =
             held.filter(|it| !it.is_responsive()).map(|it| it.name().clone()).collect();
+        self.postpone(delta, image, registry, &blocked);
+    }
+
+    /// Takes the changes of replicas with these names out of `delta`.
+    pub(super) fn postpone(
+        &mut self,
+        delta: &mut MetadataDelta,
+        image: &MetadataImage,
+        registry: &Registry,
+        blocked: &HashSet<TopicPartition>,
+    ) {
         if blocked.is_empty() {
             return;
         }

@@ -18,6 +18,7 @@ use crate::controller::{
 };
 use crate::metadata::{BrokerImage, MetadataImage};
 use crate::net::Identity;
+use crate::storage::EmptyAtStop;
 use crate::types::tasks::{sleep, timeout};
 use crate::types::{BrokerEpoch, NodeId, TopicIdPartition};
 
@@ -38,6 +39,7 @@ pub struct LogReporter {
     /// The registration that the log directories name, if they name one.
     previous_broker_epoch: BrokerEpoch,
     stopped_cleanly: bool,
+    empty_at_stop: Arc<EmptyAtStop>,
     wanted: Mutex<BTreeSet<TopicIdPartition>>,
     news: Notify,
 }
@@ -50,8 +52,19 @@ impl LogReporter {
         previous_broker_epoch: BrokerEpoch,
         stopped_cleanly: bool,
     ) -> Self {
-        let (wanted, news) = (Mutex::default(), Notify::new());
-        Self { identity, metadata_at_start, previous_broker_epoch, stopped_cleanly, wanted, news }
+        Self {
+            identity,
+            metadata_at_start,
+            previous_broker_epoch,
+            stopped_cleanly,
+            empty_at_stop: Arc::default(),
+            wanted: Mutex::default(),
+            news: Notify::new(),
+        }
+    }
+
+    pub(super) fn with_empty_at_stop(self, empty_at_stop: Arc<EmptyAtStop>) -> Self {
+        Self { empty_at_stop, ..self }
     }
 
     /// Reports the partition until it has a leader.
@@ -139,7 +152,8 @@ impl LogReporter {
         };
         let (had, has) = (&then.registration.directory_ids, &own.registration.directory_ids);
         // An empty log may stand in for one in a directory that is gone.
-        let is_same_log = (has_records || had.iter().all(|id| has.contains(id)))
+        let was_empty = self.empty_at_stop.replicas.contains(&log.partition);
+        let is_same_log = (has_records || was_empty || had.iter().all(|id| has.contains(id)))
             && [BrokerEpoch::NONE, then.broker_epoch].contains(&self.previous_broker_epoch);
         let was_complete = is_same_log && (state.isr.contains(&me) || state.elr.contains(&me));
         let saw_last_leader = match state.leader {

@@ -21,6 +21,7 @@ mod config;
 mod control_plane;
 mod coordinator;
 mod deferred;
+mod deletions;
 mod describe;
 pub(crate) mod disk_watch;
 mod envelope;
@@ -29,6 +30,8 @@ mod log_reporter;
 pub(crate) mod membership;
 mod metrics;
 mod offline;
+#[cfg(test)]
+mod older_metadata_test;
 mod partition;
 mod producer_ids;
 mod producer_limit;

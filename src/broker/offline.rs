@@ -20,7 +20,7 @@ use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Repo
 use crate::metadata::{MetadataImage, OfflineImage};
 use crate::net::Identity;
 use crate::storage::{DescribedDir, LogDirs};
-use crate::types::{DirectoryId, NodeId, TopicIdPartition};
+use crate::types::{BrokerEpoch, DirectoryId, NodeId, TopicIdPartition};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY: Duration = Duration::from_millis(100);
@@ -52,7 +52,8 @@ impl Offline {
     /// If one could not, the replica may be there: another one, empty, would stand against it one day.
     pub(super) fn is_missing(&self, replica: TopicIdPartition, was_assigned: bool) -> bool {
         let mut missing = self.missing.lock();
-        if was_assigned && self.logs.has_unread() {
+        let was_empty = || self.logs.empty_at_stop().replicas.contains(&replica);
+        if was_assigned && self.logs.has_unread() && !was_empty() {
             missing.insert(replica);
         }
         missing.contains(&replica)
@@ -106,11 +107,24 @@ impl Offline {
         self.logs.ids()
     }
 
+    /// The directories that were taken out of `log.dirs` when they held no record.
+    pub(super) fn retired_directory_ids(&self, accepts_lost_dirs: bool) -> Vec<DirectoryId> {
+        let (present, unread) = self.directory_ids();
+        // The controller must see all that is missing if a directory cannot be read, or if a new one may be an empty mount point.
+        let may_have_new = self.logs.previous_broker_epoch() == BrokerEpoch::NONE;
+        if unread > 0 || (may_have_new && !accepts_lost_dirs) {
+            return Vec::new();
+        }
+        self.logs.empty_at_stop().dirs.iter().copied().filter(|id| !present.contains(id)).collect()
+    }
+
     /// Compares the log directories with those of this broker's last registration in `image`.
     pub(super) fn warn_of_removed_directories(&self, image: &MetadataImage, me: NodeId) {
         let Some(broker) = image.broker(me) else { return };
         let (present, unread) = self.directory_ids();
         let missing = broker.registration.directory_ids.iter().filter(|id| !present.contains(id));
+        let empty = self.logs.empty_at_stop();
+        let missing = missing.filter(|id| !empty.dirs.contains(*id));
         let directories = missing.count().saturating_sub(unread);
         if directories > 0 {
             tracing::warn!(

@@ -19,6 +19,7 @@ use tracing::{debug, error, info, warn};
 
 use super::coordinator::Coordinators;
 use super::deferred::Deferred;
+use super::deletions::{Deletions, Removal};
 use super::disk_watch;
 use super::membership::departures::Departures;
 use super::membership::lifecycle::Signals;
@@ -68,6 +69,7 @@ pub(super) struct Reconciler {
     pub(super) puts_off_repair: bool,
     pub(super) salvages: Salvages,
     pub(super) deferred: Deferred,
+    pub(super) deletions: Deletions,
     pub(super) settings: SettingsFollower,
 }
 
@@ -112,9 +114,10 @@ impl Reconciler {
         self.settings.report_overruled(&image, &self.publication.statics);
         self.follow_brokers(&delta.brokers);
         self.remove(&delta.partitions);
+        self.part_with_strays(&image);
+        self.deferred.postpone(&mut delta, &image, &self.registry, &self.deletions.unfinished());
         let held: Vec<Held<'_>> =
             delta.partitions.iter().filter_map(|change| self.held(change)).collect();
-        self.part_with_strays(&image);
         self.create(&held, &image);
         self.follow_salvages(&delta.partitions, &image);
         let (led, following): (Vec<_>, Vec<_>) =
@@ -188,7 +191,7 @@ impl Reconciler {
     }
 
     /// Stops and deletes what this broker is not to hold any more.
-    fn remove(&self, changes: &[PartitionDelta]) {
+    fn remove(&mut self, changes: &[PartitionDelta]) {
         let removed: Vec<Arc<Partition>> = changes
             .iter()
             .filter(|change| change.old.is_some() && self.held(change).is_none())
@@ -204,19 +207,18 @@ impl Reconciler {
         });
         for partition in &removed {
             self.streams.unfollow(partition.id());
-            partition.close();
-            self.logs.delete(partition.log());
         }
+        self.deletions.run(removed.iter().cloned().map(Removal::Close).collect());
         info!(count = removed.len(), first = %removed[0].name(), "replicas deleted");
     }
 
     /// Makes what is not there yet, over recovered logs or new ones, and shows all of it at once.
     fn create(&mut self, held: &[Held<'_>], image: &MetadataImage) {
         let was_assigned = self.followed.brokers.is_empty();
-        let (mut created, mut missing) = (Vec::new(), 0);
+        let (mut created, mut missing, mut deleted) = (Vec::new(), 0, Vec::new());
         // Partitions of a topic come one after the other, and share its config.
         let mut last = None;
-        for (id, _) in held {
+        for (id, state) in held {
             if self.registry.get(*id).is_some() || self.salvages.is_running(*id) {
                 continue;
             }
@@ -240,6 +242,15 @@ impl Reconciler {
             };
             match log {
                 Ok(log) => {
+                    // Older metadata had forgotten this partition, and it has been added again.
+                    if self.followed.topic_by_id(id.topic_id).is_some()
+                        && self.followed.partition(*id).is_none()
+                    {
+                        self.logs.deleted().forget(*id);
+                    }
+                    if self.logs.deleted().check(&log, state, self.me()) {
+                        deleted.push(name);
+                    }
                     let (timing, events) = (self.timing, self.events.clone());
                     created.push((*id, Partition::new(self.me(), log, timing, events)));
                 }
@@ -252,6 +263,13 @@ impl Reconciler {
         }
         if missing > 0 {
             warn!(missing, "replicas that may be in an offline log directory stay offline");
+        }
+        if let Some(first) = deleted.first() {
+            warn!(
+                count = deleted.len(), %first,
+                "older metadata lists replicas that this broker has deleted; they stay offline until a leader \
+                 repairs them, or until `kontiki partition recover`"
+            );
         }
         if !created.is_empty() {
             self.registry.update(|partitions| partitions.extend(created));
@@ -276,9 +294,12 @@ impl Reconciler {
         for log in self.salvages.take_ended() {
             let Some(state) = image.partition(log.id()).filter(|it| it.replicas.contains(&me))
             else {
-                self.logs.delete(&log);
+                self.deletions.run(vec![Removal::Delete(log)]);
                 continue;
             };
+            if !log.is_damaged() {
+                self.logs.deleted().forget(log.id());
+            }
             let held: Held<'_> = (log.id(), state);
             self.recovered.insert(log.id(), log);
             self.create(&[held], image);
@@ -302,6 +323,9 @@ impl Reconciler {
     fn apply(&mut self, held: &[&Held<'_>], image: &MetadataImage) {
         for (id, state) in held {
             let Some(partition) = self.registry.get(*id) else { continue };
+            if state.isr.contains(&self.me()) && !partition.log().is_damaged() {
+                self.logs.deleted().forget(*id);
+            }
             match partition.apply_image(state) {
                 RoleChange::Leader { new_epoch: true, .. } | RoleChange::NoLeader => {
                     self.streams.unfollow(*id);
@@ -382,14 +406,16 @@ impl Reconciler {
         let is_held = |image: &MetadataImage, id: &TopicIdPartition| {
             image.partition(*id).is_some_and(|partition| partition.replicas.contains(&me))
         };
+        let mut removals = Vec::new();
         for (id, log) in self.recovered.extract_if(|id, _| !is_held(image, id)) {
             if is_held(&before, &id) && self.identity.trusts_stored_metadata() {
                 info!(partition = %log.name(), "deleted a replica that is no longer assigned to this broker");
-                self.logs.delete(&log);
+                removals.push(Removal::Delete(log));
             } else {
-                self.logs.set_aside(&log);
+                removals.push(Removal::SetAside(log));
             }
         }
+        self.deletions.run(removals);
     }
 
     fn follow_configs(&mut self, delta: &MetadataDelta, image: &MetadataImage) {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::deletions::Deletions;
 use super::events::Events;
 use super::log_reporter::LogReporter;
 use super::membership::departures::Departures;
@@ -137,12 +138,13 @@ impl<'a> Wiring<'a> {
 
     pub(super) fn partition_work(&self, recovered: RecoveredLogs) -> Work {
         let (isr_changes, ticks) = (Arc::<IsrChanges>::default(), Arc::<Ticks>::default());
-        let log_reporter = Arc::new(LogReporter::new(
+        let log_reporter = LogReporter::new(
             self.identity.clone(),
             self.setup.config.metadata_at_start.clone(),
             self.previous_broker_epoch,
             self.logs.previous_broker_epoch() != BrokerEpoch::NONE,
-        ));
+        );
+        let log_reporter = Arc::new(log_reporter.with_empty_at_stop(self.logs.empty_at_stop()));
         let events = Events {
             publication: self.publication.clone(),
             isr_changes: isr_changes.clone(),
@@ -197,6 +199,10 @@ impl<'a> Wiring<'a> {
             puts_off_repair: false,
             salvages: Salvages::default(),
             deferred: Default::default(),
+            deletions: Deletions::new(
+                self.logs.clone(),
+                (config.log_dirs.len() > 1).then(|| config.data.clone()),
+            ),
             settings: SettingsFollower::new(self.identity.node_id, config, self.logs.clone()),
         }
     }

@@ -1,5 +1,6 @@
 //! The log directories of a broker: what is found at start, what is made, what goes, and the end.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,6 +10,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use super::absent::{DeletedReplicas, EmptyAtStop};
 use super::compaction::{self, Compaction, CompactionFigures};
 use super::describe::DescribedDir;
 use super::expectation::Checkpoint;
@@ -48,6 +50,9 @@ struct Inner {
     mover: Arc<Mover>,
     previous_broker_epoch: BrokerEpoch,
     has_unread: bool,
+    deleted: Arc<DeletedReplicas>,
+    /// `None` for a program that uses storage by itself.
+    empty_at_stop: Option<Arc<EmptyAtStop>>,
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
@@ -96,6 +101,7 @@ impl LogDirs {
         start::raise_descriptor_limit();
         let compaction = Arc::new(Compaction::new(config.compaction.clone()));
         let mut dirs = Vec::with_capacity(config.dirs.len());
+        let deleted = Arc::<DeletedReplicas>::default();
         let mut expectations = Vec::with_capacity(config.dirs.len());
         for (index, path) in config.dirs.iter().enumerate() {
             if let Some(same) = config.dirs[..index].iter().find(|it| fs::is_same(it, path)) {
@@ -106,6 +112,7 @@ impl LogDirs {
                 return Err(Error::malformed(path, reason));
             }
             let dir = LogDir::new(path.clone(), config, &compaction).with_journal(journal_size);
+            let dir = dir.with_deleted(&deleted);
             let (dir, expected) = start::open_or_fail(Arc::new(dir), config, opener)?;
             if let Some(twin) =
                 dirs.iter().find(|it: &&OpenedDir| it.id.is_some() && it.id == dir.id)
@@ -120,6 +127,8 @@ impl LogDirs {
             dirs.push(dir);
         }
         let listings = start::list(&mut dirs, &expectations, config, opener)?;
+        let mut leftovers: BTreeSet<_> =
+            listings.iter().flat_map(|it| it.deleted.clone()).collect();
         let found = start::take_over(&dirs, listings)?;
         let logs = start::recover(found, config, opener)?;
         for (opened, expected) in dirs.iter().zip(expectations) {
@@ -137,6 +146,19 @@ impl LogDirs {
         let all_agree = epochs.all(|epoch| epoch == first_epoch);
         let previous_broker_epoch = if all_agree { first_epoch } else { BrokerEpoch::NONE };
 
+        let has_unread = dirs.iter().any(|opened| opened.dir.offline().is_some());
+        let mut empty_at_stop = None;
+        if opener != Opener::Embedded {
+            // A move between directories leaves a `-delete` directory too.
+            for log in &logs {
+                leftovers.remove(&log.id());
+            }
+            let online = dirs.iter().map(|opened| &opened.dir).filter(|it| it.offline().is_none());
+            deleted
+                .load(&online.collect::<Vec<_>>(), leftovers.into_iter().filter(|_| !has_unread));
+            empty_at_stop = Some(Arc::new(EmptyAtStop::take(&dirs, previous_broker_epoch, config)));
+        }
+
         let mover = Arc::<Mover>::default();
         for OpenedDir { dir, futures, .. } in &dirs {
             futures.iter().for_each(|copy| mover.take_up(&logs, dir, copy));
@@ -146,9 +168,16 @@ impl LogDirs {
             true => Vec::new(),
             false => start_threads(&dirs, &compaction, &mover, on_durable)?,
         };
-        let has_unread = dirs.iter().any(|opened| opened.dir.offline().is_some());
-        let threads = Mutex::new(threads);
-        let inner = Inner { dirs, compaction, mover, previous_broker_epoch, has_unread, threads };
+        let inner = Inner {
+            dirs,
+            compaction,
+            mover,
+            previous_broker_epoch,
+            has_unread,
+            deleted,
+            empty_at_stop,
+            threads: Mutex::new(threads),
+        };
         for log in &logs {
             // What a killed process left in the page cache is not on disk yet.
             if log.durable_end_offset() < log.end_offset() {
@@ -195,6 +224,9 @@ impl LogDirs {
     ) -> Result<Arc<PartitionLog>> {
         let mut online = Vec::with_capacity(self.inner.dirs.len());
         let mut offline = no_directory();
+        let responds = |dir: &LogDir| dir.blocked_ms.load(Ordering::Relaxed) == 0;
+        let has_choice =
+            self.inner.dirs.iter().any(|it| it.dir.offline().is_none() && responds(&it.dir));
         for OpenedDir { dir, .. } in &self.inner.dirs {
             if let Some(log) = dir.logs.lock().get(name) {
                 if log.topic_id() == topic_id {
@@ -202,6 +234,10 @@ impl LogDirs {
                 }
                 let reason = format!("belongs to topic id {}", log.topic_id());
                 return Err(Error::malformed(&log.path(), reason));
+            }
+            // Even looking up a name can hang there.
+            if has_choice && !responds(dir) {
+                continue;
             }
             let path = partition_dir(&dir.path, name);
             let usable = dir.check_online().and_then(|()| ownership::check_usable(&path, topic_id));
@@ -211,10 +247,6 @@ impl LogDirs {
                 Ok(()) => online.push(dir),
                 Err(error) => offline = error,
             }
-        }
-        let responds = |dir: &&Arc<LogDir>| dir.blocked_ms.load(Ordering::Relaxed) == 0;
-        if online.iter().any(responds) {
-            online.retain(responds);
         }
         let preferred = self.inner.mover.moves.work.lock().preferred.remove(name);
         let preferred = online.iter().find(|dir| Some(&dir.path) == preferred.as_ref()).copied();
@@ -247,28 +279,30 @@ impl LogDirs {
         log.abandon();
         let dir = log.dir();
         let _under_way = dir.writes.begin();
-        let mut logs = dir.logs.lock();
-        let is_known = logs.get(log.name()).is_some_and(|known| Arc::ptr_eq(known, log));
+        // Not locked while the disk is used: if that hangs, logs are still created in other directories.
+        let is_known = dir.logs.lock().get(log.name()).is_some_and(|known| Arc::ptr_eq(known, log));
         if !is_known {
             return None;
         }
+        self.inner.deleted.add(log);
         let has_files = log.is_on_disk()
             || log.is_damaged()
             || ownership::find_topic_id(&log.path()) == Some(log.topic_id());
         let target = has_files.then(|| dir.path.join(put_away_name(log.name(), suffix)));
-        if let Some(target) = &target {
-            let moved = match ownership::move_log(&log.path(), target) {
-                // A new name may need room, which only a removal gives.
-                Err(error) if error.is_full() && suffix == "delete" => {
-                    ownership::remove(&log.path())
-                }
-                moved => moved,
-            };
-            if let Err(error) = moved
-                && !error.is_not_found()
-            {
-                dir.fail(error);
+        let moved = match target.as_ref().map(|target| ownership::move_log(&log.path(), target)) {
+            // A new name may need room, which only a removal gives.
+            Some(Err(error)) if error.is_full() && suffix == "delete" => {
+                ownership::remove(&log.path())
             }
+            moved => moved.unwrap_or(Ok(())),
+        };
+        if let Err(error) = moved
+            && !error.is_not_found()
+        {
+            dir.fail(error);
+        }
+        dir.logs.lock().remove(log.name());
+        if has_files {
             dir.chores.add(|chores| {
                 chores.recovery_points = true;
                 chores.high_watermarks = true;
@@ -276,8 +310,6 @@ impl LogDirs {
                 chores.clean_ends = true;
             });
         }
-        logs.remove(log.name());
-        drop(logs);
         dir.outdated.lock().insert(log.name().clone());
         let mut chores = dir.chores.work.lock();
         chores.retention.remove(log.name());
@@ -354,6 +386,9 @@ impl LogDirs {
                 dir.fail(error);
             }
         }
+        if let Some(before) = &self.inner.empty_at_stop {
+            before.write_next(&self.inner.dirs, broker_epoch);
+        }
         drop(settling);
         self.inner.stop_threads();
     }
@@ -361,6 +396,15 @@ impl LogDirs {
     /// The epoch given to the last clean shutdown; NONE after an unclean one.
     pub fn previous_broker_epoch(&self) -> BrokerEpoch {
         self.inner.previous_broker_epoch
+    }
+
+    pub(crate) fn deleted(&self) -> &DeletedReplicas {
+        &self.inner.deleted
+    }
+
+    /// Lists nothing unless the last run ended cleanly.
+    pub(crate) fn empty_at_stop(&self) -> Arc<EmptyAtStop> {
+        self.inner.empty_at_stop.clone().unwrap_or_default()
     }
 
     /// Tells what compaction has done and has to do, and keeps no directory open.
@@ -489,6 +533,9 @@ fn shut_down_dir(dir: &LogDir, broker_epoch: BrokerEpoch) -> Result<()> {
         unsynced.sync(dir)?;
     }
     dir.journal.close(dir)?;
+    if let Err(error) = dir.deleted.write_to(dir) {
+        dir.fail_unless_full(error);
+    }
     logs.iter().for_each(|log| log.on_closed());
     if let Some(manifest) = &mut *dir.manifest.lock() {
         manifest.clean_shutdown = Some(broker_epoch);

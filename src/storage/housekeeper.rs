@@ -31,6 +31,7 @@ const REMOVAL_PAUSE: Duration = Duration::from_millis(200);
 struct Timetable {
     checkpoints: Instant,
     log_starts: Instant,
+    deleted_replicas: Instant,
     cooling: Instant,
     removals: Instant,
 }
@@ -39,7 +40,13 @@ impl Timetable {
     /// Everything.
     fn new() -> Self {
         let now = now();
-        Self { checkpoints: now, log_starts: now, cooling: now, removals: now }
+        Self {
+            checkpoints: now,
+            log_starts: now,
+            deleted_replicas: now,
+            cooling: now,
+            removals: now,
+        }
     }
 }
 
@@ -95,6 +102,8 @@ fn do_chores(
         dir.fail_unless_full(error);
     }
     cool(dir, due);
+    // First: until a deletion is listed, only its directory tells of it.
+    write_deleted_replicas(dir, due);
     remove_doomed(dir, due);
 }
 
@@ -103,6 +112,7 @@ fn next_deadline(chores: &Chores, due: &Timetable) -> Option<Instant> {
     [
         checkpoints.then_some(due.checkpoints),
         chores.log_starts.then_some(due.log_starts),
+        chores.deleted_replicas.then_some(due.deleted_replicas),
         chores.retention.next(),
         chores.flushes.next(),
         chores.snapshots.next(),
@@ -203,6 +213,18 @@ fn write_log_starts(dir: &LogDir, due: &mut Timetable, on_durable: &OnDurable) -
         }
     }
     done
+}
+
+fn write_deleted_replicas(dir: &LogDir, due: &mut Timetable) {
+    if due.deleted_replicas > now() || !std::mem::take(&mut dir.chores.work.lock().deleted_replicas)
+    {
+        return;
+    }
+    if let Err(error) = dir.deleted.write_to(dir) {
+        dir.fail_unless_full(error);
+        dir.chores.work.lock().deleted_replicas = true;
+        due.deleted_replicas = now() + CHECKPOINT_INTERVAL;
+    }
 }
 
 /// Has the flusher sync what `flush.ms` says.

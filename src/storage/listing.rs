@@ -29,6 +29,8 @@ pub(super) struct Listing {
     pub(super) lost: Vec<FoundLog>,
     /// Copies of logs that were being moved here.
     pub(super) futures: Vec<PathBuf>,
+    /// Logs in `-delete` directories.
+    pub(super) deleted: Vec<TopicIdPartition>,
 }
 
 pub(super) struct Lister<'a> {
@@ -51,7 +53,7 @@ impl Lister<'_> {
     pub(super) fn list(&self) -> Result<Listing> {
         let (mut listing, mut names, mut strays) = (Listing::default(), Vec::new(), Vec::new());
         // After a crash, the manifest may list logs that were deleted just before.
-        let mut deleted = BTreeSet::new();
+        let mut deleted = BTreeSet::<(TopicPartition, TopicId)>::new();
         for path in Contents::list(&self.dir.path)?.foreign.into_iter().filter(|it| it.is_dir()) {
             let file_name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
             if let Some(name) = TopicPartition::parse(file_name) {
@@ -69,6 +71,11 @@ impl Lister<'_> {
         }
         if let Some(first) = strays.first() {
             tracing::warn!(count = strays.len(), first = %first.display(), "{SET_ASIDE}");
+        }
+        for (name, topic_id) in &deleted {
+            listing
+                .deleted
+                .push(TopicIdPartition { topic_id: *topic_id, partition: name.partition });
         }
         let is_deleted = |name: &TopicPartition| {
             let entry = self.expected.find_entry(name).filter(|_| !self.expected.is_complete());

@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
+use super::absent::DeletedReplicas;
 use super::checkpoint::{OffsetMap, format_offsets};
 use super::compaction::Compaction;
 use super::config::OnTrouble;
@@ -81,6 +82,10 @@ pub(super) struct LogDir {
     /// Partitions that are gone, while checkpoints still say something of them. Before one of the same name is made,
     /// they are written anew.
     pub(super) outdated: Mutex<BTreeSet<TopicPartition>>,
+    /// Of the whole broker.
+    pub(super) deleted: Arc<DeletedReplicas>,
+    /// Of the copy of that list in this directory. Held while it is written.
+    pub(super) deleted_generation: Mutex<u64>,
     /// One writer of a checkpoint at a time.
     pub(super) manifest: Mutex<Option<ManifestWriter>>,
     /// Links lead from here to another file system, which `syncfs` does not cover.
@@ -174,6 +179,7 @@ pub(super) struct Chores {
     /// When which log writes a producer snapshot, because producers have expired.
     pub(super) snapshots: Agenda<TopicPartition, Instant>,
     pub(super) clean_ends: bool,
+    pub(super) deleted_replicas: bool,
     pub(super) stopping: bool,
 }
 
@@ -217,6 +223,8 @@ impl LogDir {
             chores: Queue::default(),
             compaction: Arc::clone(compaction),
             outdated: Mutex::default(),
+            deleted: Arc::default(),
+            deleted_generation: Mutex::default(),
             manifest: Mutex::default(),
             spans_devices: AtomicBool::new(false),
             high_watermarks_moved: AtomicBool::new(false),
@@ -228,6 +236,10 @@ impl LogDir {
 
     pub(super) fn with_journal(self, size_max: u64) -> Self {
         Self { journal: Journal::new(size_max), ..self }
+    }
+
+    pub(super) fn with_deleted(self, deleted: &Arc<DeletedReplicas>) -> Self {
+        Self { deleted: Arc::clone(deleted), ..self }
     }
 
     pub(super) fn durability_of(&self, config: &TopicSettings) -> Durability {

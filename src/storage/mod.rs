@@ -9,6 +9,7 @@
 
 #[cfg(test)]
 mod tests;
+mod absent;
 mod checkpoint;
 mod compaction;
 mod config;
@@ -52,6 +53,7 @@ mod syncer;
 mod transactions;
 
 
+pub(crate) use absent::EmptyAtStop;
 pub use compaction::{CompactionConfig, CompactionFigures};
 pub use config::{OnTrouble, StorageConfig};
 pub(crate) use copied_dir::CopiedLogDir;

@@ -31,7 +31,7 @@ use crate::metadata::MetadataImage;
 use crate::metadata::{RegisterBrokerRecord, partition_limit, supported_features};
 use crate::net::Identity;
 use crate::protocol::ErrorCode;
-use crate::types::{BrokerEpoch, Endpoints, time};
+use crate::types::{BrokerEpoch, DirectoryId, Endpoints, time};
 
 /// How long one registration may take before it is sent again.
 const REGISTER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -195,13 +195,19 @@ impl Lifecycle {
         self.signals.set_phase(Phase::Registering { refused: None });
         let mut complaint = Complaint::default();
         let mut stop = self.signals.stop.subscribe();
+        // The controller counts a directory that a new incarnation lacks as lost, but not one that it drops afterwards.
+        let mut retired = self.offline.retired_directory_ids(self.accepts_lost_dirs);
         loop {
             let answer = tokio::select! {
                 biased; // A broker that stops needs no registration.
                 _ = stop.wait_for(|stop| *stop) => return None,
-                answer = self.control.submit(self.registration(), REGISTER_TIMEOUT) => answer,
+                answer = self.control.submit(self.registration(&retired), REGISTER_TIMEOUT) => answer,
             };
             let pause = match answer {
+                Ok(Ok(ControllerReply::RegisterBroker { .. })) if !retired.is_empty() => {
+                    retired.clear();
+                    continue;
+                }
                 Ok(Ok(ControllerReply::RegisterBroker { broker_epoch })) => {
                     self.identity.set_broker_epoch(broker_epoch);
                     info!(%broker_epoch, "registered");
@@ -232,9 +238,10 @@ impl Lifecycle {
         }
     }
 
-    fn registration(&self) -> ControllerCall {
+    fn registration(&self, retired: &[DirectoryId]) -> ControllerCall {
         let identity = &self.identity;
-        let (directory_ids, unread_dirs) = self.offline.directory_ids();
+        let (mut directory_ids, unread_dirs) = self.offline.directory_ids();
+        directory_ids.extend(retired);
         let mut registration = RegisterBrokerRecord {
             node_id: identity.node_id,
             incarnation: identity.incarnation,

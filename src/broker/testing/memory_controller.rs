@@ -64,6 +64,18 @@ impl MemoryController {
         self.images.send_replace(Arc::new(image));
     }
 
+    /// Goes back to older metadata while no broker runs, and fences these brokers in order.
+    pub(in crate::broker) fn restore(&self, image: &Arc<MetadataImage>, silent: &[NodeId]) {
+        self.liveness.lock().on_elected(image, time::now().duration_since(self.started));
+        self.images.send_replace(image.clone());
+        for &node_id in silent {
+            let broker_epoch = image.broker(node_id).expect("registered").broker_epoch;
+            let cause = "its session expired".to_owned();
+            let fenced = self.decide(&DecisionRequest::Fence { node_id, broker_epoch, cause });
+            fenced.expect("fencing is not refused");
+        }
+    }
+
     pub(in crate::broker) fn lose_answers(&self, count: u32) {
         self.answers_to_lose.store(count, Ordering::Relaxed);
     }

@@ -17,8 +17,8 @@ use super::super::ownership::Contents;
 use super::super::segment::{Segment, base_offset, file_name};
 use super::super::{AppendError, Error, ReadError, Result};
 use super::{PARTITION_METADATA, PartitionLog, Writer};
-use crate::types::Offset;
 use crate::types::time::{now, wall_ms};
+use crate::types::{LeaderEpoch, Offset};
 
 /// In the directory of a partition that is being repaired.
 pub(in super::super) const REPAIR_MARK: &str = "kontiki-repair";
@@ -193,6 +193,18 @@ impl PartitionLog {
             }
             None => {}
         }
+    }
+
+    /// The log stands for one that was deleted when it ended here. Writes no mark: each start finds that out again.
+    pub(in super::super) fn on_found_deleted(&self, epoch: LeaderEpoch, end: Offset) {
+        self.entry_state.lock().deleted_at = Some((epoch, end));
+        let segment = self.segments.load().last().map_or(0, |last| last.base_offset);
+        let reason = "this broker deleted the replica, and older metadata lists it again; \
+                      other brokers may have its records in -stray directories";
+        let mut health = self.health.lock();
+        *health = Health::Damaged(Damage { from: segment, segment, reason: reason.to_owned() });
+        self.dir().damages.found.fetch_add(1, Ordering::Relaxed);
+        self.publish_health(true);
     }
 
     fn on_damaged(&self, damage: Damage) {

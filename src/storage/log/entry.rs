@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use super::super::manifest::{Derived, LogEntry, Offsets};
 use super::super::{Result, fs};
 use super::PartitionLog;
-use crate::types::Offset;
+use crate::types::{LeaderEpoch, Offset};
 
 /// The parts of the entry that the log keeps nowhere else. No other lock is taken while this one is held.
 #[derive(Debug, Default, Clone)]
@@ -16,6 +16,8 @@ pub(super) struct EntryState {
     pub(super) frozen: Option<Box<LogEntry>>,
     /// The end offset of a log that was closed cleanly.
     pub(super) closed_at: Option<Offset>,
+    /// While the log stands for a deleted one: the last leader epoch and the end offset of that.
+    pub(super) deleted_at: Option<(LeaderEpoch, Offset)>,
     pub(super) is_repairing: bool,
     is_compacting: bool,
     pub(super) snapshots: BTreeMap<Offset, u32>,
@@ -79,7 +81,7 @@ impl PartitionLog {
 
     pub(super) fn thaw_entry(&self, is_repairing: bool) {
         let mut state = self.entry_state.lock();
-        (state.frozen, state.is_repairing) = (None, is_repairing);
+        (state.frozen, state.deleted_at, state.is_repairing) = (None, None, is_repairing);
     }
 
     /// Takes the segments out of the manifest before the cleaner replaces one.

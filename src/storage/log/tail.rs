@@ -19,9 +19,12 @@ impl PartitionLog {
         epochs.entries()[count.saturating_sub(count_max)..count].to_vec()
     }
 
-    /// The last leader epoch and the end offset of a log that was closed cleanly and has lost records since.
+    /// The last leader epoch and the end offset of a log that was closed cleanly, or deleted, and has lost records since.
     pub(crate) fn end_before_damage(&self) -> Option<(LeaderEpoch, Offset)> {
         let state = self.entry_state.lock();
+        if state.deleted_at.is_some() {
+            return state.deleted_at;
+        }
         let entry = state.frozen.as_ref().filter(|entry| entry.is_closed)?;
         let (epochs, end) = (&entry.derived.as_ref()?.leader_epochs, entry.offsets.recovery_point);
         epochs.iter().rfind(|(_, first)| *first < end).map(|(epoch, _)| (*epoch, end))

@@ -1,5 +1,5 @@
-/* Preloaded into a node. Reads and writes under a directory named bad-disk hang for as long as
- * the file hang-reads or hang-writes exists in the working directory. */
+/* Preloaded into a node. Reads, writes and renames under a directory named bad-disk hang for as long as
+ * the file hang-reads, hang-writes or hang-renames exists in the working directory. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <stdio.h>
@@ -23,4 +23,9 @@ ssize_t pwrite64(int fd, const void *bytes, size_t size, off64_t position) {
 ssize_t pread64(int fd, void *bytes, size_t size, off64_t position) {
     hang(fd, "hang-reads");
     return REAL(pread64)(fd, bytes, size, position);
+}
+
+int rename(const char *from, const char *to) {
+    while (strstr(from, "bad-disk/") && access("hang-renames", F_OK) == 0) usleep(20000);
+    return REAL(rename)(from, to);
 }

@@ -119,3 +119,26 @@ async fn hung_writes_do_not_stall_other_log_directories() {
 async fn hung_reads_do_not_stall_other_log_directories() {
     other_directories_are_served("hang-reads").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hung_deletion_does_not_keep_the_broker_from_applying_metadata() {
+    let mut server = Server::new("log.dirs=bad-disk,good-disk");
+    fs::write(server.path("hang.c"), include_str!("hang.c")).expect("written");
+    server.launch("cc -shared -fPIC -o hang.so hang.c -ldl; export LD_PRELOAD=./hang.so");
+    server.ready().await;
+    server.create_topic("old", 2).await;
+    write(std::slice::from_ref(&server), &[("old", 0), ("old", 1)], 0).await;
+    let hung = [0, 1].into_iter().find(|it| server.path(&format!("bad-disk/old-{it}")).exists());
+    let hung = hung.expect("each directory has a partition");
+
+    fs::write(server.path("hang-renames"), "").expect("written");
+    server.client().await.admin().delete_topic("old").await.expect("deleted");
+    server.create_topic("old", 2).await;
+    server.create_topic("new", 2).await;
+    write(std::slice::from_ref(&server), &[("new", 0), ("new", 1), ("old", 1 - hung)], 0).await;
+    assert!(server.log().contains("log directory does not respond"));
+
+    fs::remove_file(server.path("hang-renames")).expect("removed");
+    write(std::slice::from_ref(&server), &[("old", hung)], 0).await;
+    server.stop(Signal::TERM).await;
+}

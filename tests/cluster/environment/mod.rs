@@ -7,6 +7,7 @@ mod connections;
 mod dynamic_configs;
 mod hung_disk;
 mod quotas;
+mod retired_disk;
 mod server;
 mod signals;
 mod static_configs;

@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::harness::kafka::Connection;
-use crate::harness::{Ports, eventually, request};
+use crate::harness::{Ports, eventually, kontiki, request};
 
 pub(super) const CLIENTS: u16 = 0;
 pub(super) const PEERS: u16 = 1;
@@ -61,7 +61,7 @@ impl Server {
     pub(super) fn launch(&mut self, prelude: &str) {
         let mut command = Command::new("sh");
         command.args(["-ec", &format!("{prelude}\nexec \"$@\""), "sh"]);
-        command.args([env!("CARGO_BIN_EXE_kontiki"), "server", "--exit-with-parent"]);
+        command.arg(kontiki().get_program()).args(["server", "--exit-with-parent"]);
         command.args(self.settings.iter().flat_map(|setting| ["--set", setting]));
         command.current_dir(self.path("")).env_remove("RUST_LOG").stdin(Stdio::piped());
         command.stderr(File::create(self.path("log")).expect("created"));
@@ -88,6 +88,11 @@ impl Server {
         });
         assert_eq!(status.await.code(), Some(0));
         assert!(!self.log().contains(" ERROR ") && !self.log().contains("panicked"));
+    }
+
+    pub(super) fn kill(&mut self) {
+        let mut child = self.child.take().expect("launched");
+        child.kill().and_then(|()| child.wait()).expect("our own child");
     }
 
     pub(super) fn address(&self, port: u16) -> String {

@@ -5,5 +5,6 @@ mod controller_defaults;
 mod deployment;
 mod endpoints;
 mod health;
+mod older_metadata;
 mod roles;
 mod two_sides;

@@ -1,0 +1,165 @@
+//! The lists of deleted and of empty replicas, across crashes, clean stops and changes of the log directories.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+
+use super::deleted::{DeletedList, ENTRIES_MAX};
+use super::{DELETED, EMPTY, EmptyAtStop};
+use crate::codec::testing::Golden;
+use crate::metadata::PartitionImage;
+use crate::metadata::config::{Durability, TopicConfig};
+use crate::metadata::test_support::{image_with_brokers, nodes, partition};
+use crate::record::Compression;
+use crate::storage::tests::test_support::{TOPIC_ID, append, batch, name, wait_until};
+use crate::storage::{LogDirs, OnDurable, PartitionLog, StorageConfig};
+use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, TopicIdPartition};
+
+const ME: NodeId = NodeId(1);
+
+fn config(root: &Path, names: &[&str]) -> StorageConfig {
+    let dirs = names.iter().map(|name| root.join(name)).collect();
+    StorageConfig { dirs, ..StorageConfig::test_min(root, Durability::Fsync) }
+}
+
+fn open_with(config: &StorageConfig) -> LogDirs {
+    let on_durable: OnDurable = Arc::new(|_| {});
+    LogDirs::open_for_broker(config, &on_durable, true, 0).unwrap().0
+}
+
+fn open(root: &Path, names: &[&str]) -> LogDirs {
+    open_with(&config(root, names))
+}
+
+/// The log of partition `number`. A new one goes to the first directory.
+fn log(dirs: &LogDirs, number: i32, records: usize) -> Arc<PartitionLog> {
+    dirs.prefer(name("t", number), &dirs.online()[0]).unwrap();
+    let config = Arc::new(TopicConfig { retention_ms: -1, ..TopicConfig::default() });
+    let log = dirs.create(&name("t", number), TOPIC_ID, config).unwrap();
+    for _ in 0..records {
+        append(&log, 3, batch(Compression::None, &[(1_000, 10)])).unwrap();
+    }
+    log
+}
+
+fn id(partition: i32) -> TopicIdPartition {
+    TopicIdPartition { topic_id: TOPIC_ID, partition }
+}
+
+/// Whether the log is damaged once metadata lists it as complete.
+fn is_lost(dirs: &LogDirs, log: &PartitionLog) -> bool {
+    dirs.deleted().check(log, &partition(&[1]), ME);
+    log.is_damaged()
+}
+
+#[test]
+fn the_lists_match_their_golden_bytes() {
+    let golden = Golden::new("absent-replicas").with::<DeletedList>("DeletedList");
+    golden.with::<EmptyAtStop>("EmptyAtStop").check();
+}
+
+#[test]
+fn a_deletion_is_remembered_after_a_crash_without_the_directory_that_held_the_replica() {
+    let root = tempfile::tempdir().unwrap();
+    let dirs = open(root.path(), &["a", "b"]);
+    dirs.delete(&log(&dirs, 0, 2));
+    dirs.delete(&log(&dirs, 1, 0));
+    dirs.set_aside(&log(&dirs, 2, 1));
+    wait_until("the other directory has the list", || {
+        let list = fs::read(root.path().join("b").join(DELETED)).unwrap_or_default();
+        list.windows(16).filter(|bytes| *bytes == TOPIC_ID.0).count() == 3
+    });
+    drop(dirs);
+    for _ in 0..2 {
+        let dirs = open(root.path(), &["b"]);
+        let logs = [0, 1, 2, 3].map(|number| log(&dirs, number, 0));
+        assert_eq!(logs.each_ref().map(|log| is_lost(&dirs, log)), [true, true, true, false]);
+        assert_eq!(logs[0].end_before_damage(), Some((LeaderEpoch(3), 2)));
+        assert_eq!(dirs.offline_logs().iter().filter(|log| log.lossy).count(), 3);
+        dirs.shut_down(BrokerEpoch(7));
+    }
+}
+
+#[test]
+fn a_deletion_that_a_crash_kept_from_the_list_is_found_by_its_directory() {
+    let root = tempfile::tempdir().unwrap();
+    let dirs = open(root.path(), &["a"]);
+    dirs.delete(&log(&dirs, 0, 2));
+    dirs.shut_down(BrokerEpoch(7));
+    drop(dirs);
+    fs::remove_file(root.path().join("a").join(DELETED)).unwrap();
+    let dirs = open(root.path(), &["a"]);
+    assert!(is_lost(&dirs, &log(&dirs, 0, 0)));
+}
+
+#[test]
+fn a_replica_that_moves_back_counts_once_it_has_what_it_had() {
+    let moving = PartitionImage { isr: nodes(&[2]), adding: nodes(&[1]), ..partition(&[2, 1]) };
+    for (had, copied, lost) in [(0, 0, false), (2, 0, true), (2, 1, true), (2, 2, false)] {
+        let root = tempfile::tempdir().unwrap();
+        let dirs = open(root.path(), &["a"]);
+        dirs.delete(&log(&dirs, 0, had));
+        assert!(!dirs.deleted().check(&log(&dirs, 0, 0), &moving, ME));
+        log(&dirs, 0, copied);
+        dirs.shut_down(BrokerEpoch(7));
+        drop(dirs);
+        let dirs = open(root.path(), &["a"]);
+        let log = log(&dirs, 0, 0);
+        assert_eq!(is_lost(&dirs, &log), lost, "{had} {copied}");
+        log.accept_loss().unwrap();
+        assert_eq!((log.is_damaged(), log.end_offset()), (false, copied as i64));
+    }
+}
+
+#[test]
+fn the_oldest_deletions_make_room_for_new_ones() {
+    let (mut list, last) = (DeletedList::default(), i32::try_from(ENTRIES_MAX).unwrap());
+    (0..=last).rev().for_each(|number| list.add(id(number), (LeaderEpoch(0), 1)));
+    assert_eq!(list.replicas.len(), ENTRIES_MAX / 10 * 9 + 1);
+    assert!(list.replicas.contains_key(&id(0)) && !list.replicas.contains_key(&id(last)));
+}
+
+/// Directory `a` has an empty replica and one with `records`. Returns its id.
+fn stop_cleanly(root: &Path, records: usize) -> crate::types::DirectoryId {
+    let dirs = open(root, &["a", "b"]);
+    log(&dirs, 0, 0);
+    log(&dirs, 1, records);
+    dirs.shut_down(BrokerEpoch(7));
+    dirs.ids().0[0]
+}
+
+#[test]
+fn a_clean_stop_lists_what_holds_no_record() {
+    for records in [0, 1] {
+        let root = tempfile::tempdir().unwrap();
+        let a = stop_cleanly(root.path(), records);
+        // A run without a registration changes nothing.
+        open(root.path(), &["b"]).shut_down(BrokerEpoch(7));
+        let dirs = open(root.path(), &["b"]);
+        let empty = dirs.empty_at_stop();
+        assert_eq!(empty.dirs.contains(&a), records == 0);
+        let expected = if records == 0 { vec![id(0), id(1)] } else { vec![id(0)] };
+        assert_eq!(empty.replicas, BTreeSet::from_iter(expected));
+    }
+}
+
+#[test]
+fn the_list_of_an_earlier_run_is_not_believed() {
+    let root = tempfile::tempdir().unwrap();
+    let (root, path) = (root.path(), root.path().join("b").join(EMPTY));
+    let is_believed = |config| *open_with(&config).empty_at_stop() != EmptyAtStop::default();
+    stop_cleanly(root, 0);
+    assert!(is_believed(config(root, &["b"])));
+    assert!(!is_believed(config(root, &["b"])), "after a crash");
+
+    stop_cleanly(root, 0);
+    let metadata = Arc::new(image_with_brokers(1));
+    assert!(!is_believed(StorageConfig { metadata, ..config(root, &["b"]) }), "it ran elsewhere");
+
+    stop_cleanly(root, 0);
+    let kept = fs::read(&path).unwrap();
+    open(root, &["a", "b"]).shut_down(BrokerEpoch(9));
+    fs::write(&path, kept).unwrap();
+    assert!(!is_believed(config(root, &["b"])), "an earlier release ran since");
+}
