@@ -47,6 +47,11 @@ pub mod server;
 pub mod checker;
 #[cfg(not(all(test, feature = "lower-layers")))]
 pub mod config;
+#[cfg(feature = "simulation")]
+#[doc(hidden)]
+pub mod model;
+#[cfg(not(any(feature = "simulation", all(test, feature = "lower-layers"))))]
+mod model;
 #[cfg(not(all(test, feature = "lower-layers")))]
 pub mod telemetry;
 

@@ -1,0 +1,192 @@
+//! Draws the steps of a run from its seed.
+//!
+//! Most steps aim at one partition, the focus, and most faults at its replicas: bugs need several things to happen to the
+//! same log. A fault lasts for a drawn number of steps. The generator never gives up data on purpose: it wipes or loses a
+//! node only while every partition has another replica in sync.
+
+mod faults;
+#[cfg(test)]
+mod generator_test;
+mod operations;
+mod writes;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use super::facts::Facts;
+use super::reference::Model;
+use super::setup::Setup;
+use super::step::{Ending, Fault, FaultKind, Op, OpKind, Partition, Step, Transaction};
+use crate::types::NodeId;
+use crate::types::random::Seeded;
+
+/// The source of steps. The same seed and the same answers of the cluster give the same steps.
+#[derive(Debug)]
+pub struct Generator {
+    setup: Setup,
+    random: Seeded,
+    /// Steps that were drawn together with an earlier one.
+    queue: VecDeque<Step>,
+    /// The faults that last, each with the number of draws until it is healed.
+    active: Vec<(Fault, usize)>,
+    focus: Option<Partition>,
+    /// The last number that was given to a record, a transaction or a committed offset.
+    counter: u64,
+    /// Keys below it are not written any more, so that their last records and tombstones decide.
+    key_floor: u32,
+    /// By producer.
+    open: BTreeMap<u32, Transaction>,
+    drained: BTreeSet<NodeId>,
+    removed_voters: BTreeSet<NodeId>,
+    /// Brokers that are lost, or that a decommission has named.
+    leaving: BTreeSet<NodeId>,
+    /// Lost, and not yet decommissioned by the end of a round.
+    lost: BTreeSet<NodeId>,
+    /// Lost at any time.
+    gone: BTreeSet<NodeId>,
+    has_backup: bool,
+    has_throttled: bool,
+    /// The number of draws so far.
+    draws: usize,
+}
+
+/// The first draws are writes, so that faults and operations find records.
+const WARM_UP: usize = 6;
+
+impl Generator {
+    /// A generator at the start of its run.
+    pub fn new(setup: &Setup) -> Self {
+        Self {
+            setup: setup.clone(),
+            random: Seeded(setup.seed ^ 0x7374_6570),
+            queue: VecDeque::new(),
+            active: Vec::new(),
+            focus: None,
+            counter: 0,
+            key_floor: 0,
+            open: BTreeMap::new(),
+            drained: BTreeSet::new(),
+            removed_voters: BTreeSet::new(),
+            leaving: BTreeSet::new(),
+            lost: BTreeSet::new(),
+            gone: BTreeSet::new(),
+            has_backup: false,
+            has_throttled: false,
+            draws: 0,
+        }
+    }
+
+    /// The next step. The model must have the end of the step before.
+    pub fn next(&mut self, model: &Model, facts: &Facts) -> Step {
+        loop {
+            if let Some(step) = self.queue.pop_front() {
+                return step;
+            }
+            self.draw(model, facts);
+        }
+    }
+
+    /// The steps that end a round: they heal every fault and let everything finish. The driver repeats each until its
+    /// outcome is `Ok`. Further rounds may follow.
+    pub fn wind_down(&mut self, model: &Model) -> Vec<Step> {
+        let is_heal = |step: &Step| matches!(step, Step::Heal(fault) if model.is_active(fault));
+        let mut steps: Vec<Step> = self.queue.drain(..).filter(is_heal).collect();
+        let active = self.active.drain(..).rev().map(|(fault, _)| Step::Heal(fault));
+        steps.extend(active.filter(is_heal));
+        // The other nodes must be there when one gets ready.
+        steps.sort_by_key(|step| !matches!(step, Step::Heal(fault) if fault.kind.keeps_running()));
+
+        let mut ops = Vec::new();
+        ops.extend(std::mem::take(&mut self.drained).into_iter().map(Op::Undrain));
+        ops.extend(std::mem::take(&mut self.removed_voters).into_iter().map(Op::AddVoter));
+        ops.extend(std::mem::take(&mut self.has_throttled).then_some(Op::Unthrottle));
+        if !self.lost.is_empty() {
+            let brokers = self.lost.iter().copied().collect();
+            ops.extend([Op::CancelOperation, Op::Decommission { brokers, throttle: None }]);
+            self.lost.clear();
+        }
+        self.open.clear();
+        let unended = model.unended_transactions().into_iter();
+        ops.extend(
+            unended.map(|transaction| Op::EndTransaction { transaction, ending: Ending::Fence }),
+        );
+        ops.extend(model.unsettled_topics());
+        steps.extend(ops.into_iter().map(Step::Do));
+        steps
+    }
+
+    /// Queues at least one step, or changes what the next draw does.
+    fn draw(&mut self, model: &Model, facts: &Facts) {
+        self.draws += 1;
+        self.active.iter_mut().for_each(|(_, left)| *left = left.saturating_sub(1));
+        if let Some(due) = self.active.iter().position(|(_, left)| *left == 0) {
+            return self.heal(due, facts);
+        }
+        let partitions = model.partitions();
+        let unsettled = model.unsettled_topics();
+        if !unsettled.is_empty() && (partitions.is_empty() || self.one_in(3)) {
+            return self.queue.extend(unsettled.into_iter().map(Step::Do));
+        }
+        if self.focus.as_ref().is_none_or(|it| !partitions.contains(it)) {
+            self.focus = partitions.first().cloned();
+        } else if self.active.is_empty() && self.one_in(40) {
+            self.focus = self.pick(&partitions);
+        }
+        let Some(focus) = self.focus.clone() else { return self.draw_topic(model) };
+        if self.draws <= WARM_UP {
+            let is_bulky = self.setup.stressed_ops.contains(&OpKind::BulkWrite);
+            let kind = if is_bulky { OpKind::BulkWrite } else { OpKind::Write };
+            return self.draw_write(kind, model, focus);
+        }
+        if self.one_in(if self.active.is_empty() { 4 } else { 8 }) {
+            if let Some(kind) = self.pick(&self.setup.faults.clone()) {
+                self.draw_fault(kind, model, facts, &focus);
+            }
+        } else if self.one_in(6) {
+            let ms = self.among(&[20, 150, 150, 400, 900]);
+            self.queue.push_back(Step::WaitMs(ms));
+        } else {
+            let other = self.pick(&partitions).filter(|_| self.one_in(5));
+            let kind = self.among(&self.setup.ops.clone());
+            self.draw_op(kind, model, facts, other.unwrap_or(focus));
+        }
+    }
+
+    fn push(&mut self, op: Op) {
+        self.queue.push_back(Step::Do(op));
+    }
+
+    fn can(&self, kind: OpKind) -> bool {
+        self.setup.capabilities.ops.contains(&kind)
+    }
+
+    fn stresses(&self, kind: FaultKind) -> bool {
+        self.setup.stressed_faults.contains(&kind)
+    }
+
+    fn number(&mut self) -> u64 {
+        self.counter += 1;
+        self.counter
+    }
+
+    fn one_in(&mut self, sides: usize) -> bool {
+        self.random.below(sides) == 0
+    }
+
+    fn pick<T: Clone>(&mut self, choices: &[T]) -> Option<T> {
+        choices.get(self.random.below(choices.len())).cloned()
+    }
+
+    /// `choices` is not empty.
+    fn among<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.random.below(choices.len())]
+    }
+
+    /// Up to `count` of them, in a drawn order.
+    fn several(&mut self, mut choices: Vec<NodeId>, count: usize) -> Vec<NodeId> {
+        let mut chosen = Vec::new();
+        while chosen.len() < count && !choices.is_empty() {
+            chosen.push(choices.swap_remove(self.random.below(choices.len())));
+        }
+        chosen
+    }
+}

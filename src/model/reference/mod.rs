@@ -1,0 +1,358 @@
+//! The reference model: what was done, with which outcome, and what the cluster therefore owes its clients.
+//!
+//! A step counts as `Unknown` from its `begin`. What is unknown may have happened or may still happen, until a replica
+//! shows that it did; from then on all replicas must agree.
+
+mod cluster;
+mod history;
+#[cfg(test)]
+mod reference_test;
+mod replica;
+mod topics;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use self::history::History;
+use self::topics::Topic;
+use super::coverage::Coverage;
+use super::finding::{Anomaly, Finding};
+use super::setup::Setup;
+use super::step::{
+    Ending, Fault, FaultKind, Op, OpKind, Outcome, Partition, Record, Retention, Step, Transaction,
+    Write,
+};
+use crate::types::{NodeId, Offset};
+
+/// What one cluster must contain.
+#[derive(Debug, Clone)]
+pub struct Model {
+    setup: Setup,
+    topics: BTreeMap<String, Topic>,
+    logs: BTreeMap<Partition, Log>,
+    /// The records of deleted topics, and whether a late request may still write them.
+    deleted: BTreeMap<u64, bool>,
+    transactions: BTreeMap<Transaction, TransactionState>,
+    /// Every value of the brokers' default that may be in force.
+    default_retentions: Vec<Retention>,
+    /// Brokers that a decommission has named.
+    leaving: BTreeSet<NodeId>,
+    drained: BTreeSet<NodeId>,
+    active: Vec<Fault>,
+    last_op: Option<OpKind>,
+    /// Older metadata was put back.
+    is_rolled_back: bool,
+    /// What was found while steps were recorded.
+    findings: Vec<Finding>,
+    history: History,
+    coverage: Coverage,
+}
+
+/// One partition of the present topic of its name.
+#[derive(Debug, Clone, Default)]
+struct Log {
+    /// By record id.
+    entries: BTreeMap<u64, Entry>,
+    /// The record that each offset is known to hold.
+    owners: BTreeMap<Offset, u64>,
+    /// The highest acknowledged trim.
+    trimmed: Offset,
+    /// The highest trim that may have happened.
+    trimmed_max: Offset,
+    /// By group, in the order of the steps.
+    commits: BTreeMap<String, Vec<Commit>>,
+}
+
+#[derive(Debug, Clone)]
+struct Entry {
+    record: Record,
+    transaction: Option<Transaction>,
+    outcome: Outcome,
+    /// From its acknowledgement, or from a replica that served it.
+    offset: Option<Offset>,
+    is_old: bool,
+    may_repeat: bool,
+    /// A clean stop of all nodes has put it on disk. It matters under `page-cache` only.
+    is_synced: bool,
+}
+
+#[derive(Debug, Clone)]
+struct Commit {
+    offset: Offset,
+    within: Option<Transaction>,
+    outcome: Outcome,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Fate {
+    /// No commit was asked for, or it was refused.
+    NotCommitted,
+    /// The outcome of the commit is unknown, and no replica has shown it yet.
+    Undecided,
+    Committed,
+}
+
+#[derive(Debug, Clone)]
+struct TransactionState {
+    fate: Fate,
+    /// One of its steps was not `Ok`.
+    is_spoiled: bool,
+    /// The coordinator has confirmed its end.
+    has_ended: bool,
+}
+
+impl Model {
+    /// The model of an empty cluster.
+    pub fn new(setup: &Setup) -> Self {
+        Self {
+            setup: setup.clone(),
+            topics: BTreeMap::new(),
+            logs: BTreeMap::new(),
+            deleted: BTreeMap::new(),
+            transactions: BTreeMap::new(),
+            default_retentions: vec![setup.default_retention],
+            leaving: BTreeSet::new(),
+            drained: BTreeSet::new(),
+            active: Vec::new(),
+            last_op: None,
+            is_rolled_back: false,
+            findings: Vec::new(),
+            history: History::default(),
+            coverage: Coverage::default(),
+        }
+    }
+
+    /// The time since the start of the run, for the steps that follow.
+    pub fn set_time_ms(&mut self, now_ms: u64) {
+        self.history.now_ms = now_ms;
+    }
+
+    /// Call it before anything is sent. A step that is repeated begins again.
+    pub fn begin(&mut self, step: &Step) {
+        self.history.begin(step);
+        match step {
+            Step::Do(op) => {
+                self.active.iter().for_each(|fault| self.coverage.meet(op.kind(), fault.kind));
+                self.last_op = Some(op.kind());
+                self.begin_op(op);
+            }
+            Step::Break(fault) => {
+                self.last_op.into_iter().for_each(|op| self.coverage.meet(op, fault.kind));
+                self.active.push(fault.clone());
+            }
+            Step::Heal(_) | Step::WaitMs(_) | Step::Settle => {}
+        }
+    }
+
+    /// Call it when the driver stops waiting for the step.
+    pub fn end(&mut self, step: &Step, outcome: Outcome) {
+        self.history.end(step, outcome);
+        match step {
+            Step::Do(op) => self.end_op(op, outcome),
+            Step::Break(fault) if fault.kind == FaultKind::StopAll && outcome == Outcome::Ok => {
+                let entries = self.logs.values_mut().flat_map(|log| log.entries.values_mut());
+                entries.for_each(|entry| entry.is_synced = entry.offset.is_some());
+            }
+            Step::Break(fault) if fault.kind == FaultKind::OldMetadata => self.on_metadata_copied(),
+            Step::Break(fault) => self.forget_page_cache(fault.kind),
+            Step::Heal(fault) => {
+                self.active.retain(|it| it != fault);
+                self.is_rolled_back |= fault.kind == FaultKind::OldMetadata;
+                // A failing disk loses what was written while it failed.
+                self.forget_page_cache(fault.kind);
+            }
+            Step::WaitMs(_) | Step::Settle => {}
+        }
+    }
+
+    /// The batch was acknowledged at this offset. Call it between `begin` and `end`.
+    pub fn acknowledge(&mut self, write: &Write, base_offset: Offset) {
+        self.note(Some(&write.partition), &format!("at offset {base_offset}"));
+        let Some(log) = self.logs.get_mut(&write.partition) else { return };
+        // Kafka answers some duplicates without their offset.
+        for (offset, record) in (base_offset..).zip(&write.records).filter(|_| base_offset >= 0) {
+            log.entries.entry(record.id).and_modify(|entry| entry.offset = Some(offset));
+            if let Some(other) = log.owners.insert(offset, record.id).filter(|it| *it != record.id)
+            {
+                let text =
+                    format!("offset {offset} was acknowledged for #{other} and for #{}", record.id);
+                self.findings.push(Finding::new(
+                    Anomaly::OffsetReused,
+                    Some(&write.partition),
+                    text,
+                ));
+            }
+        }
+    }
+
+    /// The batch was sent again when its producer may have expired, so the log may have it twice.
+    pub fn allow_duplicates(&mut self, write: &Write) {
+        self.update_entries(write, |entry| entry.may_repeat = true);
+    }
+
+    /// The records below `offset` were to be deleted. Call it between `begin` and `end`.
+    pub fn trim(&mut self, partition: &Partition, offset: Offset, outcome: Outcome) {
+        self.note(Some(partition), &format!("to offset {offset}"));
+        let Some(log) = self.logs.get_mut(partition) else { return };
+        if outcome != Outcome::Refused {
+            log.trimmed_max = log.trimmed_max.max(offset);
+        }
+        if outcome == Outcome::Ok {
+            log.trimmed = log.trimmed.max(offset);
+        }
+    }
+
+    /// Adds a remark to the history: to the step that is under way, or as a line of its own.
+    pub fn note(&mut self, partition: Option<&Partition>, text: &str) {
+        self.history.note(partition, text);
+    }
+
+    /// What was found while steps were recorded, since the last call.
+    pub fn take_findings(&mut self) -> Vec<Finding> {
+        std::mem::take(&mut self.findings)
+    }
+
+    /// The pairs of operation and fault that have met.
+    pub fn coverage(&self) -> &Coverage {
+        &self.coverage
+    }
+
+    /// The seed, the findings, and the steps that concern the first finding.
+    pub fn explain(&self, findings: &[Finding]) -> String {
+        self.history.explain(&self.setup, findings)
+    }
+
+    /// Every step, a line each.
+    pub fn full_history(&self) -> String {
+        self.history.full()
+    }
+
+    pub(super) fn is_active(&self, fault: &Fault) -> bool {
+        self.active.contains(fault)
+    }
+
+    pub(super) fn is_drained(&self, broker: NodeId) -> bool {
+        self.drained.contains(&broker)
+    }
+
+    pub(super) fn is_spoiled(&self, transaction: Transaction) -> bool {
+        self.transactions.get(&transaction).is_some_and(|it| it.is_spoiled)
+    }
+
+    /// The last transaction of each producer, if it may still be open.
+    pub(super) fn unended_transactions(&self) -> Vec<Transaction> {
+        let mut unended = BTreeMap::new();
+        for (transaction, _) in self.transactions.iter().filter(|(_, it)| !it.has_ended) {
+            unended.insert(transaction.producer, *transaction);
+        }
+        unended.into_values().collect()
+    }
+
+    fn begin_op(&mut self, op: &Op) {
+        match op {
+            Op::Write(write) => {
+                let transaction = write.transaction();
+                transaction.into_iter().for_each(|it| self.update_transaction(it, |_| {}));
+                let log = self.logs.entry(write.partition.clone()).or_default();
+                for &record in &write.records {
+                    log.entries.entry(record.id).or_insert(Entry {
+                        record,
+                        transaction,
+                        outcome: Outcome::Unknown,
+                        offset: None,
+                        is_old: write.is_old,
+                        // By its timestamps, the producer has expired on every replica that loads or copies the batch.
+                        may_repeat: write.is_old,
+                        is_synced: false,
+                    });
+                }
+            }
+            Op::EndTransaction { transaction, ending: Ending::Commit } => {
+                self.update_transaction(*transaction, |it| it.fate = Fate::Undecided);
+            }
+            Op::CommitOffset { group, partition, offset, within } => {
+                within.iter().for_each(|it| self.update_transaction(*it, |_| {}));
+                let commits = &mut self.logs.entry(partition.clone()).or_default().commits;
+                let commit = Commit { offset: *offset, within: *within, outcome: Outcome::Unknown };
+                commits.entry(group.clone()).or_default().push(commit);
+            }
+            Op::Decommission { brokers, .. } => self.leaving.extend(brokers),
+            Op::Drain(broker) => self.drained.extend([*broker]),
+            _ => self.begin_topic_op(op),
+        }
+    }
+
+    fn end_op(&mut self, op: &Op, outcome: Outcome) {
+        let spoil = |it: &mut TransactionState| it.is_spoiled |= outcome != Outcome::Ok;
+        match op {
+            Op::Write(write) => {
+                self.update_entries(write, |entry| entry.outcome = outcome);
+                write.transaction().into_iter().for_each(|it| self.update_transaction(it, spoil));
+            }
+            Op::EndTransaction { transaction, ending } => {
+                self.update_transaction(*transaction, |it| match (ending, outcome) {
+                    (Ending::Commit, Outcome::Ok) => it.fate = Fate::Committed,
+                    (Ending::Commit, Outcome::Refused) => it.fate = Fate::NotCommitted,
+                    _ => {}
+                });
+                if outcome == Outcome::Ok && *ending != Ending::Abandon {
+                    let all = self.transactions.iter_mut();
+                    let of_producer = all.filter(|(it, _)| it.producer == transaction.producer);
+                    of_producer.for_each(|(_, state)| state.has_ended = true);
+                }
+            }
+            Op::CommitOffset { group, partition, within, .. } => {
+                let commits =
+                    self.logs.get_mut(partition).and_then(|log| log.commits.get_mut(group));
+                if let Some(commit) = commits.and_then(|it| it.last_mut()) {
+                    commit.outcome = outcome;
+                }
+                within.iter().for_each(|it| self.update_transaction(*it, spoil));
+            }
+            Op::Undrain(broker) if outcome == Outcome::Ok => self.drained.retain(|it| it != broker),
+            _ => self.end_topic_op(op, outcome),
+        }
+    }
+
+    fn update_entries(&mut self, write: &Write, update: impl Fn(&mut Entry)) {
+        let Some(log) = self.logs.get_mut(&write.partition) else { return };
+        for record in &write.records {
+            log.entries.entry(record.id).and_modify(&update);
+        }
+    }
+
+    fn update_transaction(
+        &mut self,
+        transaction: Transaction,
+        update: impl Fn(&mut TransactionState),
+    ) {
+        let begun =
+            TransactionState { fate: Fate::NotCommitted, is_spoiled: false, has_ended: false };
+        update(self.transactions.entry(transaction).or_insert(begun));
+    }
+
+    /// A write outside a transaction counts as committed.
+    fn fate(&self, transaction: Option<Transaction>) -> Fate {
+        let state = transaction.and_then(|it| self.transactions.get(&it));
+        state.map_or(Fate::Committed, |it| it.fate)
+    }
+
+    /// Under `page-cache`, a fault that drops unsynced data makes the latest writes and trims unknown.
+    fn forget_page_cache(&mut self, kind: FaultKind) {
+        use FaultKind::{FailSync, FullDisk, PowerLoss, PowerLossAll};
+        if !matches!(kind, PowerLoss | PowerLossAll | FailSync | FullDisk) {
+            return;
+        }
+        for (partition, log) in &mut self.logs {
+            if self.topics.get(&partition.topic).is_none_or(|it| !it.spec.is_page_cache) {
+                continue;
+            }
+            log.trimmed = 0;
+            for entry in log.entries.values_mut().filter(|it| !it.is_synced) {
+                if let Some(offset) = entry.offset.take() {
+                    log.owners.remove(&offset);
+                    entry.outcome = Outcome::Unknown;
+                }
+            }
+        }
+    }
+}

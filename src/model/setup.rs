@@ -1,0 +1,234 @@
+//! What a seed decides before the cluster starts: its shape, its settings, and which operations and faults are drawn.
+//!
+//! A seed enables a random subset (swarm testing), and stresses one subject. Consecutive seeds take the subjects in turn,
+//! so a short series of seeds reaches them all. A subject raises the odds of features; it prescribes no order of steps.
+
+use super::step::{FaultKind as F, OpKind as O, Retention};
+use crate::types::random::Seeded;
+
+/// What a driver can carry out. `Write` and `CreateTopic` are assumed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Capabilities {
+    pub ops: Vec<O>,
+    pub faults: Vec<F>,
+    /// At least one.
+    pub shapes: Vec<Shape>,
+}
+
+/// The nodes of a cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Shape {
+    pub brokers: usize,
+    /// Nodes that are only controllers. With none, the first three brokers are the voters.
+    pub dedicated_controllers: usize,
+}
+
+/// The features that a seed stresses.
+#[derive(Debug)]
+struct Subject {
+    name: &'static str,
+    /// An operation that is named twice is drawn twice as often.
+    ops: &'static [O],
+    faults: &'static [F],
+    suits: fn(&Shape) -> bool,
+}
+
+const SUBJECTS: &[Subject] = &[
+    Subject {
+        name: "compaction",
+        ops: &[O::Write, O::Tombstone, O::Tombstone, O::Transact, O::Transact, O::Move],
+        faults: &[F::Stop, F::Kill],
+        suits: |_| true,
+    },
+    Subject {
+        name: "log start",
+        ops: &[O::Write, O::Transact, O::Trim, O::Trim],
+        faults: &[F::Isolate, F::Mute],
+        suits: |_| true,
+    },
+    Subject {
+        name: "topics",
+        ops: &[O::CreateTopic, O::GrowTopic, O::DeleteTopic, O::AlterTopic, O::CommitOffset],
+        faults: &[F::Stop, F::Kill],
+        suits: |shape| shape.brokers == 3,
+    },
+    Subject {
+        name: "operations",
+        ops: &[O::Decommission, O::Decommission, O::Cancel, O::Move, O::Balance, O::Drain],
+        faults: &[F::Lose],
+        suits: |shape| shape.brokers >= 5,
+    },
+    Subject {
+        name: "durability",
+        ops: &[O::Move, O::Move, O::SetFactor],
+        faults: &[F::StopAll, F::PowerLossAll],
+        suits: |shape| shape.brokers <= 3,
+    },
+    Subject {
+        name: "elections",
+        ops: &[O::Write, O::Trim, O::Trim, O::Transact],
+        faults: &[F::Stop, F::Kill],
+        suits: |shape| shape.dedicated_controllers > 0,
+    },
+    Subject {
+        name: "producers",
+        ops: &[O::ShortLivedProducer, O::ShortLivedProducer, O::Move, O::SetFactor],
+        faults: &[],
+        suits: |_| true,
+    },
+    Subject {
+        name: "groups",
+        ops: &[
+            O::CommitOffset,
+            O::CommitOffsetInTransaction,
+            O::Transact,
+            O::Consume,
+            O::ShareConsume,
+            O::ChangeVoters,
+        ],
+        faults: &[F::Kill, F::Pause],
+        suits: |_| true,
+    },
+    Subject {
+        name: "backups",
+        ops: &[O::Backup, O::RestoreIntoUsed, O::AlterDefaultRetention, O::Transact, O::OldWrite],
+        faults: &[],
+        suits: |_| true,
+    },
+    Subject {
+        name: "log directories",
+        ops: &[O::MoveLogs, O::RetireLogDir, O::CreateTopic, O::GrowTopic],
+        faults: &[],
+        suits: |_| true,
+    },
+    Subject {
+        name: "disk space",
+        ops: &[O::BulkWrite, O::Move, O::SetFactor],
+        faults: &[F::SmallDisk],
+        suits: |shape| shape.brokers <= 3,
+    },
+    Subject {
+        name: "old metadata",
+        ops: &[O::Move, O::Move, O::SetFactor],
+        faults: &[F::OldMetadata],
+        suits: |shape| shape.dedicated_controllers == 1,
+    },
+];
+
+/// All that is fixed for one run.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Setup {
+    pub seed: u64,
+    /// The name of the features that it stresses.
+    pub subject: &'static str,
+    pub shape: Shape,
+    /// The enabled operations, each as often as its weight.
+    pub ops: Vec<O>,
+    /// The enabled faults, each as often as its weight.
+    pub faults: Vec<F>,
+    pub faults_at_once: usize,
+    /// Log directories of each broker.
+    pub log_dirs: usize,
+    /// The static default of the brokers.
+    pub default_retention: Retention,
+    /// A retry that comes later than this after the first attempt may be written twice: see `Model::allow_duplicates`.
+    pub producer_expiry_ms: u64,
+    /// The value of `max.broker.producer.ids`, if it is set.
+    pub producer_ids_max: Option<usize>,
+    /// What transactional producers ask for.
+    pub transaction_timeout_ms: i32,
+    pub(super) capabilities: Capabilities,
+    pub(super) stressed_ops: Vec<O>,
+    pub(super) stressed_faults: Vec<F>,
+}
+
+/// The weight of each mention in the subject. Other enabled kinds have 1.
+const STRESS: usize = 5;
+
+impl Setup {
+    /// The same for the same seed and capabilities.
+    ///
+    /// # Panics
+    /// If the capabilities have no shape.
+    pub fn draw(seed: u64, capabilities: &Capabilities) -> Self {
+        let mut random = Seeded(seed ^ 0x7365_7475);
+        let is_possible = |subject: &&Subject| {
+            subject.ops.iter().all(|op| capabilities.ops.contains(op))
+                || subject.ops.iter().filter(|op| capabilities.ops.contains(op)).count() > 3
+        };
+        let has_faults = |subject: &&Subject| {
+            subject.faults.is_empty()
+                || subject.faults.iter().any(|fault| capabilities.faults.contains(fault))
+        };
+        let possible: Vec<_> = SUBJECTS.iter().filter(is_possible).filter(has_faults).collect();
+        let turn = usize::try_from(seed % possible.len().max(1) as u64).unwrap_or_default();
+        let subject = possible.get(turn).copied().unwrap_or(&SUBJECTS[0]);
+
+        let suited: Vec<Shape> =
+            capabilities.shapes.iter().copied().filter(subject.suits).collect();
+        let shapes = if suited.is_empty() { &capabilities.shapes } else { &suited };
+        let shape = shapes[random.below(shapes.len())];
+
+        let one_in = [2, 4, 8][random.below(3)];
+        let mut ops = subset(&mut random, &capabilities.ops, subject.ops, one_in);
+        ops.extend([O::Write; STRESS]);
+        let mut faults = subset(&mut random, &capabilities.faults, subject.faults, one_in);
+        // It ends what the model can say about a cluster, so it is not mixed into other subjects.
+        faults.retain(|fault| *fault != F::OldMetadata || subject.faults.contains(fault));
+
+        let has_log_dirs = ops.contains(&O::MoveLogs) || ops.contains(&O::RetireLogDir);
+        let limits_producers = subject.ops.contains(&O::ShortLivedProducer);
+        Self {
+            seed,
+            subject: subject.name,
+            shape,
+            faults_at_once: 1 + random.below(2) + usize::from(shape.dedicated_controllers > 0),
+            log_dirs: 1 + usize::from(has_log_dirs),
+            default_retention: Retention::Forever,
+            producer_expiry_ms: if limits_producers || random.below(2) == 0 {
+                3000
+            } else {
+                86_400_000
+            },
+            producer_ids_max: limits_producers.then_some(60),
+            transaction_timeout_ms: [2000, 6000, 10_000][random.below(3)],
+            ops,
+            faults,
+            capabilities: capabilities.clone(),
+            stressed_ops: subject.ops.to_vec(),
+            stressed_faults: subject.faults.to_vec(),
+        }
+    }
+
+    /// The settings of every broker: short intervals, so that things expire while replicas lag.
+    pub fn settings(&self) -> Vec<(&'static str, String)> {
+        let mut settings = vec![
+            ("log.retention.ms", self.default_retention.ms().unwrap_or(-1).to_string()),
+            ("log.retention.check.interval.ms", "200".to_owned()),
+            ("log.cleaner.backoff.ms", "100".to_owned()),
+            ("producer.id.expiration.ms", self.producer_expiry_ms.to_string()),
+            ("producer.id.expiration.check.interval.ms", "200".to_owned()),
+            ("offsets.topic.num.partitions", "3".to_owned()),
+            ("transaction.state.log.num.partitions", "2".to_owned()),
+            ("group.initial.rebalance.delay.ms", "0".to_owned()),
+            ("auto.create.topics.enable", "false".to_owned()),
+        ];
+        settings
+            .extend(self.producer_ids_max.map(|max| ("max.broker.producer.ids", max.to_string())));
+        settings
+    }
+}
+
+fn subset<T: Copy + PartialEq>(
+    random: &mut Seeded,
+    all: &[T],
+    stressed: &[T],
+    one_in: usize,
+) -> Vec<T> {
+    let mut chosen: Vec<T> = all.iter().copied().filter(|_| random.below(one_in) == 0).collect();
+    for kind in stressed.iter().filter(|kind| all.contains(kind)) {
+        chosen.extend([*kind; STRESS]);
+    }
+    chosen
+}
