@@ -58,6 +58,12 @@ pub(crate) use front::Front;
 
 pub use crate::service::Node;
 
+/// The method and path of every route.
+#[cfg(test)]
+pub(crate) fn routes() -> impl Iterator<Item = String> {
+    route::ROUTES.iter().map(|route| format!("{} {}", route.method, route.path))
+}
+
 /// What the API serves.
 #[derive(Clone)]
 pub struct AdminApi {

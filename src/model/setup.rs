@@ -54,7 +54,15 @@ const SUBJECTS: &[Subject] = &[
     },
     Subject {
         name: "operations",
-        ops: &[O::Decommission, O::Decommission, O::Cancel, O::Move, O::Balance, O::Drain],
+        ops: &[
+            O::Decommission,
+            O::Decommission,
+            O::Cancel,
+            O::Move,
+            O::Balance,
+            O::Drain,
+            O::CreateTopic,
+        ],
         faults: &[F::Lose],
         suits: |shape| shape.brokers >= 5,
     },
@@ -109,7 +117,7 @@ const SUBJECTS: &[Subject] = &[
     },
     Subject {
         name: "old metadata",
-        ops: &[O::Move, O::Move, O::SetFactor],
+        ops: &[O::Move, O::Move],
         faults: &[F::OldMetadata],
         suits: |shape| shape.dedicated_controllers == 1,
     },
@@ -143,7 +151,7 @@ pub struct Setup {
     pub(super) stressed_faults: Vec<F>,
 }
 
-/// The weight of each mention in the subject. Other enabled kinds have 1.
+/// The least weight of each mention in the subject. Other enabled kinds have 1.
 const STRESS: usize = 5;
 
 impl Setup {
@@ -176,6 +184,26 @@ impl Setup {
         let mut faults = subset(&mut random, &capabilities.faults, subject.faults, one_in);
         // It ends what the model can say about a cluster, so it is not mixed into other subjects.
         faults.retain(|fault| *fault != F::OldMetadata || subject.faults.contains(fault));
+        if faults.contains(&F::OldMetadata) {
+            // Older metadata forgets coordinators' topics and departed brokers, which is no fault of the cluster.
+            use O::{
+                CommitOffset, CommitOffsetInTransaction, Consume, Decommission, ShareConsume,
+                Transact,
+            };
+            ops.retain(|op| {
+                !matches!(
+                    op,
+                    Transact
+                        | CommitOffset
+                        | CommitOffsetInTransaction
+                        | Consume
+                        | ShareConsume
+                        | Decommission
+                )
+            });
+            ops.retain(|op| !matches!(op, O::DeleteTopic | O::Drain | O::RetireLogDir));
+            faults.retain(|fault| !matches!(fault, F::Lose | F::Wipe));
+        }
 
         let has_log_dirs = ops.contains(&O::MoveLogs) || ops.contains(&O::RetireLogDir);
         let limits_producers = subject.ops.contains(&O::ShortLivedProducer);
@@ -186,12 +214,12 @@ impl Setup {
             faults_at_once: 1 + random.below(2) + usize::from(shape.dedicated_controllers > 0),
             log_dirs: 1 + usize::from(has_log_dirs),
             default_retention: Retention::Forever,
-            producer_expiry_ms: if limits_producers || random.below(2) == 0 {
-                3000
+            producer_expiry_ms: if limits_producers {
+                500
             } else {
-                86_400_000
+                [3000, 86_400_000][random.below(2)]
             },
-            producer_ids_max: limits_producers.then_some(60),
+            producer_ids_max: limits_producers.then_some(64),
             transaction_timeout_ms: [2000, 6000, 10_000][random.below(3)],
             ops,
             faults,
@@ -206,9 +234,7 @@ impl Setup {
         let mut settings = vec![
             ("log.retention.ms", self.default_retention.ms().unwrap_or(-1).to_string()),
             ("log.retention.check.interval.ms", "200".to_owned()),
-            ("log.cleaner.backoff.ms", "100".to_owned()),
             ("producer.id.expiration.ms", self.producer_expiry_ms.to_string()),
-            ("producer.id.expiration.check.interval.ms", "200".to_owned()),
             ("offsets.topic.num.partitions", "3".to_owned()),
             ("transaction.state.log.num.partitions", "2".to_owned()),
             ("group.initial.rebalance.delay.ms", "0".to_owned()),
@@ -227,8 +253,10 @@ fn subset<T: Copy + PartialEq>(
     one_in: usize,
 ) -> Vec<T> {
     let mut chosen: Vec<T> = all.iter().copied().filter(|_| random.below(one_in) == 0).collect();
+    // The subject gets at least three quarters of the draws.
+    let weight = STRESS.max((3 * chosen.len()).div_ceil(stressed.len().max(1)));
     for kind in stressed.iter().filter(|kind| all.contains(kind)) {
-        chosen.extend([*kind; STRESS]);
+        chosen.extend(std::iter::repeat_n(*kind, weight));
     }
     chosen
 }

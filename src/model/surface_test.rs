@@ -1,1 +1,137 @@
-//! Tests of the reference model and its generator.
+//! Every HTTP route and Kafka API that changes something is one that the generator draws, or is excused with a reason.
+//!
+//! A new route or API fails this test until it has a row. "Drawn" means that the generator draws the operation behind it;
+//! a driver reaches that operation by one of its routes or APIs.
+
+use std::collections::BTreeSet;
+
+use super::OpKind as O;
+use crate::protocol::kafka::Api;
+
+#[derive(Debug, Clone, Copy)]
+enum Standing {
+    Drawn(&'static [O]),
+    Excused(&'static str),
+}
+
+use Standing::{Drawn, Excused};
+
+const WRITES: &[O] =
+    &[O::Write, O::Tombstone, O::OldWrite, O::BulkWrite, O::ShortLivedProducer, O::Transact];
+const SECURITY: Standing = Excused("it decides who may ask, not what logs and groups hold");
+const GIVES_UP_DATA: Standing =
+    Excused("it gives up acknowledged records on purpose, so the model could promise nothing");
+const SHARE_STATE: Standing = Excused("Kafka's brokers send it to each other; Kontiki's do not");
+const GROUP_TOOL: Standing =
+    Excused("not modelled: it removes or replaces a group's offsets; tests/compat covers it");
+
+/// The routes and APIs in each row are separated by commas.
+const TABLE: &[(&str, Standing)] = &[
+    ("Produce, InitProducerId, POST /v1/topics/{name}/records", Drawn(WRITES)),
+    (
+        "EndTxn, WriteTxnMarkers, AddPartitionsToTxn, POST /v1/transactions/{transactional_id}/abort",
+        Drawn(&[O::Transact]),
+    ),
+    ("OffsetCommit, POST /v1/groups/{group}/reset-offsets", Drawn(&[O::CommitOffset])),
+    ("TxnOffsetCommit, AddOffsetsToTxn", Drawn(&[O::CommitOffsetInTransaction])),
+    ("ConsumerGroupHeartbeat", Drawn(&[O::Consume])),
+    (
+        "ShareGroupHeartbeat, ShareFetch, ShareAcknowledge, PATCH /v1/groups/{group}",
+        Drawn(&[O::ShareConsume]),
+    ),
+    ("DeleteRecords, POST /v1/topics/{name}/trim", Drawn(&[O::Trim])),
+    ("AlterConfigs, IncrementalAlterConfigs, PATCH /v1/topics/{name}", Drawn(&[O::AlterTopic])),
+    ("PATCH /v1/brokers", Drawn(&[O::AlterDefaultRetention])),
+    ("PATCH /v1/brokers/{id}, PATCH /v1/operations/{id}", Drawn(&[O::Unthrottle])),
+    ("CreateTopics, POST /v1/topics", Drawn(&[O::CreateTopic])),
+    ("CreatePartitions, POST /v1/topics/{name}/partitions", Drawn(&[O::GrowTopic])),
+    ("DeleteTopics, DELETE /v1/topics/{name}", Drawn(&[O::DeleteTopic])),
+    ("AlterPartitionReassignments, PUT /v1/reassignments/{name}/{partition}", Drawn(&[O::Move])),
+    ("POST /v1/reassignments, POST /v1/reassignments/plan", Drawn(&[O::Move])),
+    ("PUT /v1/topics/{name}/replication-factor", Drawn(&[O::SetFactor])),
+    ("POST /v1/cluster/balance", Drawn(&[O::Balance])),
+    ("UnregisterBroker, POST /v1/brokers/{id}/decommission", Drawn(&[O::Decommission])),
+    (
+        "DELETE /v1/operations/{id}, DELETE /v1/reassignments/{name}/{partition}",
+        Drawn(&[O::Cancel]),
+    ),
+    ("POST /v1/brokers/{id}/drain, DELETE /v1/brokers/{id}/drain", Drawn(&[O::Drain])),
+    ("ElectLeaders, POST /v1/elections/preferred", Drawn(&[O::ElectPreferred])),
+    ("AddRaftVoter, RemoveRaftVoter, POST /v1/quorum/transfer", Drawn(&[O::ChangeVoters])),
+    ("PUT /v1/quorum/voters/{id}, DELETE /v1/quorum/voters/{id}", Drawn(&[O::ChangeVoters])),
+    (
+        "AlterReplicaLogDirs, POST /v1/brokers/{id}/log-dirs/moves",
+        Drawn(&[O::MoveLogs, O::RetireLogDir]),
+    ),
+    (
+        "JoinGroup, SyncGroup, Heartbeat, LeaveGroup",
+        Excused("classic groups run under faults in the workload `copy`"),
+    ),
+    (
+        "StreamsGroupHeartbeat, StreamsGroupTopologyDescriptionUpdate",
+        Excused("it assigns tasks; the offsets and topics of such a group use APIs that are drawn"),
+    ),
+    ("DeleteGroups, OffsetDelete, DELETE /v1/groups/{group}", GROUP_TOOL),
+    ("AlterShareGroupOffsets, DeleteShareGroupOffsets", GROUP_TOOL),
+    ("InitializeShareGroupState, WriteShareGroupState, DeleteShareGroupState", SHARE_STATE),
+    (
+        "DELETE /v1/brokers/{id}/log-dirs/moves",
+        Excused("the drawn logs are copied before a cancel could arrive"),
+    ),
+    ("PUT /v1/cluster/balancer", Excused("it starts the balances that are drawn, on a timer")),
+    ("POST /v1/elections/unclean", GIVES_UP_DATA),
+    ("UnregisterController", Excused("it removes a node that holds no logs and no longer votes")),
+    (
+        "UpdateFeatures, POST /v1/cluster/upgrade",
+        Excused("it needs an older release; `make upgrade-test` runs it under load"),
+    ),
+    ("PATCH /v1/loggers, PushTelemetry", Excused("it changes only what a node reports")),
+    ("AlterClientQuotas, PATCH /v1/quotas, DELETE /v1/quotas", Excused("it only delays clients")),
+    ("CreateAcls, DeleteAcls, POST /v1/acls, DELETE /v1/acls", SECURITY),
+    (
+        "AlterUserScramCredentials, POST /v1/users, PATCH /v1/users/{user}, DELETE /v1/users/{user}",
+        SECURITY,
+    ),
+    ("CreateDelegationToken, RenewDelegationToken, ExpireDelegationToken", SECURITY),
+];
+
+/// By Kafka's naming, these change nothing.
+fn only_reads(api: &str) -> bool {
+    ["Describe", "List", "Read", "Get", "Sasl"].iter().any(|verb| api.starts_with(verb))
+        || api.ends_with("Describe")
+        || [
+            "Fetch",
+            "OffsetFetch",
+            "Metadata",
+            "FindCoordinator",
+            "ApiVersions",
+            "OffsetForLeaderEpoch",
+        ]
+        .contains(&api)
+}
+
+#[test]
+fn every_changing_route_and_api_is_drawn_or_excused() {
+    let routes = crate::admin::routes().filter(|route| !route.starts_with("GET "));
+    let apis = Api::ALL.iter().map(|api| api.name()).filter(|api| !only_reads(api));
+    let served: BTreeSet<String> = routes.chain(apis.map(str::to_owned)).collect();
+    let listed: BTreeSet<String> =
+        TABLE.iter().flat_map(|(names, _)| names.split(", ")).map(str::to_owned).collect();
+    let unknown: Vec<_> = served.difference(&listed).collect();
+    assert!(unknown.is_empty(), "teach the generator {unknown:?}, or excuse them in this table");
+    let gone: Vec<_> = listed.difference(&served).collect();
+    assert!(gone.is_empty(), "{gone:?} are no longer served");
+}
+
+#[test]
+fn every_operation_has_a_route_and_every_excuse_a_reason() {
+    // Commands that are made of reads and of the requests in the table.
+    let mut drawn = BTreeSet::from([O::Backup, O::RestoreIntoFresh, O::RestoreIntoUsed]);
+    for (names, standing) in TABLE {
+        match standing {
+            Drawn(kinds) => drawn.extend(*kinds),
+            Excused(reason) => assert!(reason.len() > 20, "{names}"),
+        }
+    }
+    assert_eq!(drawn, O::ALL.iter().copied().collect());
+}

@@ -40,7 +40,7 @@ impl Generator {
         }
         let free = self.free_nodes(facts);
         let aimed = facts.find_partition(focus);
-        let mut draws = self.among(&[2, 4, 7, 12, 18]);
+        let mut draws = self.among(&[2, 4, 7, 12, 18, 30]);
         let nodes = match kind {
             FaultKind::KillAll | FaultKind::StopAll | FaultKind::PowerLossAll => {
                 if self.active.is_empty() {
@@ -61,7 +61,9 @@ impl Generator {
                 }
                 return;
             }
-            FaultKind::Lose => return self.lose(facts),
+            FaultKind::Lose => {
+                return (0..self.among(&[1, 2, 2])).for_each(|_: u8| self.lose(facts));
+            }
             FaultKind::OldMetadata => {
                 draws += 10;
                 let is_sole = facts.voters.len() == 1 && facts.is_settled();
@@ -140,7 +142,7 @@ impl Generator {
             0 => facts.controller.into_iter().collect(),
             1 => Vec::new(),
             2..5 if stops
-                && self.setup.faults_at_once > 1
+                && self.setup.stressed_ops.contains(&OpKind::Trim)
                 && self.setup.shape.dedicated_controllers > 0 =>
             {
                 followers

@@ -51,6 +51,8 @@ pub struct Generator {
 
 /// The first draws are writes, so that faults and operations find records.
 const WARM_UP: usize = 6;
+/// Nothing may be left to draw: older metadata can take every topic out of the model.
+const EMPTY_DRAWS_MAX: usize = 100;
 
 impl Generator {
     /// A generator at the start of its run.
@@ -77,12 +79,13 @@ impl Generator {
 
     /// The next step. The model must have the end of the step before.
     pub fn next(&mut self, model: &Model, facts: &Facts) -> Step {
-        loop {
+        for _ in 0..EMPTY_DRAWS_MAX {
             if let Some(step) = self.queue.pop_front() {
                 return step;
             }
             self.draw(model, facts);
         }
+        self.queue.pop_front().unwrap_or(Step::WaitMs(100))
     }
 
     /// The steps that end a round: they heal every fault and let everything finish. The driver repeats each until its
@@ -114,7 +117,7 @@ impl Generator {
         steps
     }
 
-    /// Queues at least one step, or changes what the next draw does.
+    /// Queues nothing if what it draws is not possible now.
     fn draw(&mut self, model: &Model, facts: &Facts) {
         self.draws += 1;
         self.active.iter_mut().for_each(|(_, left)| *left = left.saturating_sub(1));

@@ -52,7 +52,14 @@ impl Generator {
             }
             OpKind::DeleteTopic => self.one_in(2).then_some(Op::DeleteTopic { topic }),
             OpKind::Move => {
-                let to = self.several(staying, model.factor(&topic));
+                let mut to = self.several(staying.clone(), model.factor(&topic));
+                // Mostly a move that has something to copy.
+                if facts
+                    .find_partition(&partition)
+                    .is_some_and(|it| to.iter().all(|node| it.replicas.contains(node)))
+                {
+                    to = self.several(staying, to.len());
+                }
                 let is_whole = to.len() == model.factor(&topic);
                 is_whole.then(|| Op::Move { partition, to, throttle: self.throttle() })
             }
@@ -109,13 +116,14 @@ impl Generator {
         let is_first = count == 0;
         let most = self.setup.shape.brokers.min(BROKERS_MIN);
         // Moves need a broker that has no replica yet.
-        let wants_room =
-            stressed.contains(&OpKind::SetFactor) || stressed.contains(&OpKind::MoveLogs);
+        let wants_room = stressed.contains(&OpKind::SetFactor)
+            || stressed.contains(&OpKind::MoveLogs)
+            || self.stresses(FaultKind::OldMetadata);
         let factor = match self.random.below(6) {
             0..4 if wants_room => Some(1),
             _ if is_first && wants_room => Some(1),
             0 if !is_first => Some(1),
-            1 => Some(most.min(2)),
+            1 if !is_first || self.one_in(2) => Some(most.min(2)),
             2 => Some(most),
             _ => None,
         };
@@ -128,7 +136,7 @@ impl Generator {
         let loses_power = self.setup.faults.contains(&FaultKind::PowerLossAll);
         let spec = TopicSpec {
             name: format!("t{count}"),
-            partitions: self.among(&[1, 1, 2]),
+            partitions: if self.stresses(FaultKind::Lose) { 3 } else { self.among(&[1, 1, 2]) },
             factor,
             policy,
             retention,
@@ -185,7 +193,7 @@ impl Generator {
     }
 
     fn throttle(&mut self) -> Option<u64> {
-        let throttle = self.among(&[None, None, None, Some(100), Some(2000)]);
+        let throttle = self.among(&[None, None, None, None, None, Some(100), Some(2000)]);
         let throttle = throttle.filter(|_| self.can(OpKind::Unthrottle));
         self.has_throttled |= throttle.is_some();
         throttle

@@ -15,12 +15,12 @@ impl Generator {
         match kind {
             OpKind::Transact => self.draw_transaction(model, partition),
             OpKind::ShortLivedProducer => {
-                for _ in 0..self.among(&[1, 12, 20]) {
+                for _ in 0..self.among(&[1, 14, 20]) {
                     let records = vec![self.record(Some(8))];
                     self.write(partition.clone(), Producer::ShortLived, records, false);
                 }
                 if self.setup.producer_ids_max.is_some() {
-                    self.queue.push_back(Step::WaitMs(self.setup.producer_expiry_ms / 3));
+                    self.queue.push_back(Step::WaitMs(2 * self.setup.producer_expiry_ms));
                 }
             }
             OpKind::BulkWrite => {
@@ -35,6 +35,17 @@ impl Generator {
                 let records = self.records();
                 self.write(partition, lasting, records, kind == OpKind::OldWrite);
             }
+        }
+    }
+
+    /// A batch of a new producer, to show at the end of a round that the partition takes writes.
+    pub fn last_write(&mut self, partition: &Partition) -> Write {
+        let records = vec![self.record(Some(8))];
+        Write {
+            partition: partition.clone(),
+            producer: Producer::ShortLived,
+            records,
+            is_old: false,
         }
     }
 
@@ -94,7 +105,7 @@ impl Generator {
     }
 
     fn records(&mut self) -> Vec<Record> {
-        let (count, size) = (self.among(&[1, 1, 2, 3, 6, 12]), self.among(&[1, 20, 200]));
+        let (count, size) = (self.among(&[1, 1, 2, 3, 6, 12, 24]), self.among(&[1, 20, 200]));
         (0..count).map(|_| self.record(Some(size))).collect()
     }
 

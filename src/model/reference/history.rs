@@ -60,6 +60,21 @@ impl History {
         }
     }
 
+    /// The steps that began within the last `window_ms`, the latest first.
+    pub(super) fn steps(&self, window_ms: u64) -> impl Iterator<Item = (&Step, Option<Outcome>)> {
+        let recent = self
+            .lines
+            .iter()
+            .rev()
+            .take_while(move |line| self.now_ms.saturating_sub(line.at_ms) <= window_ms);
+        recent.filter_map(|line| Some((line.step.as_ref()?, line.outcome)))
+    }
+
+    /// Whether the step before the last one was the same.
+    pub(super) fn is_repeated(&self, step: &Step) -> bool {
+        self.steps(u64::MAX).nth(1).is_some_and(|(before, _)| before == step)
+    }
+
     pub(super) fn full(&self) -> String {
         self.lines.iter().map(|line| line.text() + "\n").collect()
     }

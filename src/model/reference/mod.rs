@@ -3,6 +3,7 @@
 //! A step counts as `Unknown` from its `begin`. What is unknown may have happened or may still happen, until a replica
 //! shows that it did; from then on all replicas must agree.
 
+mod clients;
 mod cluster;
 mod history;
 #[cfg(test)]
@@ -15,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::history::History;
 use self::topics::Topic;
 use super::coverage::Coverage;
+use super::facts::Seen;
 use super::finding::{Anomaly, Finding};
 use super::setup::Setup;
 use super::step::{
@@ -60,6 +62,8 @@ struct Log {
     trimmed_max: Offset,
     /// By group, in the order of the steps.
     commits: BTreeMap<String, Vec<Commit>>,
+    /// By the share group.
+    accepted: Vec<Seen>,
 }
 
 #[derive(Debug, Clone)]
@@ -147,7 +151,7 @@ impl Model {
     pub fn end(&mut self, step: &Step, outcome: Outcome) {
         self.history.end(step, outcome);
         match step {
-            Step::Do(op) => self.end_op(op, outcome),
+            Step::Do(op) => self.end_op(op, outcome, self.history.is_repeated(step)),
             Step::Break(fault) if fault.kind == FaultKind::StopAll && outcome == Outcome::Ok => {
                 let entries = self.logs.values_mut().flat_map(|log| log.entries.values_mut());
                 entries.for_each(|entry| entry.is_synced = entry.offset.is_some());
@@ -226,6 +230,11 @@ impl Model {
         self.history.full()
     }
 
+    /// Whether older metadata was put back. No further round can be judged then.
+    pub fn is_rolled_back(&self) -> bool {
+        self.is_rolled_back
+    }
+
     pub(super) fn is_active(&self, fault: &Fault) -> bool {
         self.active.contains(fault)
     }
@@ -281,11 +290,20 @@ impl Model {
         }
     }
 
-    fn end_op(&mut self, op: &Op, outcome: Outcome) {
+    fn end_op(&mut self, op: &Op, outcome: Outcome, is_repeated: bool) {
         let spoil = |it: &mut TransactionState| it.is_spoiled |= outcome != Outcome::Ok;
         match op {
             Op::Write(write) => {
-                self.update_entries(write, |entry| entry.outcome = outcome);
+                // The refusal of a repeated step says nothing about the attempt before.
+                let outcome = if outcome == Outcome::Refused && is_repeated {
+                    Outcome::Unknown
+                } else {
+                    outcome
+                };
+                self.update_entries(write, |entry| {
+                    entry.outcome = outcome;
+                    entry.may_repeat |= is_repeated;
+                });
                 write.transaction().into_iter().for_each(|it| self.update_transaction(it, spoil));
             }
             Op::EndTransaction { transaction, ending } => {

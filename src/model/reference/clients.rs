@@ -1,0 +1,63 @@
+//! Judges single answers to clients while faults last: deliveries to a share group, and refusals of new producers.
+
+use super::Model;
+use crate::model::facts::Seen;
+use crate::model::finding::{Anomaly, Finding};
+use crate::model::step::{FaultKind, Op, Outcome, Partition, Step};
+
+/// A broker recounts its producers every second. The rest is for a slow machine.
+const RECOUNT_MS: u64 = 2000;
+/// Producers with an open transaction do not expire. There are two, in a few partitions each.
+const OPEN_PRODUCERS_MAX: usize = 8;
+
+impl Model {
+    /// Judges records that the share group has acquired. It may see aborted ones until its configs have spread.
+    pub fn judge_share_delivery(&self, partition: &Partition, records: &[Seen]) -> Vec<Finding> {
+        let mut findings = self.judge_delivery(partition, "a share group", records);
+        findings.retain(|it| it.anomaly != Anomaly::AbortedRead);
+        let is_accepted =
+            |it: &&Seen| self.logs.get(partition).is_some_and(|log| log.accepted.contains(it));
+        findings.extend(records.iter().find(is_accepted).map(|seen| {
+            let text =
+                format!("a share group gets offset {} again after it has accepted it", seen.offset);
+            Finding::new(Anomaly::Revived, Some(partition), text)
+        }));
+        findings
+    }
+
+    /// The share group's accept of these records was confirmed.
+    pub fn accept(&mut self, partition: &Partition, records: &[Seen]) {
+        self.logs.entry(partition.clone()).or_default().accepted.extend(records);
+    }
+
+    /// Judges a refusal because of `max.broker.producer.ids`: producers that have expired must not count.
+    pub fn judge_producer_refusal(&self, partition: &Partition) -> Option<Finding> {
+        let limit = self.setup.producer_ids_max?;
+        // Expiry is checked once in each period of its length.
+        let window_ms = 2 * self.setup.producer_expiry_ms + RECOUNT_MS;
+        let is_clock = |kind| matches!(kind, FaultKind::ClockAhead | FaultKind::ClockBehind);
+        if self
+            .history
+            .steps(u64::MAX)
+            .any(|(step, _)| matches!(step, Step::Break(it) if is_clock(it.kind)))
+        {
+            return None;
+        }
+        let mut recent = OPEN_PRODUCERS_MAX;
+        for (step, outcome) in self.history.steps(window_ms) {
+            match step {
+                Step::Do(Op::Write(_) | Op::CommitOffset { .. }) => {
+                    recent += usize::from(outcome != Some(Outcome::Refused))
+                }
+                // A node that was away has not checked.
+                Step::Break(_) | Step::Heal(_) | Step::Do(Op::RetireLogDir(_)) => return None,
+                _ => {}
+            }
+        }
+        let text = format!(
+            "a new producer is refused at the limit of {limit}, but at most {recent} have not expired"
+        );
+        (recent < limit && self.active.is_empty())
+            .then(|| Finding::new(Anomaly::Blocked, Some(partition), text))
+    }
+}
