@@ -69,7 +69,7 @@ pub use config::{Acks, ClientConfig, ConsumerConfig, ProducerConfig, Protocol};
 pub use consumer::{ConsumedRecord, Consumer, FetchedChunk, StartAt};
 pub use error::Error;
 pub use groups::{GroupMember, GroupView};
-pub(crate) use kafka::connection::{KafkaConnection, decode_records};
+pub(crate) use kafka::connection::{KafkaConnection, decode_fetched, decode_records};
 pub(crate) use log_reader::{LogRead, LogReader};
 pub use member::Member;
 pub use metadata::ClusterView;

@@ -65,7 +65,7 @@ impl<'a> NodeClone<'a> {
             let host = if id == self.id { HOST } else { apart::seen_at(id) };
             format!("{id}@{host}:{}", self.args.base_port + PEER + id)
         };
-        let voters: Vec<String> = (1..=self.args.nodes).map(voter).collect();
+        let voters: Vec<String> = (1..=self.args.nodes()).map(voter).collect();
         let own = [
             ("node.id", self.id.to_string()),
             ("controller.quorum.voters", voters.join(",")),

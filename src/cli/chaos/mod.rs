@@ -14,6 +14,7 @@ mod disks;
 mod faults;
 mod load;
 mod mishaps;
+mod mixed;
 mod network;
 mod recorder;
 mod replicas;
@@ -60,7 +61,7 @@ use crate::types::{random, time};
 /// Inject faults into a cluster under load and check the clients' history
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  kontiki chaos --duration 2m\n  kontiki chaos --secure --faults kill,rotate-certificate\n  kontiki chaos --faults kill,pause --seed 7 --out chaos-7\n  kontiki chaos --times 30 --faults kill,pause --target leader\n  kontiki chaos --faults restore-old-copy,lose-file,wrong-checkpoint,clone-node,kill-all\n  kontiki chaos --bootstrap db1:9092 --node 1 --node 2 --node 3 --command 'kill=ssh db{} pkill -9 kontiki' --command 'start=ssh db{} systemctl start kontiki'\n\nCtrl-C stops the faults; a second Ctrl-C stops the final read.\nExit codes: 0 clean, 10 anomalies found or the final read is incomplete."
+    after_help = "Examples:\n  kontiki chaos --duration 2m\n  kontiki chaos --workload mixed --duration 10m\n  kontiki chaos --secure --faults kill,rotate-certificate\n  kontiki chaos --faults kill,pause --seed 7 --out chaos-7\n  kontiki chaos --times 30 --faults kill,pause --target leader\n  kontiki chaos --faults restore-old-copy,lose-file,wrong-checkpoint,clone-node,kill-all\n  kontiki chaos --bootstrap db1:9092 --node 1 --node 2 --node 3 --command 'kill=ssh db{} pkill -9 kontiki' --command 'start=ssh db{} systemctl start kontiki'\n\nCtrl-C stops the faults; a second Ctrl-C stops the final read.\nExit codes: 0 clean, 10 anomalies found or the final read is incomplete."
 )]
 pub(super) struct ChaosArgs {
     /// How long to inject faults: 90s, 30m, 2h
@@ -75,7 +76,7 @@ pub(super) struct ChaosArgs {
     /// Faults to inject, such as kill,pause,cut; --help lists them all
     #[arg(long, value_name = "FAULT,...", value_delimiter = ',', default_value = "all", value_parser = parse_fault, long_help = faults_help())]
     faults: Vec<Option<FaultKind>>,
-    /// How long a damaged or cloned node may take for each step of healing before that is a violation; at most 5m
+    /// How long a damaged or cloned node, or the cluster of --workload mixed, may take for each step of healing before that is a violation; at most 5m
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = parse_heal_timeout)]
     heal_timeout: Duration,
     /// Random seed; the same seed repeats the same faults
@@ -84,9 +85,9 @@ pub(super) struct ChaosArgs {
     /// Directory for history.jsonl, report.html and the local cluster's data [default: chaos-SEED]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
-    /// Number of nodes in the local cluster
-    #[arg(long, value_name = "COUNT", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
-    nodes: u16,
+    /// Number of nodes in the local cluster [default: 3; with --workload mixed, drawn for each seed]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=9))]
+    nodes: Option<u16>,
     /// Base port of the local cluster, as in `kontiki dev`
     #[arg(long, value_name = "PORT", default_value_t = 9591, value_parser = clap::value_parser!(u16).range(1..=65_000))]
     base_port: u16,
@@ -112,23 +113,23 @@ pub(super) struct ChaosArgs {
     /// Shell command for an action (kill, start, pause, resume, power-off, power-on, ...); {} is the node id
     #[arg(long, value_name = "ACT=COMMAND", value_parser = parse_pair, requires = "bootstrap")]
     command: Vec<(String, String)>,
-    /// Client workloads [default: all that the protocol supports, except share]
+    /// Client workloads [default: all that the protocol supports, except share and mixed]
     #[arg(long, value_enum, value_delimiter = ',')]
     workload: Vec<Workload>,
     /// Partitions of each topic
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    #[arg(long, default_value_t = LOAD_DEFAULTS[0], value_parser = clap::value_parser!(u32).range(1..=1000))]
     partitions: u32,
     /// Producers; each writes into one partition
-    #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u32).range(1..=500))]
+    #[arg(long, default_value_t = LOAD_DEFAULTS[1], value_parser = clap::value_parser!(u32).range(1..=500))]
     producers: u32,
     /// Consumers; each reads all partitions. The share group has three members for each, at most 200
-    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=100))]
+    #[arg(long, default_value_t = LOAD_DEFAULTS[2], value_parser = clap::value_parser!(u32).range(1..=100))]
     consumers: u32,
     /// Total records per second
-    #[arg(long, default_value_t = 600, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    #[arg(long, default_value_t = LOAD_DEFAULTS[3], value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     rate: u32,
     /// Record size in bytes
-    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    #[arg(long, default_value_t = LOAD_DEFAULTS[4], value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     size: u32,
     /// Output format
     #[arg(long, value_enum, default_value_t = Output::Table)]
@@ -146,6 +147,9 @@ pub(super) async fn run(args: ChaosArgs) -> Result<(), Failure> {
     let workloads = workloads(&args)?;
     let seed = args.seed.unwrap_or_else(|| random::seed() >> 32);
     let out = args.out.clone().unwrap_or_else(|| PathBuf::from(format!("chaos-{seed}")));
+    if workloads.contains(&Workload::Mixed) {
+        return Box::pin(mixed::run(&args, seed, &out)).await;
+    }
     let cannot = |error| Failure::refused(format!("cannot write to {}: {error}", out.display()));
     fs::create_dir_all(&out).map_err(cannot)?;
     let history = out.join("history.jsonl");
@@ -210,8 +214,8 @@ async fn run_own(
     let data = out.join("data");
     let mut victim = own(args, &data).await?;
     let kinds = possible(&args.faults, &victim)?;
-    say(format_args!("starting {} nodes in {}", args.nodes, out.display()));
-    let (nodes, base_port, set) = (args.nodes, args.base_port, args.set.clone());
+    say(format_args!("starting {} nodes in {}", args.nodes(), out.display()));
+    let (nodes, base_port, set) = (args.nodes(), args.base_port, args.set.clone());
     let is_secure = args.secure;
     let login = is_secure.then(|| Secrets::of(&data).client_file());
     let dev = blocking(move || Dev::start(&data, nodes, base_port, &set, is_secure)).await?;
@@ -226,7 +230,18 @@ async fn run_own(
     done
 }
 
+/// The defaults of --partitions, --producers, --consumers, --rate and --size.
+const LOAD_DEFAULTS: [u32; 5] = [3, 6, 2, 600, 100];
+
 impl ChaosArgs {
+    fn nodes(&self) -> u16 {
+        self.nodes.unwrap_or(3)
+    }
+
+    fn has_load_options(&self) -> bool {
+        [self.partitions, self.producers, self.consumers, self.rate, self.size] != LOAD_DEFAULTS
+    }
+
     /// What the load writes to the disk of each node, at most.
     fn load_mebibytes(&self) -> u64 {
         /// Of a record, beside its value.
@@ -252,8 +267,8 @@ impl ChaosArgs {
 
 /// Our own cluster, before it is there.
 async fn own(args: &ChaosArgs, data: &Path) -> Result<Victim, Failure> {
-    let ids: Vec<i32> = (1..=i32::from(args.nodes)).collect();
-    let network = Network::start(&peers(args.nodes, args.base_port))?;
+    let ids: Vec<i32> = (1..=i32::from(args.nodes())).collect();
+    let network = Network::start(&peers(args.nodes(), args.base_port))?;
     let wanted = args.faults.iter().any(|kind| kind.is_none_or(FaultKind::needs_volumes));
     let disks = if wanted {
         let (data, ids, load) = (data.to_owned(), ids.clone(), args.load_mebibytes());
@@ -302,7 +317,10 @@ fn workloads(args: &ChaosArgs) -> Result<Vec<Workload>, Failure> {
         |workload: &Workload| args.protocol == Protocol::Native || *workload != Workload::Admin;
     if args.workload.is_empty() {
         // Not every cluster has share groups, and not every reader of histories knows their events.
-        let all = Workload::value_variants().iter().copied().filter(|it| *it != Workload::Share);
+        let all = Workload::value_variants()
+            .iter()
+            .copied()
+            .filter(|it| !matches!(it, Workload::Share | Workload::Mixed));
         return Ok(all.filter(is_possible).collect());
     }
     if let Some(workload) = args.workload.iter().find(|workload| !is_possible(workload)) {
@@ -587,6 +605,7 @@ mod tests {
             (&["--faults", "pause"], 2),
             (&["--protocol", "kafka", "--workload", "admin"], 2),
             (&["--target", "leader", "--workload", "admin"], 2),
+            (&["--workload", "mixed"], 2),
         ] {
             let failure = run(args(&[&foreign[..], &commands, more].concat())).await.unwrap_err();
             assert!(format!("{failure:?}").contains(&format!("code: {code},")), "{failure:?}");

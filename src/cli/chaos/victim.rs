@@ -260,7 +260,7 @@ async fn revive<A: Future<Output = Result<Value, Failure>>>(
     ask(Request::new(Verb::Start, Some(id))).await.map(drop)
 }
 
-fn disturb(network: &Network, act: Act, targets: &[i32], all: &[i32]) {
+pub(super) fn disturb(network: &Network, act: Act, targets: &[i32], all: &[i32]) {
     match act {
         Act::Mute => network.cut(targets, all),
         Act::Deaf => network.cut(all, targets),

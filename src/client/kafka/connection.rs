@@ -121,6 +121,17 @@ pub(crate) fn decode_records(bytes: &[u8]) -> Result<Vec<ConsumedRecord>, Error>
     Ok(records)
 }
 
+/// The records of a response's record set from `offset` on, without those of `aborted` transactions, and the next offset.
+pub(crate) fn decode_fetched(
+    bytes: &[u8],
+    offset: i64,
+    aborted: Vec<(i64, i64)>,
+) -> Result<(Vec<ConsumedRecord>, i64), Error> {
+    let (records, next_offset, _) =
+        decode(&Bytes::copy_from_slice(whole_batches(bytes)), offset, aborted)?;
+    Ok((records, next_offset))
+}
+
 async fn bounded<T>(
     address: &HostPort,
     within: Duration,

@@ -67,6 +67,8 @@ pub(super) enum Workload {
     Bank,
     /// Continuous producers, and a share group that accepts and releases their records
     Share,
+    /// Drawn client and operator requests on a series of clusters; compares every replica with a model. Runs alone
+    Mixed,
 }
 
 impl Workload {
@@ -75,7 +77,7 @@ impl Workload {
             Self::Queue => Some(0),
             Self::Register => Some(FIRST_REGISTER_KEY),
             Self::Share => Some(FIRST_SHARE_KEY),
-            Self::Map | Self::Admin | Self::Copy | Self::Bank => None,
+            Self::Map | Self::Admin | Self::Copy | Self::Bank | Self::Mixed => None,
         }
     }
 }
@@ -184,6 +186,7 @@ impl Load {
                 Workload::Admin => FIRST_ADMIN..FIRST_ADMIN + PROCESSES,
                 Workload::Copy => FIRST_COPIER..FIRST_COPIER + PROCESSES,
                 Workload::Bank => FIRST_BANK..FIRST_BANK + PROCESSES,
+                Workload::Mixed => unreachable!("it has clients of its own"),
                 Workload::Share => FIRST_SHARE_PRODUCER..FIRST_SHARE_PRODUCER + load.plan.producers,
             };
             for process in processes {
@@ -197,6 +200,7 @@ impl Load {
                     Workload::Admin => load.write(churn::run(tools)),
                     Workload::Copy => _ = load.copiers.spawn(boxed(copy::run(tools))),
                     Workload::Bank => _ = load.writers.spawn(boxed(bank::run(tools))),
+                    Workload::Mixed => {}
                 }
             }
             if workload == Workload::Queue {

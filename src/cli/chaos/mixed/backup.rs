@@ -1,0 +1,149 @@
+//! Backups of the cluster under test, and restores of them into a second cluster of one node.
+
+use std::fs;
+use std::io;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use super::trial::{Done, Miss, Options, Trial};
+use crate::model::{
+    Anomaly, Finding, Generator, Op, Outcome, Partition, Policy, Retention, Shape, Step, TopicSpec,
+};
+use crate::types::NodeId;
+
+/// The second cluster's ports lie so far above those of the first.
+const TARGET_PORTS: u16 = 7;
+const TARGET_NODE: NodeId = NodeId(1);
+/// A few of the brokers' checks of retention.
+const RETENTION_CHECKS: Duration = Duration::from_millis(700);
+
+impl Trial {
+    /// No other step runs meanwhile, so the backup must hold what the model has now.
+    pub(super) async fn back_up(&mut self) -> Done {
+        self.backed_up = None;
+        let directory = self.backup_directory();
+        self.command(&["backup", "create", &directory, "--timeout", "2"]).await?;
+        self.backed_up = Some(self.model.clone());
+        Ok(())
+    }
+
+    fn backup_directory(&self) -> String {
+        self.site.directory.join("backup").display().to_string()
+    }
+
+    pub(super) async fn restore(&mut self, used: Option<Retention>) -> Done {
+        let backed_up =
+            self.backed_up.clone().ok_or_else(|| Miss::refused("the last backup failed"))?;
+        let mut setup = self.setup.clone();
+        setup.shape = Shape { brokers: 1, dedicated_controllers: 0 };
+        setup.faults.clear();
+        let directory = self.site.directory.join("restored");
+        if directory.exists() {
+            fs::remove_dir_all(&directory)?;
+        }
+        let options =
+            Options { base_port: self.options.base_port + TARGET_PORTS, ..self.options.clone() };
+        let target = Box::pin(Trial::start(&setup, &directory, options)).await;
+        let mut target = target.map_err(|failure| Miss::refused(failure.to_string()))?;
+        if let Some(retention) = used {
+            target.put_to_use(retention).await?;
+        }
+        let backup = self.backup_directory();
+        let restored = target.command(&["restore", &backup, "--replication-factor", "1"]).await;
+        if used.is_some() {
+            sleep(RETENTION_CHECKS).await;
+            target.judge_only_replicas().await;
+        }
+        match &restored {
+            Ok(()) => {
+                target.model = backed_up;
+                target.judge_only_replicas().await;
+            }
+            // A restore into a used cluster may be refused to protect what is there.
+            Err(_) if used.is_some() => {}
+            Err(miss) => {
+                target.findings.push(Finding::new(Anomaly::Blocked, None, miss.text.clone()))
+            }
+        }
+        self.reads += target.reads;
+        // Like any consumer, a backup can be overtaken by the removal of a tombstone.
+        let findings = target.findings.drain(..).filter(|it| it.anomaly != Anomaly::Revived);
+        self.findings.extend(
+            findings.map(|it| Finding { text: format!("after a restore, {}", it.text), ..it }),
+        );
+        restored
+    }
+
+    /// Gives the cluster a default retention, and a topic with old records that depend on it.
+    async fn put_to_use(&mut self, retention: Retention) -> Done {
+        let spec = TopicSpec {
+            name: "ledger".to_owned(),
+            partitions: 1,
+            factor: None,
+            policy: Policy::Delete,
+            retention: Retention::Inherited,
+            segment_ms: 100,
+            delete_retention_ms: 100,
+            is_page_cache: false,
+        };
+        let mut write = Generator::new(&self.setup)
+            .last_write(&Partition { topic: spec.name.clone(), index: 0 });
+        write.is_old = true;
+        for op in [Op::AlterDefaultRetention(retention), Op::CreateTopic(spec), Op::Write(write)] {
+            let step = Step::Do(op.clone());
+            self.begin(&step);
+            self.allow(self.options.heal_timeout);
+            let done = match &op {
+                Op::Write(write) => self.write(write).await,
+                _ => Box::pin(self.administer(&op)).await,
+            };
+            self.end(&step, &done);
+            done.map_err(|miss| Miss { outcome: Outcome::Refused, ..miss })?;
+        }
+        Ok(())
+    }
+
+    async fn judge_only_replicas(&mut self) {
+        self.refresh().await;
+        for partition in self.model.partitions() {
+            if self.metadata.facts.find_partition(&partition).is_none()
+                && !self.metadata.facts.is_stale
+            {
+                self.findings.push(Finding::new(
+                    Anomaly::Lost,
+                    Some(&partition),
+                    "it does not exist".to_owned(),
+                ));
+            } else {
+                Box::pin(self.judge_replica(&partition, TARGET_NODE)).await;
+            }
+        }
+    }
+
+    /// Runs a command of this program against the cluster.
+    async fn command(&mut self, arguments: &[&str]) -> Done {
+        let brokers = self
+            .site
+            .sound_brokers()
+            .into_iter()
+            .map(|id| self.site.client_address(id).to_string());
+        let mut command = Command::new(std::env::current_exe()?);
+        command.args(arguments).arg("--bootstrap").arg(brokers.collect::<Vec<_>>().join(","));
+        command.env_remove("KONTIKI_COMMAND_CONFIG").stdin(Stdio::null());
+        let output = spawn_blocking(move || command.output()).await.map_err(io::Error::other)??;
+        if output.status.success() {
+            return Ok(());
+        }
+        let errors = String::from_utf8_lossy(&output.stderr);
+        let error =
+            errors.lines().rfind(|line| line.starts_with("error")).or(errors.lines().last());
+        Err(Miss::unknown(format!(
+            "kontiki {} failed: {}",
+            arguments[0],
+            error.unwrap_or_default()
+        )))
+    }
+}

@@ -1,0 +1,203 @@
+//! `kontiki chaos --workload mixed`: the generator and the reference model of `model`, on real processes.
+//!
+//! A run is a series of seeds. Each seed gets a new cluster of a drawn shape, and a few rounds of steps. After each round
+//! the faults end, and every replica in turn is made leader and compared with the model.
+
+mod admin;
+mod backup;
+mod faults;
+mod groups;
+mod operations;
+mod producers;
+mod read;
+mod site;
+mod trial;
+mod verify;
+mod wire;
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use serde_json::json;
+use tokio::signal::unix::{SignalKind, signal};
+
+use self::trial::{Options, Trial};
+use super::ChaosArgs;
+use super::act::name_of;
+use super::faults::FaultKind as Named;
+use super::replicas::Target;
+use super::volume::Volume;
+use crate::cli::error::Failure;
+use crate::cli::output::{count, say};
+use crate::model::{Capabilities, Coverage, FaultKind, OpKind, Setup, Shape};
+use crate::types::time;
+
+/// Brokers and dedicated controllers. The usual cluster is drawn more often.
+const SHAPES: [(usize, usize); 5] = [(3, 0), (3, 0), (5, 0), (3, 1), (4, 1)];
+/// The proxies of a cluster release their ports a moment after it has ended.
+const BETWEEN_SEEDS: Duration = Duration::from_millis(50);
+
+pub(super) async fn run(args: &ChaosArgs, first_seed: u64, out: &Path) -> Result<(), Failure> {
+    let capabilities = capabilities(args)?;
+    let cannot = |error| Failure::refused(format!("cannot write to {}: {error}", out.display()));
+    fs::create_dir_all(out).map_err(cannot)?;
+    let mut interrupts = signal(SignalKind::interrupt())
+        .map_err(|error| Failure::refused(format!("cannot install the Ctrl-C handler: {error}")))?;
+    let end = time::now() + args.duration;
+    let (mut coverage, mut seeds, mut explanations) = (Coverage::default(), Vec::new(), Vec::new());
+    let mut is_interrupted = false;
+    for seed in (0..).map(|turn| first_seed.wrapping_add(turn)) {
+        let directory = out.join(format!("seed-{seed}"));
+        if directory.exists() {
+            let directory = directory.display();
+            return Err(Failure::refused(format!(
+                "{directory} already exists; choose another directory with --out"
+            )));
+        }
+        let (setup, began) = (Setup::draw(seed, &capabilities), time::now());
+        let options = Options {
+            base_port: args.base_port,
+            set: args.set.clone(),
+            heal_timeout: args.heal_timeout,
+        };
+        let mut trial = Box::pin(Trial::start(&setup, &directory, options)).await?;
+        tokio::select! {
+            () = Box::pin(trial.run()) => {}
+            _ = interrupts.recv() => is_interrupted = true,
+        }
+        let Trial { model, findings, steps, reads, site, .. } = trial;
+        drop(site);
+        fs::write(directory.join("history.txt"), model.full_history()).map_err(cannot)?;
+        coverage.merge(model.coverage());
+        let verdict = match findings.first() {
+            Some(finding) => finding.to_string(),
+            None if is_interrupted => "interrupted".to_owned(),
+            None => "clean".to_owned(),
+        };
+        let (subject, seconds) = (setup.subject, began.elapsed().as_secs());
+        say(format_args!(
+            "seed {seed} ({subject}): {steps} steps, {reads} replicas read, {seconds} s: {verdict}"
+        ));
+        if findings.is_empty() {
+            remove_data(&directory).map_err(cannot)?;
+        } else {
+            let explanation = model.explain(&findings);
+            fs::write(directory.join("failure.txt"), format!("{explanation}\n")).map_err(cannot)?;
+            explanations.push(format!("{explanation}\ndata and logs: {}\n", directory.display()));
+        }
+        let findings: Vec<String> = findings.iter().map(ToString::to_string).collect();
+        seeds.push(json!({ "seed": seed, "subject": subject, "steps": steps, "replicas_read": reads, "findings": findings }));
+        if is_interrupted || time::now() >= end {
+            break;
+        }
+        tokio::time::sleep(BETWEEN_SEEDS).await;
+    }
+    let (report, report_file) = (coverage.report(&capabilities), out.join("coverage.txt"));
+    fs::write(&report_file, format!("{report}\n")).map_err(cannot)?;
+    let verdict = match (explanations.is_empty(), is_interrupted) {
+        (false, _) => "violated",
+        (true, true) => "unknown",
+        (true, false) => "clean",
+    };
+    let never_met: Vec<[String; 2]> = coverage
+        .never_met(&capabilities)
+        .iter()
+        .map(|(op, fault)| [format!("{op:?}"), format!("{fault:?}")])
+        .collect();
+    args.output.print(
+        &json!({ "verdict": verdict, "seeds": seeds, "never_met": never_met }),
+        || {
+            let totals = report.lines().next().unwrap_or_default();
+            let (failed, all) = (explanations.len(), count(seeds.len(), "seed"));
+            format!(
+                "{}\n{totals}: {}\n{verdict}: {failed} of {all} failed",
+                explanations.join("\n"),
+                report_file.display()
+            )
+        },
+    )?;
+    if verdict == "clean" { Ok(()) } else { Err(Failure::unhealthy()) }
+}
+
+/// Of a clean seed, only the history and the logs stay.
+fn remove_data(directory: &Path) -> std::io::Result<()> {
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        if !entry.file_type()?.is_file() {
+            fs::remove_dir_all(entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+/// What the options and this machine allow.
+fn capabilities(args: &ChaosArgs) -> Result<Capabilities, Failure> {
+    let unused = [
+        (args.workload.len() > 1, "another workload"),
+        (args.times.is_some(), "--times"),
+        (args.target != Target::Any, "--target"),
+        (args.secure, "--secure"),
+        (args.bootstrap.is_some(), "--bootstrap"),
+        (args.has_load_options(), "--partitions, --producers, --consumers, --rate or --size"),
+    ];
+    if let Some((_, option)) = unused.iter().find(|(is_given, _)| *is_given) {
+        return Err(Failure::usage(format!(
+            "--workload mixed draws its own clusters and load, and cannot be combined with {option}"
+        )));
+    }
+    let shape = |(brokers, dedicated_controllers)| Shape { brokers, dedicated_controllers };
+    let mut shapes = SHAPES.map(shape).to_vec();
+    shapes.retain(|it| {
+        args.nodes.is_none_or(|nodes| it.brokers + it.dedicated_controllers == usize::from(nodes))
+    });
+    if shapes.is_empty() {
+        return Err(Failure::usage("--workload mixed needs 3, 4 or 5 nodes"));
+    }
+    let is_all = args.faults.contains(&None);
+    let mut faults = if is_all { FaultKind::ALL.to_vec() } else { Vec::new() };
+    for named in args.faults.iter().flatten() {
+        faults.push(counterpart(*named).ok_or_else(|| {
+            Failure::usage(format!(
+                "--workload mixed has no fault {}; docs/chaos.md lists its faults",
+                name_of(named)
+            ))
+        })?);
+    }
+    faults.sort();
+    faults.dedup();
+    if faults.iter().any(|it| faults::needs_volume(*it))
+        && let Err(why) = Volume::new(16, "defaults", None)
+    {
+        if !is_all {
+            return Err(Failure::usage(format!("cannot inject faults of disks: {why}")));
+        }
+        say(format_args!("skipping faults of disks: {why}"));
+        faults.retain(|it| !faults::needs_volume(*it));
+    }
+    Ok(Capabilities { ops: OpKind::ALL.to_vec(), faults, shapes })
+}
+
+/// The generator's fault for a name in `--faults`.
+fn counterpart(named: Named) -> Option<FaultKind> {
+    Some(match named {
+        Named::Kill => FaultKind::Kill,
+        Named::Pause => FaultKind::Pause,
+        Named::Restart => FaultKind::Stop,
+        Named::KillAll => FaultKind::KillAll,
+        Named::Wipe => FaultKind::Wipe,
+        Named::PowerLoss => FaultKind::PowerLoss,
+        Named::PowerLossAll => FaultKind::PowerLossAll,
+        Named::FreezeDisk => FaultKind::FreezeDisk,
+        Named::FullDisk => FaultKind::FullDisk,
+        Named::FailSync => FaultKind::FailSync,
+        Named::ClockAhead => FaultKind::ClockAhead,
+        Named::ClockBehind => FaultKind::ClockBehind,
+        Named::Cut => FaultKind::Isolate,
+        Named::CutPair => FaultKind::CutPair,
+        Named::Mute => FaultKind::Mute,
+        Named::Deaf => FaultKind::Deaf,
+        Named::SlowLink => FaultKind::SlowLink,
+        _ => return None,
+    })
+}

@@ -1,0 +1,330 @@
+//! One seed: its cluster, its model, and the loop that carries out the generator's steps.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use tokio::time::sleep;
+
+use super::admin::Metadata;
+use super::faults::Squeeze;
+use super::producers::Producers;
+use super::site::Site;
+use crate::cli::error::Failure;
+use crate::client::KafkaConnection;
+use crate::model::{
+    Anomaly, Fault, FaultKind, Finding, Generator, Model, Op, OpKind, Outcome, Partition, Setup,
+    Step,
+};
+use crate::protocol::ErrorCode;
+use crate::types::{NodeId, time};
+
+const ROUNDS: usize = 2;
+/// A round ends after so many steps, or so much time. Bursts of short-lived producers do not count.
+const ROUND_STEPS: usize = 70;
+const ROUND_MAX: Duration = Duration::from_secs(15);
+/// How long a step is tried while faults last.
+const STEP_MAX: Duration = Duration::from_millis(1500);
+/// Once the cluster has had its time to get over a fault, more attempts are mostly in vain.
+const FUTILE_STEP_MAX: Duration = Duration::from_millis(200);
+const FACTS_AGE_MAX: Duration = Duration::from_secs(1);
+const SETTLE_MAX: Duration = Duration::from_secs(3);
+const START_MAX: Duration = Duration::from_secs(60);
+pub(super) const RETRY: Duration = Duration::from_millis(40);
+
+#[derive(Debug, Clone)]
+pub(super) struct Options {
+    pub(super) base_port: u16,
+    pub(super) set: Vec<(String, String)>,
+    /// For each thing that a healed cluster must do.
+    pub(super) heal_timeout: Duration,
+}
+
+#[derive(Debug)]
+pub(super) struct Trial {
+    pub(super) setup: Setup,
+    pub(super) options: Options,
+    pub(super) site: Site,
+    pub(super) model: Model,
+    pub(super) findings: Vec<Finding>,
+    pub(super) metadata: Metadata,
+    pub(super) connections: BTreeMap<NodeId, KafkaConnection>,
+    pub(super) producers: Producers,
+    /// The faults that last.
+    pub(super) faults: Vec<Fault>,
+    pub(super) squeezes: BTreeMap<NodeId, Squeeze>,
+    /// The model at the last backup, if that succeeded.
+    pub(super) backed_up: Option<Model>,
+    /// Of the step that is under way.
+    pub(super) deadline: Instant,
+    /// Counts requests, which go to the nodes in turn.
+    pub(super) turn: usize,
+    pub(super) steps: usize,
+    pub(super) reads: usize,
+    began: Instant,
+    /// When a fault last began or ended.
+    disturbed: Instant,
+}
+
+/// Why a step is not `Ok`.
+#[derive(Debug)]
+pub(super) struct Miss {
+    pub(super) outcome: Outcome,
+    pub(super) code: Option<ErrorCode>,
+    pub(super) text: String,
+}
+
+pub(super) type Done<T = ()> = Result<T, Miss>;
+
+impl Miss {
+    pub(super) fn refused(text: impl Into<String>) -> Self {
+        Self { outcome: Outcome::Refused, code: None, text: text.into() }
+    }
+
+    pub(super) fn unknown(text: impl Into<String>) -> Self {
+        Self { outcome: Outcome::Unknown, code: None, text: text.into() }
+    }
+}
+
+impl From<std::io::Error> for Miss {
+    fn from(error: std::io::Error) -> Self {
+        Self::unknown(error.to_string())
+    }
+}
+
+impl Trial {
+    /// Returns when all brokers are registered and the cluster is healthy.
+    pub(super) async fn start(
+        setup: &Setup,
+        directory: &Path,
+        options: Options,
+    ) -> Result<Self, Failure> {
+        let mut trial = Self {
+            setup: setup.clone(),
+            site: Site::start(setup, directory, &options)?,
+            options,
+            model: Model::new(setup),
+            findings: Vec::new(),
+            metadata: Metadata::default(),
+            connections: BTreeMap::new(),
+            producers: Producers::default(),
+            faults: Vec::new(),
+            squeezes: BTreeMap::new(),
+            backed_up: None,
+            deadline: time::now(),
+            turn: 0,
+            steps: 0,
+            reads: 0,
+            began: time::now(),
+            disturbed: time::now(),
+        };
+        loop {
+            trial.tend().await;
+            if let Some(finding) = trial.findings.first() {
+                return Err(Failure::refused(format!(
+                    "the cluster did not start: {}",
+                    finding.text
+                )));
+            }
+            trial.refresh_with_health().await;
+            let facts = &trial.metadata.facts;
+            if facts.brokers.len() == setup.shape.brokers && facts.health == Some(Ok(())) {
+                return Ok(trial);
+            }
+            if trial.began.elapsed() > START_MAX {
+                let logs = directory.display();
+                return Err(Failure::refused(format!(
+                    "the cluster did not form within {START_MAX:?}; its logs are in {logs}"
+                )));
+            }
+            sleep(RETRY).await;
+        }
+    }
+
+    /// Ends with the first round that has findings.
+    pub(super) async fn run(&mut self) {
+        let mut generator = Generator::new(&self.setup);
+        for _ in 0..ROUNDS {
+            let (end, mut looked, mut steps) = (time::now() + ROUND_MAX, time::now(), 0);
+            while steps < ROUND_STEPS
+                && time::now() < end
+                && self.findings.is_empty()
+                && !self.model.is_rolled_back()
+            {
+                let step = generator.next(&self.model, &self.metadata.facts);
+                let is_burst =
+                    matches!(&step, Step::Do(op) if op.kind() == OpKind::ShortLivedProducer);
+                steps += usize::from(!is_burst);
+                // The model has the outcome.
+                let _ = self.take(&step).await;
+                let is_of_client = matches!(
+                    step,
+                    Step::Do(Op::Write(_) | Op::EndTransaction { .. } | Op::CommitOffset { .. })
+                );
+                if !is_of_client || looked.elapsed() > FACTS_AGE_MAX {
+                    self.refresh().await;
+                    looked = time::now();
+                }
+            }
+            if !self.findings.is_empty() {
+                return;
+            }
+            for step in generator.wind_down(&self.model) {
+                self.insist(&step, None).await;
+            }
+            Box::pin(self.verify()).await;
+            for partition in self.led_partitions() {
+                if self.findings.is_empty() {
+                    let step = Step::Do(Op::Write(generator.last_write(&partition)));
+                    self.insist(&step, Some(&partition)).await;
+                }
+            }
+            if !self.findings.is_empty() || self.model.is_rolled_back() {
+                return;
+            }
+        }
+    }
+
+    /// Repeats a step that a healed cluster must carry out.
+    pub(super) async fn insist(&mut self, step: &Step, partition: Option<&Partition>) {
+        let deadline = time::now() + self.options.heal_timeout;
+        while let Err(miss) = self.take(step).await {
+            if time::now() > deadline {
+                let text =
+                    format!("after the faults have ended, this fails: {step}: {}", miss.text);
+                return self.findings.push(Finding::new(Anomaly::Blocked, partition, text));
+            }
+            sleep(5 * RETRY).await;
+            self.refresh().await;
+        }
+    }
+
+    /// Carries out a step, and tells the model.
+    async fn take(&mut self, step: &Step) -> Done {
+        self.begin(step);
+        if matches!(step, Step::Break(_) | Step::Heal(_)) {
+            self.disturbed = time::now();
+        }
+        let is_futile = !self.faults.is_empty() && self.disturbed.elapsed() > 2 * STEP_MAX;
+        self.allow(if is_futile { FUTILE_STEP_MAX } else { STEP_MAX });
+        let done = match step {
+            Step::Do(op) => Box::pin(self.operate(op)).await,
+            Step::Break(fault) => Box::pin(self.inflict(fault)).await,
+            Step::Heal(fault) => Box::pin(self.heal(fault)).await,
+            Step::WaitMs(ms) => {
+                sleep(Duration::from_millis(*ms)).await;
+                Ok(())
+            }
+            Step::Settle => self.settle().await,
+        };
+        self.end(step, &done);
+        self.tend().await;
+        done
+    }
+
+    pub(super) fn begin(&mut self, step: &Step) {
+        self.steps += 1;
+        self.model.set_time_ms(u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX));
+        self.model.begin(step);
+    }
+
+    pub(super) fn end(&mut self, step: &Step, done: &Done) {
+        if let Err(miss) = done {
+            self.model.note(None, &miss.text);
+        }
+        self.model.end(step, done.as_ref().err().map_or(Outcome::Ok, |miss| miss.outcome));
+        self.findings.extend(self.model.take_findings());
+    }
+
+    async fn operate(&mut self, op: &Op) -> Done {
+        match op {
+            Op::Write(write) => self.write(write).await,
+            Op::EndTransaction { transaction, ending } => {
+                self.end_transaction(*transaction, *ending).await
+            }
+            Op::CommitOffset { group, partition, offset, within: Some(transaction) } => {
+                self.commit_within(*transaction, group, partition, *offset).await
+            }
+            Op::CommitOffset { group, partition, offset, within: None } => {
+                self.commit(group, None, partition, *offset).await
+            }
+            Op::Consume { group, topic } => Box::pin(self.consume(group, topic)).await,
+            Op::ShareConsume { group, partition } => {
+                Box::pin(self.share_consume(group, partition)).await
+            }
+            Op::Backup => self.back_up().await,
+            Op::Restore { used } => Box::pin(self.restore(*used)).await,
+            _ => Box::pin(self.administer(op)).await,
+        }
+    }
+
+    async fn settle(&mut self) -> Done {
+        self.allow(SETTLE_MAX);
+        // Right after a restart, the metadata still shows the time before it.
+        self.refresh_with_health().await;
+        while !self.metadata.facts.is_settled() || self.metadata.facts.health != Some(Ok(())) {
+            if time::now() > self.deadline {
+                return Err(Miss::unknown("not yet"));
+            }
+            sleep(2 * RETRY).await;
+            self.refresh_with_health().await;
+        }
+        Ok(())
+    }
+
+    /// Sets the deadline of the requests that follow.
+    pub(super) fn allow(&mut self, time: Duration) {
+        self.deadline = time::now() + time;
+    }
+
+    /// Pauses and looks at the cluster again. False if the time is up.
+    pub(super) async fn may_retry(&mut self) -> bool {
+        sleep(RETRY).await;
+        if time::now() < self.deadline {
+            self.refresh().await;
+        }
+        time::now() < self.deadline
+    }
+
+    /// The partitions of the model that have a leader.
+    pub(super) fn led_partitions(&self) -> Vec<Partition> {
+        self.model.partitions().into_iter().filter(|it| self.leader(it).is_some()).collect()
+    }
+
+    pub(super) fn leader(&self, partition: &Partition) -> Option<NodeId> {
+        self.metadata.facts.find_partition(partition)?.leader
+    }
+
+    /// Notices nodes that have exited, and starts those again that had a reason.
+    pub(super) async fn tend(&mut self) {
+        /// How a node exits whose disk has failed, or whose metadata has diverged.
+        const GAVE_UP: Option<i32> = Some(70);
+        for id in self.site.nodes.keys().copied().collect::<Vec<_>>() {
+            let Some(status) = self.site.reap(id) else { continue };
+            let node = &self.site.nodes[&id];
+            self.model.note(None, &format!("node {id} has ended with {status}"));
+            let log = std::fs::read_to_string(self.site.log_file(id)).unwrap_or_default();
+            if node.is_leaving
+                && log.lines().rev().take(50).any(|line| line.contains("decommissioned"))
+            {
+                continue;
+            }
+            let restarted = match node.fault {
+                _ if status.code() != GAVE_UP || !node.may_give_up => Err(status.to_string()),
+                None | Some(FaultKind::OldMetadata) => {
+                    self.site.spawn(id).map_err(|error| error.to_string())
+                }
+                // The end of the fault starts it.
+                Some(_) => Ok(()),
+            };
+            if let Err(why) = restarted {
+                let text = format!(
+                    "node {id} has ended ({why}): {}",
+                    log.lines().last().unwrap_or_default()
+                );
+                self.findings.push(Finding::new(Anomaly::NodeDown, None, text));
+            }
+        }
+        self.check_squeezes().await;
+    }
+}
