@@ -178,7 +178,7 @@ impl Setup {
         let shapes = if suited.is_empty() { &capabilities.shapes } else { &suited };
         let shape = shapes[random.below(shapes.len())];
 
-        let one_in = [2, 4, 8][random.below(3)];
+        let one_in = [2, 6, 24][random.below(3)];
         let mut ops = subset(&mut random, &capabilities.ops, subject.ops, one_in);
         ops.extend([O::Write; STRESS]);
         let mut faults = subset(&mut random, &capabilities.faults, subject.faults, one_in);
@@ -219,7 +219,7 @@ impl Setup {
             } else {
                 [3000, 86_400_000][random.below(2)]
             },
-            producer_ids_max: limits_producers.then_some(64),
+            producer_ids_max: limits_producers.then_some(44),
             transaction_timeout_ms: [2000, 6000, 10_000][random.below(3)],
             ops,
             faults,

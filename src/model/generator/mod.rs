@@ -144,8 +144,8 @@ impl Generator {
             if let Some(kind) = self.pick(&self.setup.faults.clone()) {
                 self.draw_fault(kind, model, facts, &focus);
             }
-        } else if self.one_in(6) {
-            let ms = self.among(&[20, 150, 150, 400, 900]);
+        } else if self.one_in(if self.active.is_empty() { 8 } else { 4 }) {
+            let ms = self.among(&[20, 150, 150, 150, 400, 900]);
             self.queue.push_back(Step::WaitMs(ms));
         } else {
             let other = self.pick(&partitions).filter(|_| self.one_in(5));

@@ -85,6 +85,12 @@ impl Generator {
                 self.has_backup = true;
                 Some(Op::Backup)
             }
+            // It takes as long as dozens of other steps.
+            OpKind::RestoreIntoFresh | OpKind::RestoreIntoUsed
+                if !self.setup.stressed_ops.contains(&kind) && !self.one_in(3) =>
+            {
+                None
+            }
             OpKind::RestoreIntoFresh | OpKind::RestoreIntoUsed => {
                 if !std::mem::take(&mut self.has_backup) {
                     self.push(Op::Backup);
@@ -143,7 +149,7 @@ impl Generator {
             segment_ms: if wants_room {
                 self.among(&[100, 600_000, 600_000])
             } else {
-                self.among(&[50, 100, 300])
+                self.among(&[50, 50, 100, 300])
             },
             delete_retention_ms: self.among(&[0, 100, 100, 500]),
             is_page_cache: (is_first && self.stresses(FaultKind::PowerLossAll))

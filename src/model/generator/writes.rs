@@ -15,7 +15,7 @@ impl Generator {
         match kind {
             OpKind::Transact => self.draw_transaction(model, partition),
             OpKind::ShortLivedProducer => {
-                for _ in 0..self.among(&[1, 14, 20]) {
+                for _ in 0..self.among(&[6, 14, 14]) {
                     let records = vec![self.record(Some(8))];
                     self.write(partition.clone(), Producer::ShortLived, records, false);
                 }
@@ -105,7 +105,10 @@ impl Generator {
     }
 
     fn records(&mut self) -> Vec<Record> {
-        let (count, size) = (self.among(&[1, 1, 2, 3, 6, 12, 24]), self.among(&[1, 20, 200]));
+        // The batch that a fault catches is mostly long, so that later trims end within its offsets.
+        let is_caught = matches!(self.queue.back(), Some(Step::Break(_)));
+        let counts: &[usize] = if is_caught { &[1, 12, 40, 40] } else { &[1, 1, 2, 3, 6, 12] };
+        let (count, size) = (self.among(counts), self.among(&[1, 20, 200]));
         (0..count).map(|_| self.record(Some(size))).collect()
     }
 

@@ -105,8 +105,8 @@ impl Trial {
 
     /// Returns the offset of the batch.
     async fn send(&mut self, write: &Write, request: &ProduceRequest) -> Done<Offset> {
-        // Half of the batches are given up after one attempt, so that a deposed leader keeps records that no other has.
-        let gives_up = write.records.iter().map(|it| it.id).sum::<u64>() % 2 == 0;
+        // Most batches are given up after one attempt, so that a deposed leader keeps records that no other has.
+        let gives_up = write.records.first().is_some_and(|it| it.id % 3 != 0);
         let code_of = |it: &ProduceResponse| row(it).map_or(-1, |row| row.error_code);
         let mut outcome = Outcome::Refused;
         loop {
