@@ -106,7 +106,7 @@ impl Trial {
     /// Returns the offset of the batch.
     async fn send(&mut self, write: &Write, request: &ProduceRequest) -> Done<Offset> {
         // Most batches are given up after one attempt, so that a deposed leader keeps records that no other has.
-        let gives_up = write.records.first().is_some_and(|it| it.id % 3 != 0);
+        let gives_up = write.records.first().is_some_and(|it| !it.id.is_multiple_of(3));
         let code_of = |it: &ProduceResponse| row(it).map_or(-1, |row| row.error_code);
         let mut outcome = Outcome::Refused;
         loop {
