@@ -19,6 +19,7 @@ mod bad_start;
 mod bench;
 mod chaos;
 mod chaos_mishaps;
+mod chaos_mixed;
 mod commands;
 #[cfg(all(target_os = "linux", feature = "long-tests"))]
 mod descriptors;
