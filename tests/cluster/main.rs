@@ -20,6 +20,7 @@ mod bad_start;
 mod bench;
 mod chaos;
 mod chaos_mishaps;
+mod chaos_mixed;
 mod commands;
 mod control;
 #[cfg(all(target_os = "linux", feature = "long-tests"))]
