@@ -45,6 +45,7 @@ pub(super) fn alter(
             format!("the request would create more than {RECORDS_MAX} metadata records; split it"),
         ));
     }
+    super::config_limit::check(image, &records)?;
     records.extend(follow_elections(image, &after));
     let records = if validate_only { Vec::new() } else { records };
     Ok(Decision {

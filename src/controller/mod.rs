@@ -8,6 +8,7 @@
 
 mod brokers;
 mod comparison;
+mod config_limit;
 mod configs;
 mod create_partitions;
 mod drain;
@@ -221,7 +222,7 @@ fn decide_call(
             producer_ids::allocate(image, context.now_ms, *node_id, *broker_epoch)
         }
         ControllerRequest::CreateTopics { topics, validate_only } => {
-            Ok(topics::create(image, context, topics, *validate_only))
+            config_limit::checked(image, topics::create(image, context, topics, *validate_only))
         }
         ControllerRequest::CreatePartitions { topics, validate_only } => {
             Ok(create_partitions::create(image, context, topics, *validate_only))

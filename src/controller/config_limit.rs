@@ -1,0 +1,111 @@
+//! The bound on all dynamic configs together. Every node holds them, so the bound follows the lowest `max.partitions`.
+//!
+//! Security metadata has bounds of its own. Internal topics, and changes that make nothing larger, are never refused.
+
+use super::{Decision, Refusal};
+use crate::metadata::{InternalTopic, MetadataImage, MetadataRecord, partition_limit};
+use crate::protocol::ErrorCode;
+use crate::types::ConfigResource;
+
+const BYTES_PER_PARTITION: usize = 1 << 10;
+const SIZE_MIN: usize = 16 << 20;
+/// A snapshot with this many bytes of configs stays well below its own limit.
+const SIZE_MAX: usize = 256 << 20;
+/// Bytes beside the texts.
+const RESOURCE_SIZE: usize = 512;
+const ENTRY_SIZE: usize = 64;
+
+/// `None` for a resource that is not counted.
+fn resource_size(resource: &ConfigResource) -> Option<usize> {
+    match resource {
+        _ if let Some(name) = resource.subscription_name() => Some(RESOURCE_SIZE + name.len()),
+        // The image keeps its tables under names that no topic can have.
+        ConfigResource::Topic(name) if name.starts_with('/') => None,
+        ConfigResource::Topic(name) if InternalTopic::of_name(name).is_some() => None,
+        ConfigResource::Topic(name) | ConfigResource::Group(name) => {
+            Some(RESOURCE_SIZE + name.len())
+        }
+        ConfigResource::Broker(_) | ConfigResource::Cluster => Some(RESOURCE_SIZE),
+    }
+}
+
+fn entry_size(key: &str, value: Option<&String>) -> usize {
+    value.map_or(0, |value| ENTRY_SIZE + key.len() + value.len())
+}
+
+fn size(image: &MetadataImage) -> usize {
+    let sizes = image.configs.iter().filter_map(|(resource, configs)| {
+        let entries = configs.iter().map(|(key, value)| entry_size(key, Some(value)));
+        Some(resource_size(resource)? + entries.sum::<usize>())
+    });
+    sizes.sum()
+}
+
+/// The records of one resource are adjacent.
+fn growth(image: &MetadataImage, records: &[MetadataRecord]) -> usize {
+    let (mut added, mut removed, mut last) = (0, 0, None);
+    for record in records {
+        let MetadataRecord::Config { resource, key, value } = record else { continue };
+        let Some(resource_size) = resource_size(resource) else { continue };
+        let stored = image.configs.get(resource);
+        if last.replace(resource) != Some(resource) && stored.is_none() {
+            added += resource_size;
+        }
+        added += entry_size(key, value.as_ref());
+        removed += entry_size(key, stored.and_then(|configs| configs.get(key)));
+    }
+    added.saturating_sub(removed)
+}
+
+pub(super) fn check(image: &MetadataImage, records: &[MetadataRecord]) -> Result<(), Refusal> {
+    let growth = growth(image, records);
+    if growth == 0 {
+        return Ok(());
+    }
+    let partitions = image.partition_limit().map_or(usize::MAX, |(max, _)| max);
+    let max = partitions.saturating_mul(BYTES_PER_PARTITION).clamp(SIZE_MIN, SIZE_MAX);
+    if size(image) + growth <= max {
+        return Ok(());
+    }
+    let name = partition_limit::NAME;
+    let message = format!(
+        "the cluster stores at most {max} bytes of configs, {BYTES_PER_PARTITION} for each of {name}; delete unused configs"
+    );
+    Err(Refusal::new(ErrorCode::PolicyViolation, message))
+}
+
+pub(super) fn checked(image: &MetadataImage, decision: Decision) -> Result<Decision, Refusal> {
+    check(image, &decision.records).map(|()| decision)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::test_support::{apply, image_with_topic};
+
+    fn set(resource: ConfigResource, size: Option<usize>) -> [MetadataRecord; 1] {
+        let value = size.map(|size| "x".repeat(size));
+        [MetadataRecord::Config { resource, key: "key".to_owned(), value }]
+    }
+
+    #[test]
+    fn configs_above_the_bound_can_only_shrink() {
+        let group = |name: &str| ConfigResource::Group(name.into());
+        let mut image = image_with_topic("t", 1);
+        let mut broker = image.brokers.values().next().unwrap().as_ref().clone();
+        partition_limit::advertise(&mut broker.registration.features, 10);
+        image.brokers.insert(broker.registration.node_id, broker.into());
+        assert_eq!(check(&image, &set(group("a"), Some(SIZE_MIN / 2))), Ok(()));
+        apply(&mut image, set(group("a"), Some(SIZE_MIN)).into());
+
+        let refusal = check(&image, &set(group("b"), Some(1))).unwrap_err();
+        assert!(refusal.message.contains("max.partitions"), "{refusal}");
+        for (resource, size) in [
+            (group("a"), Some(SIZE_MIN)),
+            (group("a"), None),
+            (ConfigResource::Topic("__consumer_offsets".into()), Some(1)),
+        ] {
+            assert_eq!(check(&image, &set(resource, size)), Ok(()));
+        }
+    }
+}
