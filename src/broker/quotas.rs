@@ -24,16 +24,37 @@ pub(crate) struct Quotas {
     pub(crate) offsets: Arc<Quota>,
     pub(crate) producer_ids: Arc<Quota>,
     pub(crate) transactional_ids: Arc<Quota>,
+    /// Bytes.
+    pub(crate) members: Arc<Quota>,
+    pub(crate) transaction_partitions: Arc<Quota>,
+}
+
+impl super::Broker {
+    pub(crate) fn quotas(&self) -> Option<&Quotas> {
+        self.quotas.as_ref()
+    }
 }
 
 impl Quotas {
-    fn counted(&self) -> [&Quota; 4] {
-        [&self.groups, &self.offsets, &self.producer_ids, &self.transactional_ids]
+    /// Whether the coordinators hold more than they would admit.
+    pub(super) fn are_overdrawn(&self) -> bool {
+        [&self.members, &self.transaction_partitions].into_iter().any(|it| it.used() > it.max)
+    }
+
+    fn counted(&self) -> [&Quota; 6] {
+        [
+            &self.groups,
+            &self.offsets,
+            &self.producer_ids,
+            &self.transactional_ids,
+            &self.members,
+            &self.transaction_partitions,
+        ]
     }
 
     /// Most coordinator responses have no field for a message, so the log names the limit.
     pub(super) async fn report_refusals(self) {
-        let mut reported = [0; 4];
+        let mut reported = [0; 6];
         loop {
             tokio::time::sleep(REPORT_EVERY).await;
             for (quota, reported) in self.counted().into_iter().zip(&mut reported) {

@@ -13,6 +13,16 @@ pub(crate) struct Quota {
     pub(crate) max: u64,
     used: AtomicU64,
     refusals: AtomicU64,
+    /// Claims whose stored state is not counted completely yet.
+    loading: AtomicU64,
+}
+
+/// Who asks for more of a quota that has headroom.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Asker {
+    Newcomer,
+    /// A member or a transaction that was admitted before. It may exceed the bound by a quarter.
+    Admitted,
 }
 
 /// A request would exceed a quota.
@@ -27,7 +37,8 @@ pub(crate) struct Exceeded {
 
 impl Quota {
     pub(crate) fn new(setting: &'static str, max: u64) -> Arc<Self> {
-        Arc::new(Self { setting, max, used: AtomicU64::new(0), refusals: AtomicU64::new(0) })
+        let (used, refusals, loading) = Default::default();
+        Arc::new(Self { setting, max, used, refusals, loading })
     }
 
     pub(crate) fn used(&self) -> u64 {
@@ -42,6 +53,23 @@ impl Quota {
     pub(crate) fn try_add(&self, amount: u64) -> Result<(), Exceeded> {
         let grown = |used: u64| used.checked_add(amount).filter(|sum| *sum <= self.max);
         if amount == 0 || self.used.try_update(Relaxed, Relaxed, grown).is_ok() {
+            return Ok(());
+        }
+        self.refusals.fetch_add(1, Relaxed);
+        Err(self.exceeded())
+    }
+
+    /// Whether the count may grow by `amount`. Counts nothing.
+    ///
+    /// While stored state is being loaded, it may still need the whole bound, so newcomers get only the headroom.
+    pub(crate) fn admit(&self, amount: u64, asker: Asker) -> Result<(), Exceeded> {
+        let headroom = self.max / 4;
+        let max = match asker {
+            Asker::Newcomer if self.loading.load(Relaxed) > 0 => headroom,
+            Asker::Newcomer => self.max,
+            Asker::Admitted => self.max.saturating_add(headroom),
+        };
+        if amount == 0 || self.used().saturating_add(amount) <= max {
             return Ok(());
         }
         self.refusals.fetch_add(1, Relaxed);
@@ -63,11 +91,33 @@ impl Quota {
 pub(crate) struct Claim {
     quota: Arc<Quota>,
     held: u64,
+    is_loading: bool,
 }
 
 impl Claim {
     pub(crate) fn new(quota: &Arc<Quota>) -> Self {
-        Self { quota: quota.clone(), held: 0 }
+        Self { quota: quota.clone(), held: 0, is_loading: false }
+    }
+
+    /// For stored state that is about to be read. See [`Quota::admit`].
+    pub(crate) fn loading(quota: &Arc<Quota>) -> Self {
+        quota.loading.fetch_add(1, Relaxed);
+        Self { quota: quota.clone(), held: 0, is_loading: true }
+    }
+
+    pub(crate) fn on_loaded(&mut self) {
+        if std::mem::take(&mut self.is_loading) {
+            self.quota.loading.fetch_sub(1, Relaxed);
+        }
+    }
+
+    pub(crate) fn admit(&self, amount: u64, asker: Asker) -> Result<(), Exceeded> {
+        self.quota.admit(amount, asker)
+    }
+
+    /// Changes the claim to `held`, if its growth is admitted.
+    pub(crate) fn resize(&mut self, held: u64, asker: Asker) -> Result<(), Exceeded> {
+        self.admit(held.saturating_sub(self.held), asker).map(|()| self.set(held))
     }
 
     pub(crate) fn held(&self) -> u64 {
@@ -93,6 +143,7 @@ impl Claim {
 impl Drop for Claim {
     fn drop(&mut self) {
         self.set(0);
+        self.on_loaded();
     }
 }
 
@@ -117,5 +168,18 @@ mod tests {
         assert_eq!((quota.used(), quota.refusals(), first.try_add(0)), (7, 1, Ok(())));
         drop(second);
         assert_eq!((first.check(1), quota.used()), (Ok(()), 2));
+    }
+
+    #[test]
+    fn headroom_is_for_the_admitted_and_for_newcomers_during_a_load() {
+        let quota = Quota::new("max.things", 100);
+        let most = |asker| (0..200).rfind(|amount| quota.admit(*amount, asker).is_ok());
+        let mut claim = Claim::loading(&quota);
+        claim.set(10);
+        assert_eq!((most(Asker::Newcomer), most(Asker::Admitted)), (Some(15), Some(115)));
+        claim.on_loaded();
+        assert_eq!((most(Asker::Newcomer), most(Asker::Admitted)), (Some(90), Some(115)));
+        claim.set(500);
+        assert_eq!((most(Asker::Newcomer), most(Asker::Admitted)), (Some(0), Some(0)));
     }
 }

@@ -1,7 +1,9 @@
 //! Replays a partition into a machine.
 
 use bytes::Buf;
+use parking_lot::Mutex;
 
+use crate::broker::Quotas;
 use crate::broker::partition::Partition;
 use crate::coordinator::{Malformed, Producer, RecordView, StateMachine};
 use crate::record::{self, Batch, DECOMPRESSED_SIZE_MAX};
@@ -9,7 +11,23 @@ use crate::storage::ReadError;
 use crate::types::Offset;
 
 /// Bytes that are read at a time.
-const CHUNK_SIZE: usize = 4 << 20;
+const CHUNK_SIZE: usize = 1 << 20;
+
+/// Lets one shard load at a time while the coordinators are above their limits.
+///
+/// An uncompacted log passes through every state that its shard has had. Each of those was within the limits, but the states
+/// of several shards at different times add up to more.
+#[derive(Debug)]
+pub(super) struct Throttle {
+    quotas: Option<Quotas>,
+    turn: Mutex<()>,
+}
+
+impl Throttle {
+    pub(super) fn new(quotas: Option<Quotas>) -> Self {
+        Self { quotas, turn: Mutex::new(()) }
+    }
+}
 
 /// Why a shard cannot be loaded.
 #[derive(Debug, thiserror::Error)]
@@ -27,11 +45,16 @@ pub(super) fn load<M: StateMachine>(
     partition: &Partition,
     end: Offset,
     machine: &mut M,
+    throttle: &Throttle,
 ) -> Result<(), LoadError> {
+    let mut turn = None;
     let log = partition.log();
     let start = log.start_offset();
     let (mut next, mut bytes) = (start, Vec::new());
     while next < end {
+        if turn.is_none() && throttle.quotas.as_ref().is_some_and(Quotas::are_overdrawn) {
+            turn = Some(throttle.turn.lock());
+        }
         let slice = log.read(next, end, CHUNK_SIZE, true)?;
         if slice.is_empty() {
             // Compaction may have left nothing at the end.

@@ -28,6 +28,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 pub(super) use self::internal_topics::keep_replicated;
 pub use self::internal_topics::{InternalTopicConfig, InternalTopicsConfig};
+use self::load::Throttle;
 use self::operation::Operation;
 use self::shard::{COMMIT_TIMEOUT, Shard};
 use super::BrokerSetup;
@@ -76,13 +77,14 @@ impl Coordinators {
             publication,
             started: time::now(),
             loads: Semaphore::new(LOADS_MAX),
+            throttle: Throttle::new(quotas.clone()),
         });
-        let ids = quotas.as_ref().map(|quotas| quotas.transactional_ids.clone());
+        let limits = quotas.clone();
         let make = move || {
             let mut shard = GroupShard::with_settings(groups.clone(), settings.clone());
             shard.observe_rebalances(rebalances.clone());
             if let Some(quotas) = &quotas {
-                shard.limit(&quotas.groups, &quotas.offsets);
+                shard.limit(&quotas.groups, &quotas.offsets, &quotas.members);
             }
             shard
         };
@@ -93,8 +95,8 @@ impl Coordinators {
         groups.commit_timeout = setup.settings.commit_timeout;
         let make = move || {
             let mut shard = TransactionShard::new(transactions.clone());
-            if let Some(ids) = &ids {
-                shard.limit(ids);
+            if let Some(quotas) = &limits {
+                shard.limit(&quotas.transactional_ids, &quotas.transaction_partitions);
             }
             shard
         };
@@ -124,6 +126,7 @@ struct Surroundings {
     /// From here on [`Context::now_ms`] counts.
     started: Instant,
     loads: Semaphore,
+    throttle: Throttle,
 }
 
 /// Something that a shard wants done, now that what it decided with it is committed.

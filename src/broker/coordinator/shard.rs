@@ -110,9 +110,12 @@ impl<M: StateMachine> Shard<M> {
     ) -> Option<M> {
         let (partition, mut machine, begun) = (self.partition.clone(), (self.make)(), time::now());
         let loads = &self.surroundings.loads;
+        let surroundings = self.surroundings.clone();
         let mut loading = Box::pin(async move {
             let _turn = loads.acquire().await;
-            let replay = move || load(&partition, end, &mut machine).map(|()| machine);
+            let replay = move || {
+                load(&partition, end, &mut machine, &surroundings.throttle).map(|()| machine)
+            };
             tokio::task::spawn_blocking(replay).await
         });
         let loaded = loop {

@@ -17,6 +17,7 @@ mod sessions;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use parking_lot::Mutex;
 
 pub(crate) use self::config::ShareConfig;
@@ -35,11 +36,14 @@ use crate::protocol::native::{
     DeadLettersReply, DeadLettersRequest, Frame, Kind, OffsetQuery, PartitionError,
     ShareStateReply, WireError,
 };
+use crate::types::quota::{Asker, Claim};
 use crate::types::tasks::boxed;
 use crate::types::{LeaderEpoch, Offset, TopicIdPartition, time};
 
 /// Share-partitions that one broker keeps in memory. Each has a task.
 const PARTITIONS_MAX: usize = 100_000;
+/// What each counts against `max.broker.member.bytes`.
+const PARTITION_SIZE: u64 = 3 << 10;
 
 /// Everything that this broker keeps for share consumers.
 #[derive(Debug, Default)]
@@ -108,10 +112,18 @@ impl Broker {
             let message = format!("this broker already serves {PARTITIONS_MAX} share-partitions");
             return Err(PartitionError::new(ErrorCode::UnknownServerError, message));
         }
+        let mut claim = self.quotas.as_ref().map(|quotas| Claim::new(&quotas.members));
+        if let Some(Err(limit)) =
+            claim.as_mut().map(|it| it.resize(PARTITION_SIZE, Asker::Admitted))
+        {
+            // Share consumers retry after this one.
+            return Err(PartitionError::new(ErrorCode::OffsetNotAvailable, limit.to_string()));
+        }
         let shared =
             cache.groups.entry(group.clone()).or_default().entry(id).or_insert_with(|| {
                 let shared = SharePartition::new(group.clone(), partition);
-                self.data.spawn(boxed(persistence::keep(Arc::downgrade(self), shared.clone())));
+                let keep = persistence::keep(Arc::downgrade(self), shared.clone());
+                self.data.spawn(boxed(keep.map(move |()| drop(claim))));
                 cache.count += 1;
                 shared
             });

@@ -14,9 +14,12 @@ use crate::metadata::config::ShareValues;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{SHARE_SESSION_CLOSE, SHARE_SESSION_OPEN};
 use crate::types::TopicIdPartition;
+use crate::types::quota::{Asker, Claim};
 
 /// A session keeps partitions that this broker has not heard of yet, but only so many.
 const UNKNOWN_MAX: usize = 1024;
+/// Bytes for each partition of a session, including the fetch that waits for it.
+const PARTITION_SIZE: usize = 128;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct ShareMember {
@@ -39,6 +42,8 @@ struct Session {
     partitions: BTreeSet<TopicIdPartition>,
     /// How many fetches it has had.
     turn: usize,
+    /// Its part of `max.broker.member.bytes`.
+    claim: Option<Claim>,
 }
 
 impl Sessions {
@@ -97,7 +102,8 @@ impl Broker {
             }
             sessions.last_number += 1;
             let number = sessions.last_number;
-            let session = Session { number, epoch, partitions: BTreeSet::new(), turn: 0 };
+            let claim = self.quotas.as_ref().map(|quotas| Claim::new(&quotas.members));
+            let session = Session { number, epoch, partitions: BTreeSet::new(), turn: 0, claim };
             sessions.open.insert(member.clone(), session);
             let mut opened = connection.0.lock();
             opened.retain(|(_, member, number)| sessions.is_open(member, *number));
@@ -114,6 +120,12 @@ impl Broker {
             let message =
                 format!("the share session names more than {UNKNOWN_MAX} unknown partitions");
             return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+        }
+        let size = (member.group.len() + PARTITION_SIZE * session.partitions.len()) as u64;
+        if let Some(Err(limit)) = session.claim.as_mut().map(|it| it.resize(size, Asker::Admitted))
+        {
+            sessions.open.remove(member);
+            return Err(Refusal::new(ErrorCode::ShareSessionLimitReached, limit.to_string()));
         }
         let mut partitions = Vec::from_iter(session.partitions.iter().copied());
         let first = session.turn % partitions.len().max(1);

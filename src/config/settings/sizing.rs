@@ -15,12 +15,14 @@ const MIB: u64 = 1 << 20;
 const MEMORY_MIN: u64 = 32 * MIB;
 
 /// Setting, bytes of node memory per unit of it, lowest default, highest default.
-const BY_MEMORY: [(&str, u64, u64, u64); 11] = [
+const BY_MEMORY: [(&str, u64, u64, u64); 13] = [
     (MAX_PARTITIONS, 16 * KIB, 1, 1_000_000),
     (MAX_GROUPS, 32 * KIB, 1, u64::MAX),
     (MAX_OFFSETS, 4 * KIB, 1, u64::MAX),
     (MAX_PRODUCER_IDS, 2 * KIB, 1, u64::MAX),
     (MAX_TRANSACTIONAL_IDS, 8 * KIB, 1, u64::MAX),
+    (MAX_MEMBER_BYTES, 3, 1, u64::MAX),
+    (MAX_TRANSACTION_PARTITIONS, KIB, 1, u64::MAX),
     (CONNECTIONS, 64 * KIB, 1, 10_000),
     (REQUESTS_SIZE, 8, MIB, 256 * MIB),
     (REQUEST_SIZE, 5, MIB, 100 * MIB),
@@ -70,6 +72,8 @@ impl Sizing {
             offsets: quota(MAX_OFFSETS),
             producer_ids: quota(MAX_PRODUCER_IDS),
             transactional_ids: quota(MAX_TRANSACTIONAL_IDS),
+            members: quota(MAX_MEMBER_BYTES),
+            transaction_partitions: quota(MAX_TRANSACTION_PARTITIONS),
         };
         Self {
             memory_bytes: reader.number(MEMORY, MEMORY_MIN.cast_signed()..=i64::MAX),

@@ -8,6 +8,7 @@ mod commit;
 mod config;
 pub mod consumer;
 mod expiry;
+mod footprint;
 mod manage;
 mod modern;
 mod offsets;
@@ -45,6 +46,7 @@ use crate::protocol::kafka::{
     GroupMetadataValue, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeavingMember,
     SyncGroupRequest, SyncGroupResponse,
 };
+use crate::types::quota::Asker;
 use crate::types::{Agenda, TimestampMs};
 
 /// One shard of all groups.
@@ -58,6 +60,7 @@ pub struct GroupShard {
     stored: BTreeMap<Arc<str>, GroupMetadataValue>,
     /// Groups of the classic protocol.
     groups: BTreeMap<Arc<str>, Classic>,
+    classic_sizes: footprint::Sizes,
     /// Groups whose assignment is made here.
     consumer: ConsumerGroups,
     streams: StreamsGroups,
@@ -93,6 +96,7 @@ impl GroupShard {
             share: share::ShareGroups::default(),
             stored: BTreeMap::new(),
             groups: BTreeMap::new(),
+            classic_sizes: footprint::Sizes::default(),
             consumer: ConsumerGroups::default(),
             streams: StreamsGroups::default(),
             wakes: Agenda::default(),
@@ -135,6 +139,15 @@ impl GroupShard {
             self.join_modern(ticket, request, caller, &mut turn);
             return turn.changes;
         }
+        let (growth, asker) = Classic::join_growth(self.groups.get(&*request.group_id), request, caller);
+        if let Err(refusal) = self.admit_growth(growth, asker) {
+            if let Some(group) = self.groups.get_mut(&*request.group_id) {
+                group.withdraw(&request.member_id, &mut turn);
+            }
+            turn.refuse_join(ticket, request.member_id.detached(), refusal.code);
+            self.arm(&request.group_id);
+            return turn.changes;
+        }
         if let Some(empty) = self.consumer.find(&request.group_id).cloned() {
             self.downgrade(&self.consumer.name(&request.group_id), &empty, &mut turn);
         }
@@ -163,7 +176,11 @@ impl GroupShard {
             }
             return turn.changes;
         }
+        let growth = self.groups.get(&*request.group_id).map_or(0, |it| it.sync_growth(request));
+        let fits = self.admit_growth(growth, Asker::Admitted).is_ok();
         match self.groups.get_mut(&*request.group_id) {
+            // Every client backs off after this one.
+            Some(_) if !fits => turn.refuse_sync(ticket, ErrorCode::CoordinatorNotAvailable),
             Some(group) => group.sync(ticket, request, &mut turn),
             None => turn.refuse_sync(ticket, ErrorCode::UnknownMemberId),
         }
@@ -225,6 +242,8 @@ impl GroupShard {
     fn arm(&mut self, id: &str) {
         let begun = self.groups.get_mut(id).and_then(|group| group.unreported.take());
         self.report(id, begun.map(|begun| *begun));
+        self.classic_sizes.set(id, self.groups.get(id).map_or(0, Classic::footprint));
+        self.count_members();
         let Some((id, group)) = self.groups.get_key_value(id) else { return };
         let wake_ms = group.wake_ms;
         let is_over = group.is_vacant() && !group.is_recorded;
@@ -275,6 +294,7 @@ impl StateMachine for GroupShard {
             GroupRecord::Group { key, value: Some(value) } => {
                 // Once the shard is loaded, the group is what was written down.
                 if self.expiry_due_ms.is_none() {
+                    self.classic_sizes.set(&key.group, Classic::stored_footprint(&value));
                     self.stored.insert(key.group.as_str().into(), value);
                 }
             }
@@ -290,6 +310,7 @@ impl StateMachine for GroupShard {
             GroupRecord::OfShareGroup => self.share.replay(record)?,
             GroupRecord::Unknown => {}
         }
+        self.count_members();
         Ok(())
     }
 
@@ -317,6 +338,9 @@ impl StateMachine for GroupShard {
         self.start_sessions(context);
         self.start_streams_sessions(context);
         self.recount_if_due(context.now_ms);
+        if let Some(usage) = &mut self.usage {
+            usage.members.on_loaded();
+        }
         self.expiry_due_ms = Some(context.now_ms.saturating_add(self.config.retention_check_ms));
         all
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::GroupShard;
 use super::classic::{Caller, Classic, KNOWN_ID_FROM, Turn, new_member_id};
-use super::consumer::{Client, ConsumerGroup, Decision, RegexScope, Told, check_heartbeat};
+use super::consumer::{Client, ConsumerGroup, Decision, RegexScope, Timer, Told, check_heartbeat};
 use super::rebalance::Cause;
 use super::record::group_record;
 use crate::controller::Refusal;
@@ -19,6 +19,7 @@ use crate::protocol::kafka::{
     HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeavingMember, SyncGroupRequest,
     SyncGroupResponse,
 };
+use crate::types::quota::Asker;
 use crate::types::random::Seeded;
 
 /// Members whose sessions end at a time, so that the batch that says so is not too large. The others follow at once.
@@ -75,14 +76,30 @@ impl GroupShard {
         };
         let is_resolved = self.consumer.has_resolved(&name, &request.member_id, context);
         let interval_ms = self.settings.of(context.image, &name).consumer.assignment_interval_ms;
-        let decision = group.scoped_heartbeat(
-            request,
-            Client { id: &caller.client_id, host: &caller.client_host },
-            (!is_resolved || !self.consumer.has_seen(&name, context), scope),
-            || Seeded(context.seed).uuid().to_string().into(),
-            context,
-            (&settings, interval_ms),
-        )?;
+        let decide = |image_changed, interval_ms| {
+            group.scoped_heartbeat(
+                request,
+                Client { id: &caller.client_id, host: &caller.client_host },
+                (image_changed, scope),
+                || Seeded(context.seed).uuid().to_string().into(),
+                context,
+                (&settings, interval_ms),
+            )
+        };
+        let mut decision = decide(!is_resolved || !self.consumer.has_seen(&name, context), interval_ms)?;
+        let admitted = self.admit_consumer_growth(&name, &group, &decision.after);
+        let is_current = admitted.is_ok() || request.member_epoch < 0;
+        if joins {
+            admitted?;
+        } else if !is_current {
+            // The member keeps its assignment until there is room for new topics and targets.
+            decision = decide(false, i64::MAX)?;
+            if let Err(refusal) = self.admit_consumer_growth(&name, &group, &decision.after) {
+                decision.timers.retain(|it| it.timer == Timer::Session);
+                self.consumer.set_timers(&name, decision.timers, context.now_ms);
+                return Err(refusal);
+            }
+        }
         check_size(made_of.iter().flatten().chain(&decision.records), context)?;
         if let Some(records) = made_of {
             turn.changes.records.extend(records);
@@ -91,12 +108,24 @@ impl GroupShard {
             }
             self.consumer.set_timers(&name, group.timers(&settings), context.now_ms);
         }
-        if request.member_epoch >= 0 {
+        if request.member_epoch >= 0 && is_current {
             self.consumer.on_seen(&name, context);
             self.consumer.on_resolved(&name, &decision.after, &request.member_id, context);
         }
         self.report(&name, group.rebalance_to(&decision.after, &[]));
         Ok(self.take(&name, decision, turn).0)
+    }
+
+    /// `before` may have been made of a classic group, which `after` then replaces.
+    fn admit_consumer_growth(
+        &self,
+        name: &str,
+        before: &ConsumerGroup,
+        after: &ConsumerGroup,
+    ) -> Result<(), Refusal> {
+        let counted = self.consumer.sizes.of(name) + self.classic_sizes.of(name);
+        let asker = if after.size() > before.size() { Asker::Newcomer } else { Asker::Admitted };
+        self.admit_growth(after.footprint().saturating_sub(counted), asker)
     }
 
     /// The consumer group that a classic one, or none, becomes, and the records that say so.
@@ -241,6 +270,7 @@ impl GroupShard {
         );
         let decision = joined.map_err(|refusal| refusal.code)?;
         check_size(decision.records.iter(), context).map_err(|refusal| refusal.code)?;
+        self.admit_consumer_growth(&name, group, &decision.after).map_err(|refusal| refusal.code)?;
         self.report(&name, group.rebalance_to(&decision.after, &[]));
         self.consumer.on_seen(&name, context);
         match self.take(&name, decision, turn) {

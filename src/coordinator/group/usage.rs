@@ -20,6 +20,8 @@ const PAUSE_MS_MAX: u64 = 10_000;
 pub(super) struct Usage {
     groups: Claim,
     offsets: Claim,
+    /// Always exact; see `footprint`.
+    pub(super) members: Claim,
     is_stale: bool,
     next_count_ms: TimestampMs,
 }
@@ -47,9 +49,15 @@ impl From<Exceeded> for Refusal {
 
 impl GroupShard {
     /// Without this, a shard has no limits.
-    pub(crate) fn limit(&mut self, groups: &Arc<Quota>, offsets: &Arc<Quota>) {
+    pub(crate) fn limit(
+        &mut self,
+        groups: &Arc<Quota>,
+        offsets: &Arc<Quota>,
+        members: &Arc<Quota>,
+    ) {
         let (groups, offsets) = (Claim::new(groups), Claim::new(offsets));
-        self.usage = Some(Usage { groups, offsets, is_stale: true, next_count_ms: 0 });
+        let members = Claim::loading(members);
+        self.usage = Some(Usage { groups, offsets, members, is_stale: true, next_count_ms: 0 });
     }
 
     /// Charges for the group if it is new.

@@ -8,7 +8,7 @@ use crate::coordinator::{
     Changes, Context, CoordinatorRecord, Malformed, RecordView, StateMachine,
 };
 use crate::protocol::ErrorCode;
-use crate::types::quota::{Claim, Quota, weight};
+use crate::types::quota::{Asker, Claim, Quota, weight};
 use crate::types::{ProducerId, TimestampMs, TopicPartition};
 
 /// How often open transactions are looked at.
@@ -45,6 +45,8 @@ pub struct TransactionShard {
     expiration_due_ms: TimestampMs,
     /// Its part of the broker's quota of transactional ids.
     ids: Option<Claim>,
+    /// Likewise of the partitions in open transactions.
+    partitions: Option<Claim>,
 }
 
 impl TransactionShard {
@@ -57,11 +59,13 @@ impl TransactionShard {
             timeouts_due_ms: 0,
             expiration_due_ms: 0,
             ids: None,
+            partitions: None,
         }
     }
 
     /// Without this, a shard has no limit. Call it before the log is replayed.
-    pub(crate) fn limit(&mut self, ids: &Arc<Quota>) {
+    pub(crate) fn limit(&mut self, ids: &Arc<Quota>, partitions: &Arc<Quota>) {
+        self.partitions = Some(Claim::loading(partitions));
         self.ids = Some(Claim::new(ids));
     }
 
@@ -103,6 +107,14 @@ impl TransactionShard {
     ) -> (Changes<Self>, Result<(), ErrorCode>) {
         let now_ms = context.wall_ms;
         let decision = self.transactions.add_partitions(id, producer, partitions, version, now_ms);
+        if let (Some(claim), Some(next)) = (&self.partitions, &decision.record) {
+            let before = partition_count(self.transactions.find(id));
+            let asker = if before == 0 { Asker::Newcomer } else { Asker::Admitted };
+            if claim.admit(partition_count(Some(next)).saturating_sub(before), asker).is_err() {
+                // Producers retry after this one, in every version of the protocol.
+                return (Changes::none(), Err(ErrorCode::CoordinatorLoadInProgress));
+            }
+        }
         let decided = self.changes(id, decision);
         match decided.0.records.iter().all(|record| record.fits(context)) {
             true => decided,
@@ -174,6 +186,10 @@ impl TransactionShard {
     }
 }
 
+fn partition_count(transaction: Option<&Transaction>) -> u64 {
+    transaction.map_or(0, |it| it.partitions.len() as u64)
+}
+
 impl StateMachine for TransactionShard {
     type Late = std::convert::Infallible;
     /// Write markers, then [`TransactionShard::complete`].
@@ -191,6 +207,10 @@ impl StateMachine for TransactionShard {
                 _ => {}
             }
         }
+        if let Some(claim) = &mut self.partitions {
+            let before = partition_count(self.transactions.find(&id));
+            claim.set(claim.held() - before + partition_count(transaction.as_ref()));
+        }
         self.transactions.replay(&id, transaction);
         Ok(())
     }
@@ -202,6 +222,9 @@ impl StateMachine for TransactionShard {
         self.timeouts_due_ms = context.now_ms + TIMEOUT_CHECK_MS;
         self.expiration_due_ms = context.now_ms + self.expiration_check_ms();
         self.loading = context.seed;
+        if let Some(claim) = &mut self.partitions {
+            claim.on_loaded();
+        }
         let effects = self.transactions.endings().map(|ending| self.wanted(ending)).collect();
         Changes { effects, ..Changes::none() }
     }

@@ -187,6 +187,10 @@ keys! {
         "Maximum number of producer ids on this broker, counted once per replica that they wrote to. Default: node.memory.bytes / 2048.";
     MAX_TRANSACTIONAL_IDS "max.broker.transactional.ids" = "",
         "Maximum number of transactional ids that this broker coordinates. Default: node.memory.bytes / 8192.";
+    MAX_MEMBER_BYTES "max.broker.member.bytes" = "",
+        "Maximum memory for group members on this broker: subscriptions, assignments, topologies and share sessions. Default: node.memory.bytes / 3.";
+    MAX_TRANSACTION_PARTITIONS "max.broker.transaction.partitions" = "",
+        "Maximum number of partitions in the open transactions that this broker coordinates. Default: node.memory.bytes / 1024.";
     CONNECTIONS "max.connections" = "10000",
         "Maximum number of client connections. The open file limit may lower it.";
     CONNECTIONS_IDLE "connections.max.idle.ms" = "600000",

@@ -13,6 +13,7 @@
 //! Invariant: members of one generation have one protocol, and each gets its assignment from one sync of one leader (24).
 
 mod cause;
+mod footprint;
 mod join;
 mod leave;
 mod sync;

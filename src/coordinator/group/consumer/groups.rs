@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{ConsumerGroup, ConsumerRecord, Timer, TimerChange};
+use crate::coordinator::group::footprint::Sizes;
 use crate::coordinator::{Context, Malformed, RecordView};
 use crate::types::{Agenda, MetadataIndex, TimestampMs};
 
@@ -13,6 +14,7 @@ type TimerKey = (Arc<str>, Arc<str>, Timer);
 #[derive(Debug, Default)]
 pub struct ConsumerGroups {
     groups: BTreeMap<Arc<str>, ConsumerGroup>,
+    pub(in crate::coordinator::group) sizes: Sizes,
     /// Which image each group has seen last. Not there: none.
     seen: BTreeMap<Arc<str>, MetadataIndex>,
     /// By group: the image with which a member last resolved each regular expression.
@@ -44,6 +46,7 @@ impl ConsumerGroups {
         let (name, record) = ConsumerRecord::decode(record)?;
         let group = self.groups.entry(name.clone()).or_default();
         group.replay(record);
+        self.sizes.set(&name, group.footprint());
         if *group == ConsumerGroup::default() {
             self.groups.remove(&name);
             self.seen.remove(&name);

@@ -23,6 +23,7 @@ mod classic;
 #[cfg(test)]
 mod classic_test;
 mod describe;
+mod footprint;
 mod groups;
 mod heartbeat;
 mod leave;
@@ -72,6 +73,9 @@ pub struct ConsumerGroup {
     holders: OrdMap<TopicIdPartition, Arc<str>>,
     topics_named: OrdMap<Arc<str>, usize>,
     regexes_named: OrdMap<Arc<str>, usize>,
+    /// For `footprint`: the bytes of members and names, and the partitions in all targets.
+    counted: usize,
+    targeted: usize,
 }
 
 /// A time-out of a member.
@@ -130,6 +134,7 @@ impl Default for ConsumerSettings {
 impl ConsumerGroup {
     /// Applies a fact: the only way to change this. Facts may come in any order that compaction leaves.
     pub fn replay(&mut self, record: ConsumerRecord) {
+        self.count_size(&record);
         match record {
             ConsumerRecord::Epoch(epoch) => self.epoch = epoch.unwrap_or_default(),
             ConsumerRecord::TargetEpoch(epoch) => {
@@ -143,7 +148,10 @@ impl ConsumerGroup {
         }
     }
 
-    fn replay_member(&mut self, id: Arc<str>, subscription: Option<Arc<Subscription>>) {
+    fn replay_member(&mut self, id: Arc<str>, mut subscription: Option<Arc<Subscription>>) {
+        if let Some(new) = &mut subscription {
+            self.share_names(new);
+        }
         if let Some(old) = self.members.remove(&id) {
             self.count(&old, |count| count.saturating_sub(1));
             if let Some(instance) = &old.instance_id
@@ -167,7 +175,10 @@ impl ConsumerGroup {
         let regexes: Vec<&Arc<str>> = subscription.regex.iter().collect();
         for (counts, names) in named.into_iter().zip([topics, regexes]) {
             for name in names {
-                match change(counts.get(name).copied().unwrap_or_default()) {
+                let before = counts.get(name).copied().unwrap_or_default();
+                let (after, size) = (change(before), footprint::NAME_SIZE + name.len());
+                self.counted = self.counted + size * after.min(1) - size * before.min(1);
+                match after {
                     0 => counts.remove(name),
                     count => counts.insert(name.clone(), count),
                 };

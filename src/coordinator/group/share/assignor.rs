@@ -18,6 +18,8 @@ pub(super) struct Assignment {
     /// The group epoch from which it was computed.
     pub(super) epoch: i32,
     pub(super) computed_ms: TimestampMs,
+    /// Of all members together.
+    pub(super) partition_count: usize,
     members: BTreeMap<Arc<str>, Vec<TopicIdPartitions>>,
 }
 
@@ -53,7 +55,12 @@ impl ShareGroup {
                 turn += 1;
             }
         }
-        Assignment { epoch: self.metadata.epoch, computed_ms: now_ms, members }
+        Assignment {
+            epoch: self.metadata.epoch,
+            computed_ms: now_ms,
+            partition_count: turn,
+            members,
+        }
     }
 
     /// Changes when a subscribed topic is created, deleted or grown.

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::record::ShareRecord;
-use super::{Member, ShareGroups, assignor, check_enabled};
+use super::{Member, ShareGroups, assignor, check_enabled, member_size};
 use crate::controller::{Refusal, invalid};
 use crate::coordinator::group::rebalance::{Cause, Culprit, Rebalance};
 use crate::coordinator::group::{Caller, GroupShard};
@@ -19,6 +19,7 @@ use crate::protocol::kafka::{
     TopicIdPartitions,
 };
 use crate::types::TimestampMs;
+use crate::types::quota::Asker;
 
 /// Bytes of the stored form of one member.
 const MEMBER_SIZE_MAX: usize = 256 << 10;
@@ -79,12 +80,18 @@ impl GroupShard {
         let culprit = cause.map(|_| Culprit::new(&id, &stated.client_id, &stated.client_host));
         let mut records = Vec::new();
         if known.as_ref() != Some(&stated) {
+            let before = known.as_ref().map_or(0, |known| member_size(&id, known));
+            let growth = member_size(&id, &stated).saturating_sub(before);
             let record = ShareRecord::Member(id.clone(), Some(stated));
             let encoded = record.encode(&name);
             if encoded.size() > MEMBER_SIZE_MAX || !encoded.fits(context) {
                 let size = encoded.size();
                 return invalid(format!("a subscription of {size} bytes is too large to store"));
             }
+            self.admit_growth(
+                growth,
+                if known.is_some() { Asker::Admitted } else { Asker::Newcomer },
+            )?;
             records.push(self.share.decide(&name, record));
         }
         let group = self.share.entry(&name);
@@ -176,6 +183,8 @@ impl GroupShard {
         member.told_epoch = Some(member_epoch);
         group.assignment = Some(assignment);
         self.share.wake_by(name, expires_ms);
+        self.share.count_size(name);
+        self.count_members();
         ShareGroupHeartbeatResponse {
             member_epoch,
             heartbeat_interval_ms: i32::try_from(interval_ms).unwrap_or(i32::MAX),
@@ -224,7 +233,7 @@ impl GroupShard {
 
     /// Gives every loaded member a full session.
     pub(in crate::coordinator::group) fn start_share_sessions(&mut self, context: &Context<'_>) {
-        let ShareGroups { groups, wakes } = &mut self.share;
+        let ShareGroups { groups, wakes, .. } = &mut self.share;
         for (name, group) in groups.iter_mut().filter(|(_, group)| !group.members.is_empty()) {
             let timeout_ms = self.settings.of(context.image, name).share.session_timeout_ms;
             let expires_ms = context.now_ms + timeout_ms;

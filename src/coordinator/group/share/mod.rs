@@ -28,6 +28,7 @@ use self::record::ShareRecord;
 pub(super) use self::record::has_key_version;
 pub(crate) use self::record::stored_start_offset;
 use super::GroupShard;
+use super::footprint::{MEMBER_SIZE, Sizes, texts_size};
 use super::typed::TypedGroups;
 use crate::controller::Refusal;
 use crate::coordinator::{Context, CoordinatorRecord, Malformed, RecordView};
@@ -41,10 +42,16 @@ use crate::types::{Agenda, MetadataIndex, Offset, TimestampMs, TopicIdPartition}
 /// The highest offset that a request may name. It leaves room for arithmetic.
 const OFFSET_MAX: Offset = Offset::MAX / 2;
 
+/// Bytes for each topic of a member, beside its name: every subscriber has a part of every topic.
+const SUBSCRIBED_SIZE: usize = 256;
+/// Bytes for each partition in an assignment.
+const ASSIGNED_SIZE: usize = 16;
+
 /// The share groups of one shard.
 #[derive(Debug, Default)]
 pub(super) struct ShareGroups {
     groups: BTreeMap<Arc<str>, ShareGroup>,
+    pub(super) sizes: Sizes,
     /// For each group with members, a time no later than the first end of a session.
     wakes: Agenda<Arc<str>, TimestampMs>,
 }
@@ -56,6 +63,8 @@ struct ShareGroup {
     partitions: BTreeMap<TopicIdPartition, SharePartitionValue>,
     /// Not stored, as are the fields below.
     assignment: Option<Assignment>,
+    /// The sum of [`member_size`].
+    members_size: usize,
     /// The image against which `metadata.metadata_hash` was last checked.
     seen: Option<MetadataIndex>,
 }
@@ -69,6 +78,14 @@ struct Member {
     heard_epoch: i32,
     /// The epoch in the last response.
     told_epoch: Option<i32>,
+}
+
+fn member_size(id: &str, member: &ShareGroupMemberMetadataValue) -> usize {
+    let texts = [id, &*member.client_id, &*member.client_host].map(Some);
+    let topics = member.subscribed_topic_names.iter().map(|name| Some(name.as_str()));
+    MEMBER_SIZE
+        + texts_size(texts.into_iter().chain([member.rack_id.as_deref()]).chain(topics))
+        + SUBSCRIBED_SIZE * member.subscribed_topic_names.len()
 }
 
 /// Refuses share group requests until every node can read their records.
@@ -108,7 +125,10 @@ impl ShareGroups {
         match record {
             ShareRecord::Group(Some(value)) => self.entry(name).metadata = value,
             ShareRecord::Member(id, Some(value)) => {
-                self.entry(name).members.entry(id).or_default().metadata = value;
+                let group = self.entry(name);
+                group.members_size += member_size(&id, &value);
+                group.members_size -= group.size_of_member(&id);
+                group.members.entry(id).or_default().metadata = value;
             }
             ShareRecord::Partition(id, Some(value)) => {
                 self.entry(name).partitions.insert(id, value);
@@ -118,12 +138,24 @@ impl ShareGroups {
                 self.wakes.remove(name);
             }
             ShareRecord::Member(id, None) => {
-                self.groups.get_mut(name).and_then(|group| group.members.remove(&id));
+                if let Some(group) = self.groups.get_mut(name) {
+                    group.members_size -= group.size_of_member(&id);
+                    group.members.remove(&id);
+                }
             }
             ShareRecord::Partition(id, None) => {
                 self.groups.get_mut(name).and_then(|group| group.partitions.remove(&id));
             }
         }
+        self.count_size(name);
+    }
+
+    fn count_size(&mut self, name: &str) {
+        let size = |group: &ShareGroup| {
+            let assigned = group.assignment.as_ref().map_or(0, |it| it.partition_count);
+            group.members_size + ASSIGNED_SIZE * assigned
+        };
+        self.sizes.set(name, self.groups.get(name).map_or(0, size));
     }
 
     /// Compaction may leave the record of a group behind those of its members.
@@ -142,6 +174,10 @@ impl ShareGroups {
 }
 
 impl ShareGroup {
+    fn size_of_member(&self, id: &str) -> usize {
+        self.members.get(id).map_or(0, |member| member_size(id, &member.metadata))
+    }
+
     fn state(&self) -> &'static str {
         if self.members.is_empty() { "Empty" } else { "Stable" }
     }

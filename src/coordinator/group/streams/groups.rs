@@ -8,6 +8,7 @@ use super::assignor::Offsets;
 use super::layout::Layout;
 use super::reconcile::MemberState;
 use super::record::Fact;
+use crate::coordinator::group::footprint::Sizes;
 use crate::coordinator::group::rebalance::Cause;
 use crate::coordinator::group::typed::TypedGroups;
 use crate::coordinator::{CoordinatorRecord, Malformed, RecordView};
@@ -17,6 +18,7 @@ use crate::types::{Agenda, MetadataIndex, TimestampMs};
 #[derive(Debug, Default)]
 pub(in crate::coordinator::group) struct StreamsGroups {
     pub(super) stored: BTreeMap<Arc<str>, StreamsGroup>,
+    pub(in crate::coordinator::group) sizes: Sizes,
     /// Of the groups that have members.
     pub(super) live: BTreeMap<Arc<str>, Live>,
     /// When to look at each live group: not after its first timeout.
@@ -83,6 +85,7 @@ impl StreamsGroups {
         let (name, fact) = Fact::decode(record)?;
         let group = self.stored.entry(name.clone()).or_default();
         group.replay(fact);
+        self.sizes.set(&name, group.footprint());
         if group.is_deleted() {
             self.stored.remove(&name);
         }

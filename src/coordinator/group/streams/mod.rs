@@ -13,6 +13,7 @@ mod assignor;
 #[cfg(test)]
 mod assignor_test;
 mod describe;
+mod footprint;
 mod groups;
 mod heartbeat;
 mod layout;
@@ -67,11 +68,15 @@ pub(super) struct StreamsGroup {
     holders: OrdSet<(Task, Arc<str>)>,
     /// Derived: the sum of [`Self::endpoint_hash`] over all members.
     endpoints_hash: u64,
+    /// Derived, for `footprint`: the bytes of members and topology, and the tasks in all targets.
+    counted: usize,
+    targeted: usize,
 }
 
 impl StreamsGroup {
     /// The only way to change a group. Facts may come in any order that compaction leaves.
     fn replay(&mut self, fact: Fact) {
+        self.count_size(&fact);
         match fact {
             Fact::Metadata(metadata) => self.metadata = metadata,
             Fact::Topology(topology) => self.topology = topology,

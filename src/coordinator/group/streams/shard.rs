@@ -17,6 +17,7 @@ use crate::protocol::kafka::{
     DescribedStreamsGroup, STATIC_LEAVE_EPOCH, StreamsGroupHeartbeatRequest as Request,
     StreamsGroupHeartbeatResponse as Response, StreamsTopicInfo,
 };
+use crate::types::quota::Asker;
 
 /// A response, and the internal topics that the caller should create.
 type Answer = (Response, Vec<StreamsTopicInfo>);
@@ -97,6 +98,21 @@ impl GroupShard {
         let Some(records) = records.collect::<Option<Vec<_>>>() else {
             return invalid("The topology or the member's metadata is too large to store.");
         };
+        let is_new = plan.group.members.len() > group.members.len();
+        let asker = if is_new { Asker::Newcomer } else { Asker::Admitted };
+        let growth = plan.group.footprint().saturating_sub(group.footprint());
+        if let Err(refusal) = self.admit_growth(growth, asker) {
+            // A member keeps its tasks while it retries.
+            if group.members.contains_key(&id) {
+                self.streams.renew(
+                    (&name, group),
+                    &id,
+                    context.now_ms,
+                    settings.session_timeout_ms,
+                );
+            }
+            return Err(refusal);
+        }
 
         if let Some(empty) = self.groups.get_mut(&name) {
             empty.dismiss(turn);
