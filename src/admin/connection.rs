@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::handle::handle;
+use super::memory::Unsent;
 use super::problem::Problem;
 use super::route::Routes;
 use super::{AdminApi, Front};
@@ -100,11 +101,12 @@ impl Connection {
             () = stopped(&mut shutdown) => return,
         };
         let Ok(Ok((stream, caller))) = established else { return };
-        let place = Arc::new(place);
+        let (place, unsent) = (Arc::new(place), Unsent::default());
         let service = service_fn(|request: Request<Incoming>| {
             let mut request = request.map(|body| TrackedBody::new(body, place.clone()));
             request.extensions_mut().insert(caller.clone());
             request.extensions_mut().insert(place.clone());
+            request.extensions_mut().insert(unsent.clone());
             let (api, routes, place) = (api.clone(), routes.clone(), place.clone());
             async move {
                 let response = timeout(REQUEST_TIMEOUT, handle(api, &routes, request)).await;
@@ -122,6 +124,7 @@ impl Connection {
         let mut connection = std::pin::pin!(connection);
         let ended = tokio::select! {
             ended = &mut connection => ended,
+            () = api.memory.outwait(&unsent) => return,
             () = place.evicted() => return,
             () = stopped(&mut shutdown) => {
                 connection.as_mut().graceful_shutdown();

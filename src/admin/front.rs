@@ -5,7 +5,7 @@ use std::sync::Arc;
 use prometheus_client::registry::Registry;
 use tokio::runtime::Handle;
 
-use super::{Access, AdminApi};
+use super::{Access, AdminApi, Memory};
 use crate::net::Connector;
 use crate::service::cluster::BrokerAccess;
 use crate::service::{Policy, Service};
@@ -21,6 +21,7 @@ pub(crate) struct Front {
     pub(crate) host: Option<Arc<str>>,
     /// Runs the `/v1` handlers. `None` runs them on the listener's runtime.
     pub(crate) api_runtime: Option<Handle>,
+    pub(crate) memory: Memory,
 }
 
 impl Front {
@@ -46,6 +47,7 @@ impl From<&AdminApi> for Front {
             brokers: None,
             host: None,
             api_runtime: None,
+            memory: Memory::default(),
         }
     }
 }

@@ -15,6 +15,7 @@ use super::access::{context_of, is_anonymous};
 use super::body::{self, RequestBody};
 use super::call::{Answer, Call};
 use super::input::Unread;
+use super::memory::{self, Unsent};
 use super::problem::Problem;
 use super::route::{Operation, Routes};
 use super::{Front, console, exposition, origin};
@@ -61,9 +62,16 @@ where
     };
     let found = found?;
     let guard = (found.operation.is_probe() && !front.access.serves_anonymous(&context)).then(|| front.clone());
-    let body = match head.method.is_safe() {
-        true => RequestBody::default(),
-        false => RequestBody::new(&head.headers, body::read(body).await?),
+    let (body, _body_grant) = match head.method.is_safe() {
+        true => (RequestBody::default(), None),
+        false => {
+            let grant = front.memory.reserve_body(body.size_hint().exact()).await?;
+            (RequestBody::new(&head.headers, body::read(body).await?), grant)
+        }
+    };
+    let grant = match head.uri.path().starts_with("/v1/") && !found.operation.is_probe() {
+        true => Some(front.memory.reserve(&front.service, head.uri.path()).await?),
+        false => None,
     };
     let node = front.service.clone();
     let call = Call {
@@ -93,7 +101,10 @@ where
         Some(Ok(Err(problem))) if problem.may_be_outage() && node.lacks_controller() => {
             Err(problem.caused_by(NO_CONTROLLER))
         }
-        Some(Ok(answer)) => answer,
+        Some(Ok(answer)) => match grant {
+            Some(grant) => Ok(memory::settle(answer?, grant, head.extensions.get::<Unsent>()).await),
+            None => answer,
+        },
         _ => Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "the node is shutting down")),
     }
 }

@@ -24,6 +24,7 @@ mod handle;
 mod health;
 mod input;
 mod loggers;
+mod memory;
 mod moves;
 mod openapi;
 mod operations;
@@ -55,6 +56,7 @@ pub(crate) use body::BODY_SIZE_MAX;
 pub use connection::serve;
 pub(crate) use connection::{CONNECTIONS_MAX, serve_at_most};
 pub(crate) use front::Front;
+pub(crate) use memory::Memory;
 
 pub use crate::service::Node;
 

@@ -20,7 +20,7 @@ use crate::storage::Admission;
 use crate::storage::open_files::slices_per_fetch_max;
 use crate::types::{LeaderEpoch, NodeId, Offset, TopicIdPartition, time};
 
-/// Longest wait of a fetch: what it takes of the memory for requests is kept that long.
+/// Longest wait of a fetch: its memory is kept that long.
 const FETCH_WAIT_MAX: Duration = Duration::from_secs(60);
 
 type IsReachable<'a> = &'a (dyn Fn(&BrokerImage) -> bool + Sync);
@@ -187,7 +187,9 @@ impl Broker {
             }
             // A new one each time: the partitions that did not wake the last one forget it once it is gone.
             let waiter = Arc::<FetchWaiter>::default();
-            if read.register(&partitions, &waiter, query.from_followers) {
+            let is_registered = read.register(&partitions, &waiter, query.from_followers);
+            drop(read);
+            if is_registered {
                 // What the time brings, the next look tells.
                 let _ = timeout_at(deadline, waiter.woken()).await;
             } else {

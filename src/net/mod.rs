@@ -22,6 +22,7 @@ pub(crate) mod mismatch;
 pub(crate) mod on_behalf;
 mod peers;
 mod places;
+pub(crate) mod pool;
 mod resolver;
 mod stream;
 mod timeouts;

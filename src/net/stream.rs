@@ -6,7 +6,8 @@ use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
+use futures_util::FutureExt;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
@@ -55,6 +56,18 @@ impl Stream {
         match self {
             Self::Plain(socket) => socket.readable().await,
             Self::Tls(session) => session.readable().await,
+        }
+    }
+
+    /// Whether the other side has closed its sending side. Bytes before that may be unread.
+    pub(crate) fn is_read_closed(&self) -> bool {
+        let is_closed = |socket: &TcpStream| {
+            let ready = socket.ready(Interest::READABLE).now_or_never();
+            matches!(ready, Some(Ok(ready)) if ready.is_read_closed())
+        };
+        match self {
+            Self::Plain(socket) => is_closed(socket),
+            Self::Tls(session) => session.with_socket(is_closed),
         }
     }
 

@@ -87,7 +87,13 @@ impl Node {
         let data = data_runtime(data_threads, disk_watch.clone())?;
         let (stop, stopped) = watch::channel(false);
         let server_metrics = server::Metrics::default();
-        let server_config = server_config(config, &endpoints, connections, server_metrics.clone());
+        let server_config = server_config(
+            config,
+            &endpoints,
+            connections,
+            server_metrics.clone(),
+            settings.sizing.requests_memory,
+        );
         let routes = PeerRoutes::new(&settings.listeners.peers, &listeners.topology, config);
         let authorizer = settings.access.authorizer.clone().map(StandardAuthorizer::new);
         let started = control.handle().block_on(boxed_local(async {
@@ -292,6 +298,7 @@ impl Start<'_> {
         } else {
             self.metrics.register(&mut registry);
             self.server_metrics.register(&mut registry);
+            self.clients.register_metrics(&mut registry);
             parts.clone()
         };
         let inter_broker = self.topology.inter_broker.0.clone();
@@ -314,6 +321,7 @@ impl Start<'_> {
             brokers: Some(brokers),
             host: Some(self.endpoints.admin.host.as_str().into()),
             api_runtime: Some(self.control.admin_api().clone()),
+            memory: admin::Memory::new(server::http_memory(self.settings.sizing.requests_memory)),
         };
         let _entered = self.control.admin().enter();
         let acceptor = Acceptor::new("ADMIN", tokio::net::TcpListener::from_std(listener)?);

@@ -50,11 +50,12 @@ pub(super) fn server_config(
     endpoints: &Endpoints,
     connections: Connections,
     metrics: server::Metrics,
+    requests_memory: usize,
 ) -> ServerConfig {
     ServerConfig {
         admin: endpoints.admin.clone(),
         request_size_max: config.request_size_max,
-        memory: server::SharedMemory::new(config.requests_size_max),
+        memory: server::SharedMemory::with_work(config.requests_size_max, requests_memory),
         reply_memory: server::SharedMemory::new(config.requests_size_max),
         connections_max: connections.clients,
         idle_max: config.connection_idle_max,

@@ -9,11 +9,13 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
+use super::memory::work::MemoryMetrics;
 use super::sniff::Opening;
 use super::{ServerConfig, kafka, native};
 use crate::net::on_behalf::OnBehalf;
@@ -98,6 +100,10 @@ impl ClientServer {
 
     fn authenticator(&self, listener: &str) -> Option<Arc<Authenticator>> {
         self.authenticators.get()?.get(&ListenerName::new(listener)).cloned()
+    }
+
+    pub(crate) fn register_metrics(&self, registry: &mut Registry) {
+        registry.register_collector(Box::new(MemoryMetrics(self.config.memory.work.clone())));
     }
 
     pub(crate) fn admission(&self) -> Arc<Admission> {

@@ -3,9 +3,12 @@
 //! A request waits in the kernel, and with it its client, until its size is free. The largest ones share three quarters
 //! of the whole, so that some that trickle in from hostile or slow clients never keep ordinary batches out.
 
+pub(super) mod work;
+
 use std::sync::Arc;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use self::work::WorkMemory;
+use crate::net::pool::{self, Grant, Pool};
 
 /// Smaller things are free: the number of connections bounds them.
 pub(super) const FREE_SIZE: usize = 16 << 10;
@@ -16,29 +19,30 @@ const LARGE_SIZE: usize = 1 << 20;
 /// A connection keeps a buffer no larger than this for its next request: what it keeps, nobody counts.
 const KEPT_SIZE: usize = 64 << 10;
 
-/// Bytes of one permit.
-const UNIT: usize = 1 << 10;
+/// `requests.memory.bytes` of a program that builds its own [`SharedMemory`].
+const WORK_SIZE_DEFAULT: usize = 1 << 30;
 
 /// Cheap to clone: all clones share the memory.
 #[derive(Debug, Clone)]
 pub struct SharedMemory {
-    ordinary: Part,
-    large: Part,
-}
-
-#[derive(Debug, Clone)]
-struct Part {
-    free: Arc<Semaphore>,
-    units: u32,
+    ordinary: Arc<Pool>,
+    large: Arc<Pool>,
+    pub(super) work: Arc<WorkMemory>,
 }
 
 /// Memory that is taken until this is dropped. `None`: it was free.
-pub(super) type Share = Option<OwnedSemaphorePermit>;
+pub(super) type Share = Option<Grant>;
 
 impl SharedMemory {
     /// "queued.max.request.bytes"
     pub fn new(bytes: usize) -> Self {
-        Self { ordinary: Part::new(bytes / 4), large: Part::new(bytes / 4 * 3) }
+        Self::with_work(bytes, WORK_SIZE_DEFAULT)
+    }
+
+    /// `work_bytes` is "requests.memory.bytes".
+    pub(crate) fn with_work(bytes: usize, work_bytes: usize) -> Self {
+        let work = Arc::new(WorkMemory::new(work_bytes));
+        Self { ordinary: Pool::new(bytes / 4), large: Pool::new(bytes / 4 * 3), work }
     }
 
     /// Waits until `size` bytes are free, in the order of those who wait. Something larger than the whole gets all of
@@ -48,8 +52,12 @@ impl SharedMemory {
             return None;
         }
         let part = if size > LARGE_SIZE { &self.large } else { &self.ordinary };
-        let units = u32::try_from(size.div_ceil(UNIT)).unwrap_or(u32::MAX).min(part.units);
-        Some(part.free.clone().acquire_many_owned(units).await.expect("never closed"))
+        Some(part.take(size).await)
+    }
+
+    /// Completes when a client has had its time to read `size` bytes, and others wait for this memory.
+    pub(super) async fn overdue(&self, size: usize) {
+        pool::overdue(size, &[self.ordinary.clone(), self.large.clone()]).await;
     }
 
     /// Whether a buffer that had room for something of this size may be kept for the next.
@@ -59,19 +67,7 @@ impl SharedMemory {
     }
 
     fn is_scarce(&self) -> bool {
-        [&self.ordinary, &self.large].into_iter().any(Part::is_scarce)
-    }
-}
-
-impl Part {
-    fn new(bytes: usize) -> Self {
-        let units = u32::try_from((bytes / UNIT).clamp(1, Semaphore::MAX_PERMITS / 2));
-        let units = units.unwrap_or(u32::MAX);
-        Self { free: Arc::new(Semaphore::new(units as usize)), units }
-    }
-
-    fn is_scarce(&self) -> bool {
-        self.free.available_permits() < self.units as usize / 2
+        self.ordinary.is_scarce() || self.large.is_scarce()
     }
 }
 

@@ -28,11 +28,16 @@ use tokio::sync::watch;
 pub(crate) use self::kafka::ControllerListener;
 pub(crate) use self::listener::ClientServer;
 pub use self::memory::SharedMemory;
+pub(crate) use self::memory::work::http_memory;
 pub use self::metrics::Metrics;
 use crate::broker::Broker;
 use crate::net::Acceptor;
 use crate::service::{BrokerService, Policy};
 use crate::types::HostPort;
+
+/// Why a connection was closed.
+const UNREAD_REPLY: &str =
+    "the client does not read its replies, and other requests need their requests.memory.bytes";
 
 /// How long requests in progress may take to be answered after the client has closed its sending side.
 const HALF_CLOSE_WAIT: Duration = Duration::from_secs(30);

@@ -5,6 +5,7 @@
 //!
 //! Invariant: what nodes say to each other (registrations, heartbeats, ISR changes) is refused here, whoever says it.
 
+mod admission;
 mod tools;
 
 use std::io;
@@ -17,11 +18,13 @@ use futures_util::{TryStreamExt, stream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::task::{JoinSet, yield_now};
 use tokio::time::timeout;
-use tracing::debug;
+use tracing::{debug, info};
 
+use self::admission::Admission;
+use super::memory::work::{Lane, ROW_SIZE, Reservation, Unsent};
 use super::memory::{Share, SharedMemory};
 use super::request_latency::RequestLatency;
-use super::{HALF_CLOSE_WAIT, ServerConfig};
+use super::{HALF_CLOSE_WAIT, ServerConfig, UNREAD_REPLY};
 use crate::broker::{FetchPartition, FetchQuery, FetchedSlice, cold_read, disk_watch};
 use crate::controller::{ControllerCall, Refusal};
 use crate::net::login::accept_login;
@@ -47,8 +50,6 @@ const FIRST_RELEASE: &str = "kontiki/0.1.0";
 const ADMIN_WAIT_MAX: Duration = Duration::from_secs(8);
 /// Calls that were taken get this long to be answered when the node stops.
 const LAST_ANSWERS: Duration = Duration::from_millis(500);
-/// A call that has begun to come, and for which there is memory, must be here by then.
-const FRAME_TIMEOUT: Duration = Duration::from_secs(60);
 /// A call that waits longer for its quota ends the connection: its client has given up.
 const QUOTA_WAIT_MAX: Duration = Duration::from_secs(60);
 /// Replies of one connection that wait for its socket.
@@ -100,9 +101,18 @@ async fn serve_calls(
 
     let (replies, mut to_write) = mpsc::channel::<Outgoing>(REPLIES_MAX);
     let mut writing = JoinSet::new();
+    let admission = Arc::new(Admission::new(config));
+    let watcher = admission.clone();
     writing.spawn(boxed(async move {
-        while let Some(outgoing) = to_write.recv().await {
-            timeout(STALL_MAX, writer.write_frame(&outgoing.frame)).await??;
+        while let Some(Outgoing { frame, _room, unsent }) = to_write.recv().await {
+            tokio::select! {
+                biased; // A write that does not block starts no timer.
+                written = timeout(STALL_MAX, writer.write_frame(&frame)) => written??,
+                () = async { Box::pin(watcher.outwait(&unsent, &frame)).await } => {
+                    info!("closed a native connection: {UNREAD_REPLY}");
+                    break;
+                }
+            }
         }
         io::Result::Ok(())
     }));
@@ -113,6 +123,7 @@ async fn serve_calls(
         fetch_size_max: config.fetch_size_max,
         fetches: Arc::new(Semaphore::new(FETCHES_IN_MEMORY_MAX)),
         memory: config.reply_memory.clone(),
+        admission: admission.clone(),
         latency: config.metrics.latency.clone(),
         replies,
         shutdown: shutdown.clone(),
@@ -120,12 +131,13 @@ async fn serve_calls(
     let frames = stream::try_unfold(reader, |mut reader| async {
         reader.wait_idle().await?;
         wait_for_quota(&mut reader, &meter).await?;
-        Ok::<_, io::Error>(admitted(&mut reader, &config.memory).await?.map(|it| (it, reader)))
+        Ok::<_, io::Error>(admission.next_call(&mut reader).await?.map(|it| (it, reader)))
     });
     let mut frames = pin!(frames);
     // Dropped with the connection: nobody is left to be answered.
     let mut calls = JoinSet::new();
     let patience = loop {
+        admission.set_calls(calls.len());
         let frame = tokio::select! {
             biased; // A client that never pauses does not hold up a shutdown.
             _ = shutdown.wait_for(|stop| *stop) => break LAST_ANSWERS,
@@ -167,20 +179,6 @@ async fn wait_for_quota(reader: &mut FrameReader, meter: &ConnectionMeter) -> io
     Ok(())
 }
 
-/// The next call, once there is memory for it.
-async fn admitted(
-    reader: &mut FrameReader,
-    memory: &SharedMemory,
-) -> io::Result<Option<(Frame, Share)>> {
-    let Some(size) = reader.next_size().await? else { return Ok(None) };
-    let share = memory.take(size).await;
-    let frame = timeout(FRAME_TIMEOUT, reader.read_frame()).await??;
-    if !memory.may_keep(size) {
-        reader.release();
-    }
-    Ok(frame.map(|frame| (frame, share)))
-}
-
 /// What the calls of one connection share.
 #[derive(Clone)]
 struct Service {
@@ -191,6 +189,7 @@ struct Service {
     fetches: Arc<Semaphore>,
     /// For the records in the replies of all connections.
     memory: SharedMemory,
+    admission: Arc<Admission>,
     latency: RequestLatency,
     replies: mpsc::Sender<Outgoing>,
     shutdown: watch::Receiver<bool>,
@@ -200,6 +199,7 @@ struct Service {
 struct Outgoing {
     frame: Frame,
     _room: Option<Room>,
+    unsent: Unsent,
 }
 
 /// Memory for the records in a reply.
@@ -220,27 +220,31 @@ impl Service {
                     Err(error) => Err(error),
                 };
                 drop(stopwatch);
-                service.answer(kind, request_id, answer, None).await;
+                service.answer(kind, request_id, answer, None, Reservation::default()).await;
             });
             return;
         }
         calls.spawn(async move {
             let meter = service.context.meter().map(Arc::as_ref);
-            match kind {
-                Kind::ClientFetch => timed_polls(meter, pin!(service.fetch(frame))).await,
-                Kind::ClientReadReplica => {
-                    timed_polls(meter, pin!(service.read_replica(frame))).await
+            let mut held = Reservation::of_frame(share);
+            match (kind, service.admission.check_size(&frame)) {
+                (_, Err(error)) => service.answer(kind, request_id, Err(error), None, held).await,
+                (Kind::ClientFetch, _) => {
+                    timed_polls(meter, pin!(service.fetch(frame, held))).await
+                }
+                (Kind::ClientReadReplica, _) => {
+                    timed_polls(meter, pin!(service.read_replica(frame, held))).await
                 }
                 _ => {
-                    let answer = timed_polls(meter, pin!(service.call(frame))).await;
-                    service.answer(kind, request_id, answer, None).await;
+                    let answer = timed_polls(meter, pin!(service.call(frame, &mut held))).await;
+                    service.answer(kind, request_id, answer, None, held).await;
                 }
             }
-            drop((share, stopwatch));
+            drop(stopwatch);
         });
     }
 
-    async fn read_replica(&self, frame: Frame) {
+    async fn read_replica(&self, frame: Frame, held: Reservation) {
         // The permit keeps pipelined reads from passing the quota together. Shared memory is not held while throttled.
         let permit = self.fetches.clone().acquire_owned().await.expect("never closed");
         if let Some(meter) = self.context.meter() {
@@ -252,7 +256,7 @@ impl Service {
         if let (Some(meter), Ok(reply)) = (self.context.meter(), &answer) {
             meter.charge_read(reply.payload.len());
         }
-        self.answer(frame.kind, frame.request_id, answer, Some(room)).await;
+        self.answer(frame.kind, frame.request_id, answer, Some(room), held).await;
     }
 
     /// Waits until there is room for so many bytes of records.
@@ -267,20 +271,28 @@ impl Service {
         request_id: u64,
         answer: Result<Reply, WireError>,
         room: Option<Room>,
+        held: Reservation,
     ) {
         let frame = match answer {
             Ok(Reply { body, payload }) => Frame { kind, request_id, body: body.into(), payload },
             Err(error) => Frame::new(Kind::Error, request_id, &error),
         };
+        // The writer copies the body.
+        let unsent = self.admission.work().settle(held, 2 * frame.body.len());
         // A closed channel means that the connection is gone, and with it whoever asked.
-        let _ = self.replies.send(Outgoing { frame, _room: room }).await;
+        let _ = self.replies.send(Outgoing { frame, _room: room, unsent }).await;
     }
 
-    async fn call(&self, frame: Frame) -> Result<Reply, WireError> {
+    async fn call(&self, frame: Frame, held: &mut Reservation) -> Result<Reply, WireError> {
         let (operations, context) = (&self.operations, &self.context);
+        if let Some((lane, size)) = admission::estimate(&frame) {
+            *held = self.admission.reserve(lane, size).await;
+        }
         match frame.kind {
             Kind::ClientMetadata => {
-                let MetadataRequest { topics } = body(&frame)?;
+                let MetadataRequest { mut topics } = body(&frame)?;
+                let rows = admission::metadata_rows(operations, topics.as_mut());
+                *held = self.admission.reserve(Lane::Lookup, rows * ROW_SIZE).await;
                 Ok(Reply::new(&operations.settled_metadata(context, topics).await))
             }
             Kind::ClientListOffsets => {
@@ -353,13 +365,16 @@ impl Service {
         }
     }
 
-    async fn fetch(&self, frame: Frame) {
+    async fn fetch(&self, frame: Frame, intake: Reservation) {
         let request: FetchRequest = match body(&frame) {
             Ok(request) => request,
             Err(error) => {
-                return self.answer(frame.kind, frame.request_id, Err(error), None).await;
+                return self.answer(frame.kind, frame.request_id, Err(error), None, intake).await;
             }
         };
+        let mut wait = Duration::from_millis(u64::from(request.wait_ms));
+        let held = self.admission.reserve_fetch(request.entries.len(), &mut wait).await;
+        drop(intake);
         let size = |bytes: u32| usize::try_from(bytes).unwrap_or(usize::MAX);
         let entries = request.entries.iter().map(|entry| FetchPartition {
             partition: TopicIdPartition { topic_id: entry.topic_id, partition: entry.partition },
@@ -369,7 +384,7 @@ impl Service {
             bytes_max: size(entry.bytes_max),
         });
         let mut query = FetchQuery {
-            wait: Duration::from_millis(u64::from(request.wait_ms)),
+            wait,
             bytes_min: size(request.bytes_min),
             bytes_max: size(request.bytes_max).min(self.fetch_size_max),
             committed_only: request.committed_only,
@@ -387,9 +402,13 @@ impl Service {
             _ = shutdown.wait_for(|stop| *stop) => return,
         };
         found.rotate_right(first.unwrap_or(0));
-        let room = self.room(found.iter().flatten().map(|fetched| fetched.slice.size).sum()).await;
+        let fetched = found.iter().flatten().map(|fetched| fetched.slice.size).sum();
+        if !held.pause.is_zero() && fetched < size(request.bytes_min) {
+            self.admission.pause_next_fetch();
+        }
+        let room = self.room(fetched).await;
         let answer = read_slices(found).await;
-        self.answer(frame.kind, frame.request_id, Ok(answer), Some(room)).await;
+        self.answer(frame.kind, frame.request_id, Ok(answer), Some(room), held).await;
     }
 }
 

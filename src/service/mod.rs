@@ -39,6 +39,7 @@ mod replicas;
 mod security;
 pub(crate) mod share_fetch;
 mod share_groups;
+mod sizes;
 mod standard_authorizer;
 mod status;
 mod streams_groups;

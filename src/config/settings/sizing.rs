@@ -15,7 +15,7 @@ const MIB: u64 = 1 << 20;
 const MEMORY_MIN: u64 = 32 * MIB;
 
 /// Setting, bytes of node memory per unit of it, lowest default, highest default.
-const BY_MEMORY: [(&str, u64, u64, u64); 13] = [
+const BY_MEMORY: [(&str, u64, u64, u64); 14] = [
     (MAX_PARTITIONS, 16 * KIB, 1, 1_000_000),
     (MAX_GROUPS, 32 * KIB, 1, u64::MAX),
     (MAX_OFFSETS, 4 * KIB, 1, u64::MAX),
@@ -23,6 +23,7 @@ const BY_MEMORY: [(&str, u64, u64, u64); 13] = [
     (MAX_TRANSACTIONAL_IDS, 8 * KIB, 1, u64::MAX),
     (MAX_MEMBER_BYTES, 3, 1, u64::MAX),
     (MAX_TRANSACTION_PARTITIONS, KIB, 1, u64::MAX),
+    (REQUESTS_MEMORY, 2, MIB, u64::MAX),
     (CONNECTIONS, 64 * KIB, 1, 10_000),
     (REQUESTS_SIZE, 8, MIB, 256 * MIB),
     (REQUEST_SIZE, 5, MIB, 100 * MIB),
@@ -37,6 +38,7 @@ const BY_MEMORY: [(&str, u64, u64, u64); 13] = [
 pub(crate) struct Sizing {
     pub(crate) memory_bytes: u64,
     pub(crate) data_threads: usize,
+    pub(crate) requests_memory: usize,
     pub(crate) quotas: Quotas,
 }
 
@@ -78,6 +80,7 @@ impl Sizing {
         Self {
             memory_bytes: reader.number(MEMORY, MEMORY_MIN.cast_signed()..=i64::MAX),
             data_threads: reader.number(DATA_THREADS, 1..=1024),
+            requests_memory: reader.number(REQUESTS_MEMORY, MIB.cast_signed()..=i64::MAX),
             quotas,
         }
     }

@@ -58,6 +58,10 @@ impl Session {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
+    pub(in crate::net) fn with_socket<T>(&self, look: impl FnOnce(&TcpStream) -> T) -> T {
+        look(&self.0.lock().get_ref().0.socket)
+    }
+
     pub(in crate::net) fn duplicate_socket(&self) -> io::Result<Socket> {
         SockRef::from(&self.0.lock().get_ref().0.socket).try_clone()
     }

@@ -11,6 +11,7 @@ mod header;
 mod message;
 mod messages;
 mod reader;
+mod rows;
 mod stored;
 mod text;
 mod wire;
@@ -27,6 +28,7 @@ pub use header::{RequestHeader, decode_body, decode_response, encode_request, en
 pub(crate) use message::ThrottleTime;
 pub use messages::*;
 pub use reader::{ELEMENTS_MAX, Error, Reader, STRING_SIZE_MAX};
+pub(crate) use rows::Rows;
 pub use stored::{decode_stored, encode_stored};
 pub use text::Text;
 pub use wire::{Nullable, Records, Wire};

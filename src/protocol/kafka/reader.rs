@@ -66,6 +66,11 @@ impl Reader {
         self.bytes.len()
     }
 
+    /// Array elements that were read from a message.
+    pub(crate) fn elements(&self) -> usize {
+        ELEMENTS_MAX.saturating_sub(self.elements_left)
+    }
+
     /// Whatever was not read must be nothing.
     pub fn finish(self) -> Result<(), Error> {
         if self.bytes.is_empty() { Ok(()) } else { Err(Error::Trailing(self.bytes.len())) }

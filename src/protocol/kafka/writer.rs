@@ -39,6 +39,10 @@ impl Writer {
         self.out.reserve(size);
     }
 
+    pub(super) fn size(&self) -> usize {
+        self.out.len()
+    }
+
     /// The bytes without a frame length in front.
     pub fn finish(self) -> Result<Encoded, Error> {
         match self.error {

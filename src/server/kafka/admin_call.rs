@@ -8,6 +8,7 @@ use super::dispatch::Call;
 use super::{ControllerListener, Front};
 use crate::controller::{ControllerReply, ControllerRequest, Refusal};
 use crate::protocol::kafka::Api;
+use crate::server::memory::work::WorkMemory;
 use crate::service::{AdminService, RequestContext};
 
 #[derive(Debug)]
@@ -23,6 +24,10 @@ impl AdminCall {
     }
 
     /// `None` on a client listener.
+    pub(super) fn memory(&self) -> &WorkMemory {
+        &self.front.config.memory.work
+    }
+
     pub(super) fn controller_listener(&self) -> Option<&ControllerListener> {
         self.front.controller.as_ref()
     }

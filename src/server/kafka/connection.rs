@@ -13,19 +13,22 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use tokio::sync::watch;
-use tokio::time::{Sleep, sleep_until, timeout, timeout_at};
+use tokio::time::{Sleep, sleep, sleep_until, timeout, timeout_at};
 
+use super::account::Account;
 use super::frames::{FrameError, Frames};
 use super::gate::Gate;
 use super::output::{Output, OutputError, Response};
 use crate::net::{BoxFuture, Stream};
-use crate::server::HALF_CLOSE_WAIT;
-use crate::server::memory::Share;
+use crate::server::memory::work::Reservation;
+use crate::server::memory::{FREE_SIZE, Share};
+use crate::server::{HALF_CLOSE_WAIT, UNREAD_REPLY};
 use crate::types::time;
 
 /// Requests that may wait at once; then the socket is not read.
@@ -106,6 +109,7 @@ pub(super) struct Connection<S> {
     stream: Stream,
     frames: Frames,
     gate: Gate,
+    account: Arc<Account>,
     output: Output,
     pending: VecDeque<Work>,
     service: S,
@@ -132,6 +136,7 @@ impl<S: Service> Connection<S> {
         let (last_request, partial_since) = (time::now(), None);
         Self {
             stream: stream.into(),
+            account: Account::new(&frames.memory.work),
             frames,
             gate: Gate::default(),
             output,
@@ -149,10 +154,16 @@ impl<S: Service> Connection<S> {
         Self { gate, ..self }
     }
 
+    /// Shares the account with the handlers.
+    pub(super) fn with_account(self, account: Arc<Account>) -> Self {
+        Self { account, ..self }
+    }
+
     /// Serves until something ends it.
     pub(super) async fn run(mut self) -> Ended {
         loop {
             if let Err(ended) = self.turn().await {
+                self.account.replace(Reservation::default());
                 if matches!(ended, Ended::ByClient | Ended::Io(_)) {
                     let _ = timeout(HALF_CLOSE_WAIT, self.start_rest()).await;
                 }
@@ -183,6 +194,7 @@ impl<S: Service> Connection<S> {
     async fn turn(&mut self) -> Result<(), Ended> {
         while self.pending.len() < PIPELINE_MAX
             && self.gate.is_open(&self.frames)
+            && self.frames.try_admit()
             && let Some((frame, share)) = self.frames.next()?
         {
             self.gate.on_started();
@@ -192,8 +204,10 @@ impl<S: Service> Connection<S> {
                 Started::Beside(work) => self.pending.push_back(work),
                 Started::Alone(work) => {
                     self.answer_pending().await?;
+                    if share.is_some() {
+                        self.account.replace(Reservation::of_frame(share));
+                    }
                     self.serve_alone(work).await?;
-                    drop(share);
                 }
                 Started::Close(reason) => {
                     self.answer_pending().await?;
@@ -208,8 +222,24 @@ impl<S: Service> Connection<S> {
         if let Some(answer) = self.ready_answer() {
             return self.answer(answer).await;
         }
-        self.output.flush(&mut self.stream).await?;
+        self.flush().await?;
         if self.gate.hold().is_some() { self.wait_for_quota().await } else { self.wait().await }
+    }
+
+    /// Writes what was gathered. A client that does not read cannot keep the memory of its next request from others.
+    async fn flush(&mut self) -> Result<(), Ended> {
+        let (account, holds_frame) = (&self.account, self.frames.holds_memory());
+        let overdue = async {
+            if !holds_frame && account.is_empty() {
+                std::future::pending::<()>().await;
+            }
+            Box::pin(account.memory.overdue(0)).await;
+        };
+        tokio::select! {
+            biased; // A write that does not block starts no timer.
+            flushed = self.output.flush(&mut self.stream) => Ok(flushed?),
+            () = overdue => Err(Ended::Refused(UNREAD_REPLY.to_owned())),
+        }
     }
 
     /// Answers earlier requests while the next one is held. Reads on a little, to notice when the client leaves.
@@ -243,7 +273,13 @@ impl<S: Service> Connection<S> {
         let now = time::now();
         let idle_at = self.last_request + self.idle_max;
         let mut deadline = idle_at;
-        if self.frames.is_partial() {
+        let may_read = self.pending.len() < PIPELINE_MAX;
+        let needs_header = self.gate.needs_header();
+        // The time that a request waits for memory is not its client's.
+        let is_queued = may_read && !needs_header && !self.frames.try_admit();
+        if is_queued {
+            self.partial_since = None;
+        } else if self.frames.is_partial() {
             deadline = *self.partial_since.get_or_insert(now) + FRAME_TIMEOUT;
         } else if !self.pending.is_empty() {
             deadline = now + self.idle_max;
@@ -252,10 +288,11 @@ impl<S: Service> Connection<S> {
         if timer.is_elapsed() || timer.deadline().into_std() > deadline {
             timer.as_mut().reset(deadline.into());
         }
-        let may_read = self.pending.len() < PIPELINE_MAX;
-        let needs_header = self.gate.needs_header();
         let (frames, stream) = (&mut self.frames, &mut self.stream);
         let fill = async move {
+            if is_queued {
+                return Box::pin(admitted(frames, stream)).await;
+            }
             if needs_header { frames.fill_ahead(stream).await } else { frames.fill(stream).await }
         };
         let event = tokio::select! {
@@ -263,7 +300,7 @@ impl<S: Service> Connection<S> {
             answer = front_answer(&mut self.pending) => Event::Answer(answer),
             _ = self.shutdown.wait_for(|stop| *stop), if self.pending.is_empty() => Event::Stop,
             read = fill, if may_read => Event::Read(read),
-            () = timer.as_mut(), if may_read => Event::Timer,
+            () = timer.as_mut(), if may_read && !is_queued => Event::Timer,
         };
         match event {
             Event::Answer(answer) => self.answer(answer).await,
@@ -287,7 +324,7 @@ impl<S: Service> Connection<S> {
         if let Poll::Ready(answer) = poll_now(&mut work) {
             return self.answer(answer).await;
         }
-        self.output.flush(&mut self.stream).await?;
+        self.flush().await?;
         let answer = loop {
             let may_read = self.frames.waiting() < READ_AHEAD_MAX;
             let read = tokio::select! {
@@ -328,8 +365,9 @@ impl<S: Service> Connection<S> {
     }
 
     async fn answer(&mut self, answer: Answer) -> Result<(), Ended> {
+        let reservation = self.account.replace(Reservation::default());
         match answer {
-            Answer::Response(response) => Ok(self.output.push(&mut self.stream, response).await?),
+            Answer::Response(response) => self.respond(response, reservation).await,
             Answer::Last(response, reason) => {
                 self.output.push(&mut self.stream, response).await?;
                 Err(Ended::Refused(reason.to_owned()))
@@ -342,6 +380,45 @@ impl<S: Service> Connection<S> {
             Answer::Close(reason) => Err(Ended::Refused(reason)),
         }
     }
+
+    /// Small responses are gathered. Others are written at once, and count as memory until then.
+    async fn respond(
+        &mut self,
+        mut response: Response,
+        reservation: Reservation,
+    ) -> Result<(), Ended> {
+        let (pause, encoded) = (reservation.pause, &mut response.encoded);
+        let size = encoded.bytes.len() + encoded.gaps.iter().map(|gap| gap.size).sum::<usize>();
+        if size <= FREE_SIZE && pause.is_zero() {
+            drop(reservation);
+            return Ok(self.output.push(&mut self.stream, response).await?);
+        }
+        if encoded.bytes.len() > FREE_SIZE {
+            encoded.bytes.shrink_to_fit();
+        }
+        let memory = &self.account.memory;
+        let unsent = memory.settle(reservation, encoded.bytes.len());
+        let buffer = memory.try_take_send_buffer();
+        let (output, stream) = (&mut self.output, &mut self.stream);
+        output.is_frugal = buffer.is_none();
+        let write = async {
+            output.push(stream, response).await?;
+            output.flush(stream).await.map_err(Ended::from)
+        };
+        tokio::select! {
+            biased; // As in `flush`.
+            written = write => written?,
+            () = async { Box::pin(memory.outwait(&unsent, size)).await } => {
+                return Err(Ended::Refused(UNREAD_REPLY.to_owned()));
+            }
+        }
+        self.output.is_frugal = false;
+        drop((unsent, buffer));
+        if !pause.is_zero() {
+            Box::pin(sleep(pause)).await;
+        }
+        Ok(())
+    }
 }
 
 /// What a waiting connection is woken by.
@@ -350,6 +427,21 @@ enum Event {
     Read(io::Result<usize>),
     Timer,
     Stop,
+}
+
+/// Waits until the next request has its memory. Gives up if its client has left, so that retries do not pile up in the queue.
+async fn admitted(frames: &mut Frames, stream: &mut Stream) -> io::Result<usize> {
+    let abandoned = async {
+        while !stream.is_read_closed() {
+            sleep(Duration::from_secs(1)).await;
+        }
+        sleep(LAST_WAIT_MAX).await;
+    };
+    tokio::select! {
+        biased; // A client that has closed only its sending side is served if possible.
+        () = frames.admit() => Ok(1),
+        () = abandoned => Ok(0),
+    }
 }
 
 /// Polls once, without asking to be woken.

@@ -2,6 +2,8 @@
 
 use std::collections::HashSet;
 
+use tokio::task::yield_now;
+
 use super::admin_call::AdminCall;
 use super::broker_loggers::{self, RESOURCE_BROKER_LOGGER};
 use super::dispatch::Reply;
@@ -10,11 +12,14 @@ use crate::controller::{Refusal, check_topic_name};
 use crate::metadata::config::{ConfigEntry, ConfigSource, Synonym};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
-    ConfigSynonym, DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
-    DescribeConfigsResult, DescribedConfig, RESOURCE_BROKER, RESOURCE_CLIENT_METRICS, RESOURCE_GROUP, RESOURCE_TOPIC, Text,
+    Api, ConfigSynonym, DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
+    DescribeConfigsResult, DescribedConfig, RESOURCE_BROKER, RESOURCE_CLIENT_METRICS, RESOURCE_GROUP, RESOURCE_TOPIC, Rows, Text,
 };
 use crate::types::settings::Kind;
 use crate::types::{ConfigResource, NodeId, java_double};
+
+/// Resources that are described before other connections get a turn.
+const ROWS_PER_TURN: usize = 256;
 
 pub(super) async fn handle(
     call: AdminCall,
@@ -22,15 +27,24 @@ pub(super) async fn handle(
 ) -> Reply<DescribeConfigsResponse> {
     // A resource that is named twice is described once, so that a small request has no huge answer.
     let mut seen = HashSet::new();
-    let resources = request.resources.iter();
-    let resources = resources.filter(|r| seen.insert((r.resource_type, r.resource_name.as_str())));
-    let results = resources.map(|asked| {
+    // A description is several times larger than its encoding.
+    let mut rows = Rows::new(call.version, Api::DescribeConfigs.is_flexible(call.version));
+    for asked in &request.resources {
+        if !seen.insert((asked.resource_type, asked.resource_name.as_str())) {
+            continue;
+        }
+        if seen.len().is_multiple_of(ROWS_PER_TURN) {
+            yield_now().await;
+        }
         let mut result = DescribeConfigsResult {
             resource_type: asked.resource_type,
             resource_name: asked.resource_name.clone(),
             ..Default::default()
         };
         let described = match asked.resource_type {
+            _ if rows.size() > call.memory().reply_size_max() => {
+                Err(Refusal::new(ErrorCode::RequestTimedOut, call.memory().exceeded("the reply")))
+            }
             RESOURCE_BROKER_LOGGER => broker_loggers::describe(&call, asked),
             _ => entries(&call, asked).map(|entries| configs(entries, asked, &request)),
         };
@@ -38,9 +52,9 @@ pub(super) async fn handle(
             Ok(configs) => result.configs = configs,
             Err(refusal) => (result.error_code, result.error_message) = outcome_of(&refusal),
         }
-        result
-    });
-    DescribeConfigsResponse { results: results.collect(), ..Default::default() }.into()
+        rows.push(&result);
+    }
+    Reply::Rows(DescribeConfigsResponse::default(), Box::new(rows))
 }
 
 fn entries(call: &AdminCall, asked: &DescribeConfigsResource) -> Result<Vec<ConfigEntry>, Refusal> {

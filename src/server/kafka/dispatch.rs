@@ -9,6 +9,7 @@ use std::sync::atomic::AtomicI32;
 use bytes::BytesMut;
 use tracing::debug;
 
+use super::account::{Account, estimate};
 use super::admin_call::{HandlerCall, takes_broker};
 use super::connection::{Answer, Service, Started};
 use super::gate::Gate;
@@ -18,8 +19,8 @@ use crate::broker::share::ShareConnection;
 use crate::controller::{ControllerReply, ControllerRequest, Refusal};
 use crate::net::BoxFuture;
 use crate::protocol::kafka::{
-    Api, ApiVersionsRequest, Reader, Request, RequestHeader, Text, ThrottleTime, api_table,
-    encode_response,
+    Api, ApiVersionsRequest, Encoded, Reader, Request, RequestHeader, Rows, Text, ThrottleTime,
+    api_table, encode_response,
 };
 use crate::security::quota::{ConnectionMeter, Meter, timed, timed_polls};
 use crate::server::memory::Share;
@@ -35,6 +36,7 @@ pub(super) struct Call {
     /// The last fetch session that was opened on this connection; 0 for none.
     pub(super) fetch_session: Arc<AtomicI32>,
     pub(super) share_sessions: Arc<ShareConnection>,
+    pub(super) account: Arc<Account>,
 }
 
 impl Call {
@@ -60,6 +62,8 @@ pub(super) enum Reply<R> {
         /// For the gaps in the response, in its order.
         slices: Vec<Slice>,
     },
+    /// A response whose last field is an empty array, and the elements for it.
+    Rows(R, Box<Rows>),
     /// The client wants no response.
     Silence,
     /// The request has taken effect, and the next ones need not wait for its response.
@@ -82,12 +86,29 @@ pub(super) struct Dispatcher {
     meter: Arc<ConnectionMeter>,
     fetch_session: Arc<AtomicI32>,
     share_sessions: Arc<ShareConnection>,
+    pub(super) account: Arc<Account>,
 }
 
 impl Dispatcher {
     pub(super) fn new(front: Arc<Front>, context: RequestContext) -> Self {
         let meter = Arc::new(front.admin_service.connection_meter(&context));
-        Self { front, context, meter, fetch_session: Arc::default(), share_sessions: Arc::default() }
+        let account = Account::new(&front.config.memory.work);
+        let (fetch_session, share_sessions) = Default::default();
+        Self { front, context, meter, fetch_session, share_sessions, account }
+    }
+
+    /// Lets a request wait for the memory that it is expected to need.
+    fn reserving(&self, started: Started, api: Api, size: usize, elements: usize) -> Started {
+        match (started, estimate(&self.front, api, size, elements)) {
+            (Started::Alone(work), Some((lane, size))) => {
+                let account = self.account.clone();
+                Started::Alone(Box::pin(async move {
+                    account.reserve(lane, size).await;
+                    work.await
+                }))
+            }
+            (started, _) => started,
+        }
     }
 
     pub(super) fn gate(&self) -> Gate {
@@ -114,10 +135,10 @@ impl Service for Dispatcher {
                     .with_meter(meter.clone())
                     .permissive(is_permissive(api, version));
                 let (front, fetch_session) = (self.front.clone(), self.fetch_session.clone());
-                let share_sessions = self.share_sessions.clone();
-                let call = Call { front, version, context, fetch_session, share_sessions };
+                let (share_sessions, account) = (self.share_sessions.clone(), self.account.clone());
+                let call = Call { front, version, context, fetch_session, share_sessions, account };
                 match timed(meter.as_deref(), || start(api, call, correlation_id, body)) {
-                    Ok(started) => started,
+                    Ok((started, elements)) => self.reserving(started, api, size, elements),
                     Err(error) => {
                         metrics.requests_unreadable.inc();
                         let name = api.name();
@@ -202,13 +223,13 @@ macro_rules! start_rows {
         $key:literal $name:ident $min:literal ..= $max:literal from $advertised:literal flexible $flexible:literal
         $request:ident => $response:ident, $handler:ident;
     )+) => {
-        /// Decodes the body and hands it to the handler of its API.
+        /// Decodes the body and hands it to the handler of its API. Also returns the number of array elements.
         fn start(
             api: Api,
             call: Call,
             correlation_id: i32,
             reader: Reader,
-        ) -> Result<Started, crate::protocol::kafka::Error> {
+        ) -> Result<(Started, usize), crate::protocol::kafka::Error> {
             match api {
                 $(Api::$name => handle(call, correlation_id, reader, super::$handler::handle),)+
             }
@@ -295,7 +316,7 @@ fn handle<C: HandlerCall, Q, F>(
     correlation_id: i32,
     mut reader: Reader,
     handler: impl FnOnce(C, Q) -> F,
-) -> Result<Started, crate::protocol::kafka::Error>
+) -> Result<(Started, usize), crate::protocol::kafka::Error>
 where
     Q: Request<Response: ThrottleTime + Send + 'static>,
     F: Handled<Q::Response>,
@@ -303,13 +324,14 @@ where
     let version = call.version;
     let stopwatch = call.front.config.metrics.latency.start_kafka(Q::API);
     let request = Q::read(&mut reader)?;
+    let elements = reader.elements();
     if let Err(error) = reader.finish() {
         // Kafka does not mind either.
         debug!("{} version {version}: {error}", Q::API.name());
     }
     let meter = call.context.meter().cloned();
     let handled = handler(C::of(call), request);
-    Ok(handled.started(meter.clone(), move |mut reply| {
+    let started = handled.started(meter.clone(), move |mut reply| {
         if let Some(meter) = &meter {
             reply = with_throttle_time(reply, meter.clone());
         }
@@ -320,7 +342,8 @@ where
             })),
             answer => answer,
         }
-    }))
+    });
+    Ok((started, elements))
 }
 
 fn with_throttle_time<R: ThrottleTime + 'static>(reply: Reply<R>, meter: Arc<Meter>) -> Reply<R> {
@@ -328,6 +351,10 @@ fn with_throttle_time<R: ThrottleTime + 'static>(reply: Reply<R>, meter: Arc<Met
         Reply::Response { mut response, slices } => {
             response.set_throttle_time(meter.throttle_time_ms());
             Reply::Response { response, slices }
+        }
+        Reply::Rows(mut response, rows) => {
+            response.set_throttle_time(meter.throttle_time_ms());
+            Reply::Rows(response, rows)
         }
         Reply::Later(later) => {
             Reply::Later(Box::pin(async move { with_throttle_time(later.await, meter) }))
@@ -348,12 +375,26 @@ pub(super) fn encode<Q: Request<Response: 'static>>(
                 Err(error) => Answer::Close(format!("{}: {error}", Q::API.name())),
             }
         }
+        Reply::Rows(response, rows) => {
+            append_rows(Q::API, encode_response::<Q>(version, correlation_id, &response), *rows)
+        }
         Reply::Silence => Answer::Silence,
         Reply::Later(reply) => {
             let answer = async move { encode::<Q>(version, correlation_id, reply.await) };
             Answer::Later(Box::pin(answer))
         }
         Reply::Close(reason) => Answer::Close(reason),
+    }
+}
+
+fn append_rows(
+    api: Api,
+    head: Result<Encoded, crate::protocol::kafka::Error>,
+    rows: Rows,
+) -> Answer {
+    match head.and_then(|head| rows.append_to(&head)) {
+        Ok(encoded) => Answer::Response(Response { encoded, slices: Vec::new() }),
+        Err(error) => Answer::Close(format!("{}: {error}", api.name())),
     }
 }
 

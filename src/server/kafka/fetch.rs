@@ -1,5 +1,7 @@
 //! Fetch: long polls, answered with slices of log files.
 
+use std::time::Duration;
+
 use super::dispatch::{Call, Reply};
 use super::fetch_sessions::Plan;
 use super::view::{self, LeaderHints};
@@ -12,7 +14,7 @@ use crate::protocol::kafka::{
 use crate::protocol::native::PartitionError;
 use crate::service::AclOperation::Read;
 use crate::storage::{Aborted, Slice};
-use crate::types::{LeaderEpoch, NodeId, TopicIdPartition, time};
+use crate::types::{LeaderEpoch, NodeId, TopicId, TopicIdPartition, time};
 
 /// From here on, clients know KAFKA_STORAGE_ERROR.
 const STORAGE_ERROR_FROM: i16 = 6;
@@ -48,14 +50,17 @@ pub(super) async fn handle(call: Call, mut request: FetchRequest) -> Reply<Fetch
             return FetchResponse { error_code: code.code(), ..Default::default() }.into();
         }
     };
+    let rows = request.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
+    let asked_wait = super::timeout(request.max_wait_ms);
+    let wait = call.account.reserve_fetch(rows, asked_wait).await;
     let (draft, entries) = draft(&call, request.topics);
     let size = |size: i32| usize::try_from(size).unwrap_or(0);
     // An error is worth telling at once.
-    let wait_ms = if draft.some_are_unknown { 0 } else { request.max_wait_ms };
+    let some_are_unknown = draft.iter().any(|(_, found)| found.is_err());
     // Only readers that say where they are look for the leader again when a follower refuses them.
     let rack = Some(request.rack_id.to_string()).filter(|rack| !rack.is_empty());
     let query = FetchQuery {
-        wait: super::timeout(wait_ms),
+        wait: if some_are_unknown { Duration::ZERO } else { wait },
         bytes_min: size(request.min_bytes),
         bytes_max: size(request.max_bytes).min(call.front.config.fetch_size_max),
         committed_only: request.isolation_level == READ_COMMITTED,
@@ -64,50 +69,36 @@ pub(super) async fn handle(call: Call, mut request: FetchRequest) -> Reply<Fetch
         entries,
     };
     let results = call.service().fetch_within_quota(&call.context, query).await;
+    let fetched = || results.iter().flatten().map(|it| it.slice.size).sum::<usize>();
+    if wait != asked_wait && fetched() >= size(request.min_bytes).min(size(request.max_bytes)) {
+        call.account.on_fetch_satisfied();
+    }
     finish(&call, draft, results, request.isolation_level, plan)
 }
 
-/// A response under construction: what is unknown is in it already, the rest waits for the broker.
-struct Draft {
-    topics: Vec<FetchTopicResponse>,
-    some_are_unknown: bool,
-    /// For each entry at the broker: its partition, and the row of its result.
-    rows: Vec<(TopicIdPartition, usize, usize)>,
-}
+/// The topics of a request with their ids. The response is built only after the wait, because it is much larger.
+type Draft = Vec<(FetchTopic, Result<TopicId, ErrorCode>)>;
 
 fn draft(call: &Call, asked: Vec<FetchTopic>) -> (Draft, Vec<broker::FetchPartition>) {
     let image = call.service().view(&call.context);
-    let mut draft = Draft {
-        topics: Vec::with_capacity(asked.len()),
-        some_are_unknown: false,
-        rows: Vec::with_capacity(asked.len()),
-    };
-    let mut entries = Vec::with_capacity(asked.len());
-    for FetchTopic { topic, topic_id, partitions } in asked {
-        let found = view::topic(&image, Read, &topic, topic_id, call.version >= IDS_FROM);
-        draft.some_are_unknown |= found.is_err();
-        let mut responses = Vec::with_capacity(partitions.len());
-        for asked in &partitions {
-            let response = match &found {
-                Ok(topic) => {
-                    let (topic_id, partition) = (topic.topic_id, asked.partition);
-                    let id = TopicIdPartition { topic_id, partition };
-                    draft.rows.push((id, draft.topics.len(), responses.len()));
-                    entries.push(entry(id, asked));
-                    FetchPartitionResponse::default()
-                }
-                Err(code) => failed(asked.partition, *code),
-            };
-            responses.push(response);
+    let mut draft = Draft::with_capacity(asked.len());
+    let mut entries = Vec::with_capacity(asked.iter().map(|it| it.partitions.len()).sum());
+    for topic in asked {
+        let by_id = call.version >= IDS_FROM;
+        let found = view::topic(&image, Read, &topic.topic, topic.topic_id, by_id);
+        let found = found.map(|found| found.topic_id);
+        if let Ok(topic_id) = found {
+            let id = |partition| TopicIdPartition { topic_id, partition };
+            entries.extend(topic.partitions.iter().map(|it| entry(id(it.partition), it)));
         }
-        draft.topics.push(FetchTopicResponse { topic, topic_id, partitions: responses });
+        draft.push((topic, found));
     }
     (draft, entries)
 }
 
 fn finish(
     call: &Call,
-    mut draft: Draft,
+    draft: Draft,
     results: Vec<Result<FetchedSlice, PartitionError>>,
     isolation_level: i8,
     plan: Plan,
@@ -115,21 +106,30 @@ fn finish(
     let image = call.service().view(&call.context);
     let mut hints = LeaderHints::new(&image);
     let mut slices = Vec::new();
-    for ((id, topic, row), result) in draft.rows.into_iter().zip(results) {
-        draft.topics[topic].partitions[row] = match result {
-            Ok(fetched) => found(id, fetched, isolation_level, &mut slices),
-            Err(error) => {
-                let mut response = failed(id.partition, known_to(call.version, error.code));
-                if call.version >= HINTS_FROM {
-                    response.current_leader = hints.hint(id, &error);
+    let mut results = results.into_iter();
+    let mut responses = Vec::with_capacity(draft.len());
+    for (FetchTopic { topic, topic_id, partitions: asked }, known) in draft {
+        let row = |asked: &FetchPartition| {
+            let id = match known {
+                Ok(topic_id) => TopicIdPartition { topic_id, partition: asked.partition },
+                Err(code) => return failed(asked.partition, code),
+            };
+            match results.next().expect("each entry has a result") {
+                Ok(fetched) => found(id, fetched, isolation_level, &mut slices),
+                Err(error) => {
+                    let mut response = failed(id.partition, known_to(call.version, error.code));
+                    if call.version >= HINTS_FROM {
+                        response.current_leader = hints.hint(id, &error);
+                    }
+                    response
                 }
-                response
             }
         };
+        let partitions = asked.iter().map(row).collect();
+        responses.push(FetchTopicResponse { topic, topic_id, partitions });
     }
     let node_endpoints = hints.endpoints;
-    let mut response =
-        FetchResponse { responses: draft.topics, node_endpoints, ..Default::default() };
+    let mut response = FetchResponse { responses, node_endpoints, ..Default::default() };
     call.front.fetch_sessions.finish(plan, &mut response, &call.fetch_session, time::now());
     if response.error_code != 0 {
         slices.clear();

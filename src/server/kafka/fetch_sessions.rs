@@ -28,7 +28,7 @@ const NO_SESSION: i32 = 0;
 const IDLE_MAX: Duration = Duration::from_secs(120);
 /// Of all sessions together.
 const PARTITIONS_MAX: usize = 1_000_000;
-/// No topic has a longer name. A session has it once for each partition, of which one request may name half a million.
+/// No topic has a longer name.
 const NAME_SIZE_MAX: usize = 249;
 
 #[derive(Debug)]
@@ -58,12 +58,12 @@ pub(super) struct Session {
     next_place: u64,
 }
 
-type Name = (String, Uuid, i32);
+type Name = (Arc<str>, Uuid, i32);
 
 /// A partition of a session.
 #[derive(Debug)]
 struct Cached {
-    topic: Text,
+    topic: Arc<str>,
     topic_id: Uuid,
     asked: FetchPartition,
     /// High watermark and log start; -1 makes the next answer news.
@@ -84,6 +84,10 @@ pub(super) enum Plan {
 impl FetchSessions {
     pub(super) fn new(slots: usize) -> Self {
         Self { slots, partitions_max: PARTITIONS_MAX, by_id: Mutex::default() }
+    }
+
+    pub(super) fn with_partitions_max(self, partitions_max: usize) -> Self {
+        Self { partitions_max: partitions_max.min(PARTITIONS_MAX), ..self }
     }
 
     /// Completes `request`, so that it names all partitions to read. The error answers all of it.
@@ -117,8 +121,9 @@ impl FetchSessions {
         }
         session.update(std::mem::take(&mut request.topics));
         for topic in &request.forgotten_topics_data {
+            let name = Arc::<str>::from(topic.topic.as_str());
             for &partition in &topic.partitions {
-                session.forget(&(topic.topic.to_string(), topic.topic_id, partition));
+                session.forget(&(name.clone(), topic.topic_id, partition));
             }
         }
         if session.partitions.is_empty() {
@@ -150,9 +155,16 @@ impl FetchSessions {
         match plan {
             Plan::Full => {}
             Plan::Open { has_ids, asked } => {
-                let session = Session::new(has_ids, asked, response);
-                self.by_id.lock().remove(&of_connection.load(Ordering::Relaxed));
-                response.session_id = self.open(session, now);
+                let size = asked.iter().map(|topic| topic.partitions.len()).sum();
+                let mut by_id = self.by_id.lock();
+                by_id.remove(&of_connection.load(Ordering::Relaxed));
+                // Clients without a session ask for one with every fetch, so none is built in vain.
+                let has_room = self.make_room(&mut by_id, size, now);
+                drop(by_id);
+                response.session_id = match has_room {
+                    true => self.open(Session::new(has_ids, asked, response), now),
+                    false => NO_SESSION,
+                };
                 of_connection.store(response.session_id, Ordering::Relaxed);
             }
             Plan::Next { id, session, epoch, places } => {
@@ -179,11 +191,9 @@ impl FetchSessions {
         by_id.values().map(|slot| slot.size).sum::<usize>() + size <= self.partitions_max
     }
 
-    /// The id of the new session; none when all slots are in better use.
-    fn open(&self, session: Session, now: Instant) -> i32 {
-        let size = session.partitions.len();
-        let mut by_id = self.by_id.lock();
-        if by_id.len() >= self.slots || !self.has_room(&by_id, size) {
+    /// Evicts a session if need be. False when all slots are in better use.
+    fn make_room(&self, by_id: &mut HashMap<i32, Slot>, size: usize, now: Instant) -> bool {
+        if by_id.len() >= self.slots || !self.has_room(by_id, size) {
             let age = |since: Instant| now.saturating_duration_since(since);
             // One session goes for another, and only if that one has room then.
             let remembered = by_id.values().map(|slot| slot.size).sum::<usize>();
@@ -194,8 +204,18 @@ impl FetchSessions {
             let evicted = idle
                 .min_by_key(|(_, slot)| slot.used)
                 .or_else(|| old.min_by_key(|(_, slot)| slot.size));
-            let Some((&evicted, _)) = evicted else { return NO_SESSION };
+            let Some((&evicted, _)) = evicted else { return false };
             by_id.remove(&evicted);
+        }
+        true
+    }
+
+    /// The id of the new session, or none.
+    fn open(&self, session: Session, now: Instant) -> i32 {
+        let size = session.partitions.len();
+        let mut by_id = self.by_id.lock();
+        if !self.make_room(&mut by_id, size, now) {
+            return NO_SESSION;
         }
         let mut numbers = random::Seeded(random::seed());
         let id = loop {
@@ -234,9 +254,9 @@ impl Session {
     fn update(&mut self, topics: Vec<FetchTopic>) {
         for FetchTopic { topic, topic_id, partitions } in topics {
             // It outlives the frame.
-            let topic = topic.detached();
+            let topic = Arc::<str>::from(topic.as_str());
             for asked in partitions {
-                let name = (topic.to_string(), topic_id, asked.partition);
+                let name = (topic.clone(), topic_id, asked.partition);
                 if let Some(cached) =
                     self.places.get(&name).and_then(|place| self.partitions.get_mut(place))
                 {
@@ -265,11 +285,11 @@ impl Session {
     fn ask(&self, topics: &mut Vec<FetchTopic>) -> Vec<u64> {
         for Cached { topic, topic_id, asked, .. } in self.partitions.values() {
             match topics.last_mut() {
-                Some(last) if last.topic_id == *topic_id && last.topic == *topic => {
+                Some(last) if last.topic_id == *topic_id && *last.topic == **topic => {
                     last.partitions.push(asked.clone());
                 }
                 _ => topics.push(FetchTopic {
-                    topic: topic.clone(),
+                    topic: Text::from(topic.clone()),
                     topic_id: *topic_id,
                     partitions: vec![asked.clone()],
                 }),
@@ -290,7 +310,7 @@ impl Session {
         cached.told = if is_special { (-1, -1) } else { offsets };
         if has_records && let Some(cached) = self.partitions.remove(&place) {
             // The others come first next time.
-            let name = (cached.topic.to_string(), cached.topic_id, cached.asked.partition);
+            let name = (cached.topic.clone(), cached.topic_id, cached.asked.partition);
             self.add_last(name, cached);
         }
         is_news
@@ -305,7 +325,8 @@ fn names_may_exist(request: &FetchRequest) -> bool {
 
 fn names(topics: &[FetchTopic]) -> impl Iterator<Item = Name> {
     topics.iter().flat_map(|topic| {
-        let name = |it: &FetchPartition| (topic.topic.to_string(), topic.topic_id, it.partition);
+        let shared = Arc::<str>::from(topic.topic.as_str());
+        let name = move |it: &FetchPartition| (shared.clone(), topic.topic_id, it.partition);
         topic.partitions.iter().map(name)
     })
 }

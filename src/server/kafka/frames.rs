@@ -4,13 +4,16 @@
 //! socket and the log. The buffer is used again once nothing refers to its frames any more, unless one was large. Memory
 //! grows with the bytes that came, not with the length that was announced; what is not small waits until there is memory
 //! for it. But up to 80 KiB are read ahead while a request is served alone, without taking any: requests that are whole
-//! by then never wait. A connection that waits between requests holds no buffer.
+//! by then wait only if they have a lane. A connection that waits between requests holds no buffer.
 
 use std::io;
 
 use bytes::{Buf, BytesMut};
 
+use super::account::lane_of;
 use crate::net::{Stream, read_pooled};
+use crate::protocol::kafka::Api;
+use crate::server::memory::work::{Lane, WorkMemory};
 use crate::server::memory::{FREE_SIZE, Share, SharedMemory};
 
 /// Bytes before a frame: its length.
@@ -34,7 +37,7 @@ pub(super) enum FrameError {
 pub(super) struct Frames {
     buffer: BytesMut,
     size_max: usize,
-    memory: SharedMemory,
+    pub(super) memory: SharedMemory,
     /// For the frame that has begun.
     share: Share,
 }
@@ -67,6 +70,32 @@ impl Frames {
         Some((size, &self.buffer[PREFIX..self.buffer.len().min(PREFIX + size)]))
     }
 
+    /// False if the next request has to wait for memory in its lane; see [`Self::admit`].
+    pub(super) fn try_admit(&mut self) -> bool {
+        let Some((lane, size)) = self.unadmitted() else { return true };
+        self.share = self.memory.work.try_take_frame(lane, size);
+        self.share.is_some()
+    }
+
+    pub(super) async fn admit(&mut self) {
+        if let Some((lane, size)) = self.unadmitted() {
+            self.share = Some(self.memory.work.take_frame(lane, size).await);
+        }
+    }
+
+    /// The lane and size of the next request, if it needs memory there and has none yet.
+    fn unadmitted(&self) -> Option<(Lane, usize)> {
+        let (size, head) = self.peek()?;
+        if self.share.is_some() || !WorkMemory::admits_frame(size) {
+            return None;
+        }
+        Some((lane_of(Api::from_key(i16::from_be_bytes(*head.first_chunk()?))?)?, size))
+    }
+
+    pub(super) fn holds_memory(&self) -> bool {
+        self.share.is_some()
+    }
+
     /// Whether a part of a request is here.
     pub(super) fn is_partial(&self) -> bool {
         !self.buffer.is_empty()
@@ -79,7 +108,8 @@ impl Frames {
 
     /// Waits for bytes and takes them; 0 means that there will be none. Dropping the future loses nothing.
     pub(super) async fn fill(&mut self, stream: &mut Stream) -> io::Result<usize> {
-        if self.buffer.is_empty() {
+        // The API key tells which memory the request takes.
+        if self.buffer.len() < PREFIX + size_of::<i16>() {
             return self.fill_ahead(stream).await;
         }
         // Memory is taken only once the rest of the frame begins to arrive.

@@ -14,6 +14,8 @@ use crate::protocol::kafka::{
     MetadataPartition, MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataTopic,
     OPERATIONS_OMITTED, Text,
 };
+use crate::server::memory::FREE_SIZE;
+use crate::server::memory::work::{Lane, ROW_SIZE};
 use crate::service::AclOperation::Describe;
 use crate::service::{MetadataView, Resource};
 use crate::types::{NodeId, TopicIdPartition, random};
@@ -45,6 +47,11 @@ pub(super) async fn handle(call: Call, request: MetadataRequest) -> Reply<Metada
             image = service.view(&call.context);
         }
     }
+    let size = ROW_SIZE * rows(&call, asked.as_deref());
+    if size > FREE_SIZE {
+        call.account.reserve(Lane::Lookup, size).await;
+        image = service.settled_view(&call.context).await;
+    }
     let mut topics: Vec<MetadataTopic> = match &asked {
         None => image.topics().map(|topic| known(&image, topic, call.version)).collect(),
         Some(asked) => {
@@ -75,6 +82,13 @@ pub(super) async fn handle(call: Call, request: MetadataRequest) -> Reply<Metada
         ..Default::default()
     }
     .into()
+}
+
+/// The most topics and partitions that the response can have.
+fn rows(call: &Call, asked: Option<&[MetadataRequestTopic]>) -> usize {
+    let Some(asked) = asked else { return call.service().metadata_rows() };
+    let mut topics = asked.iter().map(|it| (it.topic_id, it.name.as_deref().unwrap_or_default()));
+    call.service().metadata_rows_of(&mut topics)
 }
 
 /// A topic that is named twice is shown once, so that a small request has no huge answer.

@@ -3,6 +3,7 @@
 //! A handler takes the decoded request and returns the response; `dispatch` decodes and encodes around it. What
 //! several handlers need (who leads, refusals as error codes, default answers) is in `view` and `refusal`.
 
+mod account;
 mod acl_fields;
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
@@ -151,7 +152,8 @@ pub(super) struct Front {
 
 impl Front {
     pub(super) fn new(service: Arc<BrokerService>, config: Arc<ServerConfig>) -> Arc<Self> {
-        let fetch_sessions = FetchSessions::new(config.fetch_sessions_max);
+        let fetch_sessions = FetchSessions::new(config.fetch_sessions_max)
+            .with_partitions_max(config.memory.work.session_partitions_max());
         Arc::new(Self {
             admin_service: service.admin_service(),
             service: Some(service),
@@ -227,10 +229,10 @@ pub(super) async fn serve(
     let frames = Frames::new(front.config.request_size_max, front.config.memory.clone(), first);
     let idle_max = front.config.idle_max;
     let dispatcher = Dispatcher::new(front, context);
-    let gate = dispatcher.gate();
+    let (gate, account) = (dispatcher.gate(), dispatcher.account.clone());
     let dispatcher = Guarded::new(dispatcher, session);
     let connection = Connection::new(stream, frames, dispatcher, idle_max, shutdown);
-    match connection.with_gate(gate).run().await {
+    match connection.with_gate(gate).with_account(account).run().await {
         ended @ (Ended::Refused(_) | Ended::Frame(_) | Ended::Output(_)) => {
             info!(%peer, "closed a client's connection: {ended}");
         }

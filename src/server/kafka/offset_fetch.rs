@@ -7,6 +7,7 @@ use crate::protocol::kafka::{
     OffsetFetchGroup, OffsetFetchGroupResponse, OffsetFetchRequest, OffsetFetchResponse,
     OffsetFetchTopicResponse, OffsetFetchTopics,
 };
+use crate::server::memory::work::{Lane, ROW_SIZE};
 use crate::service::failed_offset_fetch;
 use crate::types::Uuid;
 
@@ -20,6 +21,7 @@ pub(super) async fn handle(call: Call, request: OffsetFetchRequest) -> Reply<Off
     let mut asked =
         if call.version < GROUPS_FROM { vec![one_group(request)] } else { request.groups };
     view::name_once(&mut asked, |group| group.group_id.as_str());
+    call.account.reserve(Lane::Lookup, ROW_SIZE * rows(&call, &asked)).await;
     let mut answers = Vec::with_capacity(asked.len());
     for asked in asked {
         let refused = asked.clone();
@@ -36,6 +38,14 @@ pub(super) async fn handle(call: Call, request: OffsetFetchRequest) -> Reply<Off
         OffsetFetchResponse { groups: responses, ..Default::default() }
     };
     response.into()
+}
+
+/// The most groups, topics and partitions that the response can have.
+fn rows(call: &Call, asked: &[OffsetFetchGroup]) -> usize {
+    let topics = asked.iter().flat_map(|group| group.topics.iter().flatten());
+    let named: usize = topics.map(|topic| 1 + topic.partition_indexes.len()).sum();
+    let wants_all = asked.iter().any(|group| group.topics.is_none());
+    asked.len() + named + if wants_all { call.service().group_rows() } else { 0 }
 }
 
 fn one_group(request: OffsetFetchRequest) -> OffsetFetchGroup {

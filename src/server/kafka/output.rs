@@ -21,6 +21,9 @@ const SENDFILE_SIZE_MIN: usize = 32 << 10;
 /// Without `sendfile`, record sets are copied in pieces of this size, so that a slow reader holds little memory.
 const COPY_SIZE_MAX: usize = 64 << 10;
 
+/// Replaces both sizes when the node is short of send buffers.
+const SMALL_PIECE_SIZE: usize = 8 << 10;
+
 /// An encoded response, and the record sets for its gaps.
 #[derive(Debug, Default)]
 pub(super) struct Response {
@@ -46,11 +49,13 @@ pub(super) struct Output {
     bytes: SendBuffer,
     /// How long the client may take nothing.
     stall_max: Duration,
+    /// Whether to copy and write in small pieces.
+    pub(super) is_frugal: bool,
 }
 
 impl Output {
     pub(super) fn new(stall_max: Duration) -> Self {
-        Self { bytes: SendBuffer::default(), stall_max }
+        Self { bytes: SendBuffer::default(), stall_max, is_frugal: false }
     }
 
     /// Adds a response; writes if that makes enough of them.
@@ -69,15 +74,26 @@ impl Output {
         self.add(&size.to_be_bytes());
         let mut from = 0;
         for (gap, slice) in encoded.gaps.iter().zip(&slices) {
-            self.add(&encoded.bytes[from..gap.position]);
+            self.push_bytes(stream, &encoded.bytes[from..gap.position]).await?;
             from = gap.position;
             self.push_slice(stream, slice).await?;
         }
-        self.add(&encoded.bytes[from..]);
-        if self.bytes.len() >= FLUSH_SIZE {
-            self.flush(stream).await?;
+        Ok(self.push_bytes(stream, &encoded.bytes[from..]).await?)
+    }
+
+    /// In pieces, so that a large response is not in memory twice.
+    async fn push_bytes(&mut self, stream: &mut impl Sink, bytes: &[u8]) -> io::Result<()> {
+        for piece in bytes.chunks(self.piece_size(COPY_SIZE_MAX)) {
+            self.add(piece);
+            if self.bytes.len() >= self.piece_size(FLUSH_SIZE) {
+                self.flush(stream).await?;
+            }
         }
         Ok(())
+    }
+
+    fn piece_size(&self, usual: usize) -> usize {
+        if self.is_frugal { SMALL_PIECE_SIZE } else { usual }
     }
 
     fn add(&mut self, bytes: &[u8]) {
@@ -97,13 +113,14 @@ impl Output {
         {
             return self.send_file(socket, file, slice).await;
         }
-        if slice.size <= COPY_SIZE_MAX {
+        let size_max = self.piece_size(COPY_SIZE_MAX);
+        if slice.size <= size_max {
             return self.copy(stream, slice).await;
         }
         let mut piece = slice.clone();
-        for copied in (0..slice.size).step_by(COPY_SIZE_MAX) {
+        for copied in (0..slice.size).step_by(size_max) {
             piece.position = slice.position + copied as u64;
-            piece.size = COPY_SIZE_MAX.min(slice.size - copied);
+            piece.size = size_max.min(slice.size - copied);
             self.copy(stream, &piece).await?;
         }
         Ok(())
@@ -120,7 +137,7 @@ impl Output {
         }
         self.bytes = bytes;
         read?;
-        if self.bytes.len() >= FLUSH_SIZE {
+        if self.bytes.len() >= self.piece_size(FLUSH_SIZE) {
             self.flush(stream).await?;
         }
         Ok(())

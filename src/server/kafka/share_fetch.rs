@@ -40,8 +40,10 @@ async fn fetch(call: &Call, asked: ShareFetchRequest) -> Result<ShareOutcome, Re
         ));
     }
     let size = |size: i32| usize::try_from(size).unwrap_or(0);
+    // The rest of the session is counted with the session.
+    let rows = asked.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
     let query = ShareQuery {
-        wait: super::timeout(asked.max_wait_ms),
+        wait: call.account.reserve_fetch(rows, super::timeout(asked.max_wait_ms)).await,
         bytes_min: size(asked.min_bytes),
         bytes_max: size(asked.max_bytes).min(call.front.config.fetch_size_max),
         records_max: asked.max_records.into(),
@@ -99,6 +101,9 @@ fn respond(call: &Call, outcome: ShareOutcome) -> Reply<ShareFetchResponse> {
                 partitions: vec![partition],
             }),
         }
+    }
+    if !slices.is_empty() {
+        call.account.on_fetch_satisfied();
     }
     let response = ShareFetchResponse {
         acquisition_lock_timeout_ms: outcome.lock_ms,

@@ -173,6 +173,8 @@ keys! {
     REQUEST_SIZE "socket.request.max.bytes" = "104857600", "Maximum size of a client request.";
     REQUESTS_SIZE "queued.max.request.bytes" = "268435456",
         "Total memory for client requests larger than 16 KiB; kept between 1 MiB and 4 GiB. -1 selects the default.";
+    REQUESTS_MEMORY "requests.memory.bytes" = "",
+        "Total memory for waiting fetches, fetch sessions, decoded requests and unsent replies. Default: node.memory.bytes / 2.";
     MEMORY "node.memory.bytes" = "",
         "Memory from which default limits are derived. Below 2 GiB it also lowers the defaults of request, fetch, connection and cleaner budgets. Default: the lowest of RAM, cgroup limit and rlimits.";
     DATA_THREADS "num.io.threads" = "",
