@@ -6,6 +6,7 @@ mod config_calls;
 mod connections;
 mod dynamic_configs;
 mod hung_disk;
+mod memory;
 mod quotas;
 mod server;
 mod signals;

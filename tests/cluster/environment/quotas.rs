@@ -14,8 +14,8 @@ use crate::harness::eventually;
 use crate::harness::kafka::Connection;
 
 const OK: ErrorCode = ErrorCode::None;
-const GROUP: i8 = 0;
-const TRANSACTION: i8 = 1;
+pub(super) const GROUP: i8 = 0;
+pub(super) const TRANSACTION: i8 = 1;
 
 fn assert_refused<T: std::fmt::Debug>(result: Result<T, client::Error>, limit: &str) {
     let error = format!("{:?}", result.expect_err("over the limit"));
@@ -23,7 +23,7 @@ fn assert_refused<T: std::fmt::Debug>(result: Result<T, client::Error>, limit: &
 }
 
 /// The first answer of a coordinator that is ready.
-async fn coordinated(
+pub(super) async fn coordinated(
     server: &Server,
     key_type: i8,
     ask: impl Fn(&mut Connection) -> i16,
