@@ -173,6 +173,8 @@ keys! {
     REQUEST_SIZE "socket.request.max.bytes" = "104857600", "Maximum size of a client request.";
     REQUESTS_SIZE "queued.max.request.bytes" = "268435456",
         "Total memory for client requests larger than 16 KiB; kept between 1 MiB and 4 GiB. -1 selects the default.";
+    REQUESTS_MEMORY "requests.memory.bytes" = "",
+        "Total memory for waiting fetches, fetch sessions, decoded requests and unsent replies. Default: node.memory.bytes / 2.";
     MEMORY "node.memory.bytes" = "",
         "Memory from which default limits are derived. Below 2 GiB it also lowers the defaults of request, fetch, connection and cleaner budgets. Default: the lowest of RAM, cgroup limit and rlimits.";
     DATA_THREADS "num.io.threads" = "",
@@ -187,6 +189,10 @@ keys! {
         "Maximum number of producer ids on this broker, counted once per replica that they wrote to. Default: node.memory.bytes / 2048.";
     MAX_TRANSACTIONAL_IDS "max.broker.transactional.ids" = "",
         "Maximum number of transactional ids that this broker coordinates. Default: node.memory.bytes / 8192.";
+    MAX_MEMBER_BYTES "max.broker.member.bytes" = "",
+        "Maximum memory for group members on this broker: subscriptions, assignments, topologies and share sessions. Default: node.memory.bytes / 3.";
+    MAX_TRANSACTION_PARTITIONS "max.broker.transaction.partitions" = "",
+        "Maximum number of partitions in the open transactions that this broker coordinates. Default: node.memory.bytes / 1024.";
     CONNECTIONS "max.connections" = "10000",
         "Maximum number of client connections. The open file limit may lower it.";
     CONNECTIONS_IDLE "connections.max.idle.ms" = "600000",
