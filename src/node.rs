@@ -46,6 +46,8 @@ mod security_tasks;
 #[cfg(test)]
 mod settings_test;
 mod signals;
+#[cfg(feature = "simulation")]
+pub mod simulated;
 mod start;
 #[cfg(test)]
 pub(crate) mod testing;

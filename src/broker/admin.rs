@@ -14,7 +14,9 @@ use crate::protocol::ErrorCode;
 use crate::protocol::envelope::Sealed;
 use crate::protocol::native::{Frame, Kind, WireError};
 use crate::types::ProducerId;
-use crate::types::tasks::boxed;
+#[cfg(feature = "simulation")]
+use crate::types::simulation::tokio;
+use crate::types::tasks::{boxed, spawn_on};
 
 impl Broker {
     /// Asks the active controller, wherever it is, and waits (a bounded time) until every live broker serves the result.
@@ -77,12 +79,14 @@ impl Broker {
             // Partitions are no business of the control runtime.
             Kind::Enlist | Kind::WriteMarkers => {
                 let broker = self.clone();
-                let served =
-                    self.data.spawn(boxed(async move { broker.on_transaction_call(frame).await }));
+                let served = spawn_on(
+                    &self.data,
+                    boxed(async move { broker.on_transaction_call(frame).await }),
+                );
                 served.await.map_err(|error| WireError::Failed(error.to_string()))?
             }
             Kind::ShareState | Kind::DeadLetters => {
-                let served = self.data.spawn(boxed(self.clone().on_share_call(frame)));
+                let served = spawn_on(&self.data, boxed(self.clone().on_share_call(frame)));
                 served.await.map_err(|error| WireError::Failed(error.to_string()))?
             }
             Kind::ClientListOffsets => {
@@ -90,12 +94,12 @@ impl Broker {
                     frame.body().map_err(|error| WireError::Malformed(error.to_string()))?;
                 let broker = self.clone();
                 let served =
-                    self.data.spawn(boxed(async move { broker.high_watermarks(&request) }));
+                    spawn_on(&self.data, boxed(async move { broker.high_watermarks(&request) }));
                 let reply = served.await.map_err(|error| WireError::Failed(error.to_string()))?;
                 Ok(Reply::new(&reply?))
             }
             _ if Sealed::is_in(&frame) => {
-                let served = self.data.spawn(boxed(self.clone().on_enveloped_call(frame)));
+                let served = spawn_on(&self.data, boxed(self.clone().on_enveloped_call(frame)));
                 served.await.map_err(|error| WireError::Failed(error.to_string()))
             }
             _ => Err(WireError::Unexpected),

@@ -87,7 +87,7 @@ use crate::net::{FrameReader, FrameWriter, Identity, Peers};
 use crate::protocol::native::{NodeHello, QuorumStatus};
 use crate::quorum::RecentWrites;
 use crate::storage::LogDirs;
-use crate::types::tasks::boxed;
+use crate::types::tasks::{boxed, spawn_on};
 use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, Offset, TopicIdPartition};
 
 /// How long a broker that has just started may take to catch up before it tells clients what it knew when it stopped. Where
@@ -194,6 +194,12 @@ impl Broker {
         self.registry.get(id)
     }
 
+    /// For the simulator, which does the work of storage's threads.
+    #[cfg(feature = "simulation")]
+    pub fn logs(&self) -> &LogDirs {
+        &self.logs
+    }
+
     /// The coordinators whose partitions this broker leads.
     pub fn coordinators(&self) -> &Coordinators {
         &self.coordinators
@@ -235,6 +241,6 @@ impl Broker {
 
     /// Takes over the connection of a follower.
     pub fn on_replica_stream(&self, node: NodeHello, reader: FrameReader, writer: FrameWriter) {
-        self.data.spawn(boxed(self.leader_streams.clone().serve(node, reader, writer)));
+        spawn_on(&self.data, boxed(self.leader_streams.clone().serve(node, reader, writer)));
     }
 }

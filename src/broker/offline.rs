@@ -20,6 +20,8 @@ use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Repo
 use crate::metadata::{MetadataImage, OfflineImage};
 use crate::net::Identity;
 use crate::storage::{DescribedDir, LogDirs};
+#[cfg(feature = "simulation")]
+use crate::types::simulation::tokio;
 use crate::types::{DirectoryId, NodeId, TopicIdPartition};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);

@@ -15,6 +15,8 @@ use super::partition::Partition;
 use super::registry::Registry;
 use crate::record::BatchHeader;
 use crate::types::quota::{Exceeded, Quota};
+#[cfg(feature = "simulation")]
+use crate::types::simulation::tokio;
 
 /// The pause between two recounts, and what each replica adds to it.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -12,6 +12,8 @@ use tracing::warn;
 
 use crate::metadata::{MetadataImage, partition_limit};
 use crate::types::quota::Quota;
+#[cfg(feature = "simulation")]
+use crate::types::simulation::tokio;
 
 const REPORT_EVERY: Duration = Duration::from_secs(2);
 

@@ -10,7 +10,6 @@
 //! file is created or synced here (but for the first topic that asks for page-cache durability where fsync is the
 //! default, see [`Lives`]); logs make theirs at the first record.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,6 +38,9 @@ use crate::metadata::{
 use crate::net::Identity;
 use crate::replication::{RoleChange, Timing};
 use crate::storage::{AppendError, LogDirs, PartitionLog};
+use crate::types::hashing::HashMap;
+#[cfg(feature = "simulation")]
+use crate::types::simulation::tokio;
 use crate::types::{NodeId, TopicIdPartition, TopicPartition, time};
 
 pub(super) struct Reconciler {

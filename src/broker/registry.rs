@@ -5,7 +5,11 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+#[cfg(not(feature = "simulation"))]
 use imbl::HashMap;
+// The order of a pass must follow from the seed.
+#[cfg(feature = "simulation")]
+use imbl::OrdMap as HashMap;
 
 use super::partition::Partition;
 use crate::types::{TopicId, TopicIdPartition};

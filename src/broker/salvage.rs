@@ -11,6 +11,8 @@ use tracing::error;
 
 use crate::metadata::{LeaderRecovery, MetadataImage, PartitionDelta};
 use crate::storage::PartitionLog;
+#[cfg(feature = "simulation")]
+use crate::types::simulation::tokio;
 use crate::types::{NodeId, TopicIdPartition};
 
 /// Whether `change` elects the replica of `me` although the controller knows that it is offline. Only an operator does that.

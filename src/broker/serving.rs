@@ -18,6 +18,8 @@ use crate::protocol::ErrorCode;
 use crate::protocol::native::{ListedOffset, OffsetQuery, PartitionError, Produced, ReplicaState};
 use crate::storage::Admission;
 use crate::storage::open_files::slices_per_fetch_max;
+#[cfg(feature = "simulation")]
+use crate::types::simulation::tokio;
 use crate::types::{LeaderEpoch, NodeId, Offset, TopicIdPartition, time};
 
 /// Longest wait of a fetch: what it takes of the memory for requests is kept that long.

@@ -2,10 +2,9 @@
 
 use std::io;
 use std::sync::Arc;
-use std::thread::JoinHandle;
 use std::time::Duration;
 
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 use tracing::{error, info};
 
 use super::coordinator::keep_replicated;
@@ -23,7 +22,9 @@ use crate::metadata::MetadataImage;
 use crate::net::{Identity, Peers};
 use crate::storage::{self, LogDirs};
 use crate::types::BrokerEpoch;
-use crate::types::tasks::{boxed, boxed_local};
+#[cfg(feature = "simulation")]
+use crate::types::simulation::tokio;
+use crate::types::tasks::{boxed, spawn_on};
 
 /// Why a broker cannot start.
 #[derive(Debug, thiserror::Error)]
@@ -65,15 +66,18 @@ impl Broker {
         let broker = Arc::new(wiring.broker(thread, live_settings));
         let control = &setup.config.control;
         broker.metrics.workload.start(&broker);
-        control.spawn(boxed(wiring.lifecycle().run()));
-        control.spawn(boxed(wiring.offline_reporter().run()));
-        control.spawn(boxed(keep_producer_ids(Arc::downgrade(&broker))));
-        broker.data.spawn(boxed(wiring.markers.run(Arc::downgrade(&broker))));
-        control.spawn(boxed(keep_replicated(Arc::downgrade(&broker))));
+        spawn_on(control, boxed(wiring.lifecycle().run()));
+        spawn_on(control, boxed(wiring.offline_reporter().run()));
+        spawn_on(control, boxed(keep_producer_ids(Arc::downgrade(&broker))));
+        spawn_on(&broker.data, boxed(wiring.markers.run(Arc::downgrade(&broker))));
+        spawn_on(control, boxed(keep_replicated(Arc::downgrade(&broker))));
         if let Some(quotas) = broker.quotas.clone() {
             let (registry, metrics) = (Arc::downgrade(&broker.registry), broker.metrics.clone());
-            broker.data.spawn(boxed(keep_counted(quotas.producer_ids.clone(), registry, metrics)));
-            control.spawn(boxed(quotas.report_refusals()));
+            spawn_on(
+                &broker.data,
+                boxed(keep_counted(quotas.producer_ids.clone(), registry, metrics)),
+            );
+            spawn_on(control, boxed(quotas.report_refusals()));
         }
         Ok(broker)
     }
@@ -151,28 +155,38 @@ pub(super) struct Work {
     pub(super) logs: LogDirs,
 }
 
-/// Runs everything that may wait for a partition's lock without serving anybody. Ends when this is dropped.
-#[derive(Debug)]
-pub(super) struct PartitionsThread {
-    stop: oneshot::Sender<()>,
-    thread: JoinHandle<()>,
+impl Work {
+    async fn run(mut self, images: watch::Receiver<Arc<MetadataImage>>) {
+        tokio::select! {
+            () = self.reconciler.run(images) => {}
+            () = self.sender.run() => {}
+            () = self.log_reporter.run(&*self.control, |id| self.registry.get(id)) => {}
+            () = self.ticks.run(&self.registry, &self.logs) => {}
+            () = self.isolation.run(&self.registry) => {}
+        }
+    }
 }
 
+/// Runs everything that may wait for a partition's lock without serving anybody. Ends when this is dropped.
+#[cfg(not(feature = "simulation"))]
+#[derive(Debug)]
+pub(super) struct PartitionsThread {
+    stop: tokio::sync::oneshot::Sender<()>,
+    thread: std::thread::JoinHandle<()>,
+}
+
+#[cfg(not(feature = "simulation"))]
 impl PartitionsThread {
     /// With a runtime of its own, for timers only: connections stay on the control runtime.
-    fn start(mut work: Work, images: watch::Receiver<Arc<MetadataImage>>) -> io::Result<Self> {
-        let (stop, stopped) = oneshot::channel();
+    fn start(work: Work, images: watch::Receiver<Arc<MetadataImage>>) -> io::Result<Self> {
+        let (stop, stopped) = tokio::sync::oneshot::channel();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
         let thread =
             std::thread::Builder::new().name("partitions".to_owned()).spawn(move || {
-                runtime.block_on(boxed_local(async move {
+                runtime.block_on(crate::types::tasks::boxed_local(async move {
                     tokio::select! {
                         _ = stopped => {}
-                        () = work.reconciler.run(images) => {}
-                        () = work.sender.run() => {}
-                        () = work.log_reporter.run(&*work.control, |id| work.registry.get(id)) => {}
-                        () = work.ticks.run(&work.registry, &work.logs) => {}
-                        () = work.isolation.run(&work.registry) => {}
+                        () = work.run(images) => {}
                     }
                 }));
             })?;
@@ -186,5 +200,21 @@ impl PartitionsThread {
         if self.thread.join().is_err() {
             error!("the partitions thread has panicked");
         }
+    }
+}
+
+/// The simulator has a task in place of the thread.
+#[cfg(feature = "simulation")]
+#[derive(Debug)]
+pub(super) struct PartitionsThread(crate::types::tasks::JoinHandle<()>);
+
+#[cfg(feature = "simulation")]
+impl PartitionsThread {
+    fn start(work: Work, images: watch::Receiver<Arc<MetadataImage>>) -> io::Result<Self> {
+        Ok(Self(tokio::spawn(work.run(images))))
+    }
+
+    pub(super) fn stop(self) {
+        self.0.abort();
     }
 }

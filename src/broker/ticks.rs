@@ -9,6 +9,8 @@ use tokio::sync::Notify;
 
 use super::registry::Registry;
 use crate::storage::LogDirs;
+#[cfg(feature = "simulation")]
+use crate::types::simulation::tokio;
 use crate::types::{TopicIdPartition, time};
 
 const TICK: Duration = Duration::from_millis(100);
@@ -37,7 +39,7 @@ impl Ticks {
             }
             let since = time::now();
             tokio::time::sleep(TICK).await;
-            self.tick(registry, since.elapsed().max(logs.stall()) > STALL_MAX);
+            self.tick(registry, (time::now() - since).max(logs.stall()) > STALL_MAX);
         }
     }
 

@@ -32,6 +32,8 @@ use crate::quorum::RecentWrites;
 use crate::replication::Timing;
 use crate::storage::{self, LogDirs, PartitionLog, RecoveredLogs, StorageConfig};
 use crate::types::BrokerEpoch;
+#[cfg(feature = "simulation")]
+use crate::types::simulation::tokio;
 
 /// What several parts of a broker share.
 pub(super) struct Wiring<'a> {

@@ -25,6 +25,10 @@ impl Stream {
 
 /// Hands a connection to the current runtime, so that its readiness is polled there. Nothing that was read is lost.
 pub fn rehome(reader: FrameReader, writer: FrameWriter) -> io::Result<(FrameReader, FrameWriter)> {
+    #[cfg(feature = "simulation")]
+    if matches!(reader.socket, Stream::Memory(_)) {
+        return Ok((reader, writer));
+    }
     let FrameReader { socket, buffer, frame_size_max } = reader;
     let (read, write) = Stream::reunite(socket, writer.socket)?.rehome()?.into_split();
     let reader = FrameReader { socket: read, buffer, frame_size_max };
@@ -43,7 +47,7 @@ pub struct FrameReader {
 const READ_SIZE: usize = 16 << 10;
 
 impl FrameReader {
-    fn new(socket: ReadHalf, frame_size_max: usize) -> Self {
+    pub(super) fn new(socket: ReadHalf, frame_size_max: usize) -> Self {
         Self { socket, buffer: BytesMut::new(), frame_size_max }
     }
 
@@ -59,6 +63,8 @@ impl FrameReader {
         match &self.socket {
             Stream::Plain(socket) => socket2::SockRef::from(socket.as_ref()).try_clone(),
             Stream::Tls(session) => session.duplicate_socket(),
+            #[cfg(feature = "simulation")]
+            Stream::Memory(_) => Err(io::ErrorKind::Unsupported.into()),
         }
     }
 
@@ -148,7 +154,7 @@ fn invalid_data(error: codec::Error) -> io::Error {
 /// Writes whole frames. Not cancel safe: owned by one task that does not drop a write half way.
 #[derive(Debug)]
 pub struct FrameWriter {
-    socket: WriteHalf,
+    pub(super) socket: WriteHalf,
 }
 
 impl FrameWriter {

@@ -340,6 +340,8 @@ async fn serve_connection(
     let tls = match &stream {
         Stream::Plain(_) => (false, None),
         Stream::Tls(session) => (true, session.presented()),
+        #[cfg(feature = "simulation")]
+        Stream::Memory(_) => (false, None),
     };
     let (mut reader, mut writer) = stream.into_frames(limits.frame_size_max);
     reader.buffered().extend_from_slice(first);

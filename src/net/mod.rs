@@ -23,6 +23,8 @@ pub(crate) mod on_behalf;
 mod peers;
 mod places;
 mod resolver;
+#[cfg(feature = "simulation")]
+pub mod simulated;
 mod stream;
 mod timeouts;
 pub(crate) mod tls;

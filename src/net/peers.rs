@@ -203,6 +203,13 @@ impl Peers {
         payload: Bytes,
         within: Duration,
     ) -> Result<(R, Bytes), Error> {
+        #[cfg(feature = "simulation")]
+        if let Some((network, from)) =
+            super::simulated::installed().zip(self.shared.identity.clone())
+        {
+            let frame = Frame::with_payload(kind, 0, body, payload);
+            return super::simulated::call(network, from, to, frame, within).await;
+        }
         let deadline = Instant::now() + within;
         let pending = timeout_at(deadline, self.send(to, kind, body, payload)).await;
         let pending = pending.unwrap_or_else(|_| Err(too_late(to)))?;
@@ -251,6 +258,12 @@ impl Peers {
         address: &HostPort,
         purpose: Purpose,
     ) -> Result<(FrameReader, FrameWriter, HelloReply), Error> {
+        #[cfg(feature = "simulation")]
+        if let Some((network, from)) =
+            super::simulated::installed().zip(self.shared.identity.clone())
+        {
+            return network.open(from, address.clone()).await;
+        }
         Ok(self.open_session(address, purpose).await?.0)
     }
 

@@ -17,6 +17,9 @@ use super::tls::Session;
 pub(crate) enum Stream<S = TcpStream> {
     Plain(S),
     Tls(Session),
+    /// One direction of a replica stream in the simulator.
+    #[cfg(feature = "simulation")]
+    Memory(tokio::io::DuplexStream),
 }
 
 pub(crate) type ReadHalf = Stream<OwnedReadHalf>;
@@ -39,6 +42,8 @@ impl Sink for Stream {
         match self {
             Self::Plain(socket) => Some(socket),
             Self::Tls(_) => None,
+            #[cfg(feature = "simulation")]
+            Self::Memory(_) => None,
         }
     }
 }
@@ -55,6 +60,8 @@ impl Stream {
         match self {
             Self::Plain(socket) => socket.readable().await,
             Self::Tls(session) => session.readable().await,
+            #[cfg(feature = "simulation")]
+            Self::Memory(_) => Ok(()),
         }
     }
 
@@ -65,6 +72,8 @@ impl Stream {
                 (Stream::Plain(read), Stream::Plain(write))
             }
             Self::Tls(session) => (Stream::Tls(session.clone()), Stream::Tls(session)),
+            #[cfg(feature = "simulation")]
+            Self::Memory(_) => unreachable!("a pipe has one direction"),
         }
     }
 
@@ -83,6 +92,8 @@ impl Stream {
         match self {
             Self::Plain(socket) => TcpStream::from_std(socket.into_std()?).map(Self::Plain),
             Self::Tls(session) => session.rehome().map(|()| Self::Tls(session)),
+            #[cfg(feature = "simulation")]
+            pipe @ Self::Memory(_) => Ok(pipe),
         }
     }
 }
@@ -104,6 +115,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for Stream<S> {
         match self.get_mut() {
             Self::Plain(socket) => Pin::new(socket).poll_read(context, buffer),
             Self::Tls(session) => session.poll_read(context, buffer),
+            #[cfg(feature = "simulation")]
+            Self::Memory(pipe) => Pin::new(pipe).poll_read(context, buffer),
         }
     }
 }
@@ -117,6 +130,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Stream<S> {
         match self.get_mut() {
             Self::Plain(socket) => Pin::new(socket).poll_write(context, bytes),
             Self::Tls(session) => session.with(|tls| tls.poll_write(context, bytes)),
+            #[cfg(feature = "simulation")]
+            Self::Memory(pipe) => Pin::new(pipe).poll_write(context, bytes),
         }
     }
 
@@ -128,6 +143,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Stream<S> {
         match self.get_mut() {
             Self::Plain(socket) => Pin::new(socket).poll_write_vectored(context, parts),
             Self::Tls(session) => session.with(|tls| tls.poll_write_vectored(context, parts)),
+            #[cfg(feature = "simulation")]
+            Self::Memory(pipe) => Pin::new(pipe).poll_write_vectored(context, parts),
         }
     }
 
@@ -139,6 +156,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Stream<S> {
         match self.get_mut() {
             Self::Plain(socket) => Pin::new(socket).poll_flush(context),
             Self::Tls(session) => session.with(|tls| tls.poll_flush(context)),
+            #[cfg(feature = "simulation")]
+            Self::Memory(pipe) => Pin::new(pipe).poll_flush(context),
         }
     }
 
@@ -146,6 +165,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Stream<S> {
         match self.get_mut() {
             Self::Plain(socket) => Pin::new(socket).poll_shutdown(context),
             Self::Tls(session) => session.with(|tls| tls.poll_shutdown(context)),
+            #[cfg(feature = "simulation")]
+            Self::Memory(pipe) => Pin::new(pipe).poll_shutdown(context),
         }
     }
 }

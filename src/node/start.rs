@@ -21,11 +21,11 @@ use super::quorum_metrics::QuorumMetrics;
 use super::reconfigure::Reconfigurer;
 use super::registration::WithListeners;
 use super::routes::PeerRoutes;
-use super::wiring::{plan, policy, quorum_config, server_config};
+use super::wiring::{broker_setup, plan, policy, quorum_config, server_config};
 use super::{Error, Node, RUNTIME_STOP_MAX};
+use crate::broker::Broker;
 use crate::broker::cold_read::ColdReads;
 use crate::broker::disk_watch::DiskWatch;
-use crate::broker::{Broker, BrokerConfig, BrokerSetup};
 use crate::config::{Config, Settings, Topology};
 use crate::metadata::MetadataImage;
 use crate::metadata::config::StaticConfig;
@@ -341,7 +341,14 @@ impl Start<'_> {
         parts: &Parts,
         metadata_at_start: Arc<MetadataImage>,
     ) -> Result<Arc<Broker>, broker::Error> {
-        let setup = self.broker_setup(parts, metadata_at_start);
+        let setup = broker_setup(
+            (self.config, self.settings),
+            self.endpoints.clone(),
+            metadata_at_start,
+            parts.recovery.clone(),
+            [self.control.handle().clone(), self.data.clone()],
+            self.metrics.clone(),
+        );
         let topology = self.topology.clone();
         let authorizer = self.settings.access.authorizer.as_ref().map(|it| it.fingerprint());
         let quorum = Arc::new(WithListeners {
@@ -354,36 +361,6 @@ impl Start<'_> {
             Broker::start_with(setup, self.identity.clone(), quorum, self.peers.clone()).await?;
         parts.quorum.prioritize(broker.recent_writes.clone());
         Ok(broker)
-    }
-
-    fn broker_setup(&self, parts: &Parts, metadata_at_start: Arc<MetadataImage>) -> BrokerSetup {
-        let config = self.config;
-        let config = BrokerConfig {
-            endpoints: self.endpoints.clone(),
-            rack: config.rack.clone(),
-            log_dirs: config.log_dirs.clone(),
-            metadata_at_start,
-            accepts_lost_dirs: config.accepts_lost_dirs,
-            log_dirs_min_free: config.log_dirs_min_free,
-            durability: config.durability,
-            recovery: parts.recovery.clone(),
-            retention_check_interval: config.retention_check_interval,
-            producer_expiration_ms: config.producer_expiration_ms,
-            compaction: config.compaction.clone(),
-            groups: config.groups.clone(),
-            transactions: config.transactions.clone(),
-            internal_topics: config.internal_topics.clone(),
-            static_configs: config.described_texts(),
-            heartbeat_interval: config.heartbeat_interval,
-            session_timeout: config.session_timeout,
-            controlled_shutdown_max: config.controlled_shutdown_timeout,
-            replica_lag_max: config.replica_lag_time_max,
-            control: self.control.handle().clone(),
-            data: self.data.clone(),
-            metrics: self.metrics.clone(),
-        };
-        let quotas = Some(self.settings.sizing.quotas.clone());
-        BrokerSetup { config, settings: self.settings.broker.clone(), quotas }
     }
 
     fn serve_clients(

@@ -1,15 +1,20 @@
-//! Derives the configuration of the quorum, the client server and the request policy from that of the node.
+//! Derives the configuration of the quorum, the broker, the client server and the request policy from that of the node.
 
 use std::sync::Arc;
 
+use tokio::runtime::Handle;
+
 use super::descriptors::Connections;
+use crate::broker::{self, BrokerConfig, BrokerSetup};
 use crate::config::{Config, Settings, Topology};
+use crate::metadata::MetadataImage;
 use crate::quorum::{MetaDirectory, Plan, QuorumConfig, Timing};
 use crate::security::audit::Audit;
 use crate::security::initial_users::InitialUsers;
 use crate::security::quota::ClientQuotas;
 use crate::server::{self, ServerConfig};
 use crate::service::{Policy, StandardAuthorizer};
+use crate::storage::RecoveryProgress;
 use crate::storage::origin::find_owner;
 use crate::types::Endpoints;
 use crate::types::roles::Roles;
@@ -43,6 +48,42 @@ pub(super) fn quorum_config(
         balance: config.balance,
         ..QuorumConfig::new(directory, endpoints.peer.clone())
     }
+}
+
+pub(super) fn broker_setup(
+    (config, settings): (&Config, &Settings),
+    endpoints: Endpoints,
+    metadata_at_start: Arc<MetadataImage>,
+    recovery: Arc<RecoveryProgress>,
+    [control, data]: [Handle; 2],
+    metrics: broker::Metrics,
+) -> BrokerSetup {
+    let config = BrokerConfig {
+        endpoints,
+        rack: config.rack.clone(),
+        log_dirs: config.log_dirs.clone(),
+        metadata_at_start,
+        accepts_lost_dirs: config.accepts_lost_dirs,
+        log_dirs_min_free: config.log_dirs_min_free,
+        durability: config.durability,
+        recovery,
+        retention_check_interval: config.retention_check_interval,
+        producer_expiration_ms: config.producer_expiration_ms,
+        compaction: config.compaction.clone(),
+        groups: config.groups.clone(),
+        transactions: config.transactions.clone(),
+        internal_topics: config.internal_topics.clone(),
+        static_configs: config.described_texts(),
+        heartbeat_interval: config.heartbeat_interval,
+        session_timeout: config.session_timeout,
+        controlled_shutdown_max: config.controlled_shutdown_timeout,
+        replica_lag_max: config.replica_lag_time_max,
+        control,
+        data,
+        metrics,
+    };
+    let quotas = Some(settings.sizing.quotas.clone());
+    BrokerSetup { config, settings: settings.broker.clone(), quotas }
 }
 
 pub(super) fn server_config(

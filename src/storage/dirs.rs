@@ -176,6 +176,13 @@ impl LogDirs {
         }
     }
 
+    /// The cleaner: each call makes at most one pass.
+    #[cfg(feature = "simulation")]
+    #[doc(hidden)]
+    pub fn cleaner(&self) -> impl FnMut() + Send + use<> {
+        compaction::turns(Arc::clone(&self.inner.compaction))
+    }
+
     /// A new, empty log. Cheap: files are made at the first write. The existing one, if there is.
     pub fn create(
         &self,

@@ -13,7 +13,7 @@ use super::AppendError;
 const FLOOR: u64 = 256 << 20;
 const FLOOR_SHARE: u64 = 20;
 /// Written at most between two looks.
-const CREDIT_MAX: u64 = 1 << 20;
+const CREDIT_MAX: u64 = if cfg!(feature = "simulation") { 256 } else { 1 << 20 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Writer {
@@ -45,6 +45,10 @@ impl Space {
     }
 
     pub(crate) fn of(dir: &Path) -> Option<Self> {
+        #[cfg(feature = "simulation")]
+        if let Some(machine) = crate::types::simulation::machine() {
+            return Some(Self { free: machine.free_bytes, total: 1 << 40 });
+        }
         let disk = rustix::fs::statvfs(dir).ok()?;
         Some(Self { free: disk.f_bavail * disk.f_frsize, total: disk.f_blocks * disk.f_frsize })
     }

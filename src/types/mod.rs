@@ -6,6 +6,7 @@
 mod agenda;
 mod backoff;
 mod epoch;
+pub(crate) mod hashing;
 mod ids;
 pub(crate) mod java_double;
 pub(crate) mod listener;

@@ -28,6 +28,21 @@ pub(crate) fn boxed<F: Future + Send + 'static>(
     Box::pin(future)
 }
 
+/// Spawns a task on `runtime`; in the simulator, in the group of the caller.
+#[inline]
+pub(crate) fn spawn_on<T: Send + 'static>(
+    runtime: &tokio::runtime::Handle,
+    task: Pin<Box<dyn Future<Output = T> + Send>>,
+) -> JoinHandle<T> {
+    #[cfg(not(feature = "simulation"))]
+    return runtime.spawn(task);
+    #[cfg(feature = "simulation")]
+    {
+        let _ = runtime;
+        spawn(task)
+    }
+}
+
 /// As [`boxed`], for a future that a runtime blocks on.
 #[inline]
 pub(crate) fn boxed_local<'a, F: Future + 'a>(

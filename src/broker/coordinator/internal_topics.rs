@@ -13,6 +13,8 @@ use crate::controller::{
 use crate::coordinator::{BATCH_SIZE_MAX, InternalTopic, partition_of};
 use crate::metadata::MetadataImage;
 use crate::protocol::ErrorCode;
+#[cfg(feature = "simulation")]
+use crate::types::simulation::tokio;
 use crate::types::{NodeId, TopicIdPartition, random};
 
 /// In the audit trail.

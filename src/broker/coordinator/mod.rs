@@ -40,7 +40,7 @@ use crate::coordinator::{Changes, Context, InternalTopic, StateMachine, Ticket, 
 use crate::metadata::{MetadataDelta, MetadataImage, PartitionDelta};
 use crate::protocol::ErrorCode;
 use crate::storage::{TransactionMarker, VerificationGuard};
-use crate::types::tasks::boxed;
+use crate::types::tasks::{boxed, spawn_on};
 use crate::types::{LeaderEpoch, NodeId, TopicId, TopicIdPartition, time};
 
 /// Requests of one shard that wait for it. More are told to come again.
@@ -345,7 +345,7 @@ impl<M: StateMachine> Shards<M> {
             on_effect: self.on_effect.clone(),
             topics: self.topics.subscribe(),
         };
-        self.surroundings.data.spawn(boxed(shard.run(requests, stopped)));
+        spawn_on(&self.surroundings.data, boxed(shard.run(requests, stopped)));
         Some(Led { topic_id: id.topic_id, epoch, queue, _stop: stop })
     }
 }

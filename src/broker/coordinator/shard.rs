@@ -33,6 +33,8 @@ use crate::protocol::ErrorCode;
 use crate::protocol::native::PartitionError;
 use crate::record::{BatchBuilder, Compression};
 use crate::storage::{Admission, TransactionMarker, VerificationGuard};
+#[cfg(feature = "simulation")]
+use crate::types::simulation::tokio;
 use crate::types::{LeaderEpoch, Offset, TimestampMs, random, time};
 
 /// Operations that are decided between two appends.

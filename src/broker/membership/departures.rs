@@ -18,6 +18,8 @@ use tokio::sync::{Notify, watch};
 use super::evictions::Evictions;
 use crate::broker::publication::Publication;
 use crate::metadata::MetadataImage;
+#[cfg(feature = "simulation")]
+use crate::types::simulation::tokio;
 use crate::types::{NodeId, time};
 
 /// How long metadata waits for news. The kernel closes all connections of a dead process within a millisecond or two.
@@ -76,7 +78,7 @@ impl Departures {
 
     /// Fenced a moment ago.
     pub(in crate::broker) fn is_lingering(&self, broker: NodeId) -> bool {
-        self.fenced.lock().get(&broker).is_some_and(|since| since.elapsed() < LINGER)
+        self.fenced.lock().get(&broker).is_some_and(|since| time::now() - *since < LINGER)
     }
 
     /// Returns when the published image shows no broker as alive whose connection was lost a moment ago, or when it

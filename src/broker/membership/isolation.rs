@@ -24,6 +24,8 @@ use super::visibility::Visibility;
 use crate::broker::partition::Partition;
 use crate::broker::registry::Registry;
 use crate::metadata::{MetadataImage, PartitionImage};
+#[cfg(feature = "simulation")]
+use crate::types::simulation::tokio;
 use crate::types::tasks::boxed;
 use crate::types::{NodeId, time};
 

@@ -31,6 +31,8 @@ use crate::metadata::MetadataImage;
 use crate::metadata::{RegisterBrokerRecord, partition_limit, supported_features};
 use crate::net::Identity;
 use crate::protocol::ErrorCode;
+#[cfg(feature = "simulation")]
+use crate::types::simulation::tokio;
 use crate::types::{BrokerEpoch, Endpoints, time};
 
 /// How long one registration may take before it is sent again.

@@ -5,6 +5,10 @@ use std::path::{Path, PathBuf};
 
 /// Stays the same until the machine reboots or one of `dirs` is mounted again. `None` where the system does not tell.
 pub(in crate::broker) fn page_cache_id(dirs: &[PathBuf]) -> Option<String> {
+    #[cfg(feature = "simulation")]
+    if let Some(machine) = crate::types::simulation::machine() {
+        return Some(machine.boots.to_string());
+    }
     let boot_id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
     let mut mounts = dirs.iter().map(|dir| mount_id(dir)).collect::<Option<Vec<_>>>()?;
     mounts.sort_unstable();

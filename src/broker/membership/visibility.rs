@@ -17,6 +17,8 @@ use crate::controller::ControllerReply;
 use crate::metadata::MetadataImage;
 use crate::net::Peers;
 use crate::protocol::native::{Kind, WaitAppliedReply, WaitAppliedRequest};
+#[cfg(feature = "simulation")]
+use crate::types::simulation::tokio;
 use crate::types::tasks::boxed;
 use crate::types::{HostPort, MetadataIndex, NodeId};
 

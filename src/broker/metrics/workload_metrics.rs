@@ -32,6 +32,9 @@ impl WorkloadMetrics {
     pub(in crate::broker) fn start(&self, broker: &Arc<Broker>) {
         let series_max = broker.settings.series_max;
         self.series_max.store(series_max, Ordering::Relaxed);
+        if cfg!(feature = "simulation") {
+            return;
+        }
         let (topics, registry) = (self.topics.clone(), Arc::downgrade(&broker.registry));
         broker.data.spawn(boxed(async move { topics.keep_sizes(registry, series_max).await }));
         if series_max > 0 {

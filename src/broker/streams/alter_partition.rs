@@ -26,6 +26,8 @@ use crate::metadata::PartitionImage;
 use crate::net::Identity;
 use crate::quorum::RecentWrites;
 use crate::types::TopicIdPartition;
+#[cfg(feature = "simulation")]
+use crate::types::simulation::tokio;
 
 /// How long to wait for an answer before the same request is sent again, maybe to another controller.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);

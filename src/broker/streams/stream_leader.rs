@@ -7,7 +7,7 @@
 //!
 //! Invariant: idle partitions cost nothing here, no task, timer or message.
 
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::net::Shutdown;
 use std::sync::Arc;
@@ -33,6 +33,9 @@ use crate::protocol::native::{
     AckedPartition, Frame, FrameHeader, Kind, NodeHello, PushEntry, PushEvent, ReplicaAck,
     ReplicaPush, ReplicaSubscribe, Subscription,
 };
+use crate::types::hashing::HashMap;
+#[cfg(feature = "simulation")]
+use crate::types::simulation::tokio;
 use crate::types::tasks::boxed;
 use crate::types::{MetadataIndex, NodeId};
 

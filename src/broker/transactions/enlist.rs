@@ -22,6 +22,8 @@ use crate::protocol::ErrorCode;
 use crate::protocol::native::{EnlistReply, EnlistRequest, Kind, PartitionError};
 use crate::record::BatchHeader;
 use crate::storage::VerificationGuard;
+#[cfg(feature = "simulation")]
+use crate::types::simulation::tokio;
 use crate::types::{NodeId, TopicIdPartition, TopicPartition, time};
 
 /// How long the coordinator may take.

@@ -25,6 +25,8 @@ use crate::metadata::MetadataImage;
 use crate::net;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{Kind, Marker, WriteMarkersReply, WriteMarkersRequest};
+#[cfg(feature = "simulation")]
+use crate::types::simulation::tokio;
 use crate::types::tasks::boxed;
 use crate::types::{LeaderEpoch, NodeId, TopicIdPartition, TopicPartition};
 

@@ -42,19 +42,34 @@ struct Cleaner {
 pub(in super::super) fn run(shared: &Compaction) {
     let mut cleaner = Cleaner::default();
     while let Some(logs) = cleaner.wait(shared) {
-        for log in logs {
-            cleaner.on_news(&log);
-        }
-        let chosen = cleaner.choose(wall_ms(), shared.map_bytes_max());
-        cleaner.report(shared);
-        if let Some((log, dirt)) = chosen {
-            cleaner.clean(shared, &log, &dirt, wall_ms());
-            cleaner.report(shared);
-        }
+        cleaner.turn(shared, logs);
+    }
+}
+
+/// Each call is one turn of the thread, without its wait.
+#[cfg(feature = "simulation")]
+pub(in super::super) fn turns(shared: Arc<Compaction>) -> impl FnMut() + Send {
+    let mut cleaner = Cleaner::default();
+    move || {
+        let logs = std::mem::take(&mut shared.news.work.lock().logs);
+        cleaner.turn(&shared, logs);
     }
 }
 
 impl Cleaner {
+    /// Takes note of the logs that have news, and makes at most one pass.
+    fn turn(&mut self, shared: &Compaction, logs: Vec<Arc<PartitionLog>>) {
+        for log in logs {
+            self.on_news(&log);
+        }
+        let chosen = self.choose(wall_ms(), shared.map_bytes_max());
+        self.report(shared);
+        if let Some((log, dirt)) = chosen {
+            self.clean(shared, &log, &dirt, wall_ms());
+            self.report(shared);
+        }
+    }
+
     /// Until there is news, or a log to look at. `None` when the thread has to stop.
     fn wait(&self, shared: &Compaction) -> Option<Vec<Arc<PartitionLog>>> {
         let mut news = shared.news.work.lock();

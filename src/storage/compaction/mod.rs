@@ -38,6 +38,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use parking_lot::Mutex;
 
 pub(super) use cleaner::run;
+#[cfg(feature = "simulation")]
+pub(super) use cleaner::turns;
 pub(super) use rules::LastBatches;
 
 use super::PartitionLog;

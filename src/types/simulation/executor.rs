@@ -25,6 +25,15 @@ type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 /// The wall clock when a simulation begins.
 const WALL_BEGIN_MS: TimestampMs = 1_700_000_000_000;
 
+/// What a process would learn from its operating system.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Machine {
+    /// Changes when the page cache is lost.
+    pub boots: u32,
+    /// Of the disk of the log directories.
+    pub free_bytes: u64,
+}
+
 /// Everything that a run depends on.
 pub struct World {
     pub random: Seeded,
@@ -39,6 +48,7 @@ pub struct World {
     paused: BTreeMap<Group, BTreeSet<u64>>,
     /// What the wall clocks of groups are ahead.
     wall_ahead_ms: BTreeMap<Group, TimestampMs>,
+    machines: BTreeMap<Group, Machine>,
     steps: u64,
     trace: u64,
     /// Kept when somebody will read it.
@@ -85,6 +95,7 @@ impl World {
             current: 0,
             paused: BTreeMap::new(),
             wall_ahead_ms: BTreeMap::new(),
+            machines: BTreeMap::new(),
             steps: 0,
             trace: seed,
             history: tell.then(Vec::new),
@@ -217,6 +228,14 @@ impl World {
     /// The wall clock of a group jumps to so much ahead of the world's.
     pub fn set_wall_ahead(&mut self, group: Group, ahead_ms: TimestampMs) {
         self.wall_ahead_ms.insert(group, ahead_ms);
+    }
+
+    pub fn set_machine(&mut self, group: Group, machine: Machine) {
+        self.machines.insert(group, machine);
+    }
+
+    pub(super) fn machine(&self) -> Option<Machine> {
+        self.machines.get(&self.current).copied()
     }
 
     /// Something that happened: part of the run's hash, and of its text if it is kept.

@@ -12,11 +12,12 @@
 
 mod executor;
 mod futures;
+pub(crate) mod tokio;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-pub use executor::{Group, World};
+pub use executor::{Group, Machine, World};
 pub use futures::{
     Elapsed, JoinError, JoinHandle, Sleep, Timeout, sleep, sleep_until, spawn, spawn_blocking,
     timeout,
@@ -40,6 +41,11 @@ pub fn with_world<R>(look: impl FnOnce(&mut World) -> R) -> R {
 /// `None` where no simulation runs.
 pub(super) fn find_in_world<R>(look: impl FnOnce(&mut World) -> R) -> Option<R> {
     WORLD.with_borrow_mut(|world| world.as_mut().map(look))
+}
+
+/// The machine of the task that runs, if the simulation has described it.
+pub(crate) fn machine() -> Option<Machine> {
+    find_in_world(|world| world.machine()).flatten()
 }
 
 /// A number by chance.

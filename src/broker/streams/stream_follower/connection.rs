@@ -23,6 +23,8 @@ use crate::protocol::native::{
     AckedPartition, Frame, Kind, Purpose, PushEntry, PushEvent, ReplicaAck, ReplicaPush,
     ReplicaSubscribe, Subscription,
 };
+#[cfg(feature = "simulation")]
+use crate::types::simulation::tokio;
 use crate::types::tasks::boxed;
 use crate::types::{Backoff, NodeId, TopicIdPartition, random};
 

@@ -25,7 +25,7 @@ use self::connection::Stream;
 use crate::broker::metrics::Metrics;
 use crate::broker::partition::Partition;
 use crate::net::Peers;
-use crate::types::tasks::boxed;
+use crate::types::tasks::{boxed, spawn_on};
 use crate::types::{HostPort, IncarnationId, NodeId, TopicIdPartition, random};
 
 /// All streams of this broker on which it follows.
@@ -105,7 +105,7 @@ impl FollowerStreams {
                 news: Notify::new(),
                 reconnect: Notify::new(),
             });
-            self.data.spawn(boxed(stream.clone().run(self.peers.clone())));
+            spawn_on(&self.data, boxed(stream.clone().run(self.peers.clone())));
             stream
         });
         stream.clone()

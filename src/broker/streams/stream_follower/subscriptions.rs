@@ -2,7 +2,6 @@
 //!
 //! Invariant: the lock around this is never held while a partition is called.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use tokio::time::Instant;
@@ -10,6 +9,9 @@ use tokio::time::Instant;
 use super::Target;
 use crate::broker::partition::Partition;
 use crate::types::TopicIdPartition;
+use crate::types::hashing::HashMap;
+#[cfg(feature = "simulation")]
+use crate::types::simulation::tokio;
 
 #[derive(Debug, Default)]
 pub(super) struct Subscriptions {

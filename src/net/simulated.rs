@@ -1,0 +1,63 @@
+//! The simulator's network under [`super::Peers`]: calls and replica streams go through it instead of sockets.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use tokio::io::DuplexStream;
+
+use super::{BoxFuture, Error, FrameReader, FrameWriter, Identity, Limits, Reply, Stream};
+use crate::protocol::native::{Frame, HelloReply};
+use crate::types::{HostPort, tasks};
+
+/// One end of a replica stream, and the hello of the other.
+pub type Opened = (FrameReader, FrameWriter, HelloReply);
+
+/// Carries what brokers send each other.
+pub trait Network: Send + Sync {
+    /// May never complete: the caller has a deadline.
+    fn call(
+        &self,
+        from: Arc<Identity>,
+        to: HostPort,
+        frame: Frame,
+    ) -> BoxFuture<'static, Result<Reply, Error>>;
+
+    /// Opens a replica stream.
+    fn open(&self, from: Arc<Identity>, to: HostPort) -> BoxFuture<'static, Result<Opened, Error>>;
+}
+
+thread_local! {
+    static NETWORK: RefCell<Option<Arc<dyn Network>>> = const { RefCell::new(None) };
+}
+
+/// Sets the network of all nodes on this thread.
+pub fn install(network: Option<Arc<dyn Network>>) {
+    NETWORK.set(network);
+}
+
+pub(super) fn installed() -> Option<Arc<dyn Network>> {
+    NETWORK.with_borrow(Clone::clone)
+}
+
+/// One end of a connection, from a pipe for each direction.
+pub fn frames(read: DuplexStream, write: DuplexStream) -> (FrameReader, FrameWriter) {
+    let reader = FrameReader::new(Stream::Memory(read), Limits::DEFAULT.frame_size_max);
+    (reader, FrameWriter { socket: Stream::Memory(write) })
+}
+
+pub(super) async fn call<R: DeserializeOwned>(
+    network: Arc<dyn Network>,
+    from: Arc<Identity>,
+    to: &HostPort,
+    frame: Frame,
+    within: Duration,
+) -> Result<(R, Bytes), Error> {
+    let kind = frame.kind;
+    let called = tasks::timeout(within, network.call(from, to.clone(), frame));
+    let reply = called.await.map_err(|_| Error::Timeout(within))??;
+    let frame = Frame { kind, request_id: 0, body: reply.body.into(), payload: reply.payload };
+    Ok((frame.body()?, frame.payload))
+}

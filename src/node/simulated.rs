@@ -1,0 +1,117 @@
+//! A node for the simulator: the quorum and the broker of a real node, from the same settings, without listeners or threads.
+
+use std::io;
+use std::sync::{Arc, OnceLock};
+
+use tokio::runtime::Handle;
+
+use super::parts::Parts;
+use super::wiring::{broker_setup, plan, quorum_config};
+use super::{Error, decommission};
+use crate::broker::{Broker, Metrics};
+use crate::config::{Config, Settings};
+use crate::metadata::MetadataImage;
+use crate::net::{Identity, Limits, PeerService, Peers};
+use crate::quorum::transport::Transport;
+use crate::quorum::{self, MetaDirectory, Quorum, QuorumConfig};
+use crate::types::Endpoints;
+use crate::types::roles::Roles;
+
+/// One life of a node. Its tasks belong to the group that opens it.
+#[derive(Debug)]
+pub struct SimulatedNode {
+    config: Config,
+    settings: Settings,
+    identity: Arc<Identity>,
+    parts: Arc<Parts>,
+    metadata_at_start: Arc<MetadataImage>,
+}
+
+fn endpoints(config: &Config) -> Endpoints {
+    Endpoints {
+        client: config.client.advertised.clone(),
+        peer: config.peer.advertised.clone(),
+        admin: config.admin.advertised.clone(),
+    }
+}
+
+impl SimulatedNode {
+    /// Opens the quorum. `connect` may change its configuration, and returns its way to the other nodes.
+    pub async fn open(
+        config: Config,
+        connect: impl FnOnce(&mut QuorumConfig, Arc<Identity>) -> Transport,
+    ) -> Result<Self, Error> {
+        let settings = Settings::of(&config).map_err(io::Error::other)?;
+        let topology = &settings.listeners.topology;
+        let directory = MetaDirectory::open_or_format(config.metadata_dir(), config.node_id)
+            .map_err(quorum::Error::from)?;
+        directory.mark_controller_only(topology.roles == Roles::Controller)?;
+        let (directory_id, cluster_id) = (directory.directory_id(), directory.cluster_id());
+        let identity = Arc::new(Identity::new(config.node_id, directory_id, cluster_id));
+        let mut quorum_config = quorum_config(&config, directory, &endpoints(&config));
+        let transport = connect(&mut quorum_config, identity.clone());
+        let quorum = Quorum::open_on(quorum_config, identity.clone(), transport).await?;
+        if topology.quorum.needs_discovery {
+            quorum.set_plan(plan(&config, topology))?;
+        }
+        let metadata_at_start = quorum.image();
+        let parts = Arc::new(Parts { quorum, recovery: Arc::default(), broker: OnceLock::new() });
+        Ok(Self { config, settings, identity, parts, metadata_at_start })
+    }
+
+    /// Enters the cluster and starts the broker, if the node has one. `idle` is a runtime that never runs.
+    pub async fn serve(&self, idle: Handle) -> Result<(), Error> {
+        self.parts.quorum.enter(&self.config.voters).await?;
+        if self.settings.listeners.topology.roles == Roles::Controller {
+            return Ok(());
+        }
+        let peers = {
+            let _entered = idle.enter();
+            Peers::new(self.identity.clone(), Limits::DEFAULT)
+        };
+        let setup = broker_setup(
+            (&self.config, &self.settings),
+            endpoints(&self.config),
+            self.metadata_at_start.clone(),
+            self.parts.recovery.clone(),
+            [idle.clone(), idle],
+            Metrics::default(),
+        );
+        let control = Arc::new(self.parts.quorum.clone());
+        let broker = Broker::start_with(setup, self.identity.clone(), control, peers).await?;
+        self.parts.quorum.prioritize(broker.recent_writes.clone());
+        self.parts.broker.set(broker).expect("a node is served once");
+        Ok(())
+    }
+
+    pub fn identity(&self) -> &Arc<Identity> {
+        &self.identity
+    }
+
+    pub fn quorum(&self) -> &Quorum {
+        &self.parts.quorum
+    }
+
+    /// `None` on a dedicated controller, and until the logs are recovered.
+    pub fn broker(&self) -> Option<&Arc<Broker>> {
+        self.parts.broker.get()
+    }
+
+    /// What the peer listener would serve.
+    pub fn peer_service(&self) -> Arc<dyn PeerService> {
+        self.parts.clone()
+    }
+
+    /// Completes when the process would exit because the node is decommissioned.
+    pub async fn decommissioned(&self) {
+        decommission::wait(&self.parts.quorum, &self.identity).await;
+    }
+
+    /// What SIGTERM does.
+    pub async fn shut_down(&self) {
+        if let Some(broker) = self.broker() {
+            broker.shut_down().await;
+        }
+        self.parts.quorum.shut_down().await;
+    }
+}
