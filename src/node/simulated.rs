@@ -11,6 +11,7 @@ use super::{Error, decommission};
 use crate::broker::{Broker, Metrics};
 use crate::config::{Config, Settings};
 use crate::metadata::MetadataImage;
+use crate::metadata::operations::Operation;
 use crate::net::{Identity, Limits, PeerService, Peers};
 use crate::quorum::transport::Transport;
 use crate::quorum::{self, MetaDirectory, Quorum, QuorumConfig};
@@ -95,6 +96,11 @@ impl SimulatedNode {
     /// `None` on a dedicated controller, and until the logs are recovered.
     pub fn broker(&self) -> Option<&Arc<Broker>> {
         self.parts.broker.get()
+    }
+
+    /// By the metadata that this node has applied.
+    pub fn running_operation(&self) -> Option<Operation> {
+        self.parts.quorum.image().running_operation()
     }
 
     /// What the peer listener would serve.

@@ -32,7 +32,7 @@ use crate::invariants::Witness;
 use crate::network::{Wire, address};
 use crate::truth::Truth;
 
-mod wrong_disk;
+pub(crate) mod wrong_disk;
 
 /// What a seed draws before anything happens.
 #[derive(Debug, Clone)]

@@ -5,8 +5,10 @@
 //! (`broker`), without sockets. Each seed draws a cluster, a load and faults; then everything heals and must come
 //! together. Invariants are checked after every step.
 //!
-//! `SEED=n` runs one seed and tells what happened (`RUST_LOG=debug`: all of it), `N=n` so many; `DRILL=1` puts old bugs
-//! back, each of which must be found within N seeds. Without any: a short run for `make test`.
+//! That is the core workload. `WORKLOAD=mixed` selects the other one, which runs whole brokers (`mixed`).
+//!
+//! `SEED=n` runs one seed and tells what happened (`RUST_LOG=debug`: all of it), `N=n` so many. `DRILL=1` puts old bugs
+//! back, each of which must be found within N seeds; `DRILL=Name` only that one. Without any: a short run for `make test`.
 
 #![expect(clippy::disallowed_methods, reason = "how long a run takes is told in real time")]
 
@@ -16,6 +18,7 @@ mod invariants;
 mod broker;
 mod clients;
 mod cluster;
+mod mixed;
 mod nemesis;
 mod network;
 mod run;
@@ -27,7 +30,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Instant;
 
-use kontiki::types::mutants::Mutant;
+use kontiki::types::mutants::{Mutant, Regression};
 use kontiki::types::simulation::take_marks;
 use parking_lot::Mutex;
 
@@ -64,15 +67,36 @@ const FULL_RUN: u64 = 2000;
 /// A run of many seeds ends after so many violations.
 const FAILED_MAX: u64 = 10;
 
+/// The seeds of a short run of the mixed workload: each subject once.
+const MIXED_SEEDS: u64 = 9;
+
+fn text(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|text| !text.is_empty())
+}
+
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
 fn main() {
     let count = number("N");
-    if std::env::var_os("DRILL").is_some() {
-        return drill(count.unwrap_or(3000));
+    if let Some(name) = text("DRILL") {
+        return drill(&name, count.unwrap_or(3000));
     }
+    match (text("WORKLOAD").as_deref(), number("SEED"), count) {
+        (Some("mixed"), Some(seed), None) => mixed::tell(seed),
+        (Some("mixed"), first, _) => mixed::seeds(first.unwrap_or(1), count.unwrap_or(MIXED_SEEDS)),
+        (None | Some("core"), ..) => core(count),
+        (Some(other), ..) => exit_with(&format!("WORKLOAD={other}: expected core or mixed")),
+    }
+}
+
+fn exit_with(message: &str) -> ! {
+    println!("{message}");
+    std::process::exit(1);
+}
+
+fn core(count: Option<u64>) {
     match (number("SEED"), count) {
         (Some(seed), None) => {
             if std::env::var_os("RUST_LOG").is_some() {
@@ -80,7 +104,9 @@ fn main() {
             }
             let run = || run::run(seed, None, true);
             match run().and_then(|done| Ok((done, run()?))) {
-                Ok((done, again)) => check_replay(seed, &done, &again),
+                Ok((done, again)) => {
+                    check_replay(seed, (done.trace, &done.history), (again.trace, &again.history));
+                }
                 Err(failure) => fail(seed, &failure),
             }
             println!("seed {seed} holds");
@@ -99,19 +125,17 @@ fn fail(seed: u64, failure: &run::Failure) -> ! {
 }
 
 /// The same seed is the same history, to the last step.
-fn check_replay(seed: u64, done: &run::Done, again: &run::Done) {
-    if done.trace == again.trace {
+fn check_replay(seed: u64, (trace, history): (u64, &[String]), again: (u64, &[String])) {
+    if trace == again.0 {
         return;
     }
-    let lines = done.history.iter().zip(&again.history);
-    let same = lines.take_while(|(line, again)| line == again).count();
-    for line in &done.history[..same] {
+    let same = history.iter().zip(again.1).take_while(|(line, again)| line == again).count();
+    for line in &history[..same] {
         println!("{line}");
     }
-    println!("then either {:?}", done.history.get(same));
-    println!("or          {:?}", again.history.get(same));
-    println!("seed {seed} does not replay");
-    std::process::exit(1);
+    println!("then either {:?}", history.get(same));
+    println!("or          {:?}", again.1.get(same));
+    exit_with(&format!("seed {seed} does not replay"));
 }
 
 /// Does something for every number below `count`, on all cores: a run needs one thread and knows of no other.
@@ -195,29 +219,56 @@ fn seeds(first: u64, count: u64) {
     }
 }
 
-/// Every old bug must be found, by a seed that nothing else is wrong with.
-fn drill(count: u64) {
-    let survivors = Mutex::new(Vec::new());
-    let mutants: Vec<Mutant> = Mutant::every().collect();
-    spread(mutants.len() as u64, |number| {
-        let mutant = mutants[usize::try_from(number).expect("a few")];
-        let started = Instant::now();
-        let found = (1..=count)
-            .find_map(|seed| run::run(seed, Some(mutant), false).err().map(|why| (seed, why)));
-        let took = started.elapsed();
-        let Some((seed, failure)) = found else {
-            println!("{mutant:?}: SURVIVED {count} seeds, {took:.1?}");
-            return survivors.lock().push(mutant);
-        };
-        println!("{mutant:?}: killed by seed {seed} after {took:.1?}: {}", failure.line());
-        if let Err(failure) = run::run(seed, None, false) {
-            println!("but without {mutant:?} seed {seed} fails too: {}", failure.line());
-            survivors.lock().push(mutant);
+/// An old bug, and so the workload that must find it.
+#[derive(Clone, Copy)]
+enum Bug {
+    Core(Mutant),
+    Mixed(Regression),
+}
+
+impl Bug {
+    fn name(self) -> String {
+        match self {
+            Self::Core(mutant) => format!("{mutant:?}"),
+            Self::Mixed(regression) => format!("{regression:?}"),
         }
+    }
+}
+
+/// Every old bug, or the one with this name, must be found by a seed that nothing else is wrong with.
+fn drill(name: &str, count: u64) {
+    let all = || Mutant::every().map(Bug::Core).chain(mixed::regressions().map(Bug::Mixed));
+    let bugs: Vec<Bug> = all().filter(|bug| name == "1" || bug.name() == name).collect();
+    if bugs.is_empty() {
+        let names: Vec<String> = all().map(Bug::name).collect();
+        exit_with(&format!("DRILL={name}: expected 1 or one of {}", names.join(", ")));
+    }
+    let survivors = Mutex::new(Vec::new());
+    spread(bugs.len() as u64, |number| {
+        let bug = bugs[usize::try_from(number).expect("a few")];
+        let is_found = match bug {
+            Bug::Core(mutant) => finds(mutant, count),
+            Bug::Mixed(regression) => mixed::finds(regression, count),
+        };
+        survivors.lock().extend((!is_found).then(|| bug.name()));
     });
     let survivors = survivors.into_inner();
     if !survivors.is_empty() {
-        println!("these old bugs are not proven to be found: {survivors:?}");
-        std::process::exit(1);
+        exit_with(&format!("these old bugs are not proven to be found: {survivors:?}"));
     }
+}
+
+fn finds(mutant: Mutant, count: u64) -> bool {
+    let started = Instant::now();
+    let found = (1..=count)
+        .find_map(|seed| run::run(seed, Some(mutant), false).err().map(|why| (seed, why)));
+    let took = started.elapsed();
+    let Some((seed, failure)) = found else {
+        println!("{mutant:?}: SURVIVED {count} seeds, {took:.1?}");
+        return false;
+    };
+    println!("{mutant:?}: killed by seed {seed} after {took:.1?}: {}", failure.line());
+    let Err(failure) = run::run(seed, None, false) else { return true };
+    println!("but without {mutant:?} seed {seed} fails too: {}", failure.line());
+    false
 }

@@ -53,7 +53,7 @@ fn later(cluster: &Cluster, milliseconds: usize, then: impl FnOnce(Cluster) + Se
     with_world(|world| world.spawn_in(0, mending));
 }
 
-fn crash() -> Crash {
+pub(crate) fn crash() -> Crash {
     match random(|random| random.below(4)) {
         0 => Crash::PowerLost,
         1 => Crash::Torn(random(|random| random.below(1000))),

@@ -1,6 +1,8 @@
 //! One seed: a cluster that starts, works under faults, heals, and is looked at.
 
+use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -42,15 +44,11 @@ impl Failure {
 const HEALED_WITHIN: Duration = Duration::from_secs(60);
 
 /// More steps than ever happen at one moment.
-const STEPS_AT_ONCE_MAX: u64 = 100_000;
+pub(crate) const STEPS_AT_ONCE_MAX: u64 = 100_000;
 
 /// With `tell`, a failure comes with what happened before it.
 pub(crate) fn run(seed: u64, mutant: Option<Mutant>, tell: bool) -> Result<Done, Failure> {
-    static RUNS: AtomicU64 = AtomicU64::new(0);
-    let memory = std::path::Path::new("/dev/shm");
-    let base = if memory.is_dir() { memory.to_owned() } else { std::env::temp_dir() };
-    let run = RUNS.fetch_add(1, Ordering::Relaxed);
-    let root = base.join(format!("kontiki-sim-{}-{run}", std::process::id()));
+    let root = new_root();
     mutate(mutant);
     if !tell {
         quiet_panics();
@@ -69,12 +67,22 @@ pub(crate) fn run(seed: u64, mutant: Option<Mutant>, tell: bool) -> Result<Done,
     let _ = std::fs::remove_dir_all(&root);
     match outcome {
         Ok(steps) => Ok(Done { trace, history, steps, acknowledged }),
-        Err(panic) => {
-            let text = panic.downcast_ref::<String>().cloned();
-            let text = text.or_else(|| panic.downcast_ref::<&str>().map(|it| (*it).to_owned()));
-            Err(Failure { reason: text.unwrap_or_default(), history })
-        }
+        Err(panic) => Err(Failure { reason: panic_text(&*panic), history }),
     }
+}
+
+/// Where the files of one run go. The length of the path is the same in every run.
+pub(crate) fn new_root() -> PathBuf {
+    static RUNS: AtomicU64 = AtomicU64::new(0);
+    let memory = Path::new("/dev/shm");
+    let base = if memory.is_dir() { memory.to_owned() } else { std::env::temp_dir() };
+    let run = RUNS.fetch_add(1, Ordering::Relaxed);
+    base.join(format!("kontiki-sim-{:010}-{run:010}", std::process::id()))
+}
+
+pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> String {
+    let text = panic.downcast_ref::<String>().cloned();
+    text.or_else(|| panic.downcast_ref::<&str>().map(|it| (*it).to_owned())).unwrap_or_default()
 }
 
 fn simulate(cluster: &Cluster) -> u64 {
@@ -123,7 +131,7 @@ fn simulate(cluster: &Cluster) -> u64 {
 }
 
 /// A violation is reported once, by its seed.
-fn quiet_panics() {
+pub(crate) fn quiet_panics() {
     static QUIET: std::sync::Once = std::sync::Once::new();
     QUIET.call_once(|| std::panic::set_hook(Box::new(|_| {})));
 }

@@ -102,22 +102,27 @@ impl Cluster {
         self.state.lock().disks.get_mut(&backup.node).expect("it ran").granted = backup.granted;
     }
 
-    /// Removes a file or a partition directory; half of the time a segment.
     fn lose_file(&self, node: NodeId) {
         let root = self.state.lock().disks[&node].path.clone();
-        let mut paths = entries(&root);
-        let partitions = paths.iter().filter(|path| path.is_dir());
-        let files: Vec<PathBuf> = partitions.flat_map(|path| entries(path)).collect();
-        paths.extend(files);
-        if pick(&[true, false]) {
-            paths.retain(|path| path.extension().is_some_and(|extension| extension == "log"));
+        if let Some(path) = lose_file(&root) {
+            mark("a file is lost");
+            self.note(|| format!("{node} loses {path:?}"));
         }
-        let Some(path) = paths.get(random(|random| random.below(paths.len()))) else { return };
-        mark("a file is lost");
-        self.note(|| format!("{node} loses {:?}", path.strip_prefix(&root)));
-        if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }
-            .expect("removed");
     }
+}
+
+/// Removes a file or a partition directory from a log directory; half of the time a segment. Returns its path below `root`.
+pub(crate) fn lose_file(root: &Path) -> Option<PathBuf> {
+    let mut paths = entries(root);
+    let partitions = paths.iter().filter(|path| path.is_dir());
+    let files: Vec<PathBuf> = partitions.flat_map(|path| entries(path)).collect();
+    paths.extend(files);
+    if pick(&[true, false]) {
+        paths.retain(|path| path.extension().is_some_and(|extension| extension == "log"));
+    }
+    let path = paths.get(random(|random| random.below(paths.len())))?;
+    if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }.expect("removed");
+    path.strip_prefix(root).ok().map(Path::to_owned)
 }
 
 /// Sorted, so that a seed replays.
@@ -128,7 +133,7 @@ fn entries(directory: &Path) -> Vec<PathBuf> {
     paths
 }
 
-fn copy_tree(from: &Path, to: &Path) {
+pub(crate) fn copy_tree(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("created");
     for path in entries(from) {
         let target = to.join(path.file_name().expect("a name"));

@@ -1,0 +1,254 @@
+//! The rounds of a mixed run: steps under faults, then the end of all faults, then the verdict.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki::broker::Broker;
+use kontiki::metadata::{InternalTopic, MetadataDelta, MetadataImage};
+use kontiki::model::{
+    Anomaly, Facts, Finding, Generator, Model, Op, Outcome, Partition, PartitionFacts, Producer,
+    Step, Write,
+};
+use kontiki::types::tasks::sleep;
+use kontiki::types::{ConfigResource, TopicId};
+
+use super::nodes::Cluster;
+use super::operator::alter_configs;
+use super::producers::Producers;
+use super::requests::{Failed, retry};
+use super::{elapsed, note};
+use crate::nemesis::pick;
+
+const ROUNDS: usize = 2;
+/// Steps of a round. Short-lived producers come in bursts, and count as one.
+const STEPS: usize = 70;
+/// Virtual time in which a cluster without faults must do what it is asked.
+pub(super) const HEALED_WITHIN: Duration = Duration::from_secs(30);
+/// The longest wait of [`Step::Settle`].
+const SETTLE_MAX: Duration = Duration::from_secs(4);
+pub(super) const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+pub(super) struct Driver<'a> {
+    pub(super) cluster: &'a Cluster,
+    pub(super) model: &'a mut Model,
+    /// Of the topics that were created last under each name.
+    pub(super) topic_ids: BTreeMap<String, TopicId>,
+    pub(super) producers: Producers,
+    pub(super) findings: Vec<Finding>,
+    pub(super) facts: Facts,
+    /// The image that `facts` are from.
+    pub(super) image: Arc<MetadataImage>,
+}
+
+impl<'a> Driver<'a> {
+    pub(super) fn new(cluster: &'a Cluster, model: &'a mut Model) -> Self {
+        Self {
+            cluster,
+            model,
+            topic_ids: BTreeMap::new(),
+            producers: Producers::default(),
+            findings: Vec::new(),
+            facts: Facts::default(),
+            image: Arc::default(),
+        }
+    }
+
+    /// Ends with the first round that has findings.
+    pub(super) async fn run(mut self) -> Vec<Finding> {
+        let mut generator = Generator::new(&self.cluster.setup);
+        self.form().await;
+        for round in 1..=ROUNDS {
+            self.disturb(&mut generator).await;
+            self.wind_down(&mut generator).await;
+            self.judge(&mut generator, round == ROUNDS).await;
+            if self.has_failed() || self.model.is_rolled_back() {
+                break;
+            }
+        }
+        self.findings
+    }
+
+    pub(super) fn report(&mut self, anomaly: Anomaly, partition: Option<&Partition>, text: String) {
+        self.findings.push(Finding::new(anomaly, partition, text));
+    }
+
+    pub(super) fn has_failed(&mut self) -> bool {
+        self.findings.append(&mut self.cluster.state.lock().findings);
+        self.findings.extend(self.model.take_findings());
+        !self.findings.is_empty()
+    }
+
+    /// Starts the nodes. In most runs the internal topics are then created, and compacted eagerly.
+    async fn form(&mut self) {
+        let cluster = self.cluster;
+        cluster.links.lock().is_calm = true;
+        cluster.node_ids().into_iter().for_each(|node| cluster.start(node));
+        let is_ready = |node| cluster.broker(node).is_some_and(|it| it.readiness().is_ok());
+        while !cluster.broker_ids().into_iter().all(is_ready) {
+            assert!(
+                elapsed() < HEALED_WITHIN && !self.has_failed(),
+                "no cluster forms: {:?}",
+                self.findings
+            );
+            sleep(LOOK_EVERY).await;
+        }
+        sleep(LOOK_EVERY).await;
+        if pick(&[true, false, false]) {
+            return;
+        }
+        for topic in [InternalTopic::ConsumerOffsets, InternalTopic::TransactionState] {
+            let nothing = |_: Arc<Broker>| async { Ok(()) };
+            let found = retry(async || cluster.at_coordinator(topic, "any", nothing).await).await;
+            found.expect("a healthy cluster has coordinators");
+            let configs = [
+                ("segment.ms", "200"),
+                ("delete.retention.ms", "100"),
+                ("min.cleanable.dirty.ratio", "0"),
+            ];
+            let configs = configs.map(|(key, value)| (key, Some(value.to_owned())));
+            let request = alter_configs(ConfigResource::Topic(topic.name().into()), configs);
+            cluster.administer(request).await.expect("a healthy cluster takes configs");
+        }
+    }
+
+    async fn disturb(&mut self, generator: &mut Generator) {
+        self.cluster.links.lock().is_calm = false;
+        let (mut count, mut was_burst) = (0, false);
+        while count < STEPS && !self.has_failed() {
+            // Older metadata has left nothing to judge, and the generator nothing to aim at.
+            if self.model.is_rolled_back() && self.model.partitions().is_empty() {
+                break;
+            }
+            self.look();
+            let step = generator.next(self.model, &self.facts);
+            let is_burst =
+                matches!(step, Step::Do(Op::Write(Write { producer: Producer::ShortLived, .. })));
+            count += usize::from(!(is_burst && was_burst));
+            was_burst = is_burst;
+            self.take(&step).await;
+        }
+        self.cluster.links.lock().is_calm = true;
+    }
+
+    async fn wind_down(&mut self, generator: &mut Generator) {
+        for step in generator.wind_down(self.model) {
+            self.insist(&step).await;
+        }
+    }
+
+    /// Repeats a step until it succeeds.
+    pub(super) async fn insist(&mut self, step: &Step) {
+        let deadline = elapsed() + HEALED_WITHIN;
+        while !self.has_failed() && self.take(step).await != Outcome::Ok {
+            if elapsed() > deadline {
+                self.look();
+                let findings = self.model.judge_facts(&self.facts);
+                self.findings.extend(findings);
+                self.report(Anomaly::Blocked, None, format!("it fails without a fault: {step}"));
+            }
+            sleep(5 * LOOK_EVERY).await;
+        }
+    }
+
+    pub(super) async fn take(&mut self, step: &Step) -> Outcome {
+        self.model.set_time_ms(u64::try_from(elapsed().as_millis()).expect("a short run"));
+        self.model.begin(step);
+        note(format!("> {step}"));
+        let mut outcome = Outcome::Ok;
+        match step {
+            Step::Do(op) => {
+                if let Err(failed) = self.carry_out(op).await {
+                    self.model.note(None, failed.code.name());
+                    note(format!("< {failed:?}"));
+                    outcome = failed.outcome;
+                }
+            }
+            Step::Break(fault) => outcome = self.cluster.begin_fault(fault).await,
+            Step::Heal(fault) => self.cluster.end_fault(fault).await,
+            Step::WaitMs(ms) => sleep(Duration::from_millis(*ms)).await,
+            Step::Settle => {
+                let deadline = elapsed() + SETTLE_MAX;
+                self.look();
+                while !(self.facts.is_settled() && self.are_brokers_ready()) && elapsed() < deadline
+                {
+                    sleep(LOOK_EVERY).await;
+                    self.look();
+                }
+            }
+        }
+        self.model.end(step, outcome);
+        outcome
+    }
+
+    async fn carry_out(&mut self, op: &Op) -> Result<(), Failed> {
+        match op {
+            Op::Write(write) => self.write(write).await,
+            Op::EndTransaction { transaction, ending } => {
+                self.end_transaction(*transaction, *ending).await
+            }
+            Op::CommitOffset { group, partition, offset, within } => {
+                self.commit_offset(group, partition, *offset, *within).await
+            }
+            Op::Consume { group, topic } => self.consume(group, topic).await,
+            _ => self.operate(op).await,
+        }
+    }
+
+    /// Whether each registered broker that is not lost is running, and is unfenced in its present life.
+    pub(super) fn are_brokers_ready(&self) -> bool {
+        self.image.brokers.iter().all(|(node, registered)| {
+            let is_ready = |broker: Arc<Broker>| {
+                broker.identity().incarnation == registered.registration.incarnation
+                    && broker.readiness().is_ok()
+            };
+            self.cluster.host(*node, |host| host.is_gone)
+                || !registered.fenced && self.cluster.broker(*node).is_some_and(is_ready)
+        })
+    }
+
+    /// Updates `facts` and `image` from the active controller.
+    pub(super) fn look(&mut self) {
+        let Some(controller) = self.cluster.controller() else {
+            self.facts.is_stale = true;
+            return;
+        };
+        let (image, status) = (controller.quorum().image(), controller.quorum().status());
+        let mut partitions = Vec::new();
+        for topic in image.topics.values() {
+            for (index, state) in (0..).zip(&topic.partitions) {
+                partitions.push(PartitionFacts {
+                    partition: Partition { topic: topic.name.to_string(), index },
+                    replicas: state.replicas.clone(),
+                    isr: state.isr.clone(),
+                    leader: state.leader.known(),
+                    is_moving: !state.adding.is_empty() || !state.removing.is_empty(),
+                });
+            }
+        }
+        partitions.sort_by(|left, right| left.partition.cmp(&right.partition));
+        self.facts = Facts {
+            brokers: image.brokers.keys().copied().collect(),
+            voters: status.voter_ids(),
+            controller: status.leader_id,
+            partitions,
+            operation: controller.running_operation().map(|it| format!("{:?}", it.goal)),
+            health: None,
+            is_stale: false,
+        };
+        note_changes(&std::mem::replace(&mut self.image, image.clone()), &image);
+    }
+}
+
+fn note_changes(before: &Arc<MetadataImage>, image: &Arc<MetadataImage>) {
+    let ids = |nodes: &[kontiki::types::NodeId]| nodes.iter().map(|it| it.0).collect::<Vec<_>>();
+    for change in MetadataDelta::between(before, image).partitions {
+        let Some((topic, it)) = image.topic_and_partition(change.partition) else { continue };
+        let (name, index) = (&topic.name, change.partition.partition);
+        let (replicas, isr, elr) = (ids(&it.replicas), ids(&it.isr), ids(&it.elr));
+        note(format!(
+            "  {name}-{index}: leader {} in epoch {}, replicas {replicas:?}, ISR {isr:?}, ELR {elr:?}",
+            it.leader, it.leader_epoch
+        ));
+    }
+}

@@ -1,0 +1,211 @@
+//! Begins and ends the faults that the generator draws. Where a kind has several forms, the seed picks one.
+
+use std::fs;
+use std::time::Duration;
+
+use kontiki::model::{Fault, FaultKind, Outcome};
+use kontiki::quorum::database;
+use kontiki::storage::tape;
+use kontiki::types::NodeId;
+use kontiki::types::simulation::{random, with_world};
+use kontiki::types::tasks::timeout;
+use rustix::io::Errno;
+use tokio::sync::oneshot;
+
+use super::nodes::{Cluster, FREE_BYTES};
+use super::note;
+use crate::cluster::pause_up_to;
+use crate::cluster::wrong_disk::{copy_tree, lose_file};
+use crate::nemesis::{crash, pick};
+
+/// Less than the hour by which a record's timestamp may be ahead of a broker's clock.
+const CLOCK_SHIFT_MS: i64 = 600_000;
+/// A supervisor kills a node that has not stopped by then.
+const STOP_MAX: Duration = Duration::from_secs(10);
+
+impl Cluster {
+    pub(super) async fn begin_fault(&self, fault: &Fault) -> Outcome {
+        if self.setup.faults.contains(&FaultKind::Wipe) && pick(&[true, false, false]) {
+            self.running_brokers().into_iter().for_each(|node| self.copy_logs(node));
+        }
+        if matches!(fault.kind, FaultKind::Stop | FaultKind::StopAll) {
+            return self.stop(&fault.nodes).await;
+        }
+        let cuts = self.cuts(fault);
+        self.links.lock().cuts.extend(cuts);
+        fault.nodes.iter().for_each(|node| self.strike(fault.kind, *node));
+        Outcome::Ok
+    }
+
+    pub(super) async fn end_fault(&self, fault: &Fault) {
+        for cut in self.cuts(fault) {
+            let cuts = &mut self.links.lock().cuts;
+            if let Some(index) = cuts.iter().position(|it| *it == cut) {
+                cuts.remove(index);
+            }
+        }
+        let mut nodes = fault.nodes.clone();
+        while !nodes.is_empty() {
+            self.mend(fault.kind, nodes.swap_remove(random(|random| random.below(nodes.len()))));
+            pause_up_to(if nodes.is_empty() { 1 } else { pick(&[30, 500]) }).await;
+        }
+    }
+
+    /// The directed links that the fault cuts.
+    fn cuts(&self, fault: &Fault) -> Vec<(NodeId, NodeId)> {
+        let is_hit = |node: &NodeId| fault.nodes.contains(node);
+        let is_cut = |(from, to): &(NodeId, NodeId)| match fault.kind {
+            FaultKind::Isolate => is_hit(from) != is_hit(to),
+            FaultKind::CutPair => is_hit(from) && is_hit(to) && from != to,
+            FaultKind::Mute => is_hit(from) && !is_hit(to),
+            FaultKind::Deaf => is_hit(to) && !is_hit(from),
+            _ => false,
+        };
+        let nodes = self.node_ids();
+        let links = nodes.iter().flat_map(|from| nodes.iter().map(move |to| (*from, *to)));
+        links.filter(is_cut).collect()
+    }
+
+    fn strike(&self, kind: FaultKind, node: NodeId) {
+        match kind {
+            FaultKind::Kill if pick(&[true, false, false, false, false, false]) => {
+                note(format!("the metadata disk of {node} fails"));
+                self.host(node, |host| {
+                    host.is_failing = true;
+                    database::fail(&host.home.join("meta"));
+                });
+            }
+            FaultKind::Kill | FaultKind::KillAll => self.kill(node, None),
+            FaultKind::PowerLoss | FaultKind::PowerLossAll => self.kill(node, Some(crash())),
+            FaultKind::Lose => {
+                self.kill(node, Some(crash()));
+                self.host(node, |host| host.is_gone = true);
+            }
+            FaultKind::Wipe => self.spoil_disks(node),
+            FaultKind::Pause => {
+                if let Some(group) = self.host(node, |host| host.group) {
+                    with_world(|world| world.pause(group));
+                }
+            }
+            FaultKind::SlowLink => _ = self.links.lock().slow.insert(node),
+            FaultKind::FreezeDisk => self.host(node, |host| host.is_frozen = true),
+            FaultKind::FailSync => self.fail_disk(node),
+            FaultKind::FullDisk => self.update_machine(node, |host| host.machine.free_bytes = 0),
+            FaultKind::ClockAhead => self.set_clock(node, CLOCK_SHIFT_MS),
+            FaultKind::ClockBehind => self.set_clock(node, -CLOCK_SHIFT_MS),
+            FaultKind::OldMetadata => self.copy_metadata(node),
+            FaultKind::Isolate | FaultKind::CutPair | FaultKind::Mute | FaultKind::Deaf => {}
+            _ => panic!("the simulator does not know the fault {kind:?}"),
+        }
+    }
+
+    fn mend(&self, kind: FaultKind, node: NodeId) {
+        match kind {
+            FaultKind::Kill => self.kill(node, None),
+            FaultKind::FailSync => self.kill(node, Some(crash())),
+            FaultKind::Pause => {
+                if let Some(group) = self.host(node, |host| host.group) {
+                    with_world(|world| world.resume(group));
+                }
+            }
+            FaultKind::SlowLink => _ = self.links.lock().slow.remove(&node),
+            FaultKind::FreezeDisk => self.host(node, |host| host.is_frozen = false),
+            FaultKind::FullDisk => {
+                self.update_machine(node, |host| host.machine.free_bytes = FREE_BYTES);
+            }
+            FaultKind::ClockAhead | FaultKind::ClockBehind => self.set_clock(node, 0),
+            FaultKind::OldMetadata => self.restore_metadata(node),
+            _ => {}
+        }
+        self.start(node);
+    }
+
+    fn set_clock(&self, node: NodeId, ahead_ms: i64) {
+        self.update_machine(node, |host| host.clock_ahead_ms = ahead_ms);
+    }
+
+    /// SIGTERM. `Ok` if every node has closed its logs.
+    async fn stop(&self, nodes: &[NodeId]) -> Outcome {
+        let mut outcome = Outcome::Ok;
+        let mut exits = Vec::new();
+        for &node in nodes {
+            let (sender, exit) = oneshot::channel();
+            exits.push((node, exit));
+            let Some((group, life)) = self.life(node) else { continue };
+            let stopping = async move {
+                life.shut_down().await;
+                let has_logs = life.broker().is_some();
+                let _ = sender.send(has_logs);
+            };
+            with_world(|world| world.spawn_in(group, stopping));
+        }
+        for (node, exit) in exits {
+            let has_closed_logs = timeout(STOP_MAX, exit).await == Ok(Ok(true));
+            if !has_closed_logs && self.broker_ids().contains(&node) {
+                outcome = Outcome::Unknown;
+            }
+            self.kill(node, None);
+        }
+        outcome
+    }
+
+    fn fail_disk(&self, node: NodeId) {
+        let kind = pick(&[tape::Kind::Sync, tape::Kind::Sync, tape::Kind::Write]);
+        let (after, errno) = (random(|random| random.below(6)), pick(&[Errno::IO, Errno::NOSPC]));
+        let is_partial = kind == tape::Kind::Write;
+        self.host(node, |host| {
+            host.is_failing = true;
+            if let Some(tape) = &host.tape {
+                tape.fail(tape::Fault { kind, after, errno, is_partial });
+            }
+        });
+    }
+
+    fn copy_logs(&self, node: NodeId) {
+        let copy = self.new_directory();
+        self.host(node, |host| {
+            copy_tree(&host.logs, &copy);
+            host.old_logs = Some(copy);
+        });
+    }
+
+    /// Kills the node, and leaves it with empty disks, an old copy of its logs, or one file fewer.
+    fn spoil_disks(&self, node: NodeId) {
+        self.kill(node, None);
+        match (pick(&[0, 1, 2]), self.host(node, |host| host.old_logs.take())) {
+            (0, Some(copy)) => {
+                note(format!("the logs of {node} are rolled back"));
+                self.host(node, |host| {
+                    host.logs = copy;
+                    host.machine.boots += 1;
+                });
+            }
+            (1, _) => {
+                let lost = lose_file(&self.host(node, |host| host.logs.clone()));
+                note(format!("{node} loses {lost:?}"));
+            }
+            _ => self.replace_disks(node),
+        }
+    }
+
+    fn copy_metadata(&self, node: NodeId) {
+        let copy = self.new_directory();
+        self.host(node, |host| {
+            let meta = host.home.join("meta");
+            copy_tree(&meta, &copy);
+            host.old_metadata = Some((copy, database::back_up(&meta)));
+        });
+    }
+
+    fn restore_metadata(&self, node: NodeId) {
+        self.kill(node, None);
+        self.state.lock().is_rolled_back = true;
+        self.host(node, |host| {
+            let (copy, log) = host.old_metadata.take().expect("the fault began with a copy");
+            let meta = host.home.join("meta");
+            fs::remove_dir_all(&meta).expect("removed");
+            fs::rename(copy, &meta).expect("restored");
+            database::restore(&meta, log);
+        });
+    }
+}

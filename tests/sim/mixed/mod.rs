@@ -1,0 +1,245 @@
+//! The mixed workload: real nodes in virtual time, driven by the generator and judged by the model of `kontiki::model`.
+//!
+//! Unlike the core workload, it runs the whole broker: reconciler, replica streams, throttles, coordinators, markers, the
+//! cleaner and retention. Only the listeners and the request layer are missing; clients call the broker directly.
+
+mod driver;
+mod faults;
+mod groups;
+mod network;
+mod nodes;
+mod operator;
+mod producers;
+mod reads;
+mod requests;
+mod verdict;
+
+use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Wake, Waker};
+use std::time::{Duration, Instant};
+
+use kontiki::model::{
+    Anomaly, Capabilities, Coverage, FaultKind, Finding, Model, OpKind, Setup, Shape,
+};
+use kontiki::net::simulated::install;
+use kontiki::quorum::database;
+use kontiki::types::mutants::Regression;
+use kontiki::types::simulation::{World, with_world};
+use parking_lot::Mutex;
+use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::format::Writer;
+
+use self::driver::Driver;
+use self::nodes::Cluster;
+use crate::run::{STEPS_AT_ONCE_MAX, new_root, panic_text, quiet_panics};
+use crate::spread;
+
+/// The regressions that only `kontiki chaos --workload mixed` reaches: they need backups, a disk that fills as it is written,
+/// or several log directories.
+const OUT_OF_REACH: [Regression; 3] = [
+    Regression::RestoreOverwritesDefaults,
+    Regression::MoveIntoReservedSpace,
+    Regression::LoseEmptyReplicas,
+];
+
+/// Every seed that is a multiple of this runs twice, and must take the same steps.
+const REPLAYED: u64 = 10;
+
+fn capabilities() -> Capabilities {
+    use OpKind::{
+        Backup, BulkWrite, MoveLogs, RestoreIntoFresh, RestoreIntoUsed, RetireLogDir, ShareConsume,
+    };
+    let lacking = [
+        Backup,
+        BulkWrite,
+        MoveLogs,
+        RestoreIntoFresh,
+        RestoreIntoUsed,
+        RetireLogDir,
+        ShareConsume,
+    ];
+    let shape = |(brokers, dedicated_controllers)| Shape { brokers, dedicated_controllers };
+    Capabilities {
+        ops: OpKind::ALL.iter().copied().filter(|op| !lacking.contains(op)).collect(),
+        faults: FaultKind::ALL.iter().copied().filter(|it| *it != FaultKind::SmallDisk).collect(),
+        shapes: [(3, 0), (3, 0), (3, 0), (4, 0), (5, 0), (3, 1), (4, 1), (3, 3)].map(shape).into(),
+    }
+}
+
+/// How one seed ended.
+struct Run {
+    findings: Vec<Finding>,
+    model: Model,
+    subject: &'static str,
+    trace: u64,
+    steps: u64,
+    history: Vec<String>,
+}
+
+impl Run {
+    /// The first finding, if there is one.
+    fn failure(&self) -> Option<String> {
+        let text = self.findings.first()?.to_string().replace('\n', " ");
+        Some(format!("({}) {text:.300}", self.subject))
+    }
+}
+
+fn run(seed: u64, regression: Option<Regression>, tell: bool) -> Run {
+    if !tell {
+        quiet_panics();
+    }
+    Regression::put_back(regression);
+    World::begin(seed, tell);
+    let (setup, root) = (Setup::draw(seed, &capabilities()), new_root());
+    let idle = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
+    let cluster = Cluster::new(setup.clone(), root.clone(), idle.handle().clone());
+    install(Some(Arc::new(cluster.clone())));
+    let (mut model, mut steps) = (Model::new(&setup), 0);
+    let outcome = catch_unwind(AssertUnwindSafe(|| {
+        let findings = block_on(Driver::new(&cluster, &mut model).run(), &mut steps);
+        let stray = idle.metrics().num_alive_tasks();
+        assert_eq!(stray, 0, "a broker spawned a task past the simulator; use tasks::spawn_on");
+        findings
+    }));
+    cluster.end();
+    install(None);
+    let (trace, history) = catch_unwind(World::end).unwrap_or_default();
+    database::forget_all();
+    Regression::put_back(None);
+    let _ = std::fs::remove_dir_all(&root);
+    let findings = outcome.unwrap_or_else(|panic| {
+        vec![Finding::new(Anomaly::NodeDown, None, format!("panic: {}", panic_text(&*panic)))]
+    });
+    Run { findings, model, subject: setup.subject, trace, steps, history }
+}
+
+struct Woken(AtomicBool);
+
+impl Wake for Woken {
+    fn wake(self: Arc<Self>) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Runs the world until `driver` ends. The driver is no task of the world, so it may borrow.
+fn block_on<T>(driver: impl Future<Output = T>, steps: &mut u64) -> T {
+    let woken = Arc::new(Woken(AtomicBool::new(true)));
+    let (waker, mut driver) = (Waker::from(woken.clone()), pin!(driver));
+    let mut last_time = Duration::ZERO;
+    loop {
+        if woken.0.swap(false, Ordering::Relaxed)
+            && let Poll::Ready(output) = driver.as_mut().poll(&mut Context::from_waker(&waker))
+        {
+            return output;
+        }
+        assert!(World::step(), "nothing can happen any more");
+        *steps += 1;
+        if steps.is_multiple_of(STEPS_AT_ONCE_MAX) {
+            assert!(std::mem::replace(&mut last_time, elapsed()) < last_time, "time stands still");
+        }
+    }
+}
+
+/// Virtual time since the start of the run.
+fn elapsed() -> Duration {
+    with_world(|world| world.elapsed())
+}
+
+/// Adds a line to the history and to the log.
+fn note(text: String) {
+    tracing::info!(target: "sim", "{text}");
+    with_world(|world| world.note(|| text));
+}
+
+/// Logs with the virtual time and the life that is running.
+fn init_logging() {
+    let timer: fn(&mut Writer<'_>) -> std::fmt::Result = |out| {
+        let life = with_world(|world| world.current_group());
+        write!(out, "{:>9.3} s life {life:<2}", elapsed().as_secs_f64())
+    };
+    let logs = tracing_subscriber::fmt().with_env_filter(EnvFilter::from_default_env());
+    logs.with_timer(timer).with_ansi(false).init();
+}
+
+/// Runs one seed, and tells all that happened if it fails.
+pub(crate) fn tell(seed: u64) {
+    let logs = std::env::var_os("RUST_LOG").is_some();
+    if logs {
+        init_logging();
+    }
+    let first = run(seed, None, true);
+    if first.findings.is_empty() {
+        let again = run(seed, None, true);
+        crate::check_replay(seed, (first.trace, &first.history), (again.trace, &again.history));
+        return println!("mixed seed {seed} holds");
+    }
+    if !logs {
+        println!("{}", first.history.join("\n"));
+    }
+    println!("{}", first.model.explain(&first.findings));
+    std::process::exit(1);
+}
+
+#[derive(Default)]
+struct Total {
+    steps: u64,
+    coverage: Coverage,
+    failed: BTreeMap<u64, String>,
+}
+
+/// Runs `count` seeds, and exits if one fails.
+pub(crate) fn seeds(first: u64, count: u64) {
+    let (started, total) = (Instant::now(), Mutex::new(Total::default()));
+    spread(count, |number| {
+        let seed = first + number;
+        let mut done = run(seed, None, false);
+        if seed.is_multiple_of(REPLAYED) && run(seed, None, false).trace != done.trace {
+            let text = "the seed does not replay".to_owned();
+            done.findings.insert(0, Finding::new(Anomaly::Phantom, None, text));
+        }
+        let mut total = total.lock();
+        total.steps += done.steps;
+        total.coverage.merge(done.model.coverage());
+        if let Some(failure) = done.failure() {
+            println!("mixed seed {seed} fails: {failure}");
+            total.failed.insert(seed, done.model.explain(&done.findings));
+        }
+    });
+    let Total { steps, coverage, failed } = total.into_inner();
+    println!("{}", coverage.report(&capabilities()));
+    let (violations, took) = (failed.len(), started.elapsed());
+    println!(
+        "{count} mixed seeds from {first}: {violations} violations, {steps} steps, in {took:.1?}"
+    );
+    if let Some((seed, explanation)) = failed.first_key_value() {
+        println!("{explanation}");
+        println!("again, with all that happened: make sim WORKLOAD=mixed SEED={seed}");
+        std::process::exit(1);
+    }
+}
+
+/// The regressions that a mixed seed must find.
+pub(crate) fn regressions() -> impl Iterator<Item = Regression> {
+    Regression::every().filter(|it| !OUT_OF_REACH.contains(it))
+}
+
+/// Whether one of `count` seeds fails with the regression and holds without it.
+pub(crate) fn finds(regression: Regression, count: u64) -> bool {
+    let started = Instant::now();
+    for seed in 1..=count {
+        let Some(failure) = run(seed, Some(regression), false).failure() else { continue };
+        if let Some(other) = run(seed, None, false).failure() {
+            println!("{regression:?}: mixed seed {seed} fails without it too: {other}");
+            continue;
+        }
+        let took = started.elapsed();
+        println!("{regression:?}: killed by mixed seed {seed} after {took:.1?}: {failure}");
+        return true;
+    }
+    println!("{regression:?}: SURVIVED {count} mixed seeds, {:.1?}", started.elapsed());
+    false
+}

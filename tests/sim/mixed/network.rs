@@ -1,0 +1,275 @@
+//! The network of a mixed run: calls that are late, lost or repeated, and replica streams that behave like TCP.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::future::pending;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki::net::simulated::{Network, Opened, frames};
+use kontiki::net::{BoxFuture, Error, Identity, ProbeOutcome, Reply};
+use kontiki::protocol::native::{Frame, HelloReply, Kind, NodeHello, WhoAmIReply, WireError};
+use kontiki::quorum::transport::Router;
+use kontiki::types::simulation::{Group, random, with_world};
+use kontiki::types::tasks::{sleep, timeout};
+use kontiki::types::{HostPort, NodeId};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
+use tokio::sync::oneshot;
+
+use super::nodes::Cluster;
+use crate::cluster::pause_up_to;
+use crate::nemesis::pick;
+use crate::network::{hello, node_at};
+
+/// The socket buffer of a replica stream.
+const BUFFER_SIZE: usize = 64 << 10;
+/// A connection ends when sent bytes stay unacknowledged for this long.
+const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(2);
+const RETRANSMISSION: Duration = Duration::from_millis(100);
+
+/// No socket is opened there.
+pub(super) fn peer_address(node: NodeId) -> HostPort {
+    HostPort { host: "127.0.0.1".to_owned(), ..crate::network::address(node) }
+}
+
+#[derive(Default)]
+pub(super) struct Links {
+    delay_us_max: usize,
+    loss_permille: usize,
+    repeated_permille: usize,
+    /// The faults have ended, and no message is lost or much delayed.
+    pub(super) is_calm: bool,
+    /// Messages from the first to the second are lost. A pair is listed once for each fault that cuts it.
+    pub(super) cuts: Vec<(NodeId, NodeId)>,
+    pub(super) slow: BTreeSet<NodeId>,
+    /// The lives that have called a node: by the caller's life and the life that was called.
+    connections: BTreeMap<(Group, Group), (NodeHello, NodeId)>,
+    /// Lives that ended with the power of their machine.
+    powerless: BTreeSet<Group>,
+}
+
+impl Links {
+    pub(super) fn draw() -> Self {
+        Self {
+            delay_us_max: pick(&[300, 2000, 10_000]),
+            loss_permille: pick(&[0, 0, 2, 10]),
+            repeated_permille: pick(&[0, 20, 200]),
+            ..Self::default()
+        }
+    }
+}
+
+fn happens(permille: usize) -> bool {
+    random(|random| random.below(1000)) < permille
+}
+
+fn refused(address: HostPort) -> Error {
+    Error::Connect { address, source: io::ErrorKind::ConnectionRefused.into() }
+}
+
+impl Cluster {
+    /// A message is under way. False: it is lost.
+    pub(super) async fn travel(&self, from: NodeId, to: NodeId) -> bool {
+        let (delay_us_max, is_lost) = {
+            let links = self.links.lock();
+            let is_slow = links.slow.contains(&from) || links.slow.contains(&to);
+            let is_late = is_slow || (!links.is_calm && happens(5));
+            let delay_us_max = if is_late { 200_000 } else { links.delay_us_max };
+            (delay_us_max, !links.is_calm && happens(links.loss_permille))
+        };
+        sleep(Duration::from_micros(100 + random(|random| random.below(delay_us_max)) as u64))
+            .await;
+        !is_lost && !self.links.lock().cuts.contains(&(from, to))
+    }
+
+    /// As [`Cluster::travel`]; a lost message never completes, and the caller's deadline ends the wait.
+    async fn arrive(&self, from: NodeId, to: NodeId) {
+        if !self.travel(from, to).await {
+            pending::<()>().await;
+        }
+    }
+
+    /// What a caller gets where no process listens.
+    async fn find_nobody(&self, address: HostPort) -> Error {
+        if self.host(node_at(&address), |host| host.is_off) {
+            pending::<()>().await;
+        }
+        refused(address)
+    }
+
+    /// Has a node serve a frame in its own time. `None` if it is not running.
+    fn serve(
+        &self,
+        (caller, from): (Group, NodeHello),
+        to: NodeId,
+        frame: Frame,
+    ) -> Option<oneshot::Receiver<Result<Reply, WireError>>> {
+        let (group, node) = self.life(to)?;
+        let is_alive = self.host(from.node_id, |host| host.group == Some(caller));
+        let is_new =
+            is_alive && self.links.lock().connections.insert((caller, group), (from, to)).is_none();
+        let (sender, reply) = oneshot::channel();
+        let serving = async move {
+            let service = node.peer_service();
+            if is_new {
+                service.on_connected(from);
+            }
+            let _ = sender.send(service.on_call(Some(from), frame).await);
+        };
+        with_world(|world| world.spawn_in(group, serving));
+        Some(reply)
+    }
+
+    /// Tells the nodes that a life has called that its connections have ended; late, if it lost its power.
+    pub(super) fn close_connections(&self, caller: Group, has_lost_power: bool) {
+        let mut links = self.links.lock();
+        links.powerless.extend(has_lost_power.then_some(caller));
+        let closed = links.connections.extract_if(.., |(from, _), _| *from == caller);
+        for ((_, group), (from, to)) in closed {
+            let Some((_, node)) = self.life(to).filter(|life| life.0 == group) else { continue };
+            let cluster = self.clone();
+            let closing = async move {
+                if has_lost_power || !cluster.travel(from.node_id, to).await {
+                    sleep(UNACKNOWLEDGED_MAX).await;
+                }
+                node.peer_service().on_disconnected(from);
+            };
+            with_world(|world| world.spawn_in(group, closing));
+        }
+    }
+
+    /// One direction of a replica stream, from the life `sender`: the ends to write to and to read from.
+    fn pipe(&self, sender: Group, from: NodeId, to: NodeId) -> (DuplexStream, DuplexStream) {
+        let ((write, mut sent), (mut arrived, read)) = (duplex(BUFFER_SIZE), duplex(BUFFER_SIZE));
+        let cluster = self.clone();
+        let carrying = async move {
+            let mut bytes = Vec::with_capacity(BUFFER_SIZE);
+            loop {
+                bytes.clear();
+                let is_closed = !matches!(sent.read_buf(&mut bytes).await, Ok(1..));
+                if cluster.links.lock().powerless.contains(&sender) {
+                    return pause_up_to(3000).await;
+                }
+                let delivery = async {
+                    while !cluster.travel(from, to).await {
+                        sleep(RETRANSMISSION).await;
+                    }
+                };
+                let is_delivered = timeout(UNACKNOWLEDGED_MAX, delivery).await.is_ok();
+                if is_closed || !is_delivered || arrived.write_all(&bytes).await.is_err() {
+                    return;
+                }
+            }
+        };
+        with_world(|world| world.spawn_in(0, carrying));
+        (write, read)
+    }
+}
+
+impl Network for Cluster {
+    fn call(
+        &self,
+        from: Arc<Identity>,
+        address: HostPort,
+        frame: Frame,
+    ) -> BoxFuture<'static, Result<Reply, Error>> {
+        let (cluster, to) = (self.clone(), node_at(&address));
+        Box::pin(async move {
+            let caller = (with_world(|world| world.current_group()), hello(&from));
+            cluster.arrive(from.node_id, to).await;
+            let repeated_permille = cluster.links.lock().repeated_permille;
+            if matches!(frame.kind, Kind::RaftAppend | Kind::RaftVote) && happens(repeated_permille)
+            {
+                let (cluster, frame) = (cluster.clone(), frame.clone());
+                let repeating = async move {
+                    pause_up_to(400).await;
+                    drop(cluster.serve(caller, to, frame));
+                };
+                with_world(|world| world.spawn_in(0, repeating));
+            }
+            let Some(served) = cluster.serve(caller, to, frame) else {
+                return Err(cluster.find_nobody(address).await);
+            };
+            let reply = served.await.map_err(|_| Error::Lost("the node died".to_owned()))?;
+            cluster.arrive(to, from.node_id).await;
+            reply.map_err(Error::Remote)
+        })
+    }
+
+    fn open(
+        &self,
+        from: Arc<Identity>,
+        address: HostPort,
+    ) -> BoxFuture<'static, Result<Opened, Error>> {
+        let (cluster, to) = (self.clone(), node_at(&address));
+        Box::pin(async move {
+            let follower = hello(&from);
+            cluster.arrive(from.node_id, to).await;
+            let Some((group, node)) = cluster.life(to) else {
+                return Err(cluster.find_nobody(address).await);
+            };
+            let own = with_world(|world| world.current_group());
+            let (write, leader_reads) = cluster.pipe(own, from.node_id, to);
+            let (leader_writes, read) = cluster.pipe(group, to, from.node_id);
+            let (sender, greeting) = oneshot::channel();
+            let accepting = async move {
+                let leader = node.identity();
+                let _ = sender.send(HelloReply {
+                    cluster_id: leader.cluster_id(),
+                    node_id: leader.node_id,
+                    directory_id: leader.directory_id,
+                    incarnation: leader.incarnation,
+                    refused: None,
+                });
+                let (reader, writer) = frames(leader_reads, leader_writes);
+                node.peer_service().on_replica_stream(follower, reader, writer);
+            };
+            with_world(|world| world.spawn_in(group, accepting));
+            let greeting = greeting.await.map_err(|_| refused(address))?;
+            cluster.arrive(to, from.node_id).await;
+            let (reader, writer) = frames(read, write);
+            Ok((reader, writer, greeting))
+        })
+    }
+}
+
+/// The way of one node's quorum into the network.
+pub(super) struct Wire {
+    pub(super) from: Arc<Identity>,
+    pub(super) cluster: Cluster,
+}
+
+impl fmt::Debug for Wire {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Wire({})", self.from.node_id)
+    }
+}
+
+impl Router for Wire {
+    fn call(&self, to: HostPort, frame: Frame) -> BoxFuture<'static, Result<Reply, Error>> {
+        self.cluster.call(self.from.clone(), to, frame)
+    }
+
+    fn probe(&self, address: HostPort) -> BoxFuture<'static, ProbeOutcome> {
+        let (cluster, from, to) = (self.cluster.clone(), self.from.node_id, node_at(&address));
+        let probing = async move {
+            cluster.arrive(from, to).await;
+            let life = cluster.life(to).map(|(group, node)| (group, node.identity().incarnation));
+            let Some((group, incarnation)) = life else {
+                cluster.find_nobody(address).await;
+                return Some(ProbeOutcome::Refused);
+            };
+            // A paused node does not answer.
+            let (sender, answer) = oneshot::channel();
+            with_world(|world| world.spawn_in(group, async move { _ = sender.send(()) }));
+            answer.await.ok()?;
+            cluster.arrive(to, from).await;
+            Some(ProbeOutcome::Alive(WhoAmIReply { node_id: to, incarnation }))
+        };
+        Box::pin(async move {
+            let outcome = timeout(Duration::from_millis(150), probing).await.ok().flatten();
+            outcome.unwrap_or_else(|| ProbeOutcome::Unknown("no answer".to_owned()))
+        })
+    }
+}

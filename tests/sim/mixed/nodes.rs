@@ -1,0 +1,375 @@
+//! The nodes of a mixed run: their settings, their machines, and the start and end of each life.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::ops::Deref;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki::broker::Broker;
+use kontiki::config::Config;
+use kontiki::metadata::MetadataImage;
+use kontiki::model::{Anomaly, Finding, Setup};
+use kontiki::node::simulated::SimulatedNode;
+use kontiki::quorum::database;
+use kontiki::quorum::state_machine::Fault;
+use kontiki::quorum::transport::Transport;
+use kontiki::storage::OnDurable;
+use kontiki::storage::tape::{Crash, Tape};
+use kontiki::types::NodeId;
+use kontiki::types::simulation::{Group, Machine, random, with_world};
+use kontiki::types::tasks::{sleep, spawn};
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+
+use super::network::{Links, Wire, peer_address};
+use super::note;
+use crate::cluster::pause_up_to;
+use crate::nemesis::pick;
+
+/// Dedicated controllers have the ids from here on.
+const FIRST_CONTROLLER: i32 = 11;
+/// Of a disk that is not full.
+pub(super) const FREE_BYTES: u64 = 1 << 30;
+/// A broker writes and syncs this file past the tape.
+const LIFE_FILE: &str = "kontiki-life";
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub(super) struct Cluster(Arc<Inner>);
+
+impl Deref for Cluster {
+    type Target = Inner;
+
+    fn deref(&self) -> &Inner {
+        &self.0
+    }
+}
+
+pub(super) struct Inner {
+    pub(super) setup: Setup,
+    pub(super) root: PathBuf,
+    pub(super) links: Mutex<Links>,
+    pub(super) state: Mutex<State>,
+    idle: Handle,
+    snapshot_entries: u64,
+    /// The settings of every node.
+    settings: Vec<(&'static str, String)>,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    hosts: BTreeMap<NodeId, Host>,
+    last_group: Group,
+    /// The nodes that a decommission has named. They may exit.
+    pub(super) leaving: BTreeSet<NodeId>,
+    /// Older metadata was put back: any node may exit, and is then restarted.
+    pub(super) is_rolled_back: bool,
+    pub(super) findings: Vec<Finding>,
+}
+
+/// The machine of a node.
+#[derive(Default)]
+pub(super) struct Host {
+    /// Of the present life.
+    pub(super) group: Option<Group>,
+    /// `None` until the quorum of the present life is open.
+    node: Option<Arc<SimulatedNode>>,
+    /// The parent of the metadata directory.
+    pub(super) home: PathBuf,
+    pub(super) logs: PathBuf,
+    pub(super) tape: Option<Tape>,
+    pub(super) machine: Machine,
+    pub(super) clock_ahead_ms: i64,
+    /// It has no power, so it neither refuses nor closes a connection.
+    pub(super) is_off: bool,
+    /// A disk was made to fail, so the node may exit.
+    pub(super) is_failing: bool,
+    /// Syncs of the log directory do not complete.
+    pub(super) is_frozen: bool,
+    /// Lost or decommissioned.
+    pub(super) is_gone: bool,
+    /// An earlier copy of the log directory.
+    pub(super) old_logs: Option<PathBuf>,
+    /// An earlier copy of the metadata directory and its database.
+    pub(super) old_metadata: Option<(PathBuf, database::Db)>,
+}
+
+impl Cluster {
+    pub(super) fn new(setup: Setup, root: PathBuf, idle: Handle) -> Self {
+        let mut settings = setup.settings();
+        let own = [
+            ("node.memory.bytes", "1073741824"),
+            ("num.io.threads", "2"),
+            ("admin.listener", "127.0.0.1:7000"),
+            ("log.dirs.min.free", "1048576"),
+            ("log.journal.bytes", pick(&["0", "65536", "65536"])),
+            ("replica.lag.time.max.ms", pick(&["1000", "3000", "10000"])),
+            ("leader.imbalance.check.interval.seconds", pick(&["2", "30"])),
+            // Raft's heartbeats take most of the CPU time of a run.
+            ("controller.quorum.heartbeat.ms", "120"),
+            ("controller.quorum.election.timeout.ms", "240"),
+            ("broker.heartbeat.interval.ms", "150"),
+            ("controlled.shutdown.timeout.ms", "1500"),
+            ("group.consumer.session.timeout.ms", "1500"),
+            ("group.consumer.min.session.timeout.ms", "1500"),
+            ("group.consumer.heartbeat.interval.ms", "200"),
+            ("group.consumer.min.heartbeat.interval.ms", "200"),
+        ];
+        settings.extend(own.map(|(key, value)| (key, value.to_owned())));
+        let cluster = Self(Arc::new(Inner {
+            setup,
+            root,
+            links: Mutex::new(Links::draw()),
+            state: Mutex::default(),
+            idle,
+            snapshot_entries: pick(&[30, 1000]),
+            settings,
+        }));
+        for node in cluster.node_ids() {
+            cluster.state.lock().hosts.insert(node, Host::default());
+            cluster.replace_disks(node);
+        }
+        cluster
+    }
+
+    pub(super) fn broker_ids(&self) -> Vec<NodeId> {
+        (1..).take(self.setup.shape.brokers).map(NodeId).collect()
+    }
+
+    fn controller_ids(&self) -> Vec<NodeId> {
+        (FIRST_CONTROLLER..).take(self.setup.shape.dedicated_controllers).map(NodeId).collect()
+    }
+
+    pub(super) fn node_ids(&self) -> Vec<NodeId> {
+        [self.broker_ids(), self.controller_ids()].concat()
+    }
+
+    /// `change` must not use the cluster.
+    pub(super) fn host<R>(&self, node: NodeId, change: impl FnOnce(&mut Host) -> R) -> R {
+        change(self.state.lock().hosts.get_mut(&node).expect("a node of this cluster"))
+    }
+
+    /// A directory that is new in this run. Its name has a fixed length, because paths can reach the metadata.
+    pub(super) fn new_directory(&self) -> PathBuf {
+        let path = self.root.join(format!("{:016x}", random(|random| random.number())));
+        fs::create_dir_all(&path).expect("a directory");
+        path
+    }
+
+    /// Gives a stopped node empty disks.
+    pub(super) fn replace_disks(&self, node: NodeId) {
+        let (home, logs) = (self.new_directory(), self.new_directory());
+        self.host(node, |host| {
+            let machine = Machine { boots: host.machine.boots + 1, free_bytes: FREE_BYTES };
+            *host = Host { home, logs, machine, ..Host::default() };
+        });
+    }
+
+    fn config(&self, node: NodeId) -> Config {
+        let controllers = self.controller_ids();
+        let mut voters = controllers.clone();
+        if voters.is_empty() {
+            voters.extend(self.broker_ids().into_iter().take(3));
+        }
+        let voters: Vec<_> =
+            voters.iter().map(|it| format!("{it}@{}", peer_address(*it))).collect();
+        let (home, logs) = self.host(node, |host| (host.home.clone(), host.logs.clone()));
+        let mut settings = self.settings.clone();
+        settings.extend([
+            ("node.id", node.to_string()),
+            ("controller.quorum.voters", voters.join(",")),
+            ("data.dir", home.display().to_string()),
+            ("log.dirs", logs.display().to_string()),
+        ]);
+        if controllers.contains(&node) {
+            settings.extend([
+                ("process.roles", "controller".to_owned()),
+                ("controller.listener.names", "CONTROLLER".to_owned()),
+                ("listeners", format!("CONTROLLER://{}", peer_address(node))),
+            ]);
+        } else {
+            settings.push(("listeners", format!("127.0.0.1:{}", 8000 + node.0)));
+            settings.push(("peer.listener", peer_address(node).to_string()));
+            settings.extend(controllers.first().map(|_| ("process.roles", "broker".to_owned())));
+        }
+        let settings: Vec<_> = settings.into_iter().map(|(key, it)| (key.to_owned(), it)).collect();
+        Config::load(None, &settings).unwrap_or_else(|problems| panic!("{problems}"))
+    }
+
+    /// Begins another life of a node, unless it has one or is gone.
+    pub(super) fn start(&self, node: NodeId) {
+        if self.host(node, |host| host.group.is_some() || host.is_gone) {
+            return;
+        }
+        let group = {
+            let mut state = self.state.lock();
+            state.last_group += 1;
+            state.last_group
+        };
+        self.host(node, |host| {
+            (host.group, host.is_off, host.is_failing) = (Some(group), false, false);
+            host.tape = Some(Tape::record(&host.logs));
+        });
+        self.update_machine(node, |_| {});
+        note(format!("{node} starts, life {group}"));
+        let cluster = self.clone();
+        let life = async move {
+            if let Err(error) = cluster.live(node, group).await {
+                cluster.on_exit(node, group, &error.to_string());
+            }
+        };
+        with_world(|world| world.spawn_in(group, life));
+    }
+
+    /// Changes the clock or the disk space of a node, for this life and the next ones.
+    pub(super) fn update_machine(&self, node: NodeId, change: impl FnOnce(&mut Host)) {
+        self.host(node, |host| {
+            change(host);
+            let Some(group) = host.group else { return };
+            with_world(|world| {
+                world.set_machine(group, host.machine);
+                world.set_wall_ahead(group, host.clock_ahead_ms);
+            });
+        });
+    }
+
+    async fn live(&self, id: NodeId, group: Group) -> Result<(), kontiki::node::Error> {
+        let (cluster, snapshot_entries) = (self.clone(), self.snapshot_entries);
+        let node = SimulatedNode::open(self.config(id), move |config, from| {
+            let exiting = cluster.clone();
+            config.fault = Fault::new(move |reason| exiting.on_exit(id, group, reason));
+            config.snapshot_entries = snapshot_entries;
+            Transport::Router(Arc::new(Wire { from, cluster }))
+        });
+        let node = Arc::new(node.await?);
+        self.host(id, |host| host.node = Some(node.clone()));
+        tokio::select! {
+            biased;
+            () = node.decommissioned() => {}
+            served = node.serve(self.idle.clone()) => {
+                served?;
+                if let Some(broker) = node.broker() {
+                    self.run_storage(id, broker);
+                }
+                node.decommissioned().await;
+            }
+        }
+        self.host(id, |host| host.is_gone = true);
+        node.shut_down().await;
+        self.on_exit(id, group, "it is decommissioned");
+        Ok(())
+    }
+
+    /// The flusher, the housekeeper and the cleaner, which are threads in a process.
+    fn run_storage(&self, node: NodeId, broker: &Arc<Broker>) {
+        let held = broker.clone();
+        let on_durable: OnDurable = Arc::new(move |log| {
+            if let Some(partition) = held.partition(log.id()) {
+                partition.on_durable();
+            }
+        });
+        let (flushed, kept) = (broker.logs().clone(), broker.logs().clone());
+        let on_flushed = on_durable.clone();
+        self.repeat(node, 30, move || flushed.flush(&on_flushed));
+        self.repeat(node, 200, move || kept.keep_house(&on_durable));
+        self.repeat(node, pick(&[40, 200]), broker.logs().cleaner());
+    }
+
+    fn repeat(&self, node: NodeId, pause_ms_max: usize, mut work: impl FnMut() + Send + 'static) {
+        let cluster = self.clone();
+        spawn(async move {
+            loop {
+                pause_up_to(pause_ms_max).await;
+                if !cluster.host(node, |host| host.is_frozen) {
+                    work();
+                }
+            }
+        });
+    }
+
+    /// The process ends by itself. A supervisor starts it again, unless its disk has failed.
+    fn on_exit(&self, node: NodeId, group: Group, reason: &str) {
+        let reason = reason.replace(&*self.root.to_string_lossy(), "");
+        let cluster = self.clone();
+        let exit = async move {
+            if cluster.host(node, |host| host.group != Some(group)) {
+                return;
+            }
+            let text = format!("node {node} exits: {reason}");
+            note(text.clone());
+            cluster.kill(node, None);
+            if cluster.host(node, |host| host.is_failing || host.is_gone) {
+                return;
+            }
+            {
+                let mut state = cluster.state.lock();
+                if !state.is_rolled_back && !state.leaving.contains(&node) {
+                    state.findings.push(Finding::new(Anomaly::NodeDown, None, text));
+                }
+            }
+            sleep(Duration::from_millis(300)).await;
+            cluster.start(node);
+        };
+        with_world(|world| world.spawn_in(0, exit));
+    }
+
+    /// Ends the process, or with a `crash` cuts the power of its machine.
+    pub(super) fn kill(&self, node: NodeId, crash: Option<Crash>) {
+        let Some((group, life)) =
+            self.host(node, |host| Some((host.group.take()?, host.node.take())))
+        else {
+            return;
+        };
+        drop(with_world(|world| world.kill(group)));
+        drop(life);
+        let target = self.new_directory();
+        self.host(node, |host| {
+            let tape = host.tape.take().expect("each life has a tape");
+            tape.restore(tape.len(), crash.unwrap_or(Crash::Killed), &target);
+            if fs::copy(host.logs.join(LIFE_FILE), target.join(LIFE_FILE)).is_err() {
+                let _ = fs::remove_file(target.join(LIFE_FILE));
+            }
+            fs::remove_dir_all(std::mem::replace(&mut host.logs, target)).expect("removed");
+            host.is_off = crash.is_some();
+            host.machine.boots += u32::from(host.is_off);
+            random(|random| database::crash(&host.home.join("meta"), random));
+        });
+        self.close_connections(group, crash.is_some());
+        note(format!("{node} ends: {:?}", crash.unwrap_or(Crash::Killed)));
+    }
+
+    /// Drops every life, so that nothing of the run holds the cluster.
+    pub(super) fn end(&self) {
+        let hosts = std::mem::take(&mut self.state.lock().hosts);
+        for group in hosts.values().filter_map(|host| host.group) {
+            drop(with_world(|world| world.kill(group)));
+        }
+    }
+
+    /// The present life of a node. Only tasks of its group may hold it over a wait.
+    pub(super) fn life(&self, node: NodeId) -> Option<(Group, Arc<SimulatedNode>)> {
+        self.host(node, |host| host.group.zip(host.node.clone()))
+    }
+
+    pub(super) fn broker(&self, node: NodeId) -> Option<Arc<Broker>> {
+        self.life(node)?.1.broker().cloned()
+    }
+
+    pub(super) fn running_brokers(&self) -> Vec<NodeId> {
+        self.broker_ids().into_iter().filter(|node| self.broker(*node).is_some()).collect()
+    }
+
+    /// The running node that leads the quorum in the highest term.
+    pub(super) fn controller(&self) -> Option<Arc<SimulatedNode>> {
+        let lives = self.node_ids().into_iter().filter_map(|node| Some(self.life(node)?.1));
+        let statuses = lives.map(|life| (life.quorum().status(), life));
+        let leaders = statuses.filter(|(status, _)| status.leader_id == Some(status.node_id));
+        leaders.max_by_key(|(status, _)| status.term).map(|(_, life)| life)
+    }
+
+    pub(super) fn image(&self) -> Option<Arc<MetadataImage>> {
+        Some(self.controller()?.quorum().image())
+    }
+}

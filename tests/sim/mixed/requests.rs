@@ -1,0 +1,125 @@
+//! How clients reach brokers: over the network, with a time-out and with retries.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki::broker::Broker;
+use kontiki::metadata::InternalTopic;
+use kontiki::model::Outcome;
+use kontiki::protocol::ErrorCode;
+use kontiki::types::simulation::with_world;
+use kontiki::types::tasks::{sleep, timeout};
+use kontiki::types::{NodeId, TopicIdPartition};
+use tokio::sync::oneshot;
+
+use super::elapsed;
+use super::nodes::Cluster;
+use crate::clients::CLIENT;
+use crate::nemesis::pick;
+
+/// The time-out in a request.
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long a client waits for an answer.
+const PATIENCE: Duration = Duration::from_millis(700);
+/// After this, no attempt begins.
+const RETRIES_WITHIN: Duration = Duration::from_millis(1200);
+const BACKOFF: Duration = Duration::from_millis(40);
+
+/// Stands for a missing answer.
+pub(super) const NO_ANSWER: ErrorCode = ErrorCode::NetworkException;
+
+/// A request that did not succeed.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Failed {
+    pub(super) code: ErrorCode,
+    pub(super) outcome: Outcome,
+}
+
+/// Errors that a client does not retry, and that mean that the attempt had no effect.
+const REFUSALS: [ErrorCode; 9] = [
+    ErrorCode::PolicyViolation,
+    ErrorCode::InvalidProducerEpoch,
+    ErrorCode::ProducerFenced,
+    ErrorCode::InvalidProducerIdMapping,
+    ErrorCode::InvalidTxnState,
+    ErrorCode::TransactionAbortable,
+    ErrorCode::OutOfOrderSequenceNumber,
+    ErrorCode::OffsetOutOfRange,
+    ErrorCode::UnknownMemberId,
+];
+
+/// Repeats an attempt until it succeeds, is refused, or the time is up.
+pub(super) async fn retry<T>(
+    mut attempt: impl AsyncFnMut() -> Result<T, ErrorCode>,
+) -> Result<T, Failed> {
+    let (deadline, mut outcome) = (elapsed() + RETRIES_WITHIN, Outcome::Refused);
+    loop {
+        let code = match attempt().await {
+            Ok(answer) => return Ok(answer),
+            Err(code) => code,
+        };
+        if REFUSALS.contains(&code) {
+            return Err(Failed { code, outcome });
+        }
+        outcome = Outcome::Unknown;
+        if elapsed() >= deadline {
+            return Err(Failed { code, outcome });
+        }
+        sleep(BACKOFF).await;
+    }
+}
+
+impl Cluster {
+    /// Runs `work` in a broker. It goes on there after the client has stopped waiting.
+    pub(super) async fn at<R, F>(
+        &self,
+        node: NodeId,
+        work: impl FnOnce(Arc<Broker>) -> F + Send + 'static,
+    ) -> Result<R, ErrorCode>
+    where
+        R: Send + 'static,
+        F: Future<Output = Result<R, ErrorCode>> + Send + 'static,
+    {
+        let call = async {
+            self.travel(CLIENT, node).await.then_some(())?;
+            let (group, broker) = (self.life(node)?.0, self.broker(node)?);
+            let (sender, answer) = oneshot::channel();
+            let working = async move { _ = sender.send(work(broker).await) };
+            with_world(|world| world.spawn_in(group, working));
+            let answer = answer.await.ok()?;
+            self.travel(node, CLIENT).await.then_some(answer)
+        };
+        timeout(PATIENCE, call).await.ok().flatten().unwrap_or(Err(NO_ANSWER))
+    }
+
+    pub(super) fn any_broker(&self) -> Result<NodeId, ErrorCode> {
+        let running = self.running_brokers();
+        if running.is_empty() { Err(NO_ANSWER) } else { Ok(pick(&running)) }
+    }
+
+    /// By the metadata of any broker, which may be old.
+    pub(super) fn leader(&self, id: TopicIdPartition) -> Result<NodeId, ErrorCode> {
+        let image = self.broker(self.any_broker()?).ok_or(NO_ANSWER)?.image();
+        let leader = image.partition(id).and_then(|state| state.leader.known());
+        leader.ok_or(ErrorCode::LeaderNotAvailable)
+    }
+
+    /// As [`Cluster::at`], in the coordinator of a group or transactional id. The first call creates the internal topic.
+    pub(super) async fn at_coordinator<R, F>(
+        &self,
+        topic: InternalTopic,
+        key: &str,
+        work: impl FnOnce(Arc<Broker>) -> F + Send + 'static,
+    ) -> Result<R, ErrorCode>
+    where
+        R: Send + 'static,
+        F: Future<Output = Result<R, ErrorCode>> + Send + 'static,
+    {
+        let key = key.to_owned();
+        let find = move |broker: Arc<Broker>| async move {
+            broker.find_coordinator(topic, &key).await.map_err(|refusal| refusal.code)
+        };
+        let coordinator = self.at(self.any_broker()?, find).await?;
+        self.at(coordinator, work).await
+    }
+}

@@ -1,0 +1,188 @@
+//! Judges the healed cluster. Each replica of every partition leads in turn, those of the internal topics too.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki::broker::Broker;
+use kontiki::controller::{ControllerRequest, Reassignment};
+use kontiki::model::{Anomaly, Generator, Op, Partition, Served, Step};
+use kontiki::types::tasks::sleep;
+use kontiki::types::{NodeId, TopicIdPartition};
+
+use super::driver::{Driver, HEALED_WITHIN, LOOK_EVERY};
+use super::elapsed;
+use super::reads::served;
+use super::requests::retry;
+
+/// Markers follow the end of a transaction within this.
+const MARKERS_WITHIN: Duration = Duration::from_secs(6);
+
+type Replicas = BTreeMap<Partition, Vec<(NodeId, Served)>>;
+
+impl Driver<'_> {
+    pub(super) async fn judge(&mut self, generator: &mut Generator, is_last: bool) {
+        self.await_recovery().await;
+        let mut replicas = Replicas::new();
+        let turns = self.facts.partitions.iter().map(|it| it.replicas.len()).max().unwrap_or(0);
+        for _ in 0..turns {
+            if self.has_failed() {
+                return;
+            }
+            self.rotate_leaders().await;
+            self.read_leaders(&mut replicas).await;
+            // What the replicas show decides transactions, and so the offsets that were committed in them.
+            for (partition, served) in &replicas {
+                let findings = self.model.judge_replicas(partition, served);
+                self.findings.extend(findings);
+            }
+            self.judge_offsets().await;
+        }
+        // Last of all, since a batch that is written twice would disturb the other judgements.
+        for _ in 0..if is_last { turns } else { 0 } {
+            if !self.has_failed() {
+                self.repeat_batches().await;
+                self.rotate_leaders().await;
+            }
+        }
+        for partition in replicas.keys() {
+            self.insist(&Step::Do(Op::Write(generator.last_write(partition)))).await;
+        }
+    }
+
+    async fn await_recovery(&mut self) {
+        let deadline = elapsed() + HEALED_WITHIN;
+        while !self.has_failed() {
+            self.look();
+            let findings = self.model.judge_facts(&self.facts);
+            if findings.is_empty() && self.are_brokers_ready() {
+                return;
+            }
+            if elapsed() > deadline {
+                self.findings.extend(findings);
+                if !self.are_brokers_ready() {
+                    self.report(Anomaly::NodeDown, None, "a broker does not get ready".to_owned());
+                }
+            }
+            // A throttled operation can start late, or come back with older metadata.
+            if elapsed() > deadline - HEALED_WITHIN / 2 {
+                let _ = self.cluster.unthrottle().await;
+            }
+            sleep(LOOK_EVERY).await;
+        }
+    }
+
+    /// The partitions that have a leader, with their replicas.
+    fn led(&self) -> Vec<(TopicIdPartition, Vec<NodeId>, NodeId)> {
+        let mut led = Vec::new();
+        for topic in self.image.topics.values() {
+            for (partition, state) in (0..).zip(&topic.partitions) {
+                let id = TopicIdPartition { topic_id: topic.topic_id, partition };
+                led.extend(state.leader.known().map(|leader| (id, state.replicas.clone(), leader)));
+            }
+        }
+        led
+    }
+
+    /// Makes the second replica of each partition the first, and elects it.
+    async fn rotate_leaders(&mut self) {
+        let mut wanted = self.led();
+        wanted.iter_mut().for_each(|(_, replicas, _)| replicas.rotate_left(1));
+        wanted.iter_mut().for_each(|(_, replicas, leader)| *leader = replicas[0]);
+        let reassignment = |(partition, replicas, _): &(_, Vec<NodeId>, _)| Reassignment {
+            partition: *partition,
+            replicas: Some(replicas.clone()),
+        };
+        let partitions = wanted.iter().map(reassignment).collect();
+        let requests = [
+            ControllerRequest::Reassign { partitions },
+            ControllerRequest::ElectLeaders { partitions: None },
+        ];
+        let deadline = elapsed() + HEALED_WITHIN;
+        while elapsed() < deadline {
+            for request in &requests {
+                // The metadata tells whether it worked.
+                let _ = self.cluster.administer(request.clone()).await;
+            }
+            self.look();
+            let led = self.led();
+            if wanted.iter().all(|it| led.contains(it)) {
+                return;
+            }
+            sleep(5 * LOOK_EVERY).await;
+        }
+        self.report(Anomaly::Unavailable, None, "a preferred replica is not elected".to_owned());
+    }
+
+    /// The present leader of a partition that the model knows.
+    fn find_leader(&self, partition: &Partition) -> Option<(TopicIdPartition, NodeId)> {
+        let id = self.id(partition).ok()?;
+        Some((id, self.image.partition(id)?.leader.known()?))
+    }
+
+    async fn read_leaders(&mut self, replicas: &mut Replicas) {
+        let cluster = self.cluster;
+        for partition in self.model.partitions() {
+            let Some((id, leader)) = self.find_leader(&partition) else { continue };
+            let read = move |broker: Arc<Broker>| async move { served(&broker, id) };
+            let deadline = elapsed() + MARKERS_WITHIN;
+            let answer = loop {
+                let answer = cluster.at(leader, read).await;
+                let is_stable = |it: &Served| it.last_stable_offset == it.high_watermark;
+                if answer.as_ref().is_ok_and(is_stable) || elapsed() > deadline {
+                    break answer;
+                }
+                sleep(LOOK_EVERY).await;
+            };
+            match answer {
+                Ok(served) => replicas.entry(partition).or_default().push((leader, served)),
+                Err(code) => {
+                    let text = format!("its leader {leader} answers a consumer with {code:?}");
+                    self.report(Anomaly::Unavailable, Some(&partition), text);
+                }
+            }
+        }
+    }
+
+    async fn judge_offsets(&mut self) {
+        for (group, partition) in self.model.offsets() {
+            let deadline = elapsed() + MARKERS_WITHIN;
+            let answer = loop {
+                let answer = self.cluster.fetch_offset(&group, &partition).await;
+                if answer.is_ok() || elapsed() > deadline {
+                    break answer;
+                }
+                sleep(LOOK_EVERY).await;
+            };
+            match answer {
+                Ok(found) => {
+                    self.findings.extend(self.model.judge_offset(&group, &partition, found))
+                }
+                Err(failed) => {
+                    let text =
+                        format!("the offset of group {group} cannot be fetched: {:?}", failed.code);
+                    return self.report(Anomaly::Blocked, Some(&partition), text);
+                }
+            }
+        }
+    }
+
+    /// Sends the last batch of each producer again, as after a lost answer.
+    async fn repeat_batches(&mut self) {
+        let cluster = self.cluster;
+        for ((partition, _), sent) in self.producers.last_batches.clone() {
+            let found = self.find_leader(&partition).filter(|(id, _)| *id == sent.id);
+            let Some((id, leader)) = found.filter(|_| self.remembers_producers(&partition)) else {
+                continue;
+            };
+            let answer = retry(async || cluster.produce(leader, id, &sent.batch, None).await).await;
+            if answer.ok() != Some(sent.base_offset) {
+                let first = sent.base_offset;
+                let text = format!(
+                    "broker {leader} answers a retry of the batch at {first} with {answer:?}"
+                );
+                self.report(Anomaly::Duplicated, Some(&partition), text);
+            }
+        }
+    }
+}
