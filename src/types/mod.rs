@@ -7,6 +7,7 @@ mod agenda;
 mod backoff;
 mod epoch;
 pub(crate) mod hashing;
+mod file_lock;
 mod ids;
 pub(crate) mod java_double;
 pub(crate) mod listener;
@@ -34,6 +35,7 @@ pub(crate) mod wakes;
 pub(crate) use agenda::Agenda;
 pub(crate) use backoff::Backoff;
 pub use epoch::{BrokerEpoch, LeaderEpoch, PartitionEpoch};
+pub(crate) use file_lock::FileLock;
 pub use ids::{
     ClusterId, DirectoryId, IncarnationId, NodeId, ProducerId, RaftNodeId, TopicId,
     TopicIdPartition, TopicPartition, Uuid,
