@@ -6,8 +6,8 @@
 mod agenda;
 mod backoff;
 mod epoch;
-pub(crate) mod hashing;
 mod file_lock;
+pub(crate) mod hashing;
 mod ids;
 pub(crate) mod java_double;
 pub(crate) mod listener;

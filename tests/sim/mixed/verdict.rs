@@ -17,6 +17,8 @@ use super::requests::retry;
 
 /// Markers follow the end of a transaction within this.
 const MARKERS_WITHIN: Duration = Duration::from_secs(6);
+/// Brokers restart with older metadata, and elect leaders, within this.
+const ELECTED_WITHIN: Duration = Duration::from_secs(4);
 
 type Replicas = BTreeMap<Partition, Vec<(NodeId, Served)>>;
 
@@ -51,9 +53,19 @@ impl Driver<'_> {
     }
 
     async fn await_recovery(&mut self) {
+        if self.model.is_rolled_back() {
+            // A partition without a leader is excused then, so give each the time to find one.
+            sleep(ELECTED_WITHIN).await;
+        }
         let deadline = elapsed() + HEALED_WITHIN;
         while !self.has_failed() {
             self.look();
+            if self.model.is_rolled_back()
+                && self.facts.partitions.iter().any(|it| it.leader.is_none())
+            {
+                // It may wait for that partition, which waits for the operator.
+                self.facts.operation = None;
+            }
             let findings = self.model.judge_facts(&self.facts);
             if findings.is_empty() && self.are_brokers_ready() {
                 return;
