@@ -1,6 +1,5 @@
 //! More partitions for topics that exist (replication.md 1.6). Fewer there cannot be.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::partition_budget::PartitionBudget;
@@ -12,6 +11,7 @@ use crate::metadata::{InternalTopic, MetadataImage, MetadataRecord, PartitionRec
 use crate::protocol::ErrorCode;
 use crate::types::NodeId;
 use crate::types::random::Seeded;
+use crate::types::repeats::repeated;
 
 pub(super) fn create(
     image: &MetadataImage,
@@ -20,10 +20,11 @@ pub(super) fn create(
     validate_only: bool,
 ) -> Decision {
     let mut random = Seeded(context.seed);
-    let (mut names, mut records) = (BTreeSet::new(), Vec::new());
+    let twice = repeated(topics.iter().map(|asked| asked.name.as_str()));
+    let mut records = Vec::new();
     let mut budget = PartitionBudget::of(image);
     let results = topics.iter().map(|asked| {
-        if !names.insert(asked.name.as_str()) {
+        if twice.contains(asked.name.as_str()) {
             return refuse(
                 ErrorCode::InvalidRequest,
                 format!("topic {} appears twice", asked.name),
@@ -81,7 +82,11 @@ fn grow(
     }
     let replication_factor = topic.replication_factor();
     let assignments = match &asked.assignments {
-        None => place(image, added, replication_factor, seed)?,
+        None => {
+            // A move to fewer replicas may still be cancelled.
+            let settled = topic.partitions.first().map_or(0, |first| first.settled_count());
+            place(image, added, replication_factor.max(settled), seed)?
+        }
         Some(assignments) => {
             check_assignments(image, assignments, current, added, replication_factor)?;
             assignments.clone()
@@ -178,6 +183,19 @@ mod tests {
     }
 
     #[test]
+    fn neither_a_stopped_broker_nor_an_unfinished_move_costs_new_partitions_a_replica() {
+        let mut world = World::new(4);
+        world.create("a", 1, &[&[1, 2, 3]]);
+        let partition = TopicIdPartition { topic_id: uuid(1), partition: 0 };
+        let partitions = vec![Reassignment { partition, replicas: Some(nodes(&[4])) }];
+        world.call(ControllerRequest::Reassign { partitions }).unwrap();
+        world.stop(3);
+        world.stop(4);
+        assert_eq!(ask(&mut world, vec![more("a", 2, None)], false), [Ok(())]);
+        assert_eq!(world.partition(1, 1).replicas.len(), 3);
+    }
+
+    #[test]
     fn what_would_not_be_more_is_refused() {
         use ErrorCode::{
             InvalidPartitions, InvalidReplicaAssignment, InvalidRequest, InvalidTopicException,
@@ -203,7 +221,7 @@ mod tests {
             assert_eq!(ask(&mut world, vec![asked], false), [Err(expected)]);
         }
         let twice = vec![more("a", 3, None), more("a", 4, None)];
-        assert_eq!(ask(&mut world, twice, false), [Ok(()), Err(InvalidRequest)]);
-        assert_eq!(world.image.topic("a").unwrap().partitions.len(), 3);
+        assert_eq!(ask(&mut world, twice, false), [Err(InvalidRequest); 2]);
+        assert_eq!(world.image.topic("a").unwrap().partitions.len(), 2);
     }
 }

@@ -7,8 +7,8 @@ use super::partition_budget::PartitionBudget;
 use super::placement::{place, usable_brokers};
 use super::request::refuse;
 use super::{
-    ControllerReply, CreatableTopic, CreatedTopic, Decision, DecisionContext, DeletedTopic,
-    RECORDS_MAX, Refusal, TopicSelector,
+    ClusterDefaults, ControllerReply, CreatableTopic, CreatedTopic, Decision, DecisionContext,
+    DeletedTopic, RECORDS_MAX, Refusal, TopicSelector,
 };
 use crate::metadata::config::validate_topic;
 use crate::metadata::{
@@ -16,7 +16,10 @@ use crate::metadata::{
     TopicRecord,
 };
 use crate::protocol::ErrorCode;
+use crate::types::probes::regressed;
 use crate::types::random::Seeded;
+use crate::types::repeats::repeated;
+use crate::types::text::nodes;
 use crate::types::{ConfigResource, LeaderEpoch, NodeId, PartitionEpoch, TopicId};
 
 /// Replicas that a topic gets where nobody said how many, if there are as many brokers.
@@ -34,6 +37,37 @@ pub(super) fn create(
     let results = topics.iter().map(|topic| creation.topic(topic, random.number())).collect();
     let records = if validate_only { Vec::new() } else { creation.records };
     Decision { records, reply: Ok(ControllerReply::CreateTopics { results, index: image.index }) }
+}
+
+/// Refuses, with a retriable error, topics whose default replication factor would be higher once the `starting` brokers
+/// have registered.
+pub(super) fn await_brokers(
+    image: &MetadataImage,
+    defaults: &ClusterDefaults,
+    starting: &BTreeSet<NodeId>,
+    topics: &[CreatableTopic],
+) -> Result<(), Refusal> {
+    let missing: Vec<_> =
+        starting.iter().copied().filter(|id| image.broker(*id).is_none()).collect();
+    let is_automatic = |topic: &CreatableTopic| {
+        topic.replication_factor == -1
+            && topic.assignments.is_empty()
+            && image.topic(&topic.name).is_none()
+    };
+    if missing.is_empty()
+        || defaults.replication_factor.is_some()
+        || usable_brokers(image) >= DEFAULT_REPLICATION_FACTOR
+        || !topics.iter().any(is_automatic)
+        || regressed!(FactorFromLiveBrokers)
+    {
+        return Ok(());
+    }
+    let message = format!(
+        "broker {} has not registered yet, and would be missing from the default replication factor; \
+         retry once it runs, or give a replication factor",
+        nodes(&missing)
+    );
+    refuse(ErrorCode::NotEnoughReplicas, message)
 }
 
 /// One request that creates topics, each on its own.
@@ -59,12 +93,7 @@ impl<'a> Creation<'a> {
         context: &'a DecisionContext<'a>,
         topics: &'a [CreatableTopic],
     ) -> Self {
-        let mut names = BTreeSet::new();
-        let repeated = topics
-            .iter()
-            .map(|topic| topic.name.as_str())
-            .filter(|name| !names.insert(*name))
-            .collect();
+        let repeated = repeated(topics.iter().map(|topic| topic.name.as_str()));
         let may_collide = topics.iter().any(|topic| topic.name.contains(['.', '_']));
         let taken = match may_collide {
             true => {
@@ -305,11 +334,11 @@ pub(super) fn new_partition(image: &MetadataImage, replicas: Vec<NodeId>) -> Par
 
 pub(super) fn delete(image: &MetadataImage, selectors: &[TopicSelector]) -> Decision {
     let mut records = Vec::new();
-    let mut deleted: BTreeSet<TopicId> = BTreeSet::new();
+    let twice = repeated(selectors.iter().filter_map(|it| Some(find(image, it).ok()?.topic_id)));
     let mut results = Vec::with_capacity(selectors.len());
     for selector in selectors {
         results.push(find(image, selector).and_then(|topic| {
-            if !deleted.insert(topic.topic_id) {
+            if twice.contains(&topic.topic_id) {
                 return refuse(
                     ErrorCode::InvalidRequest,
                     format!("topic {} appears twice", topic.name),

@@ -11,6 +11,7 @@ mod shim;
 mod workload;
 
 mod acls;
+mod added_partitions;
 mod admin_views;
 mod audited;
 mod backup;
@@ -20,6 +21,7 @@ mod bench;
 mod chaos;
 mod chaos_mishaps;
 mod commands;
+mod control;
 #[cfg(all(target_os = "linux", feature = "long-tests"))]
 mod descriptors;
 mod dev;

@@ -6,6 +6,7 @@ use super::{BrokerLoad, BrokerOutlook, DiskUsage};
 use crate::controller::reassignment::without;
 use crate::metadata::operations::PlannedMove;
 use crate::metadata::{MetadataImage, PartitionImage};
+use crate::types::probes::regressed;
 use crate::types::{NodeId, TopicIdPartition};
 
 /// Keeps the sums of reported sizes far from overflowing.
@@ -17,7 +18,11 @@ pub(super) struct Broker<'a> {
     pub(super) rack: Option<&'a str>,
     /// Active and not leaving, so it may get replicas.
     pub(super) is_target: bool,
+    /// Leaving or unregistered, so a move that keeps or adds a replica there may never end.
+    pub(super) is_gone: bool,
     pub(super) load: BrokerLoad,
+    /// The most bytes that it has room for.
+    bytes_max: u64,
 }
 
 #[derive(Clone)]
@@ -27,12 +32,14 @@ pub(super) struct Partition<'a> {
     pub(super) size: u64,
     /// Indexes of [`Layout::brokers`], the preferred leader first. Changed only by [`Layout::assign`].
     pub(super) replicas: Vec<usize>,
+    /// The plan replaces its reassignment in progress.
+    pub(super) is_taken_over: bool,
 }
 
 impl Partition<'_> {
-    /// A partition that is being reassigned counts with its target replicas, and is left alone.
+    /// A partition that is being reassigned counts with its target replicas, and is left alone unless it is taken over.
     pub(super) fn is_movable(&self) -> bool {
-        !self.state.is_moving()
+        self.is_taken_over || !self.state.is_moving()
     }
 }
 
@@ -55,7 +62,9 @@ impl<'a> Layout<'a> {
             id,
             rack: image.broker(id).and_then(|it| it.registration.rack.as_deref()),
             is_target: image.is_active(id) && !leaving.contains(&id),
+            is_gone: image.broker(id).is_none() || leaving.contains(&id),
             load: BrokerLoad::default(),
+            bytes_max: u64::MAX,
         });
         let mut layout = Self { brokers: brokers.collect(), partitions: Vec::new() };
         for topic in image.topics.values() {
@@ -64,13 +73,18 @@ impl<'a> Layout<'a> {
                 let size =
                     sizes.and_then(|it| it.get(&partition)).map_or(0, |it| SIZE_MAX.min(*it));
                 let id = TopicIdPartition { topic_id: topic.topic_id, partition };
-                layout.partitions.push(Partition { id, state, size, replicas: Vec::new() });
+                let (replicas, is_taken_over) = (Vec::new(), false);
+                layout.partitions.push(Partition { id, state, size, replicas, is_taken_over });
                 let replicas = without(&state.replicas, &state.removing);
                 layout.assign(
                     layout.partitions.len() - 1,
                     replicas.iter().map(|it| places[it]).collect(),
                 );
             }
+        }
+        for broker in &mut layout.brokers {
+            let free = usage.free.get(&broker.id).copied().unwrap_or(u64::MAX);
+            broker.bytes_max = broker.load.bytes.saturating_add(free);
         }
         layout
     }
@@ -90,6 +104,14 @@ impl<'a> Layout<'a> {
             load.bytes = load.bytes.saturating_add(partition.size);
         }
         partition.replicas = replicas;
+    }
+
+    /// Makes a partition that is being reassigned movable, if a broker of its target is an obstacle.
+    pub(super) fn take_over(&mut self, index: usize, is_obstacle: impl Fn(&Broker<'_>) -> bool) {
+        let partition = &mut self.partitions[index];
+        partition.is_taken_over = partition.state.is_moving()
+            && partition.replicas.iter().any(|it| is_obstacle(&self.brokers[*it]))
+            && !regressed!(AwaitDoomedMove);
     }
 
     pub(super) fn replace(&mut self, index: usize, from: usize, to: usize) {
@@ -115,12 +137,16 @@ impl<'a> Layout<'a> {
         replicas.iter().filter(|it| **it != except && self.brokers[**it].rack == rack).count()
     }
 
-    /// The target for another replica beside `replicas`: in the rack with the fewest of them, then the least loaded.
+    /// The target for another replica beside `replicas`: in the rack with the fewest of them, then one with room, then the
+    /// least loaded.
     pub(super) fn best_target(&self, replicas: &[usize], size: u64) -> Option<usize> {
         let cost = self.cost(size);
         let free = (0..self.brokers.len())
             .filter(|it| self.brokers[*it].is_target && !replicas.contains(it));
-        free.min_by_key(|it| (self.rack_mates(replicas, *it, *it), cost(*it)))
+        let lacks_room = |it: &Broker<'_>| it.load.bytes.saturating_add(size) > it.bytes_max;
+        free.min_by_key(|it| {
+            (self.rack_mates(replicas, *it, *it), lacks_room(&self.brokers[*it]), cost(*it))
+        })
     }
 
     /// What a replica of `size` adds to the variance of bytes and of replica counts, each relative to its total.
@@ -144,7 +170,8 @@ impl<'a> Layout<'a> {
 
     pub(super) fn is_changed(&self, index: usize) -> bool {
         let partition = &self.partitions[index];
-        partition.is_movable() && self.nodes(index) != partition.state.replicas
+        partition.is_taken_over
+            || (partition.is_movable() && self.nodes(index) != partition.state.replicas)
     }
 
     pub(super) fn moves(&self) -> Vec<PlannedMove> {

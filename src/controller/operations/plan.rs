@@ -1,14 +1,15 @@
 //! Turns the goal of an operation into moves, or says why it cannot be reached.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::advance::ACTIVE_BYTES_MAX;
 use super::layout::Layout;
-use super::{DiskUsage, OperationPlan, balance};
-use crate::controller::reassignment::reassign_one;
+use super::{BrokerOutlook, DiskUsage, OperationPlan, balance};
+use crate::controller::Refusal;
+use crate::controller::reassignment::take_over;
 use crate::controller::request::refuse;
-use crate::controller::{Reassignment, Refusal};
-use crate::metadata::operations::OperationGoal;
+use crate::metadata::operations::{OperationGoal, PlannedMove};
 use crate::metadata::{InternalTopic, MetadataImage};
 use crate::protocol::ErrorCode;
 use crate::types::text::{count, nodes};
@@ -63,6 +64,7 @@ pub(super) fn plan(
     }
     for index in surplus {
         layout.assign(index, before.partitions[index].replicas.clone());
+        layout.partitions[index].is_taken_over = false;
     }
     let moves = layout.moves();
     if let Some(node) = inactive.iter().find(|node| moves.iter().any(|it| it.to.contains(node))) {
@@ -78,20 +80,57 @@ pub(super) fn plan(
             count(leaderless, "partition")
         ));
     }
-    let thinned = moves.iter().filter(|it| it.to.len() < it.from.len());
+    if let taken @ 1.. = layout.partitions.iter().filter(|it| it.is_taken_over).count() {
+        warnings.push(format!(
+            "the plan replaces {} in progress to a broker that is leaving or down",
+            count(taken, "reassignment")
+        ));
+    }
+    let thinned = layout.partitions.iter().zip(&before.partitions);
+    let thinned = thinned.filter(|(new, old)| new.replicas.len() < old.replicas.len());
     if let (OperationGoal::Reassignment, thinned @ 1..) = (goal, thinned.count()) {
         warnings.push(format!("{} will have fewer replicas than now", count(thinned, "partition")));
     }
     let brokers = layout.outlook(&before);
-    for broker in &brokers {
-        let growth = broker.after.bytes.saturating_sub(broker.before.bytes);
-        if let Some(free) = usage.free.get(&broker.id).filter(|free| growth > **free) {
-            let message =
-                format!("broker {} would gain {growth} bytes, and has {free} free", broker.id);
-            return refuse(ErrorCode::InvalidReplicaAssignment, message);
+    check_room(&moves, &brokers, usage)?;
+    Ok(OperationPlan { id: None, moves, brokers, warnings })
+}
+
+/// A broker needs room for its growth, and for the copies that arrive before the replicas that it gives away are deleted.
+fn check_room(
+    moves: &[PlannedMove],
+    brokers: &[BrokerOutlook],
+    usage: &DiskUsage,
+) -> Result<(), Refusal> {
+    // The sum and the largest of the new replicas.
+    let mut arriving = BTreeMap::<NodeId, (u64, u64)>::new();
+    for planned in moves {
+        for node in planned.adding() {
+            let (sum, largest) = arriving.entry(node).or_default();
+            (*sum, *largest) = (sum.saturating_add(planned.size), planned.size.max(*largest));
         }
     }
-    Ok(OperationPlan { id: None, moves, brokers, warnings })
+    for broker in brokers {
+        let (sum, largest) = arriving.get(&broker.id).copied().unwrap_or_default();
+        let growth = broker.after.bytes.saturating_sub(broker.before.bytes);
+        usage
+            .check_gain(broker.id, sum.min(growth.saturating_add(largest.max(ACTIVE_BYTES_MAX))))?;
+    }
+    Ok(())
+}
+
+impl DiskUsage {
+    /// Refuses more bytes than the broker is known to have room for.
+    pub(crate) fn check_gain(&self, broker: NodeId, bytes: u64) -> Result<(), Refusal> {
+        let Some(free) = self.free.get(&broker).filter(|free| bytes > **free) else {
+            return Ok(());
+        };
+        let message = format!(
+            "broker {broker} would gain {bytes} bytes, and has {free} free beside the space reserved for \
+             log.dirs.min.free and for moves in progress"
+        );
+        refuse(ErrorCode::InvalidReplicaAssignment, message)
+    }
 }
 
 /// The movable partitions, largest first, so that small ones even out the rest.
@@ -119,10 +158,21 @@ fn evacuate(
         return refuse(ErrorCode::InvalidReplicationFactor, "no active broker would remain");
     }
     let mut crowded = 0;
+    let is_concerned = |layout: &Layout<'_>, index: usize| {
+        layout.partitions[index].state.replicas.iter().any(|node| brokers.contains(node))
+    };
+    for index in 0..layout.partitions.len() {
+        if is_concerned(layout, index) {
+            layout.take_over(index, |broker| broker.is_gone);
+        }
+    }
     for index in by_size(layout) {
+        if !is_concerned(layout, index) {
+            continue;
+        }
         let old = layout.partitions[index].replicas.clone();
         let (gone, mut kept): (Vec<usize>, Vec<usize>) =
-            old.iter().partition(|it| brokers.contains(&layout.brokers[**it].id));
+            old.iter().partition(|it| layout.brokers[**it].is_gone);
         for from in &gone {
             let Some(to) = layout.best_target(&kept, layout.partitions[index].size) else {
                 // Other topics may be hidden from the caller.
@@ -171,12 +221,22 @@ fn set_factor(
     if factor == 0 {
         return Err(invalid());
     }
+    for index in 0..layout.partitions.len() {
+        let partition = &layout.partitions[index];
+        let is_wrong = partition.replicas.len() != factor;
+        if partition.id.topic_id == topic_id {
+            layout.take_over(index, |broker| broker.is_gone || (is_wrong && !broker.is_target));
+        }
+    }
     for index in by_size(layout) {
         let partition = layout.partitions[index].clone();
-        if partition.id.topic_id != topic_id {
+        let mut replicas = partition.replicas;
+        if partition.id.topic_id != topic_id
+            || (replicas.len() == factor && !partition.is_taken_over)
+        {
             continue;
         }
-        let mut replicas = partition.replicas;
+        replicas.retain(|it| !layout.brokers[*it].is_gone);
         while replicas.len() < factor {
             replicas.push(layout.best_target(&replicas, partition.size).ok_or_else(invalid)?);
         }
@@ -187,6 +247,7 @@ fn set_factor(
                 let is_behind = !partition.state.isr.contains(&layout.brokers[broker].id);
                 (
                     is_behind,
+                    !layout.brokers[broker].is_target,
                     *position > 0,
                     layout.rack_mates(&replicas, broker, broker),
                     cost(broker),
@@ -223,13 +284,13 @@ fn reassign(
     for (number, (id, replicas)) in (1..).zip(assignments) {
         let of_entry =
             |it: Refusal| Refusal::new(it.code, format!("entry {number}: {}", it.message));
-        reassign_one(image, &Reassignment { partition: *id, replicas: Some(replicas.clone()) })
-            .map_err(of_entry)?;
+        take_over(image, *id, replicas).map_err(of_entry)?;
         let index = layout.partitions.partition_point(|it| it.id < *id);
         if !named.insert(index) {
             return refuse(ErrorCode::InvalidRequest, "the partition is listed twice")
                 .map_err(of_entry);
         }
+        layout.take_over(index, |broker| !broker.is_target);
         if !layout.partitions[index].is_movable() {
             let message =
                 "the partition is being reassigned; wait, or run `kontiki partition cancel`";

@@ -10,6 +10,7 @@
 pub(crate) mod access;
 pub(crate) mod acls;
 pub(crate) mod backup;
+mod blockers;
 pub(crate) mod brokers;
 pub(crate) mod compare;
 mod configs;
@@ -31,6 +32,7 @@ pub(crate) mod quotas;
 pub(crate) mod records;
 pub(crate) mod recovery;
 mod source;
+mod space;
 pub(crate) mod topics;
 pub(crate) mod transactions;
 pub(crate) mod trim;

@@ -1,5 +1,6 @@
 //! Progress of partition reassignments: bytes left, rate and time left.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use schemars::JsonSchema;
@@ -9,8 +10,11 @@ use tokio::time::sleep;
 use super::moves::without;
 use super::{ClusterService, Result};
 use crate::client::Admin;
+use crate::controller::{OperationReply, OperationRequest};
+use crate::metadata::operations::OperationState;
 use crate::protocol::native::PartitionView;
 use crate::service::{AclOperation, RequestContext, Resource};
+use crate::types::text::nodes;
 use crate::types::{NodeId, TopicIdPartition, time};
 
 /// Between the two samples that give a rate.
@@ -33,6 +37,8 @@ pub(crate) struct MovingPartition {
     pub(crate) adding: Vec<NodeId>,
     pub(crate) removing: Vec<NodeId>,
     pub(crate) waits_for: Vec<NodeId>,
+    /// Those of them whose copy has stopped to keep `log.dirs.min.free` free.
+    pub(crate) short_of_space: Vec<NodeId>,
     /// `None` if the leader does not answer.
     pub(crate) bytes_left: Option<u64>,
 }
@@ -47,10 +53,12 @@ impl ClusterService {
         mut on_sample: impl FnMut(u64, u64),
     ) -> Result<MoveProgress> {
         let admin = self.admin_for(context, AclOperation::Describe, Resource::Cluster).await?;
+        let mut is_queued = wait && self.has_queued_moves(context).await;
         let mut progress = self.sample_moves(context, admin).await?;
-        while !progress.moving.is_empty() {
+        while !progress.moving.is_empty() || is_queued {
             let (left_before, started) = (progress.bytes_left, time::now());
             sleep(SAMPLE_INTERVAL).await;
+            is_queued = wait && self.has_queued_moves(context).await;
             progress = self.sample_moves(context, admin).await?;
             let copied = left_before.saturating_sub(progress.bytes_left);
             let rate = per_second(copied, time::now() - started);
@@ -64,9 +72,18 @@ impl ClusterService {
         Ok(progress)
     }
 
+    /// Whether an operation has moves that it has not started. Asked before a sample, which then shows those that it has.
+    async fn has_queued_moves(&self, context: &RequestContext) -> bool {
+        let listed = Box::pin(self.operate(context, OperationRequest::List)).await;
+        let Ok(OperationReply::List { operations, .. }) = listed else { return false };
+        operations.iter().any(|it| it.state == OperationState::Running && it.moves_queued > 0)
+    }
+
     async fn sample_moves(&self, context: &RequestContext, admin: &Admin) -> Result<MoveProgress> {
         let mut progress = MoveProgress::default();
-        for topic in self.visible_metadata(context).await?.topics.into_values() {
+        let cluster = self.visible_metadata(context).await?;
+        let mut shortages = Box::pin(self.shortages(&cluster)).await;
+        for topic in cluster.topics.into_values() {
             for view in &topic.partitions {
                 if view.adding.is_empty() && view.removing.is_empty() {
                     continue;
@@ -82,12 +99,20 @@ impl ClusterService {
                     adding: view.adding.clone(),
                     removing: view.removing.clone(),
                     waits_for: waits_for(view),
+                    short_of_space: shortages
+                        .remove(&(topic.name.clone(), view.partition))
+                        .unwrap_or_default(),
                     bytes_left,
                 });
             }
         }
         Ok(progress)
     }
+}
+
+pub(crate) fn waiting_for_space(brokers: &BTreeSet<NodeId>) -> String {
+    let brokers = nodes(&Vec::from_iter(brokers.iter().copied()));
+    format!("waiting for free space on broker {brokers}, which is near log.dirs.min.free")
 }
 
 fn per_second(bytes: u64, elapsed: Duration) -> u64 {

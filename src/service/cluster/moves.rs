@@ -1,16 +1,19 @@
 //! Plans, starts and cancels partition reassignments, and elects preferred leaders.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::plans::{Goal, ReassignmentFile};
 use super::{ClusterService, Error, Result, find_partition, refused};
 use crate::client::{Admin, ClusterView};
 use crate::controller::ConfigOperation;
 use crate::metadata::config::{THROTTLED_RATES, THROTTLED_REPLICAS};
 use crate::protocol::ErrorCode;
+use crate::protocol::kafka::STRING_SIZE_MAX;
 use crate::protocol::native::PartitionView;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::{ConfigResource, NodeId};
@@ -49,6 +52,9 @@ pub(crate) struct Move {
     /// The replicas before any reassignment in progress.
     #[serde(skip)]
     settled: Vec<NodeId>,
+    /// With those that a reassignment in progress is adding.
+    #[serde(skip)]
+    pub(super) assigned: Vec<NodeId>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -72,7 +78,7 @@ impl ClusterService {
         request: MoveRequest,
     ) -> Result<MovePlan> {
         let admin = self.admin_for(context, AclOperation::Alter, Resource::Cluster).await?;
-        let plan = self.plan_moves(context, request.scope, request.dry_run).await?;
+        let mut plan = self.plan_moves(context, request.scope, request.dry_run).await?;
         if request.throttle.is_some() {
             self.policy.authorize(context, AclOperation::AlterConfigs, Resource::Cluster)?;
             for Move { topic, .. } in &plan.moves {
@@ -83,9 +89,23 @@ impl ClusterService {
                 )?;
             }
         }
+        let cluster = self.visible_metadata(context).await?;
+        plan.warnings.extend(Box::pin(self.check_moves_fit(&cluster, &plan.moves)).await?);
         if !request.dry_run {
-            if let Some(rate) = request.throttle {
-                throttle(admin, &plan.moves, rate).await?;
+            if let Some(rate) = request.throttle
+                && !throttle(admin, &plan.moves, rate).await?
+            {
+                // An operation throttles only the moves that it has started.
+                let goal = Goal::Reassignment(ReassignmentFile::of(&plan.moves));
+                let rate = NonZeroU64::new(rate.max(1));
+                let started = Box::pin(self.start_operation(context, goal, rate, false)).await?;
+                plan.warnings.extend(started.operation_id.map(|id| {
+                    format!(
+                        "too many partitions to throttle at once, so operation {id} moves them in turn; \
+                         see `kontiki operation status {id}`"
+                    )
+                }));
+                return Ok(plan);
             }
             start(admin, &plan.moves).await?;
         }
@@ -187,7 +207,16 @@ impl Move {
         let settled = without(&view.replicas, &view.adding);
         let (adding, removing) = (without(&to, &settled), without(&settled, &to));
         let (topic, partition) = (topic.to_owned(), view.partition);
-        Self { topic, partition, dry_run, to, adding, removing, settled }
+        Self {
+            topic,
+            partition,
+            dry_run,
+            to,
+            adding,
+            removing,
+            settled,
+            assigned: view.replicas.clone(),
+        }
     }
 }
 
@@ -237,7 +266,8 @@ async fn start(admin: &Admin, moves: &[Move]) -> Result<()> {
 }
 
 /// Sets Kafka's throttle configs on the topics and brokers involved. The controller clears them afterwards.
-async fn throttle(admin: &Admin, moves: &[Move], rate: u64) -> Result<()> {
+/// Returns false, and sets nothing, if a list of replicas is too long for a config.
+async fn throttle(admin: &Admin, moves: &[Move], rate: u64) -> Result<bool> {
     let mut lists: BTreeMap<&str, [Vec<String>; 2]> = BTreeMap::new();
     let mut brokers = BTreeSet::new();
     for m in moves.iter().filter(|m| !m.adding.is_empty()) {
@@ -254,8 +284,11 @@ async fn throttle(admin: &Admin, moves: &[Move], rate: u64) -> Result<()> {
         (ConfigResource::Topic(topic.into()), operations.collect::<Vec<_>>())
     });
     let lists: Vec<_> = lists.collect();
-    // A list that is too long for a config is refused before anything is throttled.
     for (topic, operations) in &lists {
+        let is_too_long = |it: &ConfigOperation| matches!(it, ConfigOperation::Append(list) if list.len() > STRING_SIZE_MAX);
+        if operations.iter().any(|(_, operation)| is_too_long(operation)) {
+            return Ok(false);
+        }
         admin.alter_configs(topic.clone(), operations.clone(), true).await?;
     }
     for broker in brokers {
@@ -271,5 +304,5 @@ async fn throttle(admin: &Admin, moves: &[Move], rate: u64) -> Result<()> {
     for (topic, operations) in lists {
         admin.alter_configs(topic, operations, false).await?;
     }
-    Ok(())
+    Ok(true)
 }

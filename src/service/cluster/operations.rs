@@ -7,7 +7,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::{ClusterService, Result, refused};
+use super::move_progress::waiting_for_space;
+use super::{ClusterService, Result, blockers, refused};
 use crate::client::{ClusterView, unexpected};
 use crate::controller::{ControllerReply, ControllerRequest, OperationReply, OperationRequest};
 use crate::metadata::operations::{
@@ -44,7 +45,7 @@ pub(crate) struct OperationView {
     /// By the partition sizes when the moves were planned.
     pub(crate) bytes_total: u64,
     pub(crate) bytes_left: u64,
-    /// What it waits for, or why it failed.
+    /// What it waits for, why it failed, or which moves a cancel could not revert.
     pub(crate) detail: Option<String>,
 }
 
@@ -102,9 +103,10 @@ impl ClusterService {
         else {
             return Err(unexpected());
         };
-        let names_topic =
-            |it: &Operation| matches!(it.goal, OperationGoal::ReplicationFactor { .. });
-        let cluster = match operations.iter().any(names_topic) {
+        let names_topic = |it: &Operation| {
+            matches!(it.goal, OperationGoal::ReplicationFactor { .. }) || !it.active.is_empty()
+        };
+        let cluster = match waits_for.is_some() || operations.iter().any(names_topic) {
             true => self.visible_metadata(context).await?,
             false => ClusterView::default(),
         };
@@ -113,9 +115,29 @@ impl ClusterService {
             let mut copied = 0;
             let _ = timeout(SAMPLE_TIMEOUT, self.sample_copied(&running.active, &mut copied)).await;
             views[0].bytes_left = running.bytes_left.saturating_sub(copied);
-            views[0].detail = waits_for;
+            views[0].detail =
+                waits_for.map(|reason| match blockers::of_running(&cluster, running) {
+                    Some(names) => format!("{reason}: {names}"),
+                    None => reason,
+                });
+            if let Some(shortage) = Box::pin(self.shortage(&cluster)).await {
+                let other = views[0].detail.take().map(|it| format!("; {it}")).unwrap_or_default();
+                views[0].detail = Some(shortage + &other);
+            }
         }
         Ok(views)
+    }
+
+    /// Names the copies that wait for free space.
+    async fn shortage(&self, cluster: &ClusterView) -> Option<String> {
+        let shortages = self.shortages(cluster).await;
+        let waiting = blockers::moving(cluster)
+            .filter(|(topic, view)| shortages.contains_key(&(topic.name.clone(), view.partition)));
+        let names = blockers::list(&waiting.collect::<Vec<_>>())?;
+        Some(format!(
+            "{}: {names}",
+            waiting_for_space(&shortages.into_values().flatten().collect())
+        ))
     }
 
     async fn sample_copied(&self, active: &[PlannedMove], copied: &mut u64) -> Result<()> {
@@ -247,7 +269,8 @@ fn view(operation: &Operation, cluster: &ClusterView) -> OperationView {
         bytes_left: operation.bytes_left,
         detail: match &operation.state {
             OperationState::Failed { reason } => Some(reason.clone()),
-            _ => None,
+            OperationState::Cancelled => blockers::of_cancelled(cluster, operation),
+            OperationState::Running | OperationState::Done => None,
         },
     }
 }
