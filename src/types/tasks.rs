@@ -28,19 +28,23 @@ pub(crate) fn boxed<F: Future + Send + 'static>(
     Box::pin(future)
 }
 
-/// Spawns a task on `runtime`; in the simulator, in the group of the caller.
+/// Spawns a task on `runtime`.
+#[cfg(not(feature = "simulation"))]
 #[inline]
 pub(crate) fn spawn_on<T: Send + 'static>(
     runtime: &tokio::runtime::Handle,
     task: Pin<Box<dyn Future<Output = T> + Send>>,
 ) -> JoinHandle<T> {
-    #[cfg(not(feature = "simulation"))]
-    return runtime.spawn(task);
-    #[cfg(feature = "simulation")]
-    {
-        let _ = runtime;
-        spawn(task)
-    }
+    runtime.spawn(task)
+}
+
+/// Spawns a task in the group of the caller: the simulator runs no runtime.
+#[cfg(feature = "simulation")]
+pub(crate) fn spawn_on<T: Send + 'static>(
+    _runtime: &tokio::runtime::Handle,
+    task: Pin<Box<dyn Future<Output = T> + Send>>,
+) -> JoinHandle<T> {
+    spawn(task)
 }
 
 /// As [`boxed`], for a future that a runtime blocks on.

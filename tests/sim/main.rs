@@ -69,8 +69,8 @@ const FULL_RUN: u64 = 2000;
 /// A run of many seeds ends after so many violations.
 const FAILED_MAX: u64 = 10;
 
-/// The seeds of a short run of the mixed workload: each subject once.
-const MIXED_SEEDS: u64 = 9;
+/// The seeds of a short run of the mixed workload: each subject, and one replay.
+const MIXED_SEEDS: u64 = 10;
 
 fn text(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|text| !text.is_empty())
