@@ -24,6 +24,8 @@ mod peers;
 mod places;
 pub(crate) mod pool;
 mod resolver;
+#[cfg(feature = "simulation")]
+pub mod simulated;
 mod stream;
 mod timeouts;
 pub(crate) mod tls;

@@ -18,6 +18,9 @@ use super::tls::Session;
 pub(crate) enum Stream<S = TcpStream> {
     Plain(S),
     Tls(Session),
+    /// One direction of a replica stream in the simulator.
+    #[cfg(feature = "simulation")]
+    Memory(tokio::io::DuplexStream),
 }
 
 pub(crate) type ReadHalf = Stream<OwnedReadHalf>;
@@ -40,6 +43,8 @@ impl Sink for Stream {
         match self {
             Self::Plain(socket) => Some(socket),
             Self::Tls(_) => None,
+            #[cfg(feature = "simulation")]
+            Self::Memory(_) => None,
         }
     }
 }
@@ -56,6 +61,8 @@ impl Stream {
         match self {
             Self::Plain(socket) => socket.readable().await,
             Self::Tls(session) => session.readable().await,
+            #[cfg(feature = "simulation")]
+            Self::Memory(_) => Ok(()),
         }
     }
 
@@ -78,6 +85,8 @@ impl Stream {
                 (Stream::Plain(read), Stream::Plain(write))
             }
             Self::Tls(session) => (Stream::Tls(session.clone()), Stream::Tls(session)),
+            #[cfg(feature = "simulation")]
+            Self::Memory(_) => unreachable!("a pipe has one direction"),
         }
     }
 
@@ -96,6 +105,8 @@ impl Stream {
         match self {
             Self::Plain(socket) => TcpStream::from_std(socket.into_std()?).map(Self::Plain),
             Self::Tls(session) => session.rehome().map(|()| Self::Tls(session)),
+            #[cfg(feature = "simulation")]
+            pipe @ Self::Memory(_) => Ok(pipe),
         }
     }
 }
@@ -117,6 +128,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for Stream<S> {
         match self.get_mut() {
             Self::Plain(socket) => Pin::new(socket).poll_read(context, buffer),
             Self::Tls(session) => session.poll_read(context, buffer),
+            #[cfg(feature = "simulation")]
+            Self::Memory(pipe) => Pin::new(pipe).poll_read(context, buffer),
         }
     }
 }
@@ -130,6 +143,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Stream<S> {
         match self.get_mut() {
             Self::Plain(socket) => Pin::new(socket).poll_write(context, bytes),
             Self::Tls(session) => session.with(|tls| tls.poll_write(context, bytes)),
+            #[cfg(feature = "simulation")]
+            Self::Memory(pipe) => Pin::new(pipe).poll_write(context, bytes),
         }
     }
 
@@ -141,6 +156,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Stream<S> {
         match self.get_mut() {
             Self::Plain(socket) => Pin::new(socket).poll_write_vectored(context, parts),
             Self::Tls(session) => session.with(|tls| tls.poll_write_vectored(context, parts)),
+            #[cfg(feature = "simulation")]
+            Self::Memory(pipe) => Pin::new(pipe).poll_write_vectored(context, parts),
         }
     }
 
@@ -152,6 +169,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Stream<S> {
         match self.get_mut() {
             Self::Plain(socket) => Pin::new(socket).poll_flush(context),
             Self::Tls(session) => session.with(|tls| tls.poll_flush(context)),
+            #[cfg(feature = "simulation")]
+            Self::Memory(pipe) => Pin::new(pipe).poll_flush(context),
         }
     }
 
@@ -159,6 +178,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Stream<S> {
         match self.get_mut() {
             Self::Plain(socket) => Pin::new(socket).poll_shutdown(context),
             Self::Tls(session) => session.with(|tls| tls.poll_shutdown(context)),
+            #[cfg(feature = "simulation")]
+            Self::Memory(pipe) => Pin::new(pipe).poll_shutdown(context),
         }
     }
 }

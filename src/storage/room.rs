@@ -16,7 +16,7 @@ use crate::types::probes::regressed;
 const FLOOR: u64 = 256 << 20;
 const FLOOR_SHARE: u64 = 20;
 /// Written at most between two looks.
-const CREDIT_MAX: u64 = 1 << 20;
+const CREDIT_MAX: u64 = if cfg!(feature = "simulation") { 256 } else { 1 << 20 };
 /// A copy leaves this share of its size free above the floor: at least the minimum, else no more than the floor again.
 const HEADROOM_SHARE: u64 = 8;
 const HEADROOM_MIN: u64 = 4 << 20;
@@ -73,6 +73,10 @@ impl Space {
     }
 
     pub(crate) fn of(dir: &Path) -> Option<Self> {
+        #[cfg(feature = "simulation")]
+        if let Some(machine) = crate::types::simulation::machine() {
+            return Some(Self { free: machine.free_bytes, total: 1 << 40 });
+        }
         let disk = rustix::fs::statvfs(dir).ok()?;
         Some(Self { free: disk.f_bavail * disk.f_frsize, total: disk.f_blocks * disk.f_frsize })
     }

@@ -7,6 +7,7 @@ mod agenda;
 mod backoff;
 mod epoch;
 mod file_lock;
+pub(crate) mod hashing;
 mod ids;
 pub(crate) mod java_double;
 pub(crate) mod listener;

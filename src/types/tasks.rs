@@ -28,6 +28,25 @@ pub(crate) fn boxed<F: Future + Send + 'static>(
     Box::pin(future)
 }
 
+/// Spawns a task on `runtime`.
+#[cfg(not(feature = "simulation"))]
+#[inline]
+pub(crate) fn spawn_on<T: Send + 'static>(
+    runtime: &tokio::runtime::Handle,
+    task: Pin<Box<dyn Future<Output = T> + Send>>,
+) -> JoinHandle<T> {
+    runtime.spawn(task)
+}
+
+/// Spawns a task in the group of the caller: the simulator runs no runtime.
+#[cfg(feature = "simulation")]
+pub(crate) fn spawn_on<T: Send + 'static>(
+    _runtime: &tokio::runtime::Handle,
+    task: Pin<Box<dyn Future<Output = T> + Send>>,
+) -> JoinHandle<T> {
+    spawn(task)
+}
+
 /// As [`boxed`], for a future that a runtime blocks on.
 #[inline]
 pub(crate) fn boxed_local<'a, F: Future + 'a>(
