@@ -178,6 +178,12 @@ alerts-test:
 api-test:
 	tests/api/run $(ARGS)
 
+# A node with 512 MiB under each form of overload. ARGS=fetches runs one. Needs Python and prlimit. BIN skips the build.
+.PHONY: memory-test
+memory-test:
+	$(if $(BIN),,cargo build --release --locked)
+	BIN='$(abspath $(or $(BIN),$(or $(CARGO_TARGET_DIR),target)/release/kontiki))' PYTHONPATH=tests/launcher python3 -uB tests/memory/scenario.py $(ARGS)
+
 # Every page of the web console in Chromium, against real clusters. Needs Node.js and chromium. BIN skips the build.
 .PHONY: console-test
 console-test:

@@ -140,7 +140,7 @@ fn front_ends(path: &str, text: &str) -> Findings {
 /// Decisions are functions of their arguments (ARCHITECTURE.md, INV-PURE-1).
 fn pure_layers(path: &str, text: &str) -> Findings {
     const PURE: &[&str] =
-        &["src/metadata/", "src/controller/", "src/coordinator/", "src/replication/"];
+        &["src/metadata/", "src/controller/", "src/coordinator/", "src/replication/", "src/model/"];
     const IMPURE: &[(&str, &str)] = &[
         ("tokio", "no runtime"),
         ("HashMap", "its iteration order differs from node to node; BTreeMap or OrdMap"),
