@@ -88,6 +88,10 @@ fn main() {
     match (text("WORKLOAD").as_deref(), number("SEED"), count) {
         (Some("mixed"), Some(seed), None) => mixed::tell(seed),
         (Some("mixed"), first, _) => mixed::seeds(first.unwrap_or(1), count.unwrap_or(MIXED_SEEDS)),
+        (None, None, None) => {
+            core(None);
+            mixed::seeds(1, MIXED_SEEDS);
+        }
         (None | Some("core"), ..) => core(count),
         (Some(other), ..) => exit_with(&format!("WORKLOAD={other}: expected core or mixed")),
     }
