@@ -54,13 +54,14 @@ upgrade-test:
 	cargo test --locked --test upgrade -- rolling:: --test-threads 1 --nocapture $(ARGS)
 
 # Whole clusters in one thread, in virtual time: N seeds from SEED on; SEED alone runs one and tells what happened.
+# WORKLOAD=mixed runs whole brokers against the reference model.
 SIM = nice cargo test --locked --config profile.dev.package.kontiki.opt-level=2 --features simulation --test sim
 sim:
 	SEED=$(SEED) N=$(if $(SEED),$(N),$(or $(N),20000)) $(SIM)
 
-# Known old bugs, put back one at a time: each must be found within N seeds.
+# Known old bugs, put back one at a time: each must be found within N seeds. DRILL names one.
 drill:
-	DRILL=1 N=$(N) $(SIM)
+	DRILL=$(or $(DRILL),1) N=$(N) $(SIM)
 
 # Disks that fail under three real processes: power loss, errors, full, read-only, hanging. Needs root, loop devices and
 # e2fsprogs; fails where this machine cannot do that.
