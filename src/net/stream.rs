@@ -75,6 +75,8 @@ impl Stream {
         match self {
             Self::Plain(socket) => is_closed(socket),
             Self::Tls(session) => session.with_socket(is_closed),
+            #[cfg(feature = "simulation")]
+            Self::Memory(_) => false,
         }
     }
 
