@@ -193,7 +193,8 @@ fn write_log_starts(dir: &LogDir, due: &mut Timetable, on_durable: &OnDurable) -
         return Ok(());
     }
     due.log_starts = now() + LOG_STARTS_INTERVAL;
-    if let Err(error) = dir.write_log_starts() {
+    // The producers of the segments that go are then only in the snapshot that follows them, which a roll does not sync.
+    if let Err(error) = sync_sealed(dir, moved.clone()).and_then(|()| dir.write_log_starts()) {
         let mut chores = dir.chores.work.lock();
         chores.log_starts = true;
         chores.moved_starts.extend(moved);

@@ -66,3 +66,12 @@ fn the_producers_of_deleted_records_survive_a_kill_and_a_truncation() {
     assert_eq!(ids(&log), [1]);
     assert!(!write(&log, 1), "a retry");
 }
+
+#[test]
+fn the_snapshot_after_expired_segments_is_synced_before_they_go() {
+    let disk = Disk::new(Durability::PageCache);
+    let log = disk.create("t", &TopicConfig::default());
+    assert!(write(&log, 1));
+    wait_until("retention has deleted the segment", || log.segment_bases() == [1]);
+    assert_eq!((snapshots(&disk), log.recovery_point()), (vec![1], 1));
+}
