@@ -237,3 +237,22 @@ fn an_added_replica_is_elected_uncleanly_once_the_original_counts_as_lost() {
         assert_eq!(world.partition(7, 0).is_moving(), elected.is_none());
     }
 }
+
+#[test]
+fn a_new_replica_does_not_stand_in_for_one_that_was_deleted_empty() {
+    let mut world = outage(&[1, 3], &[]);
+    for node in [1, 3] {
+        restart_with(&mut world, node, |request| request.previous_broker_epoch = BrokerEpoch::NONE);
+        let offline =
+            crate::metadata::OfflineImage { replicas: [id()].into(), ..Default::default() };
+        world.image.offline.insert(NodeId(node), offline.into());
+    }
+    restart_with(&mut world, 2, |_| {});
+    let partitions =
+        vec![crate::controller::Reassignment { partition: id(), replicas: Some(nodes(&[2])) }];
+    world.call(ControllerRequest::Reassign { partitions }).unwrap();
+    for node in [1, 3] {
+        report(&mut world, node, LogPosition { is_lost: true, ..log(&[], 0, 0) }, 0);
+    }
+    assert_eq!(report(&mut world, 2, log(&[], 0, 0), 600), -1);
+}
