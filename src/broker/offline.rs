@@ -126,8 +126,13 @@ impl Offline {
         let (present, unread) = self.directory_ids();
         let missing = broker.registration.directory_ids.iter().filter(|id| !present.contains(id));
         let empty = self.logs.empty_at_stop();
-        let missing = missing.filter(|id| !empty.dirs.contains(*id));
-        let directories = missing.count().saturating_sub(unread);
+        let (retired, lost): (Vec<&DirectoryId>, Vec<_>) =
+            missing.partition(|id| empty.dirs.contains(*id));
+        let directories = retired.len().saturating_sub(unread);
+        if directories > 0 {
+            tracing::warn!(directories, "log directories removed from log.dirs held no records");
+        }
+        let directories = lost.len().saturating_sub(unread);
         if directories > 0 {
             tracing::warn!(
                 directories,
