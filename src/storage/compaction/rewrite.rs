@@ -21,10 +21,10 @@ struct Output {
 }
 
 impl Output {
-    /// Adds a trace in place of the one before.
+    /// Adds a trace, in place of one that comes right before it.
     fn push_trace(&mut self, trace: &[u8]) {
-        if let Some(earlier) = self.trace.take() {
-            self.buffer.drain(earlier);
+        if let Some(earlier) = self.trace.take().filter(|it| it.end == self.buffer.len()) {
+            self.buffer.truncate(earlier.start);
         }
         self.trace = Some(self.buffer.len()..self.buffer.len() + trace.len());
         self.buffer.extend_from_slice(trace);

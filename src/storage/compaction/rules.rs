@@ -7,7 +7,8 @@
 //! of the log is shown in order, because some of this is known from those before it.
 //!
 //! A batch that loses a tombstone or marker keeps its delete horizon, and no other batch without one does. A follower
-//! that is sent such a *trace* knows that it may have missed something. Only the last trace of a log is needed.
+//! that is sent such a *trace* knows that it may have missed something. It must get the trace before any later record, because
+//! its next leader may have none; so only adjacent traces are merged.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -58,7 +59,7 @@ pub(super) enum Fate {
     Keep,
     Drop,
     Replace(Vec<u8>),
-    /// Only a trace is left of it, which a later trace makes unnecessary.
+    /// Only a trace is left of it, which a trace right after it makes unnecessary.
     Trace(Vec<u8>),
 }
 

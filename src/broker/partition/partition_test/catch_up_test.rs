@@ -379,3 +379,51 @@ async fn producer_state_crosses_a_real_stream_before_the_batches() {
     assert_eq!(follower().unwrap().log().producers(), leader.log().producers());
     assert_eq!(leader.log().producers().len(), 1);
 }
+
+#[test]
+fn a_follower_at_the_log_start_joins_only_with_the_producers() {
+    let [one, two, _] = cluster(&[1], false);
+    one.put(Some((7, 0)), "k", Some("v"));
+    one.trim(1);
+    let log = two.partition.log();
+    log.truncate_fully(1).unwrap();
+    log.flush_soon();
+    let deadline = time::now() + SOON;
+    while log.durable_start_offset() < 1 || log.flushed_offset() < 1 {
+        assert!(time::now() < deadline, "the empty log is never on disk");
+        std::thread::yield_now();
+    }
+    let to_two = stream(&one, &two);
+    assert_eq!(one.partition.pending_alter(), None);
+    to_two.catch_up();
+    assert!(one.partition.pending_alter().is_some());
+    assert_eq!(two.producer_ids(), [7]);
+}
+
+#[test]
+fn a_follower_cannot_pass_a_removed_tombstone_and_go_on_at_another_leader() {
+    let [one, two, three] = cluster(&[1], true);
+    one.put(None, "k", Some("old"));
+    follow(&one, &three);
+    apply(&[&one, &two, &three], &alone(1, 1));
+    one.put(None, "first of the epoch", Some("v"));
+    one.put(None, "k", None);
+    let kept = one.put(None, "kept", Some("v"));
+    one.put(None, "other", None);
+    one.put(None, "last", Some("v"));
+    follow(&one, &two);
+    one.compact();
+
+    // One batch at a time, until it is past the first tombstone or has started again.
+    let slot = stream(&one, &three).slot;
+    while (1..=kept).contains(&three.partition.log().end_offset()) {
+        let read = one.partition.read_for_follower(three.id, slot, 1).unwrap().unwrap();
+        let mut batches = Vec::new();
+        read.slice.read_into(&mut batches).unwrap();
+        let (from, high_watermark) = (read.fetch_offset, read.high_watermark);
+        drop(three.partition.append_from_leader(slot, from, &batches, high_watermark, 0));
+    }
+    apply(&[&two, &three], &alone(2, 2));
+    follow(&two, &three);
+    assert_eq!(three.offsets(), two.offsets());
+}
