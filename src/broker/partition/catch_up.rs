@@ -123,8 +123,10 @@ impl Partition {
         if acks.join_sync == JoinSync::Later && end_offset >= high_watermark {
             acks.join_sync = JoinSync::Until(end_offset);
         }
-        if matches!(acks.join_sync, JoinSync::Until(end) if self.log.flushed_offset() < end) {
-            self.log.flush_soon();
+        match acks.join_sync {
+            JoinSync::Until(end) if self.log.flushed_offset() < end => self.log.flush_soon(),
+            JoinSync::Until(_) => state.mark_ack(),
+            JoinSync::Later | JoinSync::Done => {}
         }
     }
 
@@ -135,6 +137,10 @@ impl Partition {
             match acks.join_sync {
                 JoinSync::Done => {}
                 JoinSync::Until(end) if flushed >= end => acks.join_sync = JoinSync::Done,
+                // The producers of the deleted records come with the first push, and it must not join without them.
+                JoinSync::Later if flushed == self.log.start_offset() => {
+                    return (flushed - 1).max(0);
+                }
                 JoinSync::Later | JoinSync::Until(_) => return flushed,
             }
         }
