@@ -29,7 +29,7 @@ async fn a_level_1_directory_opens_whole_before_and_after_finalizing() -> Result
     golden.stop().await;
     assert_eq!(identity_version(&golden), 6, "a level-1 binary must refuse the directory");
     golden.start().await;
-    assert_eq!(New.json(&golden.address, "cluster upgrade status")["level"], 5);
+    assert_eq!(New.json(&golden.address, "cluster upgrade status")["level"], 6);
     seed::check(client).await?;
 
     // Consumers get past the open transaction only if the coordinator still knows it and aborts it.

@@ -55,7 +55,9 @@ async fn update_features_finalizes_only_on_a_valid_upgrade() {
     assert_eq!(update(address, &[upgrade], true), ErrorCode::None);
     assert_eq!(update(address, &[upgrade, ("no.such", 1, UPGRADE)], false), invalid);
     assert_eq!(update(address, &[upgrade, upgrade], false), ErrorCode::InvalidRequest);
-    for (level, upgrade_type) in [(2, DOWNGRADE), (0, DOWNGRADE), (6, UPGRADE), (2, 0)] {
+    for (level, upgrade_type) in
+        [(2, DOWNGRADE), (0, DOWNGRADE), (FORMAT_LEVEL_MAX + 1, UPGRADE), (2, 0)]
+    {
         assert_eq!(update(address, &[(FEATURE, level, upgrade_type)], false), invalid);
     }
     assert_eq!(finalized_level(address), 1);
