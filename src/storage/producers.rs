@@ -196,8 +196,12 @@ impl Producers {
     /// Forgets the producers that `snapshot`, of the same offset, lacks, unless it is of another log.
     pub(super) fn expire_all_but(&mut self, snapshot: &Self) {
         if self.disagreement(snapshot, 0).is_none() {
-            self.expire_if(|id, _| !snapshot.contains(id));
+            self.expire_unless(|id| snapshot.contains(id));
         }
+    }
+
+    pub(super) fn expire_unless(&mut self, is_live: impl Fn(ProducerId) -> bool) {
+        self.expire_if(|id, _| !is_live(id));
     }
 
     fn expire_if(&mut self, is_expired: impl Fn(ProducerId, &Producer) -> bool) {

@@ -62,9 +62,12 @@ impl Push for LogStart {
 impl Push for LiveProducers {
     fn apply(self, partition: &Partition, slot: u32) -> Result<Option<Sealed>, NextStep> {
         let ages = ProducerAges::new(self.end_offset, &self.idle_ms);
-        if let Some(acks) = partition.state.lock().acks.as_mut().filter(|acks| acks.slot == slot) {
-            acks.ages = Some(Box::new(ages));
-        }
+        partition.update(|state, _, _| {
+            if let Some(acks) = state.acks.as_mut().filter(|acks| acks.slot == slot) {
+                partition.log.expire_producers_by(&ages);
+                acks.ages = Some(Box::new(ages));
+            }
+        });
         Ok(None)
     }
 }

@@ -21,6 +21,9 @@ impl PartitionLog {
             return Ok(None);
         }
         self.write_epochs_if_changed()?;
+        if writer.is_snapshot_outdated && !self.is_damaged() {
+            self.rewrite_snapshot(&mut writer)?;
+        }
         let segments = self.segments.load_full();
         let Some(active) = segments.last().filter(|_| writer.changed) else {
             return Ok(None);

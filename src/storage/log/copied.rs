@@ -111,6 +111,16 @@ impl PartitionLog {
         Ok(())
     }
 
+    /// Forgets the producers that the leader does not have. A replay after a crash may have brought them back.
+    pub(crate) fn expire_producers_by(&self, ages: &ProducerAges) {
+        if regressed!(RefreshCopiedProducers) {
+            return;
+        }
+        let mut writer = self.writer.lock();
+        writer.producers.expire_unless(|id| ages.seen_ms.contains_key(&id));
+        self.snapshot_if_expired(&mut writer);
+    }
+
     /// After old batches were written: backdates their producers, and forgets those that have expired.
     pub(super) fn backdate_producers(
         &self,
@@ -136,6 +146,7 @@ impl PartitionLog {
     /// Has the housekeeper write a snapshot if producers have expired. A replay would bring them back.
     pub(super) fn snapshot_if_expired(&self, writer: &mut Writer) {
         if writer.producers.take_has_expired() {
+            writer.is_snapshot_outdated = true;
             let due = now() + SNAPSHOT_DELAY;
             self.dir().chores.add(|chores| chores.snapshots.bring_forward(&self.name, due));
         }
@@ -145,6 +156,10 @@ impl PartitionLog {
     pub(in super::super) fn write_present_snapshot(&self) -> Result<(), AppendError> {
         let mut writer = self.writer.lock();
         self.check_writable(&writer)?;
+        Ok(self.rewrite_snapshot(&mut writer)?)
+    }
+
+    pub(super) fn rewrite_snapshot(&self, writer: &mut Writer) -> Result<()> {
         let Some(active_base) = self.segments.load().last().map(|active| active.base_offset) else {
             return Ok(());
         };
@@ -154,13 +169,13 @@ impl PartitionLog {
         let durable = if is_rewritten { Durable::Now } else { Durable::Later };
         let mut store = || -> Result<()> {
             let content = writer.producers.encode();
-            self.replace_last_snapshot(&mut writer, &content, durable)?;
+            self.replace_last_snapshot(writer, &content, durable)?;
             let outdated =
                 writer.snapshots.extract_if(.., |it| (active_base + 1..end).contains(it));
             let outdated: Vec<Offset> = outdated.collect();
             outdated.into_iter().try_for_each(|it| fs::remove_if_exists(&self.snapshot_path(it)))
         };
-        Ok(store().map_err(|error| self.on_write_failed(error))?)
+        store().map_err(|error| self.on_write_failed(error))
     }
 
     /// Writes the snapshot at the end offset, whether or not there is one, and has the manifest list it.
@@ -175,7 +190,7 @@ impl PartitionLog {
         if writer.snapshots.last() != Some(&end) {
             writer.snapshots.push(end);
         }
-        writer.changed = true;
+        (writer.changed, writer.is_snapshot_outdated) = (true, false);
         {
             let checksums = &mut self.entry_state.lock().snapshots;
             checksums.retain(|known, _| writer.snapshots.binary_search(known).is_ok());

@@ -117,6 +117,8 @@ struct Writer {
     verifications: Verifications,
     /// Offsets of the producer snapshots on disk, ascending.
     snapshots: Vec<Offset>,
+    /// Producers have expired since the last snapshot.
+    is_snapshot_outdated: bool,
     /// Something was written since the log was opened, or recovered: closing has work to do.
     changed: bool,
     /// Deleted, or shut down.
@@ -131,6 +133,7 @@ impl Default for Writer {
             producers: Producers::default(),
             verifications: Verifications::default(),
             snapshots: Vec::new(),
+            is_snapshot_outdated: false,
             changed: false,
             closed: false,
             retention_slack: u64::MAX,
@@ -372,6 +375,7 @@ impl PartitionLog {
             let content = writer.producers.encode();
             fs::replace(&self.snapshot_path(offset), &content, Durable::Later)?;
             writer.snapshots.push(offset);
+            writer.is_snapshot_outdated = false;
             let checksums = &mut self.entry_state.lock().snapshots;
             checksums.retain(|known, _| writer.snapshots.binary_search(known).is_ok());
             checksums.insert(offset, snapshot_crc(&content));

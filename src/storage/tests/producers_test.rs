@@ -75,3 +75,15 @@ fn the_snapshot_after_expired_segments_is_synced_before_they_go() {
     wait_until("retention has deleted the segment", || log.segment_bases() == [1]);
     assert_eq!((snapshots(&disk), log.recovery_point()), (vec![1], 1));
 }
+
+#[test]
+fn a_clean_stop_right_after_an_expiry_brings_no_producer_back() {
+    let mut disk = Disk::new(Durability::Fsync);
+    assert!(write(&create(&disk, "t"), 1));
+    disk.shut_down();
+    let log = disk.open().remove(0);
+    disk.dirs().set_producer_expiration(0);
+    wait_until("it has expired", || log.try_count_producers() == Some(0));
+    disk.shut_down();
+    assert_eq!(ids(&disk.open().remove(0)), [0; 0]);
+}
