@@ -70,6 +70,7 @@ SUITES = [
     Suite("drill", "make drill", CARGO),
     # The simulator also demands that every rare path was taken, and some occur once in a few thousand seeds.
     Suite("sim", 'make sim SEED="$(date +%s)0000" N=20000', CARGO),
+    Suite("sim-mixed", 'make sim WORKLOAD=mixed SEED="$(date +%s)0000" N=2000', CARGO),
 ]
 
 if __name__ == "__main__":

@@ -168,6 +168,7 @@ impl PartitionLog {
             self.dir().room.take(&self.dir().path, bytes.len() as u64, room::Writer::Client)?;
             self.write(&mut writer, bytes, &self.config.load(), wall_ms())?;
             self.backdate_producers(&mut writer, bytes, &age_ms);
+            self.end_backdating(&mut writer);
         }
         drop(writer);
         Ok(Appended {
@@ -231,6 +232,9 @@ impl PartitionLog {
             self.backdate_producers(&mut writer, bytes, &|header, now_ms| {
                 ages.idle_ms(header, now_ms)
             });
+            if end_offset >= ages.end_offset() {
+                self.end_backdating(&mut writer);
+            }
         }
         written.map(|()| end_offset)
     }

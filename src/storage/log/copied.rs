@@ -143,6 +143,14 @@ impl PartitionLog {
         self.snapshot_if_expired(writer);
     }
 
+    /// When no more old batches are known to come, so that a crash from now on brings none of their producers back.
+    pub(super) fn end_backdating(&self, writer: &mut Writer) {
+        if writer.is_snapshot_outdated {
+            // The batches are written all the same, and the housekeeper tries again.
+            let _ = self.rewrite_snapshot(writer);
+        }
+    }
+
     /// Has the housekeeper write a snapshot if producers have expired. A replay would bring them back.
     pub(super) fn snapshot_if_expired(&self, writer: &mut Writer) {
         if writer.producers.take_has_expired() {
@@ -156,7 +164,10 @@ impl PartitionLog {
     pub(in super::super) fn write_present_snapshot(&self) -> Result<(), AppendError> {
         let mut writer = self.writer.lock();
         self.check_writable(&writer)?;
-        Ok(self.rewrite_snapshot(&mut writer)?)
+        if writer.is_snapshot_outdated {
+            self.rewrite_snapshot(&mut writer)?;
+        }
+        Ok(())
     }
 
     pub(super) fn rewrite_snapshot(&self, writer: &mut Writer) -> Result<()> {

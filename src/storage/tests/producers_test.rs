@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use super::test_support::{Disk, append, wait_until};
+use super::test_support::{Disk, append, read_all, wait_until};
 use crate::metadata::config::{Durability, TopicConfig};
 use crate::record::{BatchBuilder, Compression};
-use crate::storage::PartitionLog;
+use crate::storage::{PartitionLog, ProducerAges};
 
 fn write(log: &PartitionLog, producer_id: i64) -> bool {
     let mut builder = BatchBuilder::new(Compression::None);
@@ -86,4 +86,16 @@ fn a_clean_stop_right_after_an_expiry_brings_no_producer_back() {
     wait_until("it has expired", || log.try_count_producers() == Some(0));
     disk.shut_down();
     assert_eq!(ids(&disk.open().remove(0)), [0; 0]);
+}
+
+#[test]
+fn a_kill_right_after_a_copy_brings_no_expired_producer_back() {
+    let leaders = Disk::new(Durability::Fsync);
+    let leader = create(&leaders, "t");
+    assert!(write(&leader, 1) && write(&leader, 2));
+    let mut disk = Disk::new(Durability::Fsync);
+    let ages = ProducerAges::new(2, &[(2, 0)]);
+    create(&disk, "t").append_copied(&read_all(&leader, 0), Some(&ages)).unwrap();
+    disk.crash();
+    assert_eq!(ids(&disk.open().remove(0)), [2]);
 }
