@@ -218,6 +218,7 @@ impl Reconciler {
     fn create(&mut self, held: &[Held<'_>], image: &MetadataImage) {
         let was_assigned = self.followed.brokers.is_empty();
         let (mut created, mut missing, mut deleted) = (Vec::new(), 0, Vec::new());
+        let generation = self.logs.deleted().generation();
         // Partitions of a topic come one after the other, and share its config.
         let mut last = None;
         for (id, state) in held {
@@ -273,7 +274,11 @@ impl Reconciler {
                  repairs them, or until `kontiki partition recover`"
             );
         }
-        if !created.is_empty() {
+        if let Some((_, partition)) = created.last() {
+            if self.logs.deleted().generation() != generation {
+                // An empty replica that moves back joins the ISR at once. After a crash it must not count as deleted.
+                self.logs.deleted().write_now(partition.log());
+            }
             self.registry.update(|partitions| partitions.extend(created));
         }
     }

@@ -59,7 +59,7 @@ impl DeletedList {
     }
 }
 
-/// Shared by the log directories of a broker. No method but [`DeletedReplicas::write_to`] waits for a disk.
+/// Shared by the log directories of a broker. Only the methods that write wait for a disk.
 #[derive(Default)]
 pub(crate) struct DeletedReplicas {
     list: Mutex<DeletedList>,
@@ -133,6 +133,18 @@ impl DeletedReplicas {
             list.generation += 1;
             drop(list);
             self.write_soon();
+        }
+    }
+
+    /// Grows with each change.
+    pub(crate) fn generation(&self) -> u64 {
+        self.list.lock().generation
+    }
+
+    /// Writes the list beside `log`, unless that directory hangs. The housekeepers write it too, and report a failure.
+    pub(crate) fn write_now(&self, log: &PartitionLog) {
+        if log.blocked_for().is_zero() {
+            let _ = self.write_to(&log.dir());
         }
     }
 
