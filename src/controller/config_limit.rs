@@ -2,7 +2,7 @@
 //!
 //! Security metadata has bounds of its own. Internal topics, and changes that make nothing larger, are never refused.
 
-use super::{Decision, Refusal};
+use super::Refusal;
 use crate::metadata::{InternalTopic, MetadataImage, MetadataRecord, partition_limit};
 use crate::protocol::ErrorCode;
 use crate::types::ConfigResource;
@@ -74,13 +74,11 @@ pub(super) fn check(image: &MetadataImage, records: &[MetadataRecord]) -> Result
     Err(Refusal::new(ErrorCode::PolicyViolation, message))
 }
 
-pub(super) fn checked(image: &MetadataImage, decision: Decision) -> Result<Decision, Refusal> {
-    check(image, &decision.records).map(|()| decision)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::controller::test_support::{World, creatable};
+    use crate::controller::{ControllerRequest, CreatableTopic};
     use crate::metadata::test_support::{apply, image_with_topic};
 
     fn set(resource: ConfigResource, size: Option<usize>) -> [MetadataRecord; 1] {
@@ -88,13 +86,33 @@ mod tests {
         [MetadataRecord::Config { resource, key: "key".to_owned(), value }]
     }
 
-    #[test]
-    fn configs_above_the_bound_can_only_shrink() {
-        let group = |name: &str| ConfigResource::Group(name.into());
-        let mut image = image_with_topic("t", 1);
+    fn group(name: &str) -> ConfigResource {
+        ConfigResource::Group(name.into())
+    }
+
+    fn lower_the_bound(image: &mut MetadataImage) {
         let mut broker = image.brokers.values().next().unwrap().as_ref().clone();
         partition_limit::advertise(&mut broker.registration.features, 10);
         image.brokers.insert(broker.registration.node_id, broker.into());
+    }
+
+    #[test]
+    fn a_dry_run_of_a_creation_is_refused_like_the_creation() {
+        let mut world = World::new(1);
+        lower_the_bound(&mut world.image);
+        apply(&mut world.image, set(group("a"), Some(SIZE_MIN)).into());
+        for validate_only in [true, false] {
+            let configs = vec![("retention.ms".to_owned(), Some("1".to_owned()))];
+            let topics = vec![CreatableTopic { configs, ..creatable("t", 1) }];
+            let request = ControllerRequest::CreateTopics { topics, validate_only };
+            assert_eq!(world.refused(request), ErrorCode::PolicyViolation);
+        }
+    }
+
+    #[test]
+    fn configs_above_the_bound_can_only_shrink() {
+        let mut image = image_with_topic("t", 1);
+        lower_the_bound(&mut image);
         assert_eq!(check(&image, &set(group("a"), Some(SIZE_MIN / 2))), Ok(()));
         apply(&mut image, set(group("a"), Some(SIZE_MIN)).into());
 

@@ -222,7 +222,7 @@ fn decide_call(
             producer_ids::allocate(image, context.now_ms, *node_id, *broker_epoch)
         }
         ControllerRequest::CreateTopics { topics, validate_only } => {
-            config_limit::checked(image, topics::create(image, context, topics, *validate_only))
+            topics::create(image, context, topics, *validate_only)
         }
         ControllerRequest::CreatePartitions { topics, validate_only } => {
             Ok(create_partitions::create(image, context, topics, *validate_only))

@@ -31,12 +31,14 @@ pub(super) fn create(
     context: &DecisionContext<'_>,
     topics: &[CreatableTopic],
     validate_only: bool,
-) -> Decision {
+) -> Result<Decision, Refusal> {
     let mut random = Seeded(context.seed);
     let mut creation = Creation::new(image, context, topics);
     let results = topics.iter().map(|topic| creation.topic(topic, random.number())).collect();
+    super::config_limit::check(image, &creation.records)?;
     let records = if validate_only { Vec::new() } else { creation.records };
-    Decision { records, reply: Ok(ControllerReply::CreateTopics { results, index: image.index }) }
+    let reply = Ok(ControllerReply::CreateTopics { results, index: image.index });
+    Ok(Decision { records, reply })
 }
 
 /// Refuses, with a retriable error, topics whose default replication factor would be higher once the `starting` brokers
