@@ -34,6 +34,18 @@ fn is_kept(image: &MetadataImage, topic: &str) -> bool {
     image.configs.get(&ConfigResource::kept_throttles()).is_some_and(|it| it.contains_key(topic))
 }
 
+/// Whether a throttle list of its topic names the partition.
+pub(super) fn is_listed(image: &MetadataImage, id: TopicIdPartition) -> bool {
+    let configs = image.topic_by_id(id.topic_id).and_then(|it| image.topic_configs(&it.name));
+    let lists = THROTTLED_REPLICAS.into_iter().filter_map(|key| configs?.get(key));
+    lists.flat_map(|list| list_items(list)).any(|item| partition_of(item) == Some(id.partition))
+}
+
+/// An item of a throttle list is `PARTITION:BROKER`.
+fn partition_of(item: &str) -> Option<i32> {
+    item.split_once(':')?.0.parse().ok()
+}
+
 /// What follows from `records`, which were decided on `image` when somebody `asked` for these moves.
 pub(super) fn cleared(
     image: &MetadataImage,
@@ -77,10 +89,8 @@ pub(super) fn released(image: &MetadataImage, ids: &[TopicIdPartition]) -> Vec<M
         let Some(configs) = configs else { continue };
         for key in THROTTLED_REPLICAS {
             let Some(list) = configs.get(key) else { continue };
-            let is_over = |item: &str| {
-                let partition = item.split_once(':').and_then(|(p, _)| p.parse().ok());
-                partition.is_some_and(|partition: i32| partitions.contains(&partition))
-            };
+            let is_over =
+                |item: &str| partition_of(item).is_some_and(|it| partitions.contains(&it));
             let stays =
                 list_items(list).filter(|item| !is_over(item)).collect::<Vec<_>>().join(",");
             if stays != *list {

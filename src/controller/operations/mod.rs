@@ -21,9 +21,9 @@ pub use self::request::{
 
 use self::draft::Draft;
 use super::request::refuse;
-use super::{ControllerReply, Decision, Refusal, drain};
+use super::{ControllerReply, Decision, Refusal, drain, throttles};
 use crate::metadata::operations::{
-    Operation, OperationGoal, OperationRecord, OperationState, total_bytes,
+    Operation, OperationGoal, OperationRecord, OperationState, PlannedMove, total_bytes,
 };
 use crate::metadata::{InternalTopic, MetadataImage, MetadataRecord, RegisterBrokerRecord};
 use crate::protocol::ErrorCode;
@@ -43,9 +43,7 @@ pub(super) fn decide(
         }
         OperationRequest::Cancel { id, .. } => advance::cancel(&mut draft, running(image, *id)?)?,
         OperationRequest::SetThrottle { id, throttle, .. } => {
-            let operation = Operation { throttle: checked(*throttle)?, ..running(image, *id)? };
-            draft.throttle(&operation.active, operation.throttle)?;
-            draft.note(OperationRecord::State(operation))?;
+            set_throttle(&mut draft, *id, checked(*throttle)?)?;
         }
         OperationRequest::SetBalancer { balancer, .. } => {
             checked(balancer.and_then(|it| it.throttle))?;
@@ -116,6 +114,31 @@ fn start(draft: &mut Draft, principal: &str, new: &NewOperation) -> Result<Opera
     }))?;
     plan.id = Some(id);
     Ok(plan)
+}
+
+/// Reaches every move that has the operation's throttle: also one that has replaced a move of its plan, and one that goes
+/// on after a cancel.
+fn set_throttle(draft: &mut Draft, id: u64, throttle: Option<u64>) -> Result<(), Refusal> {
+    let image = draft.image.clone();
+    let is_copying = |planned: &PlannedMove| {
+        image.partition(planned.partition).is_some_and(|it| !it.adding.is_empty())
+    };
+    let has_moves = |it: &Operation| it.id == id && it.active.iter().any(is_copying);
+    let operation = match image.operations().into_iter().find(has_moves) {
+        Some(operation) => operation,
+        None => running(&image, id)?,
+    };
+    let is_current = image.running_operation().is_none_or(|it| it.id == id);
+    let mut moves = if is_current { image.operation_plan() } else { Vec::new() };
+    moves.truncate(moves.len().saturating_sub(operation.moves_queued));
+    moves.retain(|it| is_copying(it) && throttles::is_listed(&image, it.partition));
+    moves.extend(operation.active.iter().cloned());
+    draft.throttle(&moves, throttle)?;
+    // The record of an ended operation would also end the running one.
+    if is_current {
+        draft.note(OperationRecord::State(Operation { throttle, ..operation }))?;
+    }
+    Ok(())
 }
 
 /// The rate becomes a broker config, which is a signed number.

@@ -11,7 +11,7 @@ use crate::metadata::operations::{OPERATIONS_LEVEL, Operation, OperationGoal, Op
 use crate::metadata::test_support::{nodes, uuid};
 use crate::metadata::{FORMAT_FEATURE, MetadataImage, supported_features};
 use crate::protocol::ErrorCode;
-use crate::types::{BrokerEpoch, NodeId, TopicIdPartition};
+use crate::types::{BrokerEpoch, ConfigResource, NodeId, TopicIdPartition};
 
 fn world(brokers: i32, replicas: &[&[i32]]) -> World {
     let mut world = World::new(brokers);
@@ -56,22 +56,19 @@ impl World {
         self.image.operations().remove(0)
     }
 
-    /// Leaders report that all new replicas are in sync.
+    /// Leaders report that the new replicas on active brokers are in sync.
     fn catch_up(&mut self) {
         for (partition, state) in (0..).zip(self.image.topic("a").unwrap().partitions.clone()) {
-            if state.adding.is_empty() {
+            let is_joining = |it: &&NodeId| self.image.is_active(**it) && !state.isr.contains(it);
+            let joining: Vec<_> = state.adding.iter().filter(is_joining).copied().collect();
+            if joining.is_empty() {
                 continue;
             }
             let proposal = AlterPartition {
                 partition: id(partition),
                 leader_epoch: state.leader_epoch,
                 partition_epoch: state.partition_epoch,
-                isr: state
-                    .isr
-                    .iter()
-                    .chain(&state.adding)
-                    .map(|it| (*it, BrokerEpoch::NONE))
-                    .collect(),
+                isr: state.isr.iter().chain(&joining).map(|it| (*it, BrokerEpoch::NONE)).collect(),
                 recovered: true,
             };
             let request = AlterPartitionRequest {
@@ -220,35 +217,11 @@ impl World {
         );
     }
 
-    /// The new replicas on active brokers join the ISR of the first partition.
-    fn catch_up_live(&mut self) {
-        let state = self.partition(1, 0).clone();
-        let joining =
-            state.adding.iter().filter(|it| self.image.is_active(**it) && !state.isr.contains(it));
-        let isr: Vec<_> =
-            state.isr.iter().chain(joining).map(|it| (*it, BrokerEpoch::NONE)).collect();
-        let (leader_epoch, partition_epoch) = (state.leader_epoch, state.partition_epoch);
-        let proposal = AlterPartition {
-            partition: id(0),
-            leader_epoch,
-            partition_epoch,
-            isr,
-            recovered: true,
-        };
-        let request = AlterPartitionRequest {
-            node_id: state.leader,
-            broker_epoch: self.epoch(state.leader.0),
-            sequence: self.image.index,
-            partitions: vec![proposal],
-        };
-        self.call(ControllerRequest::AlterPartition(request)).unwrap();
-    }
-
     /// Runs the operation to its end, and returns the sorted replicas of the first partition.
     fn finish(&mut self) -> Vec<i32> {
         for _ in 0..5 {
             self.advance(&[], &[]);
-            self.catch_up_live();
+            self.catch_up();
         }
         let state = self.partition(1, 0);
         assert_eq!(self.image.operations()[0].state, OperationState::Done, "{state:?}");
@@ -266,7 +239,7 @@ fn with_doomed_move() -> World {
     world.fence(5);
     world.decommission(4, Some(100));
     world.advance(&[], &[]);
-    world.catch_up_live();
+    world.catch_up();
     world.operate(OperationRequest::Cancel { id: 1, validate_only: false }).unwrap();
     assert!(world.partition(1, 0).is_moving());
     world
@@ -276,6 +249,66 @@ fn with_doomed_move() -> World {
 fn a_cancel_lists_the_moves_that_go_on() {
     let cancelled = with_doomed_move().image.operations().remove(0);
     assert_eq!((cancelled.state, cancelled.active.len()), (OperationState::Cancelled, 1));
+}
+
+impl World {
+    fn set_throttle(&mut self, id: u64, throttle: Option<u64>) -> Result<(), Refusal> {
+        self.operate(OperationRequest::SetThrottle { id, throttle, validate_only: false }).map(drop)
+    }
+
+    fn rate(&self, broker: i32) -> Option<&str> {
+        let configs = self.image.configs.get(&ConfigResource::Broker(NodeId(broker)))?;
+        configs.get("leader.replication.throttled.rate").map(String::as_str)
+    }
+}
+
+#[test]
+fn a_new_throttle_reaches_the_move_that_has_replaced_one_of_the_operation() {
+    let mut world = world(4, &[&[1], &[2]]);
+    let new = NewOperation {
+        goal: OperationGoal::Reassignment,
+        assignments: vec![(id(0), nodes(&[3])), (id(1), nodes(&[3]))],
+        usage: DiskUsage::default(),
+        throttle: Some(100),
+        validate_only: false,
+    };
+    world.operate(OperationRequest::Start(new)).unwrap();
+    world.advance(&[], &[]);
+    world.reassign(0, &[4]);
+    assert_eq!(world.advance(&[], &[]).active.len(), 1);
+    world.set_throttle(1, Some(7)).unwrap();
+    assert_eq!([1, 2].map(|it| world.rate(it)), [Some("7"); 2]);
+    world.set_throttle(1, None).unwrap();
+    assert_eq!([1, 2, 3, 4].map(|it| world.rate(it)), [None; 4]);
+}
+
+#[test]
+fn a_move_that_goes_on_after_a_cancel_takes_a_new_throttle() {
+    let mut world = world(5, &[&[1, 4, 5]]);
+    world.fence(4);
+    world.fence(5);
+    let new = NewOperation {
+        goal: OperationGoal::Reassignment,
+        assignments: vec![(id(0), nodes(&[1, 2, 3]))],
+        usage: DiskUsage::default(),
+        throttle: Some(100),
+        validate_only: false,
+    };
+    world.operate(OperationRequest::Start(new)).unwrap();
+    world.advance(&[], &[]);
+    world.fence(3);
+    world.catch_up();
+    world.operate(OperationRequest::Cancel { id: 1, validate_only: false }).unwrap();
+    world.set_throttle(1, Some(7)).unwrap();
+    assert_eq!((world.rate(1), world.image.operations()[0].throttle), (Some("7"), Some(7)));
+
+    world.decommission(4, None);
+    world.set_throttle(1, None).unwrap();
+    assert_eq!(world.rate(1), None);
+    assert_eq!(world.image.running_operation().unwrap().id, 2);
+    world.unfence(3).unwrap();
+    world.catch_up();
+    assert_eq!(world.set_throttle(1, None).unwrap_err().message, "operation 1 has ended");
 }
 
 #[test]
@@ -329,7 +362,7 @@ fn a_needed_copy_on_a_leaving_broker_stays_until_it_is_replaced() {
     let mut world = world(5, &[&[1]]);
     world.reassign(0, &[4, 5]);
     world.fence(5);
-    world.catch_up_live();
+    world.catch_up();
     world.fence(1);
     world.start(OperationGoal::Decommission { brokers: nodes(&[4, 5]) }, None).unwrap();
     world.advance(&[], &[]);
