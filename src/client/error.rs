@@ -97,6 +97,11 @@ impl Error {
         )
     }
 
+    /// A cluster without an authorizer, or at an old format level, has no ACLs or quotas.
+    pub(crate) fn lacks_security(&self) -> bool {
+        matches!(self.code(), Some(ErrorCode::SecurityDisabled | ErrorCode::UnsupportedVersion))
+    }
+
     /// Nobody answered, rather than somebody saying no.
     pub fn is_unreachable(&self) -> bool {
         match self {

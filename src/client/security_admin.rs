@@ -1,5 +1,7 @@
 //! Managing ACLs, SCRAM users, quotas and delegation tokens over the native protocol.
 
+use std::collections::BTreeSet;
+
 use super::admin::{only, unexpected};
 use super::{Admin, Error};
 use crate::controller::{
@@ -7,9 +9,10 @@ use crate::controller::{
     SecurityRequest, UserChange,
 };
 use crate::metadata::security::{
-    AclBinding, AclFilter, DelegationToken, QuotaEntity, QuotaValues, ScramUser, SecretBytes,
+    AclBinding, AclFilter, DelegationToken, PatternType, QuotaEntity, QuotaValues, ResourceType,
+    ScramUser, SecretBytes,
 };
-use crate::types::{NodeId, TimestampMs};
+use crate::types::{NodeId, TimestampMs, random};
 
 /// Sends a request and unwraps the reply that belongs to it.
 macro_rules! ask {
@@ -41,6 +44,26 @@ impl Admin {
     /// The matching ACLs, sorted by resource.
     pub async fn describe_acls(&self, filter: AclFilter) -> Result<Vec<AclBinding>, Error> {
         ask!(self, SecurityRequest::DescribeAcls(filter), Acls)
+    }
+
+    /// Whether there is a topic name that this user may not describe, so that metadata may omit topics. A user that may not
+    /// read the ACLs cannot rule it out.
+    pub(crate) async fn may_hide_topics(&self) -> Result<bool, Error> {
+        let of_topics = AclFilter { resource_type: Some(ResourceType::Topic), ..AclFilter::ANY };
+        let acls = match self.describe_acls(of_topics).await {
+            Err(error) if error.is_access_denied() => return Ok(true),
+            Err(error) if error.lacks_security() => Vec::new(),
+            acls => acls?,
+        };
+        // Names that match the same ACLs get the same answer, so one of each kind is enough.
+        let unused = format!("{:x}", random::seed());
+        let mut names = BTreeSet::from([unused.clone()]);
+        for AclBinding { resource_name, pattern_type, .. } in acls {
+            let suffix = if pattern_type == PatternType::Prefixed { &unused } else { "" };
+            names.insert(resource_name + suffix);
+        }
+        names.remove(AclBinding::WILDCARD);
+        Ok(self.cluster.fetch(Some(Vec::from_iter(names))).await?.has_denial())
     }
 
     /// All ACLs, asked of one broker if its address is known.

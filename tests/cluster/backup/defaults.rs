@@ -66,19 +66,26 @@ async fn a_restore_changes_no_config_of_the_topics_in_the_target() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_spares_topics_that_its_user_cannot_see() {
     let (site, source) = (Site::new(), Server::start(&[]).await);
-    let open = [AUTHORIZER[0], ("allow.everyone.if.no.acl.found", "true")];
-    let target = Server::start(&open).await;
     source.create(topic("clicks")).await;
     site.ok(&source, "broker config --set log.retention.ms=1000");
     site.ok(&source, "backup create b");
-    target.create(topic("ledger")).await;
-    site.ok(&target, "acl add --user ANONYMOUS --operation all --topic clicks");
-    site.ok(&target, "acl add --user alice --operation all --topic *");
-    assert!(target.topics().await.is_empty());
+    for acls in [
+        ["ANONYMOUS --operation all --topic clicks", "alice --operation all --topic *"],
+        ["ANONYMOUS --operation all --topic *", "ANONYMOUS --deny --operation all --topic ledger"],
+        ["ANONYMOUS --operation all --topic clicks", "alice --operation all --topic-prefix le"],
+    ] {
+        let target =
+            Server::start(&[AUTHORIZER[0], ("allow.everyone.if.no.acl.found", "true")]).await;
+        target.create(topic("ledger")).await;
+        for acl in acls {
+            site.ok(&target, &format!("acl add --user {acl}"));
+        }
+        assert!(target.topics().await.is_empty());
 
-    let report = site.ok(&target, "restore b");
-    assert_warns(&report, &["log.retention.ms is not restored", "may not describe"]);
-    assert_eq!(own(&target.client, "clicks").await, json!({"retention.ms": "1000"}));
+        let report = site.ok(&target, "restore b");
+        assert_warns(&report, &["log.retention.ms is not restored", "may not describe"]);
+        assert_eq!(own(&target.client, "clicks").await, json!({"retention.ms": "1000"}));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -15,7 +15,7 @@ use crate::metadata::InternalTopic;
 use crate::metadata::config::{ConfigDef, MIN_ISR, MinIsr, list_items, topic_defs, validate_topic};
 use crate::protocol::native::{ConfigView, TopicView};
 use crate::types::probes::regressed;
-use crate::types::{ConfigResource, NodeId, random};
+use crate::types::{ConfigResource, NodeId};
 
 pub(super) const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
 const MIN_LAG: &str = "min.compaction.lag.ms";
@@ -186,7 +186,7 @@ impl Target {
             let mut heirs: Vec<_> = heirs.filter(|topic| is_changed(topic)).collect();
             if heirs.is_empty() && changes_all {
                 if may_hide.is_none() {
-                    may_hide = Some(may_hide_topics(admin).await?);
+                    may_hide = Some(admin.may_hide_topics().await.map_err(Error::Cluster)?);
                 }
                 let hidden = "any topics that this user may not describe";
                 heirs.extend((may_hide == Some(true)).then_some(hidden));
@@ -371,15 +371,6 @@ fn raise_max_lag(configs: &mut Configs) -> bool {
     };
     configs.insert(MAX_LAG.to_owned(), min.to_string());
     true
-}
-
-/// Whether the user's permissions on topics depend on their names. Metadata omits the topics that it may not describe.
-async fn may_hide_topics(admin: &Admin) -> Result<bool> {
-    let unused = format!("kontiki-restore-{}", random::seed());
-    match admin.describe_configs(ConfigResource::Topic(unused.into())).await {
-        Err(error) if error.is_unreachable() => Err(Error::Cluster(error)),
-        described => Ok(described.is_err_and(|error| error.is_access_denied())),
-    }
 }
 
 #[cfg(test)]

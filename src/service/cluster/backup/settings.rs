@@ -26,14 +26,9 @@ pub(super) fn to_operations(configs: &Configs) -> Vec<(String, ConfigOperation)>
     configs.iter().map(|(key, value)| (key.clone(), ConfigOperation::Set(value.clone()))).collect()
 }
 
-/// A cluster without an authorizer, or at an old format level, has no ACLs or quotas.
-fn is_unsupported(error: &client::Error) -> bool {
-    matches!(error.code(), Some(ErrorCode::SecurityDisabled | ErrorCode::UnsupportedVersion))
-}
-
 fn or_none<T>(result: Result<Vec<T>, client::Error>) -> Result<Vec<T>> {
     match result {
-        Err(error) if is_unsupported(&error) => Ok(Vec::new()),
+        Err(error) if error.lacks_security() => Ok(Vec::new()),
         other => Ok(other?),
     }
 }
@@ -149,7 +144,7 @@ pub(super) async fn adapt(
 }
 
 fn unsupported(error: client::Error, part: Part) -> Error {
-    if !is_unsupported(&error) {
+    if !error.lacks_security() {
         return error.into();
     }
     let name = part.name();
