@@ -27,7 +27,8 @@ pub(super) struct Replay {
 impl Replay {
     /// Begins with the newest of `snapshots`, ascending, that is whole and of `end` or before. Those that are damaged go. A
     /// snapshot does not tell which transactions ended between `high_watermark` and itself: an earlier one is taken
-    /// instead where there may be some. Nothing is replayed from below `first_base`.
+    /// instead where there may be some. A snapshot below `first_base` is of no use, because the batches after it are
+    /// gone: a power loss can bring it back with an old high watermark.
     pub(super) fn begin(
         log: &PartitionLog,
         snapshots: &mut Vec<Offset>,
@@ -37,7 +38,7 @@ impl Replay {
     ) -> Result<Self> {
         let mut later = BTreeMap::new();
         let mut count = snapshots.partition_point(|&snapshot| snapshot <= end);
-        while count > 0 {
+        while count > 0 && snapshots[count - 1] >= first_base {
             count -= 1;
             let snapshot = snapshots[count];
             let path = log.snapshot_path(snapshot);
@@ -48,11 +49,8 @@ impl Replay {
                 snapshots.remove(count);
                 continue;
             };
-            if snapshot <= high_watermark || !producers.know_transactions() {
-                return Ok(Self {
-                    later,
-                    ..Self::at(snapshot.max(first_base), producers, steady_ms)
-                });
+            if snapshot <= high_watermark.max(first_base) || !producers.know_transactions() {
+                return Ok(Self { later, ..Self::at(snapshot, producers, steady_ms) });
             }
             later.insert(snapshot, producers);
         }
@@ -60,7 +58,7 @@ impl Replay {
         if first_base > 0
             && let Some((snapshot, producers)) = later.pop_last()
         {
-            return Ok(Self::at(snapshot.max(first_base), producers, steady_ms));
+            return Ok(Self::at(snapshot, producers, steady_ms));
         }
         Ok(Self { later, ..Self::at(first_base, Producers::default(), steady_ms) })
     }
@@ -117,5 +115,43 @@ impl Replay {
             self.on_batch(&batch.header, marker);
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::config::{Durability, TopicConfig};
+    use crate::record::{BatchBuilder, Compression};
+    use crate::storage::tests::test_support::Disk;
+
+    #[test]
+    fn a_snapshot_below_the_first_segment_reopens_no_transaction() {
+        let disk = Disk::new(Durability::PageCache);
+        let log = disk.create("t", &TopicConfig::default());
+        std::fs::create_dir_all(log.path()).unwrap();
+        let mut batch = BatchBuilder::new(Compression::None);
+        batch.set_producer(7, 0, 0);
+        batch.set_transactional(false);
+        batch.push(1, None, Some(b"v"), &[]);
+        let marker = EndMarker { commits: true, coordinator_epoch: 0 };
+        let mut producers = Producers::default();
+        producers.on_appended(&BatchHeader::parse(&batch.build()).unwrap(), None, 0);
+        std::fs::write(log.snapshot_path(1), producers.encode()).unwrap();
+        producers.on_appended(
+            &BatchHeader::parse(&marker.batch(7, 0, 1)).unwrap(),
+            Some(marker),
+            0,
+        );
+        for offset in [5, 8] {
+            std::fs::write(log.snapshot_path(offset), producers.encode()).unwrap();
+        }
+        for (mut snapshots, until, count) in
+            [(vec![1, 5, 8], 5, 1), (vec![1, 8], 8, 1), (vec![1], 5, 0)]
+        {
+            let replay = Replay::begin(&log, &mut snapshots, (5, Offset::MAX), 1, 0).unwrap();
+            assert_eq!(replay.producers.first_open(), None, "{snapshots:?}");
+            assert_eq!((replay.until, replay.producers.count()), (until, count));
+        }
     }
 }
