@@ -10,7 +10,6 @@ use std::time::Duration;
 use super::super::fs::{self, Durable};
 use super::super::producers::Producers;
 use super::super::{AppendError, Result};
-use super::entry::snapshot_crc;
 use super::{PartitionLog, Writer};
 use crate::record::{BatchHeader, batches};
 use crate::types::probes::regressed;
@@ -196,17 +195,8 @@ impl PartitionLog {
         content: &[u8],
         durable: Durable,
     ) -> Result<()> {
-        let end = self.end_offset();
-        fs::replace(&self.snapshot_path(end), content, durable)?;
-        if writer.snapshots.last() != Some(&end) {
-            writer.snapshots.push(end);
-        }
-        (writer.changed, writer.is_snapshot_outdated) = (true, false);
-        {
-            let checksums = &mut self.entry_state.lock().snapshots;
-            checksums.retain(|known, _| writer.snapshots.binary_search(known).is_ok());
-            checksums.insert(end, snapshot_crc(content));
-        }
+        self.store_snapshot(writer, self.end_offset(), content, durable)?;
+        writer.changed = true;
         self.dir().chores.add(|chores| chores.clean_ends = true);
         Ok(())
     }

@@ -373,12 +373,7 @@ impl PartitionLog {
     fn write_snapshot(&self, writer: &mut Writer, offset: Offset) -> Result<()> {
         if writer.snapshots.last() != Some(&offset) {
             let content = writer.producers.encode();
-            fs::replace(&self.snapshot_path(offset), &content, Durable::Later)?;
-            writer.snapshots.push(offset);
-            writer.is_snapshot_outdated = false;
-            let checksums = &mut self.entry_state.lock().snapshots;
-            checksums.retain(|known, _| writer.snapshots.binary_search(known).is_ok());
-            checksums.insert(offset, snapshot_crc(&content));
+            self.store_snapshot(writer, offset, &content, Durable::Later)?;
         }
         let surplus = writer.snapshots.len().saturating_sub(SNAPSHOTS_KEPT);
         // The next recovery reads the segment of the recovery point from its beginning, with the newest snapshot before that
@@ -389,6 +384,25 @@ impl PartitionLog {
         let known = suspect_from.min(self.high_watermark_checkpoint());
         let usable = writer.snapshots.partition_point(|&snapshot| snapshot <= known);
         self.remove_oldest_snapshots(writer, surplus.min(usable.saturating_sub(1)))
+    }
+
+    /// `offset` is that of the last snapshot, or a later one.
+    fn store_snapshot(
+        &self,
+        writer: &mut Writer,
+        offset: Offset,
+        content: &[u8],
+        durable: Durable,
+    ) -> Result<()> {
+        fs::replace(&self.snapshot_path(offset), content, durable)?;
+        if writer.snapshots.last() != Some(&offset) {
+            writer.snapshots.push(offset);
+        }
+        writer.is_snapshot_outdated = false;
+        let checksums = &mut self.entry_state.lock().snapshots;
+        checksums.retain(|known, _| writer.snapshots.binary_search(known).is_ok());
+        checksums.insert(offset, snapshot_crc(content));
+        Ok(())
     }
 
     fn remove_oldest_snapshots(&self, writer: &mut Writer, count: usize) -> Result<()> {
