@@ -276,7 +276,7 @@ impl Reconciler {
         }
         if let Some((_, partition)) = created.last() {
             if self.logs.deleted().generation() != generation {
-                // An empty replica that moves back joins the ISR at once. After a crash it must not count as deleted.
+                // A replica that moves back may join the ISR at once. After a crash it must not count as deleted.
                 self.logs.deleted().write_now(partition.log());
             }
             self.registry.update(|partitions| partitions.extend(created));
@@ -330,7 +330,9 @@ impl Reconciler {
     fn apply(&mut self, held: &[&Held<'_>], image: &MetadataImage) {
         for (id, state) in held {
             let Some(partition) = self.registry.get(*id) else { continue };
-            if state.isr.contains(&self.me()) && !partition.log().is_damaged() {
+            // Without its entry, an empty replica would be judged by what is left of the deleted one.
+            let log = partition.log();
+            if state.isr.contains(&self.me()) && !log.is_damaged() && log.end_offset() > 0 {
                 self.logs.deleted().forget(*id);
             }
             match partition.apply_image(state) {

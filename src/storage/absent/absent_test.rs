@@ -14,7 +14,7 @@ use crate::metadata::test_support::{image_with_brokers, nodes, partition};
 use crate::record::Compression;
 use crate::storage::tests::test_support::{TOPIC_ID, append, batch, name, wait_until};
 use crate::storage::{LogDirs, OnDurable, PartitionLog, StorageConfig};
-use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, TopicIdPartition};
+use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, TopicIdPartition};
 
 const ME: NodeId = NodeId(1);
 
@@ -94,9 +94,20 @@ fn a_deletion_that_a_crash_kept_from_the_list_is_found_by_its_directory() {
 }
 
 #[test]
-fn a_replica_that_moves_back_counts_once_it_has_what_it_had() {
+fn a_replica_that_moves_back_counts_only_for_metadata_that_knows_of_the_move() {
+    let in_epoch =
+        |epoch, state| PartitionImage { partition_epoch: PartitionEpoch(epoch), ..state };
     let moving = PartitionImage { isr: nodes(&[2]), adding: nodes(&[1]), ..partition(&[2, 1]) };
-    for (had, copied, lost) in [(0, 0, false), (2, 0, true), (2, 1, true), (2, 2, false)] {
+    let moving = in_epoch(5, moving);
+    for (had, copied, epoch, lost) in [
+        (0, 0, 6, false),
+        (2, 0, 6, false),
+        (2, 1, 6, false),
+        (0, 0, 5, true),
+        (2, 0, 5, true),
+        (2, 1, 5, true),
+        (2, 2, 5, true),
+    ] {
         let root = tempfile::tempdir().unwrap();
         let dirs = open(root.path(), &["a"]);
         dirs.delete(&log(&dirs, 0, had));
@@ -106,10 +117,37 @@ fn a_replica_that_moves_back_counts_once_it_has_what_it_had() {
         drop(dirs);
         let dirs = open(root.path(), &["a"]);
         let log = log(&dirs, 0, 0);
-        assert_eq!(is_lost(&dirs, &log), lost, "{had} {copied}");
+        let is_found = dirs.deleted().check(&log, &in_epoch(epoch, partition(&[1])), ME);
+        assert_eq!((is_found, log.is_damaged()), (lost, lost), "{had} {copied} {epoch}");
         log.accept_loss().unwrap();
         assert_eq!((log.is_damaged(), log.end_offset()), (false, copied as i64));
     }
+}
+
+#[test]
+fn a_repaired_replica_counts_after_a_crash() {
+    let root = tempfile::tempdir().unwrap();
+    let dirs = open(root.path(), &["a"]);
+    dirs.delete(&log(&dirs, 0, 2));
+    let found = log(&dirs, 0, 0);
+    assert!(is_lost(&dirs, &found));
+    found.begin_repair().unwrap();
+    found.end_repair().unwrap();
+    drop((found, dirs));
+    let dirs = open(root.path(), &["a"]);
+    assert!(!is_lost(&dirs, &log(&dirs, 0, 0)));
+}
+
+#[test]
+fn a_replica_that_an_earlier_release_has_copied_again_counts() {
+    let root = tempfile::tempdir().unwrap();
+    let dirs = open(root.path(), &["a"]);
+    dirs.delete(&log(&dirs, 0, 2));
+    log(&dirs, 0, 2);
+    dirs.shut_down(BrokerEpoch(7));
+    drop(dirs);
+    let dirs = open(root.path(), &["a"]);
+    assert!(!is_lost(&dirs, &log(&dirs, 0, 0)));
 }
 
 #[test]

@@ -4,7 +4,7 @@
 //! lists the replica as complete. Such a replica is opened as a damaged one: a leader repairs it, or an operator accepts
 //! the loss.
 //!
-//! Invariant: an entry stays until the replica is whole and in the ISR again, or until it is among the oldest of too many.
+//! Invariant: an entry stays until the replica is repaired, or is in the ISR again with records, or until it is among the oldest of too many.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
@@ -18,7 +18,7 @@ use super::super::{PartitionLog, Result};
 use crate::codec::Envelope;
 use crate::metadata::PartitionImage;
 use crate::types::probes::regressed;
-use crate::types::{LeaderEpoch, NodeId, Offset, TopicIdPartition};
+use crate::types::{LeaderEpoch, NodeId, Offset, PartitionEpoch, TopicIdPartition};
 
 pub(in crate::storage) const DELETED: &str = "kontiki-deleted";
 const ENVELOPE: Envelope =
@@ -41,6 +41,8 @@ pub(super) struct Deletion {
     leader_epoch: LeaderEpoch,
     /// `Offset::MAX` if a crash came before it was noted.
     end_offset: Offset,
+    /// The partition epoch in which a move brought it back. Metadata beyond that epoch knows of the deletion.
+    returned_in: Option<PartitionEpoch>,
 }
 
 impl DeletedList {
@@ -49,8 +51,9 @@ impl DeletedList {
         // A later copy that was never completed says less about the partition.
         let earlier = self.replicas.get(&id).map(|it| (it.leader_epoch, it.end_offset));
         let (leader_epoch, end_offset) = earlier.filter(|it| it.1 > end.1).unwrap_or(end);
+        let generation = self.generation;
         self.replicas
-            .insert(id, Deletion { generation: self.generation, leader_epoch, end_offset });
+            .insert(id, Deletion { generation, leader_epoch, end_offset, returned_in: None });
         if self.replicas.len() > ENTRIES_MAX {
             let mut ages: Vec<u64> = self.replicas.values().map(|it| it.generation).collect();
             let oldest_kept = *ages.select_nth_unstable(ENTRIES_MAX / 10).1;
@@ -112,18 +115,34 @@ impl DeletedReplicas {
         };
         let complete = [&state.isr, &state.elr, &state.last_known_elr];
         if state.adding.contains(&me) && !complete.iter().any(|nodes| nodes.contains(&me)) {
-            // It is moving back. An empty log leaves no files that could show so after a crash.
-            if deletion.end_offset == 0 {
-                self.forget(log.id());
-            }
+            // After a crash, the length of the new copy would not show whether it is complete.
+            self.set_returned(log.id(), state.partition_epoch);
             return false;
         }
-        let was_copied_again = log.is_on_disk() && log.end_offset() >= deletion.end_offset;
-        if was_copied_again || log.is_damaged() || regressed!(ReviveMovedReplica) {
+        let is_back = match deletion.returned_in {
+            Some(epoch) => epoch < state.partition_epoch,
+            // A release without this list may have copied it again.
+            None => log.is_on_disk() && log.end_offset() >= deletion.end_offset,
+        };
+        if !is_back {
+            // The epochs of the older metadata go on growing.
+            self.set_returned(log.id(), PartitionEpoch(i32::MAX));
+        }
+        if is_back || log.is_damaged() || regressed!(ReviveMovedReplica) {
             return false;
         }
         log.on_found_deleted(deletion.leader_epoch, deletion.end_offset);
         true
+    }
+
+    fn set_returned(&self, id: TopicIdPartition, epoch: PartitionEpoch) {
+        let (mut list, epoch) = (self.list.lock(), Some(epoch));
+        if let Some(deletion) = list.replicas.get_mut(&id).filter(|it| it.returned_in != epoch) {
+            deletion.returned_in = epoch;
+            list.generation += 1;
+            drop(list);
+            self.write_soon();
+        }
     }
 
     /// The replica is complete again, its loss was accepted, or its partition is a new one.

@@ -379,6 +379,8 @@ impl PartitionLog {
             fs::sync_dir(&self.path())?;
             self.thaw_entry(false);
             self.dir().write_checkpoints(&[])?;
+            self.dir().deleted.forget(self.id());
+            self.dir().deleted.write_to(&self.dir())?;
             Ok(files.into_iter().filter(is_damaged).collect())
         };
         let damaged = finish().map_err(|error| self.dir().fail(error))?;
