@@ -103,10 +103,11 @@ impl<'a> Field<'a> {
             let was_complete = |node| self.state.last_known_elr.contains(node);
             let is_from_outage = log.provenance.broker_epoch == self.reports.inherited_epoch(node);
             // A deleted replica that older metadata names may have been empty, while the partition went on elsewhere.
+            // The new one's broker may have led it then.
             let is_new = self.state.adding.contains(&node) && log.end_offset == 0;
             let covers = |lost| !is_new && log.covers(lost);
             was_complete(&node)
-                || log.provenance.is_latest
+                || (log.provenance.is_latest && !is_new)
                 || (self.is_witness(node, log) && is_from_outage)
                 || self.lost.iter().any(|(node, lost)| was_complete(node) && covers(lost))
         });

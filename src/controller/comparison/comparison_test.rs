@@ -254,5 +254,18 @@ fn a_new_replica_does_not_stand_in_for_one_that_was_deleted_empty() {
     for node in [1, 3] {
         report(&mut world, node, LogPosition { is_lost: true, ..log(&[], 0, 0) }, 0);
     }
-    assert_eq!(report(&mut world, 2, log(&[], 0, 0), 600), -1);
+    let mut new = log(&[], 0, 0);
+    assert_eq!(report(&mut world, 2, new.clone(), 600), -1);
+    new.provenance.is_latest = true;
+    assert_eq!(report(&mut world, 2, new, 600), -1);
+}
+
+#[test]
+fn a_replica_is_no_witness_of_an_outage_after_which_the_partition_was_served() {
+    let mut world = outage(&[2], &[]);
+    restart_with(&mut world, 2, |_| {});
+    assert_eq!(world.partition(7, 0).leader, NodeId(2));
+    restart_with(&mut world, 2, |it| it.registration.directory_ids = vec![uuid(99)]);
+    report(&mut world, 2, log(&[], 0, 0), 0);
+    assert_eq!(world.liveness.log_reports.isr_at_outage(&world.image, id()), []);
 }

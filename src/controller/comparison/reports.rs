@@ -97,7 +97,10 @@ impl LogReports {
         let (Some(then), Some(now)) = (self.inherited.partition(id), image.partition(id)) else {
             return &[];
         };
-        let was_served = then.isr.iter().chain(&then.elr).any(|node| self.survivors.contains(node))
+        // The leadership can pass once through the members that are down. A single replica is elected without a round.
+        let changes = usize::try_from(now.leader_epoch.0.saturating_sub(then.leader_epoch.0));
+        let was_served = changes.is_ok_and(|changes| changes > then.isr.len())
+            || then.isr.iter().chain(&then.elr).any(|node| self.survivors.contains(node))
             || self.first_epochs.get(&id) != Some(&now.leader_epoch)
             || self.inherited.unclean.get(&id) != image.unclean.get(&id);
         if was_served { &[] } else { &then.isr }
