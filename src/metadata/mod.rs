@@ -40,5 +40,5 @@ pub(crate) use format_level::{KAFKA_FORMAT_FEATURE, batch_version};
 pub use image::{Absence, BrokerImage, MetadataImage, TopicImage};
 pub use internal_topic::{InternalTopic, partition_of};
 pub use record::*;
-pub(crate) use recovery::RECOVERY_TIMEOUT;
+pub(crate) use recovery::{COMPARISON_LEVEL, RECOVERY_TIMEOUT};
 pub use replay::{ReplayError, Replayed};

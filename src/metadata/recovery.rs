@@ -8,11 +8,13 @@ use crate::types::{ConfigResource, NodeId};
 /// How long an election that rests on one replica's disk waits for the other replicas.
 pub(crate) const RECOVERY_TIMEOUT: &str = "unclean.recovery.timeout.ms";
 pub(super) const RECOVERY_TIMEOUT_DEFAULT: &str = "20000";
+/// The format level from which elections compare logs.
+pub(crate) const COMPARISON_LEVEL: i16 = 2;
 
 impl MetadataImage {
     /// Whether replicas of restarted brokers lead only after a comparison of logs.
     pub(crate) fn compares_logs(&self) -> bool {
-        self.format_level() >= 2
+        self.format_level() >= COMPARISON_LEVEL
     }
 
     /// Whether the replica was complete until its broker restarted, and has not been compared since.

@@ -99,7 +99,12 @@ impl Partition {
         Ok(())
     }
 
-    fn empty_log(&self, state: &mut State, at: Offset, reason: &str) -> Result<(), FollowerError> {
+    pub(super) fn empty_log(
+        &self,
+        state: &mut State,
+        at: Offset,
+        reason: &str,
+    ) -> Result<(), FollowerError> {
         let from = self.log.end_offset();
         self.log.truncate_fully(at)?;
         let follower = follower(state)?;

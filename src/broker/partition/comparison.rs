@@ -6,6 +6,7 @@ use super::Partition;
 use super::error::FollowerError;
 use super::state::State;
 use crate::controller::{LogPosition, Provenance, spans_epoch_gap};
+use crate::metadata::{COMPARISON_LEVEL, PartitionImage};
 use crate::protocol::native::Subscription;
 use crate::replication::{Context, FollowerRefusal, Reset};
 use crate::types::probes::mark;
@@ -15,6 +16,20 @@ use crate::types::{LeaderEpoch, NodeId, Offset};
 const EPOCHS_MAX: usize = 16;
 
 impl Partition {
+    /// Older metadata can elect this replica in an epoch that its log has passed, and its batches would then count as
+    /// damage. Returns `image` without a leader in that case: the report of the log leads to an election in a later epoch.
+    pub(super) fn decline_outdated_epoch(&self, image: &PartitionImage) -> Option<PartitionImage> {
+        let is_outdated = image.leader == self.me
+            && image.leader_epoch < self.log.latest_epoch()
+            && self.events.format_level() >= COMPARISON_LEVEL;
+        is_outdated.then(|| {
+            mark!("a leader declines an epoch that its log has passed");
+            let (partition, epoch) = (self.name(), image.leader_epoch);
+            warn!(%partition, %epoch, "the log has a later leader epoch than the metadata; requesting a new election");
+            PartitionImage { leader: NodeId::NONE, ..image.clone() }
+        })
+    }
+
     /// Whether the controller needs this replica's log position.
     pub(crate) fn awaits_comparison(&self) -> bool {
         self.state.lock().awaits_comparison()

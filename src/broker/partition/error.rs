@@ -79,6 +79,10 @@ impl FollowerError {
             Self::Append(_) => NextStep::SubscribeAfter(TROUBLE_BACKOFF),
         }
     }
+
+    pub(in crate::broker) fn is_gap(&self) -> bool {
+        matches!(self, Self::Refused(FollowerRefusal::Gap { .. }))
+    }
 }
 
 #[cfg(test)]

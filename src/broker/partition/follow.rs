@@ -30,6 +30,8 @@ impl Partition {
             if follower.leader() != Some(leader) || !self.log.takes_batches() {
                 return None;
             }
+            // A repair has set the damaged end of the log aside.
+            follower.lower_high_watermark(self.log.end_offset());
             follower.subscribe(slot);
             let leader_epoch = follower.epoch();
             let (outbox, join_sync) = (Arc::clone(acks), self.begin_catch_up(state, leader_epoch));
@@ -218,9 +220,7 @@ impl Partition {
                 info!(partition = %self.name(), from, to = end, "truncated to follow the leader");
             }
             Reset::RestartAt(offset) => {
-                self.log.truncate_fully(offset)?;
-                follower(state)?.on_high_watermark(offset, self.log_ends());
-                info!(partition = %self.name(), from, at = offset, "log reset to the leader's log start offset");
+                self.empty_log(state, offset, "the leader has deleted the records after its end")?;
             }
         }
         Ok(())

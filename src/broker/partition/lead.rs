@@ -10,7 +10,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::native::{AckedPartition, PushEvent, Subscription};
 use crate::replication::{FollowerFetch, LogEnds, Role, Session, SubscribeRefusal};
 use crate::storage::Slice;
-use crate::types::{BrokerEpoch, NodeId, Offset};
+use crate::types::{BrokerEpoch, NodeId, Offset, time};
 
 /// What to push to a follower; with an empty slice only the offsets have moved.
 #[derive(Debug, Clone)]
@@ -84,6 +84,7 @@ impl Partition {
                 is_being_read: false,
                 next_offset: subscription.fetch_offset,
                 told: (-1, -1),
+                ages_told: (subscription.fetch_offset, time::now()),
             };
             // If there is nothing to push, it still learns the high watermark.
             stream.mark();
@@ -160,7 +161,13 @@ impl Partition {
             }
         }
         if told == (-1, -1) {
-            self.tell_producers(&state, follower, from, ends.start, high_watermark);
+            self.tell_log_start(&state, follower, from, ends.start);
+        }
+        if from < high_watermark
+            && let Some(stream) = state.stream_mut(follower, slot)
+            && (told == (-1, -1) || stream.has_outdated_ages())
+        {
+            self.tell_live_producers(stream);
         }
         Ok(Some(FollowerRead {
             fetch_offset: from,

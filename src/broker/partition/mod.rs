@@ -118,6 +118,8 @@ impl Partition {
         self.log.set_incoming(image.adding.contains(&self.me) && !image.isr.contains(&self.me));
         self.update(|state, context, after| {
             let ends = self.log_ends();
+            let declined = self.decline_outdated_epoch(image);
+            let image = declined.as_ref().unwrap_or(image);
             let applied = state.replica.apply_image(image, ends, context);
             let heard = if image.leader == self.me {
                 &image.isr[..]

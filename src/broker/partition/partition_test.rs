@@ -45,6 +45,7 @@ struct Asked {
     offline: Mutex<Option<NodeId>>,
     unclean_epoch: Mutex<Option<LeaderEpoch>>,
     is_before_level_6: Mutex<bool>,
+    expects_trouble: Mutex<bool>,
 }
 
 impl PartitionEvents for Asked {
@@ -82,14 +83,18 @@ struct Broker {
     acks: Arc<Outbox>,
     slot: Mutex<u32>,
     dirs: LogDirs,
-    _temp: tempfile::TempDir,
+    temp: tempfile::TempDir,
 }
 
 impl Broker {
     fn new(id: i32, durability: Durability) -> Self {
         let temp = tempfile::tempdir().unwrap();
+        let asked = Arc::new(Asked::default());
+        let told = asked.clone();
         let config = StorageConfig {
-            on_trouble: Arc::new(|| panic!("trouble with a log directory")),
+            on_trouble: Arc::new(move || {
+                assert!(*told.expects_trouble.lock(), "trouble with a log directory");
+            }),
             compaction: CompactionConfig { enabled: false, ..CompactionConfig::default() },
             ..StorageConfig::test_min(temp.path(), durability)
         };
@@ -101,11 +106,10 @@ impl Broker {
         let (dirs, _) = LogDirs::open(config, Arc::new(on_durable)).unwrap();
         let name = TopicPartition { topic: "orders".into(), partition: 0 };
         let log = dirs.create(&name, Uuid([5; 16]), Arc::default()).unwrap();
-        let asked = Arc::new(Asked::default());
         let partition = Partition::new(NodeId(id), log, Timing::default(), asked.clone());
         assert!(registered.set(partition.clone()).is_ok());
         let (acks, slot) = (Arc::default(), Mutex::default());
-        Self { id: NodeId(id), partition, asked, acks, slot, dirs, _temp: temp }
+        Self { id: NodeId(id), partition, asked, acks, slot, dirs, temp }
     }
 
     fn produce(&self, values: &[&str], acks: i16) -> ProduceOutcome {

@@ -60,7 +60,7 @@ impl Partition {
         self.update(|state, context, after| {
             let append = |epoch| self.log.append_imported(&mut batches, expected_end, epoch);
             let outcome = self.append(state, append, -1, deadline, context, after);
-            state.streams.iter().for_each(|stream| self.tell_live_producers(stream));
+            state.streams.iter_mut().for_each(|stream| self.tell_live_producers(stream));
             outcome.unwrap_or_else(|error| ProduceOutcome::Done(Err(error)))
         })
     }

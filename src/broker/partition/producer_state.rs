@@ -2,6 +2,8 @@
 //!
 //! Invariant: each message is posted before the batches that it concerns are handed to the stream, so it arrives first.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
@@ -13,7 +15,10 @@ use crate::protocol::envelope::{Message, Schema, Sealed};
 use crate::replication::{Remote, Role};
 use crate::storage::ProducerAges;
 use crate::types::probes::{mark, regressed};
-use crate::types::{NodeId, Offset, ProducerId};
+use crate::types::{NodeId, Offset, ProducerId, time};
+
+/// A follower that lags can take a producer for so much younger than it is.
+pub(super) const AGES_VALID_FOR: Duration = Duration::from_millis(500);
 
 /// For a follower that begins at the leader's log start, where it has no records to learn from or to compare with.
 #[derive(Debug, Serialize, Deserialize)]
@@ -72,15 +77,22 @@ impl Push for LiveProducers {
     }
 }
 
+impl FollowerStream {
+    /// Whether the batches that were just read may be old, although the follower would take them for new.
+    pub(super) fn has_outdated_ages(&self) -> bool {
+        let (end_offset, told_at) = self.ages_told;
+        self.next_offset > end_offset && time::now() >= told_at + AGES_VALID_FOR
+    }
+}
+
 impl Partition {
     /// Before the first push of a subscription, which begins at `from`.
-    pub(super) fn tell_producers(
+    pub(super) fn tell_log_start(
         &self,
         state: &State,
         follower: NodeId,
         from: Offset,
         log_start_offset: Offset,
-        high_watermark: Offset,
     ) {
         let Role::Leader(leader) = state.replica.role() else { return };
         let Some(stream) = state.streams.iter().find(|it| it.node == follower) else { return };
@@ -93,15 +105,16 @@ impl Partition {
                 self.tell(stream, &LogStart { log_start_offset, is_complete, producers });
             }
         }
-        if from < high_watermark {
-            self.tell_live_producers(stream);
-        }
     }
 
     /// Before old batches are pushed.
-    pub(super) fn tell_live_producers(&self, stream: &FollowerStream) {
-        let (end_offset, idle_ms) = self.log.idle_producers();
-        self.tell(stream, &LiveProducers { end_offset, idle_ms });
+    pub(super) fn tell_live_producers(&self, stream: &mut FollowerStream) {
+        // The copy of the table is not free.
+        if self.events.format_level() >= LiveProducers::SCHEMA.level {
+            let (end_offset, idle_ms) = self.log.idle_producers();
+            stream.ages_told = (end_offset, time::now());
+            self.tell(stream, &LiveProducers { end_offset, idle_ms });
+        }
     }
 
     fn tell<P: Push>(&self, stream: &FollowerStream, push: &P) {

@@ -71,6 +71,8 @@ pub(super) struct FollowerStream {
     pub(super) next_offset: Offset,
     /// What it was told last.
     pub(super) told: (Offset, Offset),
+    /// The offset from which it takes batches for new, and since when.
+    pub(super) ages_told: (Offset, Instant),
 }
 
 /// How the slot is in its outbox.

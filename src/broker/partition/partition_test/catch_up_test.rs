@@ -1,6 +1,7 @@
 //! Followers that catch up with a leader which has compacted, trimmed or forgotten something meanwhile.
 
 use super::*;
+use crate::broker::partition::producer_state;
 use crate::broker::testing::Nodes;
 use crate::metadata::config::CleanupPolicy;
 use crate::record;
@@ -283,6 +284,42 @@ fn a_copy_has_the_leaders_producers_and_none_that_expired() {
 }
 
 #[test]
+fn producers_that_come_and_expire_during_a_slow_copy_stay_expired() {
+    let [one, two, _] = cluster(&[1], false);
+    one.put(Some((1, 0)), "k", Some("v"));
+    one.put(None, "k", Some("v"));
+    let to_two = stream(&one, &two);
+    // Only the first batch, so that it stays out of the ISR.
+    let read = one.partition.read_for_follower(two.id, to_two.slot, 1).unwrap().unwrap();
+    let mut batches = Vec::new();
+    read.slice.read_into(&mut batches).unwrap();
+    two.partition.append_from_leader(to_two.slot, 0, &batches, 2, 0).unwrap();
+    one.put(Some((2, 0)), "k", Some("v"));
+    one.dirs.set_producer_expiration(0);
+    assert_eq!(one.partition.log().try_count_producers(), Some(0));
+    one.dirs.set_producer_expiration(DAY_MS);
+    one.put(Some((3, 0)), "k", Some("v"));
+    one.partition.state.lock().streams[0].ages_told.1 -= producer_state::AGES_VALID_FOR;
+    to_two.catch_up();
+    assert_eq!(two.producer_ids(), [3]);
+}
+
+#[test]
+fn a_replica_does_not_lead_in_an_epoch_that_its_log_has_passed() {
+    let [one, ..] = cluster(&[1], false);
+    apply(&[&one], &alone(1, 9));
+    one.put(None, "k", Some("v"));
+    // As after a restart with older metadata.
+    let (log, asked) = (one.partition.log().clone(), one.asked.clone());
+    let restarted = Partition::new(one.id, log, Timing::default(), asked);
+    assert_eq!(restarted.apply_image(&alone(1, 4)), RoleChange::NoLeader);
+    let position = restarted.log_position().unwrap();
+    assert_eq!((position.leader_epoch, position.last_epoch()), (LeaderEpoch(4), LeaderEpoch(9)));
+    restarted.apply_image(&alone(1, 10));
+    assert!(restarted.is_leader());
+}
+
+#[test]
 fn imported_producers_expire_by_their_timestamps_on_every_replica() {
     let [one, two, _] = cluster(&[1, 2], false);
     let to_two = stream(&one, &two);
@@ -428,4 +465,22 @@ fn a_follower_cannot_pass_a_removed_tombstone_and_go_on_at_another_leader() {
     apply(&[&two, &three], &alone(2, 2));
     follow(&two, &three);
     assert_eq!(three.offsets(), two.offsets());
+}
+
+#[test]
+fn a_repair_takes_the_high_watermark_back_to_the_end_of_the_log() {
+    let [one, two, _] = cluster(&[1], false);
+    one.put(None, "k", Some("v"));
+    follow(&one, &two);
+    assert_eq!(two.partition.high_watermark(), 1);
+    let log = two.partition.log();
+    *two.asked.expects_trouble.lock() = true;
+    std::fs::write(two.temp.path().join("orders-0/00000000000000000000.log"), [7; 70]).unwrap();
+    log.look_again_from(0);
+    assert!(log.read(0, 1, 1 << 20, true).is_err() && log.is_damaged());
+    log.begin_repair().unwrap();
+    let stream = stream(&one, &two);
+    assert_eq!((log.end_offset(), two.partition.high_watermark()), (0, 0));
+    stream.catch_up();
+    assert_eq!((two.offsets(), two.partition.high_watermark()), (vec![0], 1));
 }

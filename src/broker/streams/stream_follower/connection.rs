@@ -287,6 +287,8 @@ impl Stream {
         let next = next.unwrap_or_else(|error| {
             match error.next_step() {
                 NextStep::Ignore => {}
+                // The partition has emptied its log, and has logged why.
+                _ if error.is_gap() && partition.log().is_blank() => {}
                 // The log directory has said what is wrong.
                 NextStep::AwaitImage if error.is_storage() => {
                     debug!(partition = %partition.name(), %error, "replication failed; waiting for new metadata");
