@@ -27,6 +27,8 @@ pub struct PartitionFacts {
     pub partition: Partition,
     pub replicas: Vec<NodeId>,
     pub isr: Vec<NodeId>,
+    /// The eligible leader replicas.
+    pub elr: Vec<NodeId>,
     pub leader: Option<NodeId>,
     /// A reassignment is in progress.
     pub is_moving: bool,

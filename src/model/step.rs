@@ -148,6 +148,9 @@ pub struct Write {
     pub records: Vec<Record>,
     /// Its timestamps lie [`OLD_AGE_MS`] back.
     pub is_old: bool,
+    /// It is sent once, and the driver goes on within milliseconds. So a fault can catch it half way, and a deposed leader
+    /// can collect several batches.
+    pub is_in_flight: bool,
 }
 
 /// Who writes a batch.
@@ -451,6 +454,9 @@ impl fmt::Display for Step {
                 write!(f, "{:?} to {}", write.kind(), write.partition)?;
                 if let Some(transaction) = write.transaction() {
                     write!(f, " in transaction {}", transaction.number)?;
+                }
+                if write.is_in_flight {
+                    f.write_str(", in flight:")?;
                 }
                 write.records.iter().try_for_each(|record| {
                     let verb = if record.size.is_some() { "" } else { "delete " };

@@ -50,13 +50,15 @@ impl Generator {
             }
             FaultKind::Wipe => {
                 let may_go = |node: &NodeId| {
-                    (facts.voters.len() >= 3 || !facts.voters.contains(node))
+                    (facts.voters.len() >= 3 && !self.has_wiped_voter
+                        || !facts.voters.contains(node))
                         && self.is_backed(*node, facts)
                 };
                 let choices: Vec<NodeId> = free.into_iter().filter(may_go).collect();
                 let is_calm =
                     facts.is_settled() && self.removed_voters.is_empty() && self.leaving.is_empty();
                 if let Some(node) = self.pick(&choices).filter(|_| is_calm) {
+                    self.has_wiped_voter |= facts.voters.contains(&node);
                     self.strike_briefly(Fault { kind, nodes: vec![node] }, model, focus);
                 }
                 return;
@@ -84,13 +86,20 @@ impl Generator {
             return;
         }
         let fault = Fault { kind, nodes };
+        // Writes before the cluster has noticed leave a tail that only some replicas have.
+        let timing = if kind.is_harmless() { 0 } else { self.random.below(6) };
+        if timing == 1 {
+            self.draw_caught(true, model, focus);
+        }
         self.queue.push_back(Step::Break(fault.clone()));
         self.active.push((fault, draws));
-        // A write before the cluster has noticed leaves a tail that only some replicas have.
-        if !kind.is_harmless() && !self.one_in(3) {
-            let is_transactional = self.setup.ops.contains(&OpKind::Transact) && self.one_in(2);
-            let write = if is_transactional { OpKind::Transact } else { OpKind::Write };
-            self.draw_write(write, model, focus.clone());
+        match timing {
+            2 | 3 => {
+                let is_in_flight = self.one_in(2);
+                self.draw_caught(is_in_flight, model, focus);
+            }
+            4 | 5 => self.draw_tail(focus),
+            _ => {}
         }
     }
 
@@ -157,6 +166,9 @@ impl Generator {
 
     /// A fault that nothing else may overlap with, except one request.
     fn strike_briefly(&mut self, fault: Fault, model: &Model, focus: &Partition) {
+        if fault.kind != FaultKind::Wipe && self.one_in(2) {
+            self.draw_caught(true, model, focus);
+        }
         self.queue.push_back(Step::Break(fault.clone()));
         if self.one_in(6) {
             self.draw_write(OpKind::Write, model, focus.clone());

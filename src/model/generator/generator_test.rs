@@ -28,6 +28,7 @@ fn facts(setup: &Setup, model: &Model, is_moving: bool) -> Facts {
             partition,
             leader: Some(replicas[0]),
             isr: replicas.clone(),
+            elr: Vec::new(),
             replicas,
             is_moving,
         }

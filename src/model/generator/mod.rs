@@ -44,6 +44,8 @@ pub struct Generator {
     /// Lost at any time.
     gone: BTreeSet<NodeId>,
     has_backup: bool,
+    /// In this round. The facts do not show when it votes again.
+    has_wiped_voter: bool,
     has_throttled: bool,
     /// The number of draws so far.
     draws: usize,
@@ -72,6 +74,7 @@ impl Generator {
             lost: BTreeSet::new(),
             gone: BTreeSet::new(),
             has_backup: false,
+            has_wiped_voter: false,
             has_throttled: false,
             draws: 0,
         }
@@ -88,6 +91,14 @@ impl Generator {
         self.queue.pop_front().unwrap_or(Step::WaitMs(100))
     }
 
+    /// Whether the next step should follow at once. It is already drawn, so it needs no new facts.
+    pub fn is_urgent(&self) -> bool {
+        match self.queue.front() {
+            Some(Step::Do(Op::Write(write))) => write.is_in_flight,
+            next => matches!(next, Some(Step::Break(_))),
+        }
+    }
+
     /// The steps that end a round: they heal every fault and let everything finish. The driver repeats each until its
     /// outcome is `Ok`. Further rounds may follow.
     pub fn wind_down(&mut self, model: &Model) -> Vec<Step> {
@@ -96,7 +107,12 @@ impl Generator {
         let active = self.active.drain(..).rev().map(|(fault, _)| Step::Heal(fault));
         steps.extend(active.filter(is_heal));
         // The other nodes must be there when one gets ready.
-        steps.sort_by_key(|step| !matches!(step, Step::Heal(fault) if fault.kind.keeps_running()));
+        steps.sort_by_key(|step| match step {
+            Step::Heal(fault) if fault.kind.keeps_running() => 0,
+            Step::Heal(fault) if fault.kind == FaultKind::OldMetadata => 2,
+            _ => 1,
+        });
+        self.has_wiped_voter = false;
 
         let mut ops = Vec::new();
         ops.extend(std::mem::take(&mut self.drained).into_iter().map(Op::Undrain));
@@ -121,7 +137,12 @@ impl Generator {
     fn draw(&mut self, model: &Model, facts: &Facts) {
         self.draws += 1;
         self.active.iter_mut().for_each(|(_, left)| *left = left.saturating_sub(1));
-        if let Some(due) = self.active.iter().position(|(_, left)| *left == 0) {
+        // Older metadata is put back only while every broker can learn what has changed since.
+        let is_calm = self.active.iter().all(|(it, _)| it.kind.is_harmless());
+        let is_due = |(fault, left): &(Fault, usize)| {
+            *left == 0 && (is_calm || fault.kind != FaultKind::OldMetadata)
+        };
+        if let Some(due) = self.active.iter().position(is_due) {
             return self.heal(due, facts);
         }
         let partitions = model.partitions();

@@ -38,6 +38,26 @@ impl Generator {
         }
     }
 
+    /// A write that meets a fault. It may also be the end of a transaction, which is waited for.
+    pub(super) fn draw_caught(&mut self, is_in_flight: bool, model: &Model, partition: &Partition) {
+        let is_transactional = self.setup.ops.contains(&OpKind::Transact) && self.one_in(2);
+        let kind = if is_transactional { OpKind::Transact } else { OpKind::Write };
+        let drawn = self.queue.len();
+        self.draw_write(kind, model, partition.clone());
+        if let Some(Step::Do(Op::Write(write))) = self.queue.get_mut(drawn) {
+            write.is_in_flight = is_in_flight;
+        }
+    }
+
+    /// Single records, so that a later trim is likely to end between two of them.
+    pub(super) fn draw_tail(&mut self, partition: &Partition) {
+        for _ in 0..self.among(&[1, 3, 6]) {
+            let producer = Producer::Idempotent(self.among(&[0, 1, 2]));
+            let write = Write { producer, is_in_flight: true, ..self.last_write(partition) };
+            self.push(Op::Write(write));
+        }
+    }
+
     /// A batch of a new producer, to show at the end of a round that the partition takes writes.
     pub fn last_write(&mut self, partition: &Partition) -> Write {
         let records = vec![self.record(Some(8))];
@@ -46,6 +66,7 @@ impl Generator {
             producer: Producer::ShortLived,
             records,
             is_old: false,
+            is_in_flight: false,
         }
     }
 
@@ -101,7 +122,7 @@ impl Generator {
         records: Vec<Record>,
         is_old: bool,
     ) {
-        self.push(Op::Write(Write { partition, producer, records, is_old }));
+        self.push(Op::Write(Write { partition, producer, records, is_old, is_in_flight: false }));
     }
 
     fn records(&mut self) -> Vec<Record> {

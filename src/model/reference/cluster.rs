@@ -3,7 +3,7 @@
 use super::{Commit, Fate, Model};
 use crate::model::facts::{Facts, PartitionFacts};
 use crate::model::finding::{Anomaly, Finding};
-use crate::model::step::{Outcome, Partition};
+use crate::model::step::{FaultKind, Outcome, Partition};
 use crate::types::Offset;
 
 impl Model {
@@ -24,7 +24,8 @@ impl Model {
             add(Anomaly::Lost, Some(partition), "the metadata does not have it".to_owned());
         }
         let mut is_degraded = false;
-        for PartitionFacts { partition, replicas, isr, leader, is_moving } in &facts.partitions {
+        for PartitionFacts { partition, replicas, isr, leader, is_moving, .. } in &facts.partitions
+        {
             let ids =
                 |nodes: &[crate::types::NodeId]| nodes.iter().map(|it| it.0).collect::<Vec<_>>();
             let state = format!("replicas {:?}, ISR {:?}", ids(replicas), ids(isr));
@@ -69,6 +70,17 @@ impl Model {
             _ => {}
         }
         findings
+    }
+
+    /// The partitions that wait for a lost broker, because no other replica can prove that it is complete. An operator must
+    /// recover them. The generator leaves another copy, so they must still have all that the model expects.
+    pub fn stranded(&self, facts: &Facts) -> Vec<Partition> {
+        let is_lost = |node| {
+            self.active.iter().any(|it| it.kind == FaultKind::Lose && it.nodes.contains(node))
+        };
+        let waits = |it: &&PartitionFacts| it.leader.is_none() && !it.elr.is_empty();
+        let waiting = facts.partitions.iter().filter(waits);
+        waiting.filter(|it| it.elr.iter().all(is_lost)).map(|it| it.partition.clone()).collect()
     }
 
     fn allows_factor(&self, topic: &str, factor: usize) -> bool {

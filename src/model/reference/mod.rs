@@ -243,6 +243,15 @@ impl Model {
         self.drained.contains(&broker)
     }
 
+    /// The brokers whose drain had an unknown outcome. It may arrive after the request that was to end it.
+    pub fn late_drains(&self) -> BTreeSet<NodeId> {
+        let late = self.history.steps(u64::MAX).filter_map(|line| match line {
+            (Step::Do(Op::Drain(broker)), Some(Outcome::Unknown)) => Some(*broker),
+            _ => None,
+        });
+        late.collect()
+    }
+
     pub(super) fn is_spoiled(&self, transaction: Transaction) -> bool {
         self.transactions.get(&transaction).is_some_and(|it| it.is_spoiled)
     }

@@ -110,6 +110,7 @@ impl Story {
             producer: Producer::Idempotent(0),
             records: vec![record],
             is_old: false,
+            is_in_flight: false,
         }
     }
 
@@ -305,6 +306,7 @@ fn the_healed_cluster_is_as_promised() {
         let row = PartitionFacts {
             partition: partition(),
             isr: replicas.clone(),
+            elr: Vec::new(),
             replicas,
             leader: Some(NodeId(1)),
             is_moving: false,

@@ -207,6 +207,17 @@ impl<'a> Driver<'a> {
         })
     }
 
+    /// Whether each voter runs with the disk that it was admitted with.
+    pub(super) fn are_voters_ready(&self) -> bool {
+        let Some(controller) = self.cluster.controller() else { return false };
+        controller.quorum().status().voters.iter().all(|voter| {
+            let life = self.cluster.life(voter.node_id);
+            life.is_some_and(|(_, node)| {
+                node.identity().directory_id.raft_node_id() == voter.raft_node_id
+            })
+        })
+    }
+
     /// Updates `facts` and `image` from the active controller.
     pub(super) fn look(&mut self) {
         let Some(controller) = self.cluster.controller() else {
@@ -221,6 +232,7 @@ impl<'a> Driver<'a> {
                     partition: Partition { topic: topic.name.to_string(), index },
                     replicas: state.replicas.clone(),
                     isr: state.isr.clone(),
+                    elr: state.elr.clone(),
                     leader: state.leader.known(),
                     is_moving: !state.adding.is_empty() || !state.removing.is_empty(),
                 });

@@ -105,14 +105,16 @@ impl Cluster {
         accept(self.administer(request).await, ErrorCode::NoReassignmentInProgress)
     }
 
-    /// Also removes the rates themselves: a move that has replaced one of an operation keeps its throttle.
+    /// Also removes the rates themselves: a move that has replaced one of an operation can outlast it.
     pub(super) async fn unthrottle(&self) -> Result<(), Failed> {
         let request =
             |id| OperationRequest::SetThrottle { id, throttle: None, validate_only: false };
         self.on_operation(request).await?;
         let image = self.image().ok_or(UNSENT)?;
         for (resource, configs) in &image.configs {
-            if RATES.iter().any(|key| configs.contains_key(*key)) {
+            let is_gone =
+                matches!(resource, ConfigResource::Broker(it) if image.broker(*it).is_none());
+            if !is_gone && RATES.iter().any(|key| configs.contains_key(*key)) {
                 self.administer(alter_configs(resource.clone(), RATES.map(|key| (key, None))))
                     .await?;
             }

@@ -11,13 +11,17 @@ use kontiki::metadata::InternalTopic;
 use kontiki::model::{self, Anomaly, Ending, ID_HEADER, OLD_AGE_MS, Partition, Transaction, Write};
 use kontiki::protocol::ErrorCode;
 use kontiki::record::{BatchBuilder, Compression};
+use kontiki::types::tasks::timeout;
 use kontiki::types::{NodeId, Offset, TopicIdPartition, TopicPartition, time};
 
-use super::driver::Driver;
+use super::driver::{Driver, HEALED_WITHIN};
 use super::elapsed;
 use super::nodes::Cluster;
-use super::requests::{Failed, REQUEST_TIMEOUT, retry};
+use super::requests::{Failed, NO_ANSWER, REQUEST_TIMEOUT, retry};
 use crate::nemesis::pick;
+
+/// How long a write that is to stay in flight is waited for.
+const IN_FLIGHT_MICROS: [u64; 4] = [1000, 3000, 10_000, 30_000];
 
 /// The transactional id and the protocol of a transactional write.
 pub(super) type Within = (Arc<str>, TransactionProtocol);
@@ -167,16 +171,27 @@ impl Driver<'_> {
         within: Option<Within>,
     ) -> Result<Sent, Failed> {
         let (cluster, batch, first_sent) = (self.cluster, session.batch(id, write), elapsed());
-        let mut attempts = 0;
+        let (mut attempts, mut asked) = (0, NodeId::NONE);
         let answer = retry(async || {
             attempts += 1;
-            cluster.produce(cluster.leader(id)?, id, &batch, within.clone()).await
+            asked = cluster.leader(id)?;
+            cluster.produce(asked, id, &batch, within.clone()).await
         });
-        let answer = answer.await;
+        let patience = match write.is_in_flight {
+            true => Duration::from_micros(pick(&IN_FLIGHT_MICROS)),
+            false => HEALED_WITHIN,
+        };
+        let given_up = Err(Failed { code: NO_ANSWER, outcome: model::Outcome::Unknown });
+        let answer = timeout(patience, answer).await.unwrap_or(given_up);
         if attempts > 1 && elapsed() - first_sent >= self.producer_expiry() {
             self.model.allow_duplicates(write);
         }
-        let base_offset = answer.inspect_err(|failed| self.judge_refusal(write, failed.code))?;
+        // A deposed leader lacks the producer's latest batches. Real clients never go back to one (KIP-320).
+        let leader = cluster.image().and_then(|image| Some(image.partition(id)?.leader));
+        if let (Err(failed), true) = (&answer, leader == Some(asked)) {
+            self.judge_refusal(write, failed.code);
+        }
+        let base_offset = answer?;
         self.model.acknowledge(write, base_offset);
         Ok(Sent { id, batch, base_offset })
     }

@@ -67,20 +67,35 @@ impl Driver<'_> {
                 self.facts.operation = None;
             }
             let findings = self.model.judge_facts(&self.facts);
-            if findings.is_empty() && self.are_brokers_ready() {
+            if findings.is_empty() && self.are_brokers_ready() && self.are_voters_ready() {
                 return;
             }
             if elapsed() > deadline {
                 self.findings.extend(findings);
-                if !self.are_brokers_ready() {
-                    self.report(Anomaly::NodeDown, None, "a broker does not get ready".to_owned());
+                if !(self.are_brokers_ready() && self.are_voters_ready()) {
+                    self.report(Anomaly::NodeDown, None, "a node does not get ready".to_owned());
                 }
             }
-            // A throttled operation can start late, or come back with older metadata.
+            // A throttled operation or a drain can start late, or come back with older metadata.
             if elapsed() > deadline - HEALED_WITHIN / 2 {
                 let _ = self.cluster.unthrottle().await;
+                for broker in self.model.late_drains() {
+                    let _ = self.operate(&Op::Undrain(broker)).await;
+                }
+                self.recover_stranded().await;
             }
             sleep(LOOK_EVERY).await;
+        }
+    }
+
+    async fn recover_stranded(&mut self) {
+        for Partition { topic, index } in self.model.stranded(&self.facts) {
+            let Some(topic) = self.image.topic(&topic) else { continue };
+            let id = TopicIdPartition { topic_id: topic.topic_id, partition: index };
+            let request =
+                ControllerRequest::ElectUnclean { partitions: Some(vec![id]), leader: None };
+            // The metadata tells whether it worked.
+            let _ = self.cluster.administer(request).await;
         }
     }
 
@@ -132,6 +147,12 @@ impl Driver<'_> {
         Some((id, self.image.partition(id)?.leader.known()?))
     }
 
+    /// A broker whose connections broke during a fault can still be fenced after its end.
+    fn was_deposed(&mut self, id: TopicIdPartition, leader: NodeId) -> bool {
+        self.look();
+        self.image.partition(id).is_some_and(|it| it.leader != leader && it.leader != NodeId::NONE)
+    }
+
     async fn read_leaders(&mut self, replicas: &mut Replicas) {
         let cluster = self.cluster;
         for partition in self.model.partitions() {
@@ -148,6 +169,7 @@ impl Driver<'_> {
             };
             match answer {
                 Ok(served) => replicas.entry(partition).or_default().push((leader, served)),
+                Err(_) if self.was_deposed(id, leader) => {}
                 Err(code) => {
                     let text = format!("its leader {leader} answers a consumer with {code:?}");
                     self.report(Anomaly::Unavailable, Some(&partition), text);
@@ -188,7 +210,7 @@ impl Driver<'_> {
                 continue;
             };
             let answer = retry(async || cluster.produce(leader, id, &sent.batch, None).await).await;
-            if answer.ok() != Some(sent.base_offset) {
+            if answer.map_or_else(|_| !self.was_deposed(id, leader), |it| it != sent.base_offset) {
                 let first = sent.base_offset;
                 let text = format!(
                     "broker {leader} answers a retry of the batch at {first} with {answer:?}"

@@ -56,6 +56,7 @@ impl Metadata {
                     partition: Partition { topic: name.to_owned(), index },
                     replicas: nodes(&row["replicas"]),
                     isr: nodes(&row["isr"]),
+                    elr: nodes(&row["elr"]),
                     leader: node(&row["leader"]),
                     is_moving: items(&row["adding"])
                         .chain(items(&row["removing"]))

@@ -143,6 +143,11 @@ impl Trial {
                 ids.iter().try_for_each(|id| unfill(&self.site.data(*id)))?;
             }
             FaultKind::OldMetadata => {
+                // A broker that has not learned of a move may lead again without the later records (docs/known-gaps.md).
+                let deadline = time::now() + self.options.heal_timeout;
+                while !self.are_all_ready().await && time::now() < deadline {
+                    sleep(RETRY).await;
+                }
                 self.site.end(ids, Signal::KILL).await;
                 self.site.nodes.values_mut().for_each(|node| node.may_give_up = true);
                 for &id in ids {

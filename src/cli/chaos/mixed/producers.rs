@@ -1,8 +1,10 @@
 //! Idempotent and transactional producers, one request at a time, in the transaction protocol of KIP-890.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::BytesMut;
+use tokio::time::timeout;
 
 use super::trial::{Done, Miss, Trial};
 use super::wire::{BROKER_WAIT_MS, Whom, text};
@@ -26,6 +28,9 @@ pub(super) struct Producers {
     idempotent: BTreeMap<u32, Session>,
     transactional: BTreeMap<u32, Session>,
 }
+
+/// How long a write that is to stay in flight is waited for.
+const IN_FLIGHT_MAX: Duration = Duration::from_millis(5);
 
 /// A producer id in one epoch.
 #[derive(Debug, Clone)]
@@ -88,7 +93,9 @@ impl Trial {
             timeout_ms: BROKER_WAIT_MS,
             topic_data: vec![ProduceTopic { name: text(topic), topic_id, partition_data }],
         };
-        let base_offset = self.send(write, &request).await?;
+        let patience = if write.is_in_flight { IN_FLIGHT_MAX } else { Duration::MAX };
+        let sent = timeout(patience, self.send(write, &request)).await;
+        let base_offset = sent.map_err(|_| Miss::unknown("no answer yet"))??;
         self.model.acknowledge(write, base_offset);
         session
             .sequences

@@ -146,6 +146,7 @@ impl Trial {
         let mut generator = Generator::new(&self.setup);
         for _ in 0..ROUNDS {
             let (end, mut looked, mut steps) = (time::now() + ROUND_MAX, time::now(), 0);
+            let mut is_outdated = false;
             while steps < ROUND_STEPS
                 && time::now() < end
                 && self.findings.is_empty()
@@ -161,9 +162,11 @@ impl Trial {
                     step,
                     Step::Do(Op::Write(_) | Op::EndTransaction { .. } | Op::CommitOffset { .. })
                 );
-                if !is_of_client || looked.elapsed() > FACTS_AGE_MAX {
+                is_outdated |= !is_of_client || looked.elapsed() > FACTS_AGE_MAX;
+                // Writes around a fault must come before the cluster has noticed it.
+                if is_outdated && !generator.is_urgent() {
                     self.refresh().await;
-                    looked = time::now();
+                    (looked, is_outdated) = (time::now(), false);
                 }
             }
             if !self.findings.is_empty() {

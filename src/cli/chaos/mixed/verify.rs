@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use super::operations::reassignment_path;
 use super::trial::{RETRY, Trial};
-use crate::model::{Anomaly, Finding, Partition, Served};
+use crate::model::{Anomaly, Finding, Op, Partition, Served};
 use crate::types::{NodeId, time};
 
 /// Between two reads of a replica that has findings.
@@ -73,8 +73,15 @@ impl Trial {
                 return self.findings.extend(findings);
             }
             if nudged.elapsed() > NUDGE_PAUSE {
-                // A throttled move with an unknown outcome may have begun only now.
+                // A throttled move or a drain with an unknown outcome may have begun only now.
                 let _ = self.unthrottle().await;
+                for broker in self.model.late_drains() {
+                    let _ = Box::pin(self.administer(&Op::Undrain(broker))).await;
+                }
+                for Partition { topic, index } in self.model.stranded(&self.metadata.facts) {
+                    let body = json!({ "topic": topic, "partition": index });
+                    let _ = self.change("POST", "/v1/elections/unclean", body).await;
+                }
                 nudged = time::now();
             }
             sleep(3 * RETRY).await;
@@ -82,7 +89,7 @@ impl Trial {
     }
 
     /// Whether every broker is ready, and has applied the controller's metadata rather than a newer one.
-    async fn are_all_ready(&mut self) -> bool {
+    pub(super) async fn are_all_ready(&mut self) -> bool {
         let mut topics = Vec::new();
         for node in self.site.nodes.keys().copied().collect::<Vec<_>>() {
             let (Ok(_), Ok(mut metadata)) =
