@@ -60,8 +60,13 @@ sim:
 	SEED=$(SEED) N=$(if $(SEED),$(N),$(or $(N),20000)) $(SIM)
 
 # Known old bugs, put back one at a time: each must be found within N seeds. DRILL names one.
+# The simulator has no backups, log directories or small disks, so `kontiki chaos` must find these three.
+CHAOS_DRILLS = RestoreOverwritesDefaults LoseEmptyReplicas MoveIntoReservedSpace
+drill: OF_CHAOS = $(if $(DRILL),$(filter $(DRILL),$(CHAOS_DRILLS)),$(CHAOS_DRILLS))
 drill:
-	DRILL=$(or $(DRILL),1) N=$(N) $(SIM)
+	$(if $(filter $(DRILL),$(CHAOS_DRILLS)),,DRILL=$(or $(DRILL),1) N=$(N) $(SIM))
+	$(if $(OF_CHAOS),cargo build --locked --features mutants --bin kontiki)
+	$(if $(OF_CHAOS),N=$(N) tests/drill/run '$(or $(CARGO_TARGET_DIR),target)' $(OF_CHAOS))
 
 # Disks that fail under three real processes: power loss, errors, full, read-only, hanging. Needs root, loop devices and
 # e2fsprogs; fails where this machine cannot do that.
