@@ -280,6 +280,7 @@ impl Lifecycle {
         let mut stopping = Stopping::default();
         let mut last_answer = time::now();
         loop {
+            let sent = time::now();
             let heard = self.heartbeat(broker_epoch).await;
             let now = time::now();
             match &heard {
@@ -301,8 +302,8 @@ impl Lifecycle {
                     self.metrics.heartbeats_unanswered.inc();
                     let silence = now.duration_since(last_answer);
                     self.isolation.on_silence(silence);
-                    if self.isolation.hears_nobody() {
-                        // Perhaps it is heard.
+                    if self.isolation.hears_nobody() && now >= sent + self.heartbeat_interval {
+                        // Perhaps it is heard. After an attempt that failed at once, this would be a busy loop.
                         self.signals.heartbeat_soon();
                     }
                     if silence > SILENCE_MAX && self.signals.phase() == Phase::Running {

@@ -4,7 +4,8 @@
 //! lists the replica as complete. Such a replica is opened as a damaged one: a leader repairs it, or an operator accepts
 //! the loss.
 //!
-//! Invariant: an entry stays until the replica is repaired, or is in the ISR again with records, or until it is among the oldest of too many.
+//! Invariant: an entry stays until the replica is repaired, or is in the ISR again with records, or until it is among
+//! the oldest of too many.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
