@@ -170,6 +170,9 @@ impl Producers {
             }
             return None;
         }
+        // Compaction removes a marker after the records of its transaction, but a replay can begin between them.
+        let removed = EndMarker { commits: true, coordinator_epoch: producer.coordinator_epoch };
+        let marker = marker.or((header.record_count == 0).then_some(removed));
         let EndMarker { commits, coordinator_epoch } = marker?;
         producer.coordinator_epoch = coordinator_epoch;
         producer.timestamp_ms = header.max_timestamp_ms;

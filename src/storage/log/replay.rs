@@ -125,18 +125,34 @@ mod tests {
     use crate::record::{BatchBuilder, Compression};
     use crate::storage::tests::test_support::Disk;
 
+    fn transactional_batch() -> BatchHeader {
+        let mut batch = BatchBuilder::new(Compression::None);
+        batch.set_producer(7, 0, 0);
+        batch.set_transactional(false);
+        batch.push(1, None, Some(b"v"), &[]);
+        BatchHeader::parse(&batch.build()).unwrap()
+    }
+
+    #[test]
+    fn a_marker_that_compaction_has_emptied_ends_its_transaction() {
+        let mut replay = Replay::default();
+        replay.on_batch(&transactional_batch(), None);
+        assert_eq!(replay.producers.first_open(), Some(0));
+        let marker = EndMarker { commits: false, coordinator_epoch: 0 }.batch(7, 0, 1);
+        let mut header = BatchHeader::parse(&marker).unwrap();
+        (header.base_offset, header.record_count) = (1, 0);
+        assert!(replay.on_batch(&header, None).is_none());
+        assert_eq!(replay.producers.first_open(), None);
+    }
+
     #[test]
     fn a_snapshot_below_the_first_segment_reopens_no_transaction() {
         let disk = Disk::new(Durability::PageCache);
         let log = disk.create("t", &TopicConfig::default());
         std::fs::create_dir_all(log.path()).unwrap();
-        let mut batch = BatchBuilder::new(Compression::None);
-        batch.set_producer(7, 0, 0);
-        batch.set_transactional(false);
-        batch.push(1, None, Some(b"v"), &[]);
         let marker = EndMarker { commits: true, coordinator_epoch: 0 };
         let mut producers = Producers::default();
-        producers.on_appended(&BatchHeader::parse(&batch.build()).unwrap(), None, 0);
+        producers.on_appended(&transactional_batch(), None, 0);
         std::fs::write(log.snapshot_path(1), producers.encode()).unwrap();
         producers.on_appended(
             &BatchHeader::parse(&marker.batch(7, 0, 1)).unwrap(),
