@@ -10,7 +10,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::native::{AckedPartition, PushEvent, Subscription};
 use crate::replication::{FollowerFetch, LogEnds, Role, Session, SubscribeRefusal};
 use crate::storage::Slice;
-use crate::types::{BrokerEpoch, NodeId, Offset, time};
+use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, Offset, time};
 
 /// What to push to a follower; with an empty slice only the offsets have moved.
 #[derive(Debug, Clone)]
@@ -85,6 +85,7 @@ impl Partition {
                 next_offset: subscription.fetch_offset,
                 told: (-1, -1),
                 ages_told: (subscription.fetch_offset, time::now()),
+                was_empty: subscription.last_fetched_epoch == LeaderEpoch::NONE,
             };
             // If there is nothing to push, it still learns the high watermark.
             stream.mark();

@@ -96,13 +96,14 @@ impl Partition {
     ) {
         let Role::Leader(leader) = state.replica.role() else { return };
         let Some(stream) = state.streams.iter().find(|it| it.node == follower) else { return };
-        if from > 0 && from == log_start_offset {
+        // It may have started again at the log start of an earlier leader, which this one has not reached.
+        if from > 0 && (from == log_start_offset || stream.was_empty) {
             let producers = self.log.producers_below(from);
             let producers = producers.filter(|_| !regressed!(RestartWithoutProducers));
             let remote = leader.remotes().iter().find(|remote| remote.node == follower);
             if producers.is_some() || remote.and_then(Remote::start_offset) < Some(from) {
                 let is_complete = leader.can_be_elected(follower);
-                self.tell(stream, &LogStart { log_start_offset, is_complete, producers });
+                self.tell(stream, &LogStart { log_start_offset: from, is_complete, producers });
             }
         }
     }

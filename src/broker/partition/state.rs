@@ -73,6 +73,8 @@ pub(super) struct FollowerStream {
     pub(super) told: (Offset, Offset),
     /// The offset from which it takes batches for new, and since when.
     pub(super) ages_told: (Offset, Instant),
+    /// It subscribed with an empty log.
+    pub(super) was_empty: bool,
 }
 
 /// How the slot is in its outbox.

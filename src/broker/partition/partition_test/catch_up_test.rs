@@ -484,3 +484,13 @@ fn a_repair_takes_the_high_watermark_back_to_the_end_of_the_log() {
     stream.catch_up();
     assert_eq!((two.offsets(), two.partition.high_watermark()), (vec![0], 1));
 }
+
+#[test]
+fn an_empty_follower_gets_the_producers_from_a_leader_whose_log_starts_earlier() {
+    let [one, two, _] = cluster(&[1], false);
+    one.put(Some((7, 0)), "k", Some("v"));
+    one.put(None, "k", Some("v"));
+    two.partition.log().truncate_fully(1).unwrap();
+    follow(&one, &two);
+    assert_eq!((two.offsets(), two.producer_ids()), (vec![1], vec![7]));
+}
