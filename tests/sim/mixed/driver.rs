@@ -147,7 +147,15 @@ impl<'a> Driver<'a> {
                 self.findings.extend(findings);
                 self.report(Anomaly::Blocked, None, format!("it fails without a fault: {step}"));
             }
+            self.end_late_drains().await;
             sleep(5 * LOOK_EVERY).await;
+        }
+    }
+
+    pub(super) async fn end_late_drains(&mut self) {
+        for broker in self.model.late_drains() {
+            // The metadata tells whether it worked.
+            let _ = self.operate(&Op::Undrain(broker)).await;
         }
     }
 

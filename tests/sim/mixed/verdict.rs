@@ -79,9 +79,7 @@ impl Driver<'_> {
             // A throttled operation or a drain can start late, or come back with older metadata.
             if elapsed() > deadline - HEALED_WITHIN / 2 {
                 let _ = self.cluster.unthrottle().await;
-                for broker in self.model.late_drains() {
-                    let _ = self.operate(&Op::Undrain(broker)).await;
-                }
+                self.end_late_drains().await;
                 self.recover_stranded().await;
             }
             sleep(LOOK_EVERY).await;
