@@ -48,8 +48,8 @@ pub(super) fn reassign_one(
     Ok(sweep.change(id, old, wanted, min_isr))
 }
 
-/// As a request for `target`. Where that is refused because replicas of a move in progress have become needed, they stay
-/// until the new move is complete.
+/// As a request for `target`. Where that is refused because replicas of a move in progress have become needed, they take
+/// the place of original replicas that are behind. A cancel then still leaves the original replication factor.
 pub(super) fn take_over(
     image: &MetadataImage,
     id: TopicIdPartition,
@@ -58,10 +58,16 @@ pub(super) fn take_over(
     let asked = Reassignment { partition: id, replicas: Some(target.to_vec()) };
     reassign_one(image, &asked).or_else(|refusal| {
         let (topic, old) = image.topic_and_partition(id).ok_or(refusal)?;
-        let complete = [&old.isr[..], &old.elr, &old.last_known_elr].concat();
-        let adding = without(&old.adding, &without(&complete, target));
-        let wanted =
+        let mut adding = old.replicas.clone();
+        adding.sort_by_key(|node| {
+            let lists = [&old.isr, &old.elr, &old.last_known_elr];
+            let lacks = lists.map(|list| !list.contains(node));
+            (lacks, old.adding.contains(node), !target.contains(node), !image.is_active(*node))
+        });
+        adding.drain(..old.settled_count());
+        let mut wanted =
             start(image, &PartitionImage { adding, ..PartitionImage::clone(old) }, target)?;
+        wanted.isr.retain(|node| wanted.replicas.contains(node));
         let acceptable = |node| image.is_active(node);
         Ok(Sweep::new(image, &acceptable).change(id, old, wanted, image.min_isr(&topic.name)))
     })

@@ -371,6 +371,23 @@ fn a_needed_copy_on_a_leaving_broker_stays_until_it_is_replaced() {
 }
 
 #[test]
+fn cancelling_a_move_that_replaced_another_keeps_the_replication_factor() {
+    let mut world = world(6, &[&[1, 2, 3]]);
+    world.reassign(0, &[4, 5, 2]);
+    world.fence(5);
+    world.catch_up();
+    world.fence(1);
+    world.fence(3);
+    world.start(OperationGoal::Decommission { brokers: nodes(&[4]) }, None).unwrap();
+    world.advance(&[], &[]);
+    assert_eq!(world.partition(1, 0).removing.len(), 2, "the move is taken over");
+    world.operate(OperationRequest::Cancel { id: 1, validate_only: false }).unwrap();
+    let state = world.partition(1, 0);
+    assert_eq!((state.replicas.len(), state.is_moving()), (3, false), "{state:?}");
+    assert_eq!(state.isr, nodes(&[2, 4]));
+}
+
+#[test]
 fn replicas_on_an_unregistered_broker_are_replaced_too() {
     for is_under_way in [false, true] {
         let mut world = world(5, &[&[1, 4, 5]]);
