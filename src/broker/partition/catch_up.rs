@@ -106,7 +106,11 @@ impl Partition {
         reason: &str,
     ) -> Result<(), FollowerError> {
         let from = self.log.end_offset();
-        self.log.truncate_fully(at)?;
+        let emptied = self.log.truncate_fully(at);
+        // On a full disk, the last step can fail when the records are already gone.
+        if (self.log.start_offset(), self.log.end_offset()) != (at, at) {
+            return Ok(emptied?);
+        }
         let follower = follower(state)?;
         follower.lower_high_watermark(at);
         follower.on_high_watermark(at, self.log_ends());
@@ -114,7 +118,7 @@ impl Partition {
         self.log.set_high_watermark_checkpoint(at);
         state.fresh_copy = Some(FreshCopy { leader_epoch, end_offset: at });
         info!(partition = %self.name(), from, at, reason, "log reset to the leader's log start offset");
-        Ok(())
+        Ok(emptied?)
     }
 
     /// After a push was applied.

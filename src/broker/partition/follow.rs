@@ -70,7 +70,7 @@ impl Partition {
     }
 
     /// Applies a push. The ack is there when batches were appended and this broker vouches for them already; otherwise
-    /// the slot is marked in the ack outbox once it does.
+    /// the slot is marked in the ack outbox once it does. An error ends the subscription.
     pub fn append_from_leader(
         &self,
         slot: u32,
@@ -79,7 +79,7 @@ impl Partition {
         high_watermark: Offset,
         log_start_offset: Offset,
     ) -> Result<Option<AckedPartition>, FollowerError> {
-        self.update(|state, _, after| {
+        let applied = self.update(|state, _, after| {
             let follower = follower(state)?;
             follower.on_push(slot, fetch_offset, self.log_ends())?;
             check_epochs(batches, follower.epoch())?;
@@ -106,7 +106,15 @@ impl Partition {
             }
             let vouched = !batches.is_empty() && ends.durable == ends.end;
             Ok(vouched.then(|| self.acked(state, slot)))
-        })
+        });
+        applied.inspect_err(|error| self.end_failed_subscription(slot, error))
+    }
+
+    /// Later pushes of the slot build on the one that failed.
+    pub(super) fn end_failed_subscription(&self, slot: u32, error: &FollowerError) {
+        if error.next_step() != NextStep::Ignore {
+            self.end_subscription(slot);
+        }
     }
 
     /// Adopts the leader's high watermark and log start, as far as this log reaches.

@@ -59,6 +59,7 @@ impl Push for LogStart {
         });
         inherited.map(|()| None).map_err(|error| {
             warn!(partition = %partition.name(), %error, "cannot store the leader's producer state");
+            partition.end_failed_subscription(slot, &error);
             error.next_step()
         })
     }

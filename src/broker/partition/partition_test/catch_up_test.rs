@@ -5,6 +5,7 @@ use crate::broker::partition::producer_state;
 use crate::broker::testing::Nodes;
 use crate::metadata::config::CleanupPolicy;
 use crate::record;
+use crate::storage::tape::{Kind, Tape};
 
 const DAY_MS: i64 = 86_400_000;
 
@@ -393,6 +394,27 @@ fn a_follower_that_cannot_append_takes_the_log_start() {
     *unwritable.last_mut().unwrap() ^= 1;
     assert!(two.partition.append_from_leader(slot, 2, &unwritable, 4, 1).is_err());
     assert_eq!(two.partition.log().start_offset(), 1);
+    let later = two.partition.append_from_leader(slot, 2, &[], 4, 1).unwrap_err();
+    assert_eq!(later.next_step(), NextStep::Ignore, "the subscription is over");
+}
+
+#[test]
+fn a_log_that_is_emptied_on_a_full_disk_takes_its_high_watermark_along() {
+    let [one, two, _] = cluster(&[1], false);
+    one.put(None, "k", Some("v"));
+    follow(&one, &two);
+    (0..3).for_each(|_| _ = one.put(None, "k", Some("v")));
+    one.trim(3);
+    let Err((slot, PushEvent::Refused { code, log_start_offset, end_offset })) =
+        subscribe(&one, &two)
+    else {
+        panic!("the follower is below the log start");
+    };
+    *two.asked.expects_trouble.lock() = true;
+    let tape = Tape::record(two.temp.path());
+    tape.fill(&[Kind::Write]);
+    assert!(two.partition.on_refused(slot, code, log_start_offset, end_offset).is_err());
+    assert_eq!((two.partition.log().start_offset(), two.partition.high_watermark()), (3, 3));
 }
 
 #[tokio::test]
