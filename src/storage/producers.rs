@@ -188,6 +188,14 @@ impl Producers {
         Some(Ended { first_offset, marker_offset, aborted })
     }
 
+    /// Ends the open transactions that began below `offset`, without a marker.
+    pub(super) fn end_transactions_below(&mut self, offset: Offset) {
+        let later = self.open.split_off(&offset);
+        for id in std::mem::replace(&mut self.open, later).into_values() {
+            self.by_id.entry(id).and_modify(|it| it.transaction_first_offset = -1);
+        }
+    }
+
     /// Forgets who has not written for `expiration_ms`, unless its transaction is open.
     pub(super) fn expire(&mut self, now_ms: TimestampMs, expiration_ms: i64) {
         if now_ms.saturating_sub(self.expired_ms) >= EXPIRATION_CHECK_MS.min(expiration_ms) {

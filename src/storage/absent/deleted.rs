@@ -28,6 +28,9 @@ const ENVELOPE: Envelope =
 /// Beyond this many entries, the oldest tenth is dropped.
 pub(super) const ENTRIES_MAX: usize = 100_000;
 
+/// [`Deletion::returned_in`] of a replica that older metadata has listed. No epoch of that metadata passes it.
+const NEVER: PartitionEpoch = PartitionEpoch(i32::MAX);
+
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct DeletedList {
     /// Grows with each change. Of the copies in several directories, the one with the highest counts.
@@ -126,8 +129,7 @@ impl DeletedReplicas {
             None => log.is_on_disk() && log.end_offset() >= deletion.end_offset,
         };
         if !is_back {
-            // The epochs of the older metadata go on growing.
-            self.set_returned(log.id(), PartitionEpoch(i32::MAX));
+            self.set_returned(log.id(), NEVER);
         }
         if is_back || log.is_damaged() || regressed!(ReviveMovedReplica) {
             return false;

@@ -20,6 +20,8 @@ pub(super) struct Replay {
     /// Batches below are known already.
     pub(super) until: Offset,
     pub(super) steady_ms: TimestampMs,
+    /// The offset of the snapshot that it began with.
+    began_at: Offset,
     /// Later snapshots that it cannot begin with, by their offsets. The producers that they lack had expired.
     pub(super) later: BTreeMap<Offset, Producers>,
 }
@@ -66,7 +68,7 @@ impl Replay {
     fn at(until: Offset, producers: Producers, steady_ms: TimestampMs) -> Self {
         let mut unstable = Unstable::default();
         unstable.first_open = producers.first_open();
-        Self { producers, unstable, until, steady_ms, later: BTreeMap::new() }
+        Self { producers, unstable, until, steady_ms, began_at: until, later: BTreeMap::new() }
     }
 
     /// Takes note of the next batch of the log. The transaction that it aborts.
@@ -80,6 +82,10 @@ impl Replay {
         }
         self.until = header.next_offset();
         let ended = self.producers.on_appended(header, marker, self.steady_ms);
+        if header.record_count == 0 && header.has_delete_horizon() {
+            // Compaction was here, so earlier transactions had ended. It may have left nothing of their markers.
+            self.producers.end_transactions_below(self.began_at);
+        }
         if let Some(snapshot) = self.later.remove(&self.until) {
             self.producers.expire_all_but(&snapshot);
         }
@@ -122,7 +128,7 @@ impl Replay {
 mod tests {
     use super::*;
     use crate::metadata::config::{Durability, TopicConfig};
-    use crate::record::{BatchBuilder, Compression};
+    use crate::record::{BatchBuilder, Compression, select, with_horizon_only};
     use crate::storage::tests::test_support::Disk;
 
     fn transactional_batch() -> BatchHeader {
@@ -143,6 +149,20 @@ mod tests {
         (header.base_offset, header.record_count) = (1, 0);
         assert!(replay.on_batch(&header, None).is_none());
         assert_eq!(replay.producers.first_open(), None);
+    }
+
+    #[test]
+    fn a_transaction_of_a_snapshot_ends_where_compaction_has_removed_its_marker() {
+        let mut producers = Producers::default();
+        producers.on_appended(&transactional_batch(), None, 0);
+        let mut replay = Replay::at(1, producers, 0);
+        let marker = EndMarker { commits: false, coordinator_epoch: 0 }.batch(7, 0, 1);
+        let marker = crate::record::batches(&marker).next().unwrap().unwrap();
+        let compacted = select(&marker, 1 << 10, |_| true).unwrap().encode(Some(5));
+        let trace = with_horizon_only(&BatchHeader::parse(&compacted).unwrap().without_producer());
+        let trace = BatchHeader { base_offset: 1, ..BatchHeader::parse(&trace).unwrap() };
+        replay.on_batch(&trace, None);
+        assert_eq!(replay.unstable.first_open, None);
     }
 
     #[test]
