@@ -148,6 +148,10 @@ impl<'a> Driver<'a> {
                 self.report(Anomaly::Blocked, None, format!("it fails without a fault: {step}"));
             }
             self.end_late_drains().await;
+            if elapsed() > deadline - HEALED_WITHIN / 2 {
+                self.look();
+                self.recover_stranded().await;
+            }
             sleep(5 * LOOK_EVERY).await;
         }
     }

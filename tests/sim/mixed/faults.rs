@@ -12,7 +12,7 @@ use kontiki::types::tasks::{sleep, timeout};
 use rustix::io::Errno;
 use tokio::sync::oneshot;
 
-use super::nodes::{Cluster, FREE_BYTES};
+use super::nodes::{Cluster, FREE_BYTES, HOUSEKEEPING_MS};
 use super::note;
 use crate::cluster::pause_up_to;
 use crate::cluster::wrong_disk::{copy_tree, lose_file};
@@ -65,7 +65,8 @@ impl Cluster {
             {
                 return;
             }
-            sleep(Duration::from_millis(50)).await;
+            // A deletion is on disk after the housekeeper's next round.
+            sleep(Duration::from_millis(HOUSEKEEPING_MS as u64 + 50)).await;
         }
     }
 

@@ -32,6 +32,8 @@ use crate::nemesis::pick;
 const FIRST_CONTROLLER: i32 = 11;
 /// Of a disk that is not full.
 pub(super) const FREE_BYTES: u64 = 1 << 30;
+/// The longest pause between two rounds of a housekeeper.
+pub(super) const HOUSEKEEPING_MS: usize = 200;
 /// A broker writes and syncs this file past the tape.
 const LIFE_FILE: &str = "kontiki-life";
 
@@ -273,7 +275,7 @@ impl Cluster {
         let (flushed, kept) = (broker.logs().clone(), broker.logs().clone());
         let on_flushed = on_durable.clone();
         self.repeat(node, 30, move || flushed.flush(&on_flushed));
-        self.repeat(node, 200, move || kept.keep_house(&on_durable));
+        self.repeat(node, HOUSEKEEPING_MS, move || kept.keep_house(&on_durable));
         self.repeat(node, pick(&[40, 200]), broker.logs().cleaner());
     }
 

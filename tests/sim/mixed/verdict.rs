@@ -86,7 +86,7 @@ impl Driver<'_> {
         }
     }
 
-    async fn recover_stranded(&mut self) {
+    pub(super) async fn recover_stranded(&mut self) {
         for Partition { topic, index } in self.model.stranded(&self.facts) {
             let Some(topic) = self.image.topic(&topic) else { continue };
             let id = TopicIdPartition { topic_id: topic.topic_id, partition: index };

@@ -199,6 +199,9 @@ impl Trial {
             }
             sleep(5 * RETRY).await;
             self.refresh().await;
+            if time::now() > deadline - self.options.heal_timeout / 2 {
+                Box::pin(self.nudge()).await;
+            }
         }
     }
 

@@ -73,18 +73,23 @@ impl Trial {
                 return self.findings.extend(findings);
             }
             if nudged.elapsed() > NUDGE_PAUSE {
-                // A throttled move or a drain with an unknown outcome may have begun only now.
-                let _ = self.unthrottle().await;
-                for broker in self.model.late_drains() {
-                    let _ = Box::pin(self.administer(&Op::Undrain(broker))).await;
-                }
-                for Partition { topic, index } in self.model.stranded(&self.metadata.facts) {
-                    let body = json!({ "topic": topic, "partition": index });
-                    let _ = self.change("POST", "/v1/elections/unclean", body).await;
-                }
+                self.nudge().await;
                 nudged = time::now();
             }
             sleep(3 * RETRY).await;
+        }
+    }
+
+    /// Does what the healed cluster needs an operator for.
+    pub(super) async fn nudge(&mut self) {
+        // A throttled move or a drain with an unknown outcome may have begun only now.
+        let _ = self.unthrottle().await;
+        for broker in self.model.late_drains() {
+            let _ = Box::pin(self.administer(&Op::Undrain(broker))).await;
+        }
+        for Partition { topic, index } in self.model.stranded(&self.metadata.facts) {
+            let body = json!({ "topic": topic, "partition": index });
+            let _ = self.change("POST", "/v1/elections/unclean", body).await;
         }
     }
 
