@@ -32,6 +32,7 @@ mod heap_trim;
 mod limits;
 mod listener_check;
 mod min_isr_seed;
+mod offers;
 mod parts;
 mod ports;
 mod quorum_metrics;

@@ -120,6 +120,12 @@ impl Connector {
         Ok((stream, route))
     }
 
+    /// If there is no route to the address, opens only a socket and returns its error, or else that of the route.
+    pub(super) async fn check_listening(&self, to: &HostPort) -> io::Result<()> {
+        let Err(no_route) = self.routes.route(to, Purpose::Probe) else { return Ok(()) };
+        self.open_socket(to).await.and(Err(no_route))
+    }
+
     async fn establish(&self, to: &HostPort, purpose: Purpose) -> io::Result<(Stream, Route)> {
         let route = self.routes.route(to, purpose)?;
         let socket = self.open_socket(&route.address).await?;

@@ -17,17 +17,20 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tracing::{debug, warn};
 
 use super::login::{self, LOGIN_FRAME_SIZE_MAX, NO_SASL, NODES_ONLY};
+use super::offers::{self, Offers};
 use super::tls::Presented;
 use super::{
-    Acceptor, Caller, FrameReader, FrameWriter, Identity, Incoming, Limits, LogLimit, Place, Places,
-    Stream,
+    Acceptor, Caller, FrameReader, FrameWriter, Identity, Incoming, Limits, LogLimit, Peers, Place,
+    Places, Stream,
 };
 use crate::codec;
+use crate::protocol::envelope::FRAME_KIND;
 use crate::protocol::native::{
     CLIENT_PREFACE, FRAME_HEADER_SIZE, Frame, FrameHeader, Hello, Kind, NodeHello, Purpose,
     Refused, WhoAmIReply, WireError,
 };
 use crate::types::tasks::boxed;
+use crate::types::{BrokerEpoch, HostPort};
 
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -115,6 +118,8 @@ pub(crate) struct PeerServer {
     /// `None` takes every caller for a node.
     gate: Option<Arc<dyn PeerGate>>,
     clients: Option<Arc<dyn KafkaClients>>,
+    /// `None` declines the connections that brokers offer.
+    offers: Option<Arc<Offers>>,
     connections: Arc<Places>,
     /// Where nodes have connected from. A flood from other hosts cannot evict their handshakes.
     node_hosts: Arc<Mutex<BTreeSet<IpAddr>>>,
@@ -139,6 +144,7 @@ impl PeerServer {
             connections: Places::new(limits.connections_max),
             gate: None,
             clients: None,
+            offers: None,
             node_hosts: Arc::default(),
             warnings: Arc::default(),
             runtime: Handle::current(),
@@ -159,6 +165,50 @@ impl PeerServer {
     /// The same server for a listener that hands Kafka's clients to `clients`.
     pub(crate) fn beside(self, clients: Option<Arc<dyn KafkaClients>>) -> Self {
         Self { clients, ..self }
+    }
+
+    /// The same server for a dedicated controller, whose `peers` use the connections that brokers offer.
+    pub(crate) fn taking_offers(self, peers: &Peers) -> Self {
+        Self { offers: Some(peers.offers()), ..self }
+    }
+
+    /// Offers a controller a connection to this node at `own`, and serves its calls until it ends. False if it is declined.
+    pub(crate) async fn serve_offered(
+        &self,
+        peers: &Peers,
+        controller: &HostPort,
+        own: HostPort,
+    ) -> io::Result<bool> {
+        let opened = peers.open_stream(controller, Purpose::Probe).await;
+        let (mut reader, mut writer, reply) = opened.map_err(io::Error::other)?;
+        let offered = offers::make(&mut reader, &mut writer, own);
+        if !tokio::time::timeout(self.limits.hello_timeout, offered).await?? {
+            return Ok(false);
+        }
+        let node = NodeHello {
+            node_id: reply.node_id,
+            directory_id: reply.directory_id,
+            incarnation: reply.incarnation,
+            broker_epoch: BrokerEpoch::NONE,
+        };
+        let mut shutdown = self.shutdown.clone();
+        tokio::select! {
+            _ = shutdown.wait_for(|stop| *stop) => Ok(false),
+            _ = self.serve_control(reader, writer, node) => Ok(true),
+        }
+    }
+
+    async fn serve_control(
+        &self,
+        reader: FrameReader,
+        writer: FrameWriter,
+        node: NodeHello,
+    ) -> io::Result<()> {
+        let Self { identity, service, limits, .. } = self;
+        service.on_connected(node);
+        let ended = serve_calls(reader, writer, identity, service, Some(node), *limits).await;
+        service.on_disconnected(node);
+        ended
     }
 
     /// Serves a listener for nodes until shutdown.
@@ -372,13 +422,15 @@ async fn serve_connection(
             service.on_replica_stream(node, reader, writer);
             Ok(())
         }
-        (Purpose::Control, Some(node)) => {
-            service.on_connected(node);
-            let ended = serve_calls(reader, writer, identity, &service, Some(node), limits).await;
-            service.on_disconnected(node);
-            ended
+        (Purpose::Control, Some(node)) => server.serve_control(reader, writer, node).await,
+        (_, node) => {
+            if let Some(offers) = server.offers.as_ref().filter(|_| node.is_some())
+                && reader.next_kind().await? == FRAME_KIND
+            {
+                return offers.accept(reader, writer, limits).await;
+            }
+            serve_calls(reader, writer, identity, &service, node, limits).await
         }
-        (_, node) => serve_calls(reader, writer, identity, &service, node, limits).await,
     }
 }
 

@@ -19,6 +19,7 @@ mod listener;
 mod log_limit;
 pub(crate) mod login;
 pub(crate) mod mismatch;
+mod offers;
 pub(crate) mod on_behalf;
 mod peers;
 mod places;

@@ -23,6 +23,7 @@ use tracing::warn;
 use super::identity::SOFTWARE;
 use super::login;
 use super::mismatch::{explain_close, foreign_answer, foreign_answer_to_node};
+use super::offers::Offers;
 #[cfg(test)]
 use super::split;
 use super::{
@@ -74,6 +75,8 @@ struct Shared {
     /// Where the tasks of connections run, whoever calls.
     runtime: Handle,
     by_address: Mutex<HashMap<HostPort, Arc<Peer>>>,
+    /// Used instead of dialling.
+    offers: Arc<Offers>,
 }
 
 /// One address.
@@ -86,7 +89,7 @@ struct Peer {
 
 /// Ends when the last handle is dropped.
 #[derive(Debug)]
-struct Connection {
+pub(super) struct Connection {
     to_write: mpsc::Sender<Frame>,
     waiting: Arc<Waiting>,
     next_request_id: AtomicU64,
@@ -145,13 +148,14 @@ impl Peers {
         identity: Option<Arc<Identity>>,
         limits: Limits,
     ) -> Self {
-        Self::open_as(identity, None, limits, connector, Handle::current())
+        Self::open_as(identity, None, limits, connector, Handle::current(), Arc::default())
     }
 
     /// Connections of the same node, but others, that `runtime` serves.
     pub fn on(&self, runtime: Handle) -> Self {
-        let Shared { identity, dialect, limits, connector, .. } = &*self.shared;
-        Self::open_as(identity.clone(), dialect.clone(), *limits, connector.clone(), runtime)
+        let Shared { identity, dialect, limits, connector, offers, .. } = &*self.shared;
+        let (identity, dialect) = (identity.clone(), dialect.clone());
+        Self::open_as(identity, dialect, *limits, connector.clone(), runtime, offers.clone())
     }
 
     /// As [`Peers::of_client`], to nodes that speak another protocol.
@@ -159,7 +163,8 @@ impl Peers {
     /// # Panics
     /// As [`Peers::new`].
     pub fn in_dialect(dialect: Arc<dyn Dialect>, limits: Limits) -> Self {
-        Self::open_as(None, Some(dialect), limits, Connector::of_client(), Handle::current())
+        let connector = Connector::of_client();
+        Self::open_as(None, Some(dialect), limits, connector, Handle::current(), Arc::default())
     }
 
     fn open_as(
@@ -168,6 +173,7 @@ impl Peers {
         limits: Limits,
         connector: Connector,
         runtime: Handle,
+        offers: Arc<Offers>,
     ) -> Self {
         let (handshake_warnings, by_address) = Default::default();
         let shared = Shared {
@@ -178,8 +184,13 @@ impl Peers {
             handshake_warnings,
             runtime,
             by_address,
+            offers,
         };
         Self { shared: Arc::new(shared) }
+    }
+
+    pub(super) fn offers(&self) -> Arc<Offers> {
+        self.shared.offers.clone()
     }
 
     /// Sizes the time-outs of this node's new connections for a network that needs this election time-out.
@@ -231,8 +242,21 @@ impl Peers {
     }
 
     /// Opens a connection of its own and asks who is there. It does not share the fate of an established connection.
+    /// A broker that has offered a connection is asked there first, because it may accept no other.
     pub async fn probe(&self, address: &HostPort, within: Duration) -> ProbeOutcome {
         let asked = timeout(within, async {
+            if let Some(offered) = self.shared.offers.newest(address)
+                && let Ok(pending) = offered.send(Kind::WhoAmI, &WhoAmI, Bytes::new())
+                && let Ok((reply, _)) = pending.reply().await
+            {
+                return Ok(reply);
+            }
+            // Without stores or credentials for its listener, only the socket can tell.
+            self.shared
+                .connector
+                .check_listening(address)
+                .await
+                .map_err(|source| Error::Connect { address: address.clone(), source })?;
             let (mut reader, mut writer, _) = self.open_stream(address, Purpose::Probe).await?;
             let lost = |error: io::Error| Error::Lost(error.to_string());
             writer.write_frame(&Frame::new(Kind::WhoAmI, 0, &WhoAmI)).await.map_err(lost)?;
@@ -330,7 +354,7 @@ impl Peers {
 
     async fn connection(&self, to: &HostPort) -> Result<Arc<Connection>, Error> {
         let peer = self.shared.by_address.lock().entry(to.clone()).or_default().clone();
-        if let Some(connection) = peer.live_connection() {
+        if let Some(connection) = peer.live_connection().or_else(|| self.shared.offers.newest(to)) {
             return Ok(connection);
         }
         let opening = peer.opening.clone().lock_owned().await;
@@ -376,7 +400,7 @@ fn too_late(address: &HostPort) -> Error {
 
 impl Peer {
     fn live_connection(&self) -> Option<Arc<Connection>> {
-        let open = self.connection.lock().clone().filter(|it| it.waiting.lock().is_some());
+        let open = self.connection.lock().clone().filter(|it| it.is_open());
         open.filter(|it| it.renew_at.is_none_or(|at| Instant::now() < at))
     }
 }
@@ -392,6 +416,14 @@ impl Connection {
         Arc::new(Self { to_write, waiting, next_request_id, last_produce_id, renew_at })
     }
 
+    pub(super) fn is_open(&self) -> bool {
+        self.waiting.lock().is_some()
+    }
+
+    pub(super) async fn closed(&self) {
+        self.to_write.closed().await;
+    }
+
     /// Waits briefly for the answer to the last produce request, so that the next connection does not overtake it.
     async fn finish_writes(&self) {
         let deadline = Instant::now() + Duration::from_secs(1);
@@ -403,7 +435,7 @@ impl Connection {
     }
 
     /// Starts the reading and the writing task on the current runtime.
-    fn start(
+    pub(super) fn start(
         mut reader: FrameReader,
         mut writer: FrameWriter,
         calls_max: usize,

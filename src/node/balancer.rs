@@ -1,4 +1,4 @@
-//! Continuous balancing. Every node runs this task, and that of the active controller acts.
+//! Continuous balancing. Every node runs this task, and one acts at a time.
 
 use std::net::Ipv4Addr;
 use std::num::NonZeroU64;
@@ -13,6 +13,7 @@ use crate::quorum::Quorum;
 use crate::service::cluster::plans::Goal;
 use crate::service::cluster::{BrokerAccess, ClusterService};
 use crate::service::{Principal, RequestContext, Service};
+use crate::types::NodeId;
 use crate::types::listener::ListenerName;
 
 /// `service` must allow everything: the operator was authorized when turning this on.
@@ -34,7 +35,8 @@ pub(super) async fn run(quorum: Quorum, service: Service, access: Arc<BrokerAcce
             Err(_) => {}
         }
         let status = quorum.status();
-        if status.leader_id != Some(status.node_id) || !is_quiet(&quorum.image()) {
+        let image = quorum.image();
+        if acting_node(&image, status.leader_id) != Some(status.node_id) || !is_quiet(&image) {
             continue;
         }
         let cluster = ClusterService::local(service.clone(), Some(access.clone()));
@@ -50,6 +52,12 @@ pub(super) async fn run(quorum: Quorum, service: Service, access: Arc<BrokerAcce
             Err(error) => warn!(%error, "cannot balance the cluster"),
         }
     }
+}
+
+/// The active controller, unless it is dedicated: that one may have no credentials to ask brokers for their sizes.
+fn acting_node(image: &MetadataImage, controller: Option<NodeId>) -> Option<NodeId> {
+    let controller = controller?;
+    image.broker(controller).map(|_| controller).or_else(|| image.brokers.keys().next().copied())
 }
 
 /// Replicas that are catching up or moving need the network more.

@@ -54,10 +54,12 @@ impl admin::Node for Parts {
 impl Parts {
     /// Refuses while the node starts, with what it waits for. Whoever asks again later is served.
     fn broker(&self) -> Result<&Arc<Broker>, Refusal> {
-        const STARTING: &str = "this node is starting: it waits for the other initial voters";
+        const FORMING: &str = "this node is starting: it waits for the other initial voters";
+        const JOINING: &str = "this node is starting: it waits for the cluster's metadata";
         self.broker.get().ok_or_else(|| {
             let why = self.quorum.obstacle().or_else(|| self.recovery.describe());
-            let why = why.unwrap_or_else(|| STARTING.to_owned());
+            let has_cluster = !self.quorum.status().cluster_id.is_zero();
+            let why = why.unwrap_or_else(|| if has_cluster { JOINING } else { FORMING }.to_owned());
             Refusal::new(ErrorCode::LeaderNotAvailable, why)
         })
     }

@@ -4,7 +4,7 @@
 //!
 //! Invariant: a replica stream is never plaintext when the inter-broker listeners of both brokers use TLS.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
@@ -107,6 +107,12 @@ impl PeerRoutes {
             }
         }
         found
+    }
+
+    /// The configured controllers, and the voters.
+    pub(super) fn controllers(&self) -> BTreeSet<HostPort> {
+        let members = self.directory.get().map(PeerDirectory::controllers).unwrap_or_default();
+        members.into_iter().chain(self.configured_controllers.iter().cloned()).collect()
     }
 
     pub(super) fn follow(&self, quorum: &Quorum) {

@@ -255,7 +255,20 @@ impl Start<'_> {
     ) -> io::Result<PeerServer> {
         let limits = Limits { connections_max: self.connections.peers, ..Limits::DEFAULT };
         let service = Arc::new(WithPolicy { parts: parts.clone(), policy: self.policy.clone() });
-        let server = PeerServer::new(self.identity.clone(), service, limits, self.stopped.clone());
+        let mut server =
+            PeerServer::new(self.identity.clone(), service, limits, self.stopped.clone());
+        if self.topology.roles == Roles::Controller {
+            server = server.taking_offers(&self.peers);
+        }
+        if super::offers::are_needed(&self.topology) {
+            let (routes, own) = (self.routes.clone(), self.endpoints.peer.clone());
+            tokio::spawn(boxed(super::offers::run(
+                routes,
+                self.peers.clone(),
+                server.clone(),
+                own,
+            )));
+        }
         for (position, listener) in own.into_iter().enumerate() {
             let clients = (self.topology.roles != Roles::Broker).then(|| {
                 let (named, _) = &listener;

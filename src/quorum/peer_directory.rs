@@ -44,6 +44,13 @@ impl PeerDirectory {
         members.nodes().map(|(_, it)| it.peer.clone()).collect()
     }
 
+    /// The peer addresses of the voters. A learner gets its connections once it votes.
+    pub(crate) fn controllers(&self) -> Vec<HostPort> {
+        let Some(node) = self.0.upgrade() else { return Vec::new() };
+        let members = node.raft.server_metrics().borrow_watched().membership_config.clone();
+        members.voter_ids().filter_map(|id| Some(members.get_node(&id)?.peer.clone())).collect()
+    }
+
     pub(crate) fn image(&self) -> Option<Arc<MetadataImage>> {
         Some(self.0.upgrade()?.images.borrow().clone())
     }

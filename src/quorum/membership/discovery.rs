@@ -82,6 +82,8 @@ impl Plan {
     }
 }
 
+const UNDECIDED: &str = "is still looking for the other initial voters";
+
 type Round = BTreeMap<HostPort, Result<Introduced, net::Error>>;
 
 fn answers(round: &Round) -> impl Iterator<Item = (&HostPort, &Introduced)> {
@@ -152,7 +154,12 @@ impl Inner {
                 match self.founders(plan, &round).await {
                     Ok(founders) => self.form(&founders).await?,
                     Err(reason) => {
-                        if time::now() - started > 2 * LISTEN_BEFORE_FORMING && logged != reason {
+                        // A node that has just started listens first, and then agrees.
+                        let is_usual = reason.ends_with(UNDECIDED);
+                        if time::now() - started > 2 * LISTEN_BEFORE_FORMING
+                            && logged != reason
+                            && !is_usual
+                        {
                             warn!(reason, "waiting to form or join a cluster");
                             logged.clone_from(&reason);
                         }
@@ -244,8 +251,13 @@ impl Inner {
         self.contacts.own_profile.lock().founders.clone_from(&founders);
         let differs =
             |it: &&Introduced| it.profile.as_ref().is_some_and(|it| it.founders != founders);
-        match listed.into_iter().find(differs) {
+        let is_undecided =
+            |it: &Introduced| it.profile.as_ref().is_some_and(|it| it.founders.is_empty());
+        match listed.into_iter().filter(differs).min_by_key(|it| is_undecided(it)) {
             None => Ok(seeds),
+            Some(other) if is_undecided(other) => {
+                Err(format!("node {} {UNDECIDED}", other.node.node_id))
+            }
             Some(other) => Err(format!(
                 "node {} has not agreed on the initial voters; all must list the same controllers",
                 other.node.node_id

@@ -36,6 +36,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
 /// Shorter waits to join are not reported.
 const QUIET_JOIN: Duration = Duration::from_secs(10);
+/// An admitted node gets the first entries of the metadata log within this.
+const QUIET_PUSH: Duration = Duration::from_secs(3);
 
 impl Inner {
     pub(in crate::quorum) async fn form_or_join(
@@ -78,6 +80,10 @@ impl Inner {
                 Some(_) | None => {
                     self.gate.wait_for(|gate| gate.may_join).await;
                     let has_joined = self.join(&cluster, &seeds, &mut told).await?;
+                    if has_joined && time::now() - started > QUIET_PUSH {
+                        is_reported = true;
+                        self.report_unreached();
+                    }
                     if is_new_disk
                         && !has_joined
                         && !is_reported
@@ -108,6 +114,16 @@ impl Inner {
              any stopped voters. If voters were wiped, {RECOVERY_ADVICE}"
         );
         warn!(reason, "cannot join the quorum yet");
+        self.gate.update(|gate| gate.obstacle = Some(reason));
+    }
+
+    fn report_unreached(&self) {
+        let reason = format!(
+            "this node is starting: the active controller has admitted it, but its metadata has not arrived at {}; check \
+             that address and the firewall. A controller that is also a broker, or of an older release, needs \
+             inter.broker.listener.name and that listener's security settings",
+            self.peer
+        );
         self.gate.update(|gate| gate.obstacle = Some(reason));
     }
 

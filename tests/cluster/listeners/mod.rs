@@ -7,4 +7,5 @@ mod endpoints;
 mod health;
 mod older_metadata;
 mod roles;
+mod secured_brokers;
 mod two_sides;
