@@ -26,8 +26,8 @@ pub(super) fn known_names() -> impl Iterator<Item = &'static str> {
     KEYS.iter().map(|key| key.name).chain(of_kafka.filter(|name| !name.contains('*')))
 }
 
-/// What to write instead of an unknown key.
-pub(super) fn suggestion(key: &str) -> String {
+/// What to write instead of an unknown key. A key that `is_set` is not suggested: a second value would replace the first.
+pub(super) fn suggestion(key: &str, is_set: impl Fn(&str) -> bool) -> String {
     if key == "export" || key.starts_with("KAFKA_") || key.starts_with("KONTIKI_") {
         return "variables belong in the environment; a file has keys such as node.id".to_owned();
     }
@@ -41,6 +41,9 @@ pub(super) fn suggestion(key: &str) -> String {
     let of_topic = topic_def(key).and_then(|def| def.cluster_name);
     match of_topic.or_else(|| nearest(name, known_names())) {
         Some(meant) if meant == name => format!("{name} cannot be set per listener"),
+        Some(meant) if is_set(&format!("{prefix}{meant}")) => {
+            format!("remove it; the similar {prefix}{meant} is already set")
+        }
         Some(meant) => format!("did you mean {prefix}{meant}?"),
         None => "`kontiki server --help` and docs/settings.md list the keys".to_owned(),
     }

@@ -164,6 +164,7 @@ impl<'a> Reader<'a> {
             notes: Vec::new(),
         };
         self.check_ports(&topology);
+        self.check_controller_addresses(node_id, &topology);
         self.check_security(&topology);
         topology.notes = self.topology_notes(node_id, &topology);
         topology
@@ -222,6 +223,30 @@ impl<'a> Reader<'a> {
             ));
         }
         address
+    }
+
+    /// Refuses a controller at the address of one of this node's client listeners. A member has stored the right ones.
+    fn check_controller_addresses(&mut self, node_id: NodeId, topology: &Topology) {
+        let is_same = |one: &HostPort, other: &HostPort| {
+            let hosts =
+                [&one.host, &other.host].map(|it| if it == "localhost" { "127.0.0.1" } else { it });
+            one.port != 0 && one.port == other.port && hosts[0].eq_ignore_ascii_case(hosts[1])
+        };
+        let QuorumSettings { voters, bootstrap_servers, .. } = &topology.quorum;
+        let voters = voters.iter().map(|(_, address)| (VOTERS, address));
+        for (key, address) in
+            voters.chain(bootstrap_servers.iter().map(|it| (BOOTSTRAP_SERVERS, it)))
+        {
+            let is_there = |it: &&NamedListener| is_same(&it.addresses.advertised, address);
+            if let Some(NamedListener { name, .. }) = topology.clients.iter().find(is_there)
+                && !topology.peers.iter().any(|it| it.addresses.bind.port == address.port)
+                && !self.has_cluster(node_id)
+            {
+                self.problems.push(format!(
+                    "{key}: {address} is this node's client listener {name}; list the controller listeners instead"
+                ));
+            }
+        }
     }
 
     fn check_ports(&mut self, topology: &Topology) {

@@ -179,7 +179,7 @@ impl Review {
                 HIDDEN.clone_into(&mut row.key);
                 row.mark(Status::Refused, reason);
             } else if !is_known(key) {
-                row.mark(Status::Refused, suggestion(key));
+                row.mark(Status::Refused, suggestion(key, |it| last.contains_key(it)));
             } else if !std::ptr::eq(winner, entry) {
                 row.mark(Status::Overridden, format!("by {}", winner.origin));
             } else if let Some(reason) = stray_secret {

@@ -43,7 +43,7 @@ fn mistakes_stop_the_start_by_name() {
     for (line, reason) in [
         ("sasl.enabled.mechanisms=", "at least one"),
         ("sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-1", "is not one of"),
-        ("sasl.enabled.mechanism=PLAIN", "did you mean"),
+        ("sasl.enabled.mechanism=PLAIN", "the similar sasl.enabled.mechanisms is already set"),
         ("JAAS=", "not set"),
         ("JAAS=MODULE;", "no users"),
         ("JAAS=MODULE user_a=\"\";", "empty"),

@@ -140,6 +140,8 @@ fn contradictions_are_refused_with_the_setting_to_change() {
         ("process.roles=broker", "has no controller listener"),
         ("process.roles=broker", "only controllers vote"),
         ("process.roles=broker;controller.quorum.voters=", "the controllers' addresses"),
+        ("controller.quorum.voters=1@localhost:1", "is this node's client listener A"),
+        ("log.dir=a;log.diir=b", "the similar log.dir is already set"),
         ("node.id=2", "node 2 is not in controller.quorum.voters"),
     ] {
         let problems = config(&format!("{COMBINED};{change}")).expect_err(change);
@@ -149,7 +151,7 @@ fn contradictions_are_refused_with_the_setting_to_change() {
 
 #[test]
 fn likely_mistakes_are_warned_about() {
-    assert_eq!(load(COMBINED).notes, [""; 0]);
+    assert_eq!(load(&format!("{COMBINED};logs.dir=log4j")).notes, [""; 0]);
     for (settings, expected) in [
         ("zookeeper.connect=a:2181", "separate single-node cluster"),
         ("controller.quorum.voters=2@a:1", "127.0.0.1:9092 to clients"),

@@ -55,7 +55,7 @@ impl Reader<'_> {
             }
             Roles::Broker => None,
             _ => (has_roles && !voters.is_empty() && !is_listed).then(|| {
-                format!("node {node_id} is not in {VOTERS}; add it, or set {ROLES}=broker")
+                format!("node {node_id} is not in {VOTERS}; add it in this file, which does not make it a voter of a running cluster, or set {ROLES}=broker")
             }),
         };
         self.problems.extend(problem.map(|problem| format!("{ROLES}={roles}: {problem}")));
