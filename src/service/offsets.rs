@@ -30,11 +30,13 @@ pub(crate) struct OffsetTransaction {
 
 impl BrokerService {
     /// One row for each topic of the request. In a transaction, the offsets take effect when it commits.
+    /// `version` is that of an OffsetCommit request.
     pub(crate) async fn commit_offsets(
         &self,
         context: &RequestContext,
         mut request: OffsetCommitRequest,
         transaction: Option<OffsetTransaction>,
+        version: Option<i16>,
     ) -> Vec<OffsetCommitTopicResponse> {
         let require = |operation, resource| self.policy.require(context, operation, resource);
         let admitted = (transaction.as_ref())
@@ -62,7 +64,7 @@ impl BrokerService {
         if admitted.is_err() || (request.topics.is_empty() && !denied.is_empty()) {
             return denied.merge_with(Vec::new(), identity);
         }
-        let rows = match self.store_offsets(request.clone(), transaction).await {
+        let rows = match self.store_offsets(request.clone(), transaction, version).await {
             Ok(response) => response.topics,
             Err(code) => request.topics.iter().map(|topic| failed_commit(topic, code)).collect(),
         };
@@ -74,6 +76,7 @@ impl BrokerService {
         &self,
         request: OffsetCommitRequest,
         transaction: Option<OffsetTransaction>,
+        version: Option<i16>,
     ) -> Result<OffsetCommitResponse, ErrorCode> {
         let (shards, group) = (&self.broker.coordinators().groups, request.group_id.clone());
         let (producer, guard) = match transaction {
@@ -87,7 +90,7 @@ impl BrokerService {
         };
         shards
             .run_in_transaction(&group, guard, move |shard, turn| {
-                shard.commit_offsets(&request, producer, turn)
+                shard.commit_in_version(&request, producer, version, turn)
             })
             .await
     }

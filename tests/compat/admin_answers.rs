@@ -8,7 +8,7 @@ use kontiki::client::Client;
 use kontiki::protocol::kafka::*;
 use kontiki::record::{BatchBuilder, Compression};
 
-use crate::wire::Server;
+use crate::wire::{Server, api_versions};
 
 pub(crate) fn produce_request(acks: i16, timeout_ms: i32) -> ProduceRequest {
     let mut builder = BatchBuilder::new(Compression::None);
@@ -58,7 +58,7 @@ fn a_single_replica_needs_no_timeout() {
 fn features_have_the_levels_of_kafka_4_4() {
     let server = Server::start();
     let mut connection = server.connect();
-    let versions = connection.call(4, &ApiVersionsRequest::default());
+    let versions = connection.call(4, &api_versions());
     let levels =
         [("metadata.version", 33), ("eligible.leader.replicas.version", 1), ("share.version", 2)];
     for (name, level) in levels {

@@ -3,7 +3,7 @@
 use kontiki::protocol::kafka::*;
 
 use crate::quorum::{DEDICATED, describe_request};
-use crate::wire::{Connection, Server};
+use crate::wire::{Connection, Server, api_versions};
 
 const DENIED: i16 = 31;
 const MISMATCHED_ENDPOINT_TYPE: i16 = 114;
@@ -27,7 +27,7 @@ fn combined_and_dedicated_controllers_serve_admin_requests_only() {
     let expected = [(1, &one), (2, &two)].map(|(id, it)| (id, it.endpoints().peer.port.into()));
     for (id, node) in [("1", &one), ("2", &two)] {
         let mut controller = node.connect_to_controller();
-        let versions = controller.call(4, &ApiVersionsRequest::default());
+        let versions = controller.call(4, &api_versions());
         let lists = |api: Api| versions.api_keys.iter().any(|it| it.api_key == api.key());
         assert!(lists(Api::AddRaftVoter) && lists(Api::CreateAcls) && !lists(Api::Metadata));
         let kraft = versions.finalized_features.iter().find(|it| *it.name == *"kraft.version");
@@ -99,6 +99,6 @@ fn clients_log_in_and_are_authorized() {
 fn a_controller_without_the_authorizer_of_the_brokers_serves_no_client() {
     let one = Server::start_with(&[AUTHORIZER]);
     let two = one.add_node(DEDICATED);
-    expect_refusal(two.connect_to_controller(), 4, &ApiVersionsRequest::default());
+    expect_refusal(two.connect_to_controller(), 4, &api_versions());
     assert_eq!(one.connect_to_controller().call(2, &describe_request()).error_code, DENIED);
 }

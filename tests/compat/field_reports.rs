@@ -7,7 +7,7 @@ use kontiki::protocol::kafka::*;
 use kontiki::record::{BatchBuilder, Compression};
 use kontiki::types::time;
 
-use crate::wire::{Connection, DEADLINE, Server};
+use crate::wire::{Connection, DEADLINE, Server, api_versions};
 
 const TOPIC: &str = "orders";
 
@@ -85,7 +85,7 @@ fn n01_n04_n05_every_client_finds_its_versions() {
     let server = Server::start();
     let mut connection = server.connect();
     for version in [3, 4] {
-        let offered = connection.call(version, &ApiVersionsRequest::default());
+        let offered = connection.call(version, &api_versions());
         assert_eq!(offered.error_code, 0);
         let minimum = |key| {
             let range = offered.api_keys.iter().find(|range| range.api_key == key);
@@ -100,7 +100,7 @@ fn n01_n04_n05_every_client_finds_its_versions() {
     let highest = Api::ApiVersions.served().end().to_be_bytes();
     let expected = [&[0, 0, 0, 9, 0, 35, 0, 0, 0, 1, 0, 18, 0, 0][..], &highest].concat();
     assert_eq!(connection.receive_bytes()[..], expected[..]);
-    assert_eq!(connection.call(3, &ApiVersionsRequest::default()).error_code, 0, "and goes on");
+    assert_eq!(connection.call(3, &api_versions()).error_code, 0, "and goes on");
 }
 
 /// 10: a batch that is sent again, because its answer was lost, is written once.

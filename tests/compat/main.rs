@@ -4,6 +4,7 @@ mod admin_answers;
 mod controller_listener;
 mod field_reports;
 mod missing_listener;
+mod offset_commit;
 mod quorum;
 mod quotas;
 mod share_groups;

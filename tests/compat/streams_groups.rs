@@ -3,7 +3,7 @@
 use kontiki::protocol::ErrorCode;
 use kontiki::protocol::kafka::*;
 
-use crate::wire::{Connection, DEADLINE, Server};
+use crate::wire::{Connection, DEADLINE, Server, api_versions};
 
 /// A node with topic `in`, and a connection to its loaded group coordinator.
 fn start(overrides: &[(&str, &str)]) -> (Server, Connection) {
@@ -66,7 +66,7 @@ fn joining(member: &'static str, replication_factor: i16) -> StreamsGroupHeartbe
 #[test]
 fn the_first_heartbeat_creates_internal_topics_and_the_next_gets_tasks() {
     let (_server, mut connection) = start(&[("group.streams.num.standby.replicas", "1")]);
-    let features = connection.call(4, &ApiVersionsRequest::default()).finalized_features;
+    let features = connection.call(4, &api_versions()).finalized_features;
     assert!(features.iter().any(|it| *it.name == *"streams.version" && it.max_version_level == 1));
 
     let first = connection.call(0, &joining("a", 0));

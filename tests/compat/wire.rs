@@ -13,7 +13,7 @@ use kontiki::node::Node;
 use kontiki::protocol::kafka::{CreatableConfig, CreatableTopic, CreateTopicsRequest};
 use kontiki::types::{Endpoints, Uuid};
 
-pub(crate) use self::kafka::Connection;
+pub(crate) use self::kafka::{Connection, api_versions};
 
 /// No answer takes longer, even on a busy machine.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);

@@ -2,7 +2,7 @@
 
 use kontiki::metadata::FORMAT_LEVEL_MAX;
 use kontiki::protocol::ErrorCode;
-use kontiki::protocol::kafka::{ApiVersionsRequest, FeatureUpdate, UpdateFeaturesRequest};
+use kontiki::protocol::kafka::{FeatureUpdate, UpdateFeaturesRequest};
 use serde_json::json;
 
 use crate::harness::{Cluster, eventually, kontiki};
@@ -15,7 +15,7 @@ const UPGRADE: i8 = 1;
 const DOWNGRADE: i8 = 2;
 
 fn finalized_level(address: &str) -> i16 {
-    let features = kafka::call(address, 4, &ApiVersionsRequest::default()).finalized_features;
+    let features = kafka::call(address, 4, &kafka::api_versions()).finalized_features;
     features.iter().find(|it| it.name.as_str() == FEATURE).expect("listed").max_version_level
 }
 

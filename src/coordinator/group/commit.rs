@@ -16,6 +16,9 @@ use crate::protocol::kafka::{
 };
 use crate::types::{TopicId, TopicIdPartition};
 
+/// The first version of OffsetCommit that members of consumer and streams groups may send (KIP-848).
+const MEMBER_EPOCH_FROM: i16 = 9;
+
 /// The topic that a request means: by id where it gives one, else by name.
 fn topic<'a>(context: &Context<'a>, name: &str, id: TopicId) -> Result<&'a TopicImage, ErrorCode> {
     let (found, code) = if id.is_zero() {
@@ -34,21 +37,36 @@ impl GroupShard {
         transaction: Option<Producer>,
         context: &Context<'_>,
     ) -> (Changes<Self>, OffsetCommitResponse) {
+        self.commit_in_version(request, transaction, None, context)
+    }
+
+    /// `version` is that of an OffsetCommit request, which decides some error codes.
+    pub(crate) fn commit_in_version(
+        &mut self,
+        request: &OffsetCommitRequest,
+        transaction: Option<Producer>,
+        version: Option<i16>,
+        context: &Context<'_>,
+    ) -> (Changes<Self>, OffsetCommitResponse) {
+        let is_old = version.is_some_and(|version| version < MEMBER_EPOCH_FROM);
         let id = &*request.group_id;
         // Only a commit without a generation creates its group.
         let has_room = request.generation_id_or_member_epoch >= 0 || self.admit_group(id).is_ok();
         let admitted = match self.consumer.find(id) {
+            Some(group) if is_old && group.has_modern_member(&request.member_id) => {
+                Err(ErrorCode::UnsupportedVersion)
+            }
             Some(group) => {
                 let (member, epoch) = (&request.member_id, request.generation_id_or_member_epoch);
                 let checked = group.check_commit(member, epoch, transaction.is_some());
                 checked.map_err(|refusal| refusal.code)
             }
-            None if let Some(group) = self.streams.find(id) => {
-                group.check_commit(request, transaction.is_some()).map(|()| Committer::Anybody)
-            }
+            None if let Some(group) = self.streams.find(id) => group
+                .check_commit(request, transaction.is_some(), is_old)
+                .map(|()| Committer::Anybody),
             None if !has_room => Err(ErrorCode::PolicyViolation),
             None => self
-                .check_commit(request, transaction.is_some(), context)
+                .check_commit(request, transaction.is_some(), version, context)
                 .map(|()| Committer::Anybody),
         };
         let expire_timestamp_tagged = match request.retention_time_ms {
@@ -57,11 +75,14 @@ impl GroupShard {
         };
         let (mut records, streams) = (Vec::new(), self.streams.find(id));
         let topics = request.topics.iter().map(|asked| {
-            let found = admitted.and_then(|committer| {
-                Ok((committer, topic(context, &asked.name, asked.topic_id)?))
-            });
+            let found = topic(context, &asked.name, asked.topic_id);
             let partitions = asked.partitions.iter().map(|partition| {
-                let checked = found.and_then(|(committer, topic)| {
+                // As in Kafka, the group is asked only about partitions that exist.
+                let checked = found.and_then(|topic| {
+                    topic
+                        .partition(partition.partition_index)
+                        .ok_or(ErrorCode::UnknownTopicOrPartition)?;
+                    let committer = admitted?;
                     let topic_id = topic.topic_id;
                     let id = TopicIdPartition { topic_id, partition: partition.partition_index };
                     let runs_task =
@@ -108,9 +129,7 @@ impl GroupShard {
         asked: &OffsetCommitPartition,
     ) -> Result<&'a TopicImage, ErrorCode> {
         let metadata_size = asked.committed_metadata.as_ref().map_or(0, |text| text.len());
-        if topic.partition(asked.partition_index).is_none() {
-            Err(ErrorCode::UnknownTopicOrPartition)
-        } else if metadata_size > config.metadata_size_max {
+        if metadata_size > config.metadata_size_max {
             Err(ErrorCode::OffsetMetadataTooLarge)
         } else {
             Ok(topic)
@@ -123,6 +142,7 @@ impl GroupShard {
         &mut self,
         request: &OffsetCommitRequest,
         is_transactional: bool,
+        version: Option<i16>,
         context: &Context<'_>,
     ) -> Result<(), ErrorCode> {
         if self.is_share_group(&request.group_id) {
@@ -133,7 +153,15 @@ impl GroupShard {
         let is_anonymous = generation < 0 && id.is_empty() && instance_id.is_none();
         let group = self.groups.get_mut(&*request.group_id);
         let Some(group) = group else {
-            return if generation < 0 { Ok(()) } else { Err(ErrorCode::IllegalGeneration) };
+            return match version {
+                _ if generation < 0 => Ok(()),
+                // A group that has only offsets is an empty one.
+                _ if self.offsets.of(&request.group_id).is_some() => {
+                    Err(ErrorCode::UnknownMemberId)
+                }
+                Some(MEMBER_EPOCH_FROM..) => Err(ErrorCode::GroupIdNotFound),
+                _ => Err(ErrorCode::IllegalGeneration),
+            };
         };
         let is_empty = group.phase == Phase::Empty;
         if generation < 0 && is_empty || is_anonymous && is_transactional {

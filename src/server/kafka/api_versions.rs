@@ -25,11 +25,14 @@ pub(super) const GROUP_TYPE_FEATURES: &[(&str, i16, i16)] = &[("share.version", 
 
 /// Before this version, Java clients do not take levels that begin at 0 (KAFKA-17011).
 const LEVEL_ZERO_FROM: i16 = 4;
+const SOFTWARE_FROM: i16 = 3;
 
 pub(super) async fn handle(call: AdminCall, request: ApiVersionsRequest) -> Reply<ApiVersionsResponse> {
     let service = call.service();
     let cluster_id = service.cluster_identity().0.to_string();
-    if let Err(code) = check_addressee(&request, &cluster_id, service.identity().node_id.0) {
+    let checked = check_software(&request, call.version)
+        .and_then(|()| check_addressee(&request, &cluster_id, service.identity().node_id.0));
+    if let Err(code) = checked {
         return ApiVersionsResponse { error_code: code.code(), ..Default::default() }.into();
     }
     call.context.note_software(&request.client_software_name, &request.client_software_version);
@@ -50,6 +53,17 @@ pub(super) async fn handle(call: AdminCall, request: ApiVersionsRequest) -> Repl
         ..Default::default()
     }
     .into()
+}
+
+/// Letters and digits, with dots and hyphens between them (KIP-511).
+fn check_software(request: &ApiVersionsRequest, version: i16) -> Result<(), ErrorCode> {
+    let is_valid = |text: &str| {
+        let is_inner = |it: char| matches!(it, '.' | '-');
+        !(text.is_empty() || text.starts_with(is_inner) || text.ends_with(is_inner))
+            && text.chars().all(|it| it.is_ascii_alphanumeric() || is_inner(it))
+    };
+    let is_named = is_valid(&request.client_software_name) && is_valid(&request.client_software_version);
+    if version < SOFTWARE_FROM || is_named { Ok(()) } else { Err(ErrorCode::InvalidRequest) }
 }
 
 /// A client that came to another broker than it looked for asks its bootstrap servers again (KIP-1242).
@@ -106,6 +120,21 @@ mod tests {
         let of_transactions = told.iter().find(|it| *it.name == *"transaction.version");
         let of_transactions = of_transactions.expect("told");
         assert_eq!((of_transactions.min_version, of_transactions.max_version), (0, 2));
+    }
+
+    #[test]
+    fn software_names_and_versions_are_checked_from_version_3() {
+        let check = |name: &'static str, release: &'static str, version| {
+            let (client_software_name, client_software_version) = (name.into(), release.into());
+            let request = ApiVersionsRequest { client_software_name, client_software_version, ..Default::default() };
+            check_software(&request, version)
+        };
+        assert_eq!((check("a", "1", 3), check("kafka-go", "1.0-RC.2", 5)), (Ok(()), Ok(())));
+        assert_eq!(check("", "", 2), Ok(()));
+        for bad in ["", "bad name", "a_b", "-a", "a.", "1+x", "é"] {
+            let invalid = Err(ErrorCode::InvalidRequest);
+            assert_eq!((check(bad, "1", 3), check("a", bad, 4)), (invalid, invalid), "{bad}");
+        }
     }
 
     #[test]

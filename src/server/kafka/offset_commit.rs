@@ -7,6 +7,7 @@ pub(super) async fn handle(
     call: Call,
     request: OffsetCommitRequest,
 ) -> Reply<OffsetCommitResponse> {
-    let topics = call.service().commit_offsets(&call.context, request, None).await;
+    let topics =
+        call.service().commit_offsets(&call.context, request, None, Some(call.version)).await;
     OffsetCommitResponse { topics, ..Default::default() }.into()
 }

@@ -31,7 +31,7 @@ pub(super) async fn handle(
     };
     let transaction = Some(OffsetTransaction { id, producer, protocol });
     let mut topics =
-        call.service().commit_offsets(&call.context, offsets(request), transaction).await;
+        call.service().commit_offsets(&call.context, offsets(request), transaction, None).await;
     if call.version < STALE_EPOCH_FROM {
         for partition in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
             if partition.error_code == ErrorCode::StaleMemberEpoch.code() {

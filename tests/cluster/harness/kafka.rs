@@ -6,10 +6,20 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use bytes::BytesMut;
-use kontiki::protocol::kafka::{Request, decode_response, encode_request};
+use kontiki::protocol::kafka::{ApiVersionsRequest, Request, decode_response, encode_request};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::DEADLINE;
+
+/// From version 3 on, the request must name its software.
+#[allow(dead_code, reason = "not every suite asks for versions")]
+pub(crate) fn api_versions() -> ApiVersionsRequest {
+    ApiVersionsRequest {
+        client_software_name: "tests".into(),
+        client_software_version: "1".into(),
+        ..Default::default()
+    }
+}
 
 /// One request on a connection of its own.
 pub(crate) fn call<Q: Request>(address: &str, version: i16, request: &Q) -> Q::Response {

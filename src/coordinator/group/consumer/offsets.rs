@@ -50,6 +50,11 @@ impl ConsumerGroup {
         }
     }
 
+    /// Whether this is a member that uses the consumer protocol, and not the classic one.
+    pub(in crate::coordinator::group) fn has_modern_member(&self, member: &str) -> bool {
+        self.members.get(member).is_some_and(|it| it.classic.is_none())
+    }
+
     /// Admits a fetch of offsets.
     pub fn check_fetch(&self, member: Option<&str>, epoch: i32) -> Result<(), Refusal> {
         let Some(member) = member.filter(|member| !member.is_empty() || epoch >= 0) else {

@@ -15,6 +15,7 @@ impl StreamsGroup {
         &self,
         request: &OffsetCommitRequest,
         is_transactional: bool,
+        is_old_version: bool,
     ) -> Result<(), ErrorCode> {
         let (id, epoch) = (request.member_id.as_str(), request.generation_id_or_member_epoch);
         // A transaction may name no member: its producer is fenced in other ways.
@@ -22,6 +23,9 @@ impl StreamsGroup {
             return Ok(());
         }
         let current = self.currents.get(id).ok_or(ErrorCode::UnknownMemberId)?;
+        if is_old_version {
+            return Err(ErrorCode::UnsupportedVersion);
+        }
         if (0..=current.epoch).contains(&epoch) { Ok(()) } else { Err(ErrorCode::StaleMemberEpoch) }
     }
 
