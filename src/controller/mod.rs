@@ -49,6 +49,7 @@ pub use operations::{
     BrokerLoad, BrokerOutlook, DiskUsage, NewOperation, OperationPlan, OperationReply,
     OperationRequest, StopCheck,
 };
+pub(crate) use operations::{ReplicaChange, move_warnings};
 pub use preferred::misplaced;
 pub(crate) use producer_ids::next_era as next_producer_id_era;
 pub use request::*;

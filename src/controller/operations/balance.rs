@@ -1,4 +1,5 @@
-//! Evens out a layout with few moves. In order of priority: racks, bytes, replica counts and preferred leaders.
+//! Evens out a layout with few moves. In order of priority: racks, bytes, replica counts, each topic's replicas and
+//! preferred leaders.
 //!
 //! Replica counts are evened first, each move choosing the size that also brings both brokers' bytes towards the mean.
 //! Swaps then even the bytes and keep the counts. A result is taken only if it is clearly better, so that balancing a
@@ -6,24 +7,23 @@
 
 use std::collections::BTreeSet;
 
-use super::BrokerLoad;
 use super::layout::Layout;
 use super::plan::by_size;
+use super::{BrokerLoad, topic_spread};
 use crate::types::random::Seeded;
 
 /// Brokers are balanced while the largest and the smallest load differ by no more than the mean divided by this.
-const TOLERANCE: u64 = 10;
+pub(super) const TOLERANCE: u64 = 10;
 /// Smaller differences in bytes are ignored.
-const BYTES_MIN: u64 = 1 << 20;
+pub(super) const BYTES_MIN: u64 = 1 << 20;
 /// The least gain in [`Spread::variance`] that is worth moving replicas.
 const GAIN_MIN: u128 = MILLION * MILLION / 500;
 const MILLION: u128 = 1_000_000;
 /// Candidates that one search may look at. The controller decides nothing else meanwhile.
-const STEPS_MAX: u64 = 3_000_000;
-const LEADER_PASSES: usize = 16;
+pub(super) const STEPS_MAX: u64 = 3_000_000;
 
 type Measure = fn(&BrokerLoad) -> u64;
-const BYTES: Measure = |load| load.bytes;
+pub(super) const BYTES: Measure = |load| load.bytes;
 const REPLICAS: Measure = |load| load.replicas;
 
 /// Returns a warning if the bytes stay uneven.
@@ -37,11 +37,7 @@ pub(super) fn balance(layout: &mut Layout<'_>) -> Option<String> {
             search.even_out(REPLICAS, 1, Search::move_for_count);
         }
         // Half the tolerance leaves room for growth during the moves.
-        search.even_out(
-            BYTES,
-            (bytes.mean / (2 * TOLERANCE)).max(BYTES_MIN),
-            Search::move_for_bytes,
-        );
+        search.even_out(BYTES, (bytes.tolerated / 2).max(BYTES_MIN), Search::move_for_bytes);
         let new_bytes = Spread::of(&search.layout, BYTES, BYTES_MIN);
         let spares_bytes = !new_bytes.is_uneven || new_bytes.variance <= bytes.variance;
         if new_bytes.improves(&bytes)
@@ -51,21 +47,24 @@ pub(super) fn balance(layout: &mut Layout<'_>) -> Option<String> {
             break;
         }
     }
-    even_leaders(layout);
+    topic_spread::even_replicas(layout);
+    topic_spread::even_leaders(layout);
     Spread::of(layout, BYTES, BYTES_MIN).is_uneven.then(|| {
         "bytes will still differ by more than 10% between brokers, because of racks or large partitions".to_owned()
     })
 }
 
-struct Spread {
+pub(super) struct Spread {
     mean: u64,
-    is_uneven: bool,
+    /// The largest difference that counts as even.
+    pub(super) tolerated: u64,
+    pub(super) is_uneven: bool,
     /// The sum of the squared deviations, each in millionths of the mean.
     variance: u128,
 }
 
 impl Spread {
-    fn of(layout: &Layout<'_>, measure: Measure, ignored: u64) -> Self {
+    pub(super) fn of(layout: &Layout<'_>, measure: Measure, ignored: u64) -> Self {
         let loads = || layout.brokers.iter().map(|it| measure(&it.load));
         let count = layout.brokers.len().max(1) as u64;
         let total = loads().fold(0, u64::saturating_add);
@@ -73,9 +72,12 @@ impl Spread {
         let relative =
             |load: u64| u128::from(load) * u128::from(count) * MILLION / u128::from(total.max(1));
         let range = loads().max().unwrap_or(0) - loads().min().unwrap_or(0);
+        let padding = layout.brokers.iter().map(|it| measure(&it.padding)).max().unwrap_or(0);
+        let tolerated = (mean.saturating_sub(padding) / TOLERANCE).max(ignored);
         Self {
             mean,
-            is_uneven: range > (mean / TOLERANCE).max(ignored),
+            tolerated,
+            is_uneven: range > tolerated,
             variance: loads().map(|load| relative(load).abs_diff(MILLION).pow(2)).sum(),
         }
     }
@@ -103,22 +105,6 @@ fn spread_over_racks(layout: &mut Layout<'_>) {
                 layout.best_target(&others, partition.size).filter(|to| mates(*to) < mates(from))
             {
                 layout.replace(index, from, to);
-            }
-        }
-    }
-}
-
-/// Reordering replicas copies nothing. Partitions that move anyway come first.
-fn even_leaders(layout: &mut Layout<'_>) {
-    if !Spread::of(layout, |load| load.leaders, 1).is_uneven {
-        return;
-    }
-    let (changed, others): (Vec<_>, Vec<_>) =
-        by_size(layout).into_iter().partition(|it| layout.is_changed(*it));
-    for order in [changed.clone(), [changed, others].concat()] {
-        for _ in 0..LEADER_PASSES {
-            if order.iter().filter(|index| layout.lead_evenly(**index, 2)).count() == 0 {
-                break;
             }
         }
     }
@@ -227,9 +213,7 @@ impl<'a> Search<'a> {
         let start = (*closest, self.random.number(), 0);
         let mut may_move = |(_, _, index): &&Entry| {
             self.steps += 1;
-            let replicas = &layout.partitions[*index].replicas;
-            !replicas.contains(&to)
-                && layout.rack_mates(replicas, from, to) <= layout.rack_mates(replicas, from, from)
+            layout.may_replace(*index, from, to)
         };
         let found =
             [held.range(start..).find(&mut may_move), held.range(..start).rfind(&mut may_move)];

@@ -11,6 +11,8 @@ use crate::types::{NodeId, TopicIdPartition};
 
 /// Keeps the sums of reported sizes far from overflowing.
 const SIZE_MAX: u64 = 1 << 44;
+/// The sum of all [`Broker::share`]s.
+pub(super) const WHOLE_SHARE: i64 = 1 << 24;
 
 #[derive(Clone)]
 pub(super) struct Broker<'a> {
@@ -20,9 +22,24 @@ pub(super) struct Broker<'a> {
     pub(super) is_target: bool,
     /// Leaving or unregistered, so a move that keeps or adds a replica there may never end.
     pub(super) is_gone: bool,
+    /// Includes `padding`.
     pub(super) load: BrokerLoad,
+    /// The part of all replicas and bytes that it should hold, by the size of its disks.
+    pub(super) share: i64,
+    /// What its share is below the largest one. Even loads then fill all disks to the same part.
+    pub(super) padding: BrokerLoad,
     /// The most bytes that it has room for.
     bytes_max: u64,
+}
+
+impl Broker<'_> {
+    fn real_load(&self) -> BrokerLoad {
+        BrokerLoad {
+            bytes: self.load.bytes.saturating_sub(self.padding.bytes),
+            replicas: self.load.replicas - self.padding.replicas,
+            ..self.load
+        }
+    }
 }
 
 #[derive(Clone)]
@@ -64,6 +81,8 @@ impl<'a> Layout<'a> {
             is_target: image.is_active(id) && !leaving.contains(&id),
             is_gone: image.broker(id).is_none() || leaving.contains(&id),
             load: BrokerLoad::default(),
+            share: 0,
+            padding: BrokerLoad::default(),
             bytes_max: u64::MAX,
         });
         let mut layout = Self { brokers: brokers.collect(), partitions: Vec::new() };
@@ -86,7 +105,34 @@ impl<'a> Layout<'a> {
             let free = usage.free.get(&broker.id).copied().unwrap_or(u64::MAX);
             broker.bytes_max = broker.load.bytes.saturating_add(free);
         }
+        layout.weigh();
         layout
+    }
+
+    /// Gives the targets equal shares, unless all report their room and it differs by more than a tenth.
+    fn weigh(&mut self) {
+        let total = |of: fn(&BrokerLoad) -> u64| -> u128 {
+            self.brokers.iter().map(|it| u128::from(of(&it.load))).sum()
+        };
+        let (bytes, replicas) = (total(|it| it.bytes), total(|it| it.replicas));
+        let mut targets: Vec<_> = self.brokers.iter_mut().filter(|it| it.is_target).collect();
+        let sizes = || targets.iter().map(|it| it.bytes_max);
+        let (least, most) = (sizes().min().unwrap_or(0), sizes().max().unwrap_or(0));
+        let is_equal = most == u64::MAX || most - least <= most / 10;
+        let weight = |size: u64| if is_equal { 1 } else { u128::from(size) };
+        let sum: u128 = sizes().map(weight).sum();
+        let part =
+            |of: u128, weight: u128| u64::try_from(of.saturating_mul(weight) / sum).unwrap_or(0);
+        for broker in &mut targets {
+            let own = weight(broker.bytes_max);
+            let lack = weight(most) - own;
+            broker.share = part(WHOLE_SHARE.unsigned_abs().into(), own).cast_signed();
+            broker.padding =
+                BrokerLoad { bytes: part(bytes, lack), replicas: part(replicas, lack), leaders: 0 };
+            broker.load.bytes = broker.load.bytes.saturating_add(broker.padding.bytes);
+            broker.load.replicas += broker.padding.replicas;
+            broker.bytes_max = broker.bytes_max.saturating_add(broker.padding.bytes);
+        }
     }
 
     pub(super) fn assign(&mut self, index: usize, replicas: Vec<usize>) {
@@ -119,16 +165,22 @@ impl<'a> Layout<'a> {
         self.assign(index, replicas.map(|it| if *it == from { to } else { *it }).collect());
     }
 
-    /// Makes the replica with the fewest leaders the preferred one, if it has at least `margin` fewer than the first.
-    pub(super) fn lead_evenly(&mut self, index: usize, margin: u64) -> bool {
+    /// Whether `to` can take the replica of `from`, without crowding a rack more.
+    pub(super) fn may_replace(&self, index: usize, from: usize, to: usize) -> bool {
+        let replicas = &self.partitions[index].replicas;
+        !replicas.contains(&to)
+            && self.rack_mates(replicas, from, to) <= self.rack_mates(replicas, from, from)
+    }
+
+    /// Makes the replica with the fewest leaders the preferred one, if it has at least two fewer than the first.
+    pub(super) fn lead_evenly(&mut self, index: usize) {
         let mut replicas = self.partitions[index].replicas.clone();
         let leaders = |position: &usize| self.brokers[replicas[*position]].load.leaders;
         let candidates = (1..replicas.len()).filter(|it| self.brokers[replicas[*it]].is_target);
-        let best = candidates.min_by_key(leaders).filter(|it| leaders(it) + margin <= leaders(&0));
-        let Some(best) = best else { return false };
+        let best = candidates.min_by_key(leaders).filter(|it| leaders(it) + 2 <= leaders(&0));
+        let Some(best) = best else { return };
         replicas[..=best].rotate_right(1);
         self.assign(index, replicas);
-        true
     }
 
     /// How many of `replicas`, apart from `except`, are in the rack of `broker`.
@@ -187,8 +239,8 @@ impl<'a> Layout<'a> {
         let outlook = |(before, after): (&Broker<'_>, &Broker<'_>)| BrokerOutlook {
             id: before.id,
             rack: before.rack.map(str::to_owned),
-            before: before.load,
-            after: after.load,
+            before: before.real_load(),
+            after: after.real_load(),
         };
         before.brokers.iter().zip(&self.brokers).map(outlook).collect()
     }

@@ -13,11 +13,14 @@ mod plan;
 #[cfg(test)]
 mod plan_test;
 mod request;
+mod topic_spread;
+mod warnings;
 
 pub use self::request::{
     BrokerLoad, BrokerOutlook, DiskUsage, NewOperation, OperationPlan, OperationReply,
     OperationRequest, StopCheck,
 };
+pub(crate) use self::warnings::{ReplicaChange, move_warnings};
 
 use self::draft::Draft;
 use super::request::refuse;

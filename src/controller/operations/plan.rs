@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::advance::ACTIVE_BYTES_MAX;
 use super::layout::Layout;
-use super::{BrokerOutlook, DiskUsage, OperationPlan, balance};
+use super::{BrokerOutlook, DiskUsage, OperationPlan, ReplicaChange, balance, move_warnings};
 use crate::controller::Refusal;
-use crate::controller::reassignment::take_over;
+use crate::controller::reassignment::{take_over, without};
 use crate::controller::request::refuse;
 use crate::metadata::operations::{OperationGoal, PlannedMove};
 use crate::metadata::{InternalTopic, MetadataImage};
@@ -45,9 +45,7 @@ pub(super) fn plan(
             return refuse(ErrorCode::IneligibleReplica, message);
         }
         OperationGoal::Balance => warnings.extend(balance::balance(&mut layout)),
-        OperationGoal::Decommission { brokers } => {
-            warnings.extend(evacuate(image, &mut layout, brokers)?)
-        }
+        OperationGoal::Decommission { brokers } => evacuate(image, &mut layout, brokers)?,
         OperationGoal::ReplicationFactor { topic_id, factor } => {
             warnings.extend(set_factor(image, &mut layout, *topic_id, usize::from(*factor))?);
         }
@@ -71,25 +69,22 @@ pub(super) fn plan(
         warnings
             .push(format!("broker {node} is down or drained; moves of its partitions wait for it"));
     }
-    let leaderless = moves
-        .iter()
-        .filter(|it| image.partition(it.partition).is_some_and(|it| it.leader == NodeId::NONE));
-    if let leaderless @ 1.. = leaderless.count() {
-        warnings.push(format!(
-            "{} without a leader will not move until a replica with all records is back; the plan cannot show their size",
-            count(leaderless, "partition")
-        ));
-    }
+    let changes = moves.iter().filter_map(|planned| {
+        let state = image.partition(planned.partition)?;
+        let mut from = without(&state.replicas, &state.removing);
+        // A lower replication factor is what that goal asks for, and it has warnings of its own.
+        if matches!(goal, OperationGoal::ReplicationFactor { .. }) {
+            from.truncate(planned.to.len());
+        }
+        Some(ReplicaChange { from, to: &planned.to, has_leader: state.leader != NodeId::NONE })
+    });
+    let rack_of = |node| image.broker(node)?.registration.rack.as_deref();
+    warnings.extend(move_warnings(&Vec::from_iter(changes), &rack_of));
     if let taken @ 1.. = layout.partitions.iter().filter(|it| it.is_taken_over).count() {
         warnings.push(format!(
             "the plan replaces {} in progress to a broker that is leaving or down",
             count(taken, "reassignment")
         ));
-    }
-    let thinned = layout.partitions.iter().zip(&before.partitions);
-    let thinned = thinned.filter(|(new, old)| new.replicas.len() < old.replicas.len());
-    if let (OperationGoal::Reassignment, thinned @ 1..) = (goal, thinned.count()) {
-        warnings.push(format!("{} will have fewer replicas than now", count(thinned, "partition")));
     }
     let brokers = layout.outlook(&before);
     check_room(&moves, &brokers, usage)?;
@@ -145,7 +140,7 @@ fn evacuate(
     image: &MetadataImage,
     layout: &mut Layout<'_>,
     brokers: &[NodeId],
-) -> Result<Option<String>, Refusal> {
+) -> Result<(), Refusal> {
     let is_valid = |node: &NodeId| node.0 >= 0;
     if brokers.is_empty()
         || !brokers.iter().all(is_valid)
@@ -157,7 +152,6 @@ fn evacuate(
     if staying == 0 {
         return refuse(ErrorCode::InvalidReplicationFactor, "no active broker would remain");
     }
-    let mut crowded = 0;
     let is_concerned = |layout: &Layout<'_>, index: usize| {
         layout.partitions[index].state.replicas.iter().any(|node| brokers.contains(node))
     };
@@ -192,14 +186,10 @@ fn evacuate(
             layout.replace(index, *from, to);
         }
         if gone.first() == old.first() {
-            layout.lead_evenly(index, 2);
+            layout.lead_evenly(index);
         }
-        let racks = |replicas: &[usize]| {
-            BTreeSet::from_iter(replicas.iter().map(|it| layout.brokers[*it].rack)).len()
-        };
-        crowded += usize::from(!gone.is_empty() && racks(&kept) < racks(&old));
     }
-    Ok((crowded > 0).then(|| format!("{} will span fewer racks", count(crowded, "partition"))))
+    Ok(())
 }
 
 fn set_factor(

@@ -1,6 +1,7 @@
 //! Plans for balancing, decommissioning and replication factors.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use super::plan::{MOVES_MAX, plan};
 use super::{BrokerLoad, DiskUsage, OperationPlan};
@@ -9,7 +10,7 @@ use crate::metadata::operations::OperationGoal;
 use crate::metadata::test_support::{
     apply, nodes, partition, registration, topic_records, unfenced, uuid,
 };
-use crate::metadata::{MetadataImage, MetadataRecord};
+use crate::metadata::{MetadataImage, MetadataRecord, TopicImage};
 use crate::protocol::ErrorCode;
 use crate::types::random::Seeded;
 use crate::types::{BrokerEpoch, NodeId};
@@ -30,7 +31,7 @@ impl Site {
         Self { racks, replicas: striped.take(sizes.len()).map(Vec::from).collect(), sizes }
     }
 
-    fn plan_with(&self, goal: &OperationGoal, free: Option<u64>) -> Result<OperationPlan, Refusal> {
+    fn image(&self) -> MetadataImage {
         let mut image = MetadataImage::default();
         for (id, rack) in (1..).zip(self.racks.chars()) {
             let mut registration = registration(id, 0);
@@ -42,6 +43,11 @@ impl Site {
             &mut image,
             topic_records("t", 1, self.replicas.iter().map(|it| partition(it)).collect()),
         );
+        image
+    }
+
+    fn plan_with(&self, goal: &OperationGoal, free: Option<u64>) -> Result<OperationPlan, Refusal> {
+        let image = self.image();
         let sizes = [("t".to_owned(), (0..).zip(self.sizes.iter().copied()).collect())].into();
         let free = image.brokers.keys().filter_map(|id| Some((*id, free?))).collect();
         plan(&image, goal, &[], &DiskUsage { sizes, free })
@@ -115,6 +121,93 @@ fn repeated_balancing_comes_to_rest_where_evenness_is_impossible() {
         let rounds = (0..6).take_while(|_| !site.reach(&OperationGoal::Balance).moves.is_empty());
         assert!(rounds.count() <= 3, "seed {seed}");
     }
+}
+
+/// Balances topics that are striped over brokers 1 to 3. Returns the plan, and the image after it.
+fn balance_topics(
+    image: &MetadataImage,
+    sizes: &[u64],
+    room: &[u64],
+) -> (OperationPlan, MetadataImage) {
+    let size_of = |topic: &TopicImage| sizes[topic.name.parse::<usize>().unwrap()];
+    let mut usage = DiskUsage {
+        free: (1..).map(NodeId).zip(room.iter().copied()).collect(),
+        ..DiskUsage::default()
+    };
+    for topic in image.topics.values() {
+        let all = (0..).zip(&topic.partitions).map(|(number, _)| (number, size_of(topic)));
+        usage.sizes.insert(topic.name.to_string(), all.collect());
+        for node in topic.partitions.iter().flat_map(|it| &it.replicas) {
+            usage.free.entry(*node).and_modify(|free| *free -= size_of(topic));
+        }
+    }
+    let plan = plan(image, &OperationGoal::Balance, &[], &usage).unwrap();
+    let mut after = image.clone();
+    for planned in &plan.moves {
+        let topic = Arc::make_mut(after.topics.get_mut(&planned.partition.topic_id).unwrap());
+        let ids: Vec<_> = planned.to.iter().map(|it| it.0).collect();
+        topic.partitions[usize::try_from(planned.partition.partition).unwrap()] =
+            Arc::new(partition(&ids));
+    }
+    (plan, after)
+}
+
+fn striped_topics(brokers: i32, topics: u8, partitions: usize, factor: usize) -> MetadataImage {
+    let mut image = crate::metadata::test_support::image_with_brokers(brokers);
+    for topic in 0..topics {
+        let striped = [[1, 2, 3], [2, 3, 1], [3, 1, 2]].into_iter().cycle().take(partitions);
+        let states = striped.map(|it| partition(&it[..factor])).collect();
+        apply(&mut image, topic_records(&topic.to_string(), topic + 1, states));
+    }
+    image
+}
+
+#[test]
+fn each_topic_is_spread_evenly() {
+    let sizes = [[300_000; 4], [0; 4], [100 * MB; 4], [MB, 10 * MB, 100 * MB, 1000 * MB]];
+    for (factor, sizes) in [1, 2, 3].into_iter().flat_map(|it| sizes.map(|sizes| (it, sizes))) {
+        let (plan, after) = balance_topics(&striped_topics(4, 4, 12, factor), &sizes, &[]);
+        for topic in after.topics.values() {
+            let of = |count: usize| {
+                let held = |node| {
+                    topic
+                        .partitions
+                        .iter()
+                        .filter(|it| it.replicas[..count].contains(&node))
+                        .count()
+                };
+                [1, 2, 3, 4].map(NodeId).map(held)
+            };
+            assert_eq!(of(factor), [3 * factor; 4], "replicas of {factor} {sizes:?}");
+            assert!(of(1).iter().all(|it| (2..=4).contains(it)), "{factor} {sizes:?}: {:?}", of(1));
+        }
+        // Partitions of one size need no copy beyond those to the new broker.
+        let copies_max = if sizes[0] == sizes[3] { 12 * factor } else { 18 * factor };
+        assert!(copies(&plan) <= copies_max, "{factor} {sizes:?}: {}", copies(&plan));
+        assert_eq!(balance_topics(&after, &sizes, &[]).0.moves, [], "{factor} {sizes:?}");
+    }
+}
+
+#[test]
+fn disks_of_different_sizes_fill_to_the_same_share() {
+    let (sizes, room) = ([100 * MB; 2], [1, 1, 2, 4].map(|it| it * 10_000 * MB));
+    let (plan, after) = balance_topics(&striped_topics(4, 2, 40, 1), &sizes, &room);
+    assert_eq!(
+        Vec::from_iter(plan.brokers.iter().map(|it| it.after.bytes / (100 * MB))),
+        [10, 10, 20, 40]
+    );
+    assert_eq!(plan.warnings, [""; 0]);
+    assert_eq!(balance_topics(&after, &sizes, &room).0.moves, []);
+}
+
+#[test]
+fn a_reassignment_into_one_rack_gets_the_warning_of_a_decommission() {
+    let mut image = Site { racks: "aba", replicas: vec![vec![1, 2]], sizes: vec![0] }.image();
+    apply(&mut image, topic_records("u", 2, vec![partition(&[1, 3])]));
+    let id = |topic| crate::types::TopicIdPartition { topic_id: uuid(topic), partition: 0 };
+    let wanted = [(id(1), nodes(&[1, 3])), (id(2), nodes(&[3, 1]))];
+    let plan = plan(&image, &OperationGoal::Reassignment, &wanted, &DiskUsage::default());
+    assert_eq!(plan.unwrap().warnings, ["1 partition will span fewer racks"]);
 }
 
 #[test]

@@ -1,0 +1,214 @@
+//! Evens out each topic's replicas and preferred leaders, because traffic comes by topic.
+//!
+//! It runs after the brokers' totals are even, and keeps them so: a replica moves only in exchange for one of another topic,
+//! or from a broker that has more replicas. Each change brings a topic closer to even and takes none further from it, so a
+//! second run changes nothing.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use super::balance::{BYTES, BYTES_MIN, STEPS_MAX, Spread, TOLERANCE};
+use super::layout::{Layout, WHOLE_SHARE};
+
+const PASSES: usize = 16;
+
+/// The indexes of each topic's partitions.
+fn topics(layout: &Layout<'_>) -> Vec<Range<usize>> {
+    let mut start = 0;
+    let chunks = layout.partitions.chunk_by(|one, other| one.id.topic_id == other.id.topic_id);
+    chunks
+        .map(|chunk| {
+            start += chunk.len();
+            start - chunk.len()..start
+        })
+        .collect()
+}
+
+struct Exchange<'l, 'a> {
+    layout: &'l mut Layout<'a>,
+    /// The topic of each partition.
+    topic_of: Vec<usize>,
+    /// By topic and broker: the replicas beyond its share, in units of [`WHOLE_SHARE`].
+    surplus: Vec<Vec<i64>>,
+    /// The movable partitions of each broker.
+    held: Vec<BTreeSet<usize>>,
+    /// Differences of bytes up to this count as even.
+    bytes_tolerated: u64,
+    steps: u64,
+}
+
+pub(super) fn even_replicas(layout: &mut Layout<'_>) {
+    let (topics, brokers) = (topics(layout), layout.brokers.len());
+    let mut exchange = Exchange::new(layout, &topics);
+    for _ in 0..PASSES {
+        let mut is_changed = false;
+        for (topic, range) in topics.iter().enumerate() {
+            let replicas = exchange.layout.partitions[range.start].replicas.len() * range.len();
+            let tolerated = (replicas / brokers.max(1)) as u64 / TOLERANCE;
+            let gap_max = WHOLE_SHARE * tolerated.max(1).cast_signed() + WHOLE_SHARE / 100;
+            while exchange.steps < STEPS_MAX && exchange.narrow(topic, range, gap_max) {
+                is_changed = true;
+            }
+        }
+        if !is_changed {
+            return;
+        }
+    }
+}
+
+impl<'l, 'a> Exchange<'l, 'a> {
+    fn new(layout: &'l mut Layout<'a>, topics: &[Range<usize>]) -> Self {
+        let mut held = vec![BTreeSet::new(); layout.brokers.len()];
+        let (mut topic_of, mut surplus) = (Vec::new(), Vec::new());
+        for (topic, range) in topics.iter().enumerate() {
+            let (mut counts, mut total) = (vec![0; held.len()], 0);
+            for index in range.clone() {
+                let partition = &layout.partitions[index];
+                topic_of.push(topic);
+                for broker in &partition.replicas {
+                    counts[*broker] += WHOLE_SHARE;
+                    total += 1;
+                    held[*broker].extend(partition.is_movable().then_some(index));
+                }
+            }
+            let shares = counts.iter().zip(&layout.brokers);
+            surplus.push(shares.map(|(count, broker)| count - total * broker.share).collect());
+        }
+        let bytes_tolerated = Spread::of(layout, BYTES, BYTES_MIN).tolerated;
+        Self { layout, topic_of, surplus, held, bytes_tolerated, steps: 0 }
+    }
+
+    /// Moves one replica of the topic between two brokers that are more than `gap_max` apart, the farthest first.
+    fn narrow(&mut self, topic: usize, range: &Range<usize>, gap_max: i64) -> bool {
+        let surplus = self.surplus[topic].clone();
+        let mut order: Vec<usize> = (0..surplus.len()).collect();
+        order.sort_by_key(|broker| surplus[*broker]);
+        order.iter().rev().any(|&from| {
+            let mut emptier = order.iter().take_while(|to| surplus[**to] + gap_max < surplus[from]);
+            emptier.any(|&to| self.exchange(range, from, to))
+        })
+    }
+
+    /// Takes the exchange that copies the fewest replicas, and then the one that shifts the fewest bytes.
+    fn exchange(&mut self, range: &Range<usize>, from: usize, to: usize) -> bool {
+        let given = self.held[from].range(range.clone()).copied();
+        let given: Vec<usize> = given.filter(|it| self.layout.may_replace(*it, from, to)).collect();
+        let gains =
+            |topic: usize| self.surplus[topic][to] - self.surplus[topic][from] >= WHOLE_SHARE;
+        let taken = self.held[to].iter().copied();
+        let taken =
+            taken.filter(|it| gains(self.topic_of[*it]) && self.layout.may_replace(*it, to, from));
+        let mut taken: Vec<(u64, i8, usize)> =
+            taken.map(|it| (self.size(it), self.copies(it, to, from), it)).collect();
+        taken.sort_unstable();
+        self.steps += (range.len() + self.held[to].len()) as u64;
+        let replicas = |broker: usize| self.layout.brokers[broker].load.replicas;
+        let may_go_alone = replicas(from) > replicas(to);
+        let choices = given.iter().flat_map(|&index| {
+            let (size, copies) = (self.size(index), self.copies(index, from, to));
+            // The nearest in size, and among equal ones those that copy the least.
+            let next = taken.partition_point(|it| it.0 < size);
+            let below =
+                next.checked_sub(1).map(|last| taken.partition_point(|it| it.0 < taken[last].0));
+            let near = [below, Some(next)].into_iter().flatten().filter_map(|at| taken.get(at));
+            let swaps = near
+                .map(move |(back, more, other)| (copies + more, size, *back, index, Some(*other)));
+            swaps.chain(may_go_alone.then_some((copies, size, 0, index, None)))
+        });
+        let allowed =
+            choices.filter(|(_, size, back, ..)| self.spares_bytes((from, to), *size, *back));
+        let best = allowed.min_by_key(|(copies, size, back, ..)| (*copies, size.abs_diff(*back)));
+        let Some((.., index, other)) = best else { return false };
+        self.shift(index, from, to);
+        if let Some(other) = other {
+            self.shift(other, to, from);
+        }
+        true
+    }
+
+    fn size(&self, index: usize) -> u64 {
+        self.layout.partitions[index].size
+    }
+
+    /// The change in the number of replicas that the plan copies.
+    fn copies(&self, index: usize, from: usize, to: usize) -> i8 {
+        let state = self.layout.partitions[index].state;
+        let is_new = |broker: usize| !state.replicas.contains(&self.layout.brokers[broker].id);
+        i8::from(is_new(to)) - i8::from(is_new(from))
+    }
+
+    /// Whether the bytes stay even, or get no less even, if `from` gives `size` and takes `back`.
+    fn spares_bytes(&self, (from, to): (usize, usize), size: u64, back: u64) -> bool {
+        let before = |broker: usize| self.layout.brokers[broker].load.bytes;
+        let after = |broker: usize| match broker {
+            _ if broker == from => (before(from) + back).saturating_sub(size),
+            _ if broker == to => (before(to) + size).saturating_sub(back),
+            _ => before(broker),
+        };
+        let all = || (0..self.held.len()).map(after);
+        after(from).abs_diff(after(to)) <= before(from).abs_diff(before(to))
+            || all().max().unwrap_or(0) - all().min().unwrap_or(0) <= self.bytes_tolerated
+    }
+
+    fn shift(&mut self, index: usize, from: usize, to: usize) {
+        self.held[from].remove(&index);
+        self.held[to].insert(index);
+        let surplus = &mut self.surplus[self.topic_of[index]];
+        surplus[from] -= WHOLE_SHARE;
+        surplus[to] += WHOLE_SHARE;
+        self.layout.replace(index, from, to);
+    }
+}
+
+/// Reordering replicas copies nothing. A topic comes first; the brokers' totals decide where it is even either way.
+pub(super) fn even_leaders(layout: &mut Layout<'_>) {
+    let topics = topics(layout);
+    let counts = |layout: &Layout<'_>, range: &Range<usize>| {
+        let mut counts = vec![0_u64; layout.brokers.len()];
+        layout.partitions[range.clone()].iter().for_each(|it| counts[it.replicas[0]] += 1);
+        counts
+    };
+    let is_uneven = |range: &Range<usize>| {
+        let counts = counts(layout, range);
+        let gap = counts.iter().max().unwrap_or(&0) - counts.iter().min().unwrap_or(&0);
+        gap > ((range.len() / counts.len().max(1)) as u64 / TOLERANCE).max(1)
+    };
+    if !Spread::of(layout, |load| load.leaders, 1).is_uneven && !topics.iter().any(is_uneven) {
+        return;
+    }
+    // Partitions that move anyway come first.
+    for only_changed in [true, false] {
+        for _ in 0..PASSES {
+            let mut is_changed = false;
+            for range in &topics {
+                let mut counts = counts(layout, range);
+                for index in range.clone() {
+                    if layout.partitions[index].is_movable()
+                        && (!only_changed || layout.is_changed(index))
+                    {
+                        is_changed |= pass_leadership(layout, index, &mut counts);
+                    }
+                }
+            }
+            if !is_changed {
+                break;
+            }
+        }
+    }
+}
+
+/// `counts` are the leaders of the partition's topic, by broker.
+fn pass_leadership(layout: &mut Layout<'_>, index: usize, counts: &mut [u64]) -> bool {
+    let mut replicas = layout.partitions[index].replicas.clone();
+    let load = |broker: usize| (counts[broker], layout.brokers[broker].load.leaders);
+    let Some(best) = (1..replicas.len()).min_by_key(|it| load(replicas[*it])) else { return false };
+    let ((of_topic, total), leader) = (load(replicas[best]), replicas[0]);
+    if (of_topic + 1, total + 1) >= load(leader) {
+        return false;
+    }
+    counts[leader] -= 1;
+    counts[replicas[best]] += 1;
+    replicas[..=best].rotate_right(1);
+    layout.assign(index, replicas);
+    true
+}
