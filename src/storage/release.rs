@@ -13,8 +13,6 @@ use super::fs;
 use super::ownership::{Contents, is_log_file, parse_put_away};
 use super::room::Space;
 
-/// Files are cut at multiples of this. A cut within a huge page would zero bytes that `sendfile` left in a socket.
-const STEP: u64 = 2 << 20;
 /// Smaller files are just unlinked.
 const SIZE_MIN: u64 = 256 << 10;
 /// With less than this fraction of the disk free, space matters more than latency.
@@ -39,12 +37,19 @@ pub(super) fn step(path: &Path) -> bool {
         && Contents::list(path).is_ok_and(|files| files.own.iter().any(|file| shorten(file)))
 }
 
+/// Files are cut at multiples of this. A cut within a folio of the page cache would zero bytes that `sendfile` left in a
+/// socket. Linux's largest is a huge page, but at most 2,048 pages.
+fn folio_size_max(page_size: u64) -> u64 {
+    page_size * (page_size / 8).min(2048)
+}
+
 fn shorten(path: &Path) -> bool {
     let Ok(found) = path.symlink_metadata() else { return false };
     if !found.is_file() || found.nlink() != 1 || found.len() < SIZE_MIN {
         return false;
     }
-    let size = (found.len() - 1) / STEP * STEP;
+    let step = folio_size_max(rustix::param::page_size() as u64);
+    let size = (found.len() - 1) / step * step;
     // After an error, the unlink reports what matters.
     fs::open(path)
         .is_ok_and(|file| fs::take_lease(&file) && fs::truncate(&file, path, size).is_ok())
@@ -62,10 +67,18 @@ mod tests {
 
     const SEGMENT: &str = "00000000000000000000.log";
     const DELETED: &str = "t-0.0123456789abcdef0123456789abcdef-delete";
-    const SIZE: u64 = 2 * STEP + 5;
+
+    fn step_size() -> u64 {
+        folio_size_max(rustix::param::page_size() as u64)
+    }
+
+    #[test]
+    fn steps_grow_with_the_page_size() {
+        assert_eq!([4, 16, 64].map(|kib| folio_size_max(kib << 10) >> 20), [2, 32, 128]);
+    }
 
     fn large(path: PathBuf) -> PathBuf {
-        write(&path, vec![1; SIZE.try_into().unwrap()]).unwrap();
+        write(&path, vec![1; (2 * step_size() + 5).try_into().unwrap()]).unwrap();
         path
     }
 
@@ -81,14 +94,14 @@ mod tests {
         let (inner, foreign) = (large(dir.join(SEGMENT)), large(dir.join("notes.txt")));
         let single = large(temp.path().join(format!("{SEGMENT}.deleted")));
         for (doomed, file) in [(&dir, &inner), (&single, &single)] {
-            for left in [2 * STEP, STEP, 0] {
+            for left in [2 * step_size(), step_size(), 0] {
                 // A process that another test forks holds a copy of each descriptor for a moment.
                 wait_until("a step is taken", || step(doomed));
                 assert_eq!(size(file), left);
             }
             assert!(!step(doomed));
         }
-        assert_eq!(size(&foreign), SIZE);
+        assert_eq!(size(&foreign), 2 * step_size() + 5);
     }
 
     #[test]
@@ -104,13 +117,13 @@ mod tests {
         std::fs::remove_file(&deleted).unwrap();
         symlink(&kept, &deleted).unwrap();
         assert!(!step(&deleted), "it is a symbolic link");
-        assert_eq!(size(&kept), SIZE);
+        assert_eq!(size(&kept), 2 * step_size() + 5);
 
         create_dir(&live).unwrap();
         let segment = large(live.join(SEGMENT));
         symlink(&live, &link).unwrap();
         assert!(!step(&live) && !step(&segment) && !step(&link));
-        assert_eq!(size(&segment), SIZE);
+        assert_eq!(size(&segment), 2 * step_size() + 5);
     }
 
     #[test]
