@@ -106,7 +106,7 @@ pub(super) fn rename_challenge(headers: &mut HeaderMap) {
 
 /// The admin port's refusal of a foreign `Host` or `Origin`, for a listener that has no name but `localhost`.
 pub(crate) fn refuse_foreign(headers: &HeaderMap) -> Option<Response<Full<Bytes>>> {
-    origin::check(headers, |_| false).err().map(Problem::into_response)
+    origin::check(headers, &[], |_| false).err().map(Problem::into_response)
 }
 
 /// An error in the admin port's format.

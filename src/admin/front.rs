@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
+use hyper::HeaderMap;
 use prometheus_client::registry::Registry;
 use tokio::runtime::Handle;
 
-use super::{Access, AdminApi, Memory};
+use super::problem::Problem;
+use super::{Access, AdminApi, Memory, origin};
 use crate::net::Connector;
 use crate::service::cluster::BrokerAccess;
 use crate::service::{Policy, Service};
@@ -29,6 +31,10 @@ impl Front {
     pub(super) fn embedded(api: &AdminApi) -> Self {
         let brokers = BrokerAccess::new(Connector::of_client(), ListenerName::default());
         Self { brokers: Some(brokers), ..api.into() }
+    }
+
+    pub(super) fn check_origin(&self, headers: &HeaderMap) -> Result<(), Problem> {
+        origin::check(headers, &self.access.host_names, |name| self.is_own_host(name))
     }
 
     pub(super) fn is_own_host(&self, name: &str) -> bool {

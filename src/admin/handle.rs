@@ -18,7 +18,7 @@ use super::input::Unread;
 use super::memory::{self, Unsent};
 use super::problem::Problem;
 use super::route::{Operation, Routes};
-use super::{Front, console, exposition, origin};
+use super::{Front, console, exposition};
 use crate::net::Place;
 use crate::service::cluster::ClusterService;
 use crate::service::{NO_CONTROLLER, RequestContext};
@@ -52,7 +52,7 @@ where
 {
     let (head, body) = request.into_parts();
     if let Some(file) = console::file(&head) {
-        return origin::check(&head.headers, |name| front.is_own_host(name)).map(|()| file);
+        return front.check_origin(&head.headers).map(|()| file);
     }
     let found = routes.find(&head.method, head.uri.path());
     let context = match found.as_ref().ok().map(|it| it.operation) {
@@ -116,7 +116,7 @@ async fn admit(
     operation: Option<Operation>,
 ) -> Result<RequestContext, Problem> {
     if operation.is_some() {
-        origin::check(&head.headers, |name| front.is_own_host(name))?;
+        front.check_origin(&head.headers)?;
     }
     let context = identify(front, head).await?;
     let is_metrics = operation == Some(Operation::Metrics);

@@ -12,6 +12,7 @@ use serde_json::json;
 use super::call::Call;
 use super::exposition::to_prometheus_text;
 use super::input::Query;
+use super::metric_names::without_hidden;
 use super::openapi::Description;
 use super::output::{Output, respond};
 use super::problem::Problem;
@@ -89,6 +90,7 @@ fn unavailable(reason: String) -> Problem {
 pub(super) async fn metrics(call: Call, (): ()) -> Result<Metrics, Problem> {
     let mut body = String::new();
     text::encode(&mut body, &call.registry).expect("writing to a String cannot fail");
+    let body = without_hidden(body, |resource| call.node.may_describe(&call.context, resource));
     Ok(match call.accepts_openmetrics {
         true => Metrics::OpenMetrics(body),
         false => Metrics::Prometheus(to_prometheus_text(&body)),

@@ -25,6 +25,7 @@ mod health;
 mod input;
 mod loggers;
 mod memory;
+mod metric_names;
 mod moves;
 mod openapi;
 mod operations;

@@ -8,20 +8,38 @@ use hyper::header::{HOST, HeaderMap, ORIGIN};
 
 use super::problem::Problem;
 
-/// Refuses a request whose `Host` is a name that no node of the cluster goes by, or whose `Origin` is another host.
-pub(super) fn check(headers: &HeaderMap, is_known: impl Fn(&str) -> bool) -> Result<(), Problem> {
+/// Refuses a request whose `Host` is a name that no node of the cluster goes by, or whose `Origin` is another site.
+/// `listed` is `admin.host.names`.
+pub(super) fn check(
+    headers: &HeaderMap,
+    listed: &[String],
+    is_known: impl Fn(&str) -> bool,
+) -> Result<(), Problem> {
     let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or(""));
     let host = text(HOST);
     if let Some(host) = host
-        && !is_ours(host_name(host), is_known)
+        && !is_ours(host_name(host), &is_known)
     {
         let detail = format!("{host} is not a name of this cluster; add it to admin.host.names");
         return Err(Problem::new(StatusCode::MISDIRECTED_REQUEST, detail).and_close());
     }
     if let Some(origin) = text(ORIGIN) {
         let authority = origin.split_once("://").map_or(origin, |(_, authority)| authority);
-        if Some(authority) != host {
-            let detail = format!("cross-origin requests from {origin} are not allowed");
+        // A proxy replaces `Host`, or drops its port. A page of another origin can set neither of the next two headers.
+        let name = host_name(authority);
+        let is_proxied = match headers.get("sec-fetch-site") {
+            // A certificate rules out DNS rebinding.
+            Some(site) => {
+                site == "same-origin"
+                    && (origin.starts_with("https://") || is_ours(name, &is_known))
+            }
+            None if super::console::is_sender_of(headers) => is_ours(name, &is_known),
+            None => listed.iter().any(|it| it.eq_ignore_ascii_case(name)),
+        };
+        if Some(authority) != host && !is_proxied {
+            let detail = format!(
+                "cross-origin requests from {origin} are not allowed; if that is a proxy, add its name to admin.host.names"
+            );
             return Err(Problem::new(StatusCode::FORBIDDEN, detail).and_close());
         }
     }
@@ -58,7 +76,7 @@ mod tests {
             if let Some(origin) = origin {
                 headers.insert(ORIGIN, HeaderValue::from_static(origin));
             }
-            check(&headers, |name| front.is_own_host(name))
+            check(&headers, &[], |name| front.is_own_host(name))
         };
         for ours in
             ["127.0.0.1:9292", "localhost:9292", "localhost", "[::1]:9292", "node-1.test:80"]
@@ -70,6 +88,32 @@ mod tests {
         assert_eq!(check("localhost:9292", Some("http://localhost:9292")), Ok(()));
         for foreign in ["http://evil.example", "http://localhost:8000", "null"] {
             assert!(check("localhost:9292", Some(foreign)).is_err(), "{foreign}");
+        }
+    }
+
+    #[test]
+    fn a_page_behind_a_proxy_is_not_cross_origin() {
+        const CONSOLE: (&str, &str) = ("x-requested-with", "kontiki-console");
+        const SAME: (&str, &str) = ("sec-fetch-site", "same-origin");
+        const OTHER: (&str, &str) = ("sec-fetch-site", "same-site");
+        for (origin, more, is_allowed) in [
+            ("https://kafka.example", &[SAME][..], true),
+            ("http://localhost:8080", &[SAME], true),
+            ("http://10.0.0.1:8080", &[CONSOLE], true),
+            ("http://listed.example:8080", &[], true),
+            ("http://rebound.example", &[CONSOLE, SAME], false),
+            ("http://rebound.example", &[CONSOLE], false),
+            ("https://listed.example:8443", &[CONSOLE, OTHER], false),
+            ("http://10.0.0.1:8080", &[], false),
+            ("null", &[CONSOLE], false),
+        ] {
+            let mut headers = HeaderMap::new();
+            for (name, value) in [("host", "127.0.0.1:9292"), ("origin", origin)].iter().chain(more)
+            {
+                headers.insert(*name, HeaderValue::from_static(value));
+            }
+            let checked = check(&headers, &["listed.example".into()], |it| it == "listed.example");
+            assert_eq!(checked.is_ok(), is_allowed, "{origin} {more:?}");
         }
     }
 }

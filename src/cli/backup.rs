@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 
-use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::builder::{PathBufValueParser, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use indicatif::HumanBytes;
 
@@ -32,6 +32,7 @@ enum BackupCommand {
     #[command(after_help = "Example:\n  kontiki backup list /backups/prod")]
     List {
         /// The backup directory
+        #[arg(value_parser = local_directory())]
         dir: PathBuf,
         /// Output format
         #[arg(long, value_enum, default_value_t = Output::Table)]
@@ -43,6 +44,7 @@ enum BackupCommand {
     )]
     Verify {
         /// The backup directory
+        #[arg(value_parser = local_directory())]
         dir: PathBuf,
         /// Only this generation [default: all]
         #[arg(long, value_name = "NUMBER")]
@@ -55,6 +57,7 @@ enum BackupCommand {
     #[command(after_help = "Example:\n  kontiki backup repair /backups/prod --dry-run")]
     Repair {
         /// The backup directory
+        #[arg(value_parser = local_directory())]
         dir: PathBuf,
         /// Show the generations that are found, but write nothing
         #[arg(long)]
@@ -68,6 +71,7 @@ enum BackupCommand {
 #[derive(Debug, Args)]
 struct CreateArgs {
     /// A new or empty directory, or one with backups of this cluster
+    #[arg(value_parser = local_directory())]
     dir: PathBuf,
     #[command(flatten)]
     selection: SelectionArgs,
@@ -95,6 +99,22 @@ pub(super) struct SelectionArgs {
     /// Leave out these parts
     #[arg(long, value_name = "PART,...", value_delimiter = ',', value_parser = part_parser())]
     skip: Vec<Part>,
+}
+
+/// Refuses `s3://bucket/x` and `host:/path`, which would be local directories named `s3:` and `host:`.
+pub(super) fn local_directory() -> impl TypedValueParser<Value = PathBuf> {
+    PathBufValueParser::new().try_map(|path| {
+        let first = path.components().next().map(|it| it.as_os_str().to_string_lossy());
+        if first
+            .is_some_and(|first| first.ends_with(':') || first.contains('@') && first.contains(':'))
+        {
+            return Err(
+                "backups are in a local or mounted directory, not at a URL or on another host; \
+                        for a directory with this name, begin it with ./",
+            );
+        }
+        Ok(path)
+    })
 }
 
 fn part_parser() -> impl TypedValueParser<Value = Part> {

@@ -88,8 +88,9 @@ pub(super) async fn run(args: BrokerArgs) -> Result<(), Failure> {
     let Session { service, context, output } = &session;
     match args.command {
         BrokerCommand::List => {
-            session.warn_if_stale().await;
-            let brokers = service.list_brokers(context).await?;
+            let is_stale = session.warn_if_stale().await;
+            let mut brokers = service.list_brokers(context).await?;
+            brokers.iter_mut().filter(|_| is_stale).for_each(|it| it.mark_stale());
             // Brokers of the first release have no operations.
             let latest = service.describe_operation(context, None).await.ok();
             let running = latest.filter(|it| it.ended_ms.is_none());

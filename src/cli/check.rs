@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
+use super::chaos::{FIRST_REGISTER_KEY, FIRST_SHARE_KEY};
 use super::error::Failure;
 use super::output::{Output, table};
 use super::report_html::{self, milliseconds};
@@ -81,7 +82,7 @@ pub(super) fn figures(report: &Report) -> [[String; 2]; 14] {
         ["read".to_owned(), counts.polled.to_string()],
         ["topic changes".to_owned(), counts.admin.to_string()],
         ["copied in transactions".to_owned(), counts.copied.to_string()],
-        ["balances".to_owned(), counts.balances.to_string()],
+        ["account totals checked".to_owned(), counts.balances.to_string()],
         ["faults".to_owned(), availability.faults.len().to_string()],
         ["leaders".to_owned(), availability.leaders.len().to_string()],
         ["controllers".to_owned(), availability.controllers.len().to_string()],
@@ -106,6 +107,15 @@ pub(super) fn figures(report: &Report) -> [[String; 2]; 14] {
             ),
         ],
     ]
+}
+
+/// The partition behind a key of the history.
+fn partition_name(key: u32) -> String {
+    match key {
+        FIRST_SHARE_KEY.. => format!("{} of the share workload", key - FIRST_SHARE_KEY),
+        FIRST_REGISTER_KEY.. => format!("{} of the register workload", key - FIRST_REGISTER_KEY),
+        _ => key.to_string(),
+    }
 }
 
 fn to_text(report: &Report) -> String {
@@ -133,10 +143,10 @@ fn to_text(report: &Report) -> String {
     if !availability.windows.is_empty() {
         let rows = availability.windows.iter().map(|window| {
             let length = window.end_us - window.begin_us;
-            let (key, at) = (window.key.to_string(), seconds(window.begin_us));
+            let (key, at) = (partition_name(window.key), seconds(window.begin_us));
             [key, at, milliseconds(length), availability.faults_of(window)]
         });
-        text += &format!("\n\n{}", table(["key", "gap starts (s)", "for", "during"], rows));
+        text += &format!("\n\n{}", table(["partition", "gap starts (s)", "for", "during"], rows));
     }
     format!("{text}\n\n{}", sentence(report))
 }

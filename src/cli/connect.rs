@@ -20,7 +20,13 @@ pub(super) struct Connect {
     /// Client listener of any broker, or a comma-separated list
     /// [env: KONTIKI_BOOTSTRAP] [default: 127.0.0.1:9092]
     // With clap's `env`, every complaint about another argument would show this one as if it were missing.
-    #[arg(long, global = true, value_name = "HOST:PORT", help_heading = "Connection")]
+    #[arg(
+        long,
+        visible_alias = "bootstrap-server",
+        global = true,
+        value_name = "HOST:PORT",
+        help_heading = "Connection"
+    )]
     bootstrap: Option<String>,
 
     /// Kafka client properties file with security.protocol, ssl.* and sasl.* settings
@@ -103,7 +109,7 @@ impl Connect {
         };
         let bootstrap = self.bootstrap.clone().or_else(|| std::env::var("KONTIKI_BOOTSTRAP").ok());
         let bootstrap = bootstrap.as_deref().or(servers.as_deref()).unwrap_or("127.0.0.1:9092");
-        let mut config = ClientConfig::new(&[bootstrap])?;
+        let mut config = ClientConfig::new(&[without_schemes(bootstrap)])?;
         config.deadline = self.timeout();
         Ok((config, security))
     }
@@ -131,8 +137,15 @@ fn read_command_config_with(
         let unused = unused.join(", ");
         warn(format!("warning: settings in {} with no effect: {unused}", path.display()));
     }
-    // Kafka's clients ignore a scheme.
-    let schemes = ["SASL_SSL://", "SASL_PLAINTEXT://", "SSL://", "PLAINTEXT://"];
-    let bare = |list| schemes.iter().fold(list, |list: String, scheme| list.replace(scheme, ""));
-    Ok((security, servers.map(bare)))
+    Ok((security, servers.as_deref().map(without_schemes)))
+}
+
+/// Kafka's clients ignore the name of a protocol or listener before an address. A URL stays, and is refused.
+fn without_schemes(list: &str) -> String {
+    let is_url = |scheme: &str| scheme.trim().to_lowercase().starts_with("http");
+    let bare = list.split(',').map(|address| match address.split_once("://") {
+        Some((scheme, bare)) if !is_url(scheme) => bare,
+        _ => address,
+    });
+    Vec::from_iter(bare).join(",")
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use indicatif::HumanBytes;
 
-use super::backup::{Bars, SelectionArgs, describe};
+use super::backup::{Bars, SelectionArgs, describe, local_directory};
 use super::configs::parse_pair;
 use super::connect::Connect;
 use super::error::Failure;
@@ -21,6 +21,7 @@ use crate::service::cluster::backup::{RestoreReport, RestoreRequest};
 )]
 pub(super) struct RestoreArgs {
     /// The directory that `kontiki backup create` wrote
+    #[arg(value_parser = local_directory())]
     dir: PathBuf,
     /// The generation to restore [default: the newest]
     #[arg(long, value_name = "NUMBER")]

@@ -23,8 +23,10 @@ impl Session {
         Self { service, context, output }
     }
 
-    /// Call this before reading metadata.
-    pub(super) async fn warn_if_stale(&self) {
-        warn(self.service.staleness_warning(&self.context).await);
+    /// Call this before reading metadata. Returns whether it has warned.
+    pub(super) async fn warn_if_stale(&self) -> bool {
+        let warning = self.service.staleness_warning(&self.context).await;
+        warn(&warning);
+        warning.is_some()
     }
 }

@@ -1,6 +1,7 @@
 //! `kontiki topic`.
 
 use std::collections::BTreeMap;
+use std::io::{self, IsTerminal, Write};
 
 use clap::{Args, Subcommand};
 
@@ -55,6 +56,9 @@ enum TopicCommand {
         /// Skip topics that do not exist
         #[arg(long)]
         if_exists: bool,
+        /// On a terminal, do not ask before deleting an internal topic
+        #[arg(long)]
+        yes: bool,
     },
     /// Show or change the configs of a topic
     #[command(
@@ -148,8 +152,8 @@ pub(super) async fn run(args: TopicArgs) -> Result<(), Failure> {
         TopicCommand::Create(args) => create(session, args).await,
         TopicCommand::List => list(session).await,
         TopicCommand::Describe { names } => describe(session, &names).await,
-        TopicCommand::Delete { names, dry_run, if_exists } => {
-            delete(session, DeleteRequest { names, if_exists, dry_run }).await
+        TopicCommand::Delete { names, dry_run, if_exists, yes } => {
+            delete(session, DeleteRequest { names, if_exists, dry_run }, yes).await
         }
         TopicCommand::Config(ConfigArgs { name, changes }) => {
             configs::run(session, ConfigResource::Topic(name.into()), changes).await
@@ -258,8 +262,30 @@ fn deletion_warning(topic: &str) -> Option<String> {
     Some(format!("deleting the internal topic {topic} loses {loss}"))
 }
 
-async fn delete(session: &Session, request: DeleteRequest) -> Result<(), Failure> {
-    warn(request.names.iter().filter_map(|name| deletion_warning(name)));
+/// Asks only on a terminal. A script has the warning.
+fn confirm_deletion() -> Result<(), Failure> {
+    if !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
+        return Ok(());
+    }
+    io::stderr().write_all(b"Type yes to delete: ")?;
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer)?;
+    match answer.trim().to_lowercase().as_str() {
+        "y" | "yes" => Ok(()),
+        _ => Err(Failure::refused("nothing was deleted")),
+    }
+}
+
+async fn delete(
+    session: &Session,
+    request: DeleteRequest,
+    is_confirmed: bool,
+) -> Result<(), Failure> {
+    let losses: Vec<_> = request.names.iter().filter_map(|name| deletion_warning(name)).collect();
+    warn(&losses);
+    if !(losses.is_empty() || is_confirmed || request.dry_run) {
+        confirm_deletion()?;
+    }
     let verb = if request.dry_run { "would delete" } else { "deleted" };
     let deletion = session.service.delete_topics(&session.context, request).await?;
     session.output.print(&deletion, || {

@@ -20,6 +20,7 @@ use crate::metadata::Explanation;
 use crate::metadata::config::IO_THREADS;
 use crate::net;
 use crate::protocol::ErrorCode;
+use crate::protocol::envelope::{FRAME_KIND, Message, Sealed};
 use crate::protocol::native::{
     ConfigView, DescribeConfigsRequest, ExplainRequest, Kind, ListedOffset, MetadataLogPage,
     MetadataLogRequest, MetadataReply, MetadataRequest, OffsetQuery, QuorumStatus,
@@ -434,6 +435,16 @@ impl Admin {
             }
             _ => Err(unexpected()),
         }
+    }
+
+    /// Asks each broker at most once, because an older one never learns the call.
+    pub(crate) async fn call_enveloped<R>(&self, call: &impl Message) -> Result<R, Error>
+    where
+        R: serde::de::DeserializeOwned + Send + 'static,
+    {
+        let asked = self.cluster.ask_until(Instant::now(), FRAME_KIND, Sealed::new(call), Ok);
+        let answer: Result<R, Refusal> = asked.await?;
+        Ok(answer?)
     }
 
     /// Returns when the broker at this address has answered a request that needs no permission and no other node.

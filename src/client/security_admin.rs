@@ -49,6 +49,15 @@ impl Admin {
     /// Whether there is a topic name that this user may not describe, so that metadata may omit topics. A user that may not
     /// read the ACLs cannot rule it out.
     pub(crate) async fn may_hide_topics(&self) -> Result<bool, Error> {
+        self.may_hide_among(&[], &|_| true).await
+    }
+
+    /// As [`Admin::may_hide_topics`], for the names that `is_wanted`. It may tell names apart by these `prefixes`.
+    pub(crate) async fn may_hide_among(
+        &self,
+        prefixes: &[&str],
+        is_wanted: &(dyn Fn(&str) -> bool + Sync),
+    ) -> Result<bool, Error> {
         let of_topics = AclFilter { resource_type: Some(ResourceType::Topic), ..AclFilter::ANY };
         let acls = match self.describe_acls(of_topics).await {
             Err(error) if error.is_access_denied() => return Ok(true),
@@ -62,7 +71,8 @@ impl Admin {
             let suffix = if pattern_type == PatternType::Prefixed { &unused } else { "" };
             names.insert(resource_name + suffix);
         }
-        names.remove(AclBinding::WILDCARD);
+        names.extend(prefixes.iter().map(|prefix| format!("{prefix}{unused}")));
+        names.retain(|name| name != AclBinding::WILDCARD && is_wanted(name));
         Ok(self.cluster.fetch(Some(Vec::from_iter(names))).await?.has_denial())
     }
 

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use crate::metadata::PartitionImage;
 use crate::protocol::native::PartitionView;
 use crate::types::NodeId;
@@ -12,17 +14,30 @@ pub(super) struct ReplicaSet<'a> {
     leader: NodeId,
     replicas: &'a [NodeId],
     isr: &'a [NodeId],
+    adding: &'a [NodeId],
+}
+
+impl ReplicaSet<'_> {
+    /// A replica that a reassignment is adding is expected to be behind.
+    pub(super) fn is_under_replicated(self) -> bool {
+        self.replicas.iter().any(|it| !self.isr.contains(it) && !self.adding.contains(it))
+    }
 }
 
 impl<'a> From<&'a Arc<PartitionImage>> for ReplicaSet<'a> {
     fn from(image: &'a Arc<PartitionImage>) -> Self {
-        Self { leader: image.leader, replicas: &image.replicas, isr: &image.isr }
+        Self {
+            leader: image.leader,
+            replicas: &image.replicas,
+            isr: &image.isr,
+            adding: &image.adding,
+        }
     }
 }
 
 impl<'a> From<&'a PartitionView> for ReplicaSet<'a> {
     fn from(view: &'a PartitionView) -> Self {
-        Self { leader: view.leader, replicas: &view.replicas, isr: &view.isr }
+        Self { leader: view.leader, replicas: &view.replicas, isr: &view.isr, adding: &view.adding }
     }
 }
 
@@ -31,7 +46,6 @@ impl<'a> From<&'a PartitionView> for ReplicaSet<'a> {
 pub(super) struct PartitionCounts {
     pub(super) total: usize,
     pub(super) leaderless: usize,
-    /// With fewer replicas in sync than assigned.
     pub(super) under_replicated: usize,
 }
 
@@ -39,17 +53,17 @@ impl PartitionCounts {
     pub(super) fn of<'a>(partitions: impl IntoIterator<Item: Into<ReplicaSet<'a>>>) -> Self {
         let mut counts = Self::default();
         for partition in partitions {
-            let ReplicaSet { leader, replicas, isr } = partition.into();
+            let partition: ReplicaSet<'a> = partition.into();
             counts.total += 1;
-            counts.leaderless += usize::from(leader.known().is_none());
-            counts.under_replicated += usize::from(isr.len() < replicas.len());
+            counts.leaderless += usize::from(partition.leader.known().is_none());
+            counts.under_replicated += usize::from(partition.is_under_replicated());
         }
         counts
     }
 }
 
 /// The partitions that one broker leads, and those that it has a replica of.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ReplicaCounts {
     pub(super) leaders: usize,
     pub(super) replicas: usize,
@@ -100,6 +114,8 @@ mod tests {
     fn partitions_are_counted_by_their_health() {
         let expected = PartitionCounts { total: 3, leaderless: 1, under_replicated: 2 };
         assert_eq!(PartitionCounts::of(&partitions()), expected);
+        let moving = PartitionView { adding: vec![NodeId(3)], ..partitions()[1].clone() };
+        assert_eq!(PartitionCounts::of([&moving]).under_replicated, 0);
     }
 
     #[test]

@@ -2,12 +2,11 @@
 //!
 //! A call is answered with `Result<Reply, Refusal>`. It only reads: a change is a controller request, which is audited.
 
-#![cfg_attr(not(test), expect(dead_code, reason = "the first call comes with format level 6"))]
-
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::controller::for_nodes_only;
+use super::hidden_topics::CountHiddenTopics;
 use super::{BrokerService, RequestContext, Resource, Service};
 use crate::controller::Refusal;
 use crate::controller::envelope::Access;
@@ -18,6 +17,7 @@ use crate::protocol::native::Frame;
 
 /// Every version of every call.
 const CALLS: Registry<Handler> = Registry::new(&[
+    call::<CountHiddenTopics>(),
     #[cfg(test)]
     call::<testing::CountPartitions>(),
 ]);

@@ -30,6 +30,11 @@ impl Service {
         self.authorize(context, Describe, Resource::Cluster)
     }
 
+    /// For leaving a name out of a listing.
+    pub(crate) fn may_describe(&self, context: &RequestContext, resource: Resource<'_>) -> bool {
+        self.allows(context, Describe, resource)
+    }
+
     /// The cluster id and the active controller. As in Kafka, every client may know them.
     pub(crate) fn cluster_identity(&self) -> (ClusterId, Option<NodeId>) {
         let status = self.node.quorum_status();

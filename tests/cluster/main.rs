@@ -58,4 +58,5 @@ mod stale_disk;
 mod tls;
 mod tools;
 mod topics;
+mod truthful;
 mod users;

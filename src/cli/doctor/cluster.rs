@@ -72,6 +72,11 @@ async fn examine(
     let default = defaults.iter().find(|it| it.name == MIN_ISR && it.source != "default");
     findings.extend(replication(&view, default.and_then(|it| it.value.as_ref()?.parse().ok())));
     findings.extend([racks(&view), balance(&view)]);
+    findings.extend(Box::pin(service.omitted_topics(&context)).await.map(|omitted| {
+        let advice = "grant it Describe and DescribeConfigs on all topics";
+        Finding::ok("permissions", format!("replication, racks and balance: {omitted}"))
+            .advising(Status::Warning, advice)
+    }));
     if found.healthy && silent.is_empty() {
         let upgrade = service.upgrade_status(&context).await?;
         let (level, newest) = (upgrade.level, upgrade.newest_level);
@@ -199,7 +204,7 @@ fn replication(view: &ClusterView, default_min_isr: Option<u32>) -> Vec<Finding>
     check(
         |replicas, _| replicas == 1,
         "one replica, lost with its disk",
-        "run three brokers, and add replicas with `kontiki partition move TOPIC NUMBER --to 1,2,3`",
+        "run three brokers, and add replicas with `kontiki topic alter TOPIC --replication-factor 3`",
     );
     check(
         |replicas, min_isr| replicas > 1 && min_isr == replicas,
@@ -236,7 +241,7 @@ fn racks(view: &ClusterView) -> Finding {
         return Finding::ok("racks", count(racks.len(), "rack"));
     }
     Finding::ok("racks", format!("partitions with all replicas in one rack: {}", listed(&confined)))
-        .advising(Status::Warning, "spread them with `kontiki partition move`")
+        .advising(Status::Warning, "spread them with `kontiki cluster balance`")
 }
 
 fn balance(view: &ClusterView) -> Finding {
@@ -254,7 +259,7 @@ fn balance(view: &ClusterView) -> Finding {
         // Placement of a few topics differs by a few replicas.
         most - least > (most / 3).max(5),
         format!(
-            "move partitions from broker {fullest} to broker {emptiest}: `kontiki partition move`"
+            "move partitions from broker {fullest} to broker {emptiest}: `kontiki cluster balance`"
         ),
     )
 }

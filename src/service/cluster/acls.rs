@@ -10,6 +10,7 @@ use crate::metadata::security::{AclBinding, AclFilter, AclPermission, PatternTyp
 use crate::protocol::ErrorCode;
 use crate::security::acl::{Access, AclIndex, AclSettings, Decision};
 use crate::service::{AclOperation, RequestContext, Resource};
+use crate::types::nearest;
 use crate::types::text::nodes;
 
 /// The most ACLs that the controller removes in one request.
@@ -52,6 +53,7 @@ impl ClusterService {
         let admin = self.admin_for(context, AclOperation::Alter, Resource::Cluster).await?;
         let existing = BTreeSet::from_iter(self.list_acls(context, &[AclFilter::ANY]).await?);
         let acls: Vec<_> = wanted.difference(&existing).cloned().collect();
+        let misspelt = self.misspelt_users(context, &acls, &existing).await;
         let (index, settings) =
             (AclIndex::from_iter(existing), self.widest_settings(context).await);
         let warnings = wanted.iter().filter_map(|acl| match (decide(&index, &settings, acl), acl.permission) {
@@ -63,7 +65,7 @@ impl ClusterService {
             )),
             _ => None,
         });
-        let warnings = warnings.collect();
+        let warnings = warnings.chain(misspelt).collect();
         if !dry_run {
             // All are sent, because the listing may have been stale.
             let results = admin.create_acls(wanted.into_iter().collect()).await;
@@ -76,6 +78,29 @@ impl ClusterService {
             opens_resources: false,
             warnings,
         })
+    }
+
+    /// Warns of principals that are no stored user and have no ACL, but resemble one that is or has.
+    async fn misspelt_users(
+        &self,
+        context: &RequestContext,
+        added: &[AclBinding],
+        existing: &BTreeSet<AclBinding>,
+    ) -> Vec<String> {
+        // The warning is only a hint, so a failed listing is no error.
+        let users = Box::pin(self.list_users(context)).await.unwrap_or_default();
+        let principals = users.iter().map(|it| &it.principal);
+        let principals = principals.chain(existing.iter().map(|it| &it.principal));
+        let known: BTreeSet<&str> = principals.filter_map(|it| it.strip_prefix("User:")).collect();
+        let new = added.iter().filter_map(|acl| acl.principal.strip_prefix("User:"));
+        let letters = |name: &str| name.chars().filter(|it| it.is_alphabetic()).collect::<String>();
+        let hint = |name: &str| {
+            // Users that differ only in a number are a series, and short names all resemble each other.
+            let others = known.iter().copied().filter(|it| letters(it) != letters(name));
+            let meant = nearest(name, others).filter(|_| name.len() > 3)?;
+            Some(format!("no stored user or ACL names {name:?}; did you mean {meant:?}?"))
+        };
+        new.filter(|name| !known.contains(name)).filter_map(hint).collect()
     }
 
     /// What removing the matching ACLs would do. Changes nothing.

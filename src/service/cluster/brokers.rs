@@ -8,13 +8,14 @@ use serde::Serialize;
 use super::{ClusterService, Result};
 use crate::client::ClusterView;
 use crate::service::counts::ReplicaCounts;
+use crate::service::hidden_topics::HiddenTopics;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::NodeId;
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct BrokerSummary {
     pub(crate) id: NodeId,
-    /// `active`, `draining` or `fenced`.
+    /// `active`, `draining`, `fenced`, or `unknown` if no active controller answers.
     pub(crate) state: &'static str,
     pub(crate) epoch: i64,
     pub(crate) kafka: String,
@@ -30,19 +31,30 @@ pub(crate) struct BrokerSummary {
     pub(crate) offline_directories: BTreeMap<String, String>,
 }
 
+impl BrokerSummary {
+    /// Without an active controller, no broker is fenced when it stops. One that was fenced stays so.
+    pub(crate) fn mark_stale(&mut self) {
+        self.is_controller = false;
+        if self.state != "fenced" {
+            self.state = "unknown";
+        }
+    }
+}
+
 impl ClusterService {
     pub(crate) async fn list_brokers(
         &self,
         context: &RequestContext,
     ) -> Result<Vec<BrokerSummary>> {
         self.policy.authorize(context, AclOperation::Describe, Resource::Cluster)?;
-        Ok(summaries(&self.visible_metadata(context).await?))
+        let view = self.visible_metadata(context).await?;
+        Ok(summaries(&view, &self.source.hidden_topics(context).await.unwrap_or_default()))
     }
 }
 
-pub(super) fn summaries(view: &ClusterView) -> Vec<BrokerSummary> {
+pub(super) fn summaries(view: &ClusterView, hidden: &HiddenTopics) -> Vec<BrokerSummary> {
     let summaries = view.brokers.iter().map(|(&id, broker)| {
-        let counts = replica_counts(view, id);
+        let counts = replica_counts(view, hidden, id);
         BrokerSummary {
             id,
             state: match (broker.fenced, broker.in_controlled_shutdown) {
@@ -65,6 +77,15 @@ pub(super) fn summaries(view: &ClusterView) -> Vec<BrokerSummary> {
     summaries.collect()
 }
 
-pub(super) fn replica_counts(view: &ClusterView, broker: NodeId) -> ReplicaCounts {
-    ReplicaCounts::of(broker, view.topics.values().flat_map(|topic| &topic.partitions))
+pub(super) fn replica_counts(
+    view: &ClusterView,
+    hidden: &HiddenTopics,
+    broker: NodeId,
+) -> ReplicaCounts {
+    let shown = ReplicaCounts::of(broker, view.topics.values().flat_map(|topic| &topic.partitions));
+    let hidden = hidden.brokers.get(&broker).copied().unwrap_or_default();
+    ReplicaCounts {
+        leaders: shown.leaders + hidden.leaders,
+        replicas: shown.replicas + hidden.replicas,
+    }
 }

@@ -60,8 +60,9 @@ impl ClusterService {
     ) -> Result<Drain> {
         self.policy.authorize(context, AclOperation::Alter, Resource::Cluster)?;
         let before = self.visible_metadata(context).await?;
+        let hidden = self.source.hidden_topics(context).await.unwrap_or_default();
         self.source.submit(context, request).await?;
-        let counts = replica_counts(&before, id);
+        let counts = replica_counts(&before, &hidden, id);
         Ok(Drain {
             id,
             dry_run,

@@ -12,8 +12,11 @@ use super::source::Source;
 use super::{ClusterService, Result, quorum};
 use crate::client::ClusterView;
 use crate::controller::{OperationReply, OperationRequest};
+use crate::metadata::InternalTopic;
 use crate::protocol::native::{PartitionView, QuorumMember, QuorumStatus};
 use crate::security::acl::AclSettings;
+use crate::service::counts::ReplicaSet;
+use crate::service::hidden_topics::HiddenTopics;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::text::{count, nodes};
 use crate::types::{NodeId, TopicIdPartition};
@@ -21,7 +24,8 @@ use crate::types::{NodeId, TopicIdPartition};
 /// How often, and at what interval, a dedicated controller that lags is checked again.
 const CATCH_UP_CHECKS: usize = 10;
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
-const OUT_OF_SYNC: &str = "with replicas out of sync";
+const UNJUDGED: &str = "the state of topics that this user may not describe is unknown; grant it Describe on all \
+    topics, or finalize the upgrade to format level 6";
 /// Bounds the delay that a hung broker adds.
 const SETTINGS_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -36,8 +40,9 @@ pub(crate) struct Health {
     pub(crate) warnings: Vec<String>,
     /// Advice that does not make the cluster unhealthy.
     pub(crate) remark: Option<String>,
-    /// The active controller.
+    /// The active controller, if it answers.
     pub(crate) controller: Option<NodeId>,
+    /// This and `partitions` include what the caller may not describe.
     pub(crate) topics: usize,
     pub(crate) partitions: usize,
     pub(crate) brokers: Vec<BrokerSummary>,
@@ -89,16 +94,29 @@ impl ClusterService {
             Vec::new()
         };
         let no_broker = view.brokers.is_empty().then(|| "no broker is registered".to_owned());
-        let problems = listener_problems(&view, &unlisted).into_iter().chain(problems(
-            &view,
-            &status,
-            &unresponsive,
-        ));
-        let mut problems: Vec<String> =
-            stale.into_iter().chain(no_broker).chain(problems).collect();
-        if let Some(place) = problems.iter().position(|it| it.contains(OUT_OF_SYNC)) {
-            problems.splice(place..place, self.refused_writes(context, &view).await);
-        }
+        let counted = self.source.hidden_topics(context).await;
+        let unjudged = counted.is_none().then(|| UNJUDGED.to_owned());
+        let hidden = counted.unwrap_or_default();
+        let mut brokers = brokers::summaries(&view, &hidden);
+        let controller = view.controller.filter(|_| stale.is_none());
+        let of_partitions = if stale.is_some() {
+            brokers.iter_mut().for_each(BrokerSummary::mark_stale);
+            let unknown = "the state of brokers and partitions is unknown".to_owned();
+            vec![Box::pin(quorum::voters_to_start(&status)).await, unknown]
+        } else {
+            partition_problems(&view, &hidden, &self.under_min_isr(context, &view).await)
+        };
+        let no_leader = status.leader_id.is_none();
+        let no_leader = no_leader
+            .then(|| "the metadata quorum has no leader: no change is possible".to_owned());
+        let problems: Vec<String> = (stale.into_iter().chain(no_broker))
+            .chain(listener_problems(&view, &unlisted))
+            .chain(no_leader)
+            .chain(of_partitions)
+            .chain(node_problems(&view, &unresponsive))
+            .chain(unjudged)
+            .collect();
+        let partitions: usize = view.topics.values().map(|topic| topic.partitions.len()).sum();
         let drained = view.brokers.values().filter(|it| it.in_controlled_shutdown && !it.fenced);
         let drained = drained.map(|it| {
             format!(
@@ -112,35 +130,27 @@ impl ClusterService {
             problems,
             warnings: drained.chain(authorizer_warning(authorizers)).collect(),
             remark: quorum::remark(&status, &view),
-            controller: view.controller,
-            topics: view.topics.len(),
-            partitions: view.topics.values().map(|topic| topic.partitions.len()).sum(),
-            brokers: brokers::summaries(&view),
+            controller,
+            topics: view.topics.len() + hidden.topics,
+            partitions: partitions + hidden.partitions,
+            brokers,
             dedicated_controllers: controllers.collect(),
         })
     }
 
-    /// Brokers of the first release cannot tell.
-    async fn refused_writes(&self, context: &RequestContext, view: &ClusterView) -> Option<String> {
+    /// The partitions that refuse `acks=all`, if any in `view` does. Brokers of the first release cannot tell.
+    async fn under_min_isr(
+        &self,
+        context: &RequestContext,
+        view: &ClusterView,
+    ) -> BTreeSet<TopicIdPartition> {
+        if !view.topics.values().flat_map(|topic| &topic.partitions).any(is_out_of_sync) {
+            return BTreeSet::new();
+        }
         let asked =
             timeout(SETTINGS_TIMEOUT, self.operate(context, OperationRequest::ListUnderMinIsr));
-        let Ok(Ok(OperationReply::Partitions(ids))) = asked.await else { return None };
-        let ids = BTreeSet::from_iter(ids);
-        let names = view.topics.values().flat_map(|topic| {
-            let is_short = |it: &&PartitionView| {
-                let id = TopicIdPartition { topic_id: topic.topic_id, partition: it.partition };
-                it.leader.known().is_some() && ids.contains(&id)
-            };
-            topic
-                .partitions
-                .iter()
-                .filter(is_short)
-                .map(|it| format!("{}-{}", topic.name, it.partition))
-        });
-        partitions_line(
-            &Vec::from_iter(names),
-            "below min.insync.replicas (acks=all writes are refused)",
-        )
+        let Ok(Ok(OperationReply::Partitions(ids))) = asked.await else { return BTreeSet::new() };
+        BTreeSet::from_iter(ids)
     }
 
     /// The authorizer fingerprints of the live brokers. A remote caller gets those whose configs it can read.
@@ -221,38 +231,53 @@ fn listener_problems(view: &ClusterView, unlisted: &BTreeSet<NodeId>) -> Vec<Str
     shared.chain(unlisted).collect()
 }
 
-/// A replica that a reassignment is adding is expected to be behind.
 fn is_out_of_sync(partition: &PartitionView) -> bool {
-    partition
-        .replicas
-        .iter()
-        .any(|it| !partition.isr.contains(it) && !partition.adding.contains(it))
+    partition.leader.known().is_some() && ReplicaSet::from(partition).is_under_replicated()
 }
 
-fn partitions_line(names: &[String], what: &str) -> Option<String> {
+/// `hidden` more partitions are affected, which the caller may not describe.
+fn partitions_line(names: &[String], hidden: usize, what: &str) -> Option<String> {
     const NAMES_MAX: usize = 5;
-    let more = names.len().saturating_sub(NAMES_MAX);
-    let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-    let shown = names[..names.len().min(NAMES_MAX)].join(", ");
-    (!names.is_empty())
-        .then(|| format!("{} {what}: {shown}{more}", count(names.len(), "partition")))
+    let (total, shown) = (names.len() + hidden, &names[..names.len().min(NAMES_MAX)]);
+    let which = match (shown.join(", "), total - shown.len()) {
+        _ if total == 0 => return None,
+        _ if shown.is_empty() => "in topics that this user may not describe".to_owned(),
+        (shown, 0) => shown,
+        (shown, more) => format!("{shown} and {more} more"),
+    };
+    Some(format!("{} {what}: {which}", count(total, "partition")))
 }
 
-fn problems(view: &ClusterView, quorum: &QuorumStatus, unresponsive: &[NodeId]) -> Vec<String> {
-    let mut problems = Vec::new();
-    if quorum.leader_id.is_none() {
-        problems.push("the metadata quorum has no leader: no change is possible".to_owned());
-    }
-    let partitions = |is_bad: fn(&PartitionView) -> bool| -> Vec<String> {
-        let named = view.topics.values().flat_map(|topic| {
-            let bad = topic.partitions.iter().filter(|partition| is_bad(partition));
+fn partition_problems(
+    view: &ClusterView,
+    hidden: &HiddenTopics,
+    under_min_isr: &BTreeSet<TopicIdPartition>,
+) -> Vec<String> {
+    let names = |is_bad: &dyn Fn(TopicIdPartition, &PartitionView) -> bool| -> Vec<String> {
+        // Internal topics have many partitions, which would fill the list.
+        let mut topics = Vec::from_iter(view.topics.values());
+        topics.sort_by_key(|topic| InternalTopic::of_name(&topic.name).is_some());
+        let named = topics.into_iter().flat_map(|topic| {
+            let bad = topic.partitions.iter().filter(|it| {
+                is_bad(TopicIdPartition { topic_id: topic.topic_id, partition: it.partition }, it)
+            });
             bad.map(|partition| format!("{}-{}", topic.name, partition.partition))
         });
         named.collect()
     };
-    let mut say = |names: Vec<String>, what: &str| problems.extend(partitions_line(&names, what));
-    say(partitions(|p| p.leader.known().is_none()), "without a leader (unavailable)");
-    say(partitions(|p| p.leader.known().is_some() && is_out_of_sync(p)), OUT_OF_SYNC);
+    let leaderless = names(&|_, it| it.leader.known().is_none());
+    let short = names(&|id, it| it.leader.known().is_some() && under_min_isr.contains(&id));
+    let behind = names(&|_, it| is_out_of_sync(it));
+    let lines = [
+        (leaderless, hidden.leaderless, "without a leader (unavailable)"),
+        (short, hidden.under_min_isr, "below min.insync.replicas (acks=all writes are refused)"),
+        (behind, hidden.out_of_sync, "with replicas out of sync"),
+    ];
+    lines.iter().filter_map(|(names, hidden, what)| partitions_line(names, *hidden, what)).collect()
+}
+
+fn node_problems(view: &ClusterView, unresponsive: &[NodeId]) -> Vec<String> {
+    let mut problems = Vec::new();
     for broker in view.brokers.values().filter(|broker| broker.fenced) {
         problems.push(format!("broker {} is fenced: it is down or cut off", broker.node_id));
     }
@@ -314,17 +339,21 @@ mod tests {
             learners: Vec::new(),
         };
         assert_eq!(
-            problems(&view, &quorum, &[]),
+            partition_problems(&view, &HiddenTopics::default(), &BTreeSet::new()),
             [
                 "1 partition without a leader (unavailable): t-1",
                 "1 partition with replicas out of sync: t-2"
             ]
         );
-        quorum.leader_id = None;
-        view.topics.clear();
-        assert_eq!(problems(&view, &quorum, &[]).len(), 1);
+        let hidden = HiddenTopics { leaderless: 2, under_min_isr: 1, ..HiddenTopics::default() };
+        assert_eq!(
+            partition_problems(&view, &hidden, &BTreeSet::new())[..2],
+            [
+                "3 partitions without a leader (unavailable): t-1 and 2 more",
+                "1 partition below min.insync.replicas (acks=all writes are refused): in topics that this user may not describe"
+            ]
+        );
 
-        quorum.leader_id = Some(NodeId(1));
         let address: HostPort = "127.0.0.1:1".parse().unwrap();
         let member = |id| QuorumMember {
             node_id: NodeId(id),
@@ -345,7 +374,7 @@ mod tests {
             offline_replicas: 0,
         };
         view.brokers.insert(NodeId(1), broker);
-        let found = problems(&view, &quorum, &unresponsive(&view, &quorum, 1));
+        let found = node_problems(&view, &unresponsive(&view, &quorum, 1));
         assert_eq!(found.len(), 2, "{found:?}");
         assert!(found[0].contains("node 3") && found[1].contains("/disk-2: gone"), "{found:?}");
 

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::brokers::{self, BrokerSummary};
-use super::{ClusterService, Result};
+use super::{ClusterService, Result, omission};
 use crate::protocol::native::{MetadataLogPage, MetadataLogRequest, TopicView};
 use crate::service::inventory::PartitionView;
 use crate::service::{AclOperation, RequestContext, Resource};
@@ -104,12 +104,18 @@ impl ClusterService {
                 }
             }
         }
+        let hidden = self.source.hidden_topics(context).await;
+        warnings.extend(omission(hidden.as_ref()).filter(|_| topic.is_none()));
+        let mut brokers = brokers::summaries(&view, &hidden.unwrap_or_default());
+        if !quorum.is_available {
+            brokers.iter_mut().for_each(BrokerSummary::mark_stale);
+        }
         Ok(MetadataSnapshot {
             cluster_id: quorum.cluster_id,
             controller: quorum.leader_id,
             controller_epoch: quorum.term,
             voters: quorum.voters.iter().map(|voter| voter.id).collect(),
-            brokers: brokers::summaries(&view),
+            brokers,
             broker_configs,
             topics,
             warnings,

@@ -46,6 +46,7 @@ use tokio::sync::OnceCell;
 
 pub(crate) use self::source::BrokerAccess;
 use self::source::Source;
+use super::hidden_topics::HiddenTopics;
 use super::{AclOperation, Policy, Principal, RequestContext, Resource, Service};
 pub(crate) use crate::client::Error;
 use crate::client::{Admin, ClusterView};
@@ -53,6 +54,7 @@ use crate::controller::Refusal;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{PartitionView, TopicView};
 use crate::types::listener::ListenerName;
+use crate::types::text::count;
 
 type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -84,6 +86,12 @@ impl ClusterService {
         (!self.source.is_current(context).await).then(|| STALE.to_owned())
     }
 
+    /// A warning if the caller may not describe every topic. Needs Describe on the cluster to give their number.
+    pub(crate) async fn omitted_topics(&self, context: &RequestContext) -> Option<String> {
+        let is_told = self.may_describe(context, Resource::Cluster);
+        omission(self.source.hidden_topics(context).await.filter(|_| is_told).as_ref())
+    }
+
     /// Authorizes the caller and returns the client that carries the operation out.
     async fn admin_for(
         &self,
@@ -110,6 +118,16 @@ impl ClusterService {
         view.topics.retain(|name, _| self.may_describe(context, Resource::Topic(name)));
         Ok(view)
     }
+}
+
+/// The warning of a result that covers only the topics that the caller may describe. `None` stands for an unknown number.
+fn omission(hidden: Option<&HiddenTopics>) -> Option<String> {
+    let topics = match hidden {
+        Some(HiddenTopics { topics: 0, .. }) => return None,
+        Some(hidden) => count(hidden.topics, "topic"),
+        None => "any topics".to_owned(),
+    };
+    Some(format!("this leaves out {topics} that this user may not describe"))
 }
 
 fn refused(code: ErrorCode, message: impl Into<String>) -> Error {

@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::plans::{Goal, ReassignmentFile};
 use super::{ClusterService, Error, Result, find_partition, refused};
 use crate::client::{Admin, ClusterView};
-use crate::controller::ConfigOperation;
+use crate::controller::{ConfigOperation, ReplicaChange, move_warnings};
 use crate::metadata::config::{THROTTLED_RATES, THROTTLED_REPLICAS};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::STRING_SIZE_MAX;
@@ -90,6 +90,7 @@ impl ClusterService {
             }
         }
         let cluster = self.visible_metadata(context).await?;
+        plan.warnings.extend(risks(&cluster, &plan.moves));
         plan.warnings.extend(Box::pin(self.check_moves_fit(&cluster, &plan.moves)).await?);
         if !request.dry_run {
             if let Some(rate) = request.throttle
@@ -147,7 +148,17 @@ impl ClusterService {
         plan.warnings.extend(fenced_target(&cluster, to));
         let topics = match topic {
             Some(name) => vec![Arc::new(self.visible_topic(context, &name).await?)],
-            None => cluster.topics.into_values().collect(),
+            None => {
+                let hidden = self.source.hidden_topics(context).await;
+                if hidden.is_none_or(|hidden| hidden.brokers.contains_key(&from)) {
+                    let message = format!(
+                        "broker {from} may hold replicas of topics that this user may not describe; \
+                         name a topic, or use `kontiki broker decommission`"
+                    );
+                    return Err(refused(ErrorCode::TopicAuthorizationFailed, message));
+                }
+                cluster.topics.into_values().collect()
+            }
         };
         let mut skipped = 0_usize;
         for topic in &topics {
@@ -222,6 +233,17 @@ impl Move {
 
 pub(super) fn without(nodes: &[NodeId], others: &[NodeId]) -> Vec<NodeId> {
     nodes.iter().copied().filter(|node| !others.contains(node)).collect()
+}
+
+fn risks(cluster: &ClusterView, moves: &[Move]) -> Vec<String> {
+    let changes = moves.iter().map(|it| {
+        let topic = cluster.topics.get(&it.topic);
+        let view = topic.and_then(|topic| find_partition(topic, it.partition).ok());
+        let has_leader = view.is_none_or(|view| view.leader.known().is_some());
+        ReplicaChange { from: it.settled.clone(), to: &it.to, has_leader }
+    });
+    let rack_of = |node| cluster.brokers.get(&node)?.rack.as_deref();
+    move_warnings(&Vec::from_iter(changes), &rack_of)
 }
 
 fn fenced_target(cluster: &ClusterView, node: NodeId) -> Option<String> {

@@ -1,10 +1,11 @@
 //! Starts operations: checks the request, gathers the partition sizes, and has the controller plan the moves.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::log_dirs::{BrokerDirs, find_dir};
 use super::moves::Move;
@@ -13,10 +14,12 @@ use super::space::{size_of, usage};
 use super::{ClusterService, Error, Result, find_partition, refused};
 use crate::client::{ClusterView, unexpected};
 use crate::controller::{BrokerOutlook, DiskUsage, NewOperation, OperationReply, OperationRequest};
+use crate::metadata::InternalTopic;
 use crate::metadata::operations::{OperationGoal, total_bytes};
 use crate::protocol::ErrorCode;
 use crate::service::{AclOperation, RequestContext, Resource};
-use crate::types::text::count;
+use crate::types::metrics::shortened;
+use crate::types::text::{count, nodes};
 use crate::types::{NodeId, TopicIdPartition};
 
 /// In `log_dirs`: the broker chooses.
@@ -32,15 +35,16 @@ pub(crate) enum Goal {
 
 /// The format of `kafka-reassign-partitions --reassignment-json-file`.
 #[derive(Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
 pub(crate) struct ReassignmentFile {
     /// Always 1.
     version: Option<i32>,
     partitions: Vec<ReassignmentEntry>,
+    /// Ignored with a warning. Kafka's tool ignores them too.
+    #[serde(flatten)]
+    others: BTreeMap<String, Value>,
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
 struct ReassignmentEntry {
     topic: String,
     partition: i32,
@@ -48,6 +52,8 @@ struct ReassignmentEntry {
     replicas: Vec<NodeId>,
     /// For each replica, an absolute path or `any`.
     log_dirs: Option<Vec<String>>,
+    #[serde(flatten)]
+    others: BTreeMap<String, Value>,
 }
 
 impl ReassignmentFile {
@@ -57,8 +63,22 @@ impl ReassignmentFile {
             partition: it.partition,
             replicas: it.to.clone(),
             log_dirs: None,
+            others: BTreeMap::new(),
         };
-        Self { version: None, partitions: moves.iter().map(entry).collect() }
+        Self {
+            version: None,
+            partitions: moves.iter().map(entry).collect(),
+            others: BTreeMap::new(),
+        }
+    }
+
+    fn ignored_fields(&self) -> impl Iterator<Item = String> {
+        const SHOWN_MAX: usize = 10;
+        let of_entries = self.partitions.iter().flat_map(|entry| entry.others.keys());
+        let names = BTreeSet::from_iter(self.others.keys().chain(of_entries));
+        names.into_iter().take(SHOWN_MAX).map(|name| {
+            format!("the plan's field {:?} is unknown, and has no effect", shortened(name))
+        })
     }
 }
 
@@ -131,6 +151,7 @@ impl ClusterService {
                 OperationGoal::ReplicationFactor { topic_id, factor }
             }
             Goal::Reassignment(file) => {
+                warnings.extend(file.ignored_fields());
                 (assignments, placements) = self.resolve(context, &cluster, &dirs, file)?;
                 OperationGoal::Reassignment
             }
@@ -168,7 +189,11 @@ impl ClusterService {
             bytes: it.bytes(),
         });
         let mut moves: Vec<_> = moves.collect();
-        moves.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        // A short listing would otherwise show only internal topics.
+        let place = |it: &PlanMove| {
+            (InternalTopic::of_name(&it.topic).is_some(), it.topic.clone(), it.partition)
+        };
+        moves.sort_by_cached_key(place);
         warnings.extend(plan.warnings);
         Ok(Plan {
             operation_id: plan.id,
@@ -181,13 +206,13 @@ impl ClusterService {
         })
     }
 
-    /// Returns a warning if the quorum gets weaker.
+    /// Returns the warnings about the quorum: that a vote moves, and that it gets weaker.
     async fn check_decommission(
         &self,
         context: &RequestContext,
         cluster: &ClusterView,
         leaving: &[NodeId],
-    ) -> Result<Option<String>> {
+    ) -> Result<Vec<String>> {
         let quorum = self.source.quorum(context).await?;
         let voters = quorum.voter_ids();
         let learners: Vec<_> = quorum.learners.iter().map(|it| it.node_id).collect();
@@ -210,14 +235,22 @@ impl ClusterService {
         };
         let most = staying + learners.iter().filter(is_spare).count();
         let tolerated = |voters: usize| voters.saturating_sub(1) / 2;
-        Ok((tolerated(most) < tolerated(voters.len())).then(|| {
+        let voting = Vec::from_iter(leaving.iter().copied().filter(|node| voters.contains(node)));
+        let handed_over = (!voting.is_empty() && most > staying).then(|| {
+            format!(
+                "node {} votes on metadata; another node takes that vote if it may be a controller",
+                nodes(&voting)
+            )
+        });
+        let weakened = (tolerated(most) < tolerated(voters.len())).then(|| {
             format!(
                 "the metadata quorum will shrink to {}, and tolerate {} instead of {}",
                 count(most, "voter"),
                 count(tolerated(most), "failure"),
                 tolerated(voters.len())
             )
-        }))
+        });
+        Ok(handed_over.into_iter().chain(weakened).collect())
     }
 
     fn resolve(
@@ -235,7 +268,8 @@ impl ClusterService {
             return invalid("the plan lists no partitions".to_owned());
         }
         let (mut assignments, mut placements) = (Vec::new(), Placements::new());
-        for ReassignmentEntry { topic: name, partition, replicas, log_dirs } in file.partitions {
+        for ReassignmentEntry { topic: name, partition, replicas, log_dirs, .. } in file.partitions
+        {
             self.policy.authorize(context, AclOperation::Describe, Resource::Topic(&name))?;
             let Some(topic) = cluster.topics.get(&*name) else {
                 return Err(Error::UnknownTopic { name, nearest: None });

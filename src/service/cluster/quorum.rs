@@ -1,21 +1,25 @@
 //! The metadata quorum: its status, its voters and its leader.
 
+use std::io::ErrorKind;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use schemars::JsonSchema;
 use serde::Serialize;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::{ClusterService, Result};
 use crate::client::ClusterView;
 use crate::controller::ControllerRequest;
-use crate::protocol::native::{QuorumMember, QuorumStatus};
+use crate::net::Connector;
+use crate::protocol::native::{Purpose, QuorumMember, QuorumStatus};
 use crate::service::{AclOperation, RequestContext, Resource};
-use crate::types::text::count;
+use crate::types::text::{count, nodes};
 use crate::types::{NodeId, time};
 
 /// A transfer is accepted before its election. This is how long its result is waited for.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct QuorumDescription {
@@ -61,6 +65,7 @@ impl ClusterService {
         let stale = self.staleness_warning(context).await;
         let status = self.source.quorum(context).await?;
         let remark = remark(&status, &self.visible_metadata(context).await?);
+        let advice = if stale.is_some() { Some(voters_to_start(&status).await) } else { None };
         let member = |member: &QuorumMember| Member {
             id: member.node_id,
             raft_node_id: format!("{:016x}", member.raft_node_id),
@@ -69,7 +74,7 @@ impl ClusterService {
         };
         Ok(QuorumDescription {
             cluster_id: status.cluster_id.to_string(),
-            leader_id: status.leader_id,
+            leader_id: status.leader_id.filter(|_| stale.is_none()),
             term: status.term,
             last_log_index: status.last_log_index,
             applied_index: status.applied_index,
@@ -77,7 +82,7 @@ impl ClusterService {
             voters: status.voters.iter().map(member).collect(),
             learners: status.learners.iter().map(member).collect(),
             is_available: stale.is_none() && status.leader_id.is_some(),
-            warnings: stale.into_iter().chain(remark).collect(),
+            warnings: stale.into_iter().chain(advice).chain(remark).collect(),
         })
     }
 
@@ -106,6 +111,28 @@ impl ClusterService {
             sleep(TRANSFER_TIMEOUT / 40).await;
         }
     }
+}
+
+/// For a quorum without an active controller. Names the voters that refuse a connection from this host.
+pub(super) async fn voters_to_start(status: &QuorumStatus) -> String {
+    let connector = Connector::of_client();
+    let probes = status.voters.iter().map(|voter| {
+        let connecting = timeout(PROBE_TIMEOUT, connector.connect(&voter.peer, Purpose::Probe));
+        Box::pin(async move {
+            let is_refused = matches!(connecting.await, Ok(Err(it)) if it.kind() == ErrorKind::ConnectionRefused);
+            is_refused.then_some(voter.node_id)
+        })
+    });
+    let stopped: Vec<NodeId> = join_all(probes).await.into_iter().flatten().collect();
+    let advice = match stopped[..] {
+        [] => "start those that are down, and check the network between them".to_owned(),
+        _ => format!("start node {}", nodes(&stopped)),
+    };
+    let majority = status.voters.len() / 2 + 1;
+    format!(
+        "the metadata quorum needs {majority} of the voters {}: {advice}",
+        nodes(&status.voter_ids())
+    )
 }
 
 /// True if the cluster has brokers and none of them votes.

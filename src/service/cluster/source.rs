@@ -18,6 +18,7 @@ use crate::net::Connector;
 use crate::net::on_behalf::OnBehalf;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::QuorumStatus;
+use crate::service::hidden_topics::{CountHiddenTopics, HiddenTopics};
 use crate::service::{RequestContext, Service};
 use crate::types::listener::ListenerName;
 
@@ -159,6 +160,18 @@ impl Source {
             Self::Remote(admin) => admin.describe_cluster().await,
             Self::Local { service, .. } => Ok(service.admin_metadata(context).into()),
         }
+    }
+
+    /// `None` if topics may be hidden, and the brokers cannot count them. They can from format level 6 on.
+    pub(super) async fn hidden_topics(&self, context: &RequestContext) -> Option<HiddenTopics> {
+        let admin = match self {
+            Self::Remote(admin) => admin,
+            Self::Local { service, .. } => return Some(service.hidden_topics(context)),
+        };
+        if let Ok(hidden) = Box::pin(admin.call_enveloped(&CountHiddenTopics)).await {
+            return Some(hidden);
+        }
+        matches!(Box::pin(admin.may_hide_topics()).await, Ok(false)).then(HiddenTopics::default)
     }
 
     /// The leader's view if it answers, else that of another node.

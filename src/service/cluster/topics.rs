@@ -143,7 +143,7 @@ impl ClusterService {
                 replication_factor: topic
                     .partitions
                     .first()
-                    .map_or(0, |first| first.replicas.len()),
+                    .map_or(0, |first| first.replicas.len() - first.removing.len()),
                 under_replicated: counts.under_replicated,
             }
         });

@@ -1,4 +1,4 @@
-//! The cluster summary, the quorum and the brokers.
+//! The cluster summary, the quorum and the brokers. Their counts cover all topics, and they name none.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ pub(crate) struct ClusterView {
     partitions: usize,
     /// Partitions that nobody leads: neither readable nor writable.
     leaderless_partitions: usize,
-    /// Partitions with fewer replicas in sync than assigned.
+    /// Partitions with a replica out of sync, apart from those that a reassignment is adding.
     under_replicated_partitions: usize,
     /// Partitions that refuse `acks=all` because too few replicas are in sync.
     under_min_isr_partitions: usize,
@@ -70,7 +70,8 @@ struct MemberView {
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct BrokerView {
     node_id: i32,
-    /// `active`, `fenced`, or `shutting-down` for a broker that is drained or stopping.
+    /// `active`, `fenced`, `shutting-down` for a broker that is drained or stopping, or `unknown` while this node has no
+    /// contact with an active controller.
     state: &'static str,
     pub(crate) rack: Option<String>,
     client: String,
@@ -89,13 +90,21 @@ pub(crate) struct BrokerView {
 
 impl Service {
     pub(crate) fn cluster_view(&self, context: &RequestContext) -> Result<ClusterView, Refusal> {
+        Ok(cluster(&self.node.image(), &self.current_status(context)?, self.is_stale()))
+    }
+
+    fn is_stale(&self) -> bool {
+        self.policy.quorum.as_ref().is_some_and(|quorum| quorum.readiness().is_err())
+    }
+
+    /// Raft still names a leader after it has died.
+    fn current_status(&self, context: &RequestContext) -> Result<QuorumStatus, Refusal> {
         let status = self.quorum_status(context)?;
-        let stale = self.policy.quorum.as_ref().is_some_and(|quorum| quorum.readiness().is_err());
-        Ok(cluster(&self.visible_image(context), &status, stale))
+        Ok(QuorumStatus { leader_id: status.leader_id.filter(|_| !self.is_stale()), ..status })
     }
 
     pub(crate) fn quorum_view(&self, context: &RequestContext) -> Result<QuorumView, Refusal> {
-        Ok(quorum(&self.quorum_status(context)?))
+        Ok(quorum(&self.current_status(context)?))
     }
 
     pub(crate) fn brokers_view(
@@ -103,8 +112,8 @@ impl Service {
         context: &RequestContext,
     ) -> Result<Vec<BrokerView>, Refusal> {
         self.authorize(context, AclOperation::Describe, Resource::Cluster)?;
-        let image = self.visible_image(context);
-        Ok(image.brokers.values().map(|it| view(&image, it)).collect())
+        let (image, is_stale) = (self.node.image(), self.is_stale());
+        Ok(image.brokers.values().map(|it| view(&image, it, is_stale)).collect())
     }
 
     pub(crate) fn broker_view(
@@ -113,8 +122,8 @@ impl Service {
         id: &str,
     ) -> Result<BrokerView, Refusal> {
         self.authorize(context, AclOperation::Describe, Resource::Cluster)?;
-        let image = self.visible_image(context);
-        Ok(view(&image, &image.brokers[&find_broker(&image, id)?]))
+        let image = self.node.image();
+        Ok(view(&image, &image.brokers[&find_broker(&image, id)?], self.is_stale()))
     }
 
     /// Changes the dynamic configs of one broker, or without `id` the defaults of all. Uses no client connection, so it
@@ -224,7 +233,7 @@ fn find_broker(image: &MetadataImage, text: &str) -> Result<NodeId, Refusal> {
     })
 }
 
-fn view(image: &MetadataImage, broker: &BrokerImage) -> BrokerView {
+fn view(image: &MetadataImage, broker: &BrokerImage, is_stale: bool) -> BrokerView {
     let registration = &broker.registration;
     let id = registration.node_id;
     let offline = image.offline.get(&id);
@@ -233,6 +242,7 @@ fn view(image: &MetadataImage, broker: &BrokerImage) -> BrokerView {
         node_id: id.0,
         state: match broker {
             _ if broker.fenced => "fenced",
+            _ if is_stale => "unknown",
             _ if broker.in_controlled_shutdown => "shutting-down",
             _ => "active",
         },

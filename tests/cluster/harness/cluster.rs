@@ -106,6 +106,10 @@ impl Cluster {
         client_port(&self.ports, id)
     }
 
+    pub(crate) fn admin_port(&self, id: i32) -> u16 {
+        admin_port(&self.ports, id)
+    }
+
     pub(crate) fn peer_port(&self, id: i32) -> u16 {
         peer_port(&self.ports, id)
     }

@@ -29,13 +29,24 @@ pub(crate) fn request(
     path: &str,
     body: Option<&Value>,
 ) -> Result<Response, String> {
+    request_with(port, method, path, "", body)
+}
+
+/// Each line of `headers` ends with CRLF.
+pub(crate) fn request_with(
+    port: u16,
+    method: &str,
+    path: &str,
+    headers: &str,
+    body: Option<&Value>,
+) -> Result<Response, String> {
     let address = SocketAddr::from(([127, 0, 0, 1], port));
     let exchange = || -> std::io::Result<String> {
         let mut stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
         stream.set_read_timeout(Some(TIMEOUT))?;
         let body = body.map(Value::to_string).unwrap_or_default();
         let head = format!(
-            "{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\
+            "{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n{headers}\
              Content-Type: application/json\r\nContent-Length: {}\r\n\r\n",
             body.len()
         );

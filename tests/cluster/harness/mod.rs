@@ -8,7 +8,7 @@ mod ports;
 mod wait;
 
 pub(crate) use cluster::Cluster;
-pub(crate) use http::request;
+pub(crate) use http::{request, request_with};
 pub(crate) use node::{Exit, Node, closed, kontiki};
 pub(crate) use ports::Ports;
 pub(crate) use wait::{DEADLINE, eventually};

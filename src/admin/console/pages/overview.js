@@ -25,7 +25,8 @@ const RECENT_CHANGES = 6;
  */
 function verdict({ healthy, problems, warnings = [], remark }) {
   const { summary, error } = state;
-  if (!summary || error || summary.stale) return null;
+  if (!summary || error) return null;
+  if (summary.stale) return healthy ? null : notice("bad", h("strong", {}, "Unhealthy. "), list(problems.map(prose)));
   const isDown = summary.leaderless_partitions + summary.under_min_isr_partitions > 0;
   const isWell = healthy && !isDown && summary.under_replicated_partitions === 0;
   const notes = [...problems, ...warnings, ...(remark ? [remark] : [])].map((note) => [prose(note), ". "]);
@@ -55,7 +56,7 @@ function healthNotice(signal) {
 
 function counts() {
   if (!state.summary) return null;
-  const { brokers, topics, partitions } = state.summary;
+  const { brokers, topics, partitions, stale } = state.summary;
   const controller = activeController();
   const {
     under_replicated_partitions: behind,
@@ -63,9 +64,13 @@ function counts() {
     leaderless_partitions: offline,
   } = state.summary;
   /** @param {number} value */
-  const troubled = (value) => (value > 0 ? link("/topics?problems=true&internal=true", number(value)) : "0");
+  const troubled = (value) => {
+    if (stale) return "Unknown";
+    return value > 0 ? link("/topics?problems=true&internal=true", number(value)) : "0";
+  };
+  const active = stale ? "Unknown" : `${brokers.active} of ${brokers.registered}`;
   return stats([
-    ["Active brokers", `${brokers.active} of ${brokers.registered}`, brokers.active < brokers.registered && "warn"],
+    ["Active brokers", active, brokers.active < brokers.registered && "warn"],
     ["Controller", controller === null ? "None" : `Node ${controller}`, controller === null && "bad"],
     ["Topics", number(topics)],
     ["Partitions", number(partitions)],

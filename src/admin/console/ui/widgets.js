@@ -17,7 +17,16 @@ const TOASTS_MAX = 3;
 /** @type {Record<Tone, string[]>} */
 const STATES = {
   good: ["active", "healthy", "done", "Stable", "Allow"],
-  warn: ["shutting-down", "paused", "starting", "stopping", "degraded", "PreparingRebalance", "CompletingRebalance"],
+  warn: [
+    "shutting-down",
+    "unknown",
+    "paused",
+    "starting",
+    "stopping",
+    "degraded",
+    "PreparingRebalance",
+    "CompletingRebalance",
+  ],
   bad: ["fenced", "killed", "died", "stopped", "failed", "read-only", "unavailable", "Dead", "Deny"],
   info: ["running", "Assigning", "Reconciling"],
 };

@@ -19,6 +19,7 @@ use crate::client::{Admin, LogReader, OffsetQuery};
 use crate::metadata::InternalTopic;
 use crate::protocol::native::TopicView;
 use crate::service::{AclOperation, RequestContext, Resource};
+use crate::types::text::count;
 use crate::types::{LeaderEpoch, TopicIdPartition};
 
 /// Cuts that are tried before the backup fails.
@@ -62,6 +63,7 @@ impl ClusterService {
         let view = reader.refresh().await?;
         let names = view.topics.keys().map(String::as_str);
         let names: Vec<_> = names.filter(|name| InternalTopic::of_name(name).is_none()).collect();
+        self.refuse_hidden_topics(context, admin, selection).await?;
         let mut warnings = selection.check(&names, "the cluster")?;
         let cluster_id = view.cluster_id.map(|id| id.to_string()).unwrap_or_default();
         let mut store = Store::open_to_write(&request.dir, &cluster_id)?;
@@ -119,6 +121,29 @@ impl ClusterService {
             spared_generations,
             warnings,
         })
+    }
+
+    /// A backup without the selected topics that its user cannot see would still look complete.
+    async fn refuse_hidden_topics(
+        &self,
+        context: &RequestContext,
+        admin: &Admin,
+        selection: &Selection,
+    ) -> Result<()> {
+        let hidden = self.source.hidden_topics(context).await.map(|it| it.user_topics);
+        let is_wanted =
+            |name: &str| InternalTopic::of_name(name).is_none() && selection.has_topic(name);
+        if hidden == Some(0) || !admin.may_hide_among(&selection.prefixes(), &is_wanted).await? {
+            return Ok(());
+        }
+        let found = hidden.map_or_else(
+            || "may have topics".to_owned(),
+            |hidden| format!("has {}", count(hidden, "topic")),
+        );
+        Err(Error::Refused(format!(
+            "the cluster {found} that this user may not describe, and the backup could lack them; \
+             grant it Read and DescribeConfigs on them, or choose topics with --topic or --exclude-topic"
+        )))
     }
 }
 

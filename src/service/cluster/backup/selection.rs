@@ -46,6 +46,11 @@ impl Selection {
         (self.topics.is_empty() || any(&self.topics)) && !any(&self.excluded)
     }
 
+    /// The prefixes of its patterns, wanted or excluded.
+    pub(super) fn prefixes(&self) -> Vec<&str> {
+        self.topics.iter().chain(&self.excluded).filter_map(|it| it.strip_suffix('*')).collect()
+    }
+
     pub(super) fn has(&self, part: Part) -> bool {
         !self.skipped.contains(&part)
     }
