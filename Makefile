@@ -31,6 +31,11 @@ test: toolchain
 unit-lower:
 	cargo test --locked --lib --features lower-layers $(ARGS)
 
+# The unit tests of the modules that have code for systems other than Linux, with that code.
+.PHONY: portable-test
+portable-test:
+	cargo test --locked --lib --features portable -- $(or $(ARGS),storage:: net:: server:: node:: broker::membership:: cli::doctor::)
+
 # rustfmt and clippy on the files added since 57761fd, tests included. Any warning fails.
 lint:
 	.ci/lint

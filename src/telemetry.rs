@@ -100,7 +100,7 @@ mod tests {
         assert!(ProcessFigures::parse("7 (short) S 1", 5).is_none());
     }
 
-    #[cfg(target_os = "linux")]
+    #[cfg(all(target_os = "linux", not(feature = "portable")))]
     #[test]
     fn the_registry_reports_this_process() {
         let mut text = String::new();

@@ -265,7 +265,7 @@ pub(super) async fn run_until_blocked(
     Some(task)
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(all(test, target_os = "linux", not(feature = "portable")))]
 mod tests {
     use std::sync::Barrier;
 

@@ -17,7 +17,7 @@ const STOP_MAX: Duration = Duration::from_secs(5);
 /// Watches standard input until this process ends.
 pub(super) fn hold() {
     // A stopped process sees no end of file. This wakes it; to one that runs it means nothing.
-    #[cfg(target_os = "linux")]
+    #[cfg(all(target_os = "linux", not(feature = "portable")))]
     let _ = rustix::process::set_parent_process_death_signal(Some(Signal::CONT));
     std::thread::Builder::new()
         .name("lifeline".to_owned())

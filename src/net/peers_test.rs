@@ -125,7 +125,7 @@ async fn a_caller_that_gives_up_leaves_its_connection_to_the_next() {
 }
 
 /// It does not refuse, and the kernel would ask for two minutes.
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 #[tokio::test]
 async fn a_host_that_is_silent_is_given_up() {
     // A full queue of a listener drops what comes.

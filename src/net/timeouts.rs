@@ -27,7 +27,7 @@ impl Timeouts {
 
     /// Has the kernel end the connection when the other side stops answering.
     pub(super) fn apply(self, stream: &TcpStream) -> io::Result<()> {
-        #[cfg(target_os = "linux")]
+        #[cfg(all(target_os = "linux", not(feature = "portable")))]
         socket2::SockRef::from(stream).set_tcp_user_timeout(self.unacknowledged)?;
         super::end_when_silent(stream)
     }

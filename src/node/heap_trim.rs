@@ -42,7 +42,7 @@ async fn is_due(images: &mut watch::Receiver<Arc<MetadataImage>>, quiet: Duratio
     false
 }
 
-#[cfg(all(target_os = "linux", target_env = "gnu"))]
+#[cfg(all(target_os = "linux", not(feature = "portable"), target_env = "gnu"))]
 #[expect(unsafe_code, reason = "no dependency wraps malloc_trim")]
 fn trim() {
     // SAFETY: This is glibc's signature. The function is thread-safe, accepts any argument and touches only free memory.
@@ -53,7 +53,7 @@ fn trim() {
 }
 
 /// Other allocators have no such call.
-#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
+#[cfg(not(all(target_os = "linux", not(feature = "portable"), target_env = "gnu")))]
 fn trim() {}
 
 #[cfg(test)]

@@ -13,7 +13,11 @@ use crate::config::Config;
 /// Nobody listens there, nor will any other test: each address is given once, and others use the usual loopback address.
 pub(crate) fn free_address() -> String {
     static GIVEN: Mutex<BTreeSet<SocketAddr>> = Mutex::new(BTreeSet::new());
-    let host = if cfg!(target_os = "linux") { "127.0.0.2" } else { "127.0.0.1" };
+    let host = if cfg!(all(target_os = "linux", not(feature = "portable"))) {
+        "127.0.0.2"
+    } else {
+        "127.0.0.1"
+    };
     loop {
         let listener = TcpListener::bind((host, 0)).unwrap();
         let address = listener.local_addr().unwrap();

@@ -179,7 +179,7 @@ pub(super) fn sync_dir(path: &Path) -> Result<()> {
 
 /// Makes everything durable on the file system of the directory at `path`. It fails for whatever could not be written
 /// there since `dir` was opened, or was synced last. False where the operating system cannot tell whether it worked.
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub(super) fn sync_file_system(dir: &File, path: &Path) -> Result<bool> {
     static IS_RELIABLE: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| {
         syncfs_reports_errors(&rustix::system::uname().release().to_string_lossy())
@@ -195,13 +195,13 @@ pub(super) fn sync_file_system(dir: &File, path: &Path) -> Result<bool> {
 }
 
 /// Before Linux 5.8, `syncfs` succeeds although writes have failed.
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub(super) fn syncfs_reports_errors(kernel_release: &str) -> bool {
     let mut numbers = kernel_release.split(['.', '-']).map(|it| it.parse().unwrap_or(0_u32));
     (numbers.next(), numbers.next()) >= (Some(5), Some(8))
 }
 
-#[cfg(not(target_os = "linux"))]
+#[cfg(any(not(target_os = "linux"), feature = "portable"))]
 pub(super) fn sync_file_system(_dir: &File, _path: &Path) -> Result<bool> {
     Ok(false)
 }

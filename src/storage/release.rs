@@ -55,7 +55,7 @@ fn shorten(path: &Path) -> bool {
         .is_ok_and(|file| fs::take_lease(&file) && fs::truncate(&file, path, size).is_ok())
 }
 
-#[cfg(all(target_os = "linux", not(feature = "simulation")))]
+#[cfg(all(target_os = "linux", not(feature = "portable"), not(feature = "simulation")))]
 #[cfg(test)]
 mod tests {
     use std::fs::{File, create_dir, hard_link, write};

@@ -79,7 +79,7 @@ impl Slice {
 }
 
 /// Whether `out` was filled from the page cache. `None` if the file system cannot read without waiting.
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 fn read_without_waiting(file: &File, out: &mut [u8], position: u64) -> Option<bool> {
     use rustix::io::{Errno, ReadWriteFlags, preadv2};
 
@@ -91,7 +91,7 @@ fn read_without_waiting(file: &File, out: &mut [u8], position: u64) -> Option<bo
     }
 }
 
-#[cfg(not(target_os = "linux"))]
+#[cfg(any(not(target_os = "linux"), feature = "portable"))]
 fn read_without_waiting(_file: &File, _out: &mut [u8], _position: u64) -> Option<bool> {
     None
 }

@@ -16,7 +16,7 @@ pub(in crate::broker) fn page_cache_id(dirs: &[PathBuf]) -> Option<String> {
     Some(format!("{} {:08x}", boot_id.trim(), crc32c::crc32c(mounts.join(",").as_bytes())))
 }
 
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 fn mount_id(dir: &Path) -> Option<String> {
     use std::os::unix::fs::MetadataExt;
 
@@ -40,7 +40,7 @@ fn mount_id(dir: &Path) -> Option<String> {
     })
 }
 
-#[cfg(not(target_os = "linux"))]
+#[cfg(any(not(target_os = "linux"), feature = "portable"))]
 fn mount_id(_dir: &Path) -> Option<String> {
     None
 }

@@ -106,7 +106,7 @@ impl Output {
         stream: &mut impl Sink,
         slice: &Slice,
     ) -> Result<(), OutputError> {
-        #[cfg(target_os = "linux")]
+        #[cfg(all(target_os = "linux", not(feature = "portable")))]
         if slice.size >= SENDFILE_SIZE_MIN
             && let Some(file) = &slice.file
             && let Some(socket) = stream.plain_socket()
@@ -162,7 +162,7 @@ impl Output {
     }
 
     /// Writes what was gathered and then a part of a file, as one run of packets. Errors are as those of `flush`.
-    #[cfg(target_os = "linux")]
+    #[cfg(all(target_os = "linux", not(feature = "portable")))]
     async fn send_file(
         &mut self,
         stream: &TcpStream,

@@ -5,6 +5,7 @@ use std::fs::File;
 /// True if `file` is the only open description of its file. Until it is closed, other attempts to open the file wait.
 #[cfg(all(
     target_os = "linux",
+    not(feature = "portable"),
     any(target_arch = "x86_64", target_arch = "aarch64"),
     not(feature = "simulation")
 ))]
@@ -28,6 +29,7 @@ pub(in super::super) fn take_lease(file: &File) -> bool {
 
 #[cfg(not(all(
     target_os = "linux",
+    not(feature = "portable"),
     any(target_arch = "x86_64", target_arch = "aarch64"),
     not(feature = "simulation")
 )))]

@@ -8,13 +8,13 @@ use std::path::Path;
 use super::super::{Error, Result};
 
 /// Has writes to `file` bypass the page cache, or not. False if the file system does not support that.
-#[cfg(all(target_os = "linux", not(feature = "simulation")))]
+#[cfg(all(target_os = "linux", not(feature = "portable"), not(feature = "simulation")))]
 pub(in super::super) fn set_direct(file: &File, is_direct: bool) -> bool {
     use rustix::fs::{OFlags, fcntl_setfl};
     fcntl_setfl(file, if is_direct { OFlags::DIRECT } else { OFlags::empty() }).is_ok()
 }
 
-#[cfg(not(all(target_os = "linux", not(feature = "simulation"))))]
+#[cfg(not(all(target_os = "linux", not(feature = "portable"), not(feature = "simulation"))))]
 pub(in super::super) fn set_direct(_file: &File, _is_direct: bool) -> bool {
     false
 }
@@ -22,7 +22,7 @@ pub(in super::super) fn set_direct(_file: &File, _is_direct: bool) -> bool {
 /// Keeps reads from dirtying the inode. Even with `relatime`, the first read after each append would.
 pub(in super::super) fn skip_access_times(file: File) -> File {
     // Only the file's owner may ask for this.
-    #[cfg(target_os = "linux")]
+    #[cfg(all(target_os = "linux", not(feature = "portable")))]
     let _ = rustix::fs::fcntl_setfl(&file, rustix::fs::OFlags::NOATIME);
     file
 }
@@ -50,7 +50,7 @@ pub(in super::super) fn write_back(file: &File, path: &Path, range: Range<u64>) 
 }
 
 /// An empty range is the whole file.
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 #[expect(unsafe_code, reason = "rustix has no sync_file_range")]
 fn sync_range(file: &File, range: Range<u64>, waits: bool) -> io::Result<()> {
     use std::ffi::{c_int, c_uint};
@@ -70,7 +70,7 @@ fn sync_range(file: &File, range: Range<u64>, waits: bool) -> io::Result<()> {
     }
 }
 
-#[cfg(not(target_os = "linux"))]
+#[cfg(any(not(target_os = "linux"), feature = "portable"))]
 fn sync_range(_file: &File, _range: Range<u64>, _waits: bool) -> io::Result<()> {
     Ok(())
 }

@@ -322,7 +322,7 @@ fn a_checkpoint_writes_a_large_backlog_in_steps_whatever_log_comes_first() {
     assert_eq!(busy.journal_backlog(), 0);
 }
 
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 #[test]
 fn a_deleted_log_is_closed_before_its_files_are_removed() {
     let node = Node::new(AMPLE);

@@ -136,7 +136,7 @@ fn logs_without_records_have_no_files_and_idle_ones_no_descriptors() {
     assert!(!disk.partition_path("t").exists());
     append(&log, 3, one_record()).unwrap();
     let open = || open_files(&disk.partition_path("t"));
-    if cfg!(target_os = "linux") {
+    if cfg!(all(target_os = "linux", not(feature = "portable"))) {
         assert_eq!(open(), 1, "the log; indexes are written in larger pieces");
         wait_until("it is idle for a while", || log.cool());
         assert_eq!(open(), 0);

@@ -175,7 +175,7 @@ fn a_replica_lost_while_another_directory_is_offline_is_missed_later() {
     assert_eq!(logs[0].end_offset(), 1, "the segments that were set aside are taken back");
 }
 
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
 #[test]
 fn syncfs_is_trusted_from_linux_5_8_on() {
     let releases = ["4.18.0-553.el8", "5.4.0", "unknown", "5.8-rc1", "5.15.0", "6.1.0"];
