@@ -446,6 +446,14 @@ impl Write {
     }
 }
 
+impl Step {
+    /// What an operator does first if this step keeps failing in a healed cluster. A decommission with an unknown outcome
+    /// can start after the last cancel, and then wait for a lost broker that it does not name.
+    pub fn unblocker(&self) -> Option<Self> {
+        matches!(self, Self::Do(Op::Decommission { .. })).then_some(Self::Do(Op::CancelOperation))
+    }
+}
+
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ids = |fault: &Fault| fault.nodes.iter().map(|node| node.0).collect::<Vec<_>>();

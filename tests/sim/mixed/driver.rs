@@ -151,6 +151,9 @@ impl<'a> Driver<'a> {
             if elapsed() > deadline - HEALED_WITHIN / 2 {
                 self.look();
                 self.recover_stranded().await;
+                if let Some(before) = step.unblocker() {
+                    self.take(&before).await;
+                }
             }
             sleep(5 * LOOK_EVERY).await;
         }

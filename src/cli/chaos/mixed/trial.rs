@@ -201,6 +201,10 @@ impl Trial {
             self.refresh().await;
             if time::now() > deadline - self.options.heal_timeout / 2 {
                 Box::pin(self.nudge()).await;
+                if let Some(before) = step.unblocker() {
+                    // The step itself tells whether it helped.
+                    let _ = self.take(&before).await;
+                }
             }
         }
     }
