@@ -102,12 +102,12 @@ impl<'a> Field<'a> {
         let candidates = self.select(|node, log| {
             let was_complete = |node| self.state.last_known_elr.contains(node);
             let is_from_outage = log.provenance.broker_epoch == self.reports.inherited_epoch(node);
-            // A deleted replica that older metadata names may have been empty, while the partition went on elsewhere.
-            // The new one's broker may have led it then.
-            let is_new = self.state.adding.contains(&node) && log.end_offset == 0;
-            let covers = |lost| !is_new && log.covers(lost);
+            // Older metadata can name a replica that was deleted while the partition went on elsewhere. One that is being
+            // added may then be a part of those later records, or empty on a broker that led them.
+            let is_added = self.state.adding.contains(&node);
+            let covers = |lost| !is_added && log.covers(lost);
             was_complete(&node)
-                || (log.provenance.is_latest && !is_new)
+                || (log.provenance.is_latest && !(is_added && log.end_offset == 0))
                 || (self.is_witness(node, log) && is_from_outage)
                 || self.lost.iter().any(|(node, lost)| was_complete(node) && covers(lost))
         });

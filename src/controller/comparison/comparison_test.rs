@@ -258,6 +258,7 @@ fn a_new_replica_does_not_stand_in_for_one_that_was_deleted_empty() {
     assert_eq!(report(&mut world, 2, new.clone(), 600), -1);
     new.provenance.is_latest = true;
     assert_eq!(report(&mut world, 2, new, 600), -1);
+    assert_eq!(report(&mut world, 2, plain(25), 600), -1, "a partial copy of later records");
 }
 
 #[test]
