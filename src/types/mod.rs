@@ -10,6 +10,7 @@ mod file_lock;
 pub(crate) mod hashing;
 mod ids;
 pub(crate) mod java_double;
+pub(crate) mod java_regex;
 pub(crate) mod listener;
 pub(crate) mod metrics;
 #[cfg(any(test, feature = "mutants"))]

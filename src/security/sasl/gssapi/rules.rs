@@ -1,6 +1,6 @@
 //! `sasl.kerberos.principal.to.local.rules`: from a Kerberos principal to a user name.
 
-use regex::Regex;
+use crate::types::java_regex::{JavaRegex, Replacement, TooCostly};
 
 const SYNTAX: &str = "expected DEFAULT or RULE:[n:format](filter)s/pattern/replacement/[g][/L|/U]";
 
@@ -11,7 +11,7 @@ pub(super) struct Rules(Vec<Rule>);
 enum Rule {
     /// The first component of any principal in the default realm.
     Default,
-    Format(Format),
+    Format(Box<Format>),
 }
 
 #[derive(Debug)]
@@ -19,9 +19,9 @@ struct Format {
     components: usize,
     /// `$0` is the realm, and `$1` and `$2` are the components.
     template: String,
-    filter: Option<Regex>,
-    /// The pattern, its replacement, and whether all matches are replaced.
-    substitution: Option<(Regex, String, bool)>,
+    filter: Option<JavaRegex>,
+    /// The pattern, its replacement, and how many matches are replaced.
+    substitution: Option<(JavaRegex, Replacement, usize)>,
     case: fn(&str) -> String,
 }
 
@@ -29,9 +29,9 @@ impl Rules {
     pub(super) fn parse(list: &str) -> Result<Self, String> {
         let rules = list.split(',').map(|text| match text.trim() {
             "DEFAULT" => Ok(Rule::Default),
-            text => {
-                Format::parse(text).map(Rule::Format).map_err(|it| format!("rule {text:?}: {it}"))
-            }
+            text => Format::parse(text)
+                .map(|it| Rule::Format(it.into()))
+                .map_err(|it| format!("rule {text:?}: {it}")),
         });
         rules.collect::<Result<_, _>>().map(Self)
     }
@@ -57,10 +57,10 @@ impl Rules {
             return Err("anonymous tickets are not accepted".to_owned());
         }
         let user = self.0.iter().find_map(|rule| match rule {
-            Rule::Default => (default_realm == Some(realm)).then(|| parts[1].to_owned()),
-            Rule::Format(format) => format.apply(&parts),
+            Rule::Default => (default_realm == Some(realm)).then(|| Ok(parts[1].to_owned())),
+            Rule::Format(format) => format.apply(&parts).transpose(),
         });
-        match user {
+        match user.transpose().map_err(|error| error.to_string())? {
             None => Err("no rule matches the principal".to_owned()),
             Some(user) if user.is_empty() || user.contains(['/', '@']) => {
                 Err(format!("the result {user:?} is empty or contains / or @"))
@@ -79,20 +79,20 @@ impl Format {
         if expand(template, &vec![""; components + 1]).is_none() {
             return Err(format!("the format may only refer to $0 to ${components}"));
         }
-        let compile =
-            |pattern: &str| Regex::new(&unquote(pattern)).map_err(|error| error.to_string());
         let (mut filter, mut substitution) = (None, None);
         if let Some(inner) = rest.strip_prefix('(') {
             let (pattern, after) = inner.split_once(')').ok_or(SYNTAX)?;
-            (filter, rest) = (Some(compile(&format!("^(?:{pattern})$"))?), after);
+            (filter, rest) = (Some(JavaRegex::new(pattern)?), after);
         }
         if let Some(inner) = rest.strip_prefix("s/") {
             let (pattern, inner) = inner.split_once('/').ok_or(SYNTAX)?;
             let (replacement, flags) = inner.split_once('/').ok_or(SYNTAX)?;
-            let pattern = compile(pattern)?;
-            let replacement = translate(replacement, &pattern)
+            let pattern = JavaRegex::new(pattern)?;
+            let replacement = pattern
+                .replacement(replacement, false)
                 .ok_or("the replacement refers to a missing group, or ends in a backslash")?;
-            substitution = Some((pattern, replacement, flags.starts_with('g')));
+            let limit = if flags.starts_with('g') { usize::MAX } else { 1 };
+            substitution = Some((pattern, replacement, limit));
             rest = flags.strip_prefix('g').unwrap_or(flags);
         }
         let case: fn(&str) -> String = match rest.strip_prefix('/').unwrap_or(rest) {
@@ -104,33 +104,17 @@ impl Format {
         Ok(Self { components, template: template.to_owned(), filter, substitution, case })
     }
 
-    fn apply(&self, parts: &[&str]) -> Option<String> {
-        let name = expand(&self.template, parts).filter(|_| parts.len() == self.components + 1)?;
-        if self.filter.as_ref().is_some_and(|filter| !filter.is_match(&name)) {
-            return None;
+    fn apply(&self, parts: &[&str]) -> Result<Option<String>, TooCostly> {
+        let name = expand(&self.template, parts).filter(|_| parts.len() == self.components + 1);
+        let Some(name) = name else { return Ok(None) };
+        if !self.filter.as_ref().map_or(Ok(true), |filter| filter.matches(&name))? {
+            return Ok(None);
         }
-        Some(match &self.substitution {
-            Some((pattern, by, true)) => (self.case)(&replace_all(pattern, &name, by)),
-            Some((pattern, by, false)) => (self.case)(&pattern.replace(&name, by.as_str())),
+        Ok(Some(match &self.substitution {
+            Some((pattern, by, limit)) => (self.case)(&pattern.replace(&name, by, *limit)?),
             None => (self.case)(&name),
-        })
+        }))
     }
-}
-
-/// Unlike `Regex::replace_all`, Java also replaces an empty match that directly follows another match.
-fn replace_all(pattern: &Regex, name: &str, by: &str) -> String {
-    let (mut text, mut copied, mut next) = (String::new(), 0, Some(0));
-    while let Some(groups) = next.and_then(|at| pattern.captures_at(name, at)) {
-        let found = groups.get_match();
-        text.push_str(&name[copied..found.start()]);
-        groups.expand(by, &mut text);
-        copied = found.end();
-        next = match found.is_empty() {
-            true => name[copied..].chars().next().map(|skipped| copied + skipped.len_utf8()),
-            false => Some(copied),
-        };
-    }
-    text + &name[copied..]
 }
 
 fn expand(template: &str, parts: &[&str]) -> Option<String> {
@@ -141,46 +125,6 @@ fn expand(template: &str, parts: &[&str]) -> Option<String> {
         text.extend([*parts.get(index.parse::<usize>().ok()?)?, literal]);
     }
     Some(text)
-}
-
-/// Replaces Java's `\Q...\E`, which generated rules put around realm names.
-fn unquote(pattern: &str) -> String {
-    let mut pieces = pattern.split(r"\Q");
-    let mut text = pieces.next().unwrap_or_default().to_owned();
-    for piece in pieces {
-        let (literal, rest) = piece.split_once(r"\E").unwrap_or((piece, ""));
-        text.extend([regex::escape(literal).as_str(), rest]);
-    }
-    text
-}
-
-/// From Java's replacement syntax to that of `regex`. `None` where Java would throw an exception.
-fn translate(java: &str, pattern: &Regex) -> Option<String> {
-    let (mut text, mut rest) = (String::new(), java.chars());
-    while let Some(character) = rest.next() {
-        match character {
-            '\\' => text.push_str(&rest.next()?.to_string().replace('$', "$$")),
-            '$' => {
-                let (group, after) = split_group(rest.as_str(), pattern)?;
-                text.extend(["${", group, "}"]);
-                rest = after.chars();
-            }
-            other => text.push(other),
-        }
-    }
-    Some(text)
-}
-
-/// Splits off `{name}`, or the longest number that is a group.
-fn split_group<'a>(text: &'a str, pattern: &Regex) -> Option<(&'a str, &'a str)> {
-    if let Some(named) = text.strip_prefix('{') {
-        return named
-            .split_once('}')
-            .filter(|it| pattern.capture_names().any(|name| name == Some(it.0)));
-    }
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let mut splits = (1..=digits).map(|end| text.split_at(end));
-    splits.rfind(|it| it.0.parse().is_ok_and(|group: usize| group < pattern.captures_len()))
 }
 
 /// The input is a list of rules, a line break and a principal.
@@ -219,6 +163,19 @@ mod tests {
             let mapped = Rules::parse(rules).unwrap().apply(principal, Some("A"));
             assert_eq!(mapped.ok().as_deref(), user, "{rules} {principal}");
             fuzz(format!("{rules}\n{principal}").as_bytes());
+        }
+    }
+
+    #[test]
+    fn rules_give_the_user_that_kafka_gives() {
+        for fields in crate::types::java_regex::recorded("kerberos") {
+            let user =
+                Rules::parse(&fields[0]).and_then(|rules| rules.apply(&fields[1], Some("A")));
+            assert_eq!(
+                user.map_or("refused".into(), |it| format!("'{it}'")),
+                fields[2],
+                "{fields:?}"
+            );
         }
     }
 
