@@ -1,15 +1,33 @@
 //! Protocol versions and cipher suites, by their Java names.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::version::{TLS12, TLS13};
-use tokio_rustls::rustls::{SupportedCipherSuite, SupportedProtocolVersion};
+use tokio_rustls::rustls::{
+    CipherSuiteCommon, SignatureScheme, SupportedCipherSuite, SupportedProtocolVersion,
+    Tls12CipherSuite,
+};
 
+use super::key_exchange::P521;
 use super::settings::{CIPHER_SUITES, ENABLED_PROTOCOLS, PROTOCOL, Settings};
 
 /// Parts of the names of suites that Java has and rustls does not.
 const LEGACY_SUITES: &[&str] = &["_CBC_", "_DHE_", "_ECDH_", "TLS_RSA_", "_CCM", "_RC4_", "_SCSV"];
+
+/// The suites of ring, with Ed448 among the signatures of those for ECDSA (RFC 8422).
+static SUITES: LazyLock<Vec<SupportedCipherSuite>> = LazyLock::new(|| {
+    let extend = |suite: &SupportedCipherSuite| match *suite {
+        SupportedCipherSuite::Tls12(old) if old.sign.contains(&SignatureScheme::ED25519) => {
+            let sign = [old.sign, &[SignatureScheme::ED448]].concat().leak();
+            let common = CipherSuiteCommon { ..old.common };
+            let extended = Tls12CipherSuite { common, sign, ..*old };
+            SupportedCipherSuite::Tls12(Box::leak(Box::new(extended)))
+        }
+        other => other,
+    };
+    ring::ALL_CIPHER_SUITES.iter().map(extend).collect()
+});
 
 pub(super) struct Algorithms {
     pub(super) provider: Arc<CryptoProvider>,
@@ -35,8 +53,9 @@ impl Algorithms {
             _ => accepted.clone(),
         };
         #[expect(deprecated, reason = "ring has no post-quantum key exchange, but needs only cc")]
-        let provider = Arc::new(CryptoProvider { cipher_suites, ..ring::default_provider() });
-        Ok(Self { provider, accepted, dialled, notes })
+        let mut provider = CryptoProvider { cipher_suites, ..ring::default_provider() };
+        provider.kx_groups.push(&P521);
+        Ok(Self { provider: Arc::new(provider), accepted, dialled, notes })
     }
 }
 
@@ -69,15 +88,15 @@ fn suites(
     let problem = |reason: String| settings.problem(CIPHER_SUITES, reason);
     let (names, mut suites) = (settings.list(CIPHER_SUITES), Vec::new());
     if names.is_empty() {
-        return Ok(ring::DEFAULT_CIPHER_SUITES.to_vec());
+        return Ok(SUITES.clone());
     }
     for name in names {
-        if let Some(suite) = ring::ALL_CIPHER_SUITES.iter().find(|suite| java_name(suite) == name) {
+        if let Some(suite) = SUITES.iter().find(|suite| java_name(suite) == name) {
             suites.push(*suite);
         } else if LEGACY_SUITES.iter().any(|part| name.contains(part)) {
             notes.push(problem(format!("{name} is not supported and is not offered")));
         } else {
-            let known: Vec<_> = ring::ALL_CIPHER_SUITES.iter().map(java_name).collect();
+            let known: Vec<_> = SUITES.iter().map(java_name).collect();
             return Err(problem(format!("unknown suite {name}; supported: {}", known.join(", "))));
         }
     }

@@ -5,20 +5,26 @@
 use std::sync::Arc;
 
 use tokio_rustls::rustls::client::Resumption;
-use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::pki_types::UnixTime;
 use tokio_rustls::rustls::server::NoServerSessionStorage;
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
-use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
+use tokio_rustls::rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
+use tokio_rustls::rustls::version::TLS13;
 use tokio_rustls::rustls::{ClientConfig, Error, ServerConfig};
 
 use super::algorithms::Algorithms;
 use super::certificate::parse;
+use super::chain::check_dates;
 use super::failure;
 use super::principal::MappingRules;
+use super::refusal::Refusal;
 use super::settings::*;
+use super::signature::{KEY_TYPES, PublicKey};
+use super::signer::Key;
 use super::stores::{self, Fingerprint, KeyEntry};
 use super::verifier::Verifier;
+
+const INVALID: &str = "contains an invalid certificate, which is not X.509; export it again";
 
 pub(super) struct Context {
     /// `None` without a key store.
@@ -43,8 +49,8 @@ impl Context {
             .map_err(|reason| settings.problem(MAPPING_RULES, reason))?;
         let client_auth = settings.choice(CLIENT_AUTH, &["required", "requested", "none"])?;
         let client_auth = client_auth.filter(|it| *it != "none" && settings.usage != Usage::Dial);
-        let key = load_key(settings, &algorithms.provider)?;
-        let verifier = load_verifier(settings, &algorithms.provider, client_auth)?;
+        let key = load_key(settings, &algorithms)?;
+        let verifier = load_verifier(settings, client_auth)?;
         if let (Usage::Both, Some(key), Some(verifier)) = (settings.usage, &key, &verifier) {
             check_own_trust(settings, key, verifier, client_auth.is_some())?;
         }
@@ -69,39 +75,43 @@ impl Context {
 
 fn load_key(
     settings: &Settings,
-    provider: &CryptoProvider,
+    algorithms: &Algorithms,
 ) -> Result<Option<Arc<CertifiedKey>>, String> {
     let problem = |reason: &str| settings.problem(stores::key_source(settings), reason);
     let accepts = settings.usage != Usage::Dial;
-    let Some(KeyEntry { key, chain }) = stores::key_entry(settings)? else {
+    let Some(KeyEntry { key, mut chain }) = stores::key_entry(settings)? else {
         let reason = format!("must be set for SSL, or else {KEYSTORE_KEY} and {KEYSTORE_CHAIN}");
         return if accepts { Err(problem(&reason)) } else { Ok(None) };
     };
-    let key = provider.key_provider.load_private_key(key).map_err(|_| {
-        problem("unsupported private key; use RSA (2048 to 4096 bits), P-256, P-384 or Ed25519")
-    })?;
     let parsed: Result<Vec<_>, _> = chain.iter().map(|der| parse(der)).collect();
-    let parsed = parsed.map_err(|_| problem("contains an invalid certificate"))?;
-    let leaf = parsed.first().ok_or_else(|| problem("contains no certificate"))?;
-    if key.public_key().is_some_and(|public| public.as_ref() != leaf.public_key().raw) {
-        return Err(problem("the private key does not match the first certificate"));
+    let parsed = parsed.map_err(|_| problem(INVALID))?;
+    let first = parsed.first().ok_or_else(|| problem("contains no certificate"))?;
+    let refuse = |refusal: Refusal| problem(&refusal.to_string());
+    let load = |at: usize| Some((at, Key::load(&key, &PublicKey::of(&parsed[at]).ok()?)?));
+    let Some((at, key)) = (0..parsed.len()).find_map(load) else {
+        PublicKey::of(first).map_err(refuse)?;
+        let reason = format!(
+            "does not match the private key; store it with its own key, which must be {KEY_TYPES}"
+        );
+        return Err(refuse(Refusal::of(first, reason)));
+    };
+    check_dates(&parsed[at], UnixTime::now()).map_err(refuse)?;
+    let versions =
+        if settings.usage == Usage::Accept { &algorithms.accepted } else { &algorithms.dialled };
+    if key.needs_tls13() && !versions.contains(&&TLS13) {
+        let reason = "has an RSA-PSS key, which needs TLS 1.3; enable that, or use a plain RSA key";
+        return Err(refuse(Refusal::of(&parsed[at], reason)));
     }
-    if !leaf.validity().is_valid() {
-        let (from, to) = (leaf.validity().not_before, leaf.validity().not_after);
-        return Err(problem(&format!(
-            "the certificate has expired or is not valid yet: it is valid from {from} to {to}"
-        )));
-    }
-    let (kind, suites) = (key.algorithm(), &provider.cipher_suites);
+    let (kind, suites) = (key.algorithm(), &algorithms.provider.cipher_suites);
     if accepts && !suites.iter().any(|suite| suite.usable_for_signature_algorithm(kind)) {
         return Err(settings.problem(CIPHER_SUITES, format!("no suite works with an {kind:?} key")));
     }
-    Ok(Some(Arc::new(CertifiedKey::new(chain.clone(), key))))
+    chain[..=at].rotate_right(1);
+    Ok(Some(Arc::new(CertifiedKey::new(chain, Arc::new(key)))))
 }
 
 fn load_verifier(
     settings: &Settings,
-    provider: &Arc<CryptoProvider>,
     client_auth: Option<&str>,
 ) -> Result<Option<Arc<Verifier>>, String> {
     let problem = |reason: &str| settings.problem(stores::trust_source(settings), reason);
@@ -122,8 +132,7 @@ fn load_verifier(
         (None, None) => stores::system_trusted()
             .ok_or_else(|| problem("must be set, because this system has no CA bundle"))?,
     };
-    let mut verifier =
-        Verifier::new(trusted, provider).map_err(|_| problem("contains an invalid certificate"))?;
+    let mut verifier = Verifier::new(trusted).map_err(|_| problem(INVALID))?;
     verifier.verifies_host_names = verifies_host_names;
     verifier.requires_client_certificate = settings.requires_client_certificate();
     Ok(Some(Arc::new(verifier)))

@@ -2,9 +2,15 @@
 
 use std::io;
 
-use tokio_rustls::rustls::{AlertDescription as Alert, CertificateError, Error, InvalidMessage};
+use tokio_rustls::rustls::{
+    AlertDescription as Alert, CertificateError, Error, InvalidMessage, PeerIncompatible,
+    PeerMisbehaved,
+};
 
-use super::settings::{CIPHER_SUITES, ENABLED_PROTOCOLS, IDENTIFICATION, KEYSTORE_LOCATION};
+use super::settings::{CIPHER_SUITES, ENABLED_PROTOCOLS, KEYSTORE_LOCATION};
+
+const OUR_KEY: &str = "the other side accepts no signature that our certificate's key can make; \
+                       enable TLS 1.3 on both sides, or use an RSA or P-256 key";
 
 /// Errors of the socket pass unchanged.
 pub(super) fn explain(error: io::Error) -> io::Error {
@@ -18,7 +24,9 @@ pub(super) fn describe(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(error) => describe_certificate(error),
         Error::NoCertificatesPresented => {
-            "the client sent no certificate, and ssl.client.auth=required".to_owned()
+            "the client sent no certificate, and ssl.client.auth=required; \
+             give it one with a supported key, from a CA in the trust store"
+                .to_owned()
         }
         Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
             "the other side does not use TLS; check the port and security.protocol".to_owned()
@@ -34,6 +42,13 @@ pub(super) fn describe(error: &Error) -> String {
             | Alert::UnsupportedCertificate
             | Alert::DecryptError),
         ) => format!("the other side refused our certificate ({alert:?}); its log says why"),
+        Error::PeerIncompatible(PeerIncompatible::NoSignatureSchemesInCommon) => OUR_KEY.to_owned(),
+        Error::General(text) if text == "incompatible signing key" => OUR_KEY.to_owned(),
+        Error::PeerMisbehaved(PeerMisbehaved::SignedKxWithWrongAlgorithm) => {
+            "the server's certificate has a key, such as RSA-PSS, that does not fit the TLS 1.2 \
+             suite; enable TLS 1.3 on both sides, or give it a plain RSA key"
+                .to_owned()
+        }
         Error::PeerIncompatible(_)
         | Error::AlertReceived(Alert::ProtocolVersion | Alert::HandshakeFailure) => {
             format!("{error}; compare {ENABLED_PROTOCOLS} and {CIPHER_SUITES} on both sides")
@@ -44,14 +59,7 @@ pub(super) fn describe(error: &Error) -> String {
 
 fn describe_certificate(error: &CertificateError) -> String {
     match error {
-        CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            "the certificate is not signed by a CA in the trust store".to_owned()
-        }
-        CertificateError::Expired => "the certificate has expired".to_owned(),
-        CertificateError::NotValidYet => "the certificate is not valid yet".to_owned(),
-        CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-            format!("host name verification failed ({IDENTIFICATION}): {error}")
-        }
-        other => format!("invalid certificate: {other}"),
+        CertificateError::Other(refusal) => refusal.to_string(),
+        _ => "a certificate of the other side is not valid X.509; have it issued again".to_owned(),
     }
 }

@@ -2,7 +2,8 @@
 
 use super::principal::MappingRules;
 use super::settings::{KEY_PASSWORD, KEYSTORE_PASSWORD};
-use super::{Settings, Usage, certificate, pem, stores};
+use super::stores::{self, pem};
+use super::{Settings, Usage, certificate, chain, host};
 
 /// The first line has the rules, the rest is a subject.
 pub(crate) fn mapping_rules(data: &[u8]) {
@@ -12,7 +13,7 @@ pub(crate) fn mapping_rules(data: &[u8]) {
     if rules.starts_with("DEFAULT,")
         && let Some(user) = user
     {
-        assert_eq!(user.as_deref(), Some(subject));
+        assert_eq!(user.as_deref(), Ok(subject));
     }
 }
 
@@ -32,13 +33,16 @@ pub(crate) fn binary_store(data: &[u8]) {
         _ => None,
     };
     let settings = Settings::of_listener("A", Usage::Both, password);
-    let _ = stores::pkcs12_trusted(data, &settings);
-    let _ = stores::jks_key(data, &settings);
+    stores::fuzz(data, &settings);
 }
 
 pub(crate) fn subject(data: &[u8]) {
     if let Ok(parsed) = certificate::parse(data) {
         certificate::alternative_names(&parsed);
         assert!(!certificate::distinguished_name(&parsed).contains('\0'));
+        let _ = chain::has_signed(&parsed, &parsed);
+        let name = "localhost".try_into().expect("a valid name");
+        let refusal = host::check(&parsed, std::slice::from_ref(&parsed), &name).err();
+        assert!(refusal.is_none_or(|it| !it.to_string().contains('\n')));
     }
 }

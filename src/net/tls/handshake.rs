@@ -51,11 +51,10 @@ impl Tls {
             return Ok((Session::new(stream.into()), None));
         };
         let subject = distinguished_name(&parse(leaf).map_err(io::Error::other)?);
-        let Some(user) = context.rules.apply(&subject) else {
-            let problem =
-                self.settings.problem(MAPPING_RULES, format!("no rule matches {subject:?}"));
-            return Err(self.report_failure(io::Error::other(problem), from));
-        };
+        let user = context.rules.apply(&subject).map_err(|reason| {
+            let problem = self.settings.problem(MAPPING_RULES, reason);
+            self.report_failure(io::Error::other(problem), from)
+        })?;
         Ok((Session::new(stream.into()), Some(user.into())))
     }
 

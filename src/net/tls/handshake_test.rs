@@ -10,7 +10,6 @@ use tokio_rustls::rustls::pki_types::UnixTime;
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 
-use super::algorithms::Algorithms;
 use super::authority_test::{Authority, Issued, request};
 use super::reload::Watch;
 use super::settings::*;
@@ -246,9 +245,8 @@ fn trust_ends_at_expiry_and_a_trusted_leaf_issues_nothing() {
     let child =
         request("child", &[]).signed_by(&rcgen::KeyPair::generate().unwrap(), &issuer).unwrap();
     let in_2101 = UnixTime::since_unix_epoch(Duration::from_secs(4_133_980_800));
-    let provider = Algorithms::of(&Set::default().settings(Usage::Dial)).unwrap().provider;
     for trusted in [ca.0.der(), leaf] {
-        let verifier = Verifier::new(vec![trusted.clone()], &provider).unwrap();
+        let verifier = Verifier::new(vec![trusted.clone()]).unwrap();
         verifier.verify_client_cert(leaf, &[], now).unwrap();
         let describe = |error| failure::describe(&error);
         assert_fails(verifier.verify_client_cert(leaf, &[], in_2101).map_err(describe), "expired");

@@ -1,16 +1,18 @@
 //! TLS under Kafka's `ssl.*` settings, for listeners and clients.
 //!
 //! ```text
-//! settings -> stores (PEM, PKCS#12, JKS) -> context (rustls, verifier) -> handshake -> session
+//! settings -> stores (PEM, PKCS#12, JKS) -> context (rustls, signer, verifier) -> handshake -> session
 //!               ^ reload watches their files, and rotation replaces them
 //! ```
 //! Invariant: an invalid setting or store is an error that names the key. It never results in plaintext, and no error or
 //! `Debug` output contains a password or a key.
 
 mod algorithms;
+mod asn1;
 #[cfg(test)]
 mod authority_test;
 mod certificate;
+mod chain;
 mod context;
 mod expiry;
 mod failure;
@@ -19,15 +21,21 @@ pub(crate) mod fuzz;
 mod handshake;
 #[cfg(test)]
 mod handshake_test;
+mod host;
+mod key_exchange;
+#[cfg(test)]
+mod matrix_test;
 mod metrics;
-mod pem;
 mod presented;
 mod principal;
 mod read_ahead;
+mod refusal;
 mod reload;
 mod rotation;
 mod session;
 mod settings;
+mod signature;
+mod signer;
 mod stores;
 mod verifier;
 

@@ -35,19 +35,19 @@ impl Tls {
     /// Whether the key store's certificate is known not to name `host`. Needs no trust store.
     pub(crate) fn omits_host(&self, host: &str) -> bool {
         let context = self.context.load();
-        let (Some(server), Some(key), Ok(name)) =
+        let (Some(_), Some(key), Ok(name)) =
             (&context.server, &context.key, ServerName::try_from(host))
         else {
             return false;
         };
-        Verifier::new(Vec::new(), server.crypto_provider())
+        Verifier::new(Vec::new())
             .is_ok_and(|it| it.verify_name(&key.cert[0], &key.cert[1..], &name).is_err())
     }
 
     /// The subject after `ssl.principal.mapping.rules`.
     pub(crate) fn user_of(&self, presented: &Presented) -> Option<String> {
         let subject = distinguished_name(&parse(presented.0.first()?).ok()?);
-        self.context.load().rules.apply(&subject)
+        self.context.load().rules.apply(&subject).ok()
     }
 
     /// Whether the certificate is valid for `host`. Any is, if host name verification is off.

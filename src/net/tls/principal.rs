@@ -1,6 +1,6 @@
 //! `ssl.principal.mapping.rules`: from the subject of a client certificate to a user name.
 
-use regex::Regex;
+use crate::types::java_regex::{JavaRegex, Replacement, TooCostly};
 
 #[derive(Debug)]
 pub(super) struct MappingRules(Vec<Rule>);
@@ -8,7 +8,7 @@ pub(super) struct MappingRules(Vec<Rule>);
 #[derive(Debug)]
 enum Rule {
     Default,
-    Replace { whole: Regex, pattern: Regex, replacement: String, case: fn(&str) -> String },
+    Replace { pattern: Box<JavaRegex>, replacement: Replacement, case: fn(&str) -> String },
 }
 
 impl MappingRules {
@@ -23,18 +23,26 @@ impl MappingRules {
         Ok(Self(rules))
     }
 
-    /// The result of the first rule that matches.
-    pub(super) fn apply(&self, subject: &str) -> Option<String> {
-        self.0.iter().find_map(|rule| match rule {
-            Rule::Default => Some(subject.to_owned()),
-            Rule::Replace { whole, pattern, replacement, case } => whole
-                .is_match(subject)
-                .then(|| case(&pattern.replace_all(subject, replacement.as_str()))),
-        })
+    /// The result of the first rule that matches, or why there is none.
+    pub(super) fn apply(&self, subject: &str) -> Result<String, String> {
+        match self.0.iter().find_map(|rule| rule.apply(subject).transpose()) {
+            Some(user) => user.map_err(|error| format!("for {subject:?}, {error}")),
+            None => Err(format!("no rule matches {subject:?}")),
+        }
     }
 }
 
 impl Rule {
+    fn apply(&self, subject: &str) -> Result<Option<String>, TooCostly> {
+        Ok(match self {
+            Self::Default => Some(subject.to_owned()),
+            Self::Replace { pattern, replacement, case } if pattern.matches(subject)? => {
+                Some(case(&pattern.replace(subject, replacement, usize::MAX)?))
+            }
+            Self::Replace { .. } => None,
+        })
+    }
+
     /// The first rule, and the text after its comma.
     fn parse(text: &str) -> Result<(Self, &str), String> {
         let invalid = || format!("expected RULE:pattern/replacement/[LU] or DEFAULT at {text:?}");
@@ -55,10 +63,12 @@ impl Rule {
             "U" => str::to_uppercase,
             _ => return Err(invalid()),
         };
-        let compile = |pattern: &str| Regex::new(pattern).map_err(|error| error.to_string());
-        let (pattern, whole) = (compile(pattern)?, compile(&format!("^(?:{pattern})$"))?);
-        let replacement = translate_replacement(replacement, pattern.captures_len());
-        Ok((Self::Replace { whole, pattern, replacement, case }, rest))
+        let pattern = Box::new(JavaRegex::new(pattern)?);
+        // As in Kafka, the number of a missing group is literal text.
+        let replacement = pattern.replacement(replacement, true).ok_or_else(|| {
+            format!("the replacement {replacement} names a group that the pattern lacks")
+        })?;
+        Ok((Self::Replace { pattern, replacement, case }, rest))
     }
 }
 
@@ -70,34 +80,6 @@ fn split_at_slash(text: &str) -> Option<(&str, &str)> {
         is_escaped = character == '\\' && !is_escaped;
         is_end
     })
-}
-
-/// From Java's replacement syntax to that of `regex`. As in Kafka, a reference to a missing group is literal text.
-fn translate_replacement(java: &str, groups: usize) -> String {
-    let (mut translated, mut rest) = (String::new(), java.chars());
-    while let Some(character) = rest.next() {
-        match character {
-            '\\' => match rest.next() {
-                Some('$') => translated.push_str("$$"),
-                other => translated.extend(other),
-            },
-            '$' if !rest.as_str().starts_with('{') => {
-                let text = rest.as_str();
-                let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-                let is_group =
-                    |end: &usize| text[..*end].parse().is_ok_and(|it: usize| it < groups);
-                match (1..=digits).rev().find(is_group) {
-                    Some(end) => {
-                        translated.extend(["${", &text[..end], "}"]);
-                        rest = text[end..].chars();
-                    }
-                    None => translated.push_str("$$"),
-                }
-            }
-            other => translated.push(other),
-        }
-    }
-    translated
 }
 
 #[cfg(test)]
@@ -114,8 +96,28 @@ mod tests {
             ("RULE:CN=App/app/", None),
         ] {
             let mapped = MappingRules::parse(rules).unwrap().apply("CN=App/1,OU=Ops");
-            assert_eq!(mapped.as_deref(), user, "{rules}");
+            assert_eq!(mapped.ok().as_deref(), user, "{rules}");
         }
+    }
+
+    #[test]
+    fn rules_give_the_principal_that_kafka_gives() {
+        for fields in crate::types::java_regex::recorded("ssl") {
+            let user = MappingRules::parse(&fields[0]).and_then(|rules| rules.apply(&fields[1]));
+            assert_eq!(
+                user.map_or("refused".into(), |it| format!("'{it}'")),
+                fields[2],
+                "{fields:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_rule_that_takes_too_long_does_not_pass_the_subject_to_the_next() {
+        let rules = MappingRules::parse(r"RULE:(a|aa)+\1b/x/,DEFAULT").unwrap();
+        assert!(
+            rules.apply(&format!("{}cb", "a".repeat(60))).unwrap_err().contains("too many steps")
+        );
     }
 
     #[test]

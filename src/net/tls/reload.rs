@@ -3,14 +3,13 @@
 //! Contents are compared, not timestamps, so renames and Kubernetes' symbolic links work. Open connections are not affected.
 
 use std::io;
-use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tracing::{info, warn};
 use x509_parser::prelude::GeneralName;
 
-use super::certificate::{alternative_names, distinguished_name, parse};
+use super::certificate::{alternative_names, describe_name, distinguished_name, parse};
 use super::context::Context;
 use super::expiry::ExpiryWatch;
 use super::settings::{ALLOW_DN_CHANGES, ALLOW_SAN_CHANGES, Settings, Usage};
@@ -131,15 +130,8 @@ pub(super) fn check_names(settings: &Settings, old: &Context, new: &Context) -> 
     let kept: Vec<_> = alternative_names(new).iter().map(GeneralName::to_string).collect();
     match alternative_names(old).iter().find(|name| !kept.contains(&name.to_string())) {
         Some(name) if !settings.is_true(ALLOW_SAN_CHANGES) => {
-            refuse(format!("lacks {}", describe(name)), ALLOW_SAN_CHANGES)
+            refuse(format!("lacks {}", describe_name(name)), ALLOW_SAN_CHANGES)
         }
         _ => Ok(()),
     }
-}
-
-fn describe(name: &GeneralName<'_>) -> String {
-    let GeneralName::IPAddress(bytes) = name else { return name.to_string() };
-    let address = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
-    let address = address.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from));
-    address.map_or_else(|_| name.to_string(), |address| format!("the address {address}"))
 }

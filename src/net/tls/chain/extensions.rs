@@ -1,0 +1,87 @@
+//! What a certificate's extensions allow it to be: an issuer, a server or a client.
+
+use x509_parser::prelude::{ParsedExtension, X509Certificate, X509Version};
+
+use super::Link;
+use crate::net::tls::refusal::Refusal;
+
+/// Key usage, alternative names, basic and name constraints, policies with their mappings and constraints, extended key
+/// usage, and the inhibition of `anyPolicy`.
+const ENFORCED: &[&str] = &["15", "17", "19", "30", "32", "33", "36", "37", "54"];
+/// Revocation is not checked.
+const CRL_DISTRIBUTION_POINTS: &str = "2.5.29.31";
+/// Microsoft's and Netscape's "server gated cryptography", which Java takes for `serverAuth`.
+const GATED_SERVER: &[&str] = &["1.3.6.1.4.1.311.10.3.3", "2.16.840.1.113730.4.1"];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::net::tls) enum Role {
+    Server,
+    Client,
+}
+
+/// After this check, an enforced extension that cannot be read is one that is absent.
+pub(super) fn check_understood(certificate: &X509Certificate<'_>) -> Result<(), Refusal> {
+    for extension in certificate.extensions() {
+        let oid = extension.oid.to_id_string();
+        let reason = if oid.strip_prefix("2.5.29.").is_some_and(|it| ENFORCED.contains(&it)) {
+            let is_malformed =
+                matches!(extension.parsed_extension(), ParsedExtension::ParseError { .. });
+            if !is_malformed && certificate.get_extension_unique(&extension.oid).is_ok() {
+                continue;
+            }
+            format!("has a malformed or repeated extension {oid}; have it issued again")
+        } else if extension.critical && oid != CRL_DISTRIBUTION_POINTS {
+            format!(
+                "has the unsupported critical extension {oid}; have it issued without that mark"
+            )
+        } else {
+            continue;
+        };
+        return Err(Refusal::of(certificate, reason));
+    }
+    Ok(())
+}
+
+/// `path` starts with the trusted certificate. As in Java, that may have version 1, and its path length does not count.
+pub(super) fn check_issuers(path: &[&Link<'_>]) -> Result<(), Refusal> {
+    let issuers = &path[..path.len() - 1];
+    for (depth, Link { certificate, .. }) in issuers.iter().enumerate() {
+        let below = issuers[depth + 1..].iter().filter(|it| !it.is_self_issued()).count();
+        let limit = certificate.basic_constraints().ok().flatten();
+        let limit = limit.and_then(|it| it.value.path_len_constraint).filter(|_| depth > 0);
+        let is_old_anchor = depth == 0 && certificate.version() == X509Version::V1;
+        let reason = if !certificate.is_ca() && !is_old_anchor {
+            "has signed another but is not a CA; have it issued with basicConstraints=CA:TRUE"
+        } else if matches!(certificate.key_usage(), Ok(Some(it)) if !it.value.key_cert_sign()) {
+            "has signed another but its key usage forbids that; have it issued with keyCertSign"
+        } else if limit.is_some_and(|limit| below > limit as usize) {
+            "has more CAs below it than its path length allows; use a CA higher up in the chain"
+        } else {
+            continue;
+        };
+        return Err(Refusal::of(certificate, reason));
+    }
+    Ok(())
+}
+
+/// As in Java, the extended key usage of issuers does not count.
+pub(super) fn check_role(leaf: &X509Certificate<'_>, role: Role) -> Result<(), Refusal> {
+    if leaf.is_ca() && matches!(leaf.key_usage(), Ok(Some(it)) if !it.value.digital_signature()) {
+        let reason = "is a CA's, and its key usage lacks digitalSignature; use one that it issues";
+        return Err(Refusal::of(leaf, reason));
+    }
+    let Ok(Some(usage)) = leaf.extended_key_usage() else { return Ok(()) };
+    let usage = usage.value;
+    let is_gated = usage.other.iter().any(|it| GATED_SERVER.contains(&it.to_id_string().as_str()));
+    let (is_allowed, side) = match role {
+        Role::Server => (usage.server_auth || is_gated, "server"),
+        Role::Client => (usage.client_auth, "client"),
+    };
+    if is_allowed || usage.any {
+        return Ok(());
+    }
+    let reason = format!(
+        "does not allow {side} authentication; have it issued with the extended key usage {side}Auth"
+    );
+    Err(Refusal::of(leaf, reason))
+}
