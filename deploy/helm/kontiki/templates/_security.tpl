@@ -4,7 +4,7 @@
 {{- define "kontiki.securitySettings" -}}
 {{ include "kontiki.secretProvider" . }}
 inter.broker.listener.name: REPLICATION
-admin.listener: https://0.0.0.0:9292
+admin.listener: https://:9292
 ssl.keystore.location: /etc/kontiki-tls/{{ .keyStore }}
 ssl.truststore.location: /etc/kontiki-tls/{{ .trustStore }}
 listener.name.controller.ssl.client.auth: required

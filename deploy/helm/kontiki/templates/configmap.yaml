@@ -59,7 +59,7 @@ data:
     "listener.security.protocol.map" (print $protocols ",EXTERNAL:" $external.securityProtocol)
     "controller.listener.names" "CONTROLLER"
     "inter.broker.listener.name" "INTERNAL"
-    "admin.listener" "0.0.0.0:9292"
+    "admin.listener" ":9292"
     "advertised.admin.listener" (print $host ":9292")
     "allow.unauthenticated.listeners" $open
     "data.dir" "/var/lib/kontiki/data" }}
