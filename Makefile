@@ -275,6 +275,20 @@ install-test:
 deploy-test:
 	tests/deploy/run $(ARGS)
 
+.PHONY: image image-test kubernetes-test
+
+# An OCI archive in target/dist, without Docker or a registry. Needs root, buildah and mmdebstrap. BIN packs an existing binary.
+image:
+	deploy/image/build
+
+# Three containers of that image replicate a record through a kill. Also needs runc and umoci. IMAGE tests an existing archive.
+image-test:
+	tests/image/run $(ARGS)
+
+# Installs, upgrades and scales the chart on a real control plane. Needs root and the tools in docs/deployment.md.
+kubernetes-test:
+	tests/deploy/run-kubernetes $(ARGS)
+
 # Rewrites the generated pages in docs/.
 docs:
 	KONTIKI_DOCS=write cargo test --locked --lib generated_docs_

@@ -24,23 +24,39 @@ def create_network():
     os.umask(0o022)
     run("mount", "-t", "tmpfs", "tmpfs", "/run")
     ip("link set lo up")
-    ip("link add pods up type bridge")
-    ip("address add 192.0.2.1/24 dev pods")
+    # Without an address of its own, a bridge borrows a port's, and so changes it as containers come and go.
+    ip("link add pods address 02:00:00:00:00:01 up type bridge")
+    for family in (4, 6):
+        ip(f"address add {with_prefix(address(family, 1))} dev pods")
+
+
+def address(family, number):
+    """Number 1 is the test itself."""
+    return f"192.0.2.{number}" if family == 4 else f"2001:db8::{number}"
+
+
+def with_prefix(host):
+    return f"{host}/64 nodad" if ":" in host else f"{host}/24"
+
+
+def host_port(host, port):
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 class Container:
-    """Only `volumes` are writable. `name` is the DNS name by which other containers reach this one."""
+    """Only `volumes` are writable. `name` is the DNS name by which other containers reach this one.
 
-    def __init__(self, parent, name, command, user, workdir, volumes, environment, files):
+    It has an address of each of the IP `families`. The first is the one in DNS.
+    """
+
+    def __init__(self, parent, name, command, user, workdir, volumes, environment, files, families=(4,)):
         self.root = Path(parent, name)
         self.name, self.command, self.workdir, self.environment = name, command, workdir, environment
         self.uid, self.gid = user
-        self.process = None
+        self.process, self.families = None, families
         # The image has curl for its health check and for the chart's preStop hook.
         for name, program in {"kontiki": BINARY, "curl": shutil.which("curl")}.items():
-            for library in re.findall(r"(/\S+) \(0x", run("ldd", program)):
-                shutil.copy(library, self.path(library))
-            shutil.copy(program, self.path(f"/usr/bin/{name}"))
+            self.add_program(program, f"/usr/bin/{name}")
         self.path("/proc").mkdir()
         for path, text in {"/etc/nsswitch.conf": "hosts: files\n", **files}.items():
             self.path(path).write_text(text)
@@ -48,6 +64,11 @@ class Container:
             self.path(f"{volume}/lost+found").mkdir(mode=0o700)
             os.chown(self.path(volume), *user)
         self.attach()
+
+    def add_program(self, program, inside):
+        for library in re.findall(r"(/\S+) \(0x", run("ldd", program)):
+            shutil.copy(library, self.path(library))
+        shutil.copy(program, self.path(inside))
 
     def path(self, inside):
         path = self.root / inside.lstrip("/")
@@ -57,15 +78,18 @@ class Container:
     def attach(self):
         """Creates a network namespace with a new address."""
         number = next(_numbers)
-        self.namespace, self.address = f"pod{number}", f"192.0.2.{number}"
+        self.addresses = [address(family, number) for family in self.families]
+        self.namespace, self.address = f"pod{number}", self.addresses[0]
         ip(f"netns add {self.namespace}")
         ip(f"link add {self.namespace} master pods up type veth peer eth0 netns {self.namespace}")
-        for step in (f"address add {self.address}/24 dev eth0", "link set eth0 up", "link set lo up"):
+        steps = [f"address add {with_prefix(own)} dev eth0" for own in self.addresses]
+        for step in (*steps, "link set eth0 up", "link set lo up"):
             ip(f"-n {self.namespace} {step}")
 
     def resolve(self, containers):
         lines = "".join(f"{other.address} {other.name}\n" for other in containers)
-        self.path("/etc/hosts").write_text(f"127.0.0.1 localhost\n{lines}")
+        self.path("/etc/hosts.new").write_text(f"127.0.0.1 localhost\n{lines}")
+        self.path("/etc/hosts.new").rename(self.path("/etc/hosts"))
 
     def inside(self, *command):
         return [
@@ -89,9 +113,9 @@ class Container:
             os.killpg(self.process.pid, signal)
         return self.process.wait(timeout=120)
 
-    def publish(self, host_port, port):
+    def publish(self, published, port):
         """Forwards a loopback port of the test's namespace to this container."""
-        listener = socket.create_server(("127.0.0.1", host_port))
+        listener = socket.create_server(("127.0.0.1", published))
 
         def copy(source, sink):
             with contextlib.suppress(OSError):

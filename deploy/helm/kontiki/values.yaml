@@ -1,5 +1,5 @@
 image:
-  # Required. No image is published: build deploy/Containerfile and push it to your registry.
+  # Required. No image is published: run `make image` and push the result to your registry.
   repository: ""
   # Default: the chart's appVersion.
   tag: ""
@@ -24,7 +24,7 @@ security:
 # Must be true without `security`: the internal, controller and admin ports then authenticate no client.
 allowUnauthenticatedListeners: false
 
-# Pod N has node id N. Move its partitions away before you scale a pod down.
+# Pod N has node id N. Decommission its broker before you scale a pod down.
 replicas: 3
 # How many of the first pods are also controllers. Do not change it after the installation.
 controllers: 3
@@ -58,7 +58,15 @@ resources:
     cpu: 250m
     memory: 512Mi
 
-# Pause between pods in a rolling update, after the restarted pod's replicas have caught up.
+# A small Deployment that replaces outdated pods one at a time, when that is safe. It needs a Role.
+updater:
+  # If false, an upgrade restarts nothing, and you delete the pods yourself.
+  enabled: true
+  # Default: requests of 10m and 32Mi, limits of 500m and 64Mi.
+  resources: {}
+  podAnnotations: {}
+
+# Pause between pods in an update, after the restarted pod's replicas have caught up.
 minReadySeconds: 10
 # Up to half of it is spent waiting until the pod is safe to stop.
 terminationGracePeriodSeconds: 120

@@ -18,6 +18,22 @@ app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 
+{{/* Not selected by the Services and the disruption budget. */}}
+{{- define "kontiki.updaterSelector" -}}
+app.kubernetes.io/name: kontiki-updater
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "kontiki.image" -}}
+{{- $repository := required "set image.repository to an image built from deploy/Containerfile" .Values.image.repository -}}
+"{{ $repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+{{- end }}
+
+{{/* Tells the updater whether the StatefulSet is from its own release. */}}
+{{- define "kontiki.checksum" -}}
+{{ list .Chart.Version .Values | toJson | sha256sum | quote }}
+{{- end }}
+
 {{/* Lines of a properties file. Nested maps, which `--set config.a.b=1` creates, become dotted keys. */}}
 {{- define "kontiki.properties" }}
 {{- range $key, $value := .settings }}

@@ -1,5 +1,4 @@
 {{- $name := include "kontiki.name" . }}
-{{- $repository := required "set image.repository to an image built from deploy/Containerfile" .Values.image.repository }}
 {{- $security := .Values.security | default dict }}
 {{- $settings := pick .Values "config" "external" "controllers" "clusterDomain" }}
 {{- $scheme := "HTTP" }}
@@ -7,16 +6,25 @@
 {{- $settings = merge $settings (pick .Values "security" "allowUnauthenticatedListeners") }}
 {{- $scheme = "HTTPS" }}
 {{- end }}
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- include "kontiki.checkScaleDown" (dict "root" . "installed" $installed) }}
+{{- range $strategy := include "kontiki.updateStrategies" $installed | fromYamlArray }}
+{{- with $ }}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels: {{- include "kontiki.labels" . | nindent 4 }}
+  annotations:
+    checksum/release: {{ include "kontiki.checksum" . }}
 spec:
   serviceName: {{ $name }}-headless
   replicas: {{ .Values.replicas }}
   # The first pod cannot become ready without a quorum.
   podManagementPolicy: Parallel
+  # With Parallel, a RollingUpdate stops the last pod even while another is down. See updater.yaml.
+  updateStrategy: {{- toYaml $strategy | nindent 4 }}
   minReadySeconds: {{ .Values.minReadySeconds }}
   selector:
     matchLabels: {{- include "kontiki.selector" . | nindent 6 }}
@@ -47,7 +55,7 @@ spec:
         {{- end }}
       containers:
         - name: kontiki
-          image: "{{ $repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+          image: {{ include "kontiki.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args: [server, --config, /etc/kontiki/$(POD_NAME).properties]
           env:
@@ -69,7 +77,7 @@ spec:
             {{- if .Values.external.enabled }}
             - { name: external, containerPort: 9094 }
             {{- end }}
-          # Holds back a rolling update for up to a week, while the pod recovers its logs and catches up.
+          # Holds back an update or a node drain for up to a week, while the pod recovers its logs and catches up.
           startupProbe:
             httpGet: { path: "/readyz?in_sync=true", port: admin, scheme: {{ $scheme }} }
             periodSeconds: 2
@@ -131,3 +139,5 @@ spec:
         resources:
           requests:
             storage: {{ .Values.storage.size }}
+{{- end }}
+{{- end }}
