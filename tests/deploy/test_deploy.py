@@ -14,7 +14,8 @@ from pathlib import Path
 import yaml
 
 from cluster import BINARY, Authority, run, write_properties
-from sandbox import Container, create_network, ip
+from machine import Machine
+from sandbox import Container, create_network, host_port, ip
 
 CHART = ["deploy/helm/kontiki", "--set", "image.repository=example.test/kontiki,allowUnauthenticatedListeners=true"]
 ALL_OPTIONS = ["--values", "tests/deploy/values.yaml"]
@@ -81,12 +82,19 @@ class Lint(unittest.TestCase):
             "security.tlsSecret=tls": "no effect without",
             "replicas=2": "at least controllers",
             "replicaCount=5": "not allowed",
+            "updater.enable=false": "not allowed",
             "external.enabled=true": "one HOST:PORT for each",
             "config.log.dirs=/tmp/logs": "managed by the chart",
             "config.node.id=1": "managed by the chart",
         }.items():
             with self.subTest(value), self.assertRaisesRegex(AssertionError, message):
                 run("helm", "template", *CHART, "--set", value)
+
+    def test_chart_without_the_updater_needs_no_role_and_restarts_no_pod(self):
+        objects = list(yaml.safe_load_all(run("helm", "template", *CHART, "--set", "updater.enabled=false")))
+        kinds = {item["kind"]: item for item in objects}
+        self.assertEqual(set(kinds), {"ConfigMap", "PodDisruptionBudget", "Service", "StatefulSet"})
+        self.assertEqual(kinds["StatefulSet"]["spec"]["updateStrategy"]["type"], "OnDelete")
 
     def test_chart_refuses_incomplete_security(self):
         for value, message in {
@@ -182,6 +190,7 @@ class Start(unittest.TestCase):
             node = Container(
                 self.directory, name, ENTRYPOINT + json.loads(IMAGE["CMD"]), IMAGE_USER, IMAGE["WORKDIR"],
                 volumes=[volume["target"] for volume in service["volumes"]], environment=service["environment"], files={},
+                families=(4, 6),
             )
             for port in service["ports"]:
                 self.assertEqual(port["host_ip"], "127.0.0.1")
@@ -189,9 +198,10 @@ class Start(unittest.TestCase):
             nodes.append(node)
         self.start(nodes, healthcheck)
         http_get("http://127.0.0.1:9292/metrics")
+        http_get(f"http://{host_port(nodes[0].addresses[1], 9292)}/metrics")
         self.exercise(nodes, healthcheck, outside="127.0.0.1:9092")
 
-    def install_chart(self, *values, secrets=None):
+    def install_chart(self, *values, secrets=None, families=(4,)):
         objects = list(yaml.safe_load_all(run("helm", "template", "events", *CHART, "--namespace", "data", *values)))
         named = {(item["kind"], item["metadata"]["name"]): item for item in objects}
         spec = named["StatefulSet", "events-kontiki"]["spec"]
@@ -220,7 +230,7 @@ class Start(unittest.TestCase):
             arguments = [re.sub(r"\$\((\w+)\)", lambda found: environment[found[1]], word) for word in container["args"]]
             host = f"{name}.{spec['serviceName']}.data.svc.cluster.local"
             pods[name] = Container(
-                self.directory, host, ENTRYPOINT + arguments, user, IMAGE["WORKDIR"], volumes, environment, files
+                self.directory, host, ENTRYPOINT + arguments, user, IMAGE["WORKDIR"], volumes, environment, files, families
             )
         for service in (item["spec"] for item in objects if item.get("spec", {}).get("type") == "NodePort"):
             (port,) = service["ports"]
@@ -230,7 +240,8 @@ class Start(unittest.TestCase):
             for kind in ("startupProbe", "livenessProbe", "readinessProbe"):
                 request = container[kind]["httpGet"]
                 # The kubelet verifies no certificate.
-                http_get(f"{request['scheme']}://{node.address}:{ports[request['port']]}{request['path']}", "--insecure")
+                for own in node.addresses:
+                    http_get(f"{request['scheme']}://{host_port(own, ports[request['port']])}{request['path']}", "--insecure")
             self.assertEqual(run(*node.inside(*container["lifecycle"]["preStop"]["exec"]["command"])), "safe\n")
 
         nodes = list(pods.values())
@@ -239,6 +250,12 @@ class Start(unittest.TestCase):
 
     def test_helm_defaults(self):
         self.exercise(*self.install_chart())
+
+    def test_helm_on_ipv6(self):
+        self.exercise(*self.install_chart(families=(6,)))
+
+    def test_helm_on_dual_stack(self):
+        self.exercise(*self.install_chart(families=(6, 4)))
 
     def test_helm_with_a_fourth_broker_extra_settings_and_an_external_listener(self):
         nodes, probe = self.install_chart(*ALL_OPTIONS)
@@ -252,7 +269,7 @@ class Start(unittest.TestCase):
         ca, password = Authority(Path(self.directory, "ca")), "pass, word=[1]"
         store = ca.issue("kontiki", ["*.events-kontiki-headless.data.svc.cluster.local", "localhost"])
         tls = {"tls-combined.pem": store.read_text(), "ca.crt": ca.certificate.read_text()}
-        nodes, probe = self.install_chart(*SECURE, secrets={"node-tls": tls, "admin": {"password": password}})
+        nodes, probe = self.install_chart(*SECURE, secrets={"node-tls": tls, "admin": {"password": password}}, families=(4, 6))
         self.exercise(nodes, probe)
         client = write_properties(Path(self.directory, "client.properties"), {
             "bootstrap.servers": "localhost:30190", "security.protocol": "SASL_SSL", "ssl.truststore.location": ca.certificate,
@@ -263,6 +280,58 @@ class Start(unittest.TestCase):
         self.assertIn("deployed", http_get(*request, "--user", f"admin:{password}"))
         with self.assertRaisesRegex(AssertionError, "error: 401"):
             http_get(*request)
+
+
+class Boot(unittest.TestCase):
+    """The unit under systemd itself."""
+
+    def boot(self, settings, units=None):
+        directory = tempfile.mkdtemp()
+        self.addCleanup(shutil.rmtree, directory)
+        sample = Path("deploy/package/server.properties").read_text()
+        machine = Machine(Path(directory), sample + settings, units or {})
+        self.addCleanup(machine.stop)
+        machine.start()
+        return machine
+
+    def test_a_node_starts_once_its_key_store_and_secret_appear(self):
+        machine = self.boot(
+            "admin.listener=https://127.0.0.1:9292\nssl.keystore.location=/etc/kontiki/node.pem\n"
+            "config.providers=file\nconfig.providers.file.class=org.apache.kafka.common.config.provider.FileConfigProvider\n"
+            "num.partitions=${file:/etc/kontiki/secret:value}\n"
+        )
+        store = Authority(machine.root / "ca").issue("node").read_text()
+        for name, text in {"secret": "value=2\n", "node.pem": store}.items():
+            eventually([machine], lambda name=name: self.assertIn(f"/etc/kontiki/{name}", machine.last_error()))
+            eventually([machine], lambda: self.assertEqual(machine.show("kontiki", "ExecMainStatus"), "2"))
+            self.assertEqual(machine.show("kontiki", "SubState"), "auto-restart")
+            machine.path(f"/etc/kontiki/{name}").write_text(text)
+        eventually([machine], lambda: machine.run(*HEALTHCHECK))
+        machine.run("systemctl", "stop", "kontiki")
+        self.assertEqual(machine.show("kontiki", "Result"), "success")
+
+    def test_a_node_waits_for_a_log_directory_that_is_being_mounted(self):
+        machine = self.boot("log.dirs=/var/lib/kontiki/logs,/mnt/disk/logs\n", {
+            "mnt-disk.mount": "[Unit]\nDefaultDependencies=no\nWants=device.service\nAfter=device.service\n"
+            "[Mount]\nWhat=tmpfs\nWhere=/mnt/disk\nType=tmpfs\n",
+            "device.service": "[Service]\nType=oneshot\nExecStart=sh -c 'until [ -e /attached ]; do sleep 0.2; done'\n",
+        })
+        eventually([machine], lambda: self.assertNotIn(machine.show("kontiki", "SubState"), ("", "dead")))
+        self.assertEqual(machine.show("kontiki", "SubState"), "start-pre")
+        machine.path("/attached").touch()
+        eventually([machine], lambda: machine.run(*HEALTHCHECK))
+        machine.run("test", "-d", "/mnt/disk/logs")
+        self.assertNotIn("offline", machine.path("/log").read_text())
+
+    def test_the_manual_s_drop_in_retries_until_a_disk_is_mounted_by_hand(self):
+        (drop_in,) = re.findall(r"```ini\n(.*?)```", Path("docs/deployment.md").read_text(), re.DOTALL)
+        machine = self.boot(
+            "log.dirs=/var/lib/kontiki/logs,/mnt/disk/logs\n", {"kontiki.service.d/disk.conf": drop_in.replace("disk1", "disk")}
+        )
+        eventually([machine], lambda: self.assertEqual(machine.show("kontiki", "SubState"), "auto-restart"))
+        machine.run("mount", "-t", "tmpfs", "tmpfs", "/mnt/disk")
+        eventually([machine], lambda: machine.run(*HEALTHCHECK))
+        machine.run("test", "-d", "/mnt/disk/logs")
 
 
 if __name__ == "__main__":

@@ -22,12 +22,13 @@ VENV = Need("Python's venv", probe="python3 -c 'import ensurepip'", apt="python3
 JAVA = debian("javac:default-jdk-headless", "mvn:maven")
 NAMESPACES = [ROOT, *debian("ip:iproute2", "unshare:util-linux")]
 NODE = Need("npm", apt="npm", conda="nodejs")
+HELM = Need("helm", conda="kubernetes-helm")
 DEPLOY = [
     *NAMESPACES,
     *debian("systemd-analyze:systemd", "shellcheck", "curl", "openssl"),
     VENV,
     NODE,
-    Need("helm", conda="kubernetes-helm"),
+    HELM,
     # Debian's is version 1, which prints no JSON.
     Need("docker-compose", conda="docker-compose>=2"),
     # It brings PyYAML, which the suite needs too.
@@ -38,6 +39,15 @@ DEPLOY = [
     ),
     Need("dockerfile-utils", command='npm install --prefix "$CACHE/npm" --no-audit --ignore-scripts dockerfile-utils'),
 ]
+KUBERNETES = [
+    *NAMESPACES,
+    *debian("curl", "openssl"),
+    HELM,
+    Need("kube-apiserver", conda="kubernetes-server"),
+    # Debian's package would start a service.
+    Need("etcd", conda="etcd"),
+]
+IMAGE = [*NAMESPACES, Need("cargo"), *debian("buildah", "mmdebstrap", "runc", "umoci", "jq")]
 SECURITY = [
     VENV,
     *JAVA,
@@ -56,6 +66,8 @@ def with_libraries(name: str, script: str, needs: list[Need], arguments: str = "
 
 SUITES = [
     Suite("deploy", 'PATH="$CACHE/python/bin:$PATH" tests/deploy/run', DEPLOY),
+    Suite("kubernetes", "make kubernetes-test", KUBERNETES),
+    Suite("image", "make image-test", IMAGE),
     Suite("alerts", "tests/alerts/run", [*NAMESPACES, *debian("prometheus", "promtool:prometheus")]),
     with_libraries("security", "tests/security/run", SECURITY),
     with_libraries("console", "tests/console/run", [NODE, *debian("chromium")]),
