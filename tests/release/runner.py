@@ -10,7 +10,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -49,24 +49,39 @@ class Refusal(Exception):
 
 def shell(command: str, root: Path, environment: dict[str, str], log: Path, seconds_max: float) -> str | None:
     """Appends the command's output to `log`, and returns why it failed. Its process group ends with it."""
-    with log.open("a") as output:
+    with log.open("a") as output, contextlib.ExitStack() as cleanup:
         print(f"$ {command}", file=output, flush=True)
-        process = subprocess.Popen(
-            ["bash", "-euo", "pipefail", "-c", command],
-            cwd=root,
-            env=environment,
-            stdin=subprocess.DEVNULL,
-            stdout=output,
-            stderr=output,
-            start_new_session=True,
-        )
-    try:
-        code = process.wait(seconds_max)
+        with interrupts_deferred():
+            process = subprocess.Popen(
+                ["bash", "-euo", "pipefail", "-c", command],
+                cwd=root,
+                env=environment,
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+                start_new_session=True,
+            )
+            cleanup.callback(end_group, process)
+        try:
+            code = process.wait(seconds_max)
+        except subprocess.TimeoutExpired:
+            return "timed out"
         return f"exit code {code}" if code else None
-    except subprocess.TimeoutExpired:
-        return "timed out"
+
+
+@contextlib.contextmanager
+def interrupts_deferred() -> Iterator[None]:
+    """An interrupt while a process starts would leave it running. A signal mask will not do: the process inherits it."""
+    received: list[int] = []
+    numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+    handlers = [signal.signal(number, lambda it, _: received.append(it)) for number in numbers]
+    try:
+        yield
     finally:
-        end_group(process)
+        for number, handler in zip(numbers, handlers, strict=True):
+            signal.signal(number, handler)
+        if received:
+            signal.raise_signal(received[0])
 
 
 def end_group(leader: subprocess.Popen[bytes]) -> None:
