@@ -289,6 +289,12 @@ image-test:
 kubernetes-test:
 	tests/deploy/run-kubernetes $(ARGS)
 
+# The secured examples of Kafka's image and of Bitnami's chart replicate a record. Needs openssl. BIN skips the build.
+.PHONY: kafka-examples-test
+kafka-examples-test:
+	$(if $(BIN),,cargo build --release --locked)
+	tests/deploy/kafka-examples $(or $(BIN),$(or $(CARGO_TARGET_DIR),target)/release/kontiki)
+
 # Rewrites the generated pages in docs/.
 docs:
 	KONTIKI_DOCS=write cargo test --locked --lib generated_docs_

@@ -68,6 +68,7 @@ SUITES = [
     Suite("deploy", 'PATH="$CACHE/python/bin:$PATH" tests/deploy/run', DEPLOY),
     Suite("kubernetes", "make kubernetes-test", KUBERNETES),
     Suite("image", "make image-test", IMAGE),
+    Suite("kafka-examples", "make kafka-examples-test", debian("openssl")),
     Suite("alerts", "tests/alerts/run", [*NAMESPACES, *debian("prometheus", "promtool:prometheus")]),
     with_libraries("security", "tests/security/run", SECURITY),
     with_libraries("console", "tests/console/run", [NODE, *debian("chromium")]),

@@ -72,7 +72,7 @@ pub(super) async fn status(session: &Session, wait: bool) -> Result<(), Failure>
         bar.get_or_insert_with(|| Progress::start(Some(copied + left), "bytes")).advance(copied);
     };
     let progress = session.service.move_progress(&session.context, wait, on_sample).await?;
-    warn(match progress.hidden {
+    warn(match progress.omitted {
         Some(0) => None,
         Some(hidden) => Some(format!(
             "{} of topics that this user may not describe",
@@ -85,7 +85,7 @@ pub(super) async fn status(session: &Session, wait: bool) -> Result<(), Failure>
 
 fn progress_text(progress: &MoveProgress) -> String {
     if progress.moving.is_empty() {
-        let of = if progress.hidden == Some(0) { "" } else { " of a visible topic" };
+        let of = if progress.omitted == Some(0) { "" } else { " of a visible topic" };
         return format!("no reassignment{of} in progress");
     }
     let rows = progress.moving.iter().map(|it| {

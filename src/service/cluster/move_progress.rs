@@ -24,7 +24,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct MoveProgress {
     pub(crate) moving: Vec<MovingPartition>,
     /// Further moving partitions, of topics that the caller may not describe. Null if that is unknown.
-    pub(crate) hidden: Option<usize>,
+    pub(crate) omitted: Option<usize>,
     pub(crate) bytes_left: u64,
     pub(crate) bytes_per_second: Option<u64>,
     pub(crate) seconds_left: Option<u64>,
@@ -57,7 +57,7 @@ impl ClusterService {
         let admin = self.admin_for(context, AclOperation::Describe, Resource::Cluster).await?;
         let mut is_queued = wait && self.has_queued_moves(context).await;
         let mut progress = self.sample_moves(context, admin).await?;
-        while !progress.moving.is_empty() || is_queued || (wait && progress.hidden > Some(0)) {
+        while !progress.moving.is_empty() || is_queued || (wait && progress.omitted > Some(0)) {
             let (left_before, started) = (progress.bytes_left, time::now());
             sleep(SAMPLE_INTERVAL).await;
             is_queued = wait && self.has_queued_moves(context).await;
@@ -83,8 +83,8 @@ impl ClusterService {
 
     async fn sample_moves(&self, context: &RequestContext, admin: &Admin) -> Result<MoveProgress> {
         let cluster = self.visible_metadata(context).await?;
-        let hidden = self.source.hidden_topics(context).await.map(|it| it.moving);
-        let mut progress = MoveProgress { hidden, ..MoveProgress::default() };
+        let omitted = self.source.hidden_topics(context).await.map(|it| it.moving);
+        let mut progress = MoveProgress { omitted, ..MoveProgress::default() };
         let mut shortages = Box::pin(self.shortages(&cluster)).await;
         for topic in cluster.topics.into_values() {
             for view in &topic.partitions {

@@ -123,16 +123,16 @@ pub(super) async fn voters_to_start(status: &QuorumStatus) -> String {
             is_refused.then_some(voter.node_id)
         })
     });
-    let stopped: Vec<NodeId> = join_all(probes).await.into_iter().flatten().collect();
+    let mut stopped: Vec<NodeId> = join_all(probes).await.into_iter().flatten().collect();
+    let mut voters = status.voter_ids();
+    stopped.sort_unstable();
+    voters.sort_unstable();
     let advice = match stopped[..] {
         [] => "start those that are down, and check the network between them".to_owned(),
         _ => format!("start node {}", nodes(&stopped)),
     };
     let majority = status.voters.len() / 2 + 1;
-    format!(
-        "the metadata quorum needs {majority} of the voters {}: {advice}",
-        nodes(&status.voter_ids())
-    )
+    format!("the metadata quorum needs {majority} of the voters {}: {advice}", nodes(&voters))
 }
 
 /// True if the cluster has brokers and none of them votes.

@@ -197,9 +197,7 @@ async fn every_route_is_called_as_anonymous_denied_and_allowed() {
             let (needs, body) = rule(&route);
             let call = |caller: Caller| {
                 let (status, text) = site.http(id, &caller, &target(&route), body);
-                // Metrics name every topic once they have been measured, which the first scrape starts.
-                let may_name_topics = route == "GET /metrics" && status == 200;
-                assert!(may_name_topics || !text.contains("\"hidden"), "{route}: {text}");
+                assert!(!text.contains("\"hidden"), "{route}: {text}");
                 assert_eq!(status == 401, text.contains("www-authenticate: Basic"), "{text}");
                 // The only broker cannot be drained. That refusal follows authorization, and must not name a topic.
                 let is_last_broker = text.contains("the only in-sync replica of a partition");
