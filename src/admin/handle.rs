@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::body::Body;
-use hyper::header::AUTHORIZATION;
+use hyper::header::{AUTHORIZATION, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Request, Response, StatusCode};
 use tokio::task::JoinSet;
@@ -101,10 +101,16 @@ where
         Some(Ok(Err(problem))) if problem.may_be_outage() && node.lacks_controller() => {
             Err(problem.caused_by(NO_CONTROLLER))
         }
-        Some(Ok(answer)) => match grant {
-            Some(grant) => Ok(memory::settle(answer?, grant, head.extensions.get::<Unsent>()).await),
-            None => answer,
-        },
+        Some(Ok(answer)) => {
+            let mut response = answer?;
+            if node.lacks_controller() {
+                response.headers_mut().insert("kontiki-stale", HeaderValue::from_static("true"));
+            }
+            match grant {
+                Some(grant) => Ok(memory::settle(response, grant, head.extensions.get::<Unsent>()).await),
+                None => Ok(response),
+            }
+        }
         _ => Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "the node is shutting down")),
     }
 }

@@ -8,7 +8,7 @@ use super::configs::{self, ConfigChanges};
 use super::connect::Connect;
 use super::error::Failure;
 use super::moment::From;
-use super::output::{columns, escape, table, warn};
+use super::output::{columns, count, escape, table, warn};
 use super::session::Session;
 use crate::client::share_groups::is_share;
 use crate::service::cluster::groups::{GroupDescription, Member, ResetRequest, ResetTarget};
@@ -108,6 +108,10 @@ pub(super) async fn run(args: GroupArgs) -> Result<(), Failure> {
         }
         GroupCommand::Describe { name } => {
             let group = service.describe_group(context, &name).await?;
+            warn((group.omitted_offsets > 0).then(|| {
+                let offsets = count(group.omitted_offsets, "offset");
+                format!("this leaves out {offsets} of topics that this user may not describe")
+            }));
             output.print(&group, || to_text(&group))
         }
         GroupCommand::Config { name, changes } => {

@@ -111,7 +111,11 @@ impl EntityArgs {
 }
 
 pub(super) async fn run(args: QuotaArgs) -> Result<(), Failure> {
-    let Session { service, context, output } = &Session::open(&args.connect).await?;
+    let session = Session::open(&args.connect).await?;
+    let Session { service, context, output } = &session;
+    if matches!(args.command, QuotaCommand::List(_) | QuotaCommand::Explain { .. }) {
+        session.warn_if_stale().await;
+    }
     match args.command {
         QuotaCommand::List(entity) => {
             let quotas = service.list_quotas(context, &entity.filter()).await?;

@@ -437,14 +437,16 @@ impl Admin {
         }
     }
 
-    /// Asks each broker at most once, because an older one never learns the call.
+    /// Asks each broker at most once, because an older one never learns the call. A coordinator is found that way too.
     pub(crate) async fn call_enveloped<R>(&self, call: &impl Message) -> Result<R, Error>
     where
         R: serde::de::DeserializeOwned + Send + 'static,
     {
-        let asked = self.cluster.ask_until(Instant::now(), FRAME_KIND, Sealed::new(call), Ok);
-        let answer: Result<R, Refusal> = asked.await?;
-        Ok(answer?)
+        let accept = |answer: Result<R, Refusal>| match answer {
+            Err(refusal) if refusal.code == ErrorCode::NotCoordinator => Err(refusal.message),
+            answer => Ok(answer),
+        };
+        Ok(self.cluster.ask_until(Instant::now(), FRAME_KIND, Sealed::new(call), accept).await??)
     }
 
     /// Returns when the broker at this address has answered a request that needs no permission and no other node.

@@ -100,6 +100,15 @@ impl Admin {
         Ok(groups)
     }
 
+    /// Those of `groups` that this user may not describe. Any broker knows that, so no coordinator is needed.
+    pub(crate) async fn denied_groups(&self, groups: Vec<Text>) -> Result<Vec<Text>, Error> {
+        let request = DescribeGroupsRequest { groups, ..Default::default() };
+        let answers = Exchange::new(self.cluster.clone()).ask_all(5, &request, |_| 0).await?;
+        let rows = answers.into_iter().take(1).flat_map(|it| it.groups);
+        let denied = rows.filter(|it| it.error_code == ErrorCode::GroupAuthorizationFailed.code());
+        Ok(denied.map(|it| it.group_id).collect())
+    }
+
     /// A group of any type.
     pub async fn describe_group(&self, group: &str) -> Result<GroupView, Error> {
         let (mut exchange, whom) = (Exchange::new(self.cluster.clone()), Whom::Group(group.into()));

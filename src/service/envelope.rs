@@ -6,6 +6,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::controller::for_nodes_only;
+use super::hidden_offsets::CountHiddenOffsets;
 use super::hidden_topics::CountHiddenTopics;
 use super::{BrokerService, RequestContext, Resource, Service};
 use crate::controller::Refusal;
@@ -18,6 +19,7 @@ use crate::protocol::native::Frame;
 /// Every version of every call.
 const CALLS: Registry<Handler> = Registry::new(&[
     call::<CountHiddenTopics>(),
+    call::<CountHiddenOffsets>(),
     #[cfg(test)]
     call::<testing::CountPartitions>(),
 ]);
@@ -59,6 +61,9 @@ impl Service {
         match access {
             Access::NodesOnly => Err(for_nodes_only()),
             Access::Cluster(operation) => self.authorize(context, *operation, Resource::Cluster),
+            Access::Group(operation, name) => {
+                self.authorize(context, *operation, Resource::Group(name))
+            }
             Access::Topic(operation, name) => {
                 self.authorize(context, *operation, Resource::Topic(name))
             }

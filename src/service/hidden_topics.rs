@@ -91,7 +91,10 @@ mod tests {
     use crate::codec::testing::Golden;
 
     #[test]
-    fn the_reply_matches_its_golden_bytes() {
-        Golden::new("hidden-topics").with::<HiddenTopics>("HiddenTopics").check();
+    fn the_call_and_its_reply_match_their_golden_bytes() {
+        Golden::new("hidden-topics")
+            .with::<CountHiddenTopics>("CountHiddenTopics")
+            .with::<HiddenTopics>("HiddenTopics")
+            .check();
     }
 }

@@ -22,6 +22,7 @@ mod denied;
 mod dry_run;
 pub(crate) mod envelope;
 mod groups;
+mod hidden_offsets;
 mod hidden_topics;
 mod history;
 pub(crate) mod identity;

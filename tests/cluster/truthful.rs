@@ -29,6 +29,9 @@ async fn a_monitoring_user_gets_the_verdict_on_all_topics_and_the_names_of_none(
     bob.run("cluster status", 0, "healthy");
     bob.run("partition move --from 1 --to 2 --dry-run", 1, "may not describe");
 
+    let directories = parsed(&get_as_bob(&cluster, "/v1/brokers/1/log-dirs"));
+    assert_eq!(directories["directories"][0]["replicas"], 1, "{directories}");
+
     let metrics = get_as_bob(&cluster, "/metrics");
     assert!(
         !metrics.contains("payroll") && metrics.contains("\nkontiki_hidden_series "),
@@ -78,6 +81,33 @@ async fn a_backup_that_would_lack_selected_topics_fails() {
 }
 
 #[tokio::test]
+async fn a_group_with_hidden_offsets_has_no_total_lag_and_no_reset_of_all_topics() {
+    let cluster = acls::start_with("false", |_, _| ()).await;
+    let [admin, bob] = ["admin", "bob"].map(|name| User::new(&cluster, name, 1));
+    admin.run("acl add --user bob --operation all --topic open --group mix", 0, "added");
+    for topic in ["open", "secret"] {
+        admin.run(&format!("topic create {topic} --partitions 1"), 0, "");
+        admin.run(&format!("produce {topic}"), 0, "");
+        admin.run(&format!("group reset-offsets mix --topic {topic} --to earliest"), 0, "");
+    }
+    admin.run("group reset-offsets other --topic open --to earliest", 0, "");
+    let backup = cluster.directory().join("backup").display().to_string();
+    admin.run(&format!("backup create {backup}"), 0, "2 groups");
+
+    admin.run("group describe mix", 0, "total lag: 2");
+    assert!(bob.run("group describe mix", 0, "leaves out 1 offset").contains("total lag: -"));
+    let served = parsed(&get_as_bob(&cluster, "/v1/groups/mix"));
+    assert_eq!((&served["lag"], &served["omitted_offsets"]), (&Value::Null, &1.into()));
+    bob.run("group reset-offsets mix --all-topics --to latest", 1, "has 1 offset in topics");
+    bob.run("group delete mix other", 1, r#"deleted: ["mix"], not deleted: ["other"]"#);
+
+    admin.run("topic delete open", 0, "");
+    admin.run("acl add --user bob --operation all --cluster", 0, "added");
+    bob.run(&format!("restore {backup} --topic open --dry-run"), 1, "these groups: \"other\"");
+    cluster.finish();
+}
+
+#[tokio::test]
 async fn without_a_quorum_states_are_unknown_and_the_voters_to_start_are_named() {
     let mut cluster = Cluster::start().await;
     cluster.create_topic("t", 6).await;
@@ -96,6 +126,9 @@ async fn without_a_quorum_states_are_unknown_and_the_voters_to_start_are_named()
     let dead = &status["brokers"][usize::try_from(controller - 1).expect("from 1")];
     assert_eq!((&dead["state"], &dead["is_controller"]), (&"unknown".into(), &false.into()));
     assert_eq!(status["controller"], Value::Null);
+    let waited =
+        kontiki().args(["partition", "status", "--wait", "--bootstrap", &bootstrap]).output();
+    assert!(!waited.expect("it starts").status.success(), "stale metadata proves no end of a move");
     eventually("HTTP says the same", || async {
         let broker = cluster.get(survivor, &format!("/v1/brokers/{controller}"))?.json();
         let quorum = cluster.get(survivor, "/v1/quorum")?.json();

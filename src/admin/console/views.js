@@ -27,7 +27,7 @@
  * @typedef {{name: string, state: string, type: string}} GroupSummary
  * @typedef {{id: string, instance: string | null, client: string, host: string, assigned: string[]}} Member
  * @typedef {{topic: string, partition: number, offset: number | null, end: number | null, lag: number | null}} PartitionLag
- * @typedef {GroupSummary & {protocol: string, members: Member[], offsets: PartitionLag[]}} Group
+ * @typedef {GroupSummary & {protocol: string, members: Member[], offsets: PartitionLag[], omitted_offsets: number}} Group
  */
 
 /**

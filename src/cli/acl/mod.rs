@@ -98,6 +98,9 @@ async fn remove(connect: &Connect, args: RemoveArgs) -> Result<(), Failure> {
             "{NO_MATCH}; names are compared exactly, and Deny ACLs need --deny; see `kontiki acl list`"
         )));
     }
+    if plan.acls.is_empty() && !args.dry_run {
+        session.service.require_current(&session.context).await?;
+    }
     if args.dry_run || plan.acls.is_empty() {
         return print(&session, &plan, "would remove", NO_MATCH);
     }

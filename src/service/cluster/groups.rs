@@ -11,10 +11,11 @@ use serde::{Serialize, Serializer};
 use tokio::task::JoinSet;
 
 pub(crate) use self::reset::{OffsetReset, ResetRequest, ResetTarget};
-use super::{ClusterService, Result, refused};
+use super::{ClusterService, Error, Result, refused};
 use crate::client::share_groups::{ShareProgress, is_share};
 use crate::client::{Admin, OffsetQuery};
 use crate::protocol::ErrorCode;
+use crate::service::hidden_offsets::CountHiddenOffsets;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::tasks::boxed;
 use crate::types::text::count;
@@ -45,7 +46,10 @@ pub(crate) struct GroupDescription {
     protocol: String,
     pub(crate) members: Vec<Member>,
     pub(crate) offsets: Vec<PartitionLag>,
-    /// The sum over the partitions with a committed offset; `None` if there is none, or if a leader does not answer.
+    /// Further offsets, of topics that the caller may not describe.
+    pub(crate) omitted_offsets: usize,
+    /// The sum over the partitions with a committed offset; `None` if there is none, if a leader does not answer, or if
+    /// offsets are omitted.
     pub(crate) lag: Option<i64>,
 }
 
@@ -95,7 +99,21 @@ impl ClusterService {
         Ok(summaries.collect())
     }
 
-    /// Fills in the total lag, over the topics that the caller may describe. Costs one request for each group.
+    /// Removes the offsets of topics that the caller may not describe. Returns their number, with those that the
+    /// coordinator has left out. It tells that from format level 6 on.
+    async fn omit_hidden(
+        &self,
+        context: &RequestContext,
+        admin: &Admin,
+        group: &str,
+        offsets: &mut BTreeMap<TopicPartition, Offset>,
+    ) -> usize {
+        let (fetched, call) = (offsets.len(), CountHiddenOffsets { group: group.to_owned() });
+        offsets.retain(|id, _| self.may_describe(context, Resource::Topic(&id.topic)));
+        fetched - offsets.len() + Box::pin(admin.call_enveloped(&call)).await.unwrap_or(0_usize)
+    }
+
+    /// Fills in the total lag, where the caller may describe all topics of the group. Costs two requests for each group.
     pub(crate) async fn add_lag(
         &self,
         context: &RequestContext,
@@ -107,10 +125,12 @@ impl ClusterService {
                 return Ok(BTreeMap::new());
             }
             let mut committed = match admin.group_offsets(&name).await {
-                Err(error) if error.is_access_denied() => BTreeMap::new(),
+                Err(error) if error.is_access_denied() => return Ok(BTreeMap::new()),
                 committed => committed?,
             };
-            committed.retain(|id, _| self.may_describe(context, Resource::Topic(&id.topic)));
+            if self.omit_hidden(context, admin, &name, &mut committed).await > 0 {
+                committed.clear();
+            }
             Result::<_>::Ok(committed)
         };
         let fetches: Vec<_> =
@@ -159,7 +179,7 @@ impl ClusterService {
         };
         let is_visible =
             |id: &TopicPartition| self.may_describe(context, Resource::Topic(&id.topic));
-        committed.retain(|id, _| is_visible(id));
+        let omitted_offsets = self.omit_hidden(context, admin, name, &mut committed).await;
         let mut consumed: BTreeSet<TopicPartition> = committed.keys().cloned().collect();
         for member in &mut group.members {
             member.assigned.retain(is_visible);
@@ -185,25 +205,39 @@ impl ClusterService {
             protocol: group.assignor,
             members: members.collect(),
             offsets: offsets.collect(),
+            omitted_offsets,
             lag: match &shared {
+                _ if omitted_offsets > 0 => None,
                 Some(shared) => sum(shared.values().map(|it| it.lag)),
                 None => total_lag(&committed, &ends),
             },
         })
     }
 
-    /// Deletes groups in order, and stops at the first that is refused.
+    /// Deletes groups in order, and stops at the first that is refused. The refusal then says which are gone.
     pub(crate) async fn delete_groups(
         &self,
         context: &RequestContext,
         names: Vec<String>,
         dry_run: bool,
     ) -> Result<GroupDeletion> {
-        for name in &names {
+        for (deleted, name) in names.iter().enumerate() {
             let admin =
                 self.admin_for(context, AclOperation::Delete, Resource::Group(name)).await?;
             if !dry_run {
-                admin.delete_group(name).await?;
+                admin.delete_group(name).await.map_err(|error| match error {
+                    Error::Refused(refusal) if names.len() > 1 => {
+                        let (gone, kept) = names.split_at(deleted);
+                        refused(
+                            refusal.code,
+                            format!(
+                                "{}; deleted: {gone:?}, not deleted: {kept:?}",
+                                refusal.message
+                            ),
+                        )
+                    }
+                    error => error,
+                })?;
                 continue;
             }
             let members = admin.describe_group(name).await?.members.len();

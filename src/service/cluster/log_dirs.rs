@@ -21,6 +21,8 @@ use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::tasks::boxed;
 use crate::types::{ConfigResource, HostPort, NodeId};
 
+const HIDDEN_TOPIC: &str = "(hidden topic)";
+
 pub(super) struct BrokerDirs {
     pub(super) address: HostPort,
     pub(super) dirs: Vec<DescribeLogDirsResult>,
@@ -172,11 +174,22 @@ impl ClusterService {
                 return Err(refused(ErrorCode::BrokerIdNotRegistered, message));
             }
         };
-        let mut dirs = admin.log_dirs(&address).await?;
-        for dir in &mut dirs {
-            dir.topics.retain(|topic| self.may_describe(context, Resource::Topic(&topic.name)));
+        Ok(BrokerDirs { dirs: admin.log_dirs(&address).await?, address, min_free: None })
+    }
+
+    /// As in Kafka, permissions on the cluster cover all replicas of a log directory. Only their names are hidden here.
+    async fn masked(
+        &self,
+        context: &RequestContext,
+        mut moves: Vec<LogMove>,
+    ) -> Result<Vec<LogMove>> {
+        if !moves.is_empty() && self.omitted_topics(context).await.is_some() {
+            let visible = self.visible_metadata(context).await?.topics;
+            for hidden in moves.iter_mut().filter(|it| !visible.contains_key(&it.topic)) {
+                HIDDEN_TOPIC.clone_into(&mut hidden.topic);
+            }
         }
-        Ok(BrokerDirs { address, dirs, min_free: None })
+        Ok(moves)
     }
 
     pub(crate) async fn log_dirs(&self, context: &RequestContext, node: NodeId) -> Result<LogDirs> {
@@ -191,7 +204,8 @@ impl ClusterService {
                 free_bytes: u64::try_from(dir.usable_bytes).ok(),
             }
         });
-        Ok(LogDirs { directories: directories.collect(), moves: broker.moves() })
+        let directories = directories.collect();
+        Ok(LogDirs { directories, moves: Box::pin(self.masked(context, broker.moves())).await? })
     }
 
     pub(crate) async fn move_logs(
@@ -238,7 +252,7 @@ impl ClusterService {
             let set = vec![(MOVE_RATE.to_owned(), ConfigOperation::Set(rate.to_string()))];
             admin.alter_configs(ConfigResource::Broker(node), set, dry_run).await?;
         }
-        self.send_logs(&broker, moves, |it| &it.to, dry_run).await
+        self.send_logs(context, &broker, moves, |it| &it.to, dry_run).await
     }
 
     /// Leaves each replica that is being moved where it is.
@@ -249,11 +263,12 @@ impl ClusterService {
         dry_run: bool,
     ) -> Result<LogMoves> {
         let broker = self.dirs_of(context, AclOperation::Alter, node).await?;
-        self.send_logs(&broker, broker.moves(), |it| &it.from, dry_run).await
+        self.send_logs(context, &broker, broker.moves(), |it| &it.from, dry_run).await
     }
 
     async fn send_logs(
         &self,
+        context: &RequestContext,
         broker: &BrokerDirs,
         moves: Vec<LogMove>,
         dir: fn(&LogMove) -> &str,
@@ -264,7 +279,7 @@ impl ClusterService {
                 moves.iter().map(|it| (dir(it), &*it.topic, it.partition)).collect();
             self.source.admin().await?.alter_log_dirs(&broker.address, wanted).await?;
         }
-        Ok(LogMoves { dry_run, moves })
+        Ok(LogMoves { dry_run, moves: Box::pin(self.masked(context, moves)).await? })
     }
 }
 

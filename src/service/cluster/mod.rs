@@ -86,6 +86,12 @@ impl ClusterService {
         (!self.source.is_current(context).await).then(|| STALE.to_owned())
     }
 
+    /// For a success that rests only on metadata which was just read.
+    pub(crate) async fn require_current(&self, context: &RequestContext) -> Result<()> {
+        let stale = Box::pin(self.staleness_warning(context)).await;
+        stale.map_or(Ok(()), |stale| Err(refused(ErrorCode::LeaderNotAvailable, stale)))
+    }
+
     /// A warning if the caller may not describe every topic. Needs Describe on the cluster to give their number.
     pub(crate) async fn omitted_topics(&self, context: &RequestContext) -> Option<String> {
         let is_told = self.may_describe(context, Resource::Cluster);

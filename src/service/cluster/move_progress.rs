@@ -71,6 +71,9 @@ impl ClusterService {
             }
             on_sample(copied, progress.bytes_left);
         }
+        if wait {
+            self.require_current(context).await?;
+        }
         Ok(progress)
     }
 

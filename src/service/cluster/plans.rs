@@ -141,7 +141,10 @@ impl ClusterService {
         }
         let (mut assignments, mut placements) = (Vec::new(), Placements::new());
         let goal = match goal {
-            Goal::Balance => OperationGoal::Balance,
+            Goal::Balance => {
+                warnings.extend(misplaced_leaders(&cluster));
+                OperationGoal::Balance
+            }
             Goal::Decommission(brokers) => {
                 warnings.extend(self.check_decommission(context, &cluster, &brokers).await?);
                 OperationGoal::Decommission { brokers }
@@ -295,6 +298,17 @@ impl ClusterService {
         }
         Ok((assignments, placements))
     }
+}
+
+/// A plan counts preferred leaders, and elects them only in the partitions that it moves.
+fn misplaced_leaders(cluster: &ClusterView) -> Option<String> {
+    let partitions = cluster.topics.values().flat_map(|topic| &topic.partitions);
+    let settled = partitions.filter(|it| it.adding.is_empty() && it.removing.is_empty());
+    let misplaced = settled.filter(|it| it.replicas.first() != Some(&it.leader)).count();
+    (misplaced > 0).then(|| {
+        let partitions = count(misplaced, "partition");
+        format!("the plan counts preferred leaders, and others lead {partitions} now; run `kontiki partition elect`")
+    })
 }
 
 /// Refuses a plan whose replicas do not fit into the log directories that it names.

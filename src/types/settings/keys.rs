@@ -34,7 +34,7 @@ keys! {
     JOURNAL_BYTES "log.journal.bytes" = "67108864",
         "Size limit of each log directory's journal, which makes small writes to many partitions durable with one sync. From 32 KiB to 1 GiB, and at most 1/32 of the disk is used; 0 turns it off.";
     VOTERS "controller.quorum.voters" = "",
-        "Initial voters of the metadata quorum as ID@HOST:PORT of their peer listeners, separated by commas; a node that is not listed joins as a learner. Default: this node alone.";
+        "Initial voters of the metadata quorum as ID@HOST:PORT of their peer listeners, separated by commas; a node that is not listed joins as a learner. With process.roles, a controller lists itself, and still joins a running cluster as a learner. Default: this node alone.";
     BOOTSTRAP_SERVERS "controller.quorum.bootstrap.servers" = "",
         "Controllers as HOST:PORT, separated by commas; used if controller.quorum.voters is unset. In a new cluster they are the initial voters.";
     AUTO_JOIN "controller.quorum.auto.join.enable" = "false",

@@ -180,7 +180,7 @@ export function groupPage(signal, name) {
     return [
       stats([
         ["State", badge(group.state)],
-        ["Total lag", totalLag(group.offsets)],
+        ["Total lag", totalLag(group)],
         ["Members", number(group.members.length)],
         ["Protocol", group.type],
         ["Assignor", group.protocol || "None"],

@@ -6,16 +6,17 @@ import { listing } from "../ui/table.js";
 import { badge, heading, link, muted } from "../ui/widgets.js";
 
 /** @import {Column} from "../ui/table.js" */
-/** @import {Group, GroupSummary, PartitionLag} from "../views.js" */
+/** @import {Group, GroupSummary} from "../views.js" */
 
 /**
- * A lower bound is marked as one: a partition without a leader has no known lag.
- * @param {PartitionLag[]} offsets
+ * A lower bound is marked as one: a partition without a leader, or of a hidden topic, has no known lag.
+ * @param {Group} group
  */
-export function totalLag(offsets) {
+export function totalLag({ offsets, omitted_offsets }) {
   if (offsets.every((it) => it.offset === null)) return number(null);
   const lag = number(offsets.reduce((sum, it) => sum + (it.lag ?? 0), 0));
-  return offsets.some((it) => it.offset !== null && it.lag === null) ? `at least ${lag}` : lag;
+  const isPartial = omitted_offsets > 0 || offsets.some((it) => it.offset !== null && it.lag === null);
+  return isPartial ? `at least ${lag}` : lag;
 }
 
 /** @param {Group} group */
@@ -44,7 +45,7 @@ export function groupsPage(signal) {
     { title: "Protocol", cell: (it) => it.type, order: (it) => it.type },
     detail("Topics", "number", (it) => number(topicsOf(it).length)),
     detail("Members", "number", (it) => number(it.members.length)),
-    detail("Lag", "number", (it) => totalLag(it.offsets)),
+    detail("Lag", "number", (it) => totalLag(it)),
   ];
   /** @type {(shown: GroupSummary[], draw: () => void) => Promise<void>} */
   const enrich = async (shown, draw) => {

@@ -276,10 +276,23 @@ fn check_topics(
     Ok(())
 }
 
-/// Offsets can be set only for a group without members.
+/// Offsets can be set only for a group without members, and with a permission on it.
 async fn check_groups(admin: &Admin, manifest: &Manifest) -> Result<()> {
+    const GROUPS_AT_ONCE_MAX: usize = 100;
     if manifest.groups.is_empty() {
         return Ok(());
+    }
+    let names: Vec<_> = manifest.groups.keys().collect();
+    for names in names.chunks(GROUPS_AT_ONCE_MAX) {
+        let denied =
+            admin.denied_groups(names.iter().map(|it| (*it).clone().into()).collect()).await?;
+        let denied: Vec<_> = denied.iter().map(|id| format!("{:?}", id.as_str())).collect();
+        if !denied.is_empty() {
+            return Err(Error::Refused(format!(
+                "this user may not set the offsets of these groups: {}; grant it Read on them, or pass --skip groups",
+                some_of(&denied)
+            )));
+        }
     }
     let listed = admin.list_groups().await?;
     let active = listed.iter().filter(|it| !["Empty", "Dead"].contains(&it.group_state.as_str()));

@@ -95,9 +95,16 @@ impl ClusterService {
             Err(error) if error.is_access_denied() && !needs_offsets => Committed::new(),
             Err(error) => return Err(error),
         };
-        committed.retain(|id, offset| {
-            *offset >= 0 && self.may_describe(context, Resource::Topic(&id.topic))
-        });
+        committed.retain(|_, offset| *offset >= 0);
+        if topics.is_empty()
+            && let omitted @ 1.. = self.omit_hidden(context, admin, &group, &mut committed).await
+        {
+            let message = format!(
+                "group {group:?} has {} in topics that this user may not describe; name the topics to reset",
+                count(omitted, "offset")
+            );
+            return Err(refused(ErrorCode::TopicAuthorizationFailed, message));
+        }
 
         let mut chosen: BTreeMap<String, Vec<i32>> = BTreeMap::new();
         if topics.is_empty() {
