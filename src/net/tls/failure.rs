@@ -20,6 +20,13 @@ pub(super) fn explain(error: io::Error) -> io::Error {
     }
 }
 
+pub(super) fn explain_handshake(error: io::Error, refusal: Option<String>) -> io::Error {
+    match refusal {
+        Some(sentence) => io::Error::new(error.kind(), format!("TLS: {sentence}")),
+        None => explain(error),
+    }
+}
+
 pub(super) fn describe(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(error) => describe_certificate(error),

@@ -15,8 +15,9 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use tracing::warn;
 
 use super::certificate::{distinguished_name, parse};
-use super::failure::explain;
+use super::failure::explain_handshake;
 use super::read_ahead::ReadAhead;
+use super::refusal::with_sentence;
 use super::settings::MAPPING_RULES;
 use super::{Session, Tls};
 use crate::net::mismatch::{explain_close, is_close};
@@ -36,12 +37,13 @@ impl Tls {
         let context = self.context.load_full();
         let config = context.server.clone().ok_or_else(|| io::Error::other("no key store"))?;
         let handshake = TlsAcceptor::from(config).accept(ReadAhead::new(socket)).into_fallible();
-        let stream = match timeout(HANDSHAKE_TIMEOUT, handshake).await {
+        let (result, refusal) = with_sentence(timeout(HANDSHAKE_TIMEOUT, handshake)).await;
+        let stream = match result {
             Ok(Ok(stream)) => stream,
             // Health checks connect and leave.
             Ok(Err((error, _))) if is_close(&error) => return Err(error),
             Ok(Err((error, ReadAhead { socket, .. }))) => {
-                let error = self.report_failure(explain(error), from);
+                let error = self.report_failure(explain_handshake(error, refusal), from);
                 let _ = timeout(LINGER, drain(socket)).await;
                 return Err(error);
             }
@@ -71,11 +73,13 @@ impl Tls {
         })?;
         let name = ServerName::try_from(host).map_err(io::Error::other)?;
         let socket = ReadAhead::new(socket);
-        match timeout(HANDSHAKE_TIMEOUT, TlsConnector::from(config).connect(name, socket)).await {
+        let handshake = TlsConnector::from(config).connect(name, socket);
+        let (result, refusal) = with_sentence(timeout(HANDSHAKE_TIMEOUT, handshake)).await;
+        match result {
             Ok(Ok(stream)) => Ok(Session::new(stream.into())),
             Ok(Err(error)) => {
                 let causes = "the listener does not use TLS, or is at a connection limit";
-                Err(explain_close(explain(error), causes))
+                Err(explain_close(explain_handshake(error, refusal), causes))
             }
             Err(_) => Err(timed_out()),
         }

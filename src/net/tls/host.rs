@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use tokio_rustls::rustls::CertificateError;
 use tokio_rustls::rustls::pki_types::ServerName;
 use x509_parser::prelude::{GeneralName, X509Certificate};
 
@@ -41,7 +42,7 @@ pub(super) fn check(
         "has {names}, so host name verification failed for {text} ({IDENTIFICATION}); \
          connect to one of its names, or have it issued for this host"
     );
-    Err(Refusal::of(leaf, reason))
+    Err(Refusal::of(leaf, reason).with_kind(CertificateError::NotValidForName))
 }
 
 /// Any label but the last may have wildcards.

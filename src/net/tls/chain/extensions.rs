@@ -1,5 +1,6 @@
 //! What a certificate's extensions allow it to be: an issuer, a server or a client.
 
+use tokio_rustls::rustls::CertificateError;
 use x509_parser::prelude::{ParsedExtension, X509Certificate, X509Version};
 
 use super::Link;
@@ -83,5 +84,5 @@ pub(super) fn check_role(leaf: &X509Certificate<'_>, role: Role) -> Result<(), R
     let reason = format!(
         "does not allow {side} authentication; have it issued with the extended key usage {side}Auth"
     );
-    Err(Refusal::of(leaf, reason))
+    Err(Refusal::of(leaf, reason).with_kind(CertificateError::InvalidPurpose))
 }

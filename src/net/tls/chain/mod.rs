@@ -8,7 +8,7 @@ mod extensions;
 mod policies;
 
 use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
-use tokio_rustls::rustls::{DistinguishedName, Error};
+use tokio_rustls::rustls::{CertificateError, DistinguishedName, Error};
 use x509_parser::prelude::X509Certificate;
 
 pub(super) use self::constraints::allows_host;
@@ -194,7 +194,7 @@ fn untrusted(leaf: &Link<'_>, top: &Link<'_>) -> Refusal {
         "is not signed by a CA in the trust store; add the CA {issuer} that signed its chain to \
          the trust store, or to the chain if it is an intermediate CA"
     );
-    Refusal::of(&leaf.certificate, reason)
+    Refusal::of(&leaf.certificate, reason).with_kind(CertificateError::UnknownIssuer)
 }
 
 pub(super) fn check_dates(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), Refusal> {
@@ -206,5 +206,6 @@ pub(super) fn check_dates(certificate: &X509Certificate<'_>, now: UnixTime) -> R
         }
         _ => return Ok(()),
     };
-    Err(Refusal::of(certificate, reason))
+    // TLS has one alert for both.
+    Err(Refusal::of(certificate, reason).with_kind(CertificateError::Expired))
 }
