@@ -95,7 +95,7 @@ impl Config {
         }
         tls.to_controllers = topology.controller.as_ref().and_then(|(name, _)| tls.of(name));
         tls.to_brokers = brokers.and_then(|(name, _)| tls.of(name));
-        tls.notes = notes(&tls, topology);
+        tls.notes = notes(&tls);
         tls.notes.extend(unnamed_hosts(&set, &tls, topology));
         for name in with_sasl.iter().filter(|_| client_auth.is_some()) {
             let key = listener_prefix(name) + CLIENT_AUTH;
@@ -230,7 +230,7 @@ fn unnamed_hosts(set: &Explicit, tls: &NodeTls, topology: &Topology) -> Vec<Stri
     notes.collect()
 }
 
-fn notes(tls: &NodeTls, topology: &Topology) -> Vec<String> {
+fn notes(tls: &NodeTls) -> Vec<String> {
     let mut notes: Vec<_> = tls.all().flat_map(|it| it.notes()).collect();
     notes.sort();
     notes.dedup();
@@ -239,13 +239,6 @@ fn notes(tls: &NodeTls, topology: &Topology) -> Vec<String> {
             "the controller listener is plaintext: replication is encrypted, but metadata is not"
                 .to_owned(),
         );
-    }
-    if topology.roles == Roles::Broker && tls.to_controllers.is_some() != tls.to_brokers.is_some() {
-        notes.push(format!(
-            "controllers connect to listener {}, whose protocol differs from their own: they need \
-             {INTER_BROKER_LISTENER} and that listener's settings too (docs/node-authentication.md)",
-            topology.inter_broker.0
-        ));
     }
     notes
 }

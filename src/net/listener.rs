@@ -424,10 +424,10 @@ async fn serve_connection(
         }
         (Purpose::Control, Some(node)) => server.serve_control(reader, writer, node).await,
         (_, node) => {
-            if let Some(offers) = server.offers.as_ref().filter(|_| node.is_some())
+            if let Some((offers, node)) = server.offers.as_ref().zip(node)
                 && reader.next_kind().await? == FRAME_KIND
             {
-                return offers.accept(reader, writer, limits).await;
+                return offers.accept(reader, writer, node.incarnation, limits).await;
             }
             serve_calls(reader, writer, identity, &service, node, limits).await
         }

@@ -4,20 +4,25 @@
 //! broker connects to the controller listener, as in Kafka, and offers that connection. From then on the controller calls
 //! and the broker answers.
 //!
-//! Invariant: an offer passes the same gate and hello as any other connection of a node.
+//! Invariant: an offer passes the same gate and hello as any other connection of a node, and takes no address from a live process.
 
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
 
 use super::peers::Connection;
 use super::{FrameReader, FrameWriter, Limits};
 use crate::protocol::envelope::{FRAME_KIND, Message, Schema, Sealed};
-use crate::protocol::native::Frame;
-use crate::types::HostPort;
+use crate::protocol::native::{Frame, Kind, WireError};
+use crate::types::{HostPort, IncarnationId};
+
+/// A process that answers within this keeps its address. Otherwise its host may be gone, without a notice.
+const HOLDER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The first frame after the hello. It precedes all metadata, so the level is not checked: an older node refuses it.
 #[derive(Debug, Serialize, Deserialize)]
@@ -60,12 +65,21 @@ impl Offers {
         &self,
         mut reader: FrameReader,
         mut writer: FrameWriter,
+        incarnation: IncarnationId,
         limits: Limits,
     ) -> io::Result<()> {
         let frame = reader.read_frame().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
         let offer = Sealed::from_frame(&frame).and_then(|sealed| sealed.open::<Offer>());
         let Offer { address } =
             offer.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+        if let Some(earlier) = self.newest(&address)
+            && let Ok(Some(holder)) = timeout(HOLDER_TIMEOUT, earlier.who_am_i()).await
+            && holder.incarnation != incarnation
+        {
+            let reason = format!("node {} is running at {address}", holder.node_id);
+            let refusal = Frame::new(Kind::Error, frame.request_id, &WireError::Failed(reason));
+            return writer.write_frame(&refusal).await;
+        }
         writer.write_frame(&Frame::new(FRAME_KIND, frame.request_id, &())).await?;
         let connection = Connection::start(reader, writer, limits.calls_max, None);
         self.0.lock().entry(address.clone()).or_default().push(connection.clone());

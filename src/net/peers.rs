@@ -246,8 +246,7 @@ impl Peers {
     pub async fn probe(&self, address: &HostPort, within: Duration) -> ProbeOutcome {
         let asked = timeout(within, async {
             if let Some(offered) = self.shared.offers.newest(address)
-                && let Ok(pending) = offered.send(Kind::WhoAmI, &WhoAmI, Bytes::new())
-                && let Ok((reply, _)) = pending.reply().await
+                && let Some(reply) = offered.who_am_i().await
             {
                 return Ok(reply);
             }
@@ -418,6 +417,12 @@ impl Connection {
 
     pub(super) fn is_open(&self) -> bool {
         self.waiting.lock().is_some()
+    }
+
+    /// `None` if the connection has ended.
+    pub(super) async fn who_am_i(&self) -> Option<WhoAmIReply> {
+        let pending = self.send(Kind::WhoAmI, &WhoAmI, Bytes::new()).ok()?;
+        Some(pending.reply().await.ok()?.0)
     }
 
     pub(super) async fn closed(&self) {

@@ -3,7 +3,7 @@
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use super::super::{BoxFuture, PeerService, Reply, serve_peers};
+use super::super::{Acceptor, BoxFuture, PeerServer, PeerService, Reply, serve_peers};
 use super::*;
 use crate::protocol::native::NodeHello;
 use crate::types::{NodeId, Uuid};
@@ -22,6 +22,7 @@ impl PeerService for Echo {
     ) -> BoxFuture<'static, Result<Reply, WireError>> {
         Box::pin(async move {
             match frame.payload.as_ref() {
+                _ if frame.kind == Kind::Hello => Err(WireError::Unexpected),
                 b"hang" => std::future::pending().await,
                 b"fail" => Err(WireError::Unexpected),
                 _ => {
@@ -73,6 +74,49 @@ async fn echo(peers: &Peers, to: &HostPort, payload: &'static str) -> Result<Byt
         peers.call(to, Kind::Controller, &0_u8, payload.into(), within).await?;
     assert_eq!(node_id, Some(NodeId(2)));
     Ok(payload)
+}
+
+#[tokio::test]
+async fn an_offered_connection_carries_calls_and_stays_with_its_process() {
+    let (_stop, stopped) = watch::channel(false);
+    let node = |peers: &Peers, connected| {
+        let identity = peers.shared.identity.clone().expect("a node");
+        PeerServer::new(identity, Arc::new(Echo { connected }), Limits::DEFAULT, stopped.clone())
+    };
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let address: HostPort = listener.local_addr().expect("bound").to_string().parse().unwrap();
+    let controller = peers(9);
+    let serving = node(&controller, watch::channel(0).0).taking_offers(&controller);
+    tokio::spawn(serving.serve(Acceptor::new("CONTROLLER", listener)));
+    // Port 0 cannot be dialled.
+    let own = HostPort { host: "127.0.0.1".to_owned(), port: 0 };
+    let offer = |to: &HostPort| {
+        let identity = Arc::new(Identity::new(NodeId(4), Uuid([4; 16]), None));
+        let (peers, (sender, connected)) =
+            (Peers::new(identity, Limits::DEFAULT), watch::channel(0));
+        let (server, to, own) = (node(&peers, sender), to.clone(), own.clone());
+        (
+            tokio::spawn(async move { server.serve_offered(&peers, &to, own).await.unwrap() }),
+            connected,
+        )
+    };
+
+    let (first, mut connected) = offer(&address);
+    connected.wait_for(|count| *count == 1).await.expect("accepted");
+    assert_eq!(echo(&controller, &own, "a").await.expect("answered"), "a");
+    assert!(matches!(
+        controller.probe(&own, Duration::from_secs(30)).await,
+        ProbeOutcome::Alive(_)
+    ));
+    assert!(!offer(&address).0.await.unwrap(), "a copy of the broker is declined");
+    let combined = server(9).await;
+    assert!(!offer(&combined.address).0.await.unwrap(), "so is an offer to another kind of node");
+
+    first.abort();
+    assert!(first.await.is_err());
+    let (_second, mut connected) = offer(&address);
+    connected.wait_for(|count| *count == 1).await.expect("accepted");
+    assert_eq!(echo(&controller, &own, "b").await.expect("answered"), "b");
 }
 
 #[tokio::test]

@@ -22,7 +22,7 @@ const MEMBERS_INTERVAL: Duration = Duration::from_millis(500);
 /// reach this broker until the next one.
 const RETRY_MIN: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_millis(500);
-/// A combined node or an older release declines until it restarts.
+/// A combined node or an older release declines until it restarts, and any controller while a copy of this node runs.
 const DECLINED_PAUSE: Duration = Duration::from_secs(5);
 
 /// Without any security, a controller's own settings are enough to connect.

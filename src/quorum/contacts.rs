@@ -22,6 +22,8 @@ pub(super) struct Contacts {
     pub(super) silence_max: Duration,
     /// What this process tells the others about itself.
     pub(super) own_profile: Mutex<Profile>,
+    /// The active controller that confirmed this node's membership. Its own metadata may not know that voter yet.
+    pub(super) admitted_by: Mutex<Option<HostPort>>,
     known: Mutex<BTreeMap<(NodeId, IncarnationId), Contact>>,
 }
 
@@ -40,7 +42,12 @@ struct Contact {
 impl Contacts {
     pub(super) fn new(broker_session: Duration, peer: HostPort) -> Self {
         let own_profile = Mutex::new(Profile::new(peer));
-        Self { silence_max: 2 * broker_session, own_profile, known: Mutex::default() }
+        Self {
+            silence_max: 2 * broker_session,
+            own_profile,
+            admitted_by: Mutex::default(),
+            known: Mutex::default(),
+        }
     }
 
     fn with<T>(&self, node: &NodeHello, change: impl FnOnce(&mut Contact) -> T) -> T {

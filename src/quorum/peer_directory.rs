@@ -44,11 +44,12 @@ impl PeerDirectory {
         members.nodes().map(|(_, it)| it.peer.clone()).collect()
     }
 
-    /// The peer addresses of the voters. A learner gets its connections once it votes.
+    /// The peer addresses of the voters, and of the controller that admitted this node.
     pub(crate) fn controllers(&self) -> Vec<HostPort> {
         let Some(node) = self.0.upgrade() else { return Vec::new() };
         let members = node.raft.server_metrics().borrow_watched().membership_config.clone();
-        members.voter_ids().filter_map(|id| Some(members.get_node(&id)?.peer.clone())).collect()
+        let voters = members.voter_ids().filter_map(|id| Some(members.get_node(&id)?.peer.clone()));
+        voters.chain(node.contacts.admitted_by.lock().clone()).collect()
     }
 
     pub(crate) fn image(&self) -> Option<Arc<MetadataImage>> {

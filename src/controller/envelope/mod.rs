@@ -45,6 +45,7 @@ pub(crate) enum Access {
     NodesOnly,
     Cluster(AclOperation),
     Topic(AclOperation, String),
+    Group(AclOperation, String),
 }
 
 pub(crate) trait Request: Message {

@@ -404,7 +404,10 @@ impl Inner {
             let reply = call.await;
             is_answered |= matches!(reply, Ok(_) | Err(net::Error::Remote(_)));
             match reply {
-                Ok(JoinReply::Joined) => return Ok(true),
+                Ok(JoinReply::Joined) => {
+                    *self.contacts.admitted_by.lock() = Some(address);
+                    return Ok(true);
+                }
                 Ok(JoinReply::NotLeader { leader }) => addresses.extend(leader),
                 Ok(JoinReply::Refused { reason }) => return Err(Error::Formation(reason)),
                 Err(net::Error::Remote(error)) => tell(told, error.to_string()),

@@ -25,23 +25,44 @@ async fn run(nodes: &Deployment, line: &str) -> String {
     .await
 }
 
+fn start_broker(nodes: &mut Deployment, id: u16, controllers: &[u16]) {
+    let node = nodes.configure(id, "broker", controllers);
+    let protocols = "INSIDE:SASL_PLAINTEXT,OUTSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT";
+    node.set("listener.security.protocol.map", protocols);
+    node.set("sasl.enabled.mechanisms", "PLAIN");
+    node.set("sasl.mechanism.inter.broker.protocol", "PLAIN");
+    node.set("listener.name.inside.plain.sasl.jaas.config", USERS);
+    node.start();
+}
+
+fn start_controller(nodes: &mut Deployment, id: u16, controllers: &[u16]) {
+    let node = nodes.configure(id, "controller", controllers);
+    node.set("listener.security.protocol.map", "CONTROLLER:PLAINTEXT");
+    node.set("inter.broker.listener.name", "");
+    node.start();
+}
+
+#[tokio::test]
+async fn a_new_broker_reaches_a_controller_that_its_file_does_not_list() {
+    let mut nodes = Deployment::new(None);
+    start_controller(&mut nodes, 1, &[1]);
+    start_broker(&mut nodes, 4, &[1]);
+    nodes.ready(&[1, 4]).await;
+    start_controller(&mut nodes, 2, &[1]);
+    run(&nodes, "quorum add 2").await;
+    run(&nodes, "quorum transfer 2").await;
+    start_broker(&mut nodes, 5, &[1]);
+    nodes.ready(&[5]).await;
+}
+
 #[tokio::test]
 async fn controllers_need_no_credentials_for_the_brokers() {
     let mut nodes = Deployment::new(None);
     for id in BROKERS {
-        let node = nodes.configure(id, "broker", &CONTROLLERS);
-        let protocols = "INSIDE:SASL_PLAINTEXT,OUTSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT";
-        node.set("listener.security.protocol.map", protocols);
-        node.set("sasl.enabled.mechanisms", "PLAIN");
-        node.set("sasl.mechanism.inter.broker.protocol", "PLAIN");
-        node.set("listener.name.inside.plain.sasl.jaas.config", USERS);
-        node.start();
+        start_broker(&mut nodes, id, &CONTROLLERS);
     }
     for id in CONTROLLERS {
-        let node = nodes.configure(id, "controller", &CONTROLLERS);
-        node.set("listener.security.protocol.map", "CONTROLLER:PLAINTEXT");
-        node.set("inter.broker.listener.name", "");
-        node.start();
+        start_controller(&mut nodes, id, &CONTROLLERS);
     }
     nodes.ready(&[1, 2, 3, 4, 5]).await;
     run(&nodes, "topic create t --assign 0=4,5 --if-not-exists").await;
