@@ -1,4 +1,5 @@
-//! Counts a group's offsets in topics that the caller may not describe, which OffsetFetch leaves out without a trace.
+//! Counts a group's offsets in topics that the caller may not describe, which OffsetFetch and
+//! DescribeShareGroupOffsets leave out without a trace.
 
 use serde::{Deserialize, Serialize};
 
@@ -38,14 +39,21 @@ impl ClientCall for CountHiddenOffsets {
         let group_id = self.group.clone().into();
         let asked = OffsetFetchGroup { group_id, topics: None, ..Default::default() };
         let groups = &service.broker.coordinators().groups;
-        let fetched =
-            groups.read(&self.group, move |shard, turn| shard.fetch_offsets(&asked, false, turn));
-        let fetched =
+        let fetched = groups.read(&self.group, move |shard, turn| {
+            (shard.fetch_offsets(&asked, false, turn), shard.share_progress(&asked.group_id))
+        });
+        let (committed, shared) =
             fetched.await.map_err(|code| Refusal::new(code, "cannot read the group's offsets"))?;
-        let topics = fetched.topics.iter();
-        let hidden =
-            topics.filter(|it| !service.allows(context, Describe, Resource::Topic(&it.name)));
-        Ok(hidden.map(|it| it.partitions.len()).sum())
+        let image = service.broker.image();
+        let committed = committed.topics.iter().map(|it| (it.name.as_str(), it.partitions.len()));
+        let shared = shared.iter().filter(|(_, progress)| progress.start_offset >= 0);
+        let shared = shared.filter_map(|(id, _)| Some((&*image.topic_by_id(id.topic_id)?.name, 1)));
+        let is_hidden = |topic: &str| !service.allows(context, Describe, Resource::Topic(topic));
+        Ok(committed
+            .chain(shared)
+            .filter(|(topic, _)| is_hidden(topic))
+            .map(|(_, count)| count)
+            .sum())
     }
 }
 

@@ -1,8 +1,13 @@
 //! Verdicts for a user who sees only some topics, and without a quorum: each is right, says "unknown", or fails.
 
+use kontiki::protocol::kafka::{
+    AlterShareGroupOffsetsRequest, AlterShareOffset, AlterShareOffsetsTopic,
+    SaslAuthenticateRequest, SaslHandshakeRequest,
+};
 use serde_json::Value;
 
 use crate::acls::{self, User};
+use crate::harness::kafka::Connection;
 use crate::harness::{Cluster, eventually, kontiki, request_with};
 
 /// Bob's password in HTTP's encoding.
@@ -104,6 +109,43 @@ async fn a_group_with_hidden_offsets_has_no_total_lag_and_no_reset_of_all_topics
     admin.run("topic delete open", 0, "");
     admin.run("acl add --user bob --operation all --cluster", 0, "added");
     bob.run(&format!("restore {backup} --topic open --dry-run"), 1, "these groups: \"other\"");
+    cluster.finish();
+}
+
+#[tokio::test]
+async fn a_share_group_with_hidden_offsets_has_no_total_lag_and_no_reset_of_all_topics() {
+    let cluster = acls::start_with("false", |_, _| ()).await;
+    let [admin, bob] = ["admin", "bob"].map(|name| User::new(&cluster, name, 1));
+    admin.run("acl add --user bob --operation all --topic open --group queue", 0, "added");
+    let topics = ["open", "secret"].map(|topic| {
+        admin.run(&format!("topic create {topic} --partitions 1"), 0, "");
+        admin.run(&format!("produce {topic}"), 0, "");
+        AlterShareOffsetsTopic {
+            topic_name: topic.into(),
+            partitions: vec![AlterShareOffset::default()],
+        }
+    });
+    // Creates the coordinators' topic.
+    admin.run("group reset-offsets other --topic open --to earliest", 0, "");
+    let request = AlterShareGroupOffsetsRequest { group_id: "queue".into(), topics: topics.into() };
+    eventually("a coordinator has set both start offsets", || async {
+        let is_set = cluster.ids().into_iter().any(|id| {
+            let mut kafka = Connection::to(&format!("127.0.0.1:{}", cluster.client_port(id)));
+            kafka.call(1, &SaslHandshakeRequest { mechanism: "PLAIN".into() });
+            kafka.call(1, &SaslAuthenticateRequest { auth_bytes: "\0admin\0secret".into() });
+            let response = kafka.call(0, &request);
+            let set = response.responses.iter().flat_map(|it| &it.partitions);
+            set.filter(|it| it.error_code == 0).count() == 2
+        });
+        is_set.then_some(()).ok_or_else(|| "refused".to_owned())
+    })
+    .await;
+
+    admin.run("group describe queue", 0, "total lag: 2");
+    assert!(bob.run("group describe queue", 0, "leaves out 1 offset").contains("total lag: -"));
+    let listed = parsed(&get_as_bob(&cluster, "/v1/groups?lag=true"));
+    assert_eq!(listed["groups"][0].get("lag"), Some(&Value::Null), "{listed}");
+    bob.run("group reset-offsets queue --all-topics --to latest", 1, "has 1 offset in topics");
     cluster.finish();
 }
 

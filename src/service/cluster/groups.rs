@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 
 pub(crate) use self::reset::{OffsetReset, ResetRequest, ResetTarget};
 use super::{ClusterService, Error, Result, refused};
-use crate::client::share_groups::{ShareProgress, is_share};
+use crate::client::share_groups::is_share;
 use crate::client::{Admin, OffsetQuery};
 use crate::protocol::ErrorCode;
 use crate::service::hidden_offsets::CountHiddenOffsets;
@@ -101,12 +101,12 @@ impl ClusterService {
 
     /// Removes the offsets of topics that the caller may not describe. Returns their number, with those that the
     /// coordinator has left out. It tells that from format level 6 on.
-    async fn omit_hidden(
+    async fn omit_hidden<T>(
         &self,
         context: &RequestContext,
         admin: &Admin,
         group: &str,
-        offsets: &mut BTreeMap<TopicPartition, Offset>,
+        offsets: &mut BTreeMap<TopicPartition, T>,
     ) -> usize {
         let (fetched, call) = (offsets.len(), CountHiddenOffsets { group: group.to_owned() });
         offsets.retain(|id, _| self.may_describe(context, Resource::Topic(&id.topic)));
@@ -142,25 +142,17 @@ impl ClusterService {
         for (group, committed) in groups.iter_mut().zip(&committed) {
             group.lag = Some(total_lag(committed, &ends));
             if is_share(&group.r#type) && self.may_describe(context, Resource::Group(&group.name)) {
-                group.lag = match self.share_lags(context, admin, &group.name).await {
-                    Err(error) if error.is_access_denied() => Some(None),
-                    lags => Some(sum(lags?.into_values().map(|it| it.lag))),
+                // It leaves out records after the start offset that are finished, so the coordinator is asked.
+                let mut progress = match admin.share_progress(&group.name).await {
+                    Err(error) if error.is_access_denied() => continue,
+                    progress => progress?,
                 };
+                if self.omit_hidden(context, admin, &group.name, &mut progress).await == 0 {
+                    group.lag = Some(sum(progress.into_values().map(|it| it.lag)));
+                }
             }
         }
         Ok(())
-    }
-
-    /// The lag of a share group leaves out records after the start offset that are finished, so its coordinator is asked.
-    async fn share_lags(
-        &self,
-        context: &RequestContext,
-        admin: &Admin,
-        name: &str,
-    ) -> Result<BTreeMap<TopicPartition, ShareProgress>> {
-        let mut progress = admin.share_progress(name).await?;
-        progress.retain(|id, _| self.may_describe(context, Resource::Topic(&id.topic)));
-        Ok(progress)
     }
 
     /// Members, committed offsets and lag, of the topics that the caller may describe.
@@ -172,7 +164,7 @@ impl ClusterService {
         let admin = self.admin_for(context, AclOperation::Describe, Resource::Group(name)).await?;
         let mut group = admin.describe_group(name).await?;
         let (mut committed, shared) = if is_share(group.kind) {
-            let shared = self.share_lags(context, admin, name).await?;
+            let shared = admin.share_progress(name).await?;
             (shared.iter().map(|(id, it)| (id.clone(), it.start_offset)).collect(), Some(shared))
         } else {
             (admin.group_offsets(name).await?, None)
