@@ -84,7 +84,7 @@ use self::publication::Publication;
 use self::registry::Registry;
 use self::start::PartitionsThread;
 use self::streams::stream_leader::LeaderStreams;
-use self::transactions::Demands;
+use self::transactions::{Completions, Demands};
 use crate::metadata::{BrokerImage, MetadataImage};
 use crate::net::{FrameReader, FrameWriter, Identity, Peers};
 use crate::protocol::native::{NodeHello, QuorumStatus};
@@ -114,6 +114,7 @@ pub struct Broker {
     logs: LogDirs,
     coordinators: Arc<Coordinators>,
     marker_demands: Demands,
+    completions: Completions,
     internal_topics: InternalTopicsConfig,
     settings: BrokerSettings,
     live_settings: watch::Receiver<settings::live::LiveSettings>,

@@ -26,7 +26,7 @@ use super::streams::stream_follower::FollowerStreams;
 use super::streams::stream_leader::LeaderStreams;
 use super::streams::throttle::Throttle;
 use super::ticks::Ticks;
-use super::transactions::{Demands, Markers};
+use super::transactions::{Completions, Demands, Markers};
 use super::{Broker, BrokerSetup, ControlPlane, Coordinators, Error};
 use crate::net::{Identity, Peers};
 use crate::quorum::RecentWrites;
@@ -234,6 +234,7 @@ impl<'a> Wiring<'a> {
             logs: self.logs.clone(),
             coordinators: self.coordinators.clone(),
             marker_demands: Demands::default(),
+            completions: Completions::default(),
             internal_topics: config.internal_topics.clone(),
             settings: self.setup.settings.clone(),
             live_settings,

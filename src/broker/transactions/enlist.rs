@@ -24,13 +24,10 @@ use crate::record::BatchHeader;
 use crate::storage::VerificationGuard;
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
-use crate::types::{NodeId, TopicIdPartition, TopicPartition, time};
+use crate::types::{NodeId, TopicIdPartition, TopicPartition};
 
 /// How long the coordinator may take.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// A producer that goes on quickly meets the end of its last transaction: that is waited for here, a moment.
-pub(super) const CONCURRENT_WAIT_MAX: Duration = Duration::from_millis(100);
-const CONCURRENT_RETRY: Duration = Duration::from_millis(10);
 
 /// What a client understands, by the version of its request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -179,18 +176,12 @@ impl Broker {
             partitions: asked.iter().map(|it| it.partition.clone()).collect(),
             verify_only: protocol != TransactionProtocol::Implicit,
         };
-        let until = time::now() + CONCURRENT_WAIT_MAX;
         loop {
             let codes = self.ask_coordinator_once(&id, &request).await?;
             let asks_again = match codes {
                 // A batch that was asked about in a way that names no epoch could be one of a transaction that has ended.
                 _ if request.verify_only => false,
                 Ok(_) => self.renew_guards(asked, protocol)?,
-                Err(ErrorCode::ConcurrentTransactions) if time::now() < until => {
-                    tokio::time::sleep(CONCURRENT_RETRY).await;
-                    self.renew_guards(asked, protocol)?;
-                    true
-                }
                 Err(_) => false,
             };
             if asks_again {

@@ -310,6 +310,7 @@ fn complete(job: Job, broker: &Arc<Broker>) {
             let completed = shards.run_on(Some(job.shard), move |shard, context| {
                 (shard.complete(&ended.ending, context), ())
             });
+            broker.completions.on_queued(&job.ending.id);
             drop(broker);
             match completed.await {
                 Ok(()) | Err(ErrorCode::NotCoordinator) => return,

@@ -7,6 +7,7 @@
 //! shard's effect --> `markers` -- WriteMarkers ---------> leader of each partition; when all have one: complete
 //! ```
 
+mod completions;
 mod demand;
 mod enlist;
 mod markers;
@@ -16,6 +17,7 @@ mod transactions_test;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub(super) use completions::Completions;
 pub(super) use demand::{Demand, Demands};
 pub use enlist::{Enlisting, TransactionProtocol};
 pub(super) use markers::Markers;
@@ -65,7 +67,7 @@ impl Broker {
         self.replenish(result)
     }
 
-    /// Adds partitions to a transaction, in the protocol of this version. One code for each.
+    /// Adds partitions to a transaction, in the protocol of this version. Waits briefly for the last one to complete.
     pub async fn add_to_transaction(
         &self,
         id: Arc<str>,
@@ -73,11 +75,15 @@ impl Broker {
         partitions: Vec<TopicPartition>,
         version: i16,
     ) -> Result<(), ErrorCode> {
-        let key = id.clone();
-        let added = self.coordinators.transactions.run(&key, move |shard, context| {
-            shard.add_partitions(&id, producer, &partitions, version, context)
-        });
-        added.await?
+        let partitions: Arc<[TopicPartition]> = partitions.into();
+        let add = || {
+            let (key, partitions) = (id.clone(), partitions.clone());
+            let added = self.coordinators.transactions.run(&id, move |shard, context| {
+                shard.add_partitions(&key, producer, &partitions, version, context)
+            });
+            async { added.await? }
+        };
+        self.completions.ask_after_last(&id, add).await
     }
 
     /// Whether the partitions are part of the open transaction of the producer.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use tokio::time::{Instant, sleep};
 
-use super::enlist::CONCURRENT_WAIT_MAX;
+use super::completions::CONCURRENT_WAIT_MAX;
 use super::{EnlistRequest, Marker, TransactionProtocol, WriteMarkersRequest};
 use crate::broker::Broker;
 use crate::broker::testing::{Nodes, until};
@@ -341,6 +341,22 @@ async fn a_transaction_outlives_a_marker_that_comes_while_its_coordinator_is_slo
     let produced = broker.produce_enlisted(entries, enlisting, -1, LONG).await;
     assert!(produced[0].is_ok(), "{produced:?}");
     drop(held);
+}
+
+#[tokio::test]
+async fn whatever_a_completion_wakes_finds_the_transaction_complete() {
+    let (nodes, topic_id) = cluster().await;
+    let mut client = Client::begin(&nodes, topic_id, "quick", EPOCH_BUMP_FROM).await;
+    client.write(&nodes, "first").await.expect("written");
+    let broker = nodes.broker(coordinator(&nodes, "quick").await.expect("it has answered"));
+    let completed = broker.completions.next("quick");
+    let id = client.id.clone();
+    let woken = async {
+        tokio::time::timeout(LONG, completed).await.expect("it completes");
+        broker.look(id, |all, id| all.find(id).map(|it| it.state)).await
+    };
+    let (ended, state) = tokio::join!(client.end(&nodes, true), woken);
+    assert_eq!((ended, state), (Ok(()), Ok(Some(State::CompleteCommit))));
 }
 
 #[tokio::test]
