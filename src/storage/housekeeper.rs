@@ -193,7 +193,7 @@ fn write_log_starts(dir: &LogDir, due: &mut Timetable, on_durable: &OnDurable) -
         return Ok(());
     }
     due.log_starts = now() + LOG_STARTS_INTERVAL;
-    // The producers of the segments that go are then only in the snapshot that follows them, which a roll does not sync.
+    // A segment that is discarded is no longer synced, and neither is what its roll wrote.
     if let Err(error) = sync_sealed(dir, moved.clone()).and_then(|()| dir.write_log_starts()) {
         let mut chores = dir.chores.work.lock();
         chores.log_starts = true;

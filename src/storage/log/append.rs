@@ -397,6 +397,8 @@ impl PartitionLog {
             self.sync_derived(active)?;
             sync_if_exists(&self.path().join(EPOCHS))?;
             fs::sync_dir(&self.path())?;
+        } else if end <= self.start_offset() {
+            self.sync_snapshot(end)?;
         }
         let config = self.config.load();
         let segment = Arc::new(Segment::create(&self.path(), base_offset, &config, now_ms)?);

@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::super::segment::Segment;
-use super::super::{AppendError, Result};
+use super::super::{AppendError, Result, fs};
 use super::truncate::into_error;
 use super::{PartitionLog, Writer};
 use crate::metadata::config::TopicSettings;
@@ -24,15 +24,32 @@ impl PartitionLog {
     pub fn raise_start_offset(&self, start: Offset) -> Result<(), AppendError> {
         let writer = self.writer.lock();
         self.check_writable(&writer)?;
-        self.raise_start(start.min(self.end_offset()));
+        Ok(self.raise_start(start.min(self.end_offset()))?)
+    }
+
+    /// The caller holds the writer lock.
+    fn raise_start(&self, start: Offset) -> Result<()> {
+        if start <= self.start_offset() {
+            return Ok(());
+        }
+        let passed = {
+            let flush = self.flush.lock();
+            flush.unsealed().map(|it| it.next_offset()).filter(|end| *end <= start).max()
+        };
+        if let Some(end) = passed {
+            self.sync_snapshot(end).map_err(|error| self.on_write_failed(error))?;
+        }
+        self.start_offset.fetch_max(start, Ordering::AcqRel);
+        self.epochs.lock().truncate_from_start(start);
+        self.on_start_moved();
         Ok(())
     }
 
-    fn raise_start(&self, start: Offset) {
-        if start > self.start_offset.fetch_max(start, Ordering::AcqRel) {
-            self.epochs.lock().truncate_from_start(start);
-            self.on_start_moved();
-        }
+    /// Needed before a complete segment that ends at `end` lies below the log start. Any checkpoint may record that start,
+    /// and recovery then removes the segment unread: only the snapshot has its producers.
+    pub(super) fn sync_snapshot(&self, end: Offset) -> Result<()> {
+        fs::sync_if_exists(&self.snapshot_path(end))?;
+        fs::sync_dir(&self.path())
     }
 
     /// Has the log start written, and then what is below deleted.
@@ -103,7 +120,7 @@ impl PartitionLog {
                 log = %self.name, segments = look.expired, from = self.start_offset(), to = start,
                 "log start offset advanced by retention"
             );
-            self.raise_start(start);
+            self.raise_start(start)?;
         }
         writer.retention_slack = look.slack;
         Ok(look.next)

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use super::test_support::{Disk, append, read_all, wait_until};
+use super::test_support::{Disk, append, batch, read_all, small_config, wait_until};
 use crate::metadata::config::{Durability, TopicConfig};
 use crate::record::{BatchBuilder, Compression};
+use crate::storage::fs::tape::{Crash, Tape};
 use crate::storage::{PartitionLog, ProducerAges};
 
 fn write(log: &PartitionLog, producer_id: i64) -> bool {
@@ -98,4 +99,28 @@ fn a_kill_right_after_a_copy_brings_no_expired_producer_back() {
     create(&disk, "t").append_copied(&read_all(&leader, 0), Some(&ages)).unwrap();
     disk.crash();
     assert_eq!(ids(&disk.open().remove(0)), [2]);
+}
+
+/// A start removes the segments below the log start without reading them.
+#[test]
+fn the_producers_of_a_trimmed_segment_survive_a_power_loss_whichever_comes_first_of_trim_and_roll()
+{
+    for is_trim_first in [true, false] {
+        let temp = tempfile::tempdir().unwrap();
+        let tape = Tape::record(temp.path());
+        let disk = Disk::new_in(temp, Durability::Fsync);
+        let log = disk.create("t", &TopicConfig { retention_ms: -1, ..small_config() });
+        assert!(write(&log, 1));
+        wait_until("it is durable", || log.durable_end_offset() == 1);
+        if is_trim_first {
+            log.raise_start_offset(1).unwrap();
+        }
+        append(&log, 0, batch(Compression::None, &[(1, 1_900)])).unwrap();
+        log.raise_start_offset(1).unwrap();
+        // From here on, any checkpoint may record that log start.
+        let mut after = Disk::new_in_unopened(tempfile::tempdir().unwrap(), Durability::Fsync);
+        tape.restore(tape.len(), Crash::PowerLost, after.path());
+        assert_eq!(snapshots(&after), [1], "trim first: {is_trim_first}");
+        assert_eq!(ids(&after.open().remove(0)), [1]);
+    }
 }
