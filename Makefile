@@ -295,6 +295,11 @@ kafka-examples-test:
 	$(if $(BIN),,cargo build --release --locked)
 	tests/deploy/kafka-examples $(or $(BIN),$(or $(CARGO_TARGET_DIR),target)/release/kontiki)
 
+# Builds for aarch64, and runs three nodes under qemu-user through kills. BIN, for this machine, is the client and reads their files.
+.PHONY: arm-test
+arm-test:
+	tests/arm/run
+
 # Rewrites the generated pages in docs/.
 docs:
 	KONTIKI_DOCS=write cargo test --locked --lib generated_docs_

@@ -48,6 +48,11 @@ KUBERNETES = [
     Need("etcd", conda="etcd"),
 ]
 IMAGE = [*NAMESPACES, Need("cargo"), *debian("buildah", "mmdebstrap", "runc", "umoci", "jq")]
+ARM = [
+    *CARGO,
+    *debian("aarch64-linux-gnu-gcc:gcc-aarch64-linux-gnu", "qemu-aarch64:qemu-user"),
+    Need("aarch64 C library", probe="ls /usr/aarch64-linux-gnu/include/stdio.h", apt="libc6-dev-arm64-cross"),
+]
 SECURITY = [
     VENV,
     *JAVA,
@@ -79,6 +84,7 @@ SUITES = [
     Suite("upgrade", "make upgrade-test", CARGO),
     Suite("api-check", "make api-check", CARGO),
     Suite("install", "DEBUG_BUILDS=1 tests/install/run", [*CARGO, ROOT, *debian("jq", "dpkg-shlibdeps:dpkg-dev")]),
+    Suite("arm", "make arm-test", ARM),
     Suite("share-drill", "make share-drill", CARGO),
     Suite("drill", "make drill", CARGO),
     # The simulator also demands that every rare path was taken, and some occur once in a few thousand seeds.
