@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { get } from "node:http";
 
-import { cluster, eventually, press, rowWith, screenshot, see } from "./harness.mjs";
+import { cluster, eventually, HEALTHY, press, rowWith, screenshot, see } from "./harness.mjs";
 
 const site = cluster();
 
@@ -24,7 +24,7 @@ async function writesContinue(page, records = 200) {
 
 site.test("the console outlives the node that answers it, and shows the failover", async (page) => {
   await page.goto("/");
-  await see(page, "Healthy.");
+  await see(page, HEALTHY);
   await screenshot(page, "first-visit");
   await press(page, "Start demo traffic");
   const victim = await answeringNode(page);
@@ -59,7 +59,7 @@ site.test("the console outlives the node that answers it, and shows the failover
 
   await page.goto("/#/");
   await press(page, `Start node ${victim}`);
-  await see(page, "Healthy.");
+  await see(page, HEALTHY);
 });
 
 site.test("a tail continues when the node that answers it is paused", async (page) => {
@@ -73,7 +73,7 @@ site.test("a tail continues when the node that answers it is paused", async (pag
   await see(page, "still here");
   await page.goto("/#/");
   await press(page, `Resume node ${victim}`);
-  await see(page, "Healthy.");
+  await see(page, HEALTHY);
   await press(page, "Pause node 3");
   await see(node(page, 3), "paused");
   await press(page, "Resume node 3");
@@ -86,7 +86,7 @@ site.test("a cluster without a quorum, and then without a node, is started again
   await press(page, "Kill node 1");
   await press(page, "Kill node 2");
   await see(page, "No quorum");
-  assert.equal(await page.getByText("Healthy.").count(), 0);
+  assert.equal(await page.getByText(HEALTHY).count(), 0);
   await screenshot(page, "no-quorum");
   await press(page, "Kill node 3");
   await see(page, "No node is running");
@@ -94,7 +94,7 @@ site.test("a cluster without a quorum, and then without a node, is started again
   await see(node(page, 3), "killed");
   await screenshot(page, "no-node");
   for (const id of [1, 2, 3]) await press(page, `Start node ${id}`);
-  await see(page, "Healthy.");
+  await see(page, HEALTHY);
   await see(page, "User:ANONYMOUS");
   await see(page, "Whole cluster, 3 nodes reporting");
 });

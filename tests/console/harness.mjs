@@ -146,6 +146,9 @@ export function cluster(flags = [], prepare = async () => {}) {
 }
 
 /** Waits until the text is visible. */
+// A string would also match "Unhealthy.".
+export const HEALTHY = /\bHealthy\./;
+
 export const see = (within, text) => within.getByText(text).first().waitFor();
 
 export const press = (within, name) => within.getByRole("button", { name, exact: true }).click();

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 
-import { cluster, confirm, eventually, fill, markup, press, rowWith, screenshot, see } from "./harness.mjs";
+import { cluster, confirm, eventually, fill, HEALTHY, markup, press, rowWith, screenshot, see } from "./harness.mjs";
 import { joinGroup } from "./member.mjs";
 
 const START_MS = Math.floor(Date.now() / 60_000) * 60_000 - 3_600_000;
@@ -38,7 +38,7 @@ const keys = (page) => page.locator("td.key").allInnerTexts();
 
 site.test("the overview shows health and links to the other pages", async (page) => {
   await page.goto("/");
-  await see(page, "Healthy.");
+  await see(page, HEALTHY);
   await see(page, "3 of 3 brokers active");
   await see(page, "Whole cluster, 3 nodes reporting");
   await page.getByRole("link", { name: "Node 2", exact: true }).click();
@@ -232,7 +232,7 @@ site.test("the history is searched, and markup in it stays text", async (page) =
 
 site.test("the keyboard reaches pages, searches and rows", async (page) => {
   await page.goto("/");
-  await see(page, "Healthy.");
+  await see(page, HEALTHY);
   await page.keyboard.type("gt");
   await rowWith(page, "odd").waitFor();
   await page.keyboard.type("/ord");
@@ -245,7 +245,7 @@ site.test("the keyboard reaches pages, searches and rows", async (page) => {
   await rowWith(page, "Explain").first().waitFor();
   await page.keyboard.type("jjjk\n");
   await page.getByRole("heading", { name: "Partition 1" }).waitFor();
-  await see(page, "Healthy.");
+  await see(page, HEALTHY);
   await page.keyboard.type("?");
   await page.getByRole("dialog", { name: "Keyboard shortcuts" }).waitFor();
 });

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 
-import { cluster, confirm, eventually, fill, markup, press, rowWith, screenshot, see } from "./harness.mjs";
+import { cluster, confirm, eventually, fill, HEALTHY, markup, press, rowWith, screenshot, see } from "./harness.mjs";
 
 // If the gateway presented a node's certificate, callers without credentials would be super users here.
 const site = cluster(["--secure", "--set", "listener.name.admin.ssl.client.auth=requested"]);
@@ -114,5 +114,5 @@ site.test("with every node killed, only a login that was accepted before can sta
   }
   for (const id of [1, 2, 3]) await press(page, `Start node ${id}`);
   await eventually(async () => assert.equal(await page.locator(".node.good").count(), 3));
-  await see(page, "Healthy.");
+  await see(page, HEALTHY);
 });
