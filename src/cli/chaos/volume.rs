@@ -8,6 +8,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
 use rustix::ioctl::{Opcode, Setter, ioctl};
 
@@ -19,6 +20,8 @@ const NO_LOG_FLUSH: u32 = 2;
 /// Of every file system: writes wait until the thaw.
 const FREEZE: Opcode = 0xc004_5877;
 const THAW: Opcode = 0xc004_5878;
+const RELEASE_LOOKS: u32 = 100;
+const RELEASE_PAUSE: Duration = Duration::from_millis(100);
 
 /// Mounted, until it is dropped. Everything needs root and Linux; an error says what this machine cannot do.
 #[derive(Debug)]
@@ -79,7 +82,18 @@ impl Volume {
         self.directory.join(if self.room.is_some() { "thin/image" } else { "image" })
     }
 
+    /// A mount namespace made since the last mount keeps the file system alive. Mounting would bring it back as it failed.
     pub(crate) fn mount(&self) -> io::Result<()> {
+        let is_held = || Path::new("/sys/fs/ext4").join(self.name()).exists();
+        for _ in (0..RELEASE_LOOKS).take_while(|_| is_held()) {
+            std::thread::sleep(RELEASE_PAUSE);
+        }
+        if is_held() {
+            return Err(io::Error::other(format!(
+                "{} is still mounted in another mount namespace; start no container or sandbox during disk faults",
+                self.device
+            )));
+        }
         run("mount", &["-t", "ext4", "-o", self.options, &self.device, &text(&self.path())])?;
         Ok(())
     }
@@ -110,8 +124,7 @@ impl Volume {
 
     /// What ext4 does when it meets an error of its own, with `errors=remount-ro`.
     pub(crate) fn make_read_only(&self) -> io::Result<()> {
-        let name = self.device.trim_start_matches("/dev/");
-        fs::write(format!("/sys/fs/ext4/{name}/trigger_fs_error"), "1")
+        fs::write(format!("/sys/fs/ext4/{}/trigger_fs_error", self.name()), "1")
     }
 
     /// Somebody else takes what is free, but for so many bytes.
@@ -159,8 +172,11 @@ impl Volume {
 
     /// What the kernel tells about how it writes to the device.
     fn queue(&self, name: &str) -> PathBuf {
-        let device = self.device.trim_start_matches("/dev/");
-        Path::new("/sys/block").join(device).join("queue").join(name)
+        Path::new("/sys/block").join(self.name()).join("queue").join(name)
+    }
+
+    fn name(&self) -> &str {
+        self.device.trim_start_matches("/dev/")
     }
 
     fn resize(&self, size: &str) -> io::Result<()> {
