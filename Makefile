@@ -195,7 +195,7 @@ memory-test:
 	$(if $(BIN),,cargo build --release --locked)
 	BIN='$(abspath $(or $(BIN),$(or $(CARGO_TARGET_DIR),target)/release/kontiki))' PYTHONPATH=tests/launcher python3 -uB tests/memory/scenario.py $(ARGS)
 
-# Every page of the web console in Chromium, against real clusters. Needs Node.js and chromium. BIN skips the build.
+# Every page of the web console in Chromium, against real clusters. Needs Node.js, chromium and nginx. BIN skips the build.
 .PHONY: console-test
 console-test:
 	tests/console/run $(ARGS)

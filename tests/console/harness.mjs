@@ -21,6 +21,7 @@ const BROWSER_FLAGS = [
   "--disable-component-update",
   "--disable-sync",
   "--no-proxy-server",
+  "--host-resolver-rules=MAP *.test 127.0.0.1",
 ];
 
 /** Text that creates an element with the class `injected` wherever it is taken for markup. */
@@ -145,10 +146,10 @@ export function cluster(flags = [], prepare = async () => {}) {
   return site;
 }
 
-/** Waits until the text is visible. */
 // A string would also match "Unhealthy.".
 export const HEALTHY = /\bHealthy\./;
 
+/** Waits until the text is visible. */
 export const see = (within, text) => within.getByText(text).first().waitFor();
 
 export const press = (within, name) => within.getByRole("button", { name, exact: true }).click();

@@ -76,7 +76,7 @@ SUITES = [
     Suite("kafka-examples", "make kafka-examples-test", debian("openssl")),
     Suite("alerts", "tests/alerts/run", [*NAMESPACES, *debian("prometheus", "promtool:prometheus")]),
     with_libraries("security", "tests/security/run", SECURITY),
-    with_libraries("console", "tests/console/run", [NODE, *debian("chromium")]),
+    with_libraries("console", "tests/console/run", [NODE, *debian("chromium", "nginx")]),
     with_libraries("api", "tests/api/run", [VENV]),
     with_libraries("compat", "tests/compat/run", [VENV, *JAVA], '"$BIN"'),
     with_libraries("ecosystem", "examples/integrations/run", [*JAVA, *debian("curl", "jq", "ss:iproute2")]),

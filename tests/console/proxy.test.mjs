@@ -1,0 +1,71 @@
+// The console behind nginx, with each usual way to pass `Host`, and under a path prefix.
+
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { createServer } from "node:net";
+import { tmpdir } from "node:os";
+
+import { cluster, confirm, eventually, fill, HEALTHY, press, see } from "./harness.mjs";
+
+const site = cluster(["--set", "admin.host.names=listed.test"]);
+
+const manual = await readFile(new URL("../../docs/admin-port.md", import.meta.url), "utf8");
+const atRoot = (more) => `location / { proxy_pass http://127.0.0.1:9292; ${more} }`;
+const FORMS = {
+  defaults: ["/", atRoot("")],
+  host: ["/", atRoot("proxy_set_header Host $host;")],
+  "http-host": ["/", atRoot("proxy_set_header Host $http_host;")],
+  "prefix-of-the-manual": ["/kontiki", /```nginx\n(.*?)```/s.exec(manual)[1]],
+};
+
+async function freePort() {
+  const server = createServer().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const { port } = server.address();
+  await once(server.close(), "close");
+  return port;
+}
+
+/** Runs nginx in front of node 1 until the test ends, and returns its port. */
+async function startProxy(t, location) {
+  const [directory, port] = [await mkdtemp(`${tmpdir()}/kontiki-nginx-`), await freePort()];
+  const temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((it) => `${it}_temp_path ${it};`);
+  const server = `listen 127.0.0.1:${port}; ${location.replace("127.0.0.1:9292", site.nodes[0].admin)}`;
+  const http = `access_log off; ${temporary.join(" ")} server { ${server} }`;
+  await writeFile(`${directory}/nginx.conf`, `daemon off; master_process off; pid pid; events {} http { ${http} }`);
+  const nginx = spawn(process.env.NGINX, ["-p", directory, "-c", "nginx.conf", "-e", "stderr"], { stdio: "inherit" });
+  t.after(async () => {
+    if (nginx.kill()) await once(nginx, "exit");
+    await rm(directory, { recursive: true });
+  });
+  await eventually(() => fetch(`http://127.0.0.1:${port}/`));
+  return port;
+}
+
+for (const [form, [path, location]] of Object.entries(FORMS)) {
+  site.test(`the console reads and changes through nginx: ${form}`, async (page, t) => {
+    const port = await startProxy(t, location);
+    // Over HTTP, a browser sends `Sec-Fetch-Site` to the address and not to the name.
+    for (const host of ["127.0.0.1", "listed.test"]) {
+      await page.goto(`http://${host}:${port}${path}`);
+      await see(page, HEALTHY);
+      await page.getByRole("navigation").getByRole("link", { name: "Topics" }).click();
+      await press(page, "Create topic");
+      await confirm(page, { Name: `${form}-${host}`, Partitions: "2" }, "Create");
+      await eventually(async () => assert.equal(await page.locator("tbody .chip.leader").count(), 2));
+      await site.api("GET", `v1/topics/${form}-${host}`);
+      await page.goto("about:blank");
+    }
+  });
+}
+
+site.test("a change from a name that is not listed is refused with the setting to add it to", async (page, t) => {
+  await page.goto(`http://unlisted.test:${await startProxy(t, atRoot(""))}/#/topics`);
+  await press(page, "Create topic");
+  await fill(page.getByRole("dialog"), { Name: "refused" });
+  await press(page, "Create");
+  await see(page.getByRole("dialog"), "admin.host.names");
+  assert.equal((await site.send("GET", "v1/topics/refused")).status, 404);
+});
