@@ -118,3 +118,30 @@ async fn a_directory_of_kafka_is_imported_compared_and_checked() {
     .await;
     cluster.finish();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn compacted_replicas_differ_if_a_committed_reader_gets_other_values() {
+    let cluster = Cluster::start().await;
+    let client = Client::connect(&cluster.bootstrap()).await.expect("connects");
+    let new = NewTopic::new("t").partitions(1).replication_factor(3);
+    client.admin().create_topic(new.config("cleanup.policy", "compact")).await.expect("creates");
+    let producer = client.producer(ProducerConfig::default());
+    let sent = producer.send(Record::to("t").key("k").value("v")).await.expect("taken");
+    sent.await.expect("acknowledged");
+    let compare = || run(&["partition", "compare", "t", "--bootstrap", &cluster.bootstrap()[0]]);
+    eventually("all replicas serve the record", || async {
+        let (code, compared) = compare();
+        if code == 0 && compared[0]["end_offset"] == 1 { Ok(()) } else { Err(compared.to_string()) }
+    })
+    .await;
+
+    // On one replica, the record is part of a transaction that never ends.
+    let segment = cluster.directory().join("node-2/logs/t-0/00000000000000000000.log");
+    let mut batch = fs::read(&segment).expect("the file is there");
+    batch[22] |= 0x10;
+    let checksum = crc32c::crc32c(&batch[21..]);
+    batch[17..21].copy_from_slice(&checksum.to_be_bytes());
+    fs::write(&segment, batch).expect("it can be written");
+    let (code, compared) = compare();
+    assert_eq!((code, &compared[0]["problems"][0]["offset"]), (10, &json!(0)), "{compared}");
+}

@@ -2,11 +2,16 @@
 //!
 //! Each broker returns the digest of a range of its replica. Bytes are fetched only where digests differ.
 
+mod latest;
+
+use std::collections::BTreeSet;
 use std::fmt;
+use std::ops::{Range, RangeInclusive};
 
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use self::latest::Latest;
 use super::difference::{Difference, of_bytes, of_records};
 use super::{ClusterService, Error, Result, find_partition};
 use crate::client::{Admin, ReadReplicaRequest, ReplicaRange};
@@ -18,6 +23,8 @@ use crate::types::{ConfigResource, NodeId, Offset, TopicIdPartition};
 const CHUNK_SIZE: u32 = 1 << 20;
 /// The same range may be larger elsewhere, before compaction.
 const CHUNK_SIZE_MAX: u32 = 8 << 20;
+/// Keys of one replica that are in memory at a time, at about 40 bytes each.
+const KEYS_MAX: usize = 500_000;
 
 /// The result for one partition.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -155,7 +162,7 @@ impl Comparison {
         mut others: Vec<NodeId>,
         on_bytes: &impl Fn(u64),
     ) -> Result<()> {
-        let mut from = self.start_offset;
+        let (mut from, mut compacted) = (self.start_offset, BTreeSet::new());
         while from < self.end_offset && !others.is_empty() {
             let range = replicas.range(first, from, self.end_offset, CHUNK_SIZE).await?;
             // Above the last batch there may be a gap on this replica only.
@@ -163,8 +170,12 @@ impl Comparison {
             let mut equal = Vec::new();
             for node in others {
                 match replicas.find(first, node, (from, upper), &range).await {
-                    Ok(None) => equal.push(node),
-                    Ok(Some(difference)) => {
+                    Ok(Found::SameBytes) => equal.push(node),
+                    Ok(Found::OtherCompaction) => {
+                        compacted.insert(node);
+                        equal.push(node);
+                    }
+                    Ok(Found::Difference(difference)) => {
                         self.problems.push(ReplicaProblem::differs(node, difference));
                     }
                     Err(error) => self.problems.push(ReplicaProblem::unreadable(node, error)?),
@@ -175,8 +186,24 @@ impl Comparison {
             on_bytes(range.size.into());
             from = upper;
         }
+        for node in others.into_iter().filter(|node| compacted.contains(node)) {
+            match replicas.find_by_key([first, node], self.start_offset..self.end_offset).await {
+                Ok(found) => {
+                    self.problems.extend(found.map(|it| ReplicaProblem::differs(node, it)))
+                }
+                Err(error) => self.problems.push(ReplicaProblem::unreadable(node, error)?),
+            }
+        }
         Ok(())
     }
+}
+
+/// How two replicas compare in one range.
+enum Found {
+    SameBytes,
+    /// The records that both have are equal. Only the whole log shows whether the others were replaced.
+    OtherCompaction,
+    Difference(Difference),
 }
 
 struct Replicas<'a> {
@@ -199,19 +226,17 @@ impl Replicas<'_> {
         read.map(|(range, _)| range)
     }
 
+    fn chunk(&self, from: Offset, upper: Offset) -> ReadReplicaRequest {
+        let partition = self.partition;
+        ReadReplicaRequest { partition, from, upper, bytes_max: CHUNK_SIZE, with_bytes: true }
+    }
+
     /// Everything from `from` on and below `upper`.
     async fn bytes(&self, node: NodeId, from: Offset, upper: Offset) -> Result<Vec<u8>> {
         let mut bytes = Vec::new();
         let mut from = from;
         while from < upper {
-            let request = ReadReplicaRequest {
-                partition: self.partition,
-                from,
-                upper,
-                bytes_max: CHUNK_SIZE,
-                with_bytes: true,
-            };
-            let (range, some) = self.admin.read_replica(node, request).await?;
+            let (range, some) = self.admin.read_replica(node, self.chunk(from, upper)).await?;
             if some.is_empty() {
                 break;
             }
@@ -228,15 +253,65 @@ impl Replicas<'_> {
         other: NodeId,
         (from, upper): (Offset, Offset),
         range: &ReplicaRange,
-    ) -> Result<Option<Difference>> {
+    ) -> Result<Found> {
         let there = self.range(other, from, upper, CHUNK_SIZE_MAX).await?;
         if (there.size, there.digest) == (range.size, range.digest) {
-            return Ok(None);
+            return Ok(Found::SameBytes);
         }
         let (one, other) =
             (self.bytes(first, from, upper).await?, self.bytes(other, from, upper).await?);
-        let is_compacted = self.is_compacted().await?;
-        Ok(if is_compacted { of_records(&one, &other) } else { of_bytes(&one, &other) })
+        Ok(if self.is_compacted().await? {
+            of_records(&one, &other).map_or(Found::OtherCompaction, Found::Difference)
+        } else {
+            of_bytes(&one, &other).map_or(Found::SameBytes, Found::Difference)
+        })
+    }
+
+    /// A difference between two replicas that compaction does not explain.
+    async fn find_by_key(
+        &self,
+        [first, other]: [NodeId; 2],
+        offsets: Range<Offset>,
+    ) -> Result<Option<Difference>> {
+        let (mut next, mut suspected) = (Some(0), BTreeSet::new());
+        while let Some(from) = next {
+            let here = self.latest(first, from..=u64::MAX, &offsets).await?;
+            let there = self.latest(other, here.hashes.clone(), &offsets).await?;
+            let found = here.differences(&there);
+            // The cleaner can remove a tombstone after its key was read, so a difference must show twice.
+            if let Some((&offset, (what, side))) = found.iter().find(|it| suspected.contains(it.0))
+            {
+                return Ok(Some(Difference { offset, reason: format!("{what} only {side}") }));
+            }
+            if suspected.is_empty() && !found.is_empty() {
+                suspected.extend(found.into_keys());
+            } else {
+                suspected.clear();
+                next = there.hashes.end().checked_add(1);
+            }
+        }
+        Ok(None)
+    }
+
+    /// Reads a replica up to its own high watermark.
+    async fn latest(
+        &self,
+        node: NodeId,
+        hashes: RangeInclusive<u64>,
+        offsets: &Range<Offset>,
+    ) -> Result<Latest> {
+        let mut latest = Latest::new(hashes, KEYS_MAX, offsets.end);
+        let (mut from, mut upper) = (offsets.start, Offset::MAX);
+        while from < upper {
+            let (range, bytes) = self.admin.read_replica(node, self.chunk(from, upper)).await?;
+            latest.start_offset = offsets.start.max(range.log_start_offset);
+            if bytes.is_empty() {
+                break;
+            }
+            latest.read(&bytes).map_err(|refusal| Error::Protocol(refusal.to_string()))?;
+            (from, upper) = (range.next_offset, upper.min(range.high_watermark));
+        }
+        Ok(latest)
     }
 
     /// By a config of the topic, or of the cluster.

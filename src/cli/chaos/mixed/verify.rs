@@ -54,6 +54,19 @@ impl Trial {
         // A later replica may have shown a write with an unknown outcome that an earlier one lacks.
         for (partition, replicas) in served {
             self.findings.extend(self.model.judge_replicas(&partition, &replicas));
+            self.compare(&partition, replicas[0].0).await;
+        }
+    }
+
+    /// Replicas that agree with the model must not differ in their keys by `partition compare`.
+    async fn compare(&mut self, partition: &Partition, node: NodeId) {
+        let Partition { topic, index } = partition;
+        let path = format!("/v1/topics/{topic}/partitions/{index}/compare");
+        let Ok(compared) = self.look(node, &path).await else { return };
+        let problems = compared["problems"].to_string();
+        if problems.contains("only here") || problems.contains("only there") {
+            let text = format!("partition compare reports {problems}");
+            self.findings.push(Finding::new(Anomaly::WrongHealth, Some(partition), text));
         }
     }
 
