@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import re
 import resource
+import signal
 import socket
 import struct
 import sys
@@ -44,6 +45,9 @@ class Node:
             "peer.listener": f"127.0.0.1:{self.peer_port}",
             "admin.listener": f"127.0.0.1:{self.admin_port}",
             "group.initial.rebalance.delay.ms": 0,
+            # A paused follower must stay in sync.
+            "broker.session.timeout.ms": 600_000,
+            "replica.lag.time.max.ms": 600_000,
             # Members must outlive the run, although they send only one heartbeat.
             **{
                 f"group.{kind}.{limit}session.timeout.ms": 1_800_000
@@ -56,9 +60,21 @@ class Node:
         self.processes.spawn("node", self.directory / "log", *command)
         self.processes.eventually(self.http, "/readyz")
 
-    def http(self, path: str) -> bytes:
+    async def replicate(self, topics: Topics) -> None:
+        """Starts a second broker, and creates the topics with a follower on it."""
+        flags = ["--node-id", "2", "--data", str(self.directory / "follower")]
+        flags += ["--peers", f"1@127.0.0.1:{self.peer_port}"]
+        for flag in ("--listen", "--peer-listen", "--admin-listen"):
+            flags += [flag, f"127.0.0.1:{(port := free_port())}"]
+        self.processes.spawn_node("follower", self.directory / "follower.log", *flags)
+        self.processes.eventually(self.http, "/readyz", port)
+        await self.call(wire.create_topics(topics, (1, 2)))
+        assert code(await self.call(wire.produce(topics)), 16 + len(wire.text(topics[0][0]))) == 0
+
+    def http(self, path: str, port: int | None = None) -> bytes:
         try:
-            with urllib.request.urlopen(f"http://127.0.0.1:{self.admin_port}{path}") as response:
+            url = f"http://127.0.0.1:{port or self.admin_port}{path}"
+            with urllib.request.urlopen(url) as response:
                 return bytes(response.read())
         except OSError as error:
             raise AssertionError(f"{path}: {error}") from None
@@ -105,7 +121,7 @@ class Node:
 
     async def write(self) -> None:
         started = time.monotonic()
-        response = await self.call(wire.produce("probe"))
+        response = await self.call(wire.produce([("probe", 1)]))
         assert code(response, 8 + len(wire.text("probe")) + 8) == 0, response
         print(f"  a write took {time.monotonic() - started:.2f} s")
 
@@ -200,6 +216,43 @@ async def share_fetches(node: Node, count: int) -> None:
     assert {code(it, 9) for it in await at_once(node, frames)} <= {0, SESSION_LIMIT}
 
 
+async def stalled(node: Node, frames: Iterable[bytes], replies: int) -> list[bytes]:
+    """As `at_once`, while the follower is paused for the first 30 s."""
+    follower = node.processes.processes["follower"]
+    follower.send_signal(signal.SIGSTOP)
+    asyncio.get_running_loop().call_later(30, follower.send_signal, signal.SIGCONT)
+    try:
+        return await at_once(node, frames, replies=replies)
+    finally:
+        follower.send_signal(signal.SIGCONT)
+
+
+async def stalled_produces(node: Node, count: int) -> None:
+    """Producers with five requests in flight, each to 100 partitions."""
+    await node.replicate(WIDE[:1])
+    answers = await stalled(node, [wire.produce(WIDE[:1]) * 5] * count, 5)
+    assert {code(it, 16 + len(wire.text(WIDE[0][0]))) for it in answers} == {0}
+
+
+async def stalled_native_produces(node: Node, count: int) -> None:
+    await node.replicate(WIDE[:1])
+    frames = wire.NATIVE_HELLO + wire.native_produce(await node.with_ids(WIDE[:1])) * 5
+    answers = await stalled(node, [frames] * count, 6)
+    assert {(code(it, 2), code(it, 24)) for it in answers} == {(65, 0)}
+
+
+async def commits(node: Node, count: int) -> None:
+    """Consumers that each commit 1,000 partitions."""
+    await node.create(WIDE[:10])
+    await node.replicate(WIDE[-1:])
+    await node.coordinate(0)
+    frames = [wire.commit(f"g{number}", WIDE[:10]) for number in range(50)]
+    at = 16 + len(wire.text(WIDE[0][0]))
+    own = [it for it in frames if code(await node.call(it), at) == 0]
+    answers = await stalled(node, (own[it % len(own)] for it in range(count)), 1)
+    print(f"  error codes: {Counter(code(it, at) for it in answers)}")
+
+
 async def describe_configs(node: Node, count: int) -> None:
     await node.create(MANY)
     answers = await at_once(node, [wire.describe_configs(MANY)] * count)
@@ -284,6 +337,9 @@ FORMS: dict[str, tuple[Callable[[Node, int], Awaitable[None]], int]] = {
     "unread-fetches": (unread_fetches, 5000),
     "native-fetches": (native_fetches, 6000),
     "share-fetches": (share_fetches, 2000),
+    "stalled-produces": (stalled_produces, 5000),
+    "stalled-native-produces": (stalled_native_produces, 5000),
+    "commits": (commits, 5000),
     "describe-configs": (describe_configs, 1000),
     "unread-configs": (unread_configs, 1000),
     "unread-listings": (unread_listings, 4000),

@@ -5,7 +5,7 @@
 //!                                         \--parking--> a fetch waits for records, and holds nothing else
 //! ```
 //! A request waits for intake while most of it is still in the kernel. Each [`Lane`] has its own pools, so admin requests do not
-//! delay consumers. Writes, heartbeats and commits have no lane, and never wait here.
+//! delay consumers. Heartbeats and joins have no lane, and never wait here. A produce takes only work, until its replicas answer.
 //!
 //! Invariant: a request waits for intake before work and for each at most once, and never for parking. So no wait is circular.
 
@@ -58,14 +58,16 @@ pub(in crate::server) enum Lane {
     /// What producers and consumers ask before they can work: metadata and offsets.
     Lookup,
     Admin,
+    /// Produces and commits, which hold their memory until replicas have the records.
+    Write,
 }
 
 #[derive(Debug)]
 pub(in crate::server) struct WorkMemory {
     total: usize,
     /// By lane: ordinary sizes, then large ones.
-    intake: [[Arc<Pool>; 2]; 3],
-    work: [[Arc<Pool>; 2]; 3],
+    intake: [[Arc<Pool>; 2]; 4],
+    work: [[Arc<Pool>; 2]; 4],
     parking: Arc<Pool>,
     send_buffers: Arc<Pool>,
     /// Large replies to requests that reserved nothing.
@@ -109,8 +111,8 @@ impl Reservation {
 impl WorkMemory {
     pub(super) fn new(total: usize) -> Self {
         let part = total / PARTS;
-        let intake = [(); 3].map(|()| [Pool::new(part / 2), Pool::new(part / 2)]);
-        let work = [3, 4, 8].map(|large: usize| [Pool::new(part), Pool::new(large * part)]);
+        let intake = [(); 4].map(|()| [Pool::new(part / 2), Pool::new(part / 2)]);
+        let work = [3, 3, 6, 1].map(|large: usize| [Pool::new(part), Pool::new(large * part)]);
         let other_replies = Pool::new(part);
         let contended = intake.iter().chain(&work).flatten().chain([&other_replies]);
         Self {
@@ -166,13 +168,16 @@ impl WorkMemory {
         (&self.intake[lane as usize][usize::from(size > LARGE_SIZE)], size)
     }
 
+    pub(super) fn work_for(&self, lane: Lane, size: usize) -> &Arc<Pool> {
+        &self.work[lane as usize][usize::from(size > LARGE_SIZE)]
+    }
+
     /// Waits for room to build about `size` bytes.
     pub(in crate::server) async fn reserve(&self, lane: Lane, size: usize) -> Reservation {
         if size <= FREE_SIZE {
             return Reservation::default();
         }
-        let pool = &self.work[lane as usize][usize::from(size > LARGE_SIZE)];
-        let work = Some(self.take(pool, size).await);
+        let work = Some(self.take(self.work_for(lane, size), size).await);
         if size >= LISTING_SIZE_MIN {
             // A large reply also takes long to build. This fills the pool first, so that the rest of a burst waits in its
             // queue, and not in the runtime's ahead of writes and heartbeats.
@@ -236,7 +241,7 @@ impl WorkMemory {
         pool::overdue(size, &self.contended).await;
     }
 
-    async fn take(&self, pool: &Arc<Pool>, size: usize) -> Grant {
+    pub(super) async fn take(&self, pool: &Arc<Pool>, size: usize) -> Grant {
         if let Some(grant) = pool.try_take(size) {
             return grant;
         }
@@ -251,7 +256,7 @@ impl WorkMemory {
         }
     }
 
-    fn pools_by_name(&self) -> [(&'static str, Vec<&Arc<Pool>>); 5] {
+    fn pools_by_name(&self) -> [(&'static str, Vec<&Arc<Pool>>); 6] {
         let of = |lane: Lane| {
             self.intake[lane as usize].iter().chain(&self.work[lane as usize]).collect::<Vec<_>>()
         };
@@ -259,6 +264,7 @@ impl WorkMemory {
             ("fetch", of(Lane::Fetch)),
             ("lookup", of(Lane::Lookup)),
             ("admin", of(Lane::Admin)),
+            ("write", of(Lane::Write)),
             ("waiting_fetches", vec![&self.parking]),
             ("replies", vec![&self.send_buffers, &self.other_replies]),
         ]

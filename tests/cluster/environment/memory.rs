@@ -1,5 +1,7 @@
 //! The memory of requests, of group members and of open transactions. `tests/memory/` has the same at full size.
 
+use std::io::Write;
+
 use kontiki::protocol::ErrorCode::{self, CoordinatorLoadInProgress};
 use kontiki::protocol::kafka::*;
 
@@ -7,7 +9,7 @@ use super::quotas::{GROUP, TRANSACTION, coordinated};
 use super::server::Server;
 use super::wire::batch;
 use crate::harness::eventually;
-use crate::harness::kafka::Connection;
+use crate::harness::kafka::{Connection, frame};
 
 const SMALL_BUDGET: &str = "requests.memory.bytes=1048576";
 const MEMBER_LIMIT: &str = "max.broker.member.bytes=100000";
@@ -56,6 +58,29 @@ async fn fetches_beyond_the_budget_are_answered_without_waiting_or_a_session() {
     for pool in ["fetch", "waiting_fetches", "replies"] {
         has_metric(&server, &format!("kontiki_clients_memory_bytes{{pool=\"{pool}\"}} 0")).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn produces_beyond_the_budget_wait_and_keep_their_order() {
+    const REQUESTS: i64 = 10;
+    let server = Server::start("", SMALL_BUDGET).await;
+    server.create_topic("t", 50).await;
+    let entry = |index| ProducePartition { index, records: Records::Bytes(batch(None)[..].into()) };
+    let partition_data = (0..50).map(entry).collect();
+    let topic_data = vec![ProduceTopic { name: "t".into(), partition_data, ..Default::default() }];
+    let wide = ProduceRequest { acks: -1, timeout_ms: 120_000, topic_data, transactional_id: None };
+    // In one write, so that the second request arrives before the first is answered.
+    let mut kafka = server.kafka();
+    let frames: Vec<_> = (1..).zip(0..REQUESTS).map(|(id, _)| frame(9, id, &wide)).collect();
+    kafka.stream.write_all(&frames.concat()).expect("sent");
+    for offset in 0..REQUESTS {
+        assert_eq!(kafka.offset(), Ok(offset));
+    }
+    let metrics = server.get("/metrics").expect("it answers");
+    let name = "kontiki_clients_memory_shortages_total{pool=\"write\"} ";
+    let shortages = metrics.lines().find_map(|line| line.strip_prefix(name));
+    assert!(shortages.is_some_and(|it| it != "0"), "{shortages:?}");
+    has_metric(&server, "kontiki_clients_memory_bytes{pool=\"write\"} 0").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
