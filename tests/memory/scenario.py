@@ -27,6 +27,8 @@ from wire import Topics
 
 LOAD_IN_PROGRESS, SESSION_LIMIT, POLICY_VIOLATION = 14, 133, 44
 WIDE = [(f"wide-{number}", 100) for number in range(20)]
+# The first partition's error code, in a response that begins with the topics of WIDE.
+FIRST_CODE_AT = 16 + len(wire.text(WIDE[0][0]))
 MANY = [(f"{number:040}", 1) for number in range(1000)]
 NAMES = wire.compact_array(wire.compact_text(name) for name, _ in MANY)
 Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
@@ -45,7 +47,7 @@ class Node:
             "peer.listener": f"127.0.0.1:{self.peer_port}",
             "admin.listener": f"127.0.0.1:{self.admin_port}",
             "group.initial.rebalance.delay.ms": 0,
-            # A paused follower must stay in sync.
+            # A slow follower must stay in sync.
             "broker.session.timeout.ms": 600_000,
             "replica.lag.time.max.ms": 600_000,
             # Members must outlive the run, although they send only one heartbeat.
@@ -118,6 +120,10 @@ class Node:
             listing, at = wire.request(66, 0, b"\1\1\0", flexible=True), 9
         while code(await self.call(find), 8) or code(await self.call(listing), at):
             await asyncio.sleep(0.2)
+
+    async def init_producer(self, name: bytes) -> bytes:
+        """Returns the producer id and epoch of a transactional id."""
+        return (await self.call(wire.request(22, 0, name + struct.pack(">i", 900_000))))[10:20]
 
     async def write(self) -> None:
         started = time.monotonic()
@@ -217,21 +223,25 @@ async def share_fetches(node: Node, count: int) -> None:
 
 
 async def stalled(node: Node, frames: Iterable[bytes], replies: int) -> list[bytes]:
-    """As `at_once`, while the follower is paused for the first 30 s."""
+    """As `at_once`. For the first 40 s, the follower runs just often enough to stay in sync."""
     follower = node.processes.processes["follower"]
-    follower.send_signal(signal.SIGSTOP)
-    asyncio.get_running_loop().call_later(30, follower.send_signal, signal.SIGCONT)
-    try:
-        return await at_once(node, frames, replies=replies)
-    finally:
-        follower.send_signal(signal.SIGCONT)
+
+    def slow_down() -> None:
+        for _ in range(130):
+            follower.send_signal(signal.SIGSTOP)
+            time.sleep(0.3)
+            follower.send_signal(signal.SIGCONT)
+            time.sleep(0.01)
+
+    load = at_once(node, frames, replies=replies)
+    return (await asyncio.gather(load, asyncio.to_thread(slow_down)))[0]
 
 
 async def stalled_produces(node: Node, count: int) -> None:
     """Producers with five requests in flight, each to 100 partitions."""
     await node.replicate(WIDE[:1])
     answers = await stalled(node, [wire.produce(WIDE[:1]) * 5] * count, 5)
-    assert {code(it, 16 + len(wire.text(WIDE[0][0]))) for it in answers} == {0}
+    assert {code(it, FIRST_CODE_AT) for it in answers} == {0}
 
 
 async def stalled_native_produces(node: Node, count: int) -> None:
@@ -244,13 +254,28 @@ async def stalled_native_produces(node: Node, count: int) -> None:
 async def commits(node: Node, count: int) -> None:
     """Consumers that each commit 1,000 partitions."""
     await node.create(WIDE[:10])
-    await node.replicate(WIDE[-1:])
     await node.coordinate(0)
     frames = [wire.commit(f"g{number}", WIDE[:10]) for number in range(50)]
-    at = 16 + len(wire.text(WIDE[0][0]))
-    own = [it for it in frames if code(await node.call(it), at) == 0]
-    answers = await stalled(node, (own[it % len(own)] for it in range(count)), 1)
-    print(f"  error codes: {Counter(code(it, at) for it in answers)}")
+    answers = await at_once(node, (frames[it % 50] for it in range(count)))
+    assert {code(it, FIRST_CODE_AT) for it in answers} == {0}
+
+
+async def transactional_commits(node: Node, count: int) -> None:
+    """Open transactions that each hold 2,000 offsets which their group has committed before."""
+    await node.create(WIDE)
+    await node.coordinate(0)
+    await node.coordinate(1)
+    await node.call(wire.commit("g", WIDE))
+    group, offsets = wire.text("g"), wire.by_topic(WIDE, bytes(10))
+
+    async def begin(name: bytes) -> bytes:
+        producer = await node.init_producer(name)
+        await node.call(wire.request(25, 0, name + producer + group))
+        return wire.request(28, 0, name + group + producer + offsets)
+
+    frames = [await begin(wire.text(f"t{number}")) for number in range(count)]
+    codes = await in_turn(node, frames, 4 + FIRST_CODE_AT)
+    assert codes[0] and set(codes) <= {0, LOAD_IN_PROGRESS}
 
 
 async def describe_configs(node: Node, count: int) -> None:
@@ -324,11 +349,10 @@ async def transactions(node: Node, count: int) -> None:
     partitions = wire.by_topic(WIDE)
 
     async def add(name: bytes) -> bytes:
-        producer = await node.call(wire.request(22, 0, name + struct.pack(">i", 900_000)))
-        return wire.request(24, 0, name + producer[10:20] + partitions)
+        return wire.request(24, 0, name + await node.init_producer(name) + partitions)
 
     frames = [await add(wire.text(f"t{number}")) for number in range(count)]
-    codes = await in_turn(node, frames, 12 + len(wire.text(WIDE[0][0])) + 8)
+    codes = await in_turn(node, frames, 4 + FIRST_CODE_AT)
     assert codes[0] and set(codes) <= {0, LOAD_IN_PROGRESS}
 
 
@@ -340,6 +364,7 @@ FORMS: dict[str, tuple[Callable[[Node, int], Awaitable[None]], int]] = {
     "stalled-produces": (stalled_produces, 5000),
     "stalled-native-produces": (stalled_native_produces, 5000),
     "commits": (commits, 5000),
+    "transactional-commits": (transactional_commits, 11_000),
     "describe-configs": (describe_configs, 1000),
     "unread-configs": (unread_configs, 1000),
     "unread-listings": (unread_listings, 4000),

@@ -52,6 +52,7 @@ impl GroupShard {
         let id = &*request.group_id;
         // Only a commit without a generation creates its group.
         let has_room = request.generation_id_or_member_epoch >= 0 || self.admit_group(id).is_ok();
+        let pending = transaction.map_or(Ok(()), |_| self.admit_pending(request));
         let admitted = match self.consumer.find(id) {
             Some(group) if is_old && group.has_modern_member(&request.member_id) => {
                 Err(ErrorCode::UnsupportedVersion)
@@ -69,6 +70,7 @@ impl GroupShard {
                 .check_commit(request, transaction.is_some(), version, context)
                 .map(|()| Committer::Anybody),
         };
+        let admitted = admitted.and_then(|it| pending.map(|()| it).map_err(|refusal| refusal.code));
         let expire_timestamp_tagged = match request.retention_time_ms {
             AS_CONFIGURED => AS_CONFIGURED,
             retention_ms => context.wall_ms.saturating_add(retention_ms),
@@ -121,6 +123,19 @@ impl GroupShard {
         let topics = topics.collect();
         let changes = Changes { records, transaction, ..Changes::default() };
         (changes, OffsetCommitResponse { topics, ..Default::default() })
+    }
+
+    pub(super) fn replay_offset(
+        &mut self,
+        id: (&str, &str, i32),
+        value: Option<OffsetCommitValue>,
+        transaction: Option<Producer>,
+    ) {
+        let before = self.offsets.pending_size;
+        self.offsets.replay(id, value, transaction);
+        if self.offsets.pending_size != before {
+            self.count_members();
+        }
     }
 
     fn check_partition<'a>(

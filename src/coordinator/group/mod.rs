@@ -280,7 +280,7 @@ impl StateMachine for GroupShard {
 
     fn replay(&mut self, record: &RecordView<'_>) -> Result<(), Malformed> {
         if let Some((group, topic, partition, value)) = offset_in_place(record) {
-            self.offsets.replay((group, topic, partition), Some(value), record.transaction);
+            self.replay_offset((group, topic, partition), Some(value), record.transaction);
             return Ok(());
         }
         if record.value.is_none() {
@@ -289,7 +289,7 @@ impl StateMachine for GroupShard {
         match GroupRecord::read(record)? {
             GroupRecord::Offset { key, value } => {
                 let id = (&*key.group, &*key.topic, key.partition);
-                self.offsets.replay(id, value, record.transaction);
+                self.replay_offset(id, value, record.transaction);
             }
             GroupRecord::Group { key, value: Some(value) } => {
                 // Once the shard is loaded, the group is what was written down.
@@ -316,6 +316,7 @@ impl StateMachine for GroupShard {
 
     fn replay_end(&mut self, producer: Producer, commit: bool) {
         self.offsets.replay_end(producer, commit);
+        self.count_members();
         if !commit {
             self.recount_soon();
         }

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::footprint::{pending_group_size, pending_offset_size};
 use super::record::offset_record;
 use crate::coordinator::{CoordinatorRecord, Producer};
 use crate::protocol::kafka::{OffsetCommitKey, OffsetCommitValue, Text};
@@ -68,6 +69,12 @@ struct Written {
     committed: Committed,
 }
 
+impl Written {
+    fn size(&self) -> usize {
+        pending_offset_size(&self.committed.metadata)
+    }
+}
+
 /// What a transaction will commit, by group.
 type Pending = BTreeMap<Arc<str>, BTreeMap<(Arc<str>, i32), Written>>;
 
@@ -75,6 +82,8 @@ type Pending = BTreeMap<Arc<str>, BTreeMap<(Arc<str>, i32), Written>>;
 pub(super) struct Offsets {
     groups: BTreeMap<Arc<str>, GroupOffsets>,
     pending: BTreeMap<ProducerId, Pending>,
+    /// The memory of `pending`.
+    pub(super) pending_size: usize,
     last_write: Write,
     /// The names of topics, each once.
     pub(super) topics: BTreeSet<Arc<str>>,
@@ -172,17 +181,26 @@ impl Offsets {
         if let Some(producer) = transaction {
             let (group, topic) = (shared(&self.groups, group), self.topic(topic));
             let of_producer = self.pending.entry(producer.id).or_default();
-            of_producer.entry(group).or_default().insert((topic, partition), written);
+            if !of_producer.contains_key(&group) {
+                self.pending_size += pending_group_size(&group);
+            }
+            self.pending_size += written.size();
+            let old = of_producer.entry(group).or_default().insert((topic, partition), written);
+            self.pending_size -= old.map_or(0, |old| old.size());
         } else {
             self.commit(group, topic, partition, written);
         }
     }
 
     pub(super) fn replay_end(&mut self, producer: Producer, commit: bool) {
-        let Some(pending) = self.pending.remove(&producer.id).filter(|_| commit) else { return };
+        let Some(pending) = self.pending.remove(&producer.id) else { return };
         for (group, offsets) in pending {
+            self.pending_size -= pending_group_size(&group);
             for ((topic, partition), written) in offsets {
-                self.commit(&group, &topic, partition, written);
+                self.pending_size -= written.size();
+                if commit {
+                    self.commit(&group, &topic, partition, written);
+                }
             }
         }
     }
@@ -235,8 +253,9 @@ impl Offsets {
         for pending in self.pending.values_mut() {
             let Some(offsets) = pending.get_mut(group) else { continue };
             if offsets.get(&key).is_some_and(|it| it.write < write) {
-                offsets.remove(&key);
+                self.pending_size -= offsets.remove(&key).map_or(0, |old| old.size());
                 if offsets.is_empty() {
+                    self.pending_size -= pending_group_size(group);
                     pending.remove(group);
                 }
             }

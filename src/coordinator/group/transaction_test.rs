@@ -2,9 +2,11 @@
 
 use super::test_support::*;
 use crate::coordinator::{Changes, Producer, StateMachine};
+use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic, OffsetFetchGroup, Text,
 };
+use crate::types::quota::Quota;
 
 const ONE: Producer = Producer { id: 1, epoch: 0 };
 const TWO: Producer = Producer { id: 2, epoch: 0 };
@@ -104,4 +106,27 @@ fn a_deleted_group_does_not_come_back_with_a_transaction() {
         bench.shard.replay_end(ONE, true);
         assert_eq!((bench.committed(), bench.state()), (vec![], None));
     }
+}
+
+#[test]
+fn offsets_count_as_memory_until_their_transaction_ends_or_they_are_replaced() {
+    const SIZE: u64 = 2304 + GROUP.len() as u64;
+    let (unlimited, memory) = (Quota::new("unlimited", u64::MAX), Quota::new("memory", 2 * SIZE));
+    let mut bench = Bench::quick();
+    bench.shard.limit(&unlimited, &unlimited, &memory);
+    for transaction in [None, Some(ONE), Some(ONE), Some(TWO)] {
+        bench.commit_at(0, 1, transaction);
+    }
+    assert_eq!(memory.used(), 2 * SIZE);
+    let third = Some(Producer { id: 3, epoch: 0 });
+    let refused = bench.commit(&Text::default(), -1, 2, third);
+    assert_eq!(refused, Err(ErrorCode::CoordinatorLoadInProgress));
+
+    bench.shard.replay_end(ONE, false);
+    assert_eq!(memory.used(), SIZE);
+    bench.commit_at(1, 2, third);
+    bench.shard.replay_end(TWO, true);
+    assert_eq!(memory.used(), SIZE);
+    bench.commit_at(1, 3, None);
+    assert_eq!(memory.used(), 0);
 }
