@@ -1,5 +1,7 @@
 //! OffsetFetch: how far groups have read. Versions before 8 ask for one group, later ones for many; inside it is one form.
 
+use std::collections::HashSet;
+
 use super::dispatch::{Call, Reply};
 use super::view;
 use crate::protocol::ErrorCode;
@@ -15,6 +17,8 @@ use crate::types::Uuid;
 const GROUPS_FROM: i16 = 8;
 /// From here on, the response has an error of the whole group.
 const GROUP_ERROR_FROM: i16 = 2;
+/// Kafka answers every repeat of a partition. Each copies its metadata, so further ones get no row.
+const REPEATS_MAX: usize = 100;
 
 pub(super) async fn handle(call: Call, request: OffsetFetchRequest) -> Reply<OffsetFetchResponse> {
     let require_stable = request.require_stable;
@@ -22,6 +26,7 @@ pub(super) async fn handle(call: Call, request: OffsetFetchRequest) -> Reply<Off
         if call.version < GROUPS_FROM { vec![one_group(request)] } else { request.groups };
     view::name_once(&mut asked, |group| group.group_id.as_str());
     call.account.reserve(Lane::Lookup, ROW_SIZE * rows(&call, &asked)).await;
+    limit_repeats(&mut asked);
     let mut answers = Vec::with_capacity(asked.len());
     for asked in asked {
         let refused = asked.clone();
@@ -38,6 +43,21 @@ pub(super) async fn handle(call: Call, request: OffsetFetchRequest) -> Reply<Off
         OffsetFetchResponse { groups: responses, ..Default::default() }
     };
     response.into()
+}
+
+fn limit_repeats(asked: &mut [OffsetFetchGroup]) {
+    let mut repeats = 0;
+    for group in asked {
+        let mut seen = HashSet::new();
+        for topic in group.topics.iter_mut().flatten() {
+            let id = (topic.topic_id, topic.name.as_str());
+            topic.partition_indexes.retain(|partition| {
+                let is_new = seen.insert((id, *partition));
+                repeats += usize::from(!is_new);
+                is_new || repeats <= REPEATS_MAX
+            });
+        }
+    }
 }
 
 /// The most groups, topics and partitions that the response can have.
@@ -87,6 +107,18 @@ fn refused(asked: OffsetFetchGroup, code: ErrorCode) -> OffsetFetchGroupResponse
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn repeats_of_a_partition_cannot_multiply_the_reply() {
+        let topic =
+            |partition_indexes| OffsetFetchTopics { partition_indexes, ..Default::default() };
+        let topics = Some(vec![topic(vec![0; 100_000]), topic(vec![0, 1])]);
+        let mut asked = [OffsetFetchGroup { topics, ..Default::default() }];
+        limit_repeats(&mut asked);
+        let left: Vec<_> =
+            asked[0].topics.iter().flatten().map(|it| &it.partition_indexes).collect();
+        assert_eq!(left, [&vec![0; 101], &vec![1]]);
+    }
 
     /// Java's consumers before 3.9 throw COORDINATOR_NOT_AVAILABLE out of `poll` when it comes here.
     #[test]
