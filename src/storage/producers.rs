@@ -10,7 +10,7 @@ use super::AppendError;
 use super::inspect::ProducerEntry;
 use super::transactions::{Aborted, Admission, Ended, TransactionMarker, Verification};
 use crate::record::{BatchHeader, EndMarker};
-use crate::types::{Offset, ProducerId, TimestampMs};
+use crate::types::{Offset, ProducerId, RESTORED_PRODUCER, TimestampMs};
 
 /// Batches of a producer that a retry is compared with.
 const WINDOW: usize = 5;
@@ -140,6 +140,21 @@ impl Producers {
     /// Takes note of a batch that is in the log, with the marker that it holds. The transaction that it ends, if it ends
     /// one that has records. `now_ms` is that of the steady clock.
     pub(super) fn on_appended(
+        &mut self,
+        header: &BatchHeader,
+        marker: Option<EndMarker>,
+        now_ms: TimestampMs,
+    ) -> Option<Ended> {
+        let ended = self.note(header, marker, now_ms);
+        let id = header.producer_id;
+        // No client has a restored id, so there is no retry to recognise.
+        if id >= RESTORED_PRODUCER && !self.has_open_transaction(id, header.producer_epoch) {
+            self.by_id.remove(&id);
+        }
+        ended
+    }
+
+    fn note(
         &mut self,
         header: &BatchHeader,
         marker: Option<EndMarker>,
@@ -392,6 +407,8 @@ impl Producers {
             }
             by_id.insert(producer_id, producer);
         }
+        // Earlier releases kept restored producers.
+        by_id.retain(|id, it| *id < RESTORED_PRODUCER || it.transaction_first_offset >= 0);
         Some(Self { by_id, open, expired_ms: now_ms, has_expired: false })
     }
 }

@@ -90,6 +90,28 @@ fn idle_producers_are_forgotten() {
 }
 
 #[test]
+fn a_restored_producer_is_kept_only_while_its_transaction_is_open() {
+    let (mut producers, id) = (Producers::default(), RESTORED_PRODUCER | 7);
+    producers.on_appended(&header((id, 0), 0, 1, 0), None, 0);
+    assert_eq!(producers.count(), 0);
+
+    let mut open = header((id, 0), 1, 1, 1);
+    open.attributes |= 1 << 4;
+    producers.on_appended(&open, None, 0);
+    let mut producers = Producers::decode(&producers.encode(), 2, 0).unwrap();
+    assert_eq!((producers.count(), producers.first_open()), (1, Some(1)));
+    let abort = EndMarker { commits: false, coordinator_epoch: 0 };
+    let mut marker = header((id, 0), 0, 1, 2);
+    marker.attributes |= 0b11 << 4;
+    let aborted = producers.on_appended(&marker, Some(abort), 0).unwrap().aborted.unwrap();
+    assert_eq!((aborted.first_offset, producers.count()), (1, 0));
+
+    // As in a snapshot of an earlier release.
+    producers.note(&header((id, 0), 2, 1, 3), None, 0);
+    assert_eq!(Producers::decode(&producers.encode(), 4, 0).unwrap().count(), 0);
+}
+
+#[test]
 fn golden_snapshot() {
     let mut producers = Producers::default();
     append(&mut producers, (0x1122, 3), 4, 2, 70).unwrap();

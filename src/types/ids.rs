@@ -40,6 +40,9 @@ pub type RaftNodeId = u64;
 /// A producer id, from blocks that the metadata log hands out.
 pub type ProducerId = i64;
 
+/// Set in every restored producer id. Clusters count their ids from the clock in microseconds, and never reach it.
+pub(crate) const RESTORED_PRODUCER: ProducerId = 1 << 62;
+
 /// 128 bits, shown as Kafka shows them: 22 characters of URL-safe base64.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Uuid(pub [u8; 16]);

@@ -38,6 +38,7 @@ pub(crate) use agenda::Agenda;
 pub(crate) use backoff::Backoff;
 pub use epoch::{BrokerEpoch, LeaderEpoch, PartitionEpoch};
 pub(crate) use file_lock::FileLock;
+pub(crate) use ids::RESTORED_PRODUCER;
 pub use ids::{
     ClusterId, DirectoryId, IncarnationId, NodeId, ProducerId, RaftNodeId, TopicId,
     TopicIdPartition, TopicPartition, Uuid,

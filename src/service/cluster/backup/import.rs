@@ -14,10 +14,7 @@ use crate::record::{
     Batch, BatchBuilder, BatchHeader, Compression, EndMarker, assign_offset, batches, end_marker,
     set_producer_id,
 };
-use crate::types::{LeaderEpoch, Offset, ProducerId, TimestampMs, TopicIdPartition};
-
-/// Set in every restored producer id. Clusters count their ids from the clock in microseconds, and never reach it.
-const RESTORED_PRODUCER: ProducerId = 1 << 62;
+use crate::types::{LeaderEpoch, Offset, RESTORED_PRODUCER, TimestampMs, TopicIdPartition};
 
 /// The end offset after a restore: each open transaction takes one more offset for its abort marker.
 pub(super) fn restored_end(partition: &Partition) -> Offset {
