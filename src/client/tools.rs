@@ -1,10 +1,14 @@
 //! What the tools for operators need: importing batches with their offsets, and reading one replica.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use tokio::time::{Instant, timeout_at};
 
 use super::admin::{only, unexpected};
 use super::error::{failed_at, retriable_cause};
+use super::exchange::Exchange;
+use super::groups::fetch_offsets;
 use super::retry::{Retry, is_retriable};
 use super::{Admin, Error};
 use crate::controller::{ControllerReply, ControllerRequest};
@@ -12,9 +16,31 @@ use crate::protocol::native::{
     DescribeReplicaRequest, ImportReply, ImportRequest, Kind, PartitionError, Produced,
     ReadReplicaReply, ReadReplicaRequest, ReplicaRange, ReplicaState,
 };
-use crate::types::{NodeId, Offset, TopicIdPartition};
+use crate::types::quota::weight;
+use crate::types::{NodeId, Offset, TopicIdPartition, TopicPartition};
 
 impl Admin {
+    /// What each offset of a group counts towards `max.broker.group.offsets`.
+    pub(crate) async fn offset_weights(
+        &self,
+        group: &str,
+        is_share: bool,
+    ) -> Result<BTreeMap<TopicPartition, u64>, Error> {
+        if is_share {
+            return Ok(self.share_progress(group).await?.into_keys().map(|id| (id, 1)).collect());
+        }
+        let fetched = fetch_offsets(&mut Exchange::new(self.cluster.clone()), group, false).await?;
+        let mut weights = BTreeMap::new();
+        for topic in fetched.groups.iter().flat_map(|group| &group.topics) {
+            for row in &topic.partitions {
+                let partition = row.partition_index;
+                let id = TopicPartition { topic: topic.name.as_str().into(), partition };
+                weights.insert(id, weight(row.metadata.as_deref().unwrap_or_default()));
+            }
+        }
+        Ok(weights)
+    }
+
     /// Appends batches that have their offsets already to a partition that ends at `expected_end`. Done when all in-sync
     /// replicas have them. The leader leaves out what it has, so trying again is safe.
     pub async fn import(

@@ -23,7 +23,7 @@ async fn own(client: &Client, topic: &str) -> Value {
 }
 
 #[track_caller]
-fn assert_warns(report: &Value, parts: &[&str]) {
+pub(super) fn assert_warns(report: &Value, parts: &[&str]) {
     let warnings = report["warnings"].as_array().expect("a list");
     let mut warnings = warnings.iter().filter_map(Value::as_str);
     assert!(warnings.any(|it| parts.iter().all(|part| it.contains(part))), "{parts:?}: {report}");
@@ -162,4 +162,52 @@ async fn a_backup_of_an_earlier_release_gives_what_it_has_and_names_what_it_lack
     assert_eq!(own(&target.client, "state").await, expected);
     assert_warns(&report, &["an earlier release", "min.compaction.lag.ms", "orders, state"]);
     assert_warns(&report, &["offsets.retention.minutes=10080", "does not record"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_keeps_the_producer_expiration_of_a_used_cluster_and_names_overridden_files() {
+    const KEY: &str = "producer.id.expiration.ms";
+    let (site, source) = (Site::new(), Server::start(&[]).await);
+    let target = Server::start(&[(KEY, "604800000")]).await;
+    source.create(topic("t")).await;
+    site.ok(&source, &format!("broker config --set {KEY}=1000"));
+    site.ok(&source, "backup create b");
+    assert_warns(&site.ok(&target, "restore b --dry-run"), &[KEY, "=604800000 by 1000"]);
+
+    target.create(topic("ledger")).await;
+    let report = site.ok(&target, "restore b");
+    assert_warns(&report, &[KEY, "is not restored", "from 604800000 to 1000", "ledger"]);
+    assert_eq!(report["broker_configs"], 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_from_brokers_without_a_cleaner_stays_uncompacted() {
+    let source = Server::start(&[("log.cleaner.enable", "false")]).await;
+    let (site, target) = (Site::new(), Server::start(&[]).await);
+    for name in ["history", "chosen"] {
+        source.create(topic(name).config("cleanup.policy", "compact")).await;
+    }
+    source.create(topic("plain")).await;
+    site.ok(&source, "backup create b");
+
+    let report = site.ok(&target, "restore b --exclude-topic chosen");
+    site.ok(&target, "restore b --topic chosen --config min.compaction.lag.ms=5");
+    assert_warns(&report, &["log.cleaner.enable=false", ": history"]);
+    let history = own(&target.client, "history").await;
+    assert_eq!(history["min.compaction.lag.ms"], "9223372036854775807");
+    assert_eq!(own(&target.client, "chosen").await["min.compaction.lag.ms"], "5");
+    assert_eq!(own(&target.client, "plain").await, json!({}));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_that_was_created_beforehand_gets_its_old_configs_with_a_warning() {
+    let (site, source, target) = (Site::new(), Server::start(&[]).await, Server::start(&[]).await);
+    source.create(topic("t")).await;
+    source.write("t", &["a"]).await;
+    site.ok(&source, "backup create b");
+    target.create(topic("t").config("max.message.bytes", "100").config("retention.ms", "-1")).await;
+
+    let report = site.ok(&target, "restore b --resume");
+    assert_eq!(effective(&target.client, "t").await, effective(&source.client, "t").await);
+    assert_warns(&report, &["max.message.bytes=100 becomes", "retention.ms=-1 is removed"]);
 }

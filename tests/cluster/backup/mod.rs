@@ -3,6 +3,7 @@
 mod defaults;
 mod directory;
 mod golden;
+mod groups;
 mod increments;
 mod limits;
 mod load;

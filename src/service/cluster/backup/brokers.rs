@@ -45,6 +45,18 @@ impl Brokers {
         Ok(brokers)
     }
 
+    fn value(&self, id: NodeId, name: &str) -> Option<&str> {
+        self.live.get(&id)?.get(name)?.value.as_deref()
+    }
+
+    pub(super) fn number(&self, id: NodeId, name: &str) -> Option<usize> {
+        self.value(id, name)?.parse().ok()
+    }
+
+    pub(super) fn is_cleaner_off(&self, id: NodeId) -> bool {
+        self.value(id, "log.cleaner.enable").is_some_and(|it| it.eq_ignore_ascii_case("false"))
+    }
+
     /// The values of a numeric setting on the live brokers that have it.
     pub(super) fn numbers(&self, name: &str) -> impl Iterator<Item = usize> {
         self.live.values().filter_map(move |it| it.get(name)?.value.as_ref()?.parse().ok())

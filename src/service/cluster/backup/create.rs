@@ -206,6 +206,7 @@ impl Job<'_> {
             groups,
             settings,
             offsets_retention_minutes: brokers.numbers(OFFSETS_RETENTION).max(),
+            group_defaults: super::groups::defaults(&brokers),
         })
     }
 
@@ -329,6 +330,7 @@ impl Job<'_> {
             let copies =
                 view.partitions.iter().filter_map(|it| self.copy_of(&view.name, it.partition));
             let replicas = view.partitions.first().map(|it| it.replicas.len() - it.adding.len());
+            let mut hosts = view.partitions.iter().flat_map(|it| &it.replicas);
             topics.push(Topic {
                 name: view.name.clone(),
                 id: view.topic_id.to_string(),
@@ -336,6 +338,7 @@ impl Job<'_> {
                 configs,
                 retention,
                 inherited: Some(inherited),
+                is_cleaner_off: hosts.any(|id| brokers.is_cleaner_off(*id)),
                 partitions: copies.map(|copy| copy.state.clone()).collect(),
             });
         }

@@ -8,11 +8,13 @@ use std::sync::Arc;
 
 use super::brokers::{Brokers, Described, describe};
 use super::manifest::{Configs, Manifest, Settings, Topic};
-use super::settings::KEEP_ALL;
+use super::settings::{KEEP_ALL, to_text};
 use super::{Error, Result, some_of};
 use crate::client::{Admin, ClusterView};
 use crate::metadata::InternalTopic;
-use crate::metadata::config::{ConfigDef, MIN_ISR, MinIsr, list_items, topic_defs, validate_topic};
+use crate::metadata::config::{
+    ConfigDef, MIN_ISR, MinIsr, PRODUCER_EXPIRATION, list_items, topic_defs, validate_topic,
+};
 use crate::protocol::native::{ConfigView, TopicView};
 use crate::types::probes::regressed;
 use crate::types::{ConfigResource, NodeId};
@@ -30,6 +32,19 @@ fn inheritable() -> impl Iterator<Item = (&'static ConfigDef, &'static str)> {
     topic_defs().iter().filter(|it| it.implemented).filter_map(|it| Some((it, it.cluster_name?)))
 }
 
+/// The names of the dynamic broker configs in `settings`.
+fn names_in(settings: &Settings) -> BTreeSet<String> {
+    let all = settings.broker_configs.values().chain([&settings.cluster_configs]);
+    all.flat_map(|it| it.keys().cloned()).collect()
+}
+
+/// Whether a broker config that no topic can override decides what producers and groups can rely on.
+fn governs_clients(name: &str) -> bool {
+    name == PRODUCER_EXPIRATION
+        || name.starts_with("group.")
+        || name.starts_with("errors.deadletterqueue.")
+}
+
 fn built_in(def: &ConfigDef) -> &'static str {
     if def.name == MIN_ISR { AUTOMATIC } else { def.default }
 }
@@ -43,7 +58,7 @@ fn canonical(def: &ConfigDef, config: &ConfigView) -> Option<String> {
 }
 
 /// Of the values of different brokers, the one that keeps and accepts the most records.
-fn safest(key: &str, values: Vec<String>) -> Option<String> {
+pub(super) fn safest(key: &str, values: Vec<String>) -> Option<String> {
     if key == "cleanup.policy" {
         let all_have = |item: &&str| values.iter().all(|it| list_items(it).any(|it| it == *item));
         return Some(Vec::from_iter(list_items(values.first()?).filter(all_have)).join(","));
@@ -142,12 +157,12 @@ impl Target {
         Ok(Self { brokers: Brokers::read(admin).await?, cluster })
     }
 
-    /// The values of one default before and after `settings` are written.
-    fn levels(&self, settings: &Settings, def: &ConfigDef, name: &str) -> Vec<Level<'_>> {
+    /// The values of a broker config before and after `settings` are written. `def` is the topic config that inherits it.
+    fn levels(&self, settings: &Settings, def: Option<&ConfigDef>, name: &str) -> Vec<Level<'_>> {
         let brokers = self.brokers.live.iter().map(|(id, it)| (Some(*id), it));
         let levels = brokers.chain([(None, &self.cluster)]).filter_map(|(broker, described)| {
             let config = described.get(name)?;
-            let before = canonical(def, config)?;
+            let before = def.map_or_else(|| config.value.clone(), |def| canonical(def, config))?;
             let own = broker.and_then(|id| settings.broker_configs.get(&id.0)?.get(name));
             let common = settings.cluster_configs.get(name).filter(|_| config.source != "broker");
             let after = own.or(common).unwrap_or(&before).clone();
@@ -156,7 +171,12 @@ impl Target {
         levels.collect()
     }
 
-    /// Removes from `settings` the defaults that would change one of `others`, the topics that are not restored.
+    /// Whether a live broker has another value than `old` once `settings` are written.
+    pub(super) fn will_differ(&self, settings: &Settings, name: &str, old: &str) -> bool {
+        self.levels(settings, None, name).iter().any(|it| it.broker.is_some() && it.after != old)
+    }
+
+    /// Removes from `settings` what would change the configs or clients of `others`, the topics that are not restored.
     pub(super) async fn spare_topics(
         &self,
         admin: &Admin,
@@ -165,23 +185,27 @@ impl Target {
         warnings: &mut Vec<String>,
     ) -> Result<()> {
         let mut may_hide = None;
-        for (def, name) in inheritable().filter(|_| !regressed!(RestoreOverwritesDefaults)) {
+        let names = names_in(settings);
+        let mut spared: Vec<(Option<&ConfigDef>, &str)> =
+            inheritable().map(|(def, name)| (Some(def), name)).collect();
+        spared.extend(names.iter().filter(|it| governs_clients(it)).map(|it| (None, it.as_str())));
+        for (def, name) in spared.into_iter().filter(|_| !regressed!(RestoreOverwritesDefaults)) {
+            let key = def.map_or(name, |def| def.name);
             let levels = self.levels(settings, def, name);
             let is_common = settings.cluster_configs.contains_key(name);
-            let is_set =
-                is_common || settings.broker_configs.values().any(|it| it.contains_key(name));
+            let is_set = def.is_some() && names.contains(name);
             let changed = levels.iter().find(|it| it.before != it.after);
             // A dynamic default replaces the file of a broker that is down, and that file is unknown.
             let is_risky = is_common
                 && !self.brokers.down.is_empty()
-                && self.cluster.get(name).is_some_and(|it| it.source != "cluster");
+                && self.cluster.get(name).is_none_or(|it| it.source != "cluster");
             let changes_all = changed.is_some() || is_risky;
             // Internal topics ignore some static defaults, but no dynamic one.
             let changes_internal = is_set && levels.iter().any(|it| it.source == "static");
             let is_changed = |topic: &str| {
                 changes_all || (changes_internal && InternalTopic::of_name(topic).is_some())
             };
-            let heirs = others.iter().filter(|it| !it.configs.contains_key(def.name));
+            let heirs = others.iter().filter(|it| !it.configs.contains_key(key));
             let heirs = heirs.map(|it| it.name.as_str());
             let mut heirs: Vec<_> = heirs.filter(|topic| is_changed(topic)).collect();
             if heirs.is_empty() && changes_all {
@@ -200,8 +224,7 @@ impl Target {
             }
             let change = changed.map(|it| format!(" from {} to {}", it.before, it.after));
             warnings.push(format!(
-                "the broker config {name} is not restored, because it would change {}{} for what is already in this cluster: {}",
-                def.name,
+                "the broker config {name} is not restored, because it would change {key}{} for what is already in this cluster: {}",
                 change.unwrap_or_default(),
                 some_of(&heirs)
             ));
@@ -209,24 +232,64 @@ impl Target {
         Ok(())
     }
 
-    /// Names the dynamic configs of the target that get another value.
+    /// Names the configs that the target sets, dynamically or in a file, and that get another value.
     pub(super) fn warn_of_replaced(&self, settings: &Settings) -> Option<String> {
-        let of_brokers = settings.broker_configs.iter().filter_map(|(id, configs)| {
-            Some((self.brokers.live.get(&NodeId(*id))?, "broker", configs))
-        });
         let mut replaced = BTreeSet::new();
-        for (described, source, configs) in
-            of_brokers.chain([(&self.cluster, "cluster", &settings.cluster_configs)])
-        {
-            for (key, new) in configs {
-                let present = described.get(key).filter(|it| it.source == source);
-                let old = present.and_then(|it| it.value.as_ref()).filter(|old| *old != new);
-                replaced.extend(old.map(|old| format!("{key}={old} by {new}")));
+        for name in names_in(settings) {
+            let def = inheritable().find(|it| it.1 == name).map(|it| it.0);
+            for Level { source, before, after, .. } in self.levels(settings, def, &name) {
+                if source != "default" && before != after {
+                    replaced.insert(format!("{name}={before} by {after}"));
+                }
             }
         }
         let replaced = Vec::from_iter(replaced).join(", ");
         (!replaced.is_empty())
             .then(|| format!("the restore replaces broker configs of this cluster: {replaced}"))
+    }
+
+    /// Keeps compaction away from the topics whose old brokers had no cleaner, unless `overrides` decide about it.
+    /// Returns warnings.
+    pub(super) fn hold_compaction<'a>(
+        &self,
+        topics: impl Iterator<Item = &'a mut Topic>,
+        overrides: &[(String, String)],
+    ) -> Vec<String> {
+        const POLICY: &str = "cleanup.policy";
+        let Brokers { live, down } = &self.brokers;
+        let off = live.keys().filter(|id| self.brokers.is_cleaner_off(**id)).count();
+        let may_compact = off < live.len() + down.len();
+        let is_chosen =
+            overrides.iter().any(|(key, _)| [POLICY, MIN_LAG, MAX_LAG].contains(&key.as_str()));
+        let (mut held, mut growing) = (Vec::new(), Vec::new());
+        for topic in topics {
+            let policy = topic.configs.get(POLICY).or_else(|| topic.retention.get(POLICY));
+            if !policy.is_some_and(|it| it.contains("compact")) {
+                continue;
+            }
+            if topic.is_cleaner_off && may_compact && !is_chosen {
+                topic
+                    .configs
+                    .extend([MIN_LAG, MAX_LAG].map(|key| (key.to_owned(), i64::MAX.to_string())));
+                held.push(topic.name.clone());
+            } else if !topic.is_cleaner_off && off > 0 {
+                growing.push(topic.name.clone());
+            }
+        }
+        let mut warnings = Vec::new();
+        if !held.is_empty() {
+            warnings.push(format!(
+                "the old cluster had log.cleaner.enable=false, so {MIN_LAG} and {MAX_LAG} are set to their maximum to keep every record of: {}",
+                some_of(&held)
+            ));
+        }
+        if !growing.is_empty() {
+            warnings.push(format!(
+                "brokers of this cluster have log.cleaner.enable=false, and will not compact: {}",
+                some_of(&growing)
+            ));
+        }
+        warnings
     }
 
     /// Sets on each topic the inherited values that would differ on any broker once `settings` are written. Returns the
@@ -240,7 +303,7 @@ impl Target {
     ) -> BTreeSet<String> {
         let has_down = !self.brokers.down.is_empty();
         let defaults = inheritable().map(|(def, name)| {
-            let levels = self.levels(settings, def, name).into_iter();
+            let levels = self.levels(settings, Some(def), name).into_iter();
             let values = levels.filter(|it| it.broker.is_some() || has_down).map(|it| it.after);
             let deletes = KEEP_ALL.iter().any(|(key, _)| *key == def.name)
                 || COMPACTION_DELAYS.contains(&def.name);
@@ -266,8 +329,8 @@ impl Target {
                 }
                 // A topic that is resumed may have been created with a value of its own.
                 let found = view.topics.get(&topic.name).and_then(|it| it.configs.get(def.name));
-                let is_overruled =
-                    COMPACTION_DELAYS.contains(&def.name) && found.is_some_and(|it| *it != old);
+                let is_overruled = KEEP_ALL.iter().all(|(key, _)| *key != def.name)
+                    && found.is_some_and(|it| *it != old);
                 if *is_unsure || is_overruled || values.iter().any(|it| resolve(it) != old) {
                     pins.insert(def.name.to_owned(), old);
                 }
@@ -287,10 +350,9 @@ impl Target {
             None => "this cluster has other defaults".to_owned(),
         };
         for (pins, names) in &by_pins {
-            let pins = Vec::from_iter(pins.iter().map(|(key, value)| format!("{key}={value}")));
             warnings.push(format!(
                 "{reason}, so the old values ({}) are set on these topics: {}",
-                pins.join(", "),
+                to_text(pins),
                 some_of(names)
             ));
         }

@@ -70,7 +70,7 @@ impl RequestLimit {
     }
 }
 
-/// Refuses a backup that the cluster has no room for.
+/// Refuses a backup that the cluster has no room for. The limits of coordinators are checked in `groups`.
 pub(super) fn check(manifest: &Manifest, view: &ClusterView, brokers: &Brokers) -> Result<()> {
     let present = view.topics.values().filter(|it| InternalTopic::of_name(&it.name).is_none());
     let present: usize = present.map(|it| it.partitions.len()).sum();
@@ -84,27 +84,30 @@ pub(super) fn check(manifest: &Manifest, view: &ClusterView, brokers: &Brokers) 
     let groups = manifest.groups.values();
     let offsets = groups.flat_map(|it| it.offsets.values().chain(it.share_offsets.values()));
     let offsets = offsets.flatten();
-    let metadata_size = offsets.clone().map(|it| it.metadata.len()).max().unwrap_or(0);
+    let metadata_size = offsets.map(|it| it.metadata.len()).max().unwrap_or(0);
 
     let lowest = |name: &'static str| (name, brokers.numbers(name).min());
-    let total = |name: &'static str| {
-        let total = brokers.numbers(name).reduce(usize::saturating_add);
-        (name, total.filter(|_| brokers.down.is_empty()))
-    };
     let skip = "--skip groups";
     for (needed, what, (name, limit), option) in [
         (partitions, "partitions", lowest("max.partitions"), "--exclude-topic"),
-        (manifest.groups.len(), "groups", total("max.broker.groups"), skip),
-        (offsets.count(), "group offsets", total("max.broker.group.offsets"), skip),
         (metadata_size, "bytes of an offset's metadata", lowest("offset.metadata.max.bytes"), skip),
     ] {
         if let Some(limit) = limit.filter(|limit| needed > *limit) {
-            return Err(Error::Refused(format!(
-                "the restore needs room for {needed} {what}, and this cluster's {name} allows {limit}; raise it, or pass {option}"
-            )));
+            return Err(no_room(needed, what, (name, limit), option));
         }
     }
     Ok(())
+}
+
+pub(super) fn no_room(
+    needed: usize,
+    what: &str,
+    (name, limit): (&str, usize),
+    option: &str,
+) -> Error {
+    Error::Refused(format!(
+        "the restore needs room for {needed} {what}, and this cluster's {name} allows {limit}; raise it, or pass {option}"
+    ))
 }
 
 /// Repeats a request until the user's `controller_mutation_rate` admits it.

@@ -40,6 +40,9 @@ pub(super) struct Manifest {
     /// The highest `offsets.retention.minutes` of the brokers. Earlier releases do not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) offsets_retention_minutes: Option<usize>,
+    /// The configs that groups had from their brokers. Earlier releases do not record them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) group_defaults: Configs,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -54,6 +57,9 @@ pub(super) struct Topic {
     /// The configs that it had from its brokers, unless they had the built-in default. Earlier releases do not record them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) inherited: Option<Configs>,
+    /// One of its brokers had `log.cleaner.enable=false`. Earlier releases do not record it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_cleaner_off: bool,
     pub(super) partitions: Vec<Partition>,
 }
 
@@ -161,6 +167,12 @@ pub(crate) struct Summary {
 impl Topic {
     pub(super) fn files(&self) -> impl Iterator<Item = &DataFile> {
         self.partitions.iter().flat_map(|partition| &partition.files)
+    }
+}
+
+impl Group {
+    pub(super) fn is_share(&self) -> bool {
+        !self.share_offsets.is_empty()
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! create --> copy (one partition), cut (which transactions count), offsets (groups), settings --> store, manifest --> prune
-//! plan   --> verify, import (one partition), settings, defaults (inherited configs), limits --> restore
+//! plan   --> verify, import (one partition), settings, defaults (inherited configs), groups, limits --> restore
 //! ```
 //! Both are ordinary clients, and use blocking file I/O: they are for a process outside the cluster.
 //!
@@ -13,6 +13,7 @@ mod copy;
 mod create;
 mod cut;
 mod defaults;
+mod groups;
 mod import;
 mod limits;
 mod manifest;

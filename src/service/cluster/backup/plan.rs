@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::super::ClusterService;
 use super::defaults::{Origin, Target};
+use super::groups::PresentGroups;
 use super::import::{Batches, restored_end};
 use super::limits::{self, NEW_PARTITIONS_MAX, RequestLimit};
 use super::manifest::{Configs, Manifest, Settings, Summary, Topic};
@@ -14,6 +15,7 @@ use super::store::Store;
 use super::verify::check_file;
 use super::{Error, Observer, Part, Result, Selection, concurrently, settings, some_of};
 use crate::client::{Admin, ClusterView, LogReader, NewTopic, OffsetQuery};
+use crate::metadata::config::group_def;
 use crate::protocol::native::TopicView;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::text::count;
@@ -83,10 +85,11 @@ impl ClusterService {
         let view = reader.refresh().await?;
         let brokers = view.brokers.values().filter(|broker| !broker.fenced).count();
         check_topics(&manifest, &view, brokers, request)?;
-        check_groups(admin, &manifest).await?;
+        let groups = check_groups(admin, &manifest).await?;
         let target = Target::read(admin).await?;
         let limit = RequestLimit::of(&target.brokers);
         limits::check(&manifest, &view, &target.brokers)?;
+        warnings.extend(groups.check_room(&manifest, &view, &target.brokers)?);
         let live: Vec<_> = target.brokers.live.keys().copied().collect();
         settings::adapt(admin, limit, &mut manifest, &live, &mut warnings).await?;
         let validated = manifest.topics.iter().map(|topic| validate(admin, topic, &view));
@@ -122,9 +125,18 @@ impl ClusterService {
         target.spare_topics(admin, settings, &others, &mut warnings).await?;
         warnings.extend(target.warn_of_replaced(settings));
         let written = topics.iter_mut().filter(|it| is_written(it));
+        warnings.extend(target.hold_compaction(written, &request.configs));
+        let written = topics.iter_mut().filter(|it| is_written(it));
         let pinned = target.pin(written, (&origin, &*settings), &view, &mut warnings);
         let pinned = topics.iter().filter(|it| pinned.contains(&it.name));
         concurrently(pinned.map(|topic| validate(admin, topic, &view))).await?;
+        for topic in topics.iter().filter(|it| is_written(it)) {
+            if let Some(found) = view.topics.get(&topic.name) {
+                warnings.extend(warn_of_own_configs(topic, found));
+            }
+        }
+        warnings
+            .extend(Box::pin(groups.adapt_configs(admin, limit, &target, &mut manifest)).await?);
         warnings.extend(target.warn_of_differences(
             manifest.topics.iter().filter(|it| is_written(it)),
             (&origin, &manifest),
@@ -207,7 +219,10 @@ fn narrow(manifest: &mut Manifest, request: &RestoreRequest) -> Result<Vec<Strin
     }
     // Single topics usually go into a cluster that is in use, where old ACLs must not return.
     if !selection.topics.is_empty() {
-        let had_configs = manifest.groups.values().any(|group| !group.configs.is_empty());
+        let mut defaults = manifest.group_defaults.iter();
+        let inherited = defaults
+            .any(|(key, value)| group_def(key).is_some_and(|def| def.default != value.as_str()));
+        let had_configs = manifest.groups.values().any(|it| inherited || !it.configs.is_empty());
         if std::mem::take(settings) != Settings::default() || had_configs {
             warnings.push(
                 "with --topic, broker and group configs, ACLs and quotas are not restored"
@@ -215,6 +230,7 @@ fn narrow(manifest: &mut Manifest, request: &RestoreRequest) -> Result<Vec<Strin
             );
         }
         manifest.groups.values_mut().for_each(|group| group.configs.clear());
+        manifest.group_defaults.clear();
     }
     Ok(warnings)
 }
@@ -277,10 +293,10 @@ fn check_topics(
 }
 
 /// Offsets can be set only for a group without members, and with a permission on it.
-async fn check_groups(admin: &Admin, manifest: &Manifest) -> Result<()> {
+async fn check_groups(admin: &Admin, manifest: &Manifest) -> Result<PresentGroups> {
     const GROUPS_AT_ONCE_MAX: usize = 100;
     if manifest.groups.is_empty() {
-        return Ok(());
+        return Ok(PresentGroups::default());
     }
     let names: Vec<_> = manifest.groups.keys().collect();
     for names in names.chunks(GROUPS_AT_ONCE_MAX) {
@@ -300,7 +316,7 @@ async fn check_groups(admin: &Admin, manifest: &Manifest) -> Result<()> {
         active.map(|it| it.group_id.as_str()).filter(|id| manifest.groups.contains_key(*id));
     let active: Vec<_> = active.map(|id| format!("{id:?}")).collect();
     if active.is_empty() {
-        return Ok(());
+        return PresentGroups::read(admin, &listed, manifest).await;
     }
     Err(Error::Refused(format!(
         "these groups have members: {}; stop them, or pass --skip groups",
@@ -382,6 +398,23 @@ fn is_being_restored(found: &TopicView) -> bool {
 fn is_finished(topic: &Topic, found: &TopicView, ranges: &[(Offset, Offset)]) -> bool {
     let complete = topic.partitions.iter().map(|it| (it.start_offset, restored_end(it)));
     complete.eq(ranges.iter().copied()) && !is_being_restored(found)
+}
+
+/// Says what becomes of the configs that an unfinished topic was given in the target.
+fn warn_of_own_configs(topic: &Topic, found: &TopicView) -> Option<String> {
+    let mut fates = Vec::new();
+    for (key, own) in &found.configs {
+        let is_reset = settings::KEEP_ALL.iter().any(|it| it.0 == key.as_str());
+        fates.push(match topic.configs.get(key) {
+            _ if is_reset && is_being_restored(found) => continue,
+            Some(new) if new == own => continue,
+            Some(new) => format!("{key}={own} becomes {new}"),
+            None if is_reset => format!("{key}={own} is removed"),
+            None => format!("{key}={own} stays"),
+        });
+    }
+    (!fates.is_empty())
+        .then(|| format!("topic {} exists with other configs: {}", topic.name, fates.join(", ")))
 }
 
 fn warn_of_expiry(manifest: &Manifest) -> Option<String> {

@@ -144,7 +144,7 @@ async fn restore_group(
 ) -> Result<Option<String>> {
     let resource = ConfigResource::Group(name.into());
     settings::write_configs(admin, limit, resource, &group.configs).await?;
-    let is_share = !group.share_offsets.is_empty();
+    let is_share = group.is_share();
     let committed = admin.offsets_by_type(name, is_share).await?;
     let (mut differs, mut missing) = (false, Vec::new());
     for (topic, offsets) in group.offsets.iter().chain(&group.share_offsets) {

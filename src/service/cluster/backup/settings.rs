@@ -3,7 +3,7 @@
 use super::brokers::{Described, describe};
 use super::limits::RequestLimit;
 use super::manifest::{Configs, Manifest, Quota, Settings};
-use super::{Error, Part, Result, Selection, concurrently, some_of};
+use super::{Error, Part, Result, Selection, some_of};
 use crate::client::{self, Admin};
 use crate::controller::{ConfigOperation, QuotaChange};
 use crate::metadata::config::{IO_THREADS, IO_THREADS_MAX, THROTTLED_REPLICAS};
@@ -24,6 +24,10 @@ fn from_source<'a>(configs: impl IntoIterator<Item = &'a ConfigView>, source: &s
 
 pub(super) fn to_operations(configs: &Configs) -> Vec<(String, ConfigOperation)> {
     configs.iter().map(|(key, value)| (key.clone(), ConfigOperation::Set(value.clone()))).collect()
+}
+
+pub(super) fn to_text(configs: &Configs) -> String {
+    Vec::from_iter(configs.iter().map(|(key, value)| format!("{key}={value}"))).join(", ")
 }
 
 fn or_none<T>(result: Result<Vec<T>, client::Error>) -> Result<Vec<T>> {
@@ -98,7 +102,7 @@ pub(super) async fn of_group(admin: &Admin, name: &str) -> Result<Configs> {
     Ok(from_source(&admin.describe_configs(ConfigResource::Group(name.into())).await?, "group"))
 }
 
-/// Validates the settings and the configs of groups against the target, and removes those that it cannot take.
+/// Validates the settings against the target, and removes those that it cannot take.
 pub(super) async fn adapt(
     admin: &Admin,
     limit: RequestLimit,
@@ -134,12 +138,6 @@ pub(super) async fn adapt(
             some_of(&settings.users)
         ));
     }
-    let of_groups = manifest.groups.iter_mut().map(|(name, group)| {
-        keep_valid(admin, limit, ConfigResource::Group(name.as_str().into()), &mut group.configs)
-    });
-    let mut of_groups = concurrently(of_groups).await?.concat();
-    of_groups.sort();
-    warnings.extend(of_groups);
     Ok(())
 }
 
@@ -173,7 +171,7 @@ async fn try_alter(
 }
 
 /// Returns a warning for each config that it removes.
-async fn keep_valid(
+pub(super) async fn keep_valid(
     admin: &Admin,
     limit: RequestLimit,
     resource: ConfigResource,
