@@ -7,7 +7,7 @@ use indicatif::HumanBytes;
 
 use super::bench::units::parse_throttle;
 use super::error::Failure;
-use super::output::{count, table};
+use super::output::{count, table, warn};
 use super::session::Session;
 use crate::service::cluster::log_dirs::{LogMove, LogMoveRequest};
 use crate::types::NodeId;
@@ -63,6 +63,7 @@ pub(super) async fn list(session: &Session, id: i32) -> Result<(), Failure> {
 pub(super) async fn move_logs(session: &Session, args: MoveLogsArgs) -> Result<(), Failure> {
     let Session { service, context, output } = session;
     let MoveLogsArgs { id, to, from, topic, partition, throttle, cancel, dry_run } = args;
+    let emptied = from.clone().filter(|_| topic.is_none());
     let moves = match to {
         Some(to) => {
             let request = LogMoveRequest { to, from, topic, partition, throttle };
@@ -70,6 +71,11 @@ pub(super) async fn move_logs(session: &Session, args: MoveLogsArgs) -> Result<(
         }
         None => service.cancel_log_moves(context, NodeId(id), dry_run).await?,
     };
+    warn(emptied.map(|dir| {
+        format!(
+            "{dir} takes new replicas, and empty ones at a restart, until it is removed from log.dirs; before you stop the node for that, check that `kontiki broker log-dirs {id}` shows none there"
+        )
+    }));
     let verb = match (cancel, dry_run) {
         (false, false) => "started",
         (false, true) => "would start",
