@@ -106,6 +106,9 @@ impl Inner {
         if let Err(refusal) = require_level(&self.images.borrow(), level) {
             return Ok(Err(refusal));
         }
+        // Such a request is never applied, so the next controller can be asked when one freezes or dies.
+        let changes_nothing =
+            call.request.is_validate_only() || call.request == ControllerRequest::DescribeQuorum;
         loop {
             let left = deadline.saturating_duration_since(time::now());
             if left.is_zero() {
@@ -127,8 +130,8 @@ impl Inner {
                     sleep(REGISTRATION_RETRY).await;
                 }
                 Attempt::Answered(reply) => return Ok(reply),
-                Attempt::Unknown => return Err(Error::Unknown(within)),
-                Attempt::NotApplied => sleep(RETRY.min(left)).await,
+                Attempt::Unknown if !changes_nothing => return Err(Error::Unknown(within)),
+                Attempt::Unknown | Attempt::NotApplied => sleep(RETRY.min(left)).await,
             }
         }
     }
