@@ -12,7 +12,7 @@ mod notes;
 mod quorum;
 mod security;
 
-use self::address::{is_wildcard, overlap};
+use self::address::{is_loopback, is_wildcard, overlap};
 pub(crate) use self::quorum::QuorumSettings;
 pub(crate) use self::security::Plaintext;
 use super::keys::*;
@@ -233,11 +233,22 @@ impl<'a> Reader<'a> {
             one.port != 0 && one.port == other.port && hosts[0].eq_ignore_ascii_case(hosts[1])
         };
         let QuorumSettings { voters, bootstrap_servers, .. } = &topology.quorum;
+        let is_here = |at: &HostPort| {
+            is_loopback(&at.host)
+                || is_wildcard(&at.host)
+                || voters.iter().any(|(id, own)| *id == node_id && own == at)
+                || address::machine_name().is_ok_and(|name| name.eq_ignore_ascii_case(&at.host))
+        };
         let voters = voters.iter().map(|(_, address)| (VOTERS, address));
         for (key, address) in
             voters.chain(bootstrap_servers.iter().map(|it| (BOOTSTRAP_SERVERS, it)))
         {
-            let is_there = |it: &&NamedListener| is_same(&it.addresses.advertised, address);
+            let is_there = |it: &&NamedListener| {
+                let Listener { bind, advertised } = &it.addresses;
+                is_same(advertised, address)
+                    || is_same(bind, address)
+                    || (overlap(bind, address) && is_here(address))
+            };
             if let Some(NamedListener { name, .. }) = topology.clients.iter().find(is_there)
                 && !topology.peers.iter().any(|it| it.addresses.bind.port == address.port)
                 && !self.has_cluster(node_id)

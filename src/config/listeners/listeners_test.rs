@@ -143,10 +143,33 @@ fn contradictions_are_refused_with_the_setting_to_change() {
         ("controller.quorum.voters=1@localhost:1", "is this node's client listener A"),
         ("log.dir=a;log.diir=b", "the similar log.dir is already set"),
         ("node.id=2", "node 2 is not in controller.quorum.voters"),
+        ("node.id=2", "add it in this file, which does not make it a voter of a running cluster"),
     ] {
         let problems = config(&format!("{COMBINED};{change}")).expect_err(change);
         assert!(problems.contains(expected), "{change}: {problems}");
     }
+}
+
+#[test]
+fn a_voter_at_the_port_of_a_wildcard_client_listener_is_refused() {
+    for host in ["", "0.0.0.0"] {
+        let with = |voters: &str| {
+            config(&format!(
+                "{COMBINED};{OPEN};listeners=A://{host}:1,C://:2;advertised.listeners=A://outside:11;\
+                 controller.quorum.voters={voters}"
+            ))
+        };
+        for voters in ["1@localhost:1", "1@own:1", "1@own:2,2@127.0.0.1:1"] {
+            let problems = with(voters).expect_err(voters);
+            assert!(problems.contains("is this node's client listener A"), "{problems}");
+        }
+        with("1@own:2,2@other:1").unwrap();
+    }
+}
+
+#[test]
+fn keys_that_an_image_copies_from_its_own_variables_are_accepted() {
+    config("opts=-Da=b;create.topics=orders:1:1").unwrap();
 }
 
 #[test]
