@@ -63,7 +63,7 @@ fn to_text(health: &Health) -> String {
     });
     let mut verdict = vec![if health.healthy { "healthy" } else { "UNHEALTHY" }.to_owned()];
     verdict.extend(health.problems.iter().map(|problem| escape(problem)));
-    verdict.extend(health.warnings.iter().map(|warning| format!("warning: {warning}")));
+    verdict.extend(health.warnings.iter().map(|it| format!("warning: {}", escape(it))));
     verdict.extend(health.remark.iter().map(|remark| format!("remark: {remark}")));
     format!(
         "{}\n\n{}, {}\n\n{}",

@@ -455,7 +455,7 @@ impl Admin {
         self.ask_at::<_, MetadataReply>(address, Kind::ClientMetadata, &question).await.map(drop)
     }
 
-    pub(super) async fn ask_at<Q: serde::Serialize, R: serde::de::DeserializeOwned>(
+    pub(crate) async fn ask_at<Q: serde::Serialize, R: serde::de::DeserializeOwned>(
         &self,
         address: &HostPort,
         kind: Kind,

@@ -168,6 +168,8 @@ impl Start<'_> {
         self.policy.acl_guard =
             guards_acls.then(|| AclGuard::new(quorum.images(), self.topology.roles));
         self.policy.quorum = Some(quorum.clone());
+        self.policy.broker_peers =
+            (self.topology.roles != Roles::Controller).then(|| self.peers.clone());
         if let Some((name, _)) = &self.topology.controller {
             self.policy.controller_listener = name.clone();
         }

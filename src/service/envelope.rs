@@ -5,6 +5,7 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::broker_probes::ProbeBrokers;
 use super::controller::for_nodes_only;
 use super::hidden_offsets::CountHiddenOffsets;
 use super::hidden_topics::CountHiddenTopics;
@@ -20,6 +21,7 @@ use crate::protocol::native::Frame;
 const CALLS: Registry<Handler> = Registry::new(&[
     call::<CountHiddenTopics>(),
     call::<CountHiddenOffsets>(),
+    call::<ProbeBrokers>(),
     #[cfg(test)]
     call::<testing::CountPartitions>(),
 ]);

@@ -11,6 +11,7 @@
 mod administration;
 mod audit;
 mod authorization;
+mod broker_probes;
 mod client_metrics;
 pub(crate) mod cluster;
 mod configs;
@@ -73,6 +74,7 @@ pub(crate) use self::transactions::Enlistment;
 pub(crate) use self::voters::VoterKey;
 use crate::broker::Broker;
 use crate::net::Identity;
+use crate::net::Peers;
 use crate::net::tls::Tls;
 use crate::quorum::Quorum;
 use crate::security::acl::AclGuard;
@@ -95,6 +97,8 @@ pub(crate) struct Policy {
     pub(crate) mutation_ledger: Option<Arc<dyn MutationLedger>>,
     /// For reading the metadata log.
     pub(crate) quorum: Option<Quorum>,
+    /// A broker's connections to other nodes, for health checks.
+    pub(crate) broker_peers: Option<Peers>,
     /// The first of `controller.listener.names`.
     pub(crate) controller_listener: ListenerName,
     /// `delete.topic.enable`
@@ -117,6 +121,7 @@ impl Default for Policy {
             quotas: Arc::default(),
             mutation_ledger: None,
             quorum: None,
+            broker_peers: None,
             controller_listener: ListenerName::new("CONTROLLER"),
             delete_topic_enable: true,
             tokens: TokenSettings::default(),

@@ -15,6 +15,7 @@ use crate::controller::{OperationReply, OperationRequest};
 use crate::metadata::InternalTopic;
 use crate::protocol::native::{PartitionView, QuorumMember, QuorumStatus};
 use crate::security::acl::AclSettings;
+use crate::service::broker_probes::BrokerProbes;
 use crate::service::counts::ReplicaSet;
 use crate::service::hidden_topics::HiddenTopics;
 use crate::service::{AclOperation, RequestContext, Resource};
@@ -63,8 +64,7 @@ impl ClusterService {
     /// Inside a node this needs no broker, so it also answers during start-up and while all brokers are down.
     pub(crate) async fn health(&self, context: &RequestContext) -> Result<Health> {
         self.policy.authorize(context, AclOperation::Describe, Resource::Cluster)?;
-        let stale = self.staleness_warning(context).await;
-        let view = self.visible_metadata(context).await?;
+        let (stale, view, probes) = Box::pin(self.probed_metadata(context)).await?;
         let mut status = self.source.quorum(context).await?;
         // A brief lag is normal. A controller counts as unresponsive if it does not reach this index.
         let index = status.last_log_index;
@@ -114,6 +114,7 @@ impl ClusterService {
             .chain(no_leader)
             .chain(of_partitions)
             .chain(node_problems(&view, &unresponsive))
+            .chain(probes.failed.into_values())
             .chain(unjudged)
             .collect();
         let partitions: usize = view.topics.values().map(|topic| topic.partitions.len()).sum();
@@ -124,11 +125,12 @@ impl ClusterService {
                 it.node_id
             )
         });
+        let warnings = probes.silent.into_values().chain(drained);
         Ok(Health {
             cluster_id: view.cluster_id.map(|id| id.to_string()),
             healthy: problems.is_empty(),
             problems,
-            warnings: drained.chain(authorizer_warning(authorizers)).collect(),
+            warnings: warnings.chain(authorizer_warning(authorizers)).collect(),
             remark: quorum::remark(&status, &view),
             controller,
             topics: view.topics.len() + hidden.topics,
@@ -136,6 +138,29 @@ impl ClusterService {
             brokers,
             dedicated_controllers: controllers.collect(),
         })
+    }
+
+    /// The staleness warning, the metadata, and which of its live brokers do not answer.
+    async fn probed_metadata(
+        &self,
+        context: &RequestContext,
+    ) -> Result<(Option<String>, ClusterView, BrokerProbes)> {
+        let stale = self.staleness_warning(context).await;
+        let view = self.visible_metadata(context).await?;
+        if stale.is_some() {
+            return Ok((stale, view, BrokerProbes::default()));
+        }
+        let mut probes = Box::pin(self.source.probe_brokers(&view)).await;
+        if probes.failed.is_empty() && probes.silent.is_empty() {
+            return Ok((stale, view, probes));
+        }
+        // During the wait, the controller may have fenced those brokers or lost its quorum.
+        let stale = self.staleness_warning(context).await;
+        let view = self.visible_metadata(context).await?;
+        for found in [&mut probes.failed, &mut probes.silent] {
+            found.retain(|id, _| view.brokers.get(id).is_none_or(|it| !it.fenced));
+        }
+        Ok((stale, view, probes))
     }
 
     /// The partitions that refuse `acks=all`, if any in `view` does. Brokers of the first release cannot tell.

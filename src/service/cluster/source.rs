@@ -6,18 +6,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::{join, join_all};
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 use super::{Error, Result, refused};
 use crate::client::{Admin, Client, ClientConfig, ClusterView, Protocol};
-use crate::controller::{ControllerReply, ControllerRequest};
+use crate::controller::{ControllerReply, ControllerRequest, Refusal};
 use crate::metadata::Explanation;
 use crate::metadata::security::SECURITY_LEVEL;
 use crate::net::Connector;
 use crate::net::on_behalf::OnBehalf;
 use crate::protocol::ErrorCode;
-use crate::protocol::native::QuorumStatus;
+use crate::protocol::envelope::{FRAME_KIND, Sealed};
+use crate::protocol::native::{BrokerView, QuorumStatus};
+use crate::service::broker_probes::{BrokerProbes, ProbeBrokers};
 use crate::service::hidden_topics::{CountHiddenTopics, HiddenTopics};
 use crate::service::{RequestContext, Service};
 use crate::types::listener::ListenerName;
@@ -28,6 +31,10 @@ const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(3);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a node retries one call to a broker.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
+/// For a broker's answer, which may wait for its own probes of the others.
+const PROBES_TIMEOUT: Duration = Duration::from_secs(3);
+/// No broker probes itself, so it takes two to cover all.
+const PROBING_BROKERS: usize = 2;
 /// Operations of one node that hold broker connections at a time. This bounds their file descriptors.
 const CONNECTED_MAX: usize = 4;
 /// Of those, the ones that may wait for new records. The rest stay free for other requests.
@@ -174,6 +181,23 @@ impl Source {
         matches!(Box::pin(admin.may_hide_topics()).await, Ok(false)).then(HiddenTopics::default)
     }
 
+    /// The live brokers that do not answer other brokers, or a remote caller. Checks no permission.
+    pub(super) async fn probe_brokers(&self, view: &ClusterView) -> BrokerProbes {
+        let admin = match self {
+            Self::Remote(admin) => admin,
+            Self::Local { service, .. } => return service.probe_brokers().await,
+        };
+        let mut asked = Vec::new();
+        for broker in view.brokers.values().filter(|it| !it.fenced) {
+            let probes_others = asked.len() < PROBING_BROKERS;
+            asked.push(ask_broker(admin, broker, probes_others));
+        }
+        // The caller may reach only its bootstrap address. Below format level 6, brokers refuse the call.
+        let nearest = Box::pin(admin.call_enveloped::<BrokerProbes>(&ProbeBrokers));
+        let (found, nearest) = join(join_all(asked), nearest).await;
+        BrokerProbes::merged(found.into_iter().chain([nearest.unwrap_or_default()]))
+    }
+
     /// The leader's view if it answers, else that of another node.
     pub(super) async fn quorum(&self, context: &RequestContext) -> Result<QuorumStatus> {
         let service = match self {
@@ -204,6 +228,27 @@ impl Source {
             }
         }
     }
+}
+
+async fn ask_broker(admin: &Admin, broker: &BrokerView, probes_others: bool) -> BrokerProbes {
+    type Answer = std::result::Result<BrokerProbes, Refusal>;
+    let (id, address) = (broker.node_id, &broker.endpoints.client);
+    let cause = match timeout(PROBES_TIMEOUT, admin.ping(address)).await {
+        Ok(Ok(())) if probes_others => {
+            let call = Sealed::new(&ProbeBrokers);
+            let asked = admin.ask_at::<_, Answer>(address, FRAME_KIND, &call);
+            let Ok(Ok(Ok(found))) = timeout(PROBES_TIMEOUT, asked).await else {
+                return BrokerProbes::default();
+            };
+            return found;
+        }
+        Ok(Ok(())) => return BrokerProbes::default(),
+        Ok(Err(Error::Unreachable { cause, .. })) => cause,
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => format!("no answer within {} s", PROBES_TIMEOUT.as_secs()),
+    };
+    let text = format!("this client cannot use broker {id} at {address}: {cause}");
+    BrokerProbes { silent: [(id, text)].into(), ..BrokerProbes::default() }
 }
 
 fn unavailable(message: &str) -> Error {

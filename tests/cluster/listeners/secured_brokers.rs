@@ -2,7 +2,7 @@
 
 use super::deployment::{Deployment, Listener};
 use crate::acls::USERS;
-use crate::harness::{eventually, kontiki};
+use crate::harness::{Node, eventually, kontiki};
 
 const CONTROLLERS: [u16; 3] = [1, 2, 3];
 const BROKERS: [u16; 2] = [4, 5];
@@ -26,13 +26,16 @@ async fn run(nodes: &Deployment, line: &str) -> String {
 }
 
 fn start_broker(nodes: &mut Deployment, id: u16, controllers: &[u16]) {
-    let node = nodes.configure(id, "broker", controllers);
+    secure(nodes.configure(id, "broker", controllers)).start();
+}
+
+fn secure(node: &mut Node) -> &mut Node {
     let protocols = "INSIDE:SASL_PLAINTEXT,OUTSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT";
     node.set("listener.security.protocol.map", protocols);
     node.set("sasl.enabled.mechanisms", "PLAIN");
     node.set("sasl.mechanism.inter.broker.protocol", "PLAIN");
     node.set("listener.name.inside.plain.sasl.jaas.config", USERS);
-    node.start();
+    node
 }
 
 fn start_controller(nodes: &mut Deployment, id: u16, controllers: &[u16]) {
@@ -91,4 +94,65 @@ async fn controllers_need_no_credentials_for_the_brokers() {
     run(&nodes, "topic create uneven --assign 0=4 --assign 1=4 --if-not-exists").await;
     run(&nodes, "cluster balance --continuous on --interval 1s").await;
     nodes.logs(4, "balancing the cluster").await;
+}
+
+/// `advertised.listeners` with an inter-broker port on which nothing listens.
+fn with_wrong_port(nodes: &Deployment, id: u16) -> String {
+    let outside = nodes.address(id, Listener::Outside);
+    format!("OUTSIDE://{outside},INSIDE://{}", nodes.address(id, Listener::Controller))
+}
+
+#[tokio::test]
+async fn a_wrong_inter_broker_address_or_password_is_unhealthy() {
+    let mut nodes = Deployment::new(None);
+    start_controller(&mut nodes, 1, &[1]);
+    start_broker(&mut nodes, 4, &[1]);
+    for (id, key, value) in [
+        (5, "advertised.listeners", with_wrong_port(&nodes, 5)),
+        (6, "listener.name.inside.plain.sasl.jaas.config", USERS.replace("secret", "other")),
+    ] {
+        secure(nodes.configure(id, "broker", &[1])).set(key, &value);
+        nodes.node(id).start();
+    }
+    nodes.ready(&[4, 5, 6]).await;
+    // On this listener, the command itself reaches every broker.
+    let bootstrap = nodes.address(5, Listener::Outside);
+    eventually("both brokers are named", || async {
+        let arguments = ["cluster", "status", "--bootstrap", &bootstrap];
+        let output = kontiki().args(arguments).output().expect("it starts");
+        let text = String::from_utf8_lossy(&output.stdout).into_owned();
+        let are_named =
+            [5, 6].iter().all(|id| text.contains(&format!("cannot connect to broker {id}")));
+        if are_named && output.status.code() == Some(10) { Ok(()) } else { Err(text) }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_broker_that_gets_no_metadata_names_its_address() {
+    let mut nodes = Deployment::new(None);
+    start_controller(&mut nodes, 1, &[1]);
+    let advertised = with_wrong_port(&nodes, 4);
+    nodes.configure(4, "broker", &[1]).set("advertised.listeners", &advertised);
+    nodes.node(4).start();
+    let reason = format!("metadata has not arrived at {}", nodes.address(4, Listener::Controller));
+    eventually(&reason, || async {
+        let refusal = nodes.get(4, "/readyz").expect_err("it is not ready");
+        if refusal.contains(&reason) { Ok(()) } else { Err(refusal) }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_late_voter_is_not_taken_for_one_that_disagrees() {
+    let mut nodes = Deployment::new(None);
+    start_controller(&mut nodes, 1, &CONTROLLERS);
+    nodes.logs(1, "waiting to form or join a cluster").await;
+    start_controller(&mut nodes, 2, &CONTROLLERS);
+    start_controller(&mut nodes, 3, &CONTROLLERS);
+    nodes.ready(&CONTROLLERS).await;
+    let logs = CONTROLLERS.map(|id| nodes.node(id).log()).concat();
+    for text in ["has not agreed", "is still looking"] {
+        assert!(!logs.lines().any(|it| it.contains("WARN") && it.contains(text)), "{logs}");
+    }
 }
