@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use futures_util::future::{join, join_all};
+use futures_util::future::join_all;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -22,6 +22,8 @@ use crate::types::{ConfigResource, NodeId};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 const NAMES_MAX: usize = 5;
+/// Requests for topic configs that are in flight at a time.
+const REQUESTS_MAX: usize = 32;
 
 pub(super) async fn check(connect: &Connect) -> Result<Vec<Finding>, Failure> {
     let (config, security) = connect.settings()?;
@@ -51,33 +53,26 @@ async fn examine(
     let (admin, Session { service, context, .. }) =
         (client.admin(), Session::over(client, connect.output));
     let view = admin.describe_cluster().await?;
-    let (found, Probed { unreachable, silent }) =
-        join(service.health(&context), probe(&admin, &view)).await;
-    findings.extend(silent.iter().map(|text| {
-        let advice = "check that its process runs and is not overloaded; restart it if it hangs";
-        Finding::ok("health", text).advising(Status::Problem, advice)
-    }));
-    let found = found?;
-    findings.extend(
-        health(&found).into_iter().filter(|it| silent.is_empty() || it.status != Status::Ok),
-    );
+    let Probed { unreachable, failing } = probe(&admin, &view).await;
+    let all_answer = failing.is_empty();
+    findings.extend(failing);
+    let found = service.health(&context).await?;
+    findings.extend(health(&found).into_iter().filter(|it| all_answer || it.status != Status::Ok));
+    if found.problems.iter().any(|it| is_lost_quorum(it)) {
+        findings.push(Finding::new("quorum", Status::Problem, "no active controller answers"));
+        let checks = ["addresses", "replication", "racks", "balance"];
+        findings.extend(checks.map(|check| unknown(check, "the metadata may be old")));
+        return Ok(());
+    }
     findings.push(addresses(&view, &unreachable));
-    let voters = admin.quorum_status().await?.voters.len();
-    findings.push(match &found.remark {
-        Some(remark) => Finding::new("quorum", Status::Warning, remark),
-        None => Finding::ok("quorum", count(voters, "voter"))
-            .warn_if(voters == 1, "run three voters, so that one can fail"),
-    });
+    findings.push(quorum(&found, &admin.quorum_status().await?.voter_ids()));
     let defaults = admin.describe_configs(ConfigResource::Cluster).await?;
     let default = defaults.iter().find(|it| it.name == MIN_ISR && it.source != "default");
-    findings.extend(replication(&view, default.and_then(|it| it.value.as_ref()?.parse().ok())));
-    findings.extend([racks(&view), balance(&view)]);
-    findings.extend(Box::pin(service.omitted_topics(&context)).await.map(|omitted| {
-        let advice = "grant it Describe and DescribeConfigs on all topics";
-        Finding::ok("permissions", format!("replication, racks and balance: {omitted}"))
-            .advising(Status::Warning, advice)
-    }));
-    if found.healthy && silent.is_empty() {
+    let default_min_isr: Option<u32> = default.and_then(|it| it.value.as_ref()?.parse().ok());
+    let unreadable = unreadable_topics(&admin, &view).await?;
+    let omitted = Box::pin(service.omitted_topics(&context)).await;
+    findings.extend(layout(&view, default_min_isr, &unreadable, omitted.as_deref()));
+    if found.healthy && all_answer {
         let upgrade = service.upgrade_status(&context).await?;
         let (level, newest) = (upgrade.level, upgrade.newest_level);
         findings.push(Finding::ok("upgrade", format!("format level {level} of {newest}")).warn_if(
@@ -88,9 +83,93 @@ async fn examine(
     Ok(())
 }
 
+fn unknown(check: &'static str, why: &str) -> Finding {
+    Finding::new(check, Status::Skipped, format!("unknown: {why}"))
+}
+
+fn is_lost_quorum(problem: &str) -> bool {
+    problem.contains("no active controller") || problem.contains("has no leader")
+}
+
+fn quorum(health: &Health, voters: &[NodeId]) -> Finding {
+    let brokers = health.brokers.iter().filter(|it| it.state == "fenced").map(|it| it.id);
+    let controllers = health.dedicated_controllers.iter().filter(|it| it.state == "unresponsive");
+    let down: Vec<NodeId> =
+        brokers.chain(controllers.map(|it| it.id)).filter(|id| voters.contains(id)).collect();
+    let size = count(voters.len(), "voter");
+    if !down.is_empty() {
+        return Finding::ok("quorum", format!("{size}; fenced or unresponsive: {}", nodes(&down)))
+            .advising(Status::Warning, "start them before another voter stops");
+    }
+    match &health.remark {
+        Some(remark) => Finding::new("quorum", Status::Warning, remark),
+        None => Finding::ok("quorum", size)
+            .warn_if(voters.len() == 1, "run three voters, so that one can fail"),
+    }
+}
+
+/// The replicated topics whose configs this user may not describe. In the metadata they look like topics without configs.
+async fn unreadable_topics(
+    admin: &Admin,
+    view: &ClusterView,
+) -> Result<Vec<String>, client::Error> {
+    let doubtful = topics(view, |topic, it| topic.configs.is_empty() && target(it).count() > 1);
+    let mut unreadable = Vec::new();
+    for names in doubtful.chunks(REQUESTS_MAX) {
+        let asked = names
+            .iter()
+            .map(|it| admin.describe_configs(ConfigResource::Topic(it.as_str().into())));
+        for (name, answer) in names.iter().zip(join_all(asked).await) {
+            match answer {
+                Err(error) if error.is_access_denied() => unreadable.push(name.clone()),
+                Err(error) if error.is_unreachable() => return Err(error),
+                // The topic may have been deleted since.
+                _ => {}
+            }
+        }
+    }
+    Ok(unreadable)
+}
+
+/// Replication, racks and balance, as far as this user can judge them. `omitted` says what `view` lacks.
+fn layout(
+    view: &ClusterView,
+    default_min_isr: Option<u32>,
+    unreadable: &[String],
+    omitted: Option<&str>,
+) -> Vec<Finding> {
+    let mut readable = view.clone();
+    for name in unreadable {
+        readable.topics.remove(name);
+    }
+    let mut findings = replication(&readable, default_min_isr);
+    findings.extend([racks(view), balance(view)]);
+    let has_racks = view.brokers.values().any(|it| it.rack.is_some());
+    for finding in &mut findings {
+        let is_unknown = match (finding.check, finding.status) {
+            ("replication", Status::Ok) => omitted.is_some() || !unreadable.is_empty(),
+            ("racks", Status::Ok) => omitted.is_some() && has_racks,
+            ("balance", _) => omitted.is_some(),
+            _ => false,
+        };
+        if is_unknown {
+            *finding = unknown(finding.check, "this user lacks permissions on topics");
+        }
+    }
+    let of_topics = omitted.map(|it| format!("replication, racks and balance: {it}"));
+    let of_configs = (!unreadable.is_empty()).then(|| {
+        format!("replication: this user may not describe the configs of {}", listed(unreadable))
+    });
+    findings.extend(of_topics.into_iter().chain(of_configs).map(|found| {
+        let advice = "grant it Describe and DescribeConfigs on all topics";
+        Finding::ok("permissions", found).advising(Status::Warning, advice)
+    }));
+    findings
+}
+
 fn health(health: &Health) -> Vec<Finding> {
     let problem = |text: &String| {
-        let advice = if text.contains("no active controller") || text.contains("has no leader") {
+        let advice = if is_lost_quorum(text) {
             "start a majority of the voters; `kontiki quorum status` lists them"
         } else if text.contains("without a leader") || text.contains("out of sync") {
             "`kontiki explain partition TOPIC NUMBER` names the broker to start or wait for"
@@ -118,8 +197,8 @@ fn live(view: &ClusterView) -> impl Iterator<Item = &BrokerView> {
 struct Probed {
     /// Their advertised address accepts no connection.
     unreachable: Vec<String>,
-    /// They accept a connection but do not answer. The kernel does that for a frozen process.
-    silent: Vec<String>,
+    /// They accept a connection but no request. The kernel does that for a frozen process.
+    failing: Vec<Finding>,
 }
 
 async fn probe(admin: &Admin, view: &ClusterView) -> Probed {
@@ -135,26 +214,41 @@ async fn probe(admin: &Admin, view: &ClusterView) -> Probed {
     });
     let mut probed = Probed::default();
     for (broker, answer) in join_all(probes).await {
-        let reason = match answer {
-            None => {
-                probed.unreachable.push(broker);
-                continue;
-            }
-            Some(Ok(Ok(()))) => continue,
-            Some(Ok(Err(client::Error::Unreachable { cause, .. }))) => cause,
-            Some(Ok(Err(error))) => error.to_string(),
-            Some(Err(_)) => format!("timed out after {} s", ANSWER_TIMEOUT.as_secs()),
-        };
-        probed.silent.push(format!("{broker} accepts connections but does not answer: {reason}"));
+        match answer {
+            None => probed.unreachable.push(broker),
+            Some(Ok(Ok(()))) => {}
+            Some(Ok(Err(error))) => probed.failing.push(failed_request(&broker, Some(error))),
+            Some(Err(_)) => probed.failing.push(failed_request(&broker, None)),
+        }
     }
     probed
+}
+
+/// Without an error, the request timed out.
+fn failed_request(broker: &str, error: Option<client::Error>) -> Finding {
+    const SILENT: &str = "accepts connections but does not answer";
+    const MISMATCH: &str = "check its log, and compare its listener with --command-config";
+    let (found, advice) = match error {
+        None => (
+            format!("{SILENT}: timed out after {} s", ANSWER_TIMEOUT.as_secs()),
+            "check that its process runs and is not overloaded; restart it if it hangs",
+        ),
+        Some(error) if error.is_access_denied() => (
+            format!("refuses this user: {error}"),
+            "give all brokers the same users, passwords and SASL mechanisms",
+        ),
+        Some(client::Error::Unreachable { cause, .. }) => (format!("{SILENT}: {cause}"), MISMATCH),
+        Some(error) => (format!("{SILENT}: {error}"), MISMATCH),
+    };
+    Finding::ok("health", format!("{broker} {found}")).advising(Status::Problem, advice)
 }
 
 fn addresses(view: &ClusterView, unreachable: &[String]) -> Finding {
     const ADVICE: &str = "set advertised.listeners to addresses that clients can reach";
     if !unreachable.is_empty() {
         let found = format!("cannot connect to {}", listed(unreachable));
-        return Finding::ok("addresses", found).advising(Status::Problem, ADVICE);
+        let advice = format!("start the broker if it is down; otherwise {ADVICE}");
+        return Finding::ok("addresses", found).advising(Status::Problem, advice);
     }
     let is_loopback = |broker: &&BrokerView| {
         let host = &broker.endpoints.client.host;
@@ -269,6 +363,8 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
+    use crate::controller::Refusal;
+    use crate::protocol::ErrorCode;
     use crate::types::{Endpoints, HostPort, LeaderEpoch, PartitionEpoch, Uuid};
 
     /// Brokers 1 and up, as host and rack.
@@ -319,6 +415,26 @@ mod tests {
         assert!(found(None).contains("tolerates"));
         assert!(found(Some(3)).ends_with("stops acks=all writes: three"));
         assert!(found(Some(1)).starts_with("a single replica"));
+    }
+
+    #[test]
+    fn advice_names_the_commands_that_plan_the_moves() {
+        let mut view = cluster(&[("a", Some("r")), ("b", Some("r")), ("c", Some("s"))]);
+        add_topic(&mut view, "single", 1, &[1]);
+        add_topic(&mut view, "confined", 20, &[1, 2]);
+        let advice = replication(&view, None).remove(0).advice.unwrap();
+        assert!(advice.ends_with("`kontiki topic alter TOPIC --replication-factor 3`"));
+        for finding in [racks(&view), balance(&view)] {
+            assert!(finding.advice.unwrap().ends_with("`kontiki cluster balance`"));
+        }
+    }
+
+    #[test]
+    fn a_refused_login_is_not_taken_for_a_hang() {
+        let refusal = Refusal::new(ErrorCode::SaslAuthenticationFailed, "wrong password");
+        let finding = failed_request("broker 1", Some(refusal.into()));
+        assert!(finding.found.starts_with("broker 1 refuses this user: wrong password"));
+        assert!(finding.advice.unwrap().contains("passwords"));
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::future::ready;
 use kontiki::client::NewTopic;
 use serde_json::Value;
 
+use crate::acls::{self, User};
 use crate::harness::{Cluster, Ports, eventually, kontiki};
 
 /// The exit code and the findings.
@@ -69,6 +70,11 @@ async fn a_risky_topic_is_a_warning_and_a_dead_broker_a_problem() {
     assert!(has(&findings, "upgrade", "ok", "format level"), "{findings:?}");
     cluster.kill(3);
     until(10, "health", "problem", "start the broker").await;
+    until(10, "quorum", "warning", "fenced or unresponsive: 3").await;
+    cluster.kill(2);
+    let findings = until(10, "quorum", "problem", "no active controller").await;
+    assert!(has(&findings, "addresses", "skipped", "unknown"), "{findings:?}");
+    assert!(findings.iter().all(|it| it["status"] != "ok"), "{findings:?}");
     cluster.finish();
 }
 
@@ -84,6 +90,50 @@ async fn a_frozen_broker_is_a_problem_before_it_is_fenced() {
     let problem = format!("broker {frozen} at {address} accepts connections but does not answer");
     assert!(code == Some(10) && has(&findings, "health", "problem", &problem), "{findings:?}");
     assert!(!has(&findings, "health", "ok", ""), "{findings:?}");
+    eventually("health warns of the frozen broker", || async {
+        let health = cluster.get(controller, "/v1/health")?.json();
+        let warning = format!("broker {frozen} did not answer");
+        let is_right =
+            health["healthy"] == true && health["warnings"].to_string().contains(&warning);
+        if is_right { Ok(()) } else { Err(health.to_string()) }
+    })
+    .await;
     cluster.resume(frozen);
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_frozen_active_controller_is_not_a_lost_quorum() {
+    let mut cluster = Cluster::start().await;
+    let frozen = cluster.controller().await;
+    cluster.pause(frozen);
+    let health = cluster.get(frozen % 3 + 1, "/v1/health").expect("answered").body;
+    assert!(!health.contains("no change is possible"), "{health}");
+    assert!(health.contains(&format!("broker {frozen} ")), "{health}");
+    cluster.resume(frozen);
+    cluster.finish();
+}
+
+#[tokio::test]
+async fn what_the_user_may_not_describe_is_unknown() {
+    let cluster = acls::start_with("false", |_, _| ()).await;
+    let [admin, bob] = ["admin", "bob"].map(|name| User::new(&cluster, name, 1));
+    admin.run("topic create lax -p 1 -r 3 -c min.insync.replicas=1", 0, "");
+    let (port, config) = (cluster.client_port(1), bob.config.display());
+    let line = format!("--only cluster --bootstrap 127.0.0.1:{port} --command-config {config}");
+    for (grant, check, text, replication) in [
+        ("describe,describe-configs --cluster", "permissions", "racks and balance", "skipped"),
+        ("describe --topic '*'", "permissions", "the configs of lax", "skipped"),
+        ("describe-configs --topic '*'", "replication", "writes: lax", "warning"),
+    ] {
+        admin.run(&format!("acl add --user bob --operation {grant}"), 0, "added");
+        eventually(text, || {
+            let (_, findings) = doctor(&line);
+            let is_right = has(&findings, check, "warning", text)
+                && has(&findings, "replication", replication, "");
+            ready(if is_right { Ok(()) } else { Err(format!("{findings:?}")) })
+        })
+        .await;
+    }
     cluster.finish();
 }
