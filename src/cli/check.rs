@@ -150,3 +150,14 @@ fn to_text(report: &Report) -> String {
     }
     format!("{text}\n\n{}", sentence(report))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_are_shown_as_partitions_of_their_workload() {
+        let names = [1, 10_001, 20_002].map(partition_name);
+        assert_eq!(names, ["1", "1 of the register workload", "2 of the share workload"]);
+    }
+}

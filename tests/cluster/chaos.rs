@@ -68,6 +68,8 @@ fn the_command_breaks_a_cluster_and_finds_that_nothing_was_lost() {
     // The file says the same again, and a history in which one acknowledged record is not read says so.
     let history = out.path().join("history.jsonl");
     let text = std::fs::read_to_string(&history).expect("it is there");
+    let printed = kontiki().arg("check").arg(&history).output().expect("it starts");
+    assert!(String::from_utf8_lossy(&printed.stdout).contains("account totals checked"));
     let check = |path| {
         let checked = kontiki().arg("check").arg(path).args(["--output", "json"]).output();
         let checked = checked.expect("it starts");
