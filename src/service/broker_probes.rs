@@ -26,7 +26,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct ProbeBrokers;
 
 impl Message for ProbeBrokers {
-    const SCHEMA: Schema = Schema { name: "ProbeBrokers", number: 10, version: 1, level: 6 };
+    const SCHEMA: Schema = Schema { name: "ProbeBrokers", number: 7, version: 1, level: 6 };
 }
 
 /// One sentence for each broker that did not answer.
