@@ -101,20 +101,36 @@ pub(super) struct SelectionArgs {
     skip: Vec<Part>,
 }
 
-/// Refuses `s3://bucket/x` and `host:/path`, which would be local directories named `s3:` and `host:`.
+/// Refuses `s3://bucket/x`, `host:path` and `~/x`, which would be directories below the current one.
 pub(super) fn local_directory() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new().try_map(|path| {
-        let first = path.components().next().map(|it| it.as_os_str().to_string_lossy());
-        if first
-            .is_some_and(|first| first.ends_with(':') || first.contains('@') && first.contains(':'))
-        {
-            return Err(
-                "backups are in a local or mounted directory, not at a URL or on another host; \
-                        for a directory with this name, begin it with ./",
-            );
+        let problem = why_not_local(&path.to_string_lossy(), |first| Path::new(first).is_dir());
+        match problem {
+            Some(why) => Err(format!("{why}; for a directory with this name, begin it with ./")),
+            None => Ok(path),
         }
-        Ok(path)
     })
+}
+
+/// `exists` is asked about the first component.
+fn why_not_local(path: &str, exists: impl Fn(&str) -> bool) -> Option<&'static str> {
+    let (first, rest) = path.split_once('/').unwrap_or((path, ""));
+    let is_url = first.ends_with(':') && rest.starts_with('/');
+    if !is_url && exists(first) {
+        return None;
+    }
+    if first.starts_with('~') {
+        return Some("the shell did not expand ~, so write the full path");
+    }
+    let names_host = first.split_once(':').is_some_and(|(before, after)| !is_time(before, after));
+    (is_url || names_host || first.starts_with(r"\\"))
+        .then_some("backups are in a local or mounted directory, not at a URL or on another host")
+}
+
+/// Whether a colon between these texts separates hours and minutes.
+fn is_time(before: &str, after: &str) -> bool {
+    before.ends_with(|it: char| it.is_ascii_digit())
+        && after.bytes().take_while(u8::is_ascii_digit).count() == 2
 }
 
 fn part_parser() -> impl TypedValueParser<Value = Part> {
@@ -255,4 +271,32 @@ fn with_problems(text: String, problems: &[String]) -> String {
 fn numbers(generations: &[u32]) -> String {
     let all: Vec<_> = generations.iter().map(ToString::to_string).collect();
     if all.is_empty() { "none".to_owned() } else { all.join(", ") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_that_means_another_place_is_refused_unless_it_exists() {
+        for path in [
+            "nas:backups/prod",
+            "s3:bucket/x",
+            "nas1:2026/x",
+            "host:/x",
+            "me@host:x",
+            "~/bk",
+            "~me",
+            r"\\nas\share",
+            r"C:\bk",
+        ] {
+            assert!(why_not_local(path, |_| false).is_some(), "{path}");
+            assert_eq!(why_not_local(path, |_| true), None, "{path}");
+            assert_eq!(why_not_local(&format!("./{path}"), |_| false), None, "{path}");
+        }
+        for path in ["backup-10:30", "2026-03-14T15:09:26+01:00/x", "/mnt/a:b", "a/b:c", "bk~"] {
+            assert_eq!(why_not_local(path, |_| false), None, "{path}");
+        }
+        assert!(why_not_local("s3://bucket/x", |_| true).is_some());
+    }
 }
