@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 
 use super::connect::Connect;
 use super::error::Failure;
-use super::output::{columns, escape, table};
+use super::output::{columns, count, escape, table, warn};
 use super::session::Session;
 use crate::service::cluster::transactions::TransactionDescription;
 
@@ -46,6 +46,10 @@ pub(super) async fn run(args: TxnArgs) -> Result<(), Failure> {
         }
         TxnCommand::Describe { id } => {
             let transaction = service.describe_transaction(context, &id).await?;
+            warn((transaction.omitted_partitions > 0).then(|| {
+                let partitions = count(transaction.omitted_partitions, "partition");
+                format!("this leaves out {partitions} of topics that this user may not describe")
+            }));
             output.print(&transaction, || to_text(&transaction))
         }
         TxnCommand::Abort { id } => {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::exchange::{Exchange, Whom, first_error, no_row};
 use super::{Admin, Error};
+use crate::metadata::InternalTopic;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ConsumerProtocolAssignment,
@@ -90,11 +91,10 @@ pub(super) fn assigned_to<'a>(topics: impl Iterator<Item = (&'a Text, &'a [i32])
 }
 
 impl Admin {
-    /// The groups of all brokers.
+    /// The groups of all brokers. Fails if some have no coordinator.
     pub async fn list_groups(&self) -> Result<Vec<ListedGroup>, Error> {
-        let (mut exchange, request) =
-            (Exchange::new(self.cluster.clone()), ListGroupsRequest::default());
-        let listed = exchange.ask_all(5, &request, |it| it.error_code).await?;
+        let (topic, request) = (InternalTopic::ConsumerOffsets, ListGroupsRequest::default());
+        let listed = self.ask_coordinators(topic, 5, &request, |it| it.error_code).await?;
         let mut groups: Vec<_> = listed.into_iter().flat_map(|it| it.groups).collect();
         groups.sort_by(|left, right| left.group_id.as_str().cmp(right.group_id.as_str()));
         Ok(groups)

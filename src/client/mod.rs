@@ -29,6 +29,7 @@
 mod admin;
 mod config;
 mod consumer;
+pub(crate) mod coordinators;
 mod decode;
 mod denial;
 mod error;

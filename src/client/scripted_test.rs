@@ -309,6 +309,9 @@ impl World {
             {
                 Answer::Silence
             }
+            crate::protocol::envelope::FRAME_KIND => {
+                reply(frame, &Err::<(), _>(Refusal::new(ErrorCode::UnsupportedVersion, "scripted")))
+            }
             Kind::Controller => self.change(frame),
             Kind::ClientProduce => self.produce(me, frame),
             Kind::ClientFetch => self.fetch(me, frame),

@@ -12,6 +12,7 @@ use bytes::BytesMut;
 use super::exchange::{Exchange, Whom, first_error, no_row};
 use super::member::Member;
 use super::{Admin, Client, Error};
+use crate::metadata::InternalTopic;
 use crate::protocol::kafka::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, DescribedTransaction, EndTxnRequest,
     InitProducerIdRequest, InitProducerIdResponse, ListTransactionsRequest, ListedTransaction,
@@ -182,11 +183,11 @@ impl TransactionalProducer {
 }
 
 impl Admin {
-    /// Of all coordinators.
+    /// Of all coordinators. Fails if one is missing.
     pub async fn list_transactions(&self) -> Result<Vec<ListedTransaction>, Error> {
-        let (mut exchange, request) =
-            (Exchange::new(self.cluster.clone()), ListTransactionsRequest::default());
-        let listed = exchange.ask_all(1, &request, |it| it.error_code).await?;
+        let (topic, request) =
+            (InternalTopic::TransactionState, ListTransactionsRequest::default());
+        let listed = self.ask_coordinators(topic, 1, &request, |it| it.error_code).await?;
         let mut transactions: Vec<_> =
             listed.into_iter().flat_map(|it| it.transaction_states).collect();
         transactions.sort_by(|a, b| a.transactional_id.as_str().cmp(b.transactional_id.as_str()));

@@ -6,10 +6,12 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::broker_probes::ProbeBrokers;
+use super::command_checks::{CheckAccess, CheckDeletion, CountHiddenPartitions};
 use super::controller::for_nodes_only;
 use super::hidden_offsets::CountHiddenOffsets;
 use super::hidden_topics::CountHiddenTopics;
 use super::{BrokerService, RequestContext, Resource, Service};
+use crate::client::coordinators::ListCoordinators;
 use crate::controller::Refusal;
 use crate::controller::envelope::Access;
 use crate::controller::formats::require_level;
@@ -22,6 +24,10 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<CountHiddenTopics>(),
     call::<CountHiddenOffsets>(),
     call::<ProbeBrokers>(),
+    call::<ListCoordinators>(),
+    call::<CheckAccess>(),
+    call::<CheckDeletion>(),
+    call::<CountHiddenPartitions>(),
     #[cfg(test)]
     call::<testing::CountPartitions>(),
 ]);
@@ -62,6 +68,7 @@ impl Service {
     ) -> Result<(), Refusal> {
         match access {
             Access::NodesOnly => Err(for_nodes_only()),
+            Access::AnyClient => Ok(()),
             Access::Cluster(operation) => self.authorize(context, *operation, Resource::Cluster),
             Access::Group(operation, name) => {
                 self.authorize(context, *operation, Resource::Group(name))

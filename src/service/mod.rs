@@ -14,6 +14,7 @@ mod authorization;
 mod broker_probes;
 mod client_metrics;
 pub(crate) mod cluster;
+mod command_checks;
 mod configs;
 mod context;
 mod controller;

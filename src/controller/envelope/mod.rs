@@ -43,6 +43,8 @@ const KEY: &str = "/envelope";
 pub(crate) enum Access {
     /// No client, whatever its permissions.
     NodesOnly,
+    /// Every client. The call itself checks what it needs.
+    AnyClient,
     Cluster(AclOperation),
     Topic(AclOperation, String),
     Group(AclOperation, String),

@@ -186,7 +186,7 @@ fn enveloped_change(opened: Result<Opened, Refusal>) -> Change {
     };
     let change = match &access {
         Access::NodesOnly => Change::new("NodeRequest", "Cluster", CLUSTER),
-        Access::Cluster(_) => Change::new(schema.name, "Cluster", CLUSTER),
+        Access::AnyClient | Access::Cluster(_) => Change::new(schema.name, "Cluster", CLUSTER),
         Access::Group(_, name) => Change::new(schema.name, "Group", name),
         Access::Topic(_, name) => Change::new(schema.name, "Topic", name),
     };

@@ -51,6 +51,9 @@ impl ClusterService {
         dry_run: bool,
     ) -> Result<AclChange> {
         let admin = self.admin_for(context, AclOperation::Alter, Resource::Cluster).await?;
+        if dry_run {
+            self.check_access(context, AclOperation::Alter, Resource::Cluster).await?;
+        }
         let existing = BTreeSet::from_iter(self.list_acls(context, &[AclFilter::ANY]).await?);
         let acls: Vec<_> = wanted.difference(&existing).cloned().collect();
         let misspelt = self.misspelt_users(context, &acls, &existing).await;
@@ -112,6 +115,9 @@ impl ClusterService {
         let all = self.list_acls(context, &[AclFilter::ANY]).await?;
         let (acls, kept): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|acl| filters.iter().any(|filter| filter.matches(acl)));
+        if !acls.is_empty() {
+            self.check_access(context, AclOperation::Alter, Resource::Cluster).await?;
+        }
         let (index, settings) = (AclIndex::from_iter(kept), self.widest_settings(context).await);
         let warnings =
             acls.iter().filter_map(|acl| match (decide(&index, &settings, acl), acl.permission) {

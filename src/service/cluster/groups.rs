@@ -11,7 +11,8 @@ use serde::{Serialize, Serializer};
 use tokio::task::JoinSet;
 
 pub(crate) use self::reset::{OffsetReset, ResetRequest, ResetTarget};
-use super::{ClusterService, Error, Result, refused};
+use super::preflight::after_deleting;
+use super::{ClusterService, Result, refused};
 use crate::client::share_groups::is_share;
 use crate::client::{Admin, OffsetQuery};
 use crate::protocol::ErrorCode;
@@ -217,21 +218,13 @@ impl ClusterService {
             let admin =
                 self.admin_for(context, AclOperation::Delete, Resource::Group(name)).await?;
             if !dry_run {
-                admin.delete_group(name).await.map_err(|error| match error {
-                    Error::Refused(refusal) if names.len() > 1 => {
-                        let (gone, kept) = names.split_at(deleted);
-                        refused(
-                            refusal.code,
-                            format!(
-                                "{}; deleted: {gone:?}, not deleted: {kept:?}",
-                                refusal.message
-                            ),
-                        )
-                    }
-                    error => error,
-                })?;
+                admin
+                    .delete_group(name)
+                    .await
+                    .map_err(|error| after_deleting(error, &names, deleted))?;
                 continue;
             }
+            self.check_access(context, AclOperation::Delete, Resource::Group(name)).await?;
             let members = admin.describe_group(name).await?.members.len();
             if members > 0 {
                 let members = count(members, "member");

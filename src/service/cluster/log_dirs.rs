@@ -274,6 +274,9 @@ impl ClusterService {
         dir: fn(&LogMove) -> &str,
         dry_run: bool,
     ) -> Result<LogMoves> {
+        if dry_run && !moves.is_empty() {
+            self.check_access(context, AclOperation::Alter, Resource::Cluster).await?;
+        }
         if !dry_run && !moves.is_empty() {
             let wanted: Vec<_> =
                 moves.iter().map(|it| (dir(it), &*it.topic, it.partition)).collect();

@@ -27,6 +27,7 @@ pub(crate) mod operations;
 #[cfg(test)]
 mod permissions_test;
 pub(crate) mod plans;
+mod preflight;
 pub(crate) mod quorum;
 pub(crate) mod quotas;
 pub(crate) mod records;

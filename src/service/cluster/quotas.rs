@@ -90,6 +90,7 @@ impl ClusterService {
         let mut values = self.stored_quotas(context).await?.remove(&entity).unwrap_or_default();
         values.retain(|key, _| keys.is_empty() || keys.contains(key));
         if values.is_empty() {
+            self.require_current(context).await?;
             let message = "this entity has no such quota; see `kontiki quota list`";
             return Err(refused(ErrorCode::ResourceNotFound, message));
         }

@@ -7,10 +7,12 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
 
+use super::preflight::after_deleting;
 use super::quorum::has_separate_roles;
 use super::{ClusterService, Error, Result};
 use crate::client::{Admin, ClusterView, NewTopic};
-use crate::controller::{CreatedTopic, DEFAULT_REPLICATION_FACTOR};
+use crate::controller::{ConfigOperation, CreatedTopic, DEFAULT_REPLICATION_FACTOR};
+use crate::metadata::InternalTopic;
 use crate::protocol::ErrorCode;
 use crate::service::counts::PartitionCounts;
 use crate::service::inventory::{CONFIGS_HIDDEN, PartitionView};
@@ -180,24 +182,30 @@ impl ClusterService {
     ) -> Result<TopicDeletion> {
         let DeleteRequest { names, if_exists, dry_run } = request;
         let mut deletion = TopicDeletion::default();
+        for name in &names {
+            self.policy.authorize(context, AclOperation::Delete, Resource::Topic(name))?;
+        }
+        if dry_run {
+            self.require_current(context).await?;
+        }
+        let admin = self.source.admin().await?;
         for name in names {
-            let admin =
-                self.admin_for(context, AclOperation::Delete, Resource::Topic(&name)).await?;
             let topic = match admin.describe_topic(&name).await {
                 Err(Error::UnknownTopic { .. }) if if_exists => continue,
                 topic => topic?,
             };
+            self.check_deletion(&name).await?;
             deletion.partition_counts.push(topic.partitions.len());
             deletion.found.push(name);
         }
         if dry_run {
             return Ok(deletion);
         }
-        for name in &deletion.found {
-            match self.source.admin().await?.delete_topic(name).await {
+        for (deleted, name) in deletion.found.iter().enumerate() {
+            match admin.delete_topic(name).await {
                 // It was deleted concurrently, or described by a node with stale metadata.
                 Err(Error::UnknownTopic { .. }) if if_exists => {}
-                done => done?,
+                done => done.map_err(|error| after_deleting(error, &deletion.found, deleted))?,
             }
             deletion.deleted.push(name.clone());
         }
@@ -226,6 +234,27 @@ impl ClusterService {
             changed: !dry_run,
         })
     }
+}
+
+/// Warns of a change that lets retention delete the records of an internal topic.
+pub(crate) fn retention_warning(
+    topic: &str,
+    operations: &[(String, ConfigOperation)],
+) -> Option<String> {
+    let loss = match InternalTopic::of_name(topic)? {
+        InternalTopic::ConsumerOffsets => "groups and their committed offsets",
+        InternalTopic::TransactionState => "transactional ids and their open transactions",
+    };
+    let mut policies = operations.iter().filter(|(key, _)| key == "cleanup.policy");
+    let deletes = policies.any(|(_, operation)| match operation {
+        ConfigOperation::Set(policy) | ConfigOperation::Append(policy) => {
+            policy.to_lowercase().contains("delete")
+        }
+        // The default is `delete`.
+        ConfigOperation::Delete => true,
+        ConfigOperation::Subtract(_) => false,
+    });
+    deletes.then(|| format!("the internal topic {topic} needs cleanup.policy=compact; with this change, retention deletes {loss}"))
 }
 
 /// Metadata looks the same for a topic without overrides and for one whose configs the caller may not read.
@@ -283,6 +312,21 @@ mod tests {
     use super::*;
     use crate::protocol::native::BrokerView;
     use crate::types::{Endpoints, TopicId};
+
+    #[test]
+    fn only_a_policy_that_deletes_from_an_internal_topic_has_a_warning() {
+        let warns = |topic: &str, key: &str, value: Option<&str>| {
+            let operation =
+                value.map_or(ConfigOperation::Delete, |it| ConfigOperation::Set(it.to_owned()));
+            retention_warning(topic, &[(key.to_owned(), operation)]).is_some()
+        };
+        for policy in [Some("delete"), Some("compact,delete"), None] {
+            assert!(warns("__transaction_state", "cleanup.policy", policy));
+            assert!(!warns("orders", "cleanup.policy", policy));
+        }
+        assert!(!warns("__consumer_offsets", "cleanup.policy", Some("compact")));
+        assert!(!warns("__consumer_offsets", "segment.bytes", None));
+    }
 
     #[test]
     fn who_creates_a_topic_while_a_broker_is_stopped_is_told() {

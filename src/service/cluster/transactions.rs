@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{ClusterService, Result};
+use crate::service::command_checks::CountHiddenPartitions;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::time;
 
@@ -24,6 +25,8 @@ pub(crate) struct TransactionDescription {
     /// The age of the open transaction, if there is one.
     pub(crate) open_ms: Option<i64>,
     pub(crate) partitions: Vec<String>,
+    /// Further partitions, of topics that the caller may not describe.
+    pub(crate) omitted_partitions: usize,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -56,10 +59,18 @@ impl ClusterService {
         let resource = Resource::TransactionalId(id);
         let admin = self.admin_for(context, AclOperation::Describe, resource).await?;
         let found = admin.describe_transaction(id).await?;
-        let is_open = found.transaction_start_time_ms >= 0 && !found.topics.is_empty();
+        let state = found.transaction_state.as_str();
+        let is_open = found.transaction_start_time_ms >= 0
+            && matches!(state, "Ongoing" | "PrepareCommit" | "PrepareAbort");
+        let call = CountHiddenPartitions { id: id.to_owned() };
+        // Below format level 6 the coordinator does not count, but an ongoing transaction has a partition.
+        let at_least = usize::from(state == "Ongoing" && found.topics.is_empty());
+        let hidden = Box::pin(admin.call_enveloped(&call)).await.unwrap_or(at_least);
+        let fetched: usize = found.topics.iter().map(|it| it.partitions.len()).sum();
         let partitions = (found.topics.iter())
             .filter(|it| self.may_describe(context, Resource::Topic(it.topic.as_str())))
             .flat_map(|it| it.partitions.iter().map(|number| format!("{}-{number}", it.topic)));
+        let partitions: Vec<String> = partitions.collect();
         Ok(TransactionDescription {
             id: id.to_owned(),
             state: found.transaction_state.to_string(),
@@ -68,7 +79,8 @@ impl ClusterService {
             timeout_ms: found.transaction_timeout_ms,
             open_ms: is_open
                 .then(|| time::wall_ms().saturating_sub(found.transaction_start_time_ms)),
-            partitions: partitions.collect(),
+            omitted_partitions: hidden + fetched - partitions.len(),
+            partitions,
         })
     }
 

@@ -46,6 +46,9 @@ impl ClusterService {
     ) -> Result<Trim> {
         let TrimRequest { topic, partitions, to, at_most, dry_run } = request;
         let admin = self.admin_for(context, AclOperation::Delete, Resource::Topic(&topic)).await?;
+        if dry_run {
+            self.check_access(context, AclOperation::Delete, Resource::Topic(&topic)).await?;
+        }
         let places = admin.find_places(&topic, &partitions, to).await?;
         if let StartAt::Offset(offset) = to
             && let Some((partition, place)) = places.iter().find(|(_, place)| place.end < offset)

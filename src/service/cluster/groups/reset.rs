@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::timeout;
 
+use super::super::preflight::with_progress;
 use super::super::{ClusterService, Result, refused};
 use crate::client::{Admin, StartAt, share_groups};
 use crate::protocol::ErrorCode;
@@ -65,7 +66,7 @@ impl ClusterService {
         request: ResetRequest,
     ) -> Result<OffsetReset> {
         let ResetRequest { group, topics, partitions, to, dry_run } = request;
-        self.policy.authorize(context, AclOperation::Read, Resource::Group(&group))?;
+        self.check_access(context, AclOperation::Read, Resource::Group(&group)).await?;
         for topic in &topics {
             self.policy.authorize(context, AclOperation::Read, Resource::Topic(topic))?;
         }
@@ -109,13 +110,13 @@ impl ClusterService {
         let mut chosen: BTreeMap<String, Vec<i32>> = BTreeMap::new();
         if topics.is_empty() {
             for id in committed.keys() {
-                self.policy.authorize(context, AclOperation::Read, Resource::Topic(&id.topic))?;
                 chosen.entry(id.topic.to_string()).or_default().push(id.partition);
             }
         }
         chosen.extend(topics.into_iter().map(|topic| (topic, partitions.clone())));
         let mut offsets = Vec::new();
         for (topic, partitions) in &chosen {
+            self.check_access(context, AclOperation::Read, Resource::Topic(topic)).await?;
             offsets.extend(plan(admin, topic, partitions, to, &committed, &mut warnings).await?);
         }
         if offsets.is_empty() {
@@ -183,11 +184,24 @@ async fn plan(
     Ok(offsets)
 }
 
-/// In one request, so that a failure does not leave some topics shifted and others not.
+/// In one request, of which the coordinator may still refuse only some partitions. The error then names the others.
 async fn commit(admin: &Admin, group: &str, is_share: bool, offsets: &[NewOffset]) -> Result<()> {
     let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
     for it in offsets {
         topics.entry(&it.topic).or_default().push((it.partition, it.offset, None));
     }
-    admin.set_offsets_by_type(group, is_share, &topics).await
+    let error = match admin.set_offsets_by_type(group, is_share, &topics).await {
+        Err(error) if !error.may_be_outage() => error,
+        done => return done,
+    };
+    let now = Box::pin(admin.offsets_by_type(group, is_share)).await.unwrap_or_default();
+    let moved = offsets.iter().filter_map(|it| {
+        let id = TopicPartition { topic: it.topic.as_str().into(), partition: it.partition };
+        (it.previous != Some(it.offset) && now.get(&id) == Some(&it.offset)).then(|| id.to_string())
+    });
+    let moved: Vec<String> = moved.collect();
+    if moved.is_empty() {
+        return Err(error);
+    }
+    Err(with_progress(error, &format!("now at the new offset: {}", moved.join(", "))))
 }

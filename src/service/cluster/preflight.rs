@@ -1,0 +1,87 @@
+//! Permissions that are checked before a change or in its dry run, and errors that name what was already applied.
+//!
+//! The CLI's own policy is open, so it asks a broker. If none can tell, as below format level 6, the change itself decides.
+
+use super::source::Source;
+use super::{ClusterService, Error, Result, refused};
+use crate::protocol::ErrorCode;
+use crate::protocol::envelope::Message;
+use crate::service::command_checks::{CheckAccess, CheckDeletion};
+use crate::service::{AclOperation, RequestContext, Resource};
+
+impl ClusterService {
+    /// Requires a permission on the cluster, a topic or a group, also in the CLI.
+    pub(super) async fn check_access(
+        &self,
+        context: &RequestContext,
+        operation: AclOperation,
+        resource: Resource<'_>,
+    ) -> Result<()> {
+        self.policy.authorize(context, operation, resource)?;
+        self.ask_permission(CheckAccess::new(operation, resource), resource).await
+    }
+
+    pub(super) async fn check_deletion(&self, topic: &str) -> Result<()> {
+        self.ask_permission(CheckDeletion { topic: topic.to_owned() }, Resource::Topic(topic)).await
+    }
+
+    async fn ask_permission(&self, call: impl Message, resource: Resource<'_>) -> Result<()> {
+        let Source::Remote(admin) = &self.source else { return Ok(()) };
+        let answer: Result<()> = Box::pin(admin.call_enveloped(&call)).await;
+        match answer {
+            Err(Error::Refused(mut denial)) if denial.code == resource.denial_code() => {
+                if let Resource::Topic(name) | Resource::Group(name) = resource {
+                    denial.message = format!("{} {name:?}", denial.message);
+                }
+                Err(denial.into())
+            }
+            Err(error) if error.code() == Some(ErrorCode::TopicDeletionDisabled) => Err(error),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The error of deleting `names[deleted]`, after the names before it were deleted.
+pub(super) fn after_deleting(error: Error, names: &[String], deleted: usize) -> Error {
+    if names.len() == 1 {
+        return error;
+    }
+    let (gone, kept) = names.split_at(deleted);
+    // A request without an answer may still have been applied.
+    let outcome = if error.may_be_outage() { "not confirmed" } else { "not deleted" };
+    with_progress(error, &format!("deleted: {gone:?}, {outcome}: {kept:?}"))
+}
+
+/// Appends to the message. The exit code stays.
+pub(super) fn with_progress(mut error: Error, progress: &str) -> Error {
+    let text = match &mut error {
+        Error::Refused(refusal) => &mut refusal.message,
+        Error::Unreachable { cause, .. } | Error::Deadline { cause, .. } => cause,
+        other => {
+            let code = other.code().unwrap_or(ErrorCode::UnknownServerError);
+            return refused(code, format!("{other}; {progress}"));
+        }
+    };
+    *text = format!("{text}; {progress}");
+    error
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_kind_of_failure_names_what_is_deleted() {
+        let names = ["a", "b"].map(str::to_owned);
+        for (error, outcome) in [
+            (refused(ErrorCode::TopicAuthorizationFailed, "denied"), "not deleted"),
+            (Error::UnknownTopic { name: "b".to_owned(), nearest: None }, "not deleted"),
+            (Error::Unreachable { tried: Vec::new(), cause: String::new() }, "not confirmed"),
+        ] {
+            let told = after_deleting(error.clone(), &names, 1);
+            assert_eq!(told.code(), error.code());
+            let expected = format!(r#"; deleted: ["a"], {outcome}: ["b"]"#);
+            assert!(told.to_string().contains(&expected), "{told}");
+        }
+    }
+}
