@@ -11,6 +11,7 @@ use super::output::{Json, NoContent, Reply, listing};
 use super::problem::Problem;
 use crate::controller::ConfigOperation;
 use crate::protocol::native::ConfigView;
+use crate::service::cluster::topics::retention_warning;
 use crate::service::inventory::TopicView;
 use crate::types::ConfigResource;
 
@@ -43,7 +44,12 @@ pub(super) async fn alter_topic(
     change: Change<AlterBody>,
 ) -> Result<Option<Json<TopicView>>, Problem> {
     let (operations, dry_run) = operations(change)?;
-    Ok(call.node.alter_topic(&call.context, &call.name, operations, dry_run).await?.map(Json))
+    let warning = retention_warning(&call.name, &operations);
+    let mut view = call.node.alter_topic(&call.context, &call.name, operations, dry_run).await?;
+    if let Some(view) = &mut view {
+        view.warning = warning;
+    }
+    Ok(view.map(Json))
 }
 
 /// The route of the defaults of all brokers has no path parameter.

@@ -19,7 +19,15 @@ pub(super) struct ConfigChanges {
     unset: Vec<String>,
     /// Validate without applying
     #[arg(long)]
-    dry_run: bool,
+    pub(super) dry_run: bool,
+}
+
+impl ConfigChanges {
+    pub(super) fn operations(&self) -> Vec<(String, ConfigOperation)> {
+        let set = self.set.iter().cloned().map(|(key, value)| (key, ConfigOperation::Set(value)));
+        let unset = self.unset.iter().map(|key| (key.clone(), ConfigOperation::Delete));
+        set.chain(unset).collect()
+    }
 }
 
 pub(super) fn parse_pair(text: &str) -> Result<(String, String), String> {
@@ -36,9 +44,7 @@ pub(super) async fn run(
     changes: ConfigChanges,
 ) -> Result<(), Failure> {
     let Session { service, context, output } = session;
-    let set = changes.set.into_iter().map(|(key, value)| (key, ConfigOperation::Set(value)));
-    let unset = changes.unset.into_iter().map(|key| (key, ConfigOperation::Delete));
-    let operations: Vec<_> = set.chain(unset).collect();
+    let operations = changes.operations();
     if operations.is_empty() {
         session.warn_if_stale().await;
         let configs = service.describe_configs(context, resource).await?;

@@ -14,7 +14,9 @@ use super::session::Session;
 use super::trim::{self, TrimArgs};
 use crate::client::NewTopic;
 use crate::service::cluster::plans::Goal;
-use crate::service::cluster::topics::{CreateRequest, DeleteRequest, TopicDescription};
+use crate::service::cluster::topics::{
+    CreateRequest, DeleteRequest, TopicDescription, retention_warning,
+};
 use crate::service::inventory::PartitionView;
 use crate::types::{ConfigResource, NodeId};
 
@@ -114,6 +116,9 @@ struct ConfigArgs {
     name: String,
     #[command(flatten)]
     changes: ConfigChanges,
+    /// On a terminal, do not ask before letting retention delete records of an internal topic
+    #[arg(long)]
+    yes: bool,
 }
 
 #[derive(Debug, Args)]
@@ -155,7 +160,12 @@ pub(super) async fn run(args: TopicArgs) -> Result<(), Failure> {
         TopicCommand::Delete { names, dry_run, if_exists, yes } => {
             delete(session, DeleteRequest { names, if_exists, dry_run }, yes).await
         }
-        TopicCommand::Config(ConfigArgs { name, changes }) => {
+        TopicCommand::Config(ConfigArgs { name, changes, yes }) => {
+            let loss = retention_warning(&name, &changes.operations());
+            warn(&loss);
+            if !(loss.is_none() || yes || changes.dry_run) {
+                confirm("Type yes to change it: ", "nothing was changed")?;
+            }
             configs::run(session, ConfigResource::Topic(name.into()), changes).await
         }
         TopicCommand::Alter(args) => alter(session, args).await,
@@ -263,16 +273,16 @@ fn deletion_warning(topic: &str) -> Option<String> {
 }
 
 /// Asks only on a terminal. A script has the warning.
-fn confirm_deletion() -> Result<(), Failure> {
+fn confirm(prompt: &str, if_declined: &str) -> Result<(), Failure> {
     if !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
         return Ok(());
     }
-    io::stderr().write_all(b"Type yes to delete: ")?;
+    io::stderr().write_all(prompt.as_bytes())?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer)?;
     match answer.trim().to_lowercase().as_str() {
         "y" | "yes" => Ok(()),
-        _ => Err(Failure::refused("nothing was deleted")),
+        _ => Err(Failure::refused(if_declined)),
     }
 }
 
@@ -284,7 +294,7 @@ async fn delete(
     let losses: Vec<_> = request.names.iter().filter_map(|name| deletion_warning(name)).collect();
     warn(&losses);
     if !(losses.is_empty() || is_confirmed || request.dry_run) {
-        confirm_deletion()?;
+        confirm("Type yes to delete: ", "nothing was deleted")?;
     }
     let verb = if request.dry_run { "would delete" } else { "deleted" };
     let deletion = session.service.delete_topics(&session.context, request).await?;

@@ -34,6 +34,9 @@ pub(crate) struct TopicView {
     #[serde(skip_serializing_if = "Option::is_none")]
     configs_hidden: Option<&'static str>,
     partitions: Vec<PartitionView>,
+    /// Only in the response to a change of configs that loses groups or transactions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) warning: Option<String>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -89,6 +92,7 @@ impl Service {
             }
         }
         Ok(TopicView {
+            warning: None,
             summary: summary(&topic),
             configs,
             configs_hidden: (!is_shown).then_some(CONFIGS_HIDDEN),

@@ -7,6 +7,7 @@ import { h } from "../ui/dom.js";
 import { checkbox, input, toggle } from "../ui/fields.js";
 import { listing } from "../ui/table.js";
 import { badge, button, code, muted, prose } from "../ui/widgets.js";
+import { isInternal } from "./topics.js";
 
 /** @import {Column} from "../ui/table.js" */
 /** @import {Config} from "../views.js" */
@@ -16,10 +17,12 @@ import { badge, button, code, muted, prose } from "../ui/widgets.js";
  * @param {Config} config
  */
 function edit(resource, { name, value, documentation }) {
+  const isRisky = name === "cleanup.policy" && isInternal(resource.replace("v1/topics/", ""));
+  const risk = "This internal topic needs `compact`. With `delete` or the default, groups or transactions are lost.";
   confirmChange({
     title: `Change ${name}`,
     verb: "Save",
-    about: prose(documentation),
+    about: prose(isRisky ? risk : documentation),
     fields: [
       input("Value", "value", { value }),
       checkbox("Remove the override, so that the default applies", { name: "reset" }),
