@@ -1,5 +1,7 @@
 //! Verdicts for a user who sees only some topics, and without a quorum: each is right, says "unknown", or fails.
 
+mod whole_job;
+
 use kontiki::protocol::kafka::{
     AlterShareGroupOffsetsRequest, AlterShareOffset, AlterShareOffsetsTopic,
     SaslAuthenticateRequest, SaslHandshakeRequest,
@@ -171,6 +173,12 @@ async fn without_a_quorum_states_are_unknown_and_the_voters_to_start_are_named()
     let waited =
         kontiki().args(["partition", "status", "--wait", "--bootstrap", &bootstrap]).output();
     assert!(!waited.expect("it starts").status.success(), "stale metadata proves no end of a move");
+    for line in ["topic delete t --dry-run", "quota delete --user u"] {
+        let output = kontiki().args(line.split(' ')).args(["--bootstrap", &bootstrap]).output();
+        let output = output.expect("it starts");
+        let is_told = String::from_utf8_lossy(&output.stderr).contains("no active controller");
+        assert!(is_told && !output.status.success(), "{line}: {output:?}");
+    }
     eventually("HTTP says the same", || async {
         let broker = cluster.get(survivor, &format!("/v1/brokers/{controller}"))?.json();
         let quorum = cluster.get(survivor, "/v1/quorum")?.json();

@@ -132,3 +132,23 @@ fn the_protocol_can_be_disabled_and_topology_descriptions_are_refused() {
     let update = connection.call(0, &StreamsGroupTopologyDescriptionUpdateRequest::default());
     assert_eq!(update.error_code, ErrorCode::UnsupportedVersion.code());
 }
+
+#[test]
+fn a_member_commits_only_from_version_9_on() {
+    let (_server, mut connection) = start(&[]);
+    let request = OffsetCommitRequest {
+        group_id: "app".into(),
+        member_id: "a".into(),
+        generation_id_or_member_epoch: connection.call(0, &joining("a", 0)).member_epoch,
+        topics: vec![OffsetCommitTopic {
+            name: "in".into(),
+            partitions: vec![OffsetCommitPartition::default()],
+            ..Default::default()
+        }],
+        ..Default::default()
+    };
+    let codes = [2, 8, 9]
+        .map(|version| connection.call(version, &request).topics[0].partitions[0].error_code);
+    let unsupported = ErrorCode::UnsupportedVersion.code();
+    assert_eq!(codes, [unsupported, unsupported, 0]);
+}
