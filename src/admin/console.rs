@@ -162,6 +162,8 @@ mod tests {
             let response = send(Anonymous::Nowhere, Request::get(path)).await;
             assert_eq!(response.status(), 200);
             assert_eq!(response.headers()[CONTENT_SECURITY_POLICY], POLICY);
+            let proxied = Request::get(path).header("origin", "http://proxy.test");
+            assert_eq!(send(Anonymous::Nowhere, proxied).await.status(), 200);
             let foreign = Request::get(path).header("host", "other.test");
             assert_eq!(send(Anonymous::Nowhere, foreign).await.status(), 421);
         }

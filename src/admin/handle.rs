@@ -50,8 +50,10 @@ where
     B::Data: Send,
     B::Error: Into<Box<dyn StdError + Send + Sync>>,
 {
-    let (head, body) = request.into_parts();
+    let (mut head, body) = request.into_parts();
     if let Some(file) = console::file(&head) {
+        // The files are public, and a browser sends an origin for scripts. Refusing it behind a proxy leaves a blank page.
+        head.headers.remove(hyper::header::ORIGIN);
         return front.check_origin(&head.headers).map(|()| file);
     }
     let found = routes.find(&head.method, head.uri.path());

@@ -33,9 +33,10 @@ async function startProxy(t, location) {
   const [directory, port] = [await mkdtemp(`${tmpdir()}/kontiki-nginx-`), await freePort()];
   const temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((it) => `${it}_temp_path ${it};`);
   const server = `listen 127.0.0.1:${port}; ${location.replace("127.0.0.1:9292", site.nodes[0].admin)}`;
-  const http = `access_log off; ${temporary.join(" ")} server { ${server} }`;
+  const http = `access_log off; log_not_found off; ${temporary.join(" ")} server { ${server} }`;
   await writeFile(`${directory}/nginx.conf`, `daemon off; master_process off; pid pid; events {} http { ${http} }`);
-  const nginx = spawn(process.env.NGINX, ["-p", directory, "-c", "nginx.conf", "-e", "stderr"], { stdio: "inherit" });
+  const flags = ["-p", directory, "-c", "nginx.conf", "-e", "stderr"];
+  const nginx = spawn(process.env.NGINX_BIN, flags, { stdio: "inherit" });
   t.after(async () => {
     if (nginx.kill()) await once(nginx, "exit");
     await rm(directory, { recursive: true });
