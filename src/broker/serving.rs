@@ -212,7 +212,7 @@ impl Broker {
             size: 0,
             is_final: partitions.is_empty(),
         };
-        let mut has_more = false;
+        let (mut has_more, mut aborted) = (false, 0);
         let mut slices_left = slices_per_fetch_max();
         for (entry, partition) in query.entries.iter().zip(partitions) {
             let result = partition.as_ref().map_err(Clone::clone).and_then(|partition| {
@@ -227,7 +227,7 @@ impl Broker {
                     committed_only: query.committed_only,
                     from_followers: query.from_followers,
                 };
-                if nearest.is_some() || slices_left == 0 {
+                if nearest.is_some() || slices_left == 0 || aborted >= FetchLimits::ABORTED_MAX {
                     (limits.bytes_max, limits.at_least_one) = (0, false);
                 }
                 let read = disk_watch::on_log(partition.log(), || {
@@ -244,6 +244,7 @@ impl Broker {
                     };
                     has_more |= fetched.slice.next_offset < upper;
                     read.size += fetched.slice.size;
+                    aborted += fetched.aborted.len();
                     slices_left -= usize::from(!fetched.slice.is_empty());
                     read.is_final |=
                         fetched.diverging.is_some() || fetched.nearest_replica.is_some();

@@ -278,6 +278,26 @@ async def transactional_commits(node: Node, count: int) -> None:
     assert codes[0] and set(codes) <= {0, LOAD_IN_PROGRESS}
 
 
+async def aborted_fetches(node: Node, count: int) -> None:
+    """`read_committed` consumers of a partition with 6,000 aborted transactions."""
+    topic = [("aborted", 1)]
+    await node.create(topic)
+    await node.coordinate(1)
+
+    async def abort_some(first: int) -> None:
+        for name in (wire.text(f"t{number}") for number in range(first, first + 200)):
+            producer = await node.init_producer(name)
+            await node.call(wire.request(24, 0, name + producer + wire.by_topic(topic)))
+            await node.call(wire.produce(topic, name, producer))
+            assert code(await node.call(wire.request(26, 0, name + producer + b"\0")), 8) == 0
+
+    await asyncio.gather(*map(abort_some, range(0, 6000, 200)))
+    head = struct.pack(">iiiib", -1, 5000, 5 << 20, 50 << 20, 1)
+    fetch = wire.request(1, 4, head + wire.by_topic(topic, struct.pack(">qi", 0, 1 << 20)))
+    answers = await at_once(node, [fetch] * count, keep=51)
+    assert all(code(it, 29) == 0 and code(it, 49) > 0 for it in answers)
+
+
 async def describe_configs(node: Node, count: int) -> None:
     await node.create(MANY)
     answers = await at_once(node, [wire.describe_configs(MANY)] * count)
@@ -361,6 +381,7 @@ FORMS: dict[str, tuple[Callable[[Node, int], Awaitable[None]], int]] = {
     "unread-fetches": (unread_fetches, 5000),
     "native-fetches": (native_fetches, 6000),
     "share-fetches": (share_fetches, 2000),
+    "aborted-fetches": (aborted_fetches, 6000),
     "stalled-produces": (stalled_produces, 5000),
     "stalled-native-produces": (stalled_native_produces, 5000),
     "commits": (commits, 5000),

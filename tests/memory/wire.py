@@ -67,17 +67,19 @@ def crc32c(data: bytes) -> int:
     return crc ^ 0xFFFFFFFF
 
 
-def batch() -> bytes:
-    """One record with the value x."""
+def batch(producer: bytes = b"") -> bytes:
+    """One record with the value x. With a producer id and epoch, the first of a transaction."""
     now_ms = int(time.time() * 1000)
-    checked = struct.pack(">hiqqqhii", 0, 0, now_ms, now_ms, -1, -1, -1, 1) + b"\x0e\0\0\0\1\2x\0"
+    attributes, writer = (16, producer + bytes(4)) if producer else (0, b"\xff" * 14)
+    checked = struct.pack(">hiqq14si", attributes, 0, now_ms, now_ms, writer, 1)
+    checked += b"\x0e\0\0\0\1\2x\0"
     return struct.pack(">qiibI", 0, 9 + len(checked), -1, 2, crc32c(checked)) + checked
 
 
-def produce(topics: Topics) -> bytes:
+def produce(topics: Topics, transaction: bytes = b"\xff\xff", producer: bytes = b"") -> bytes:
     """One batch to each partition, with acks=all."""
-    records = struct.pack(">i", len(batch())) + batch()
-    return request(0, 3, struct.pack(">hhi", -1, -1, 600_000) + by_topic(topics, records))
+    records = struct.pack(">i", len(batch())) + batch(producer)
+    return request(0, 3, transaction + struct.pack(">hi", -1, 600_000) + by_topic(topics, records))
 
 
 def commit(group: str, topics: Topics) -> bytes:

@@ -39,6 +39,11 @@ pub struct FetchLimits {
     pub from_followers: bool,
 }
 
+impl FetchLimits {
+    /// A reply lists aborted transactions in memory that no request has reserved, so it ends after about this many.
+    pub(in crate::broker) const ABORTED_MAX: usize = 500;
+}
+
 /// The offset of no record.
 const NO_OFFSET: ListedOffset =
     ListedOffset { offset: -1, timestamp: -1, leader_epoch: LeaderEpoch::NONE };
@@ -93,7 +98,8 @@ impl Partition {
         if offset < upper {
             let FetchLimits { bytes_max, at_least_one, .. } = limits;
             let read = if limits.committed_only {
-                self.log.read_committed(offset, upper, bytes_max, at_least_one)
+                let aborted_max = FetchLimits::ABORTED_MAX;
+                self.log.read_committed_bounded(offset..upper, bytes_max, at_least_one, aborted_max)
             } else {
                 let slice = self.log.read(offset, upper, bytes_max, at_least_one);
                 slice.map(|slice| (slice, Vec::new()))

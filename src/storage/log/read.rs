@@ -57,6 +57,26 @@ impl PartitionLog {
         self.read_checked(from, || self.read_segments(&wanted, aborted))
     }
 
+    /// As [`Self::read_committed`], but the slice ends early if more than `aborted_max` aborted transactions begin in it.
+    pub(crate) fn read_committed_bounded(
+        &self,
+        offsets: Range<Offset>,
+        size_max: usize,
+        at_least_one: bool,
+        aborted_max: usize,
+    ) -> Result<(Slice, Vec<Aborted>), ReadError> {
+        let read = |upper| self.read_committed(offsets.start, upper, size_max, at_least_one);
+        let whole = read(offsets.end)?;
+        let firsts = whole.1.iter().map(|it| it.first_offset);
+        let mut firsts: Vec<_> = firsts.filter(|first| *first >= offsets.start).collect();
+        if firsts.len() <= aborted_max {
+            return Ok(whole);
+        }
+        let part = read(*firsts.select_nth_unstable(aborted_max).1)?;
+        // Compaction can have left no batch in that part.
+        Ok(if part.0.is_empty() { whole } else { part })
+    }
+
     /// `beside` is shown the slice with the segments from its own on, as they were when it was read.
     fn read_segments<T: Default>(
         &self,

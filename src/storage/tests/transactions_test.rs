@@ -433,3 +433,18 @@ fn coordinators_write_where_there_is_no_room_for_clients() {
     write(true).unwrap();
     write_marker(&log, &marker((7, 0), true, 0)).unwrap();
 }
+
+#[test]
+fn bounded_reads_take_a_few_aborted_transactions_at_a_time_and_miss_none() {
+    let (_disk, log) = empty_log();
+    for id in 0..7 {
+        let guard = log.begin_verification((id, 0), 0, false, now());
+        append(&log, data((id, 0), 0, 1, true), guard).unwrap();
+        write_marker(&log, &marker((id, 0), false, 0)).unwrap();
+    }
+    for (from, next, producers) in [(0, 6, 0..3), (6, 12, 3..6), (12, 14, 6..7), (1, 8, 0..4)] {
+        let (slice, aborted) = log.read_committed_bounded(from..14, 1 << 20, true, 3).unwrap();
+        let aborted: Vec<_> = aborted.iter().map(|it| it.producer_id).collect();
+        assert_eq!((slice.next_offset, aborted), (next, producers.collect()));
+    }
+}
