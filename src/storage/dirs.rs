@@ -292,6 +292,8 @@ impl LogDirs {
             return None;
         }
         self.inner.deleted.add(log);
+        // Moves are kept by name, so one that waits would pass for that of the next log of this name.
+        self.inner.mover.want(log, &dir);
         let has_files = log.is_on_disk()
             || log.is_damaged()
             || ownership::find_topic_id(&log.path()) == Some(log.topic_id());

@@ -442,3 +442,18 @@ fn copies_stop_above_the_reserved_space_and_other_followers_do_not() {
         assert_eq!(replica.append_as_follower(&bytes).is_err(), is_incoming);
     }
 }
+
+#[test]
+fn a_waiting_move_of_a_deleted_log_does_not_stand_in_for_that_of_its_successor() {
+    let temp = tempfile::tempdir().unwrap();
+    let b = temp.path().join("b");
+    let (dirs, _) = open(temp.path(), 1);
+    let deleted = filled(&dirs, temp.path());
+    dirs.move_log(&deleted, &b).unwrap();
+    dirs.delete(&deleted);
+    assert!(is_at_rest(&dirs));
+    let log = filled(&dirs, temp.path());
+    dirs.move_log(&log, &b).unwrap();
+    dirs.set_move_rate(u64::MAX);
+    wait_until("it has moved", || is_in(&log, &b));
+}
