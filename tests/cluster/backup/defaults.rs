@@ -211,3 +211,20 @@ async fn a_topic_that_was_created_beforehand_gets_its_old_configs_with_a_warning
     assert_eq!(effective(&target.client, "t").await, effective(&source.client, "t").await);
     assert_warns(&report, &["max.message.bytes=100 becomes", "retention.ms=-1 is removed"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_partition_is_restored_with_fewer_replicas_than_it_had() {
+    let (site, cluster) = (Site::new(), Cluster::start().await);
+    let (first, client) = (cluster.bootstrap().remove(0), cluster.client().await);
+    let run = |line: &str| site.run(&first, &format!("{line} --timeout 120"), 0).0;
+    run("topic create t --partitions 2 --replication-factor 3");
+    run("partition move t 0 --to 1");
+    eventually("partition 0 has one replica", || async {
+        let topic = client.admin().describe_topic("t").await.map_err(|error| error.to_string())?;
+        if topic.partitions[0].replicas.len() == 1 { Ok(()) } else { Err(format!("{topic:?}")) }
+    })
+    .await;
+    run("backup create b");
+    run("topic delete t");
+    assert_eq!(run("restore b --topic t")["topic_details"][0]["replication_factor"], 3);
+}

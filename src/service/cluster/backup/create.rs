@@ -329,7 +329,9 @@ impl Job<'_> {
             }
             let copies =
                 view.partitions.iter().filter_map(|it| self.copy_of(&view.name, it.partition));
-            let replicas = view.partitions.first().map(|it| it.replicas.len() - it.adding.len());
+            // A restore gives all partitions one factor, and none may get fewer replicas than its move was to leave.
+            let replicas =
+                view.partitions.iter().map(|it| it.replicas.len() - it.removing.len()).max();
             let mut hosts = view.partitions.iter().flat_map(|it| &it.replicas);
             topics.push(Topic {
                 name: view.name.clone(),
