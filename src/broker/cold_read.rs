@@ -8,6 +8,7 @@
 use std::cell::OnceCell;
 use std::sync::Arc;
 
+use rustix::process::{Resource, getrlimit};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::block_in_place;
 
@@ -16,6 +17,8 @@ use crate::storage::{ReadError, Slice};
 
 /// Cold reads of clients that may be in progress at once. Each occupies a thread.
 const READS_MAX: usize = 16;
+/// Eight times a thread's stack.
+const MEMORY_PER_THREAD: u64 = 16 << 20;
 
 thread_local! {
     static PERMITS: OnceCell<Arc<Semaphore>> = const { OnceCell::new() };
@@ -28,6 +31,16 @@ pub(crate) struct ColdReads(Arc<Semaphore>);
 impl ColdReads {
     pub(crate) fn new() -> Self {
         Self(Arc::new(Semaphore::new(READS_MAX)))
+    }
+
+    /// The bound on the runtime's threads beside its workers.
+    ///
+    /// Each hand-over starts a thread unless one is idle, so on busy cores they far outnumber the reads. Their stacks stay
+    /// mostly untouched, and cost memory only under an rlimit. Otherwise the bound is high, for calls into a hung disk.
+    pub(crate) fn threads_max() -> usize {
+        let limits = [Resource::Data, Resource::As].map(|it| getrlimit(it).current);
+        let bytes = limits.into_iter().flatten().min().unwrap_or(u64::MAX);
+        usize::try_from(bytes / MEMORY_PER_THREAD).unwrap_or(usize::MAX).clamp(2 * READS_MAX, 512)
     }
 
     /// Called by each thread of the runtime when it starts.

@@ -487,5 +487,5 @@ fn data_runtime(threads: usize, disk_watch: Option<Arc<DiskWatch>>) -> io::Resul
             watch.enrol_thread();
         }
     });
-    builder.build()
+    builder.max_blocking_threads(ColdReads::threads_max()).build()
 }
