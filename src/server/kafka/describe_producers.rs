@@ -20,7 +20,7 @@ pub(super) async fn handle(
     mut request: DescribeProducersRequest,
 ) -> Reply<DescribeProducersResponse> {
     let image = call.service().view(&call.context);
-    view::name_once(&mut request.topics, |topic| topic.name.as_str());
+    view::merge_topics(&mut request.topics, |it| (it.name.as_str(), &mut it.partition_indexes));
     let topics = request.topics.into_iter().map(|mut topic| {
         let mut seen = HashSet::new();
         topic.partition_indexes.retain(|partition| seen.insert(*partition));

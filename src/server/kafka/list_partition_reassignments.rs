@@ -28,7 +28,7 @@ pub(super) async fn handle(
     let topics = match request.topics {
         None => image.topics().filter_map(|topic| ongoing(topic, |_| true)).collect(),
         Some(mut asked) => {
-            view::name_once(&mut asked, |asked| &asked.name);
+            view::merge_topics(&mut asked, |it| (it.name.as_str(), &mut it.partition_indexes));
             let ongoing = asked.iter().filter_map(|asked| {
                 let topic = image.topic(Describe, &asked.name).ok()?;
                 let numbers: BTreeSet<i32> = asked.partition_indexes.iter().copied().collect();

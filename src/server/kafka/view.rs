@@ -1,6 +1,6 @@
 //! The metadata image as Kafka clients see it.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use crate::coordinator::InternalTopic;
@@ -15,6 +15,21 @@ use crate::types::{NodeId, TopicIdPartition, Uuid};
 pub(super) fn name_once<T>(asked: &mut Vec<T>, name: impl Fn(&T) -> &str) {
     let mut seen = HashSet::new();
     asked.retain(|asked| seen.insert(name(asked).to_owned()));
+}
+
+/// As [`name_once`] for topics with partitions: the first entry of a name gets those of all.
+pub(super) fn merge_topics<T>(
+    asked: &mut Vec<T>,
+    parts: impl Fn(&mut T) -> (&str, &mut Vec<i32>),
+) {
+    let mut by_name = HashMap::<String, Vec<i32>>::new();
+    for (name, partitions) in asked.iter_mut().map(&parts) {
+        by_name.entry(name.to_owned()).or_default().append(partitions);
+    }
+    asked.retain_mut(|topic| {
+        let (name, partitions) = parts(topic);
+        by_name.remove(name).map(|all| *partitions = all).is_some()
+    });
 }
 
 pub(super) fn is_internal(topic: &str) -> bool {
@@ -130,6 +145,9 @@ mod tests {
         let mut asked = vec![("a", 1), ("b", 2), ("a", 3)];
         name_once(&mut asked, |(name, _)| name);
         assert_eq!(asked, [("a", 1), ("b", 2)]);
+        let mut asked = vec![("a", vec![1]), ("b", vec![2]), ("a", vec![3])];
+        merge_topics(&mut asked, |it| (it.0, &mut it.1));
+        assert_eq!(asked, [("a", vec![1, 3]), ("b", vec![2])]);
     }
 
     #[test]
