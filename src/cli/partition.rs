@@ -71,7 +71,7 @@ enum PartitionCommand {
     Recover(recover::RecoverArgs),
     /// Compare the replicas of a topic, or of one partition, byte for byte below the high watermark
     #[command(
-        after_help = "Examples:\n  kontiki partition compare orders\n  kontiki partition compare orders 3 --output json\n\nExit code 10 if replicas differ or one cannot be read. In a difference, `here` is the first listed replica, normally the leader. Replicas of a compacted topic must agree on the records that both still hold, on the latest value of each key and on open transactions."
+        after_help = "Examples:\n  kontiki partition compare orders\n  kontiki partition compare orders 3 --output json\n\nExit code 10 if replicas differ, or one is out of sync or cannot be read. In a difference, `here` is the first listed replica, normally the leader. Replicas of a compacted topic must agree on the records that both still hold, on the latest value of each key and on open transactions."
     )]
     Compare(compare::CompareArgs),
 }

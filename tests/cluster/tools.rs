@@ -145,3 +145,27 @@ async fn compacted_replicas_differ_if_a_committed_reader_gets_other_values() {
     let (code, compared) = compare();
     assert_eq!((code, &compared[0]["problems"][0]["offset"]), (10, &json!(0)), "{compared}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_is_still_copied_is_named_and_the_others_are_compared_in_full() {
+    let cluster = Cluster::start().await;
+    let command = |line: &str| {
+        let line = format!("{line} --bootstrap {}", cluster.bootstrap()[0]);
+        run(&line.split(' ').collect::<Vec<_>>())
+    };
+    assert_eq!(command("topic create t --assign 0=1,2").0, 0);
+    let client = cluster.client().await;
+    let producer = client.producer(ProducerConfig::default());
+    for _ in 0..20 {
+        let sent = producer.send(Record::to("t").value(vec![7; 200_000])).await.expect("taken");
+        sent.await.expect("acknowledged");
+    }
+    assert_eq!(command("partition move t 0 --to 1,2,3 --throttle 1").0, 0);
+    eventually("the copy is named", || async {
+        let (code, compared) = command("partition compare t");
+        let is_named = compared[0]["problems"][0]["error"].to_string().contains("out of sync");
+        let is_whole = compared[0]["end_offset"] == 20;
+        if code == 10 && is_named && is_whole { Ok(()) } else { Err(compared.to_string()) }
+    })
+    .await;
+}

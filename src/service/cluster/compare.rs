@@ -121,6 +121,14 @@ impl Comparison {
         let (mut left, mut committed) = (Vec::new(), 0);
         for node in own.replicas.clone() {
             match replicas.range(node, 0, 0, CHUNK_SIZE).await {
+                // It would shorten the range that the others are compared in.
+                Ok(status) if !view.isr.contains(&node) && status.high_watermark < committed => {
+                    let error = format!(
+                        "not compared, because it is out of sync at offset {} of {committed}",
+                        status.high_watermark
+                    );
+                    own.problems.push(ReplicaProblem::Unreadable { replica: node, error });
+                }
                 Ok(status) => {
                     own.start_offset = own.start_offset.max(status.log_start_offset);
                     own.end_offset = own.end_offset.min(status.high_watermark);
