@@ -140,6 +140,14 @@ impl ClusterService {
         Ok((!failures.is_empty()).then(|| UNCHECKED.to_owned()))
     }
 
+    /// The room of all live brokers together; `None` if one does not report it.
+    pub(super) async fn total_room(&self, cluster: &ClusterView) -> Option<u64> {
+        let (dirs, failures) =
+            timeout(CHECK_TIMEOUT, self.all_log_dirs(cluster)).await.ok()?.ok()?;
+        let free = usage(cluster, &dirs).free;
+        (failures.is_empty() && free.len() == dirs.len()).then(|| free.values().sum())
+    }
+
     pub(super) async fn shortages(&self, cluster: &ClusterView) -> Shortages {
         let targets: BTreeSet<_> =
             moving(cluster).flat_map(|(_, view)| without(&view.adding, &view.isr)).collect();

@@ -228,3 +228,13 @@ async fn no_partition_is_restored_with_fewer_replicas_than_it_had() {
     run("topic delete t");
     assert_eq!(run("restore b --topic t")["topic_details"][0]["replication_factor"], 3);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_dry_run_warns_of_records_that_the_disks_have_no_room_for() {
+    let (site, source) = (Site::new(), Server::start(&[]).await);
+    let full = Server::start(&[("log.dirs.min.free", "1000000000000000")]).await;
+    source.create(topic("t")).await;
+    source.write("t", &["v"]).await;
+    site.ok(&source, "backup create b");
+    assert_warns(&site.ok(&full, "restore b --dry-run"), &["have 0 bytes free"]);
+}

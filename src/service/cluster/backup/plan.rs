@@ -90,6 +90,7 @@ impl ClusterService {
         let limit = RequestLimit::of(&target.brokers);
         limits::check(&manifest, &view, &target.brokers)?;
         warnings.extend(groups.check_room(&manifest, &view, &target.brokers)?);
+        warnings.extend(warn_of_space(&manifest, &view, Box::pin(self.total_room(&view)).await));
         let live: Vec<_> = target.brokers.live.keys().copied().collect();
         settings::adapt(admin, limit, &mut manifest, &live, &mut warnings).await?;
         let validated = manifest.topics.iter().map(|topic| validate(admin, topic, &view));
@@ -233,6 +234,20 @@ fn narrow(manifest: &mut Manifest, request: &RestoreRequest) -> Result<Vec<Strin
         manifest.group_defaults.clear();
     }
     Ok(warnings)
+}
+
+/// Counts the topics that are yet to be created. It is no refusal, because a file system may compress them.
+fn warn_of_space(manifest: &Manifest, view: &ClusterView, room: Option<u64>) -> Option<String> {
+    let size = |topic: &Topic| {
+        let replicas = u64::from(topic.replication_factor.unsigned_abs());
+        replicas * topic.files().map(|file| file.size).sum::<u64>()
+    };
+    let new = manifest.topics.iter().filter(|topic| !view.topics.contains_key(&topic.name));
+    let needed: u64 = new.map(size).sum();
+    let room = room.filter(|room| *room < needed)?;
+    Some(format!(
+        "the restore will likely run out of space: the replicas take {needed} bytes, and the brokers have {room} bytes free beside the space reserved for log.dirs.min.free; add disks, or pass --exclude-topic"
+    ))
 }
 
 fn check_topics(
