@@ -4,12 +4,16 @@
 //! Replica counts are evened first, each move choosing the size that also brings both brokers' bytes towards the mean.
 //! Swaps then even the bytes and keep the counts. A result is taken only if it is clearly better, so that balancing a
 //! balanced cluster moves nothing. Every broker of the layout is a target.
+//!
+//! Single exchanges cannot even out a topic whose partitions differ in size from the others. If one stays uneven, a second
+//! plan starts with the topics and repairs the totals afterwards. It is taken if its totals are as good.
 
 use std::collections::BTreeSet;
 
+use super::BrokerLoad;
 use super::layout::Layout;
 use super::plan::by_size;
-use super::{BrokerLoad, topic_spread};
+use super::topic_spread::{self, TopicCounts};
 use crate::types::random::Seeded;
 
 /// Brokers are balanced while the largest and the smallest load differ by no more than the mean divided by this.
@@ -21,6 +25,8 @@ const GAIN_MIN: u128 = MILLION * MILLION / 500;
 const MILLION: u128 = 1_000_000;
 /// Candidates that one search may look at. The controller decides nothing else meanwhile.
 pub(super) const STEPS_MAX: u64 = 3_000_000;
+/// Plans that start with the topics, each from the result of the last.
+const ROUNDS_MAX: usize = 4;
 
 type Measure = fn(&BrokerLoad) -> u64;
 pub(super) const BYTES: Measure = |load| load.bytes;
@@ -29,6 +35,35 @@ const REPLICAS: Measure = |load| load.replicas;
 /// Returns a warning if the bytes stay uneven.
 pub(super) fn balance(layout: &mut Layout<'_>) -> Option<String> {
     spread_over_racks(layout);
+    let mut start = layout.clone();
+    even_totals_first(layout);
+    for round in 0..ROUNDS_MAX {
+        let excess = TopicCounts::of(layout).excess();
+        if excess == 0 {
+            break;
+        }
+        let other = even_topics_first(start);
+        let spares = |measure, ignored| {
+            Spread::of(&other, measure, ignored).spares(&Spread::of(layout, measure, ignored))
+        };
+        if TopicCounts::of(&other).excess() < excess
+            && spares(BYTES, BYTES_MIN)
+            && spares(REPLICAS, 1)
+        {
+            *layout = other;
+        } else if round > 0 {
+            break;
+        }
+        // The next balance starts here, and should find nothing better.
+        start = layout.clone();
+    }
+    topic_spread::even_leaders(layout);
+    Spread::of(layout, BYTES, BYTES_MIN).is_uneven.then(|| {
+        "bytes will still differ by more than 10% between brokers, because of racks or large partitions".to_owned()
+    })
+}
+
+fn even_totals_first(layout: &mut Layout<'_>) {
     let (bytes, replicas) = (Spread::of(layout, BYTES, BYTES_MIN), Spread::of(layout, REPLICAS, 1));
     for evens_counts in [true, false].into_iter().filter(|_| bytes.is_uneven || replicas.is_uneven)
     {
@@ -39,7 +74,7 @@ pub(super) fn balance(layout: &mut Layout<'_>) -> Option<String> {
         // Half the tolerance leaves room for growth during the moves.
         search.even_out(BYTES, (bytes.tolerated / 2).max(BYTES_MIN), Search::move_for_bytes);
         let new_bytes = Spread::of(&search.layout, BYTES, BYTES_MIN);
-        let spares_bytes = !new_bytes.is_uneven || new_bytes.variance <= bytes.variance;
+        let spares_bytes = new_bytes.spares(&bytes);
         if new_bytes.improves(&bytes)
             || (spares_bytes && Spread::of(&search.layout, REPLICAS, 1).improves(&replicas))
         {
@@ -48,10 +83,20 @@ pub(super) fn balance(layout: &mut Layout<'_>) -> Option<String> {
         }
     }
     topic_spread::even_replicas(layout);
-    topic_spread::even_leaders(layout);
-    Spread::of(layout, BYTES, BYTES_MIN).is_uneven.then(|| {
-        "bytes will still differ by more than 10% between brokers, because of racks or large partitions".to_owned()
-    })
+}
+
+fn even_topics_first(mut layout: Layout<'_>) -> Layout<'_> {
+    topic_spread::force_even_replicas(&mut layout);
+    let bytes = Spread::of(&layout, BYTES, BYTES_MIN);
+    let mut search = Search { topics: Some(TopicCounts::of(&layout)), ..Search::new(layout) };
+    search.even_out(REPLICAS, 1, Search::move_for_count);
+    if Spread::of(&search.layout, BYTES, BYTES_MIN).is_uneven {
+        search.even_out(BYTES, (bytes.tolerated / 2).max(BYTES_MIN), |search, from, to| {
+            search.swap_within_topic(from, to) || search.move_for_bytes(from, to)
+        });
+    }
+    even_totals_first(&mut search.layout);
+    search.layout
 }
 
 pub(super) struct Spread {
@@ -80,6 +125,10 @@ impl Spread {
             is_uneven: range > tolerated,
             variance: loads().map(|load| relative(load).abs_diff(MILLION).pow(2)).sum(),
         }
+    }
+
+    fn spares(&self, before: &Self) -> bool {
+        !self.is_uneven || (before.is_uneven && self.variance <= before.variance)
     }
 
     fn improves(&self, before: &Self) -> bool {
@@ -117,6 +166,8 @@ struct Search<'a> {
     layout: Layout<'a>,
     /// The movable replicas of each broker.
     held: Vec<BTreeSet<Entry>>,
+    /// If present, no step makes a topic less even.
+    topics: Option<TopicCounts>,
     mean_bytes: u64,
     mean_replicas: u64,
     random: Seeded,
@@ -130,6 +181,7 @@ impl<'a> Search<'a> {
             mean_bytes: Spread::of(&layout, BYTES, 0).mean,
             mean_replicas: Spread::of(&layout, REPLICAS, 0).mean,
             layout,
+            topics: None,
             random: Seeded(0),
             steps: 0,
         };
@@ -183,7 +235,7 @@ impl<'a> Search<'a> {
 
     fn move_for_bytes(&mut self, from: usize, to: usize) -> bool {
         let gap = self.load(from).bytes - self.load(to).bytes;
-        let least = (gap / 8).min(self.mean_bytes / self.mean_replicas.max(1) / 2).max(1);
+        let least = self.least_shift(gap);
         let helps = |shifted: u64| shifted >= least && shifted <= gap - least;
         let single = self.nearest(from, to, gap / 2).filter(|(size, _)| helps(*size));
         if single.is_none() || self.load(from).replicas <= self.load(to).replicas {
@@ -203,6 +255,40 @@ impl<'a> Search<'a> {
         single.map(|(_, index)| self.shift(index, from, to)).is_some()
     }
 
+    /// Swaps the two replicas of one topic that bring the brokers' bytes closest together.
+    fn swap_within_topic(&mut self, from: usize, to: usize) -> bool {
+        let Some(topics) = &self.topics else { return false };
+        self.steps += (self.held[from].len() + self.held[to].len()) as u64;
+        let gap = self.load(from).bytes - self.load(to).bytes;
+        let least = self.least_shift(gap);
+        let offered = |from: usize, to: usize| {
+            let movable =
+                self.held[from].iter().filter(|it| self.layout.may_replace(it.2, from, to));
+            BTreeSet::from_iter(
+                movable.map(|&(size, _, index)| (topics.topic_of[index], size, index)),
+            )
+        };
+        let returned = offered(to, from);
+        let swaps = offered(from, to).into_iter().flat_map(|(topic, size, given)| {
+            let ideal = (topic, size.saturating_sub(gap / 2), 0);
+            [returned.range(..ideal).next_back(), returned.range(ideal..).next()].map(|near| {
+                let (_, back, taken) = *near.filter(|it| it.0 == topic)?;
+                let shifted =
+                    size.checked_sub(back).filter(|it| (least..=gap - least).contains(it))?;
+                Some((shifted.abs_diff(gap / 2), given, taken))
+            })
+        });
+        let Some((_, given, taken)) = swaps.flatten().min() else { return false };
+        self.shift(given, from, to);
+        self.shift(taken, to, from);
+        true
+    }
+
+    /// The fewest bytes that are worth a step between brokers which are `gap` apart.
+    fn least_shift(&self, gap: u64) -> u64 {
+        (gap / 8).min(self.mean_bytes / self.mean_replicas.max(1) / 2).max(1)
+    }
+
     /// The size and partition of the replica on `from` that is closest to `size` and may go to `to`.
     fn nearest(&mut self, from: usize, to: usize, size: u64) -> Option<(u64, usize)> {
         let (held, layout) = (&self.held[from], &self.layout);
@@ -214,6 +300,7 @@ impl<'a> Search<'a> {
         let mut may_move = |(_, _, index): &&Entry| {
             self.steps += 1;
             layout.may_replace(*index, from, to)
+                && self.topics.as_ref().is_none_or(|it| it.allows(*index, from, to))
         };
         let found =
             [held.range(start..).find(&mut may_move), held.range(..start).rfind(&mut may_move)];
@@ -224,6 +311,9 @@ impl<'a> Search<'a> {
         let size = self.layout.partitions[index].size;
         self.held[from].remove(&entry(size, index, from));
         self.held[to].insert(entry(size, index, to));
+        if let Some(topics) = &mut self.topics {
+            topics.shift(index, from, to);
+        }
         self.layout.replace(index, from, to);
     }
 }

@@ -189,6 +189,30 @@ fn each_topic_is_spread_evenly() {
 }
 
 #[test]
+fn topics_of_different_shapes_and_sizes_are_spread_evenly() {
+    for seed in 0..50 {
+        let mut random = Seeded(seed);
+        let mut image = striped_topics(4, 4, 12, 3);
+        for (topic, partitions, factor) in [(4_u8, 8, 1), (5, 4, 2), (6, 8, 2)] {
+            let striped = [[1, 2, 3], [2, 3, 1], [3, 1, 2]].into_iter().cycle();
+            let states =
+                striped.skip(random.below(3)).take(partitions).map(|it| partition(&it[..factor]));
+            apply(&mut image, topic_records(&topic.to_string(), topic + 1, states.collect()));
+        }
+        let sizes = [1, 1, 1, 1, 8, 25, 0].map(|it| it * (MB + random.number() % MB));
+        let (plan, after) = balance_topics(&image, &sizes, &[]);
+        for topic in after.topics.values() {
+            let held =
+                |node| topic.partitions.iter().filter(|it| it.replicas.contains(&node)).count();
+            let held = [1, 2, 3, 4].map(NodeId).map(held);
+            assert_eq!(held, [held[0]; 4], "seed {seed}, topic {}", topic.name);
+        }
+        assert_eq!(plan.warnings, [""; 0], "seed {seed}");
+        assert_eq!(balance_topics(&after, &sizes, &[]).0.moves, [], "seed {seed}");
+    }
+}
+
+#[test]
 fn disks_of_different_sizes_fill_to_the_same_share() {
     let (sizes, room) = ([100 * MB; 2], [1, 1, 2, 4].map(|it| it * 10_000 * MB));
     let (plan, after) = balance_topics(&striped_topics(4, 2, 40, 1), &sizes, &room);

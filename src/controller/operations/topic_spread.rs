@@ -1,8 +1,8 @@
 //! Evens out each topic's replicas and preferred leaders, because traffic comes by topic.
 //!
-//! It runs after the brokers' totals are even, and keeps them so: a replica moves only in exchange for one of another topic,
+//! `even_replicas` keeps the brokers' totals even: a replica moves only in exchange for one of another topic,
 //! or from a broker that has more replicas. Each change brings a topic closer to even and takes none further from it, so a
-//! second run changes nothing.
+//! second run changes nothing. `force_even_replicas` leaves the totals to its caller.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -24,12 +24,59 @@ fn topics(layout: &Layout<'_>) -> Vec<Range<usize>> {
         .collect()
 }
 
-struct Exchange<'l, 'a> {
-    layout: &'l mut Layout<'a>,
+/// How each topic's replicas are spread over the brokers.
+pub(super) struct TopicCounts {
     /// The topic of each partition.
-    topic_of: Vec<usize>,
+    pub(super) topic_of: Vec<usize>,
     /// By topic and broker: the replicas beyond its share, in units of [`WHOLE_SHARE`].
     surplus: Vec<Vec<i64>>,
+    /// By topic: the largest difference in surplus that counts as even.
+    gap_max: Vec<i64>,
+}
+
+impl TopicCounts {
+    pub(super) fn of(layout: &Layout<'_>) -> Self {
+        let (mut topic_of, mut surplus, mut gap_max) = (Vec::new(), Vec::new(), Vec::new());
+        for (topic, range) in topics(layout).into_iter().enumerate() {
+            let (mut counts, mut total) = (vec![0; layout.brokers.len()], 0_i64);
+            topic_of.resize(range.end, topic);
+            for broker in layout.partitions[range].iter().flat_map(|it| &it.replicas) {
+                counts[*broker] += WHOLE_SHARE;
+                total += 1;
+            }
+            let shares = counts.iter().zip(&layout.brokers);
+            surplus.push(shares.map(|(count, broker)| count - total * broker.share).collect());
+            let tolerated = total.cast_unsigned() / counts.len().max(1) as u64 / TOLERANCE;
+            gap_max.push(WHOLE_SHARE * tolerated.max(1).cast_signed() + WHOLE_SHARE / 100);
+        }
+        Self { topic_of, surplus, gap_max }
+    }
+
+    /// The replicas by which the topics' fullest and emptiest brokers are too far apart. 0 if all topics are even.
+    pub(super) fn excess(&self) -> u64 {
+        let excess = |(surplus, gap_max): (&Vec<i64>, &i64)| {
+            let gap = surplus.iter().max().unwrap_or(&0) - surplus.iter().min().unwrap_or(&0);
+            (gap - gap_max).max(0).cast_unsigned().div_ceil(WHOLE_SHARE.cast_unsigned())
+        };
+        self.surplus.iter().zip(&self.gap_max).map(excess).sum()
+    }
+
+    /// Whether moving this partition's replica leaves its topic at least as even.
+    pub(super) fn allows(&self, index: usize, from: usize, to: usize) -> bool {
+        let surplus = &self.surplus[self.topic_of[index]];
+        surplus[from] - surplus[to] >= WHOLE_SHARE
+    }
+
+    pub(super) fn shift(&mut self, index: usize, from: usize, to: usize) {
+        let surplus = &mut self.surplus[self.topic_of[index]];
+        surplus[from] -= WHOLE_SHARE;
+        surplus[to] += WHOLE_SHARE;
+    }
+}
+
+struct Exchange<'l, 'a> {
+    layout: &'l mut Layout<'a>,
+    counts: TopicCounts,
     /// The movable partitions of each broker.
     held: Vec<BTreeSet<usize>>,
     /// Differences of bytes up to this count as even.
@@ -37,67 +84,74 @@ struct Exchange<'l, 'a> {
     steps: u64,
 }
 
+/// Moves a replica of these partitions from the first broker to the second, if it can.
+type Step<T> = fn(&mut T, &Range<usize>, usize, usize) -> bool;
+
 pub(super) fn even_replicas(layout: &mut Layout<'_>) {
-    let (topics, brokers) = (topics(layout), layout.brokers.len());
-    let mut exchange = Exchange::new(layout, &topics);
-    for _ in 0..PASSES {
-        let mut is_changed = false;
-        for (topic, range) in topics.iter().enumerate() {
-            let replicas = exchange.layout.partitions[range.start].replicas.len() * range.len();
-            let tolerated = (replicas / brokers.max(1)) as u64 / TOLERANCE;
-            let gap_max = WHOLE_SHARE * tolerated.max(1).cast_signed() + WHOLE_SHARE / 100;
-            while exchange.steps < STEPS_MAX && exchange.narrow(topic, range, gap_max) {
-                is_changed = true;
-            }
-        }
-        if !is_changed {
-            return;
-        }
-    }
+    Exchange::new(layout).run(Exchange::exchange);
+}
+
+pub(super) fn force_even_replicas(layout: &mut Layout<'_>) {
+    Exchange::new(layout).run(Exchange::give);
 }
 
 impl<'l, 'a> Exchange<'l, 'a> {
-    fn new(layout: &'l mut Layout<'a>, topics: &[Range<usize>]) -> Self {
+    fn new(layout: &'l mut Layout<'a>) -> Self {
         let mut held = vec![BTreeSet::new(); layout.brokers.len()];
-        let (mut topic_of, mut surplus) = (Vec::new(), Vec::new());
-        for (topic, range) in topics.iter().enumerate() {
-            let (mut counts, mut total) = (vec![0; held.len()], 0);
-            for index in range.clone() {
-                let partition = &layout.partitions[index];
-                topic_of.push(topic);
-                for broker in &partition.replicas {
-                    counts[*broker] += WHOLE_SHARE;
-                    total += 1;
-                    held[*broker].extend(partition.is_movable().then_some(index));
-                }
+        for (index, partition) in layout.partitions.iter().enumerate() {
+            for broker in partition.replicas.iter().filter(|_| partition.is_movable()) {
+                held[*broker].insert(index);
             }
-            let shares = counts.iter().zip(&layout.brokers);
-            surplus.push(shares.map(|(count, broker)| count - total * broker.share).collect());
         }
         let bytes_tolerated = Spread::of(layout, BYTES, BYTES_MIN).tolerated;
-        Self { layout, topic_of, surplus, held, bytes_tolerated, steps: 0 }
+        Self { counts: TopicCounts::of(layout), layout, held, bytes_tolerated, steps: 0 }
     }
 
-    /// Moves one replica of the topic between two brokers that are more than `gap_max` apart, the farthest first.
-    fn narrow(&mut self, topic: usize, range: &Range<usize>, gap_max: i64) -> bool {
-        let surplus = self.surplus[topic].clone();
+    fn run(&mut self, step: Step<Self>) {
+        let topics = topics(self.layout);
+        for _ in 0..PASSES {
+            let mut is_changed = false;
+            for (topic, range) in topics.iter().enumerate() {
+                while self.steps < STEPS_MAX && self.narrow(topic, range, step) {
+                    is_changed = true;
+                }
+            }
+            if !is_changed {
+                return;
+            }
+        }
+    }
+
+    /// Moves one replica of the topic between two brokers that are too far apart, the farthest first.
+    fn narrow(&mut self, topic: usize, range: &Range<usize>, step: Step<Self>) -> bool {
+        let (surplus, gap_max) = (self.counts.surplus[topic].clone(), self.counts.gap_max[topic]);
         let mut order: Vec<usize> = (0..surplus.len()).collect();
-        order.sort_by_key(|broker| surplus[*broker]);
+        order.sort_by_key(|broker| (surplus[*broker], self.layout.brokers[*broker].load.bytes));
         order.iter().rev().any(|&from| {
             let mut emptier = order.iter().take_while(|to| surplus[**to] + gap_max < surplus[from]);
-            emptier.any(|&to| self.exchange(range, from, to))
+            emptier.any(|&to| step(self, range, from, to))
         })
+    }
+
+    /// Gives the replica that copies the least, and then the one nearest to the topic's mean size.
+    fn give(&mut self, range: &Range<usize>, from: usize, to: usize) -> bool {
+        self.steps += range.len() as u64;
+        let mean: u64 = range.clone().map(|it| self.size(it) / range.len() as u64).sum();
+        let given = self.held[from].range(range.clone()).copied();
+        let best = given
+            .filter(|it| self.layout.may_replace(*it, from, to))
+            .min_by_key(|it| (self.copies(*it, from, to), self.size(*it).abs_diff(mean)));
+        best.map(|index| self.shift(index, from, to)).is_some()
     }
 
     /// Takes the exchange that copies the fewest replicas, and then the one that shifts the fewest bytes.
     fn exchange(&mut self, range: &Range<usize>, from: usize, to: usize) -> bool {
         let given = self.held[from].range(range.clone()).copied();
         let given: Vec<usize> = given.filter(|it| self.layout.may_replace(*it, from, to)).collect();
-        let gains =
-            |topic: usize| self.surplus[topic][to] - self.surplus[topic][from] >= WHOLE_SHARE;
         let taken = self.held[to].iter().copied();
-        let taken =
-            taken.filter(|it| gains(self.topic_of[*it]) && self.layout.may_replace(*it, to, from));
+        let taken = taken.filter(|it| {
+            self.counts.allows(*it, to, from) && self.layout.may_replace(*it, to, from)
+        });
         let mut taken: Vec<(u64, i8, usize)> =
             taken.map(|it| (self.size(it), self.copies(it, to, from), it)).collect();
         taken.sort_unstable();
@@ -153,9 +207,7 @@ impl<'l, 'a> Exchange<'l, 'a> {
     fn shift(&mut self, index: usize, from: usize, to: usize) {
         self.held[from].remove(&index);
         self.held[to].insert(index);
-        let surplus = &mut self.surplus[self.topic_of[index]];
-        surplus[from] -= WHOLE_SHARE;
-        surplus[to] += WHOLE_SHARE;
+        self.counts.shift(index, from, to);
         self.layout.replace(index, from, to);
     }
 }
