@@ -49,7 +49,9 @@ pub use operations::{
     BrokerLoad, BrokerOutlook, DiskUsage, NewOperation, OperationPlan, OperationReply,
     OperationRequest, StopCheck,
 };
-pub(crate) use operations::{ReplicaChange, move_warnings};
+pub(crate) use operations::{
+    ReplicaChange, VOTER_LEAVES, move_warnings, vote_warnings, voters_wanted,
+};
 pub use preferred::misplaced;
 pub(crate) use producer_ids::next_era as next_producer_id_era;
 pub use request::*;

@@ -6,7 +6,7 @@ use super::brokers::{REGISTER_CAUSE, provisional_index};
 use super::steps::Steps;
 use super::{
     ControllerCall, ControllerReply, ControllerRequest, Decision, DecisionContext, DecisionRequest,
-    Refusal, TopicSelector, decide, formats, throttles, topics,
+    OperationReply, Refusal, TopicSelector, decide, formats, throttles, topics,
 };
 use crate::metadata::{Cause, MetadataBatch, MetadataImage, MetadataRecord, batch_version};
 use crate::protocol::ErrorCode;
@@ -53,6 +53,18 @@ pub(crate) struct Planned {
     steps: Steps,
     /// Taken by the last step.
     reply: Option<PendingReply>,
+}
+
+impl Planned {
+    /// Adds to the warnings of the reply, if that is the plan of an operation.
+    pub(crate) fn with_warnings(mut self, warnings: Vec<String>) -> Self {
+        if let Some(Ok(ControllerReply::Operation { reply: OperationReply::Plan(plan), .. })) =
+            self.reply.as_mut().map(|pending| &mut pending.reply)
+        {
+            plan.warnings.extend(warnings);
+        }
+        self
+    }
 }
 
 impl PendingReply {

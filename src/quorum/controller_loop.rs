@@ -203,8 +203,10 @@ impl ControllerLoop {
                 end = turn_end(&mut self.in_flight) => self.on_turn_end(end),
                 planned = planning_end(&mut self.planning) => {
                     self.planning = None;
-                    if let Some(waiting) = self.queue.front_mut() {
-                        waiting.planned = planned;
+                    if let Some(mut waiting) = self.queue.pop_front() {
+                        let warnings = self.warnings_about_votes(&waiting.request);
+                        waiting.planned = planned.map(|it| it.with_warnings(warnings));
+                        self.queue.push_front(waiting);
                     }
                 }
                 event = events.recv(), if self.queue.len() < QUEUE_MAX => match event {

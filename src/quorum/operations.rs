@@ -13,8 +13,12 @@ use tracing::{debug, info};
 
 use super::controller_loop::ControllerLoop;
 use super::membership::members::{Planned, Present};
-use crate::controller::{ControllerCall, ControllerRequest, DecisionRequest, OperationRequest};
+use crate::controller::{
+    ControllerCall, ControllerRequest, DecisionRequest, OperationRequest, vote_warnings,
+    voters_wanted,
+};
 use crate::metadata::MetadataImage;
+use crate::metadata::operations::OperationGoal;
 use crate::types::tasks::boxed;
 use crate::types::{NodeId, RaftNodeId, tasks};
 
@@ -63,6 +67,29 @@ impl ControllerLoop {
         }
     }
 
+    fn may_take_vote(&self, image: &MetadataImage, node: NodeId) -> bool {
+        image.is_active(node) && !self.is_known_broker_only(node)
+    }
+
+    /// For the plan of a decommission. The metadata does not have the roles of learners.
+    pub(super) fn warnings_about_votes(&self, request: &DecisionRequest) -> Vec<String> {
+        let DecisionRequest::Call(ControllerCall {
+            request: ControllerRequest::Operation(OperationRequest::Start(new)),
+            ..
+        }) = request
+        else {
+            return Vec::new();
+        };
+        let OperationGoal::Decommission { brokers } = &new.goal else { return Vec::new() };
+        let (image, present) = (self.image(), self.present());
+        let voters = present.members.nodes().filter(|(id, _)| present.voters.contains(id));
+        let voters: BTreeSet<NodeId> = voters.map(|(_, it)| it.node_id).collect();
+        let members: BTreeSet<NodeId> = present.members.nodes().map(|(_, it)| it.node_id).collect();
+        let is_spare = |node: &NodeId| !brokers.contains(node) && self.may_take_vote(&image, *node);
+        let spares = members.difference(&voters).copied().filter(is_spare).count();
+        vote_warnings(&Vec::from_iter(voters), brokers, spares)
+    }
+
     /// The next step that takes the votes from brokers that are being decommissioned, once all of them are empty.
     fn vote_change(&self, image: &MetadataImage, present: &Present) -> Option<Planned> {
         let leaving = image.decommissioning();
@@ -77,9 +104,8 @@ impl ControllerLoop {
         let mut learners = present.members.nodes().map(|(id, _)| *id).filter(|id| {
             let node = node_of(id);
             is_current(id)
-                && image.is_active(node)
+                && self.may_take_vote(image, node)
                 && !leaving.contains(&node)
-                && !self.is_known_broker_only(node)
                 && !present.voters.iter().any(|voter| node_of(voter) == node)
         });
         if !voters.contains(&present.me) {
@@ -90,8 +116,7 @@ impl ControllerLoop {
                 }
             };
         }
-        // An even number of voters tolerates no more failures than one fewer.
-        let wanted = present.voters.len() - usize::from(present.voters.len().is_multiple_of(2));
+        let wanted = voters_wanted(present.voters.len());
         voters.extend(learners.take(wanted.saturating_sub(voters.len())));
         Some(Planned::Voters(voters))
     }

@@ -20,7 +20,9 @@ pub use self::request::{
     BrokerLoad, BrokerOutlook, DiskUsage, NewOperation, OperationPlan, OperationReply,
     OperationRequest, StopCheck,
 };
-pub(crate) use self::warnings::{ReplicaChange, move_warnings};
+pub(crate) use self::warnings::{
+    ReplicaChange, VOTER_LEAVES, move_warnings, vote_warnings, voters_wanted,
+};
 
 use self::draft::Draft;
 use super::request::refuse;

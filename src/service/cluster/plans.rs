@@ -13,13 +13,16 @@ use super::operations::unnamed;
 use super::space::{size_of, usage};
 use super::{ClusterService, Error, Result, find_partition, refused};
 use crate::client::{ClusterView, unexpected};
-use crate::controller::{BrokerOutlook, DiskUsage, NewOperation, OperationReply, OperationRequest};
+use crate::controller::{
+    BrokerOutlook, DiskUsage, NewOperation, OperationReply, OperationRequest, VOTER_LEAVES,
+    vote_warnings,
+};
 use crate::metadata::InternalTopic;
 use crate::metadata::operations::{OperationGoal, total_bytes};
 use crate::protocol::ErrorCode;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::metrics::shortened;
-use crate::types::text::{count, nodes};
+use crate::types::text::count;
 use crate::types::{NodeId, TopicIdPartition};
 
 /// In `log_dirs`: the broker chooses.
@@ -140,13 +143,14 @@ impl ClusterService {
             warnings.push(format!("the partition sizes of broker {node} are unknown: {error}"));
         }
         let (mut assignments, mut placements) = (Vec::new(), Placements::new());
+        let mut estimated_votes = Vec::new();
         let goal = match goal {
             Goal::Balance => {
                 warnings.extend(misplaced_leaders(&cluster));
                 OperationGoal::Balance
             }
             Goal::Decommission(brokers) => {
-                warnings.extend(self.check_decommission(context, &cluster, &brokers).await?);
+                estimated_votes = self.check_decommission(context, &cluster, &brokers).await?;
                 OperationGoal::Decommission { brokers }
             }
             Goal::ReplicationFactor { topic, factor } => {
@@ -197,6 +201,10 @@ impl ClusterService {
             (InternalTopic::of_name(&it.topic).is_some(), it.topic.clone(), it.partition)
         };
         moves.sort_by_cached_key(place);
+        // Only the controller knows which learners may vote, but one of an earlier release does not warn.
+        if !plan.warnings.iter().any(|it| it.contains(VOTER_LEAVES)) {
+            warnings.extend(estimated_votes);
+        }
         warnings.extend(plan.warnings);
         Ok(Plan {
             operation_id: plan.id,
@@ -209,7 +217,7 @@ impl ClusterService {
         })
     }
 
-    /// Returns the warnings about the quorum: that a vote moves, and that it gets weaker.
+    /// Returns the warnings about the quorum, assuming that every running learner may vote.
     async fn check_decommission(
         &self,
         context: &RequestContext,
@@ -232,28 +240,10 @@ impl ClusterService {
             };
             return Err(refused(ErrorCode::BrokerIdNotRegistered, message));
         }
-        let staying = voters.iter().filter(|node| !leaving.contains(node)).count();
         let is_spare = |node: &&NodeId| {
             !leaving.contains(node) && cluster.brokers.get(node).is_some_and(|it| !it.fenced)
         };
-        let most = staying + learners.iter().filter(is_spare).count();
-        let tolerated = |voters: usize| voters.saturating_sub(1) / 2;
-        let voting = Vec::from_iter(leaving.iter().copied().filter(|node| voters.contains(node)));
-        let handed_over = (!voting.is_empty() && most > staying).then(|| {
-            format!(
-                "node {} votes on metadata; another node takes that vote if it may be a controller",
-                nodes(&voting)
-            )
-        });
-        let weakened = (tolerated(most) < tolerated(voters.len())).then(|| {
-            format!(
-                "the metadata quorum will shrink to {}, and tolerate {} instead of {}",
-                count(most, "voter"),
-                count(tolerated(most), "failure"),
-                tolerated(voters.len())
-            )
-        });
-        Ok(handed_over.into_iter().chain(weakened).collect())
+        Ok(vote_warnings(&voters, leaving, learners.iter().filter(is_spare).count()))
     }
 
     fn resolve(
