@@ -53,8 +53,14 @@ pub(super) async fn run(session: &Session, args: MoveArgs) -> Result<(), Failure
         moves => moves.iter().map(|it| format!("{verb} {}\n", move_text(it))).collect(),
     };
     match (from, &plan.moves[..]) {
-        (None, [one]) => session.output.print(one, text),
-        _ => session.output.print(&plan, text),
+        (None, [one]) => session.output.print(one, text)?,
+        _ => session.output.print(&plan, text)?,
+    }
+    match plan.skipped {
+        0 => Ok(()),
+        skipped => {
+            Err(Failure::refused(format!("the move leaves out {}", count(skipped, "replica"))))
+        }
     }
 }
 
@@ -103,6 +109,7 @@ fn progress_text(progress: &MoveProgress) -> String {
         ["partition", "leader", "in sync", "adding", "removing", "waits for", "bytes left"];
     let time = match (progress.seconds_left, progress.bytes_per_second) {
         (Some(seconds), Some(rate)) => format!("about {seconds} s at {rate} bytes per second"),
+        (_, None) => "time unknown".to_owned(),
         _ => "no progress in the last second".to_owned(),
     };
     let short: BTreeSet<_> =
@@ -115,6 +122,6 @@ fn progress_text(progress: &MoveProgress) -> String {
         "{}\n\n{}, {} bytes left, {time}{shortage}",
         table(headings, rows),
         count(progress.moving.len(), "partition"),
-        progress.bytes_left
+        progress.bytes_left.map_or("an unknown number of".to_owned(), |left| left.to_string())
     )
 }

@@ -25,7 +25,8 @@ pub(crate) struct MoveProgress {
     pub(crate) moving: Vec<MovingPartition>,
     /// Further moving partitions, of topics that the caller may not describe. Null if that is unknown.
     pub(crate) omitted: Option<usize>,
-    pub(crate) bytes_left: u64,
+    /// Null if a leader does not answer, or if moves may be omitted.
+    pub(crate) bytes_left: Option<u64>,
     pub(crate) bytes_per_second: Option<u64>,
     pub(crate) seconds_left: Option<u64>,
 }
@@ -45,9 +46,26 @@ pub(crate) struct MovingPartition {
     pub(crate) bytes_left: Option<u64>,
 }
 
+impl MoveProgress {
+    fn new(moving: Vec<MovingPartition>, omitted: Option<usize>) -> Self {
+        let sum: Option<u64> = moving.iter().map(|it| it.bytes_left).sum();
+        Self { moving, omitted, bytes_left: sum.filter(|_| omitted == Some(0)), ..Self::default() }
+    }
+
+    fn known_bytes_left(&self) -> u64 {
+        self.moving.iter().filter_map(|it| it.bytes_left).sum()
+    }
+
+    /// Of the visible moves. `None` if a size is unknown in either sample.
+    fn copied_since(&self, before: &Self) -> Option<u64> {
+        let is_known = self.moving.iter().chain(&before.moving).all(|it| it.bytes_left.is_some());
+        is_known.then(|| before.known_bytes_left().saturating_sub(self.known_bytes_left()))
+    }
+}
+
 impl ClusterService {
     /// Samples twice, or with `wait` until all reassignments are complete. While waiting, `on_sample` gets the bytes
-    /// that were copied in each interval and the bytes left.
+    /// that were copied in each interval and the bytes left, as far as they are known.
     pub(crate) async fn move_progress(
         &self,
         context: &RequestContext,
@@ -58,18 +76,20 @@ impl ClusterService {
         let mut is_queued = wait && self.has_queued_moves(context).await;
         let mut progress = self.sample_moves(context, admin).await?;
         while !progress.moving.is_empty() || is_queued || (wait && progress.omitted > Some(0)) {
-            let (left_before, started) = (progress.bytes_left, time::now());
+            let (before, started) = (progress, time::now());
             sleep(SAMPLE_INTERVAL).await;
             is_queued = wait && self.has_queued_moves(context).await;
             progress = self.sample_moves(context, admin).await?;
-            let copied = left_before.saturating_sub(progress.bytes_left);
-            let rate = per_second(copied, time::now() - started);
-            progress.bytes_per_second = Some(rate);
-            progress.seconds_left = (rate > 0).then(|| progress.bytes_left.div_ceil(rate));
+            let copied = progress.copied_since(&before);
+            if let (Some(copied), Some(left)) = (copied, progress.bytes_left) {
+                let rate = per_second(copied, time::now() - started);
+                progress.bytes_per_second = Some(rate);
+                progress.seconds_left = (rate > 0).then(|| left.div_ceil(rate));
+            }
             if !wait {
                 break;
             }
-            on_sample(copied, progress.bytes_left);
+            on_sample(copied.unwrap_or(0), progress.known_bytes_left());
         }
         if wait {
             self.require_current(context).await?;
@@ -87,7 +107,7 @@ impl ClusterService {
     async fn sample_moves(&self, context: &RequestContext, admin: &Admin) -> Result<MoveProgress> {
         let cluster = self.visible_metadata(context).await?;
         let omitted = self.source.hidden_topics(context).await.map(|it| it.moving);
-        let mut progress = MoveProgress { omitted, ..MoveProgress::default() };
+        let mut moving = Vec::new();
         let mut shortages = Box::pin(self.shortages(&cluster)).await;
         for topic in cluster.topics.into_values() {
             for view in &topic.partitions {
@@ -96,8 +116,7 @@ impl ClusterService {
                 }
                 let id = TopicIdPartition { topic_id: topic.topic_id, partition: view.partition };
                 let bytes_left = bytes_left(admin, id, view).await;
-                progress.bytes_left += bytes_left.unwrap_or(0);
-                progress.moving.push(MovingPartition {
+                moving.push(MovingPartition {
                     topic: topic.name.clone(),
                     partition: view.partition,
                     leader: view.leader,
@@ -112,7 +131,7 @@ impl ClusterService {
                 });
             }
         }
-        Ok(progress)
+        Ok(MoveProgress::new(moving, omitted))
     }
 }
 
@@ -147,6 +166,31 @@ fn waits_for(partition: &PartitionView) -> Vec<NodeId> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_total_with_an_unknown_part_is_unknown() {
+        let partition = |bytes_left| MovingPartition {
+            topic: "t".to_owned(),
+            partition: 0,
+            leader: NodeId(1),
+            isr: Vec::new(),
+            adding: Vec::new(),
+            removing: Vec::new(),
+            waits_for: Vec::new(),
+            short_of_space: Vec::new(),
+            bytes_left,
+        };
+        let of = |second, omitted| {
+            MoveProgress::new(vec![partition(Some(5)), partition(second)], omitted)
+        };
+        let known = of(Some(7), Some(0));
+        assert_eq!(known.bytes_left, Some(12));
+        for unknown in [of(None, Some(0)), of(Some(7), Some(1)), of(Some(7), None)] {
+            assert_eq!(unknown.bytes_left, None);
+        }
+        assert_eq!(of(Some(4), Some(0)).copied_since(&known), Some(3));
+        assert_eq!(of(None, Some(0)).copied_since(&known), None);
+    }
 
     #[test]
     fn a_slow_look_is_part_of_the_time() {

@@ -37,6 +37,8 @@ pub(crate) enum MoveScope {
 #[derive(Debug, Default, Serialize, JsonSchema)]
 pub(crate) struct MovePlan {
     pub(crate) moves: Vec<Move>,
+    /// Replicas that stay on their broker, because the target already holds their partitions.
+    pub(crate) skipped: usize,
     #[serde(skip)]
     pub(crate) warnings: Vec<String>,
 }
@@ -78,6 +80,9 @@ impl ClusterService {
         request: MoveRequest,
     ) -> Result<MovePlan> {
         let admin = self.admin_for(context, AclOperation::Alter, Resource::Cluster).await?;
+        if request.dry_run {
+            self.check_access(context, AclOperation::Alter, Resource::Cluster).await?;
+        }
         let mut plan = self.plan_moves(context, request.scope, request.dry_run).await?;
         if request.throttle.is_some() {
             self.policy.authorize(context, AclOperation::AlterConfigs, Resource::Cluster)?;
@@ -175,10 +180,15 @@ impl ClusterService {
             }
         }
         if skipped > 0 {
-            plan.warnings.push(format!(
+            let message = format!(
                 "broker {from} keeps {skipped} of its replicas because broker {to} already holds \
                  those partitions; move them to another broker, or use `kontiki broker decommission`"
-            ));
+            );
+            if plan.moves.is_empty() {
+                return Err(refused(ErrorCode::InvalidReplicaAssignment, message));
+            }
+            plan.skipped = skipped;
+            plan.warnings.push(message);
         }
         Ok(plan)
     }

@@ -2,5 +2,6 @@
 
 mod moves;
 mod new_topics;
+mod plans;
 mod repeated_names;
 mod reserved_space;
