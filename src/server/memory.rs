@@ -3,7 +3,6 @@
 //! A request waits in the kernel, and with it its client, until its size is free. The largest ones share three quarters
 //! of the whole, so that some that trickle in from hostile or slow clients never keep ordinary batches out.
 
-pub(super) mod produces;
 pub(super) mod work;
 
 use std::sync::Arc;

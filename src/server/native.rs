@@ -20,7 +20,7 @@ use tokio::task::{JoinSet, yield_now};
 use tokio::time::timeout;
 use tracing::{debug, info};
 
-use self::admission::{Admission, Admitted};
+use self::admission::Admission;
 use super::memory::work::{Lane, ROW_SIZE, Reservation, Unsent};
 use super::memory::{Share, SharedMemory};
 use super::request_latency::RequestLatency;
@@ -151,10 +151,10 @@ async fn serve_calls(
             Ok(Some(_)) if login.as_ref().is_some_and(NativeLogin::note_expiry) => {
                 break LAST_ANSWERS;
             }
-            Ok(Some(call)) => {
+            Ok(Some((frame, share))) => {
                 let (meter, mut service) = (meter.of_client(OWN_CLIENT_ID), service.clone());
                 service.context = service.context.with_meter(meter.clone());
-                timed(meter.as_deref(), || service.start(call, &mut calls));
+                timed(meter.as_deref(), || service.start(frame, share, &mut calls));
             }
             Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => return Err(error),
             // The client may have closed only its sending side.
@@ -207,7 +207,7 @@ type Room = (OwnedSemaphorePermit, Share);
 
 impl Service {
     /// Takes one call. What must keep the order of the frames has happened when this returns.
-    fn start(self, Admitted { frame, share, waiting }: Admitted, calls: &mut JoinSet<()>) {
+    fn start(self, frame: Frame, share: Share, calls: &mut JoinSet<()>) {
         let (kind, request_id) = (frame.kind, frame.request_id);
         let service = self;
         let stopwatch = service.latency.start_native(kind);
@@ -219,7 +219,7 @@ impl Service {
                     Ok(produced) => Ok(Reply::new(&ProduceReply { results: produced.await })),
                     Err(error) => Err(error),
                 };
-                drop((stopwatch, waiting));
+                drop(stopwatch);
                 service.answer(kind, request_id, answer, None, Reservation::default()).await;
             });
             return;

@@ -9,7 +9,6 @@ import asyncio
 import contextlib
 import re
 import resource
-import signal
 import socket
 import struct
 import sys
@@ -47,9 +46,6 @@ class Node:
             "peer.listener": f"127.0.0.1:{self.peer_port}",
             "admin.listener": f"127.0.0.1:{self.admin_port}",
             "group.initial.rebalance.delay.ms": 0,
-            # A slow follower must stay in sync.
-            "broker.session.timeout.ms": 600_000,
-            "replica.lag.time.max.ms": 600_000,
             # Members must outlive the run, although they send only one heartbeat.
             **{
                 f"group.{kind}.{limit}session.timeout.ms": 1_800_000
@@ -62,21 +58,9 @@ class Node:
         self.processes.spawn("node", self.directory / "log", *command)
         self.processes.eventually(self.http, "/readyz")
 
-    async def replicate(self, topics: Topics) -> None:
-        """Starts a second broker, and creates the topics with a follower on it."""
-        flags = ["--node-id", "2", "--data", str(self.directory / "follower")]
-        flags += ["--peers", f"1@127.0.0.1:{self.peer_port}"]
-        for flag in ("--listen", "--peer-listen", "--admin-listen"):
-            flags += [flag, f"127.0.0.1:{(port := free_port())}"]
-        self.processes.spawn_node("follower", self.directory / "follower.log", *flags)
-        self.processes.eventually(self.http, "/readyz", port)
-        await self.call(wire.create_topics(topics, (1, 2)))
-        assert code(await self.call(wire.produce(topics)), 16 + len(wire.text(topics[0][0]))) == 0
-
-    def http(self, path: str, port: int | None = None) -> bytes:
+    def http(self, path: str) -> bytes:
         try:
-            url = f"http://127.0.0.1:{port or self.admin_port}{path}"
-            with urllib.request.urlopen(url) as response:
+            with urllib.request.urlopen(f"http://127.0.0.1:{self.admin_port}{path}") as response:
                 return bytes(response.read())
         except OSError as error:
             raise AssertionError(f"{path}: {error}") from None
@@ -222,35 +206,6 @@ async def share_fetches(node: Node, count: int) -> None:
     assert {code(it, 9) for it in await at_once(node, frames)} <= {0, SESSION_LIMIT}
 
 
-async def stalled(node: Node, frames: Iterable[bytes], replies: int) -> list[bytes]:
-    """As `at_once`. For the first 40 s, the follower runs just often enough to stay in sync."""
-    follower = node.processes.processes["follower"]
-
-    def slow_down() -> None:
-        for _ in range(130):
-            follower.send_signal(signal.SIGSTOP)
-            time.sleep(0.3)
-            follower.send_signal(signal.SIGCONT)
-            time.sleep(0.01)
-
-    load = at_once(node, frames, replies=replies)
-    return (await asyncio.gather(load, asyncio.to_thread(slow_down)))[0]
-
-
-async def stalled_produces(node: Node, count: int) -> None:
-    """Producers with five requests in flight, each to 100 partitions."""
-    await node.replicate(WIDE[:1])
-    answers = await stalled(node, [wire.produce(WIDE[:1]) * 5] * count, 5)
-    assert {code(it, FIRST_CODE_AT) for it in answers} == {0}
-
-
-async def stalled_native_produces(node: Node, count: int) -> None:
-    await node.replicate(WIDE[:1])
-    frames = wire.NATIVE_HELLO + wire.native_produce(await node.with_ids(WIDE[:1])) * 5
-    answers = await stalled(node, [frames] * count, 6)
-    assert {(code(it, 2), code(it, 24)) for it in answers} == {(65, 0)}
-
-
 async def commits(node: Node, count: int) -> None:
     """Consumers that each commit 1,000 partitions."""
     await node.create(WIDE[:10])
@@ -382,8 +337,6 @@ FORMS: dict[str, tuple[Callable[[Node, int], Awaitable[None]], int]] = {
     "native-fetches": (native_fetches, 6000),
     "share-fetches": (share_fetches, 2000),
     "aborted-fetches": (aborted_fetches, 6000),
-    "stalled-produces": (stalled_produces, 5000),
-    "stalled-native-produces": (stalled_native_produces, 5000),
     "commits": (commits, 5000),
     "transactional-commits": (transactional_commits, 11_000),
     "describe-configs": (describe_configs, 1000),

@@ -46,15 +46,8 @@ def by_topic(topics: Topics, rest: bytes = b"") -> bytes:
     return array(text(name) + rows(count) for name, count in topics)
 
 
-def create_topics(topics: Topics, replicas: Sequence[int] = ()) -> bytes:
-    def placement(count: int) -> bytes:
-        if not replicas:
-            return struct.pack(">ihi", count, 1, 0)
-        brokers = array(struct.pack(">i", it) for it in replicas)
-        assignment = array(struct.pack(">i", it) + brokers for it in range(count))
-        return struct.pack(">ih", -1, -1) + assignment
-
-    rows = (text(name) + placement(count) + array([]) for name, count in topics)
+def create_topics(topics: Topics) -> bytes:
+    rows = (text(name) + struct.pack(">ihii", count, 1, 0, 0) for name, count in topics)
     return request(19, 2, array(rows) + struct.pack(">ib", 120_000, 0))
 
 
@@ -79,7 +72,7 @@ def batch(producer: bytes = b"") -> bytes:
 def produce(topics: Topics, transaction: bytes = b"\xff\xff", producer: bytes = b"") -> bytes:
     """One batch to each partition, with acks=all."""
     records = struct.pack(">i", len(batch())) + batch(producer)
-    return request(0, 3, transaction + struct.pack(">hi", -1, 600_000) + by_topic(topics, records))
+    return request(0, 3, transaction + struct.pack(">hi", -1, 60_000) + by_topic(topics, records))
 
 
 def commit(group: str, topics: Topics) -> bytes:
@@ -145,9 +138,8 @@ def join_group(group: str, metadata: bytes) -> bytes:
     return request(11, 2, head + array([protocol]))
 
 
-def native(kind: int, body: bytes, payload: bytes = b"") -> bytes:
-    size = 16 + len(body) + len(payload)
-    return struct.pack(">IHHQI", size, 2, kind, 1, len(body)) + body + payload
+def native(kind: int, body: bytes) -> bytes:
+    return struct.pack(">IHHQI", 16 + len(body), 2, kind, 1, len(body)) + body
 
 
 NATIVE_HELLO = NATIVE_PREFACE + native(1, struct.pack("<bbIQ", 0, 0, 3, 4) + b"load")
@@ -161,17 +153,6 @@ def native_fetch(topics: Sequence[tuple[bytes, int]], wait_ms: int) -> bytes:
         for index in range(count)
     ]
     return native(66, struct.pack("<IIIbQ", wait_ms, 1, 1 << 20, 0, len(rows)) + b"".join(rows))
-
-
-def native_produce(topics: Sequence[tuple[bytes, int]]) -> bytes:
-    records = batch()
-    rows = [
-        topic_id + struct.pack("<iI", index, len(records))
-        for topic_id, count in topics
-        for index in range(count)
-    ]
-    body = struct.pack("<hIQ", -1, 600_000, len(rows)) + b"".join(rows)
-    return native(65, body, records * len(rows))
 
 
 async def read_frame(reader: asyncio.StreamReader, keep: int = 1 << 10) -> bytes:

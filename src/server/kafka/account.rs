@@ -7,7 +7,6 @@ use parking_lot::Mutex;
 
 use super::Front;
 use crate::protocol::kafka::Api;
-use crate::server::memory::produces::ProduceMemory;
 use crate::server::memory::work::{LISTING_SIZE_MIN, Lane, ROW_SIZE, Reservation, WorkMemory};
 
 /// Bytes built for the configs of one resource.
@@ -17,15 +16,12 @@ const CONFIGS_SIZE: usize = 8 << 10;
 #[derive(Debug)]
 pub(super) struct Account {
     pub(super) memory: Arc<WorkMemory>,
-    /// Produce requests run beside each other, so each holds its own grant.
-    pub(super) produces: ProduceMemory,
     held: Mutex<Reservation>,
 }
 
 impl Account {
     pub(super) fn new(memory: &Arc<WorkMemory>) -> Arc<Self> {
-        let produces = ProduceMemory::new(memory);
-        Arc::new(Self { memory: memory.clone(), produces, held: Mutex::default() })
+        Arc::new(Self { memory: memory.clone(), held: Mutex::default() })
     }
 
     pub(super) fn replace(&self, reservation: Reservation) -> Reservation {
@@ -74,7 +70,7 @@ pub(super) fn lane_of(api: Api) -> Option<Lane> {
         Api::OffsetCommit
         | Api::TxnOffsetCommit
         | Api::AddPartitionsToTxn
-        | Api::ShareAcknowledge => Some(Lane::Write),
+        | Api::ShareAcknowledge => Some(Lane::Commit),
         Api::Fetch | Api::ShareFetch => Some(Lane::Fetch),
         Api::Metadata
         | Api::FindCoordinator

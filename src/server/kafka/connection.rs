@@ -167,7 +167,6 @@ impl<S: Service> Connection<S> {
                 if matches!(ended, Ended::ByClient | Ended::Io(_)) {
                     let _ = timeout(HALF_CLOSE_WAIT, self.start_rest()).await;
                 }
-                self.pending.clear();
                 // What was answered before that is true whatever follows.
                 let _ = self.output.flush(&mut self.stream).await;
                 return ended;
@@ -227,12 +226,11 @@ impl<S: Service> Connection<S> {
         if self.gate.hold().is_some() { self.wait_for_quota().await } else { self.wait().await }
     }
 
-    /// Writes what was gathered. A client that does not read cannot keep the memory of its requests from others.
+    /// Writes what was gathered. A client that does not read cannot keep the memory of its next request from others.
     async fn flush(&mut self) -> Result<(), Ended> {
-        let account = &self.account;
-        let holds_memory = self.frames.holds_memory() || !self.pending.is_empty();
+        let (account, holds_frame) = (&self.account, self.frames.holds_memory());
         let overdue = async {
-            if !holds_memory && account.is_empty() {
+            if !holds_frame && account.is_empty() {
                 std::future::pending::<()>().await;
             }
             Box::pin(account.memory.overdue(0)).await;
@@ -347,7 +345,7 @@ impl<S: Service> Connection<S> {
             let answer = match self.ready_answer() {
                 Some(answer) => answer,
                 None => {
-                    self.flush().await?;
+                    self.output.flush(&mut self.stream).await?;
                     front_answer(&mut self.pending).await
                 }
             };
@@ -393,9 +391,6 @@ impl<S: Service> Connection<S> {
         let size = encoded.bytes.len() + encoded.gaps.iter().map(|gap| gap.size).sum::<usize>();
         if size <= FREE_SIZE && pause.is_zero() {
             drop(reservation);
-            if !self.output.can_gather(size) {
-                self.flush().await?;
-            }
             return Ok(self.output.push(&mut self.stream, response).await?);
         }
         if encoded.bytes.len() > FREE_SIZE {

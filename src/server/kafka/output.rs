@@ -58,11 +58,6 @@ impl Output {
         Self { bytes: SendBuffer::default(), stall_max, is_frugal: false }
     }
 
-    /// Whether a response of this size can be added without a write.
-    pub(super) fn can_gather(&self, size: usize) -> bool {
-        self.bytes.len() + size_of::<i32>() + size < FLUSH_SIZE
-    }
-
     /// Adds a response; writes if that makes enough of them.
     pub(super) async fn push(
         &mut self,

@@ -13,7 +13,6 @@ use crate::protocol::kafka::{
     ProduceTopicResponse, RecordError, Records, Text,
 };
 use crate::protocol::native::{PartitionError, Produced};
-use crate::server::memory::Share;
 use crate::service::AclOperation::Write;
 use crate::service::TransactionalWrite;
 use crate::types::TopicIdPartition;
@@ -36,35 +35,12 @@ struct Draft {
     topics: Vec<ProduceTopicResponse>,
     /// For each batch at the broker: its partition, and the row of its result.
     rows: Vec<(TopicIdPartition, usize, usize)>,
-    _memory: Share,
 }
 
 pub(super) fn handle(call: Call, request: ProduceRequest) -> Begun<ProduceResponse> {
-    // It waits for nothing, and must be appended even if its client has left.
-    if request.acks == 0 {
-        return append(call, request, None);
-    }
-    let partitions = partition_count(&request);
-    if let Some(memory) = call.account.produces.try_take(partitions) {
-        return append(call, request, Some(memory));
-    }
-    Begun::NotYet(Box::pin(async move {
-        let memory = call.account.produces.take(partitions).await;
-        match append(call, request, Some(memory)) {
-            Begun::Done(reply) => Reply::Later(reply),
-            Begun::NotYet(reply) => reply.await,
-        }
-    }))
-}
-
-fn partition_count(request: &ProduceRequest) -> usize {
-    request.topic_data.iter().map(|data| data.partition_data.len()).sum()
-}
-
-fn append(call: Call, request: ProduceRequest, memory: Share) -> Begun<ProduceResponse> {
     let (acks, timeout) = (request.acks, super::timeout(request.timeout_ms));
     let transaction = request.transactional_id.as_ref().map(|id| Arc::from(id.as_str()));
-    let (draft, entries) = draft(&call, request, memory);
+    let (draft, entries) = draft(&call, request);
     let service = call.service();
     let Some(id) = transaction else {
         let results = service.produce(&call.context, entries, acks, timeout);
@@ -98,18 +74,14 @@ fn protocol(version: i16) -> TransactionProtocol {
 }
 
 /// Sorts out what cannot be appended, and what is to be.
-fn draft(
-    call: &Call,
-    request: ProduceRequest,
-    memory: Share,
-) -> (Draft, Vec<(TopicIdPartition, BytesMut)>) {
+fn draft(call: &Call, request: ProduceRequest) -> (Draft, Vec<(TopicIdPartition, BytesMut)>) {
     let image = call.service().view(&call.context);
     let refusal = refusal_of_all(call.version, &request).or_else(|| denial_of_all(call, &request));
     let by_id = call.version >= IDS_FROM;
     let has_id = request.transactional_id.is_some();
-    let count = partition_count(&request);
+    let count = request.topic_data.iter().map(|data| data.partition_data.len()).sum();
     let topics = Vec::with_capacity(request.topic_data.len());
-    let mut draft = Draft { topics, rows: Vec::with_capacity(count), _memory: memory };
+    let mut draft = Draft { topics, rows: Vec::with_capacity(count) };
     let mut entries = Vec::with_capacity(count);
     for data in request.topic_data {
         let found = view::topic(&image, Write, &data.name, data.topic_id, by_id);

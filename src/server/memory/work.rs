@@ -5,7 +5,7 @@
 //!                                         \--parking--> a fetch waits for records, and holds nothing else
 //! ```
 //! A request waits for intake while most of it is still in the kernel. Each [`Lane`] has its own pools, so admin requests do not
-//! delay consumers. Heartbeats and joins have no lane, and never wait here. A produce takes only work, until its replicas answer.
+//! delay consumers. Produces, heartbeats and joins have no lane, and never wait here.
 //!
 //! Invariant: a request waits for intake before work and for each at most once, and never for parking. So no wait is circular.
 
@@ -58,8 +58,8 @@ pub(in crate::server) enum Lane {
     /// What producers and consumers ask before they can work: metadata and offsets.
     Lookup,
     Admin,
-    /// Produces and commits, which hold their memory until replicas have the records.
-    Write,
+    /// Writes to a coordinator that name many partitions, and hold their memory until they are replicated.
+    Commit,
 }
 
 #[derive(Debug)]
@@ -168,16 +168,13 @@ impl WorkMemory {
         (&self.intake[lane as usize][usize::from(size > LARGE_SIZE)], size)
     }
 
-    pub(super) fn work_for(&self, lane: Lane, size: usize) -> &Arc<Pool> {
-        &self.work[lane as usize][usize::from(size > LARGE_SIZE)]
-    }
-
     /// Waits for room to build about `size` bytes.
     pub(in crate::server) async fn reserve(&self, lane: Lane, size: usize) -> Reservation {
         if size <= FREE_SIZE {
             return Reservation::default();
         }
-        let work = Some(self.take(self.work_for(lane, size), size).await);
+        let pool = &self.work[lane as usize][usize::from(size > LARGE_SIZE)];
+        let work = Some(self.take(pool, size).await);
         if size >= LISTING_SIZE_MIN {
             // A large reply also takes long to build. This fills the pool first, so that the rest of a burst waits in its
             // queue, and not in the runtime's ahead of writes and heartbeats.
@@ -241,7 +238,7 @@ impl WorkMemory {
         pool::overdue(size, &self.contended).await;
     }
 
-    pub(super) async fn take(&self, pool: &Arc<Pool>, size: usize) -> Grant {
+    async fn take(&self, pool: &Arc<Pool>, size: usize) -> Grant {
         if let Some(grant) = pool.try_take(size) {
             return grant;
         }
@@ -264,7 +261,7 @@ impl WorkMemory {
             ("fetch", of(Lane::Fetch)),
             ("lookup", of(Lane::Lookup)),
             ("admin", of(Lane::Admin)),
-            ("write", of(Lane::Write)),
+            ("commit", of(Lane::Commit)),
             ("waiting_fetches", vec![&self.parking]),
             ("replies", vec![&self.send_buffers, &self.other_replies]),
         ]

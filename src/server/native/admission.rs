@@ -11,7 +11,6 @@ use tokio::time::{sleep, timeout};
 use crate::net::FrameReader;
 use crate::protocol::native::{Frame, Kind, WireError};
 use crate::server::ServerConfig;
-use crate::server::memory::produces::ProduceMemory;
 use crate::server::memory::work::{LISTING_SIZE_MIN, Lane, Reservation, Unsent, WorkMemory};
 use crate::server::memory::{FREE_SIZE, Share, SharedMemory};
 use crate::service::BrokerService;
@@ -28,22 +27,11 @@ const FETCH_ROWS_MIN: usize = 32;
 const FETCH_PAUSE: Duration = Duration::from_millis(100);
 /// Bytes built for each byte of a message.
 const EXPANSION: usize = 16;
-/// Bytes of one partition in the body of a produce.
-const PRODUCE_ENTRY_SIZE: usize = 24;
-
-/// A call and its memory.
-pub(super) struct Admitted {
-    pub(super) frame: Frame,
-    pub(super) share: Share,
-    /// What a produce holds until it is answered.
-    pub(super) waiting: Share,
-}
 
 #[derive(Debug)]
 pub(super) struct Admission {
     requests: SharedMemory,
     records: SharedMemory,
-    produces: ProduceMemory,
     is_crowded: AtomicBool,
     pauses_fetch: AtomicBool,
 }
@@ -51,8 +39,7 @@ pub(super) struct Admission {
 impl Admission {
     pub(super) fn new(config: &ServerConfig) -> Self {
         let (requests, records) = (config.memory.clone(), config.reply_memory.clone());
-        let produces = ProduceMemory::new(&requests.work);
-        Self { requests, records, produces, is_crowded: false.into(), pauses_fetch: false.into() }
+        Self { requests, records, is_crowded: false.into(), pauses_fetch: false.into() }
     }
 
     pub(super) fn work(&self) -> &WorkMemory {
@@ -73,7 +60,10 @@ impl Admission {
     }
 
     /// The next call, once there is memory for its frame.
-    pub(super) async fn next_call(&self, reader: &mut FrameReader) -> io::Result<Option<Admitted>> {
+    pub(super) async fn next_call(
+        &self,
+        reader: &mut FrameReader,
+    ) -> io::Result<Option<(Frame, Share)>> {
         let Some(header) = reader.read_header().await? else { return Ok(None) };
         if header.kind == Kind::ClientFetch && self.pauses_fetch.swap(false, Relaxed) {
             sleep(FETCH_PAUSE).await;
@@ -88,13 +78,7 @@ impl Admission {
         if !self.requests.may_keep(size) {
             reader.release();
         }
-        let waiting = match header.kind {
-            Kind::ClientProduce => {
-                Some(self.produces.take(header.body_size / PRODUCE_ENTRY_SIZE).await)
-            }
-            _ => None,
-        };
-        Ok(frame.map(|frame| Admitted { frame, share, waiting }))
+        Ok(frame.map(|frame| (frame, share)))
     }
 
     /// Refuses a message that could not be decoded within the budget.

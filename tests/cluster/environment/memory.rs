@@ -61,26 +61,35 @@ async fn fetches_beyond_the_budget_are_answered_without_waiting_or_a_session() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn produces_beyond_the_budget_wait_and_keep_their_order() {
-    const REQUESTS: i64 = 10;
-    let server = Server::start("", SMALL_BUDGET).await;
-    server.create_topic("t", 50).await;
-    let entry = |index| ProducePartition { index, records: Records::Bytes(batch(None)[..].into()) };
-    let partition_data = (0..50).map(entry).collect();
-    let topic_data = vec![ProduceTopic { name: "t".into(), partition_data, ..Default::default() }];
-    let wide = ProduceRequest { acks: -1, timeout_ms: 120_000, topic_data, transactional_id: None };
-    // In one write, so that the second request arrives before the first is answered.
-    let mut kafka = server.kafka();
-    let frames: Vec<_> = (1..).zip(0..REQUESTS).map(|(id, _)| frame(9, id, &wide)).collect();
-    kafka.stream.write_all(&frames.concat()).expect("sent");
-    for offset in 0..REQUESTS {
-        assert_eq!(kafka.offset(), Ok(offset));
+async fn wide_commits_take_turns_and_hold_up_no_narrow_one() {
+    let server = Server::start("", &format!("{SMALL_BUDGET} offsets.topic.num.partitions=1")).await;
+    server.create_topic("t", 200).await;
+    let commit = |count: i32| {
+        let entry =
+            |partition_index| OffsetCommitPartition { partition_index, ..Default::default() };
+        let partitions = (0..count).map(entry).collect();
+        OffsetCommitRequest {
+            group_id: "g".into(),
+            generation_id_or_member_epoch: -1,
+            topics: vec![OffsetCommitTopic { name: "t".into(), partitions, ..Default::default() }],
+            ..Default::default()
+        }
+    };
+    let code = |response: OffsetCommitResponse| response.topics[0].partitions[0].error_code;
+    coordinated(&server, GROUP, |kafka| code(kafka.call(7, &commit(1)))).await;
+
+    let (mut slow, mut waiting, wide) = (server.kafka(), server.kafka(), frame(7, 1, &commit(200)));
+    slow.stream.write_all(&wide[..100]).expect("sent");
+    has_metric(&server, "kontiki_clients_memory_bytes{pool=\"commit\"} 16384").await;
+    waiting.send(7, &commit(200));
+    server.logs(SMALL_BUDGET).await;
+    assert_eq!(code(server.kafka().call(7, &commit(1))), 0);
+
+    slow.stream.write_all(&wide[100..]).expect("sent");
+    for kafka in [&mut slow, &mut waiting] {
+        assert_eq!(code(kafka.receive::<OffsetCommitRequest>(7)), 0);
     }
-    let metrics = server.get("/metrics").expect("it answers");
-    let name = "kontiki_clients_memory_shortages_total{pool=\"write\"} ";
-    let shortages = metrics.lines().find_map(|line| line.strip_prefix(name));
-    assert!(shortages.is_some_and(|it| it != "0"), "{shortages:?}");
-    has_metric(&server, "kontiki_clients_memory_bytes{pool=\"write\"} 0").await;
+    has_metric(&server, "kontiki_clients_memory_bytes{pool=\"commit\"} 0").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
