@@ -81,6 +81,7 @@ pub(crate) use producer::Observer;
 pub use producer::{Delivered, Delivery, Producer, Record};
 pub use security::{InvalidSecurity, Security};
 pub(crate) use transaction_watch::{TransactionState, TransactionWatch};
+pub(crate) use transactions::MultiPartitionTransactions;
 pub use transactions::TransactionalProducer;
 
 pub use crate::protocol::native::{OffsetQuery, ReadReplicaRequest, ReplicaRange};

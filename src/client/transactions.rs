@@ -8,10 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 
 use super::exchange::{Exchange, Whom, first_error, no_row};
 use super::member::Member;
-use super::{Admin, Client, Error};
+use super::{Admin, Client, Error, Record};
 use crate::metadata::InternalTopic;
 use crate::protocol::kafka::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, DescribedTransaction, EndTxnRequest,
@@ -21,7 +23,7 @@ use crate::protocol::kafka::{
     TxnOffsetCommitResponse,
 };
 use crate::record::{BatchBuilder, Compression};
-use crate::types::{Offset, ProducerId, time};
+use crate::types::{NodeId, Offset, ProducerId, time};
 
 /// How long a leader waits for its followers.
 const ACKNOWLEDGE_MAX_MS: i32 = 5000;
@@ -179,6 +181,125 @@ impl TransactionalProducer {
         self.sequences.clear();
         self.is_open = false;
         Ok(())
+    }
+}
+
+/// Writes whole transactions to one topic as Kafka's clients do: one request per leader, all leaders at once.
+#[derive(Debug)]
+pub(crate) struct MultiPartitionTransactions {
+    owner: TransactionalProducer,
+    topic: Arc<str>,
+    compression: Compression,
+    by_leader: BTreeMap<NodeId, Exchange>,
+    client: Client,
+}
+
+impl MultiPartitionTransactions {
+    /// `owner` has no open transaction.
+    pub(crate) fn new(
+        client: &Client,
+        owner: TransactionalProducer,
+        topic: &str,
+        compression: Compression,
+    ) -> Self {
+        Self {
+            owner,
+            topic: topic.into(),
+            compression,
+            by_leader: BTreeMap::new(),
+            client: client.clone(),
+        }
+    }
+
+    /// Commits the keys and values of the records, as one batch per partition. Aborts if a write is refused.
+    pub(crate) async fn write_and_commit(
+        &mut self,
+        batches: &BTreeMap<i32, Vec<Record>>,
+    ) -> Result<(), Error> {
+        let written = Box::pin(self.write(batches)).await;
+        match &written {
+            Ok(()) => self.owner.commit().await?,
+            Err(error) if error.is_unreachable() => {}
+            // If the abort fails too, the coordinator aborts at the transaction's time-out.
+            Err(_) => drop(self.owner.abort().await),
+        }
+        written
+    }
+
+    async fn write(&mut self, batches: &BTreeMap<i32, Vec<Record>>) -> Result<(), Error> {
+        let cluster = self.client.cluster.clone();
+        let view = cluster.topic(&self.topic).await?;
+        let mut encoded: BTreeMap<NodeId, Vec<(i32, Vec<u8>)>> = BTreeMap::new();
+        for (&partition, records) in batches {
+            let leader = view.partition(partition).map_or(NodeId::NONE, |it| it.leader);
+            encoded.entry(leader).or_default().push((partition, self.encode(records)));
+            self.by_leader.entry(leader).or_insert_with(|| Exchange::new(cluster.clone()));
+        }
+        self.owner.is_open = true;
+        let mut writes = FuturesUnordered::new();
+        for (leader, exchange) in &mut self.by_leader {
+            if let Some(batches) = encoded.get(leader) {
+                writes.push(write_to_leader(exchange, &self.owner.id, &self.topic, batches));
+            }
+        }
+        let mut outcome = Ok(());
+        while let Some(written) = writes.next().await {
+            outcome = outcome.and(written);
+        }
+        outcome
+    }
+
+    fn encode(&self, records: &[Record]) -> Vec<u8> {
+        let mut batch = BatchBuilder::new(self.compression);
+        // Each transaction has a new producer epoch, so its sequences begin at 0.
+        batch.set_producer(self.owner.producer_id, self.owner.epoch, 0);
+        batch.set_transactional(false);
+        let now_ms = time::wall_ms();
+        for record in records {
+            batch.push(now_ms, record.key.as_deref(), record.value.as_deref(), &[]);
+        }
+        batch.build()
+    }
+}
+
+/// Sends encoded batches, each with its partition, in one request.
+async fn write_to_leader(
+    exchange: &mut Exchange,
+    id: &str,
+    topic: &str,
+    batches: &[(i32, Vec<u8>)],
+) -> Result<(), Error> {
+    let Some((first, _)) = batches.first() else { return Ok(()) };
+    let refused = |it: &ProduceResponse| {
+        let rows = it.responses.iter().flat_map(|topic| &topic.partition_responses);
+        first_error(rows.map(|row| row.error_code))
+    };
+    let (whom, request) = (Whom::Leader(topic.into(), *first), produce_request(id, topic, batches));
+    if exchange.attempt(&whom, 12, &request, refused).await.is_ok() {
+        return Ok(());
+    }
+    // The partitions may have different leaders by now. A leader recognises a batch that it already has.
+    for batch in batches {
+        let request = produce_request(id, topic, std::slice::from_ref(batch));
+        exchange.ask(&Whom::Leader(topic.into(), batch.0), 12, &request, refused).await?;
+    }
+    Ok(())
+}
+
+fn produce_request(id: &str, topic: &str, batches: &[(i32, Vec<u8>)]) -> ProduceRequest {
+    let partitions = batches.iter().map(|(index, batch)| ProducePartition {
+        index: *index,
+        records: Records::Bytes(BytesMut::from(batch.as_slice())),
+    });
+    ProduceRequest {
+        transactional_id: Some(id.to_owned().into()),
+        acks: -1,
+        timeout_ms: ACKNOWLEDGE_MAX_MS,
+        topic_data: vec![ProduceTopic {
+            name: topic.to_owned().into(),
+            partition_data: partitions.collect(),
+            ..Default::default()
+        }],
     }
 }
 

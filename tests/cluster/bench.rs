@@ -84,3 +84,24 @@ async fn a_temporary_topic_is_deleted_after_success_errors_and_an_interrupt() {
     assert_eq!(run(&cluster, "topic list", 0), json!([]));
     cluster.finish();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transactions_serial_writes_and_fanout_count_every_record() {
+    let cluster = Cluster::start().await;
+    cluster.create_topic("perf", 6).await;
+    let line = "bench produce perf -n 50 --producers 2 --transaction-records 10 --keys 1000";
+    let report = run(&cluster, &format!("{line} --payload events --compression zstd"), 0);
+    // Each producer commits 10, 10 and 5 records.
+    assert_eq!(report["transactions"]["committed"], 6);
+    assert_eq!(report["produce"]["records"], 50);
+    assert_eq!(run(&cluster, "bench consume perf", 0)["consume"]["records"], 50);
+
+    let report = run(&cluster, "bench e2e -p 2 -n 20 --sync --consumers 2 --fanout 3", 0);
+    let expected = json!({
+        "sent": 20, "acknowledged": 20, "received": 60,
+        "missing": 0, "duplicated": 0, "foreign": 0,
+    });
+    assert_eq!(report["delivery"], expected);
+    assert!(report["transactions"].is_null());
+    cluster.finish();
+}

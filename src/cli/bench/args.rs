@@ -38,6 +38,9 @@ pub(super) enum BenchCommand {
         topic: TopicArgs,
         #[command(flatten)]
         producers: ProducerArgs,
+        /// Write transactions of this many records, one at a time per producer; needs Kafka 4.0 or later
+        #[arg(long, value_name = "COUNT", value_parser = value_parser!(u32).range(1..=100_000), conflicts_with_all = ["sync", "linger_ms", "batch_size"], help_heading = PRODUCERS)]
+        transaction_records: Option<u32>,
     },
     /// Read an existing topic; report throughput
     #[command(
@@ -67,6 +70,9 @@ pub(super) enum BenchCommand {
         producers: ProducerArgs,
         #[command(flatten)]
         consumers: ConsumerArgs,
+        /// Read every record this many times, each time by another set of --consumers
+        #[arg(long, value_name = "COUNT", value_parser = value_parser!(u16).range(1..=64), default_value_t = 1, help_heading = CONSUMERS)]
+        fanout: u16,
     },
 }
 
@@ -128,6 +134,9 @@ pub(super) struct ProducerArgs {
     /// Maximum size of a batch before compression
     #[arg(long, value_name = "SIZE", value_parser = parse_size, default_value = "256KiB", help_heading = PRODUCERS)]
     pub(super) batch_size: u32,
+    /// Each producer waits for the acknowledgement of a record before it sends the next
+    #[arg(long, conflicts_with_all = ["linger_ms", "batch_size"], help_heading = PRODUCERS)]
+    pub(super) sync: bool,
 }
 
 #[derive(Debug, Args)]

@@ -24,6 +24,8 @@ const LEDGER_BYTES_MAX: usize = 32 << 20;
 #[derive(Debug)]
 pub(super) struct Reader {
     pub(super) consumer: Consumer,
+    /// Which of the `--fanout` sets it belongs to.
+    pub(super) set: usize,
     /// End offsets at the start of the run, of the partitions that have records before them.
     pub(super) ends: BTreeMap<i32, Offset>,
 }
@@ -93,7 +95,7 @@ impl Reader {
     pub(super) async fn verify(mut self, tally: Arc<Tally>, receipts: Arc<Mutex<Receipts>>) {
         loop {
             match self.consumer.next().await {
-                Ok(chunk) => receipts.lock().add(&chunk, &tally),
+                Ok(chunk) => receipts.lock().add(self.set, &chunk, &tally),
                 Err(error) => return tally.fail(1, error),
             }
         }
@@ -108,10 +110,10 @@ fn size(record: &ConsumedRecord) -> u64 {
 #[derive(Debug)]
 pub(super) struct Receipts {
     run: u64,
-    /// By producer.
-    ledgers: Vec<Ledger>,
-    /// The next offset to read, by partition.
-    positions: BTreeMap<i32, Offset>,
+    /// By consumer set and producer.
+    ledgers: Vec<Vec<Ledger>>,
+    /// The next offset to read, by consumer set and partition.
+    positions: Vec<BTreeMap<i32, Offset>>,
     /// Second and later copies.
     pub(super) duplicated: u64,
     /// Records that this run did not write.
@@ -119,19 +121,25 @@ pub(super) struct Receipts {
 }
 
 impl Receipts {
-    pub(super) fn new(run: u64, producers: usize, positions: BTreeMap<i32, Offset>) -> Self {
-        let ledgers = (0..producers).map(|_| Ledger::new(LEDGER_BYTES_MAX / producers)).collect();
-        Self { run, ledgers, positions, duplicated: 0, foreign: 0 }
+    pub(super) fn new(
+        run: u64,
+        producers: usize,
+        sets: usize,
+        positions: BTreeMap<i32, Offset>,
+    ) -> Self {
+        let ledger = || Ledger::new(LEDGER_BYTES_MAX / producers / sets);
+        let ledgers = (0..sets).map(|_| (0..producers).map(|_| ledger()).collect()).collect();
+        Self { run, ledgers, positions: vec![positions; sets], duplicated: 0, foreign: 0 }
     }
 
-    /// Meters the first copy of each record of this run.
-    fn add(&mut self, chunk: &FetchedChunk, tally: &Tally) {
+    /// Meters a set's first copy of each record of this run.
+    fn add(&mut self, set: usize, chunk: &FetchedChunk, tally: &Tally) {
         let now = tally.now();
         let mut meter = tally.consumed.lock();
         for record in &chunk.records {
             let stamp = record.value.as_deref().and_then(Stamp::read);
             let own = stamp.filter(|stamp| stamp.run == self.run).and_then(|stamp| {
-                let ledger = self.ledgers.get_mut(usize::from(stamp.producer))?;
+                let ledger = self.ledgers[set].get_mut(usize::from(stamp.producer))?;
                 Some((ledger.insert(stamp.sequence), Duration::from_nanos(stamp.due_ns)))
             });
             match own {
@@ -140,7 +148,7 @@ impl Receipts {
                 None => self.foreign += 1,
             }
         }
-        self.positions.insert(chunk.partition, chunk.next_offset);
+        self.positions[set].insert(chunk.partition, chunk.next_offset);
     }
 
     /// How many offsets before `ends` are still unread.
@@ -148,7 +156,7 @@ impl Receipts {
         let lag = |(partition, position): (&i32, &Offset)| {
             u64::try_from(ends.get(partition)? - position).ok()
         };
-        self.positions.iter().filter_map(lag).sum()
+        self.positions.iter().flatten().filter_map(lag).sum()
     }
 }
 
@@ -178,11 +186,16 @@ mod tests {
             high_watermark: 8,
         };
         let tally = Tally::start(Duration::ZERO);
-        let mut receipts = Receipts::new(7, 2, [(0, 0), (1, 5)].into());
-        receipts.add(&chunk, &tally);
+        let mut receipts = Receipts::new(7, 2, 2, [(0, 0), (1, 5)].into());
+        receipts.add(0, &chunk, &tally);
         let summary = tally.consumed.lock().summary();
         assert_eq!((summary.records, summary.bytes), (3, 120));
         assert_eq!((receipts.duplicated, receipts.foreign), (1, 4));
-        assert_eq!(receipts.lag(&[(0, 6), (1, 9)].into()), 4);
+        assert_eq!(receipts.lag(&[(0, 6), (1, 9)].into()), 14);
+
+        // Another set's copies are no duplicates.
+        receipts.add(1, &chunk, &tally);
+        assert_eq!((tally.consumed.lock().all_records(), receipts.duplicated), (6, 2));
+        assert_eq!(receipts.lag(&[(0, 6), (1, 9)].into()), 8);
     }
 }

@@ -17,6 +17,7 @@ mod report;
 mod run;
 mod schedule;
 mod tally;
+mod transactions;
 pub(super) mod units;
 
 pub(super) use self::args::BenchArgs;

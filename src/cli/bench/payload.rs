@@ -18,6 +18,8 @@ pub(super) enum Content {
     Random,
     /// Zero bytes, which compress to almost nothing
     Zeros,
+    /// JSON-like text, which compresses as application events do
+    Events,
 }
 
 /// The beginning of each value of an end-to-end run.
@@ -69,6 +71,7 @@ impl Payload {
             Content::Letters => bytes.map(|byte| b'A' + byte % 26).collect(),
             Content::Random => bytes.collect(),
             Content::Zeros => vec![0; size],
+            Content::Events => events(seed, size),
         };
         Self { pool: pool.into(), position: 0, record_size, keys: settings.keys, random }
     }
@@ -87,11 +90,32 @@ impl Payload {
     }
 }
 
+fn events(seed: u64, size: usize) -> Vec<u8> {
+    let (mut random, mut text) = (Seeded(seed), Vec::new());
+    while text.len() < size {
+        let (user, item) = (random.below(1_000_000), random.below(10_000));
+        let event = format!("\"user\":{user},\"action\":\"view\",\"page\":\"/item/{item}\"");
+        text.push(b'{');
+        text.extend_from_slice(event.as_bytes());
+        text.push(b'}');
+    }
+    text.truncate(size);
+    text
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
+
+    #[test]
+    fn events_are_text_of_the_requested_size() {
+        let text = String::from_utf8(events(1, 1000)).unwrap();
+        assert_eq!(text.len(), 1000);
+        assert!(text.matches("action").count() > 10);
+        assert_ne!(events(1, 1000), events(2, 1000));
+    }
 
     #[test]
     fn a_stamp_replaces_the_beginning_of_a_value() {
@@ -113,6 +137,8 @@ mod tests {
             compression: String::new(),
             linger_ms: 0,
             batch_size: 0,
+            sync: false,
+            transaction_records: None,
         };
         let mut payload = Payload::new(&settings, 1);
         assert!(payload.value().iter().all(u8::is_ascii_uppercase));

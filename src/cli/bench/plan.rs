@@ -15,6 +15,8 @@ const DURATION_DEFAULT: Duration = Duration::from_secs(10);
 const E2E_RATE_DEFAULT: Rate = Rate::RecordsPerSecond(1000);
 /// Schedules have a resolution of one nanosecond.
 const RATE_MAX: u64 = 1_000_000_000;
+/// A transaction is held in memory, and sent in one request per leader.
+const TRANSACTION_BYTES_MAX: u64 = 16 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -62,12 +64,17 @@ pub(super) struct Producers {
     pub(super) compression: String,
     pub(super) linger_ms: u32,
     pub(super) batch_size: u32,
+    /// One record in flight per producer.
+    pub(super) sync: bool,
+    pub(super) transaction_records: Option<u32>,
 }
 
 #[derive(Debug, Clone, Copy, Serialize)]
 pub(super) struct Consumers {
     pub(super) count: u16,
     pub(super) fetch_size: u32,
+    /// Sets of `count` consumers; each set reads every record.
+    pub(super) fanout: u16,
     #[serde(skip)]
     pub(super) from: StartAt,
 }
@@ -75,26 +82,33 @@ pub(super) struct Consumers {
 impl Plan {
     /// The error names the option that is wrong.
     pub(super) fn new(args: &BenchArgs) -> Result<Self, String> {
+        let timeout = args.connect.timeout();
         let (mode, topic, length, producers, consumers) = match &args.command {
-            BenchCommand::Produce { length, topic, producers } => {
+            BenchCommand::Produce { length, topic, producers, transaction_records } => {
+                let producers =
+                    Producers::new(producers, *transaction_records, Mode::Produce, timeout)?;
                 (Mode::Produce, Topic::new(topic), length, Some(producers), None)
             }
             BenchCommand::Consume { topic, from, length, consumers } => {
-                let consumers = Consumers::new(consumers, from.0)?;
+                let consumers = Consumers::new(consumers, from.0, 1)?;
                 (Mode::Consume, Topic::Existing(topic.clone()), length, None, Some(consumers))
             }
-            BenchCommand::E2e { length, topic, producers, consumers } => {
-                let consumers = Consumers::new(consumers, StartAt::Latest)?;
+            BenchCommand::E2e { length, topic, producers, consumers, fanout } => {
+                let consumers = Consumers::new(consumers, StartAt::Latest, *fanout)?;
+                let producers = Producers::new(producers, None, Mode::E2e, timeout)?;
                 (Mode::E2e, Topic::new(topic), length, Some(producers), Some(consumers))
             }
         };
-        let timeout = args.connect.timeout();
-        let producers = producers.map(|it| Producers::new(it, mode, timeout)).transpose()?;
         let limit = limit(length, mode)?;
         if limit.is_none() && consumers.is_some_and(|it| it.from == StartAt::Latest) {
             return Err("--from latest needs --duration or --records".to_owned());
         }
         Ok(Self { mode, topic, warmup: length.warmup, limit, timeout, producers, consumers })
+    }
+
+    /// How often each record is read.
+    pub(super) fn fanout(&self) -> u16 {
+        self.consumers.map_or(1, |it| it.fanout)
     }
 }
 
@@ -129,7 +143,12 @@ impl Topic {
 }
 
 impl Producers {
-    fn new(args: &ProducerArgs, mode: Mode, timeout: Duration) -> Result<Self, String> {
+    fn new(
+        args: &ProducerArgs,
+        transaction_records: Option<u32>,
+        mode: Mode,
+        timeout: Duration,
+    ) -> Result<Self, String> {
         let is_e2e = mode == Mode::E2e;
         if is_e2e && (args.record_size as usize) < Stamp::SIZE {
             let size = Stamp::SIZE;
@@ -137,11 +156,21 @@ impl Producers {
                 "--record-size must be at least {size} for e2e, to hold a send time"
             ));
         }
-        let linger_ms = args.linger_ms.unwrap_or(if is_e2e { 0 } else { 5 });
+        if args.sync && args.acks == "0" {
+            return Err("--sync waits for acknowledgements; use --acks all or 1".to_owned());
+        }
+        if transaction_records.is_some() && args.acks != "all" {
+            return Err("--transaction-records needs --acks all".to_owned());
+        }
+        let is_serial = args.sync || transaction_records.is_some();
+        let linger_ms = args.linger_ms.unwrap_or(if is_e2e || is_serial { 0 } else { 5 });
         if Duration::from_millis(linger_ms.into()) >= timeout {
             return Err("--timeout must be longer than --linger-ms".to_owned());
         }
         let size = u64::from(args.record_size);
+        if transaction_records.is_some_and(|it| u64::from(it) * size > TRANSACTION_BYTES_MAX) {
+            return Err("--transaction-records times --record-size is above 16MiB".to_owned());
+        }
         let rate = match args.rate.or(is_e2e.then_some(E2E_RATE_DEFAULT)) {
             None | Some(Rate::Unthrottled) => None,
             Some(Rate::RecordsPerSecond(records)) => Some(records),
@@ -165,6 +194,8 @@ impl Producers {
             compression: args.compression.clone(),
             linger_ms,
             batch_size: args.batch_size,
+            sync: args.sync,
+            transaction_records,
         })
     }
 
@@ -185,11 +216,11 @@ impl Producers {
 }
 
 impl Consumers {
-    fn new(args: &ConsumerArgs, from: StartAt) -> Result<Self, String> {
+    fn new(args: &ConsumerArgs, from: StartAt, fanout: u16) -> Result<Self, String> {
         if args.fetch_size == 0 {
             return Err("--fetch-size must be at least 1".to_owned());
         }
-        Ok(Self { count: args.consumers, fetch_size: args.fetch_size, from })
+        Ok(Self { count: args.consumers, fetch_size: args.fetch_size, fanout, from })
     }
 
     pub(super) fn config(&self) -> ConsumerConfig {
@@ -216,6 +247,8 @@ mod tests {
     fn defaults_depend_on_the_mode() {
         let pacing = |line| plan(line).unwrap().producers.map(|it| (it.rate, it.linger_ms));
         assert_eq!(pacing("produce"), Some((None, 5)));
+        assert_eq!(pacing("produce --sync"), Some((None, 0)));
+        assert_eq!(pacing("produce --transaction-records 5 --rate 50"), Some((Some(50), 0)));
         assert_eq!(pacing("e2e"), Some((Some(1000), 0)));
         assert_eq!(pacing("e2e --rate max --linger-ms 2"), Some((None, 2)));
         assert_eq!(pacing("produce --rate 5MB/s"), Some((Some(4883), 5)));
@@ -249,6 +282,18 @@ mod tests {
             ("produce --rate 2000000000", "--rate"),
             ("produce --linger-ms 30000", "--linger-ms"),
             ("e2e --record-size 23", "at least 24"),
+            ("produce --sync --acks 0", "--acks"),
+            ("produce --sync --linger-ms 1", "--linger-ms"),
+            ("e2e --sync --batch-size 1KB", "--batch-size"),
+            ("produce --transaction-records 2 --sync", "--sync"),
+            ("produce --transaction-records 2 --acks 1", "--acks"),
+            ("produce --transaction-records 2 --linger-ms 1", "--linger-ms"),
+            ("produce --transaction-records 2 --batch-size 1KB", "--batch-size"),
+            ("produce --transaction-records 2 --record-size 9MiB", "--record-size"),
+            ("produce --transaction-records 0", "--transaction-records"),
+            ("e2e --transaction-records 2", "--transaction-records"),
+            ("e2e --fanout 0", "--fanout"),
+            ("consume t --fanout 2", "--fanout"),
             ("consume", "<TOPIC>"),
             ("consume t --acks 1", "--acks"),
             ("consume t --from latest", "--from latest"),

@@ -14,6 +14,7 @@ use super::payload::{Payload, Stamp};
 use super::plan::Plan;
 use super::schedule::{Schedule, Step};
 use super::tally::Tally;
+use super::transactions::Transactions;
 use crate::client::{Client, Error, Observer, Producer, Record};
 use crate::types::tasks::boxed_local;
 
@@ -27,6 +28,7 @@ const SLEEP_MAX: Duration = Duration::from_millis(50);
 pub(super) struct Source {
     pub(super) client: Client,
     pub(super) payload: Payload,
+    pub(super) transactions: Option<Box<Transactions>>,
 }
 
 /// Tags are due times in nanoseconds.
@@ -60,9 +62,15 @@ pub(super) fn start(
     let (Some(settings), Some(limit)) = (&plan.producers, plan.limit) else { return threads };
     let record_size = settings.record_size.into();
     let observer = Arc::new(Acknowledgements { tally: tally.clone(), record_size });
-    for (index, Source { client, payload }) in (0..settings.count).zip(sources) {
+    for (index, Source { client, payload, transactions }) in (0..settings.count).zip(sources) {
+        let producer = || client.producer(settings.config(plan.timeout));
+        let writer = match transactions {
+            Some(transactions) => Writer::Transactional(transactions),
+            None if settings.sync => Writer::Serial(producer()),
+            None => Writer::Pipelined(producer().observed_by(observer.clone())),
+        };
         let generator = Generator {
-            producer: client.producer(settings.config(plan.timeout)).observed_by(observer.clone()),
+            writer,
             topic: plan.topic.name().to_owned(),
             schedule: Schedule::new(settings.rate, plan.warmup, limit, (index, settings.count)),
             payload,
@@ -74,8 +82,15 @@ pub(super) fn start(
     threads
 }
 
+enum Writer {
+    Pipelined(Producer),
+    /// One record in flight.
+    Serial(Producer),
+    Transactional(Box<Transactions>),
+}
+
 struct Generator {
-    producer: Producer,
+    writer: Writer,
     topic: String,
     schedule: Schedule,
     payload: Payload,
@@ -97,7 +112,10 @@ impl Generator {
                 }
             }
         }
-        self.producer.flush().await;
+        match &mut self.writer {
+            Writer::Pipelined(producer) | Writer::Serial(producer) => producer.flush().await,
+            Writer::Transactional(transactions) => transactions.commit(&self.tally).await,
+        }
     }
 
     async fn send(&mut self, due: Duration) {
@@ -107,9 +125,24 @@ impl Generator {
             value = Stamp { due_ns, ..*next }.apply(&value);
             next.sequence += 1;
         }
+        let size = value.len() as u64;
         let record = Record { key: self.payload.key(), ..Record::to(&self.topic).value(value) };
         self.tally.sent.fetch_add(1, Ordering::Relaxed);
-        if let Err(error) = self.producer.send_tagged(record, due_ns).await {
+        let tally = &self.tally;
+        let sent = match &mut self.writer {
+            Writer::Pipelined(producer) => producer.send_tagged(record, due_ns).await,
+            Writer::Serial(producer) => match producer.send(record).await {
+                Ok(delivery) => delivery.await.map(|_| {
+                    let now = tally.now();
+                    tally.produced.lock().add(now, size, Some(due));
+                }),
+                Err(error) => Err(error),
+            },
+            Writer::Transactional(transactions) => {
+                return transactions.add(record, due, tally).await;
+            }
+        };
+        if let Err(error) = sent {
             self.tally.fail(1, error);
         }
     }

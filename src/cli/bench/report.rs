@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use serde::{Serialize, Serializer};
 
-use super::meter::Figures;
+use super::meter::{Figures, Latency};
 use super::plan::{Consumers, Limit, Mode, Plan, Producers};
 use crate::cli::error::Failure;
 use crate::cli::output::{count, escape, table};
@@ -22,6 +22,7 @@ pub(super) struct Report {
     pub(super) produce: Option<Figures>,
     /// In an end-to-end run, with the latency from due time to receipt.
     pub(super) consume: Option<Figures>,
+    pub(super) transactions: Option<Commits>,
     pub(super) rate: Option<RateCheck>,
     pub(super) delivery: Option<Delivery>,
     pub(super) errors: u64,
@@ -55,6 +56,14 @@ pub(super) struct RateCheck {
     reached: Option<bool>,
     /// Records that were due but never sent. They have no latency.
     unsent: u64,
+}
+
+/// The transactions that were committed after the warm-up.
+#[derive(Debug, Serialize)]
+pub(super) struct Commits {
+    committed: u64,
+    per_second: f64,
+    latency_ms: Option<Latency>,
 }
 
 /// Record counts of the whole run, warm-up included.
@@ -91,6 +100,16 @@ impl Settings {
         let (producers, consumers) = (plan.producers.clone(), plan.consumers);
         let warmup_seconds = plan.warmup.as_secs();
         Self { warmup_seconds, duration_seconds, records, producers, consumers }
+    }
+}
+
+impl Commits {
+    pub(super) fn of(figures: &Figures) -> Self {
+        Self {
+            committed: figures.records,
+            per_second: figures.records_per_second,
+            latency_ms: figures.latency_ms,
+        }
     }
 }
 
@@ -147,13 +166,15 @@ impl Report {
             self.facts().join("\n"),
             table(["throughput", "records", "seconds", "records/s", "MB/s"], throughput),
         ];
-        let latency = |(label, figures): (&str, &Figures)| {
-            let it = figures.latency_ms?;
+        let latency = |(label, latency_ms): (&str, Option<Latency>)| {
+            let it = latency_ms?;
             let [mean, p50, p90, p99, p99_9, max] =
                 [it.mean, it.p50, it.p90, it.p99, it.p99_9, it.max].map(|ms| format!("{ms:.2}"));
             Some([label.to_owned(), mean, p50, p90, p99, p99_9, max])
         };
-        let latencies: Vec<_> = self.summaries().filter_map(latency).collect();
+        let records = self.summaries().map(|(label, it)| (label, it.latency_ms));
+        let commits = self.transactions.as_ref().map(|it| ("transaction", it.latency_ms));
+        let latencies: Vec<_> = records.chain(commits).filter_map(latency).collect();
         if !latencies.is_empty() {
             let heading = ["latency (ms)", "mean", "p50", "p90", "p99", "p99.9", "max"];
             sections.push(table(heading, latencies));
@@ -168,13 +189,23 @@ impl Report {
             "topic      {name}, {partitions}, replication factor {replication_factor}"
         )];
         if let Some(it) = &self.settings.producers {
+            let batching = match it.transaction_records {
+                Some(records) => format!("transactions of {}", count(records as usize, "record")),
+                None if it.sync => "one record in flight".to_owned(),
+                None => format!("linger {} ms, batch size {}", it.linger_ms, it.batch_size),
+            };
             lines.push(format!(
-                "producers  {}, {}-byte records, acks {}, compression {}, linger {} ms, batch size {}",
-                it.count, it.record_size, it.acks, it.compression, it.linger_ms, it.batch_size
+                "producers  {}, {}-byte records, acks {}, compression {}, {batching}",
+                it.count, it.record_size, it.acks, it.compression
             ));
         }
         if let Some(it) = &self.settings.consumers {
-            lines.push(format!("consumers  {}, fetch size {}", it.count, it.fetch_size));
+            let fanout =
+                if it.fanout > 1 { format!(", fanout {}", it.fanout) } else { String::new() };
+            lines.push(format!("consumers  {}, fetch size {}{fanout}", it.count, it.fetch_size));
+        }
+        if let Some(it) = &self.transactions {
+            lines.push(format!("commits    {}, {:.1} transactions/s", it.committed, it.per_second));
         }
         if let Some(RateCheck { target, reached, .. }) = &self.rate {
             let verdict = reached.map_or("", |it| if it { ", reached" } else { ", NOT reached" });
@@ -262,6 +293,7 @@ mod tests {
             interrupted: false,
             produce: Some(meter.summary()),
             consume: Some(meter.summary()),
+            transactions: None,
             rate: Some(RateCheck::new(100, &meter.summary(), unsent)),
             delivery: Some(Delivery {
                 sent: records,
@@ -275,6 +307,15 @@ mod tests {
             first_error: None,
             intervals: VecDeque::new(),
         }
+    }
+
+    #[test]
+    fn transactions_have_their_own_rate_and_latency() {
+        let mut report = report(100, 0, 0, 0);
+        assert!(!report.text().contains("transaction"));
+        report.transactions = report.produce.as_ref().map(Commits::of);
+        assert!(report.text().contains("100, 100.0 transactions/s"));
+        assert_eq!(report.text().matches("transaction").count(), 2);
     }
 
     #[test]

@@ -14,9 +14,10 @@ use super::consumers::{Reader, Receipts};
 use super::payload::Payload;
 use super::plan::{Mode, Plan, Topic};
 use super::producers::{self, Source};
-use super::report::{Delivery, Interval, RateCheck, Report, Settings, TopicLayout};
+use super::report::{Commits, Delivery, Interval, RateCheck, Report, Settings, TopicLayout};
 use super::schedule::due;
 use super::tally::Tally;
+use super::transactions::Transactions;
 use crate::cli::error::Failure;
 use crate::cli::output::{count, say};
 use crate::client::{Client, ClientConfig, Error, OffsetQuery, Security, StartAt};
@@ -82,21 +83,35 @@ async fn prepare(target: &Target, plan: &Plan) -> Result<Prepared, Failure> {
         let all: Vec<i32> = topic.partitions.iter().map(|it| it.partition).collect();
         let mut places = admin.find_places(name, &all, settings.from).await?;
         places.retain(|_, place| plan.limit.is_some() || place.at < place.end);
-        for index in 0..consumers {
+        for index in 0..consumers * usize::from(settings.fanout) {
             let mut consumer = target.connect(name).await?.consumer(settings.config());
             let mut ends = BTreeMap::new();
-            for (partition, place) in places.iter().skip(index).step_by(consumers) {
+            for (partition, place) in places.iter().skip(index % consumers).step_by(consumers) {
                 consumer.assign(name, *partition, StartAt::Offset(place.at)).await?;
                 positions.insert(*partition, place.at);
                 ends.insert(*partition, place.end);
             }
-            readers.push(Reader { consumer, ends });
+            readers.push(Reader { consumer, set: index / consumers, ends });
         }
     }
     if let Some(settings) = &plan.producers {
         for _ in 0..settings.count {
             let client = target.connect(name).await?;
-            sources.push(Source { client, payload: Payload::new(settings, random::seed()) });
+            let transactions = match settings.transaction_records {
+                Some(records) => {
+                    let compression = settings.config(plan.timeout).compression;
+                    let started = Transactions::start(
+                        &client,
+                        (name, layout.partitions),
+                        records,
+                        compression,
+                    );
+                    Some(Box::new(Box::pin(started).await?))
+                }
+                None => None,
+            };
+            let payload = Payload::new(settings, random::seed());
+            sources.push(Source { client, payload, transactions });
         }
     }
     Ok(Prepared { layout, sources, readers, positions })
@@ -113,7 +128,9 @@ pub(super) async fn run(
         _ = signals.recv() => return Err(Failure::refused("interrupted before the run started")),
     };
     let run = random::seed();
-    let receipts = Arc::new(Mutex::new(Receipts::new(run, sources.len(), positions)));
+    let fanout = plan.fanout();
+    let receipts =
+        Arc::new(Mutex::new(Receipts::new(run, sources.len(), fanout.into(), positions)));
     let tally = Arc::new(Tally::start(plan.warmup));
     let is_e2e = plan.mode == Mode::E2e;
     let mut consumers = JoinSet::new();
@@ -148,8 +165,8 @@ pub(super) async fn run(
     let rate = plan.producers.as_ref().and_then(|it| it.rate);
     // The last record's time slot belongs to the run; without it a short run would exceed its rate.
     let scheduled_end = rate.map_or(Duration::ZERO, |rate| due(sent, rate));
-    let [(acknowledged, produce), (received, consume)] =
-        [&tally.produced, &tally.consumed].map(|meter| {
+    let [(acknowledged, produce), (received, consume), (_, commits)] =
+        [&tally.produced, &tally.consumed, &tally.committed].map(|meter| {
             let mut meter = meter.lock();
             meter.extend_to(scheduled_end);
             (meter.all_records(), meter.summary())
@@ -159,10 +176,12 @@ pub(super) async fn run(
         sent,
         acknowledged,
         received: is_e2e.then_some(received),
-        missing: is_drained.then(|| acknowledged.saturating_sub(received)),
+        missing: is_drained.then(|| (acknowledged * u64::from(fanout)).saturating_sub(received)),
         duplicated: is_e2e.then_some(receipts.duplicated),
         foreign: is_e2e.then_some(receipts.foreign),
     };
+    let is_transactional =
+        plan.producers.as_ref().is_some_and(|it| it.transaction_records.is_some());
     Ok(Report {
         mode: plan.mode,
         topic: layout,
@@ -171,6 +190,7 @@ pub(super) async fn run(
         rate: rate.map(|rate| RateCheck::new(rate, &produce, unsent)),
         produce: plan.producers.is_some().then_some(produce),
         consume: plan.consumers.is_some().then_some(consume),
+        transactions: is_transactional.then(|| Commits::of(&commits)),
         delivery: plan.producers.is_some().then_some(delivery),
         errors: errors.count,
         first_error: errors.first,
@@ -191,11 +211,11 @@ async fn drain(
     }
     let ends = target.client.offsets(plan.topic.name(), OffsetQuery::Latest).await?;
     let ends = ends.into_iter().map(|(partition, end)| (partition, end.offset)).collect();
-    let acknowledged = tally.produced.lock().all_records();
+    let expected = tally.produced.lock().all_records() * u64::from(plan.fanout());
     let (mut least, mut progress_at) = (u64::MAX, tally.now());
     loop {
         let lag = receipts.lock().lag(&ends);
-        let left = lag + acknowledged.saturating_sub(tally.consumed.lock().all_records());
+        let left = lag + expected.saturating_sub(tally.consumed.lock().all_records());
         if left == 0 || tally.has_failed() {
             return Ok(());
         }

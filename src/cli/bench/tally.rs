@@ -18,6 +18,8 @@ pub(super) struct Tally {
     /// Records that were due before the end of the run but never sent.
     pub(super) unsent: AtomicU64,
     pub(super) produced: Mutex<Meter>,
+    /// Counts each transaction as one record.
+    pub(super) committed: Mutex<Meter>,
     pub(super) consumed: Mutex<Meter>,
     pub(super) errors: Mutex<Errors>,
 }
@@ -34,6 +36,7 @@ impl Tally {
     pub(super) fn start(warmup: Duration) -> Self {
         Self {
             produced: Mutex::new(Meter::new(warmup)),
+            committed: Mutex::new(Meter::new(warmup)),
             consumed: Mutex::new(Meter::new(warmup)),
             is_stopped: AtomicBool::new(false),
             sent: AtomicU64::new(0),
