@@ -174,6 +174,11 @@ compat:
 security-test:
 	tests/security/run $(ARGS)
 
+# The tutorial and the client programs, taken from the manual. Names the tools it lacks. BIN skips the build.
+.PHONY: snippets-test
+snippets-test:
+	tests/snippets/run $(ARGS)
+
 # Connect, MirrorMaker, Flink, Spark and others while nodes are killed. ARGS=flink runs one. Needs Java and Maven. BIN skips the build.
 .PHONY: ecosystem
 ecosystem:

@@ -80,6 +80,12 @@ SUITES = [
     with_libraries("api", "tests/api/run", [VENV]),
     with_libraries("compat", "tests/compat/run", [VENV, *JAVA], '"$BIN"'),
     with_libraries("ecosystem", "examples/integrations/run", [*JAVA, *debian("curl", "jq", "ss:iproute2")]),
+    Suite(
+        "snippets",
+        'TOOLS="$CACHE/security" PRODUCE=build tests/snippets/run',
+        [*CARGO, VENV, *JAVA, NODE, Need("go", conda="go")],
+        download='TOOLS="$CACHE/security" tests/snippets/run --install',
+    ),
     Suite("namespaces", "make test-namespaces", [*CARGO, *NAMESPACES]),
     Suite("upgrade", "make upgrade-test", CARGO),
     Suite("api-check", "make api-check", CARGO),

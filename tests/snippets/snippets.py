@@ -1,0 +1,145 @@
+"""Takes the tutorial's commands and the client programs from their pages, and runs them.
+
+Only the bootstrap address changes, and the group, so that no program waits for another's session.
+"""
+
+import contextlib
+import os
+import re
+import socket
+import sys
+import tempfile
+from pathlib import Path
+
+from cluster import BINARY, DEADLINE, Processes, free_port, run
+
+REPOSITORY = Path(__file__).resolve().parents[2]
+TOOLS = Path(os.environ["TOOLS"])
+SOURCES = {"java": "Orders.java", "python": "orders.py", "go": "orders.go", "js": "orders.mjs"}
+# Read-only commands whose output settles shortly after a change. All others run once.
+POLLED = ("kontiki cluster status", "kontiki consume", "kontiki group describe")
+
+
+def blocks(page: str) -> list[tuple[str, str]]:
+    """The language and text of each code block."""
+    return re.findall(r"(?ms)^```(\w*)\n(.*?)^```", (REPOSITORY / page).read_text())
+
+
+def base_port() -> int:
+    """A base port for `kontiki dev` whose client, peer and admin ports are free."""
+    while True:
+        base = free_port()
+        with contextlib.suppress(OSError):
+            for port in (base + kind + node for kind in (0, 100, 200) for node in (1, 2, 3)):
+                socket.create_server(("127.0.0.1", port)).close()
+            return base
+
+
+def expect(script: str, shown: str) -> None:
+    """As in the README, `...` matches any text, and output that is not shown is not compared."""
+    output = run("sh", "-ec", script)
+    pattern = "(?s)" + ".*".join(map(re.escape, shown.split("...")))
+    assert not shown or re.fullmatch(pattern, output), f"{script}\nshown:\n{shown}got:\n{output}"
+
+
+def follow_tutorial(cluster: Processes) -> None:
+    exports = ""
+    for language, text in blocks("docs/tutorial.md"):
+        assert language == "console" and text.startswith("$ "), f"cannot run:\n{text}"
+        for step in re.split(r"(?m)^\$ ", text)[1:]:
+            command, shown = step.split("\n", 1)
+            if command.startswith("export "):
+                exports += f"{command}\n"
+            elif command.startswith(POLLED):
+                cluster.eventually(expect, exports + command, shown)
+            else:
+                expect(exports + command, shown)
+    run(BINARY, "partition", "compare", "orders")
+    print("tutorial: ok")
+
+
+def values(*options: str) -> list[str]:
+    return sorted(run(BINARY, "consume", "orders", "--until-end", *options).splitlines())
+
+
+def prepare(source: Path) -> list[str | Path]:
+    """Returns the command that runs `source`."""
+    match source.suffix:
+        case ".java":
+            return ["java", "-XX:TieredStopAtLevel=1", "-cp", TOOLS / "libs/*", source]
+        case ".py":
+            return [sys.executable, "-u", source]
+        case ".go":
+            module = REPOSITORY / "tests/security/clients/franz"
+            run("go", "-C", module, "build", "-o", source.with_suffix(""), source)
+            return [source.with_suffix("")]
+        case _:
+            source.with_name("node_modules").symlink_to(TOOLS / "node_modules")
+            return ["node", source]
+
+
+def check_client(language: str, text: str, bootstrap: str) -> None:
+    """The program must write one record, print the whole topic and commit its offsets."""
+    for shown, own in (("127.0.0.1:9092", bootstrap), ("billing", language)):
+        assert shown in text, f"{language}: no {shown}"
+        text = text.replace(shown, own)
+    source, log = Path(SOURCES[language]).resolve(), Path(f"{language}.log")
+    source.write_text(text)
+    expected = sorted([*values(), "placed"])
+
+    def has_read() -> None:
+        printed = sorted(line for line in log.read_text().splitlines() if line in expected)
+        assert printed == expected, f"{language} printed {printed}, not {expected}"
+        assert "total lag: 0\n" in run(BINARY, "group", "describe", language)
+
+    with Processes() as client:
+        client.spawn(language, log, *prepare(source))
+        client.eventually(has_read)
+    assert values() == expected
+    partitions = [values("--partition", str(it), "--key-separator", ":") for it in range(3)]
+    assert sum("o-3:placed" in it for it in partitions) == 1, "the clients hash keys differently"
+    print(f"{language}: ok")
+
+
+def check_rust(text: str) -> None:
+    _comment, example = (REPOSITORY / "examples/produce.rs").read_text().split("\n\n", 1)
+    assert text == example, "the Rust program differs from examples/produce.rs"
+    if program := os.environ.get("PRODUCE"):
+        before = len(values())
+        run(program)
+        assert len(values()) == before + 10_000
+        print("rust: ok")
+    else:
+        print("rust: equals examples/produce.rs; NOT run, which PRODUCE=build does")
+
+
+def main(selected: list[str]) -> None:
+    programs, languages = blocks("docs/clients.md"), [*SOURCES, "rust"]
+    assert [language for language, _ in programs] == languages, "one block for each language"
+    if not set(selected) <= set(languages):
+        sys.exit(f"snippets-test: choose from {', '.join(languages)}")
+    port = base_port()
+    bootstrap = os.environ["KONTIKI_BOOTSTRAP"] = f"127.0.0.1:{port + 1}"
+    with tempfile.TemporaryDirectory() as work, contextlib.chdir(work), Processes() as cluster:
+        Path("target/release").mkdir(parents=True)
+        Path("target/release/kontiki").symlink_to(BINARY)
+        cluster.spawn("dev", Path("dev.log"), BINARY, "dev", "--base-port", str(port))
+        try:
+            cluster.eventually(run, BINARY, "dev", "status")
+            cluster.eventually(run, BINARY, "cluster", "status")
+            follow_tutorial(cluster)
+            for language, text in programs:
+                if selected and language not in selected:
+                    continue
+                if language == "rust":
+                    check_rust(text)
+                else:
+                    check_client(language, text, bootstrap)
+        finally:
+            # The nodes must be gone before their directory is removed.
+            cluster.processes["dev"].terminate()
+            cluster.processes["dev"].wait(DEADLINE)
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])
