@@ -231,7 +231,8 @@ impl MultiPartitionTransactions {
         let view = cluster.topic(&self.topic).await?;
         let mut encoded: BTreeMap<NodeId, Vec<(i32, Vec<u8>)>> = BTreeMap::new();
         for (&partition, records) in batches {
-            let leader = view.partition(partition).map_or(NodeId::NONE, |it| it.leader);
+            let found = usize::try_from(partition).ok().and_then(|it| view.partitions.get(it));
+            let leader = found.map_or(NodeId::NONE, |it| it.leader);
             encoded.entry(leader).or_default().push((partition, self.encode(records)));
             self.by_leader.entry(leader).or_insert_with(|| Exchange::new(cluster.clone()));
         }
