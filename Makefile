@@ -241,6 +241,18 @@ bench:
 bench-groups:
 	cargo bench --locked --bench groups -- $(ARGS)
 
+# The same workloads against Kontiki and Apache Kafka, on one node and three. Needs Python, Java and Maven. BIN skips the build.
+COMPARISON = BIN='$(abspath $(or $(BIN),$(or $(CARGO_TARGET_DIR),target)/release/kontiki))' PYTHONPATH=tests/launcher python3 -uB
+.PHONY: bench-kafka bench-delay
+bench-kafka:
+	$(if $(BIN),,cargo build --release --locked)
+	$(COMPARISON) benches/comparison/versus_kafka.py $(ARGS)
+
+# Throughput, latency, catch-up and a move with round trips of 0, 2 and 30 ms between the nodes. Needs Python. BIN skips the build.
+bench-delay:
+	$(if $(BIN),,cargo build --release --locked)
+	$(COMPARISON) benches/comparison/delay.py $(ARGS)
+
 # Kafka's share-consumer-perf against Kontiki and Apache Kafka. Needs Java and Maven. ARGS=kontiki runs one system.
 .PHONY: bench-share-groups
 bench-share-groups:

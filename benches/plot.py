@@ -2,6 +2,7 @@
 """Draws benchmark results as two SVG bar charts: throughput.svg and latency.svg.
 
 The input is {"workload": {"system": {"mb_s": ..., "p50_ms": ..., "p99_ms": ...}}}.
+`make bench-kafka` writes it as nodes-1.json and nodes-3.json.
 Workloads named max-* go into the throughput chart and 5MBs-* into the latency chart.
 Other workloads and fields are not drawn. A missing or null figure is shown as "n/a".
 """
@@ -21,11 +22,15 @@ SYSTEMS = {
     "kontiki": ("Kontiki", "#0072b2"),
     "kontiki-cache": ("Kontiki (page cache)", "#56b4e9"),
     "kafka": ("Apache Kafka", "#e69f00"),
+    "kafka-flush": ("Kafka (flush)", "#d55e00"),
+    "baseline": ("Baseline", "#009e73"),
 }
 WORKLOADS = {
     "max-1p": ("1 partition",),
     "max-100p": ("100 partitions",),
     "max-100B": ("100-byte records",),
+    "max-zstd": ("zstd",),
+    "max-1MB-batches": ("1 MB batches",),
     "5MBs-1p": ("1 partition",),
     "5MBs-100p": ("100 partitions",),
     "5MBs-100p-neighbour": ("100 partitions,", "noisy neighbour"),
@@ -100,6 +105,7 @@ def load(path: Path) -> Results:
     results = json.loads(path.read_text(encoding="utf-8"))
     if not isinstance(results, dict):
         raise TypeError("expected an object of workloads")
+    results.pop("disk-limit", None)
     for workload, systems in results.items():
         if not isinstance(systems, dict):
             raise TypeError(f"{workload}: expected an object of systems")
