@@ -69,11 +69,15 @@ impl Partition {
             return Ok(());
         }
         mark!("a follower drops a tail below the log start of its leader");
-        self.empty_log(state, leader_start, "its end cannot be compared with the leader's log")
+        Err(self.start_over(
+            state,
+            leader_start,
+            "its end cannot be compared with the leader's log",
+        ))
     }
 
     /// Before `batches` are appended. If compaction has removed a tombstone or marker from them, this log may hold
-    /// the records that it ended. The log is then emptied, and the error asks for a new subscription.
+    /// the records that it ended.
     pub(super) fn drop_outdated_log(
         &self,
         state: &mut State,
@@ -81,9 +85,8 @@ impl Partition {
         leader_start: Offset,
         high_watermark: Offset,
     ) -> Result<(), FollowerError> {
-        let offset = self.log.end_offset();
         // An import can write such batches too. They reach the ISR before they are committed.
-        if offset >= high_watermark || state.fresh_copy.is_some() {
+        if self.log.end_offset() >= high_watermark || state.fresh_copy.is_some() {
             return Ok(());
         }
         for batch in record::batches(batches) {
@@ -92,11 +95,18 @@ impl Partition {
                 && record::has_lost_tombstone_or_marker(&batch)?
                 && !regressed!(CompactAheadOfReplicas)
             {
-                self.empty_log(state, leader_start, "it missed a compacted tombstone or marker")?;
-                return Err(FollowerRefusal::Gap { offset, end_offset: leader_start }.into());
+                let reason = "it missed a compacted tombstone or marker";
+                return Err(self.start_over(state, leader_start, reason));
             }
         }
         Ok(())
+    }
+
+    /// Empties the log during a subscription. The error asks for a new one, because the leader keeps the highest
+    /// offsets that a subscription has reported.
+    fn start_over(&self, state: &mut State, at: Offset, reason: &str) -> FollowerError {
+        let gap = FollowerRefusal::Gap { offset: self.log.end_offset(), end_offset: at };
+        self.empty_log(state, at, reason).err().unwrap_or_else(|| gap.into())
     }
 
     pub(super) fn empty_log(

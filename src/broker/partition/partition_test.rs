@@ -203,6 +203,15 @@ impl Stream<'_> {
         let read = self.leader.partition.read_for_follower(self.follower.id, self.slot, 1 << 20);
         for frame in self.outbox.take_posted() {
             let next = on_push(&frame, self.slot, &self.follower.partition, &self.follower.acks);
+            let log = self.follower.partition.log();
+            let offset = log.end_offset();
+            let gap = FollowerError::from(crate::replication::FollowerRefusal::Gap {
+                offset,
+                end_offset: offset,
+            });
+            if next == gap.next_step() && log.is_blank() {
+                return Err(gap);
+            }
             assert_eq!(next, NextStep::Ignore);
         }
         let Some(read) = read.unwrap() else { return Ok(false) };

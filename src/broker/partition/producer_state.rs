@@ -58,7 +58,10 @@ impl Push for LogStart {
             Ok(partition.log.inherit_producers(self.log_start_offset, snapshot)?)
         });
         inherited.map(|()| None).map_err(|error| {
-            warn!(partition = %partition.name(), %error, "cannot store the leader's producer state");
+            // After a gap, the partition has logged why it starts over.
+            if !error.is_gap() {
+                warn!(partition = %partition.name(), %error, "cannot store the leader's producer state");
+            }
             partition.end_failed_subscription(slot, &error);
             error.next_step()
         })

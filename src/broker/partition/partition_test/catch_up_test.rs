@@ -233,6 +233,27 @@ fn a_dead_leaders_transaction_goes_when_the_log_start_has_passed_it() {
     assert_eq!(one.last_stable_offset(), 12);
 }
 
+/// Otherwise it would join the ISR on what it reported of the log that is gone.
+#[test]
+fn a_follower_that_drops_its_tail_subscribes_again() {
+    for is_before_level_6 in [false, true] {
+        let [one, two, _] = cluster(&[1, 2], false);
+        *two.asked.is_before_level_6.lock() = is_before_level_6;
+        drop(one.produce(&["committed"; 10], 1));
+        follow(&one, &two);
+        one.put(None, "k", Some("tail"));
+        apply(&[&one, &two], &alone(2, 1));
+        two.put(Some((7, 0)), "k", Some("v"));
+        two.trim(11);
+        let first = stream(&two, &one);
+        assert!(first.try_push().is_err_and(|error| error.is_gap()));
+        assert!(one.partition.log().is_blank() && one.partition.take_ack(first.slot).is_none());
+        assert_eq!(two.partition.pending_alter(), None);
+        assert_eq!(follow(&two, &one), 1);
+        assert_eq!(one.producer_ids().contains(&7), !is_before_level_6);
+    }
+}
+
 #[test]
 fn a_member_of_the_isr_keeps_its_log_when_it_ends_at_the_log_start() {
     for is_before_level_6 in [false, true] {
