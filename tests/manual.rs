@@ -70,10 +70,12 @@ fn links_resolve() {
 }
 
 #[test]
-fn the_readme_links_to_every_page() {
-    let readme = read(Path::new("README.md"));
+fn the_front_page_links_to_every_page() {
+    assert!(read(Path::new("README.md")).contains("](docs/README.md)"));
+    let front = read(Path::new("docs/README.md"));
     for page in pages().iter().filter(|page| page.parent() == Some(Path::new("docs"))) {
-        assert!(readme.contains(&format!("]({})", page.display())), "{}", page.display());
+        let name = page.strip_prefix("docs").expect("a page of the manual").display().to_string();
+        assert!(name == "README.md" || front.contains(&format!("]({name})")), "{name}");
     }
 }
 
