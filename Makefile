@@ -232,6 +232,13 @@ fuzz-security:
 bench-storage:
 	cargo bench --locked --bench storage -- $(ARGS)
 
+# Ways to make appends durable, as bare programs on the disk of TMPDIR. ARGS="100 x" selects rows. Linux only.
+.PHONY: bench-floor
+bench-floor: BUILT = $(or $(CARGO_TARGET_DIR),target)
+bench-floor:
+	rustc --edition 2024 -O --out-dir '$(BUILT)' benches/floor.rs
+	'$(BUILT)/floor' '$(ARGS)'
+
 # Throughput and latency of a three-node cluster on this machine, by our own client.
 bench:
 	cargo bench --locked --bench cluster $(ARGS)
