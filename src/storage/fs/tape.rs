@@ -10,7 +10,7 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use rustix::io::Errno;
@@ -107,14 +107,21 @@ enum Change {
 }
 
 static TAPES: Mutex<Vec<Arc<Shared>>> = Mutex::new(Vec::new());
+/// The paths of operations that began without a tape and have not ended.
+static UNRECORDED: Mutex<Vec<Weak<Path>>> = Mutex::new(Vec::new());
 
 impl Tape {
     /// Records what happens below `root`. What is there already is on disk.
     pub fn record(root: &Path) -> Self {
-        let mut reel = Reel::default();
-        reel.import(root, Path::new(""));
-        let shared = Arc::new(Shared { root: root.to_owned(), reel: Mutex::new(reel) });
+        let shared = Arc::new(Shared { root: root.to_owned(), reel: Mutex::default() });
+        // Background threads may be writing there. New operations wait for this lock, and earlier ones must end first.
+        let mut reel = shared.reel.lock();
         TAPES.lock().push(shared.clone());
+        while UNRECORDED.lock().iter().filter_map(Weak::upgrade).any(|it| it.starts_with(root)) {
+            std::thread::yield_now();
+        }
+        reel.import(root, Path::new(""));
+        drop(reel);
         Self { shared }
     }
 
@@ -182,10 +189,15 @@ pub(super) fn door<T>(
     op: Op<'_>,
     act: impl FnOnce() -> io::Result<T>,
 ) -> io::Result<T> {
-    let tape = TAPES.lock().iter().find(|tape| path.starts_with(&tape.root)).cloned();
-    let Some(tape) = tape else {
+    let tapes = TAPES.lock();
+    let Some(tape) = tapes.iter().find(|tape| path.starts_with(&tape.root)).cloned() else {
+        let (under_way, mut unrecorded) = (Arc::<Path>::from(path), UNRECORDED.lock());
+        unrecorded.retain(|it| it.strong_count() > 0);
+        unrecorded.push(Arc::downgrade(&under_way));
+        drop((unrecorded, tapes));
         return act();
     };
+    drop(tapes);
     let mut reel = tape.reel.lock();
     let relative = |path: &Path| path.strip_prefix(&tape.root).unwrap_or(path).to_owned();
     if let Some(errno) = reel.next_fault(&op) {
@@ -599,5 +611,29 @@ mod tests {
         assert_eq!(std::fs::read(&path).unwrap(), b"abc");
         write(&file, &path, b"d", 3).unwrap();
         assert_eq!(restored(&tape, tape.len(), Crash::Killed), files(temp.path()));
+    }
+
+    #[test]
+    fn a_tape_can_begin_while_another_thread_replaces_files() {
+        let temp = tempfile::tempdir().unwrap();
+        let (from, to) = (temp.path().join("file.tmp"), temp.path().join("file"));
+        std::thread::scope(|scope| {
+            let writer = scope.spawn(|| {
+                for _ in 0..2000 {
+                    door(&from, Op::Create, || File::create(&from)).unwrap();
+                    door(&from, Op::Rename { to: &to }, || std::fs::rename(&from, &to)).unwrap();
+                }
+            });
+            while !writer.is_finished() {
+                let tape = Tape::record(temp.path());
+                // An operation that a dropped tape still holds must not meet the next one.
+                let shared = Arc::downgrade(&tape.shared);
+                drop(tape);
+                while shared.strong_count() > 0 {
+                    std::thread::yield_now();
+                }
+            }
+        });
+        assert!(to.exists() && !from.exists());
     }
 }
