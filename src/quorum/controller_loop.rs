@@ -24,6 +24,7 @@ use super::Timing;
 use super::contacts::Contacts;
 use super::evidence::{Patience, log_elections};
 use super::network::Members;
+use super::pacer::Pacer;
 use super::planning;
 use super::propose::{TurnEnd, confirm, propose};
 use super::raft::Raft;
@@ -77,6 +78,7 @@ pub(super) enum Event {
 #[derive(Debug)]
 pub(super) struct Tools {
     pub(super) raft: Raft,
+    pub(super) pacer: Arc<Pacer>,
     pub(super) images: watch::Receiver<Arc<MetadataImage>>,
     pub(super) transport: Transport,
     pub(super) identity: Arc<Identity>,
@@ -185,7 +187,7 @@ impl ControllerLoop {
 
     /// Runs until Raft stops or nobody can send events any more.
     pub(super) async fn run(mut self, mut events: mpsc::Receiver<Event>) {
-        let mut ticks = Ticks::new(time::round_up_to_grain(time::now()), TICK);
+        let mut ticks = Ticks::aligned(TICK);
         self.on_server_state();
         loop {
             let leads = !matches!(self.role, Role::Standby);
@@ -294,7 +296,7 @@ impl ControllerLoop {
             self.liveness.on_deposed();
         }
         if self.last_sign.take().is_some() {
-            self.tools.raft.runtime_config().heartbeat(true);
+            self.tools.pacer.set_heartbeats(true);
         }
         self.role = Role::Standby;
         if let Some(InFlight { answers, .. }) = self.in_flight.take() {

@@ -15,6 +15,7 @@ use super::contacts::Contacts;
 use super::controller_loop::{ControllerLoop, Event, QUEUE_MAX, Tools};
 use super::membership::member_names;
 use super::network::{Moved, NetworkFactory, RaftService};
+use super::pacer::Pacer;
 use super::raft::{Raft, Vote};
 use super::recent_writes::RecentWrites;
 use super::store::directory::{self, LOG_DIRECTORY, SNAPSHOT_DIRECTORY};
@@ -118,8 +119,10 @@ impl Engine {
         let raft = start_raft(&wiring, stores).await?;
         let images = wiring.images.subscribe();
         let (events, received) = mpsc::channel(QUEUE_MAX);
+        let pacer = Pacer::new(raft.clone(), config.timing);
         let controller = ControllerLoop::new(Tools {
             raft: raft.clone(),
+            pacer: pacer.clone(),
             images: images.clone(),
             transport: transport.clone(),
             identity: identity.clone(),
@@ -143,9 +146,10 @@ impl Engine {
         let running = Mutex::new(vec![
             tasks::spawn(boxed(guard(raft.clone(), controller, received, stop.subscribe(), fault))),
             spawn_until(&stop, snapshot_by_size(raft.clone(), store.clone(), images)),
+            spawn_until(&stop, pacer.clone().run()),
         ]);
         let me = identity.directory_id.raft_node_id();
-        let service = RaftService::new(me, raft.clone(), store.clone(), gate.clone());
+        let service = RaftService::new(me, raft.clone(), store.clone(), gate.clone(), pacer);
         Ok(Self { raft, service, events, store, stop, running })
     }
 

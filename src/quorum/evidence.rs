@@ -120,7 +120,7 @@ impl ControllerLoop {
         let raft = self.tools.raft.clone();
         if !is_cut_off {
             if self.last_sign.take().is_some() {
-                raft.runtime_config().heartbeat(true);
+                self.tools.pacer.set_heartbeats(true);
             }
             return;
         }
@@ -135,7 +135,7 @@ impl ControllerLoop {
             }
             mark!("a leader without a majority makes way");
             warn!("lost contact with the quorum; stepping down");
-            raft.runtime_config().heartbeat(false);
+            self.tools.pacer.set_heartbeats(false);
             self.last_sign = Some(now);
             self.patience.on_made_way(now);
             return;

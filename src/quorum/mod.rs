@@ -27,6 +27,7 @@ mod membership;
 mod network;
 mod offload;
 mod operations;
+mod pacer;
 pub(crate) mod peek;
 mod peer_directory;
 mod permissions;

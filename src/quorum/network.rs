@@ -25,6 +25,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::admission::gate::{AppendProof, Gate};
 use super::offload::{INLINE_SIZE_MAX, offload_if};
+use super::pacer::Pacer;
 use super::raft::{LogId, Member, Raft, SnapshotMeta, TypeConfig, Vote};
 use super::slow_disk::{Appends, VOTE_TIMEOUT};
 use super::store::log_store::LogStore;
@@ -34,7 +35,7 @@ use crate::metadata::MetadataImage;
 use crate::net::{self, ProbeOutcome, Reply};
 use crate::protocol::native::{Frame, Kind, WireError};
 use crate::types::probes::mutated;
-use crate::types::{HostPort, RaftNodeId, tasks};
+use crate::types::{HostPort, RaftNodeId, tasks, time};
 
 /// A message with entries waits for the disk of the other side, so it gets more time than a heartbeat.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(1);
@@ -277,6 +278,7 @@ pub(super) struct RaftService {
     /// One snapshot at a time; another one, or a gap, starts over.
     incoming: Mutex<Option<Incoming>>,
     appends: Appends,
+    pacer: Arc<Pacer>,
     gate: Arc<Gate>,
     store: LogStore,
 }
@@ -289,9 +291,15 @@ struct Incoming {
 }
 
 impl RaftService {
-    pub(super) fn new(me: RaftNodeId, raft: Raft, store: LogStore, gate: Arc<Gate>) -> Self {
+    pub(super) fn new(
+        me: RaftNodeId,
+        raft: Raft,
+        store: LogStore,
+        gate: Arc<Gate>,
+        pacer: Arc<Pacer>,
+    ) -> Self {
         let appends = Appends::new(raft.clone(), store.clone());
-        Self { me, raft, incoming: Mutex::new(None), appends, gate, store }
+        Self { me, raft, incoming: Mutex::new(None), appends, pacer, gate, store }
     }
 
     /// Serves the `Raft*` kinds.
@@ -308,9 +316,11 @@ impl RaftService {
                 let log_ids = log_ids.chain(request.prev_log_id).chain(request.leader_commit);
                 self.gate.admit_log_ids(&self.raft, request.vote, log_ids)?;
                 let proof = AppendProof::of(&request);
+                let received = time::now();
                 let response = self.appends.serve(request).await;
                 if matches!(response, Ok(AppendEntriesResponse::Success)) {
                     self.gate.on_appended(proof);
+                    self.pacer.on_appended(received);
                 }
                 Ok(Reply::new(&response.map_err(|error| failed(&error))?.freeze()))
             }

@@ -78,6 +78,11 @@ impl Ticks {
         Self { next: first, period }
     }
 
+    /// Fires together with all other aligned ticks of this period.
+    pub(crate) fn aligned(period: Duration) -> Self {
+        Self::new(time::round_up(time::now(), period), period)
+    }
+
     /// The next tick. Cancel safe.
     pub async fn tick(&mut self) {
         sleep_until(self.next).await;

@@ -54,12 +54,17 @@ pub const GRAIN: Duration = Duration::from_millis(20);
 /// The first multiple of [`GRAIN`] that is not before `moment`. Multiples count from the first call in this process, so
 /// that they differ between nodes, whose elections should not collide.
 pub fn round_up_to_grain(moment: Instant) -> Instant {
+    round_up(moment, GRAIN)
+}
+
+/// As [`round_up_to_grain`], for any grain. All count from the same origin.
+pub(super) fn round_up(moment: Instant, grain: Duration) -> Instant {
     static BEGIN: OnceLock<Instant> = OnceLock::new();
     let begin = *BEGIN.get_or_init(now);
     #[cfg(feature = "simulation")]
     let begin = super::simulation::find_in_world(|world| world.begin_instant()).unwrap_or(begin);
     // To the nanosecond: openraft asks again, for as long as it is woken too early.
-    let grain_ns = GRAIN.as_nanos();
+    let grain_ns = grain.as_nanos();
     let since_begin_ns = moment.saturating_duration_since(begin).as_nanos();
     let rounded_ns = since_begin_ns.div_ceil(grain_ns) * grain_ns;
     begin + Duration::from_nanos(u64::try_from(rounded_ns).unwrap_or(u64::MAX))

@@ -1,0 +1,86 @@
+//! Stops openraft's ticker while no tick can have an effect.
+//!
+//! A tick starts an election that is due, or sends a leader's heartbeat. After an accepted append no election is due for
+//! `election_min`, and a leader needs only one timer per heartbeat.
+//!
+//! Invariant: the ticker runs again before an election can be due. Leases and votes do not depend on ticks.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use openraft::ServerState;
+use openraft::async_runtime::WatchReceiver;
+use tokio::sync::watch;
+
+use super::Timing;
+use super::raft::Raft;
+use crate::types::tasks::{self, Ticks};
+use crate::types::time;
+
+#[derive(Debug)]
+pub(super) struct Pacer {
+    raft: Raft,
+    timing: Timing,
+    state: watch::Sender<State>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct State {
+    sends_heartbeats: bool,
+    paused_until: Instant,
+}
+
+impl Pacer {
+    pub(super) fn new(raft: Raft, timing: Timing) -> Arc<Self> {
+        let state = State { sends_heartbeats: true, paused_until: time::now() };
+        Arc::new(Self { raft, timing, state: watch::Sender::new(state) })
+    }
+
+    /// Switches the periodic heartbeats of a leader on or off.
+    pub(super) fn set_heartbeats(&self, enabled: bool) {
+        self.raft.runtime_config().heartbeat(enabled);
+        self.state.send_modify(|state| state.sends_heartbeats = enabled);
+    }
+
+    /// Raft accepted an append, so it has restarted its election timer at `received` or later.
+    pub(super) fn on_appended(&self, received: Instant) {
+        // The ticker resumes within its period, which is less than a quarter of a heartbeat.
+        let until = received + self.timing.election_min.saturating_sub(self.timing.heartbeat / 4);
+        self.state.send_modify(|state| state.paused_until = state.paused_until.max(until));
+    }
+
+    /// Runs until Raft stops.
+    pub(super) async fn run(self: Arc<Self>) {
+        let (mut server, mut states) = (self.raft.server_metrics(), self.state.subscribe());
+        let mut heartbeats = Ticks::aligned(heartbeat_period(self.timing.heartbeat));
+        loop {
+            let State { sends_heartbeats, paused_until } = *states.borrow_and_update();
+            let (leads, follows) = {
+                let server = server.borrow_watched();
+                // The only voter elects itself without a time-out.
+                let is_alone = server.membership_config.voter_ids().eq([server.id]);
+                let follows = matches!(server.state, ServerState::Follower | ServerState::Learner);
+                (server.state == ServerState::Leader, follows && !is_alone)
+            };
+            let is_beating = leads && sends_heartbeats;
+            let is_paused = follows && time::now() < paused_until;
+            self.raft.runtime_config().tick(!is_beating && !is_paused);
+            let is_running = tokio::select! {
+                biased; // A change may cancel what is due.
+                changed = server.changed() => changed.is_ok(),
+                changed = states.changed() => changed.is_ok(),
+                () = heartbeats.tick(), if is_beating => self.raft.trigger().heartbeat().await.is_ok(),
+                () = tasks::sleep_until(paused_until), if is_paused => true,
+            };
+            if !is_running {
+                return;
+            }
+        }
+    }
+}
+
+/// Whole grains, so that heartbeats share their wake-ups with other timers.
+fn heartbeat_period(heartbeat: Duration) -> Duration {
+    let grains = heartbeat.as_nanos().div_ceil(time::GRAIN.as_nanos()).max(1);
+    time::GRAIN * u32::try_from(grains).unwrap_or(u32::MAX)
+}
