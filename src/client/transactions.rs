@@ -89,27 +89,12 @@ impl TransactionalProducer {
         partition: i32,
         records: &[KeyValue<'_>],
     ) -> Result<Offset, Error> {
-        let sequence = self.sequences.entry((topic.to_owned(), partition)).or_default();
-        let mut batch = BatchBuilder::new(Compression::None);
-        batch.set_producer(self.producer_id, self.epoch, *sequence);
-        batch.set_transactional(false);
-        let now_ms = time::wall_ms();
-        for (key, value) in records {
-            batch.push(now_ms, *key, *value, &[]);
-        }
+        let key = (topic.to_owned(), partition);
+        let sequence = self.sequences.get(&key).copied().unwrap_or_default();
+        let batch = self.encode(Compression::None, sequence, records.iter().copied());
         // Sequences count modulo 2^31.
-        *sequence = sequence.wrapping_add(batch.record_count()) & i32::MAX;
-        let records = Records::Bytes(BytesMut::from(&batch.build()[..]));
-        let request = ProduceRequest {
-            transactional_id: Some(self.id.to_string().into()),
-            acks: -1,
-            timeout_ms: ACKNOWLEDGE_MAX_MS,
-            topic_data: vec![ProduceTopic {
-                name: topic.to_owned().into(),
-                partition_data: vec![ProducePartition { index: partition, records }],
-                ..Default::default()
-            }],
-        };
+        self.sequences.insert(key, sequence.wrapping_add(batch.record_count()) & i32::MAX);
+        let request = produce_request(&self.id, topic, &[(partition, batch.build())]);
         self.is_open = true;
         let row = |it: &ProduceResponse| {
             Some((it.responses.first()?).partition_responses.first()?.clone())
@@ -118,6 +103,22 @@ impl TransactionalProducer {
         let whom = Whom::Leader(topic.into(), partition);
         let produced = self.exchange.ask(&whom, 12, &request, refused).await?;
         row(&produced).map(|row| row.base_offset).ok_or_else(no_row)
+    }
+
+    fn encode<'a>(
+        &self,
+        compression: Compression,
+        sequence: i32,
+        records: impl Iterator<Item = KeyValue<'a>>,
+    ) -> BatchBuilder {
+        let mut batch = BatchBuilder::new(compression);
+        batch.set_producer(self.producer_id, self.epoch, sequence);
+        batch.set_transactional(false);
+        let now_ms = time::wall_ms();
+        for (key, value) in records {
+            batch.push(now_ms, key, value, &[]);
+        }
+        batch
     }
 
     /// Commits where `member` goes on reading, as a part of the transaction.
@@ -233,7 +234,10 @@ impl MultiPartitionTransactions {
         for (&partition, records) in batches {
             let found = usize::try_from(partition).ok().and_then(|it| view.partitions.get(it));
             let leader = found.map_or(NodeId::NONE, |it| it.leader);
-            encoded.entry(leader).or_default().push((partition, self.encode(records)));
+            let records = records.iter().map(|it| (it.key.as_deref(), it.value.as_deref()));
+            // Each transaction has a new producer epoch, so its sequences begin at 0.
+            let batch = self.owner.encode(self.compression, 0, records).build();
+            encoded.entry(leader).or_default().push((partition, batch));
             self.by_leader.entry(leader).or_insert_with(|| Exchange::new(cluster.clone()));
         }
         self.owner.is_open = true;
@@ -248,18 +252,6 @@ impl MultiPartitionTransactions {
             outcome = outcome.and(written);
         }
         outcome
-    }
-
-    fn encode(&self, records: &[Record]) -> Vec<u8> {
-        let mut batch = BatchBuilder::new(self.compression);
-        // Each transaction has a new producer epoch, so its sequences begin at 0.
-        batch.set_producer(self.owner.producer_id, self.owner.epoch, 0);
-        batch.set_transactional(false);
-        let now_ms = time::wall_ms();
-        for record in records {
-            batch.push(now_ms, record.key.as_deref(), record.value.as_deref(), &[]);
-        }
-        batch.build()
     }
 }
 
