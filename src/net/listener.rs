@@ -13,9 +13,10 @@ use serde::Serialize;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::watch;
 use tracing::{debug, warn};
 
+use super::calls::Calls;
 use super::login::{self, LOGIN_FRAME_SIZE_MAX, NO_SASL, NODES_ONLY};
 use super::offers::{self, Offers};
 use super::tls::Presented;
@@ -27,7 +28,7 @@ use crate::codec;
 use crate::protocol::envelope::FRAME_KIND;
 use crate::protocol::native::{
     CLIENT_PREFACE, FRAME_HEADER_SIZE, Frame, FrameHeader, Hello, Kind, NodeHello, Purpose,
-    Refused, WhoAmIReply, WireError,
+    Refused, WireError,
 };
 use crate::types::tasks::boxed;
 use crate::types::{BrokerEpoch, HostPort};
@@ -125,6 +126,8 @@ pub(crate) struct PeerServer {
     node_hosts: Arc<Mutex<BTreeSet<IpAddr>>>,
     warnings: Arc<LogLimit>,
     runtime: Handle,
+    /// Takes over the connections that carry transaction calls.
+    data: Option<Handle>,
     shutdown: watch::Receiver<bool>,
 }
 
@@ -148,6 +151,7 @@ impl PeerServer {
             node_hosts: Arc::default(),
             warnings: Arc::default(),
             runtime: Handle::current(),
+            data: None,
             shutdown,
         }
     }
@@ -155,6 +159,11 @@ impl PeerServer {
     /// The same server for a listener that carries replication but not the quorum's traffic.
     pub(crate) fn replication_only(&self) -> Self {
         Self { served: &[Purpose::Replica], ..self.clone() }
+    }
+
+    /// The same server, which moves a connection to `data` at its first transaction call.
+    pub(crate) fn with_data_runtime(self, data: Handle) -> Self {
+        Self { data: Some(data), ..self }
     }
 
     /// The same server for a listener with this gate.
@@ -206,7 +215,8 @@ impl PeerServer {
     ) -> io::Result<()> {
         let Self { identity, service, limits, .. } = self;
         service.on_connected(node);
-        let ended = serve_calls(reader, writer, identity, service, Some(node), *limits).await;
+        let calls = Calls::new(identity.clone(), service.clone(), Some(node), *limits);
+        let ended = calls.serve(reader, writer, self.data.as_ref()).await;
         service.on_disconnected(node);
         ended
     }
@@ -429,55 +439,7 @@ async fn serve_connection(
             {
                 return offers.accept(reader, writer, node.incarnation, limits).await;
             }
-            serve_calls(reader, writer, identity, &service, node, limits).await
+            Calls::new(identity.clone(), service, node, limits).serve(reader, writer, None).await
         }
-    }
-}
-
-async fn serve_calls(
-    mut reader: FrameReader,
-    mut writer: FrameWriter,
-    identity: &Arc<Identity>,
-    service: &Arc<dyn PeerService>,
-    from: Option<NodeHello>,
-    limits: Limits,
-) -> io::Result<()> {
-    let in_flight = Arc::new(Semaphore::new(limits.calls_max));
-    let (replies, mut to_write) = mpsc::channel::<Frame>(limits.calls_max);
-    let write = async move {
-        while let Some(frame) = to_write.recv().await {
-            writer.write_frame(&frame).await?;
-        }
-        io::Result::Ok(())
-    };
-    let read = async move {
-        while let Some(frame) = reader.read_frame().await? {
-            let permit = in_flight.clone().acquire_owned().await.expect("never closed");
-            let replies = replies.clone();
-            if frame.kind == Kind::WhoAmI {
-                let body =
-                    WhoAmIReply { node_id: identity.node_id, incarnation: identity.incarnation };
-                let _ = replies.send(Frame::new(Kind::WhoAmI, frame.request_id, &body)).await;
-                continue;
-            }
-            let (kind, request_id) = (frame.kind, frame.request_id);
-            let answer = service.clone().on_call(from, frame);
-            tokio::spawn(boxed(async move {
-                let frame = match answer.await {
-                    Ok(Reply { body, payload }) => {
-                        Frame { kind, request_id, body: body.into(), payload }
-                    }
-                    Err(error) => Frame::new(Kind::Error, request_id, &error),
-                };
-                // A closed channel means that the connection is gone, and with it whoever asked.
-                let _ = replies.send(frame).await;
-                drop(permit);
-            }));
-        }
-        io::Result::Ok(())
-    };
-    tokio::select! {
-        ended = read => ended,
-        ended = write => ended,
     }
 }

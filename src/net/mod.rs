@@ -11,6 +11,7 @@
 mod acceptor;
 mod admission;
 mod buffers;
+mod calls;
 mod connector;
 pub(crate) mod fetch;
 mod framed;

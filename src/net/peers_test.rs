@@ -24,6 +24,7 @@ impl PeerService for Echo {
             match frame.payload.as_ref() {
                 _ if frame.kind == Kind::Hello => Err(WireError::Unexpected),
                 b"hang" => std::future::pending().await,
+                b"thread" => Ok(Reply::new(&(std::thread::current().name() == Some("data")))),
                 b"fail" => Err(WireError::Unexpected),
                 _ => {
                     let node_id = from.map(|node| node.node_id);
@@ -145,6 +146,47 @@ async fn calls_share_a_connection_and_find_their_replies() {
     };
     assert!(matches!(refused, Error::Connect { .. }));
     assert_eq!(peers.probe(&server.address, Duration::from_secs(30)).await, ProbeOutcome::Refused);
+}
+
+#[test]
+fn a_transaction_call_moves_its_connection_to_the_data_runtime() {
+    use tokio::runtime::Builder;
+    let data = Builder::new_multi_thread()
+        .worker_threads(1)
+        .thread_name("data")
+        .enable_all()
+        .build()
+        .unwrap();
+    let control = Builder::new_current_thread().enable_all().build().unwrap();
+    control.block_on(async {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address: HostPort = listener.local_addr().unwrap().to_string().parse().unwrap();
+        let identity = Arc::new(Identity::new(NodeId(1), Uuid([1; 16]), Some(Uuid([9; 16]))));
+        let (stop, stopped) = watch::channel(false);
+        let service = Arc::new(Echo { connected: watch::channel(0).0 });
+        let server = PeerServer::new(identity, service, Limits::DEFAULT, stopped)
+            .with_data_runtime(data.handle().clone());
+        tokio::spawn(server.serve(Acceptor::new("CONTROLLER", listener)));
+
+        let (broker, voter) = (peers(9), peers(9));
+        let hung = broker.send(&address, Kind::ShareState, &0_u8, "hang".into()).await.unwrap();
+        let mut sent = Vec::new();
+        for (caller, kind, is_on_data) in [
+            (&broker, Kind::ShareState, false),
+            (&broker, Kind::Enlist, true),
+            (&broker, Kind::ShareState, true),
+            (&voter, Kind::Controller, false),
+        ] {
+            let call = caller.send(&address, kind, &0_u8, "thread".into()).await.unwrap();
+            sent.push((call, is_on_data));
+        }
+        for (call, is_on_data) in sent {
+            assert_eq!(call.reply::<bool>().await.unwrap().0, is_on_data);
+        }
+        stop.send_replace(true);
+        let closed = timeout(Duration::from_secs(30), hung.reply::<bool>()).await;
+        assert!(matches!(closed, Ok(Err(Error::Lost(_)))), "{closed:?}");
+    });
 }
 
 /// A Raft heartbeat gives up long before a busy node has answered a hello.

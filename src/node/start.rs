@@ -258,7 +258,8 @@ impl Start<'_> {
         let limits = Limits { connections_max: self.connections.peers, ..Limits::DEFAULT };
         let service = Arc::new(WithPolicy { parts: parts.clone(), policy: self.policy.clone() });
         let mut server =
-            PeerServer::new(self.identity.clone(), service, limits, self.stopped.clone());
+            PeerServer::new(self.identity.clone(), service, limits, self.stopped.clone())
+                .with_data_runtime(self.data.clone());
         if self.topology.roles == Roles::Controller {
             server = server.taking_offers(&self.peers);
         }
