@@ -302,7 +302,12 @@ impl<'a, M: StateMachine> Serving<'a, M> {
                 // The handle is gone, so this task ends at its next await.
                 Event::Operations(0) => pending().await,
                 Event::Operations(_) => {
+                    let room = OPERATIONS_MAX - operations.len();
                     self.operate(&mut operations)?;
+                    // Operations that these have queued, or that arrived meanwhile, share the append.
+                    operations.extend(std::iter::from_fn(|| queue.try_recv().ok()).take(room));
+                    self.operate(&mut operations)?;
+                    self.append()?;
                     // There may always be more of them, and time has its due all the same.
                     if due.is_some_and(|due| due <= time::now()) {
                         self.decide(|machine, context| machine.on_time(context))?;
@@ -348,7 +353,7 @@ impl<'a, M: StateMachine> Serving<'a, M> {
                 return Err(error);
             }
         }
-        self.append()
+        Ok(())
     }
 
     fn run_now(

@@ -2,98 +2,115 @@
 //!
 //! EndTxn is answered before the markers are written, so a busy producer nearly always comes back too early.
 //!
-//! Invariant: waiters are woken after the completion is in the shard's queue, so that their next attempt is decided after it.
+//! Invariant: additions are parked and resumed only inside operations of their shard. So none misses its completion, and
+//! the shard can append the completion and the new partitions as one batch.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::Notify;
-use tokio::sync::futures::Notified;
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
 
-use crate::coordinator::partition_of;
+use crate::broker::coordinator::{Pending, Shards};
+use crate::coordinator::transaction::TransactionShard;
+use crate::coordinator::{Producer, partition_of};
 use crate::protocol::ErrorCode;
-#[cfg(feature = "simulation")]
-use crate::types::simulation::tokio;
-use crate::types::time;
+use crate::types::tasks::timeout_at;
+use crate::types::{TopicPartition, time};
 
 /// After this long the producer gets `CONCURRENT_TRANSACTIONS`, and retries.
 pub(super) const CONCURRENT_WAIT_MAX: Duration = Duration::from_millis(100);
-/// Ids share these, so nothing is stored for each id. A waiter that another id wakes asks once more.
-const SLOTS: u16 = 1024;
+/// Ids share these lists. Parking drops a list's abandoned entries, so they do not accumulate.
+const SLOTS: u16 = 256;
+
+/// A request to add partitions to a transaction.
+#[derive(Debug)]
+pub(super) struct Addition {
+    pub(super) id: Arc<str>,
+    pub(super) producer: Producer,
+    pub(super) partitions: Vec<TopicPartition>,
+    pub(super) version: i16,
+}
 
 #[derive(Debug)]
-pub(in crate::broker) struct Completions(Box<[Notify]>);
+pub(super) enum Attempt {
+    Decided(Result<(), ErrorCode>),
+    /// Receives the next attempt. Dropping it abandons the addition.
+    Parked(oneshot::Receiver<Pending<Attempt>>),
+}
+
+#[derive(Debug)]
+struct Waiter {
+    addition: Addition,
+    caller: oneshot::Sender<Pending<Attempt>>,
+}
+
+#[derive(Debug, Clone)]
+pub(in crate::broker) struct Completions(Arc<[Mutex<Vec<Waiter>>]>);
 
 impl Default for Completions {
     fn default() -> Self {
-        Self((0..SLOTS).map(|_| Notify::new()).collect())
+        Self((0..SLOTS).map(|_| Mutex::default()).collect())
     }
 }
 
 impl Completions {
-    pub(super) fn on_queued(&self, id: &str) {
-        self.slot(id).notify_waiters();
-    }
-
-    /// Ends with the first completion of `id` after this call.
-    pub(super) fn next(&self, id: &str) -> Notified<'_> {
-        self.slot(id).notified()
-    }
-
-    /// Asks the shard of `id`, and again after each completion while the answer is `CONCURRENT_TRANSACTIONS`.
-    pub(super) async fn ask_after_last<F: Future<Output = Result<(), ErrorCode>>>(
+    pub(super) async fn add_after_last(
         &self,
-        id: &str,
-        mut ask: impl FnMut() -> F,
+        shards: &Shards<TransactionShard>,
+        addition: Addition,
     ) -> Result<(), ErrorCode> {
         let until = time::now() + CONCURRENT_WAIT_MAX;
+        let mut attempt = self.attempt(shards, addition);
         loop {
-            let completed = self.next(id);
-            let answer = ask().await;
-            let left = until.saturating_duration_since(time::now());
-            if answer != Err(ErrorCode::ConcurrentTransactions)
-                || tokio::time::timeout(left, completed).await.is_err()
-            {
-                return answer;
-            }
-            if time::now() >= until {
-                return ask().await;
+            match attempt.await? {
+                Attempt::Decided(result) => return result,
+                Attempt::Parked(resumed) => match timeout_at(until, resumed).await {
+                    Ok(Ok(next)) => attempt = next,
+                    _ => return Err(ErrorCode::ConcurrentTransactions),
+                },
             }
         }
     }
 
-    fn slot(&self, id: &str) -> &Notify {
-        &self.0[partition_of(id, SLOTS.into()).unsigned_abs() as usize]
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::cell::Cell;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn without_a_completion_the_shard_is_asked_once_and_its_refusal_stands() {
-        let (completions, asked) = (Completions::default(), Cell::new(0));
-        let ask = || async {
-            asked.set(asked.get() + 1);
-            completions.on_queued("other");
-            Err(ErrorCode::ConcurrentTransactions)
-        };
-        let answer = completions.ask_after_last("id", ask).await;
-        assert_eq!((answer, asked.get()), (Err(ErrorCode::ConcurrentTransactions), 1));
-    }
-
-    #[tokio::test]
-    async fn a_completion_before_the_refusal_arrives_is_not_missed() {
-        let (completions, is_complete) = (Completions::default(), Cell::new(false));
-        let ask = || async {
-            if is_complete.replace(true) {
-                return Ok(());
+    pub(super) fn attempt(
+        &self,
+        shards: &Shards<TransactionShard>,
+        addition: Addition,
+    ) -> Pending<Attempt> {
+        let (completions, key) = (self.clone(), addition.id.clone());
+        shards.run(&key, move |shard, context| {
+            let Addition { id, producer, partitions, version } = &addition;
+            let (changes, result) =
+                shard.add_partitions(id, *producer, partitions, *version, context);
+            match result {
+                Err(ErrorCode::ConcurrentTransactions) => (changes, completions.park(addition)),
+                _ => (changes, Attempt::Decided(result)),
             }
-            completions.on_queued("id");
-            Err(ErrorCode::ConcurrentTransactions)
-        };
-        assert_eq!(completions.ask_after_last("id", ask).await, Ok(()));
+        })
+    }
+
+    fn park(&self, addition: Addition) -> Attempt {
+        let (caller, resumed) = oneshot::channel();
+        let mut slot = self.slot(&addition.id).lock();
+        slot.retain(|it| !it.caller.is_closed());
+        slot.push(Waiter { addition, caller });
+        Attempt::Parked(resumed)
+    }
+
+    /// Queues the parked additions of `id` again. Called by the operation that completes its transaction.
+    pub(super) fn resume(&self, shards: &Shards<TransactionShard>, id: &str) {
+        let due: Vec<_> =
+            self.slot(id).lock().extract_if(.., |it| &*it.addition.id == id).collect();
+        for Waiter { addition, caller } in due {
+            if !caller.is_closed() {
+                // A caller that gives up just now retries, and adding a partition twice changes nothing.
+                drop(caller.send(self.attempt(shards, addition)));
+            }
+        }
+    }
+
+    fn slot(&self, id: &str) -> &Mutex<Vec<Waiter>> {
+        &self.0[partition_of(id, SLOTS.into()).unsigned_abs() as usize]
     }
 }

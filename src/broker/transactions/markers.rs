@@ -305,12 +305,14 @@ fn complete(job: Job, broker: &Arc<Broker>) {
     let (broker, job) = (Arc::downgrade(broker), Arc::new(job));
     tokio::spawn(boxed(async move {
         while let Some(broker) = broker.upgrade() {
-            let ended = job.clone();
+            let (ended, owner) = (job.clone(), Arc::downgrade(&broker));
             let shards = &broker.coordinators.transactions;
             let completed = shards.run_on(Some(job.shard), move |shard, context| {
+                if let Some(broker) = owner.upgrade() {
+                    broker.completions.resume(&broker.coordinators.transactions, &ended.ending.id);
+                }
                 (shard.complete(&ended.ending, context), ())
             });
-            broker.completions.on_queued(&job.ending.id);
             drop(broker);
             match completed.await {
                 Ok(()) | Err(ErrorCode::NotCoordinator) => return,

@@ -8,6 +8,8 @@
 //! ```
 
 mod completions;
+#[cfg(test)]
+mod completions_test;
 mod demand;
 mod enlist;
 mod markers;
@@ -17,6 +19,7 @@ mod transactions_test;
 use std::sync::Arc;
 use std::time::Duration;
 
+use completions::Addition;
 pub(super) use completions::Completions;
 pub(super) use demand::{Demand, Demands};
 pub use enlist::{Enlisting, TransactionProtocol};
@@ -75,15 +78,8 @@ impl Broker {
         partitions: Vec<TopicPartition>,
         version: i16,
     ) -> Result<(), ErrorCode> {
-        let partitions: Arc<[TopicPartition]> = partitions.into();
-        let add = || {
-            let (key, partitions) = (id.clone(), partitions.clone());
-            let added = self.coordinators.transactions.run(&id, move |shard, context| {
-                shard.add_partitions(&key, producer, &partitions, version, context)
-            });
-            async { added.await? }
-        };
-        self.completions.ask_after_last(&id, add).await
+        let addition = Addition { id, producer, partitions, version };
+        self.completions.add_after_last(&self.coordinators.transactions, addition).await
     }
 
     /// Whether the partitions are part of the open transaction of the producer.

@@ -23,25 +23,25 @@ use crate::protocol::kafka::{
 use crate::record::{self, BatchBuilder, Compression, end_marker};
 use crate::types::{NodeId, TopicId, TopicIdPartition, TopicPartition, Uuid, random, time};
 
-const LONG: Duration = Duration::from_secs(120);
+pub(super) const LONG: Duration = Duration::from_secs(120);
 const PARTITIONS: i32 = 2;
 
 /// A producer that tries again what a client would try again.
-struct Client {
+pub(super) struct Client {
     id: Arc<str>,
     topic_id: TopicId,
     version: i16,
-    producer: Producer,
+    pub(super) producer: Producer,
     sequences: BTreeMap<i32, i32>,
 }
 
-async fn cluster() -> (Nodes, TopicId) {
+pub(super) async fn cluster() -> (Nodes, TopicId) {
     let nodes = Nodes::start(3, Durability::PageCache).await;
     let topic_id = nodes.create_topic(NodeId(1), "t", PARTITIONS, 3).await;
     (nodes, topic_id)
 }
 
-async fn coordinator(nodes: &Nodes, id: &str) -> Result<NodeId, ErrorCode> {
+pub(super) async fn coordinator(nodes: &Nodes, id: &str) -> Result<NodeId, ErrorCode> {
     let any = nodes.brokers().next().expect("one lives");
     let found = any.find_coordinator(InternalTopic::TransactionState, id).await;
     found.map_err(|refusal| refusal.code)
@@ -91,7 +91,7 @@ async fn ask<R>(
 }
 
 impl Client {
-    async fn begin(nodes: &Nodes, topic_id: TopicId, id: &str, version: i16) -> Self {
+    pub(super) async fn begin(nodes: &Nodes, topic_id: TopicId, id: &str, version: i16) -> Self {
         Self::with_timeout(nodes, topic_id, id, version, 60_000).await
     }
 
@@ -130,7 +130,7 @@ impl Client {
         builder.build().as_slice().into()
     }
 
-    async fn write(&mut self, nodes: &Nodes, value: &str) -> Result<(), ErrorCode> {
+    pub(super) async fn write(&mut self, nodes: &Nodes, value: &str) -> Result<(), ErrorCode> {
         for partition in 0..PARTITIONS {
             if self.version < EPOCH_BUMP_FROM {
                 let partitions = vec![TopicPartition { topic: "t".into(), partition }];
@@ -341,22 +341,6 @@ async fn a_transaction_outlives_a_marker_that_comes_while_its_coordinator_is_slo
     let produced = broker.produce_enlisted(entries, enlisting, -1, LONG).await;
     assert!(produced[0].is_ok(), "{produced:?}");
     drop(held);
-}
-
-#[tokio::test]
-async fn whatever_a_completion_wakes_finds_the_transaction_complete() {
-    let (nodes, topic_id) = cluster().await;
-    let mut client = Client::begin(&nodes, topic_id, "quick", EPOCH_BUMP_FROM).await;
-    client.write(&nodes, "first").await.expect("written");
-    let broker = nodes.broker(coordinator(&nodes, "quick").await.expect("it has answered"));
-    let completed = broker.completions.next("quick");
-    let id = client.id.clone();
-    let woken = async {
-        tokio::time::timeout(LONG, completed).await.expect("it completes");
-        broker.look(id, |all, id| all.find(id).map(|it| it.state)).await
-    };
-    let (ended, state) = tokio::join!(client.end(&nodes, true), woken);
-    assert_eq!((ended, state), (Ok(()), Ok(Some(State::CompleteCommit))));
 }
 
 #[tokio::test]
