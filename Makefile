@@ -232,12 +232,12 @@ fuzz-security:
 bench-storage:
 	cargo bench --locked --bench storage -- $(ARGS)
 
-# Ways to make appends durable, as bare programs on the disk of TMPDIR. ARGS="100 x" selects rows. Linux only.
+# A replicated log and durable appends, as bare programs on the disk of TMPDIR. ARGS="100 x" selects rows. Linux only.
 .PHONY: bench-floor
 bench-floor: BUILT = $(or $(CARGO_TARGET_DIR),target)
 bench-floor:
-	rustc --edition 2024 -O --out-dir '$(BUILT)' benches/floor.rs
-	'$(BUILT)/floor' '$(ARGS)'
+	rustc --edition 2024 -O --out-dir '$(BUILT)' --crate-name floor benches/floor/main.rs
+	ulimit -n 2048 && '$(BUILT)/floor' '$(ARGS)'
 
 # Throughput and latency of a three-node cluster on this machine, by our own client.
 bench:

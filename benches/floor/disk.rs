@@ -1,11 +1,7 @@
-//! `make bench-floor`: what a disk gives to bare programs that write as a broker does, with no network and no protocol.
+//! What a disk gives to bare programs that write as a broker does, with no network and no protocol.
 //!
 //! Large appends: each of three writers, then a single one, appends to its files in rounds and makes every round durable.
-//! Small appends: the latency and CPU time of one journal write. An argument selects the rows whose name contains it.
-//! Linux only.
-
-#![expect(unsafe_code, reason = "the system calls under test")]
-#![expect(clippy::disallowed_methods, reason = "it is built without the library and its clock")]
+//! Small appends: the latency and CPU time of one journal write.
 
 use std::ffi::{c_int, c_uint};
 use std::fs::{self, File, OpenOptions};
@@ -18,21 +14,15 @@ use std::sync::mpsc::sync_channel;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::system::{
+    O_DIRECT, O_DSYNC, PAGE, check, fallocate, in_directory, sync_file_range, syncfs,
+};
+
 const LENGTH: Duration = Duration::from_secs(2);
-const PAGE: usize = 4096;
 const SYNC_THREADS: usize = 12;
-const O_DSYNC: c_int = 0o10_000;
-const O_DIRECT: c_int = if cfg!(target_arch = "aarch64") { 0o200_000 } else { 0o40_000 };
 const WRITE: c_uint = 2;
 const WRITE_AND_WAIT: c_uint = 7;
 const KEEP_SIZE: c_int = 1;
-
-// SAFETY: These are their signatures in glibc and musl. They take no pointer and change no descriptor.
-unsafe extern "C" {
-    safe fn sync_file_range(fd: c_int, offset: i64, size: i64, flags: c_uint) -> c_int;
-    safe fn syncfs(fd: c_int) -> c_int;
-    safe fn fallocate(fd: c_int, mode: c_int, offset: i64, size: i64) -> c_int;
-}
 
 #[derive(Clone, Copy, PartialEq)]
 enum Way {
@@ -69,16 +59,15 @@ const WAYS: [(&str, Way); 9] = [
 /// Files, and bytes appended to each in a round. The first is the disk's limit.
 const SHAPES: [(usize, usize); 4] = [(1, 4 << 20), (1, 128_000), (12, 1_000_000), (100, 64_000)];
 
-fn main() -> io::Result<()> {
-    let wanted = std::env::args().skip(1).find(|it| !it.starts_with('-')).unwrap_or_default();
-    let root = std::env::temp_dir().join(format!("kontiki-floor-{}", std::process::id()));
+/// Prints the wanted rows and returns their number.
+pub(crate) fn run(root: &Path, wanted: &str) -> io::Result<usize> {
     let mut rows = 0;
     for writers in [3, 1] {
         for (index, (files, size)) in SHAPES.into_iter().enumerate() {
             for (way_name, way) in WAYS.into_iter().take(if index == 0 { 1 } else { WAYS.len() }) {
                 let name = format!("{writers} writers, {files} x {size} bytes, {way_name}");
-                if name.contains(&wanted) {
-                    let (bytes, cpu) = measured(&root, || large(&root, writers, files, size, way))?;
+                if name.contains(wanted) {
+                    let (bytes, cpu) = measured(root, || large(root, writers, files, size, way))?;
                     let rate = bytes / 1e6 / LENGTH.as_secs_f64() / writers as f64;
                     println!("{name:58}{rate:6.0} MB/s each{:6.2} CPU-s/GB", cpu / bytes * 1e9);
                     rows += 1;
@@ -88,35 +77,28 @@ fn main() -> io::Result<()> {
     }
     let flags = [("page cache", 0), ("direct", O_DIRECT), ("direct, O_DSYNC", O_DIRECT | O_DSYNC)];
     for (name, flags) in flags.map(|(name, flags)| (format!("journal write, {name}"), flags)) {
-        if name.contains(&wanted) {
-            let (count, cpu) = measured(&root, || small(&root, flags))?;
+        if name.contains(wanted) {
+            let (count, cpu) = measured(root, || small(root, flags))?;
             let micros = LENGTH.as_secs_f64() * 1e6 / count;
             println!("{name:58}{micros:6.0} us each  {:6.1} us of CPU", cpu * 1e6 / count);
             rows += 1;
         }
     }
-    if rows == 0 { Err(io::Error::other(format!("no row contains {wanted:?}"))) } else { Ok(()) }
+    Ok(rows)
 }
 
 /// Runs `work` in an empty directory. Returns its result and this process's CPU seconds.
 fn measured(root: &Path, work: impl FnOnce() -> io::Result<f64>) -> io::Result<(f64, f64)> {
-    fs::create_dir(root)?;
-    let before = cpu_seconds()?;
-    let result = work();
-    let cpu = cpu_seconds()? - before;
-    fs::remove_dir_all(root)?;
-    check(syncfs(File::open(std::env::temp_dir())?.as_raw_fd()))?;
-    Ok((result?, cpu))
+    in_directory(root, || {
+        let before = cpu_seconds()?;
+        Ok((work()?, cpu_seconds()? - before))
+    })
 }
 
 fn cpu_seconds() -> io::Result<f64> {
     let stat = fs::read_to_string("/proc/self/stat")?;
     let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
     Ok(fields.skip(11).take(2).filter_map(|it| it.parse::<f64>().ok()).sum::<f64>() / 100.0)
-}
-
-fn check(result: c_int) -> io::Result<()> {
-    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
 /// `size` bytes of `buffer` that direct I/O accepts.
