@@ -1,6 +1,7 @@
 //! What a coordinator does with the partition that its state is in, as long as the partition is led under one of `epochs`:
 //! under any other, somebody else may have written what the coordinator does not know.
 
+use std::borrow::Cow;
 use std::ops::RangeInclusive;
 use std::time::Instant;
 
@@ -30,7 +31,7 @@ impl Partition {
             Ok(batch) => batch,
             Err(error) => return ProduceOutcome::Done(Err(error)),
         };
-        self.write_under(epochs, deadline, |epoch| self.log().append_as_leader(batch, epoch))
+        self.write_under(epochs, deadline, |epoch| self.log().append_valid(batch, epoch))
     }
 
     /// As `write_marker`.
@@ -41,15 +42,15 @@ impl Partition {
         deadline: Instant,
     ) -> ProduceOutcome {
         self.write_under(epochs, deadline, |epoch| {
-            self.log().append_marker(marker, epoch, time::wall_ms())
+            self.log().write_marker(marker, epoch, time::wall_ms())
         })
     }
 
-    fn write_under(
+    fn write_under<'a>(
         &self,
         epochs: &RangeInclusive<LeaderEpoch>,
         deadline: Instant,
-        write: impl FnOnce(LeaderEpoch) -> Result<Appended, AppendError>,
+        write: impl FnOnce(LeaderEpoch) -> Result<(Appended, Cow<'a, [u8]>), AppendError>,
     ) -> ProduceOutcome {
         self.update(|state, context, after| {
             leader_under(state, self.me, epochs)

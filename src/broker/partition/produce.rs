@@ -42,7 +42,7 @@ impl Partition {
         match valid {
             Ok(batch) => self.update(|state, context, after| {
                 let append = |leader_epoch| self.log.append_valid(batch, leader_epoch);
-                self.append_staging(state, append, acks, deadline, context, after)
+                self.append(state, append, acks, deadline, context, after)
                     .unwrap_or_else(|error| ProduceOutcome::Done(Err(error)))
             }),
             Err(error) => ProduceOutcome::Done(Err(error)),
@@ -58,28 +58,18 @@ impl Partition {
         deadline: Instant,
     ) -> ProduceOutcome {
         self.update(|state, context, after| {
-            let append = |epoch| self.log.append_imported(&mut batches, expected_end, epoch);
+            let append = |epoch| {
+                let appended = self.log.append_imported(&mut batches, expected_end, epoch);
+                appended.map(|appended| (appended, Cow::default()))
+            };
             let outcome = self.append(state, append, -1, deadline, context, after);
             state.streams.iter_mut().for_each(|stream| self.tell_live_producers(stream));
             outcome.unwrap_or_else(|error| ProduceOutcome::Done(Err(error)))
         })
     }
 
-    pub(super) fn append(
-        &self,
-        state: &mut State,
-        append: impl FnOnce(LeaderEpoch) -> Result<Appended, AppendError>,
-        acks: i16,
-        deadline: Instant,
-        context: Context<'_>,
-        after: &mut AfterUnlock,
-    ) -> Result<ProduceOutcome, PartitionError> {
-        let append = |epoch| append(epoch).map(|appended| (appended, Cow::default()));
-        self.append_staging(state, append, acks, deadline, context, after)
-    }
-
     /// `append` also returns the written bytes, or none if followers are to be served from the log.
-    fn append_staging<'a>(
+    pub(super) fn append<'a>(
         &self,
         state: &mut State,
         append: impl FnOnce(LeaderEpoch) -> Result<(Appended, Cow<'a, [u8]>), AppendError>,

@@ -19,7 +19,7 @@ impl Partition {
         demand: &Demand,
         deadline: Instant,
     ) -> ProduceOutcome {
-        let append = |epoch| self.log.append_marker(marker, epoch, time::wall_ms());
+        let append = |epoch| self.log.write_marker(marker, epoch, time::wall_ms());
         self.update(|state, context, after| {
             let demanded = demand.check().map_err(|code| {
                 PartitionError::new(code, "the transaction marker is no longer pending")

@@ -16,9 +16,9 @@ use crate::metadata::{LeaderRecovery, PartitionImage};
 use crate::protocol::native::{
     AckedPartition, NodeHello, PushEntry, PushEvent, ReplicaSubscribe, Subscription,
 };
-use crate::record::{BatchBuilder, Compression, batches};
+use crate::record::{BatchBuilder, Compression, EndMarker, batches};
 use crate::replication::Timing;
-use crate::storage::{Admission, LogDirs, StorageConfig};
+use crate::storage::{Admission, LogDirs, StorageConfig, TransactionMarker};
 use crate::types::{
     BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, TopicIdPartition, TopicPartition, Uuid, time,
 };
@@ -250,6 +250,25 @@ fn stored(partition: &Partition) -> Vec<u8> {
         from = slice.next_offset;
     }
     bytes
+}
+
+#[test]
+fn markers_and_the_records_of_coordinators_are_served_from_memory() {
+    let Fixture { partitions, stream, _temp } = Fixture::new(1);
+    let (partition, mut push) = (&partitions[0], Push::default());
+    let (mut slots, epochs) = ([Received::default()], LeaderEpoch(0)..=LeaderEpoch(0));
+    produce(partition, b"a");
+    subscribe(&stream, 0, partition);
+    assert!(receive(&stream, &mut push, &mut slots));
+    let batch = BytesMut::from(&stored(partition)[..]);
+    drop(partition.append_under(&epochs, batch, time::now(), Admission::default()));
+    let end = EndMarker { commits: true, coordinator_epoch: 0 };
+    let marker =
+        TransactionMarker { producer_id: 1, producer_epoch: 0, end, is_epoch_bumped: false };
+    drop(partition.write_marker_under(&epochs, &marker, time::now()));
+    assert!(receive(&stream, &mut push, &mut slots));
+    assert_eq!(push.payloads().map(|it| !it.is_empty()), [true, false]);
+    assert_eq!((slots[0].end, &slots[0].bytes), (3, &stored(partition)));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! What transactions ask of a log: markers, verification, and what readers of committed records may see.
 
+use std::borrow::Cow;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -20,6 +21,16 @@ impl PartitionLog {
         leader_epoch: LeaderEpoch,
         now_ms: TimestampMs,
     ) -> Result<Appended, AppendError> {
+        self.write_marker(marker, leader_epoch, now_ms).map(|(appended, _)| appended)
+    }
+
+    /// As [`PartitionLog::append_marker`]. Also returns the bytes that were written.
+    pub(crate) fn write_marker(
+        &self,
+        marker: &TransactionMarker,
+        leader_epoch: LeaderEpoch,
+        now_ms: TimestampMs,
+    ) -> Result<(Appended, Cow<'static, [u8]>), AppendError> {
         let config = self.config.load_full();
         let mut bytes = marker.end.batch(marker.producer_id, marker.producer_epoch, now_ms);
         let is_log_append_time = config.message_timestamp_type == TimestampType::LogAppendTime;
@@ -35,13 +46,14 @@ impl PartitionLog {
         record::assign_offset(&mut bytes, base_offset, leader_epoch);
         self.write(&mut writer, &bytes, &config, now_ms)?;
         drop(writer);
-        Ok(Appended {
+        let appended = Appended {
             base_offset,
             last_offset: base_offset,
             log_append_time_ms: if is_log_append_time { now_ms } else { -1 },
             log_start_offset: self.start_offset(),
             duplicate: false,
-        })
+        };
+        Ok((appended, Cow::Owned(bytes)))
     }
 
     /// To be called before the coordinator is asked whether the partition is in a transaction of this producer (KIP-890):
