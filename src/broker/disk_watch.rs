@@ -228,6 +228,12 @@ pub(super) fn current() -> Option<Arc<DiskWatch>> {
     THREAD.with(|thread| thread.get().map(|thread| thread.watch.clone()))
 }
 
+/// Runs the appends of one request, and wakes the flusher only after the last.
+/// With several log directories each append wakes its own at once, because a later one may hang.
+pub(super) fn append_together<R>(append: impl FnOnce() -> R) -> R {
+    if current().is_some() { append() } else { crate::storage::append_together(append) }
+}
+
 /// Whether a client's request for `log` is refused instead of left to wait for the disk.
 pub(super) fn refuses_clients(log: &PartitionLog) -> bool {
     let is_crowded = |watch: Arc<DiskWatch>| watch.handed_over.load(Relaxed) >= WAITING_THREADS_MAX;

@@ -62,22 +62,21 @@ impl Broker {
         timeout: Duration,
     ) -> Vec<ProduceOutcome> {
         let deadline = time::now() + timeout;
-        entries
-            .map(|(id, batch, admission)| {
-                let size = batch.len() as u64;
-                let outcome = match admission {
-                    Ok(admission) => self.append(id, batch, acks, deadline, admission),
-                    Err(error) => ProduceOutcome::Done(Err(error)),
-                };
-                if matches!(outcome, ProduceOutcome::Done(Err(_))) {
-                    self.metrics.produce_refusals.inc();
-                } else {
-                    self.metrics.produced_batches.inc();
-                    self.metrics.produced_bytes.inc_by(size);
-                }
-                outcome
-            })
-            .collect()
+        let outcomes = entries.map(|(id, batch, admission)| {
+            let size = batch.len() as u64;
+            let outcome = match admission {
+                Ok(admission) => self.append(id, batch, acks, deadline, admission),
+                Err(error) => ProduceOutcome::Done(Err(error)),
+            };
+            if matches!(outcome, ProduceOutcome::Done(Err(_))) {
+                self.metrics.produce_refusals.inc();
+            } else {
+                self.metrics.produced_batches.inc();
+                self.metrics.produced_bytes.inc_by(size);
+            }
+            outcome
+        });
+        disk_watch::append_together(|| outcomes.collect())
     }
 
     /// Appends batches that have their offsets already. See [`Partition::import`].

@@ -50,6 +50,7 @@ mod slice;
 mod start;
 pub(crate) mod survey;
 mod syncer;
+mod together;
 mod transactions;
 
 
@@ -72,6 +73,7 @@ pub use mover::MoveRefusal;
 pub use recovery_progress::RecoveryProgress;
 pub use room::Space;
 pub use slice::Slice;
+pub(crate) use together::append_together;
 pub use transactions::{Aborted, Admission, TransactionMarker, VerificationGuard};
 
 pub type Result<T, E = Error> = std::result::Result<T, E>;

@@ -179,7 +179,7 @@ impl Broker {
             }
         });
         let mut codes = Vec::new();
-        for begun in begun.collect::<Vec<_>>() {
+        for begun in super::disk_watch::append_together(|| begun.collect::<Vec<_>>()) {
             codes.push(begun.code().await);
         }
         codes

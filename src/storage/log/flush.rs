@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::super::fs::{self, sync_if_exists};
 use super::super::log_dir::LogDir;
 use super::super::segment::Segment;
-use super::super::{Error, Result};
+use super::super::{Error, Result, together};
 use super::journaling::{Cover, JournalState};
 use super::{EPOCHS, PARTITION_METADATA, PartitionLog};
 use crate::metadata::config::TopicSettings;
@@ -189,7 +189,9 @@ impl PartitionLog {
     pub(super) fn flush_here_soon(&self) {
         self.flush_queued.store(true, Ordering::Release);
         if let Some(me) = self.me.upgrade() {
-            self.dir().flush.add(|queue| queue.dirty.push(me));
+            let dir = self.dir();
+            dir.flush.work.lock().dirty.push(me);
+            together::wake_flusher(dir);
         }
     }
 

@@ -210,7 +210,7 @@ impl Stream {
             };
             loop {
                 let Some(push) = frame else { return Ok(()) };
-                self.on_push(push, &mut ack.partitions)?;
+                disk_watch::append_together(|| self.on_push(push, &mut ack.partitions))?;
                 if !reader.has_frame() {
                     break;
                 }
