@@ -79,8 +79,12 @@ pub(super) struct Unsynced {
 impl Unsynced {
     /// One by one or all together, whichever is cheaper. The latter also waits for other programs' writes.
     pub(super) fn sync(&self, dir: &LogDir) -> Result<()> {
-        let opened = dir.opened.get().filter(|_| !dir.spans_devices.load(Ordering::Acquire));
-        self.sync_in(&dir.path, opened)
+        self.sync_through(dir, dir.opened.get())
+    }
+
+    /// As [`Unsynced::sync`], with this descriptor of the directory.
+    pub(super) fn sync_through(&self, dir: &LogDir, opened: Option<&File>) -> Result<()> {
+        self.sync_in(&dir.path, opened.filter(|_| !dir.spans_devices.load(Ordering::Acquire)))
     }
 
     /// As [`Unsynced::sync`]. `opened` is the log directory `dir`, if its file system holds all the files.

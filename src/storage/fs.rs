@@ -22,9 +22,11 @@ pub mod tape;
 pub(super) mod spoil;
 
 mod lease;
+mod whole;
 mod write_back;
 
 pub(super) use lease::take_lease;
+pub(super) use whole::{is_little_unwritten, open_file_system};
 pub(super) use write_back::{set_direct, skip_access_times, start_write_back, write_back};
 
 /// What is about to be done.
@@ -181,18 +183,21 @@ pub(super) fn sync_dir(path: &Path) -> Result<()> {
 /// there since `dir` was opened, or was synced last. False where the operating system cannot tell whether it worked.
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub(super) fn sync_file_system(dir: &File, path: &Path) -> Result<bool> {
-    static IS_RELIABLE: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| {
-        syncfs_reports_errors(&rustix::system::uname().release().to_string_lossy())
-    });
-    if !*IS_RELIABLE && !cfg!(feature = "simulation") {
+    if !*IS_SYNCFS_RELIABLE && !cfg!(feature = "simulation") {
         return Ok(false);
     }
-    let act = || rustix::fs::syncfs(dir).map_err(io::Error::from);
+    // Without a journal, ext4 may write inodes after the call's flush of the disk's cache, so a second flush must follow.
+    let act = || rustix::fs::syncfs(dir).map_err(io::Error::from).and_then(|()| dir.sync_all());
     LOG_SYNCS
         .time(|| door(path, Op::SyncFileSystem, act))
         .map_err(Error::io("sync the file system of", path))?;
     Ok(true)
 }
+
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
+static IS_SYNCFS_RELIABLE: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| {
+    syncfs_reports_errors(&rustix::system::uname().release().to_string_lossy())
+});
 
 /// Before Linux 5.8, `syncfs` succeeds although writes have failed.
 #[cfg(all(target_os = "linux", not(feature = "portable")))]

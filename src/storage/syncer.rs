@@ -10,6 +10,7 @@ use std::collections::VecDeque;
 use std::fs::File;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -22,7 +23,7 @@ use crate::types::probes::mutated;
 use crate::types::time::now;
 use crate::types::wakes;
 
-/// Logs are acknowledged in groups of this size.
+/// Logs are acknowledged in groups of this size, unless one sync of the file system serves them all.
 const GROUP_MAX: usize = 32;
 /// A step of a checkpoint syncs at most so many logs, and writes about so many bytes.
 const STEP_LOGS: usize = 16;
@@ -63,6 +64,7 @@ pub(super) fn checkpoint_by(dir: &LogDir, due: Instant) {
 
 /// Runs until the queue says `stopping`.
 pub(super) fn run(dir: &LogDir, on_durable: &OnDurable) {
+    let file_system = fs::open_file_system(&dir.path);
     // The checkpoint under way, and when its next step is due.
     let mut running: Option<(Checkpoint, Instant)> = None;
     loop {
@@ -84,7 +86,13 @@ pub(super) fn run(dir: &LogDir, on_durable: &OnDurable) {
             queue.checkpoint.take_if(|_| is_due && running.is_none());
             (std::mem::take(&mut queue.dirty), std::mem::take(&mut queue.grows_journal), is_due)
         };
-        sync_groups(dir, &dirty, on_durable);
+        if file_system.is_some() && is_one_sync_cheaper(dir, dirty.len()) {
+            sync_logs(dir, &dirty, on_durable, |it, dir| {
+                it.sync_through(dir, file_system.as_ref())
+            });
+        } else {
+            sync_groups(dir, &dirty, on_durable);
+        }
         if grows {
             grow_journal(dir);
         }
@@ -118,6 +126,10 @@ pub(super) fn round(dir: &LogDir, on_durable: &OnDurable) {
     while let Some(checkpoint) = running {
         running = advance(dir, checkpoint, on_durable);
     }
+}
+
+fn is_one_sync_cheaper(dir: &LogDir, logs: usize) -> bool {
+    logs > GROUP_MAX && !dir.spans_devices.load(Ordering::Acquire) && fs::is_little_unwritten(logs)
 }
 
 fn sync_groups(dir: &LogDir, logs: &[Arc<PartitionLog>], on_durable: &OnDurable) {
@@ -192,7 +204,7 @@ pub(super) fn sync_logs(
     dir: &LogDir,
     logs: &[Arc<PartitionLog>],
     on_durable: &OnDurable,
-    sync: fn(&Unsynced, &LogDir) -> Result<()>,
+    sync: impl Fn(&Unsynced, &LogDir) -> Result<()>,
 ) -> bool {
     if dir.offline().is_some() {
         return false;

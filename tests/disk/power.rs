@@ -75,10 +75,14 @@ async fn power_loss_over_many_partitions_loses_no_small_or_large_batch() {
         let fills = round % 10 == 0 || round == rounds();
         let mut bursts = 1 + random.below(10);
         while bursts > 0 || (fills && !is_journal_full(&disks.cluster, rounds() > 1)) {
+            let is_last = bursts == 1;
             bursts = bursts.saturating_sub(1);
+            // Large batches for all partitions may be synced with one `syncfs`.
+            let is_bulk = is_last && round % 2 == 1;
             let mut sent = Vec::new();
             for partition in 0..PARTITIONS {
-                let size = if random.below(50) == 0 { 40_000 } else { 8 + random.below(8_000) };
+                let is_large = is_bulk || random.below(50) == 0;
+                let size = if is_large { 60_000 } else { 8 + random.below(8_000) };
                 let value = random.number().to_be_bytes().repeat(size / 8);
                 let key = (partition, crc32c::crc32c(&value));
                 let record = Record::to(&topic).partition(partition).value(value);

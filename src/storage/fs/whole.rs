@@ -1,0 +1,59 @@
+//! When one `syncfs` is a safe and cheaper way to make a round of many files durable.
+//!
+//! It needs one flush of the disk's cache instead of one per few files, but it also waits for other programs' writes.
+
+use std::fs::File;
+use std::path::Path;
+
+/// Unwritten bytes of the whole machine that a round may wait for: for each of its files, and in all.
+const UNWRITTEN_PER_FILE: u64 = 256 << 10;
+const UNWRITTEN_MAX: u64 = 64 << 20;
+
+/// A descriptor for `syncfs`, on ext4 and XFS. It is not shared, because a failed write is reported to it only once.
+///
+/// Elsewhere the call may not reach the disk (FUSE), or may fail because another program ran out of space (btrfs).
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
+pub(in super::super) fn open_file_system(dir: &Path) -> Option<File> {
+    const EXT4: rustix::fs::FsWord = 0xef53;
+    const XFS: rustix::fs::FsWord = 0x5846_5342;
+    let opened = File::open(dir).ok().filter(|_| *super::IS_SYNCFS_RELIABLE)?;
+    matches!(rustix::fs::fstatfs(&opened).ok()?.f_type, EXT4 | XFS).then_some(opened)
+}
+
+#[cfg(any(not(target_os = "linux"), feature = "portable"))]
+pub(in super::super) fn open_file_system(_dir: &Path) -> Option<File> {
+    None
+}
+
+/// Whether little is waiting for the disk besides a round of so many files.
+pub(in super::super) fn is_little_unwritten(files: usize) -> bool {
+    std::fs::read_to_string("/proc/meminfo").is_ok_and(|meminfo| is_little(&meminfo, files))
+}
+
+fn is_little(meminfo: &str, files: usize) -> bool {
+    let bytes = |name: &str| -> Option<u64> {
+        let value = meminfo.lines().find_map(|line| line.strip_prefix(name))?;
+        Some(u64::from(value.strip_suffix("kB")?.trim().parse::<u32>().ok()?) << 10)
+    };
+    let limit = (files as u64 * UNWRITTEN_PER_FILE).min(UNWRITTEN_MAX);
+    // The round itself is dirty, so 0 comes from a sandbox that does not count.
+    let unwritten = bytes("Dirty:").zip(bytes("Writeback:"));
+    unwritten.is_some_and(|(dirty, under_way)| (1..=limit).contains(&(dirty + under_way)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_round_does_not_wait_for_much_more_than_its_own_writes() {
+        let meminfo = |dirty: u32, under_way: u32| {
+            format!("WritebackTmp: 999999 kB\nDirty:  {dirty} kB\nWriteback:  {under_way} kB\n")
+        };
+        assert!(is_little(&meminfo(20_000, 5_600), 100));
+        assert!(!is_little(&meminfo(20_000, 5_601), 100));
+        assert!(!is_little(&meminfo(70_000, 0), 10_000));
+        assert!(!is_little(&meminfo(0, 0), 100));
+        assert!(!is_little("Dirty: 4 kB\n", 100));
+    }
+}
