@@ -14,7 +14,7 @@ use tokio::task::{self, JoinSet};
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 
-use super::decode::decode;
+use super::decode::{decode_batch, visit_batches};
 use super::error::{cause, login_failure};
 use super::metadata::{Cluster, Leader};
 use super::retry::{BACKOFF, is_retriable, jittered};
@@ -68,7 +68,9 @@ pub struct Consumer {
     cluster: Arc<Cluster>,
     config: ConsumerConfig,
     assigned: BTreeMap<PartitionKey, Position>,
-    ready: VecDeque<FetchedChunk>,
+    ready: VecDeque<(FetchedChunk, Vec<Bytes>)>,
+    /// Chunks come with their batches instead of their records.
+    keeps_batches: bool,
     /// What the caller was not told yet.
     errors: VecDeque<(PartitionKey, Error)>,
     /// Fetches, and at most one refresh of the metadata.
@@ -119,12 +121,18 @@ impl Consumer {
             config,
             assigned: BTreeMap::new(),
             ready: VecDeque::new(),
+            keeps_batches: false,
             errors: VecDeque::new(),
             under_way: JoinSet::new(),
             latest_fetches: BTreeMap::new(),
             refreshing: false,
             generation: 0,
         }
+    }
+
+    /// For a caller that decompresses within its own limits, and reads with [`Consumer::next_batches`].
+    pub(crate) fn keeping_batches(self) -> Self {
+        Self { keeps_batches: true, ..self }
     }
 
     /// Reads this partition from `start` on; again, if it was assigned before. Returns the offset of the start.
@@ -194,7 +202,7 @@ impl Consumer {
 
     /// Of an assignment that is over.
     fn forget_news(&mut self, topic: &str, partition: i32) {
-        self.ready.retain(|chunk| (chunk.topic.as_ref(), chunk.partition) != (topic, partition));
+        self.ready.retain(|(it, _)| (it.topic.as_ref(), it.partition) != (topic, partition));
         self.errors.retain(|(key, _)| (key.0.as_ref(), key.1) != (topic, partition));
     }
 
@@ -203,6 +211,11 @@ impl Consumer {
     /// An error names the partition that it concerns. One that a retry cannot mend (an offset out of range) unassigns it.
     /// Cancel safe.
     pub async fn next(&mut self) -> Result<FetchedChunk, Error> {
+        self.next_batches().await.map(|(chunk, _)| chunk)
+    }
+
+    /// As [`Consumer::next`], with the batches that were kept. The first may begin before the position.
+    pub(crate) async fn next_batches(&mut self) -> Result<(FetchedChunk, Vec<Bytes>), Error> {
         loop {
             if let Some(((topic, partition), error)) = self.errors.pop_front() {
                 return Err(Error::Partition { topic, partition, error: Box::new(error) });
@@ -371,16 +384,25 @@ impl Consumer {
         if batches.is_empty() {
             return;
         }
-        match decode(batches, asked.fetch_offset, fetched.aborted) {
-            Ok((records, next_offset, last_epoch)) => {
+        let (mut records, mut kept) = (Vec::new(), Vec::new());
+        let visited = visit_batches(batches, asked.fetch_offset, fetched.aborted, |batch| {
+            if self.keeps_batches {
+                kept.push(batches.slice_ref(batch.bytes));
+                return Ok(());
+            }
+            decode_batch(batches, batch, asked.fetch_offset, &mut records)
+        });
+        match visited {
+            Ok((next_offset, last_epoch)) => {
                 (position.next_offset, position.last_epoch) = (next_offset, last_epoch);
-                self.ready.push_back(FetchedChunk {
+                let chunk = FetchedChunk {
                     topic: asked.key.0.clone(),
                     partition: asked.key.1,
                     records,
                     next_offset,
                     high_watermark: fetched.high_watermark,
-                });
+                };
+                self.ready.push_back((chunk, kept));
             }
             Err(refusal) => self.give_up(asked, refusal.into()),
         }

@@ -17,9 +17,22 @@ const DECOMPRESSED_MAX: usize = 256 << 20;
 pub(super) fn decode(
     bytes: &Bytes,
     fetch_offset: Offset,
-    mut aborted: Vec<(ProducerId, Offset)>,
+    aborted: Vec<(ProducerId, Offset)>,
 ) -> Result<(Vec<ConsumedRecord>, Offset, LeaderEpoch), record::Refusal> {
     let mut decoded = Vec::new();
+    let (next_offset, last_epoch) = visit_batches(bytes, fetch_offset, aborted, |batch| {
+        decode_batch(bytes, batch, fetch_offset, &mut decoded)
+    })?;
+    Ok((decoded, next_offset, last_epoch))
+}
+
+/// Visits the batches that are neither markers nor aborted. Returns where the next fetch begins, and the last epoch.
+pub(super) fn visit_batches(
+    bytes: &[u8],
+    fetch_offset: Offset,
+    mut aborted: Vec<(ProducerId, Offset)>,
+    mut visit: impl FnMut(&Batch<'_>) -> Result<(), record::Refusal>,
+) -> Result<(Offset, LeaderEpoch), record::Refusal> {
     let (mut next_offset, mut last_epoch) = (fetch_offset, LeaderEpoch::NONE);
     // By first offset, the next one last.
     aborted.sort_unstable_by_key(|(_, first_offset)| Reverse(*first_offset));
@@ -36,15 +49,15 @@ pub(super) fn decode(
             // Whatever kind it is of: the next transaction of this producer has an entry of its own.
             aborting.remove(&producer_id);
         } else if !(batch.header.is_transactional() && aborting.contains(&producer_id)) {
-            decode_batch(bytes, &batch, fetch_offset, &mut decoded)?;
+            visit(&batch)?;
         }
         next_offset = next_offset.max(batch.header.next_offset());
         last_epoch = batch.header.leader_epoch;
     }
-    Ok((decoded, next_offset, last_epoch))
+    Ok((next_offset, last_epoch))
 }
 
-fn decode_batch(
+pub(super) fn decode_batch(
     bytes: &Bytes,
     batch: &Batch<'_>,
     fetch_offset: Offset,
@@ -59,18 +72,36 @@ fn decode_batch(
         let record = record?;
         // The first batch may begin before what was asked for.
         if record.offset >= fetch_offset {
-            let name = |name| String::from_utf8_lossy(name).into_owned();
-            let headers = record.headers.iter();
-            decoded.push(ConsumedRecord {
-                offset: record.offset,
-                timestamp_ms: record.timestamp_ms,
-                key: record.key.map(owned),
-                value: record.value.map(owned),
-                headers: headers.map(|(n, v)| (name(n), v.map(owned))).collect(),
-            });
+            decoded.push(ConsumedRecord::new(&record, owned));
         }
     }
     Ok(())
+}
+
+impl ConsumedRecord {
+    /// `owned` copies or shares a part of the record.
+    pub(crate) fn new(record: &record::Record<'_>, owned: impl Fn(&[u8]) -> Bytes + Copy) -> Self {
+        let name = |name| String::from_utf8_lossy(name).into_owned();
+        let headers = record.headers.iter();
+        Self {
+            offset: record.offset,
+            timestamp_ms: record.timestamp_ms,
+            key: record.key.map(owned),
+            value: record.value.map(owned),
+            headers: headers.map(|(n, v)| (name(n), v.map(owned))).collect(),
+        }
+    }
+
+    pub(crate) fn borrowed(&self) -> record::Record<'_> {
+        let headers = self.headers.iter();
+        record::Record {
+            offset: self.offset,
+            timestamp_ms: self.timestamp_ms,
+            key: self.key.as_deref(),
+            value: self.value.as_deref(),
+            headers: headers.map(|(name, value)| (name.as_bytes(), value.as_deref())).collect(),
+        }
+    }
 }
 
 #[cfg(test)]

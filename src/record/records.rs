@@ -36,6 +36,14 @@ const CUT_SHORT: Refusal = Refusal::Corrupt("truncated record");
 impl Records<'_> {
     /// In order; ends at the first malformed one, with the reason.
     pub fn iter(&self) -> impl Iterator<Item = Result<Record<'_>, Refusal>> {
+        self.iter_bounded(usize::MAX)
+    }
+
+    /// Also ends at a record with more than `headers_max` headers, before allocating for them.
+    pub(crate) fn iter_bounded(
+        &self,
+        headers_max: usize,
+    ) -> impl Iterator<Item = Result<Record<'_>, Refusal>> {
         let header = self.header;
         let mut rest = self.body.as_ref();
         let mut left = header.record_count.max(0);
@@ -43,7 +51,7 @@ impl Records<'_> {
             if left == 0 {
                 return None;
             }
-            let next = next_record(&header, &mut rest);
+            let next = next_record(&header, &mut rest, headers_max);
             left = if next.is_ok() { left - 1 } else { 0 };
             Some(next)
         })
@@ -223,7 +231,11 @@ pub(super) fn next_head<'a>(bytes: &mut &'a [u8]) -> Result<RecordHead<'a>, Refu
     Ok(RecordHead { timestamp_delta, offset_delta, rest })
 }
 
-fn next_record<'a>(header: &BatchHeader, bytes: &mut &'a [u8]) -> Result<Record<'a>, Refusal> {
+fn next_record<'a>(
+    header: &BatchHeader,
+    bytes: &mut &'a [u8],
+    headers_max: usize,
+) -> Result<Record<'a>, Refusal> {
     let RecordHead { timestamp_delta, offset_delta, mut rest } = next_head(bytes)?;
     let key = next_bytes(&mut rest)?;
     let value = next_bytes(&mut rest)?;
@@ -231,6 +243,9 @@ fn next_record<'a>(header: &BatchHeader, bytes: &mut &'a [u8]) -> Result<Record<
         .and_then(|count| usize::try_from(count).ok())
         .filter(|&count| count <= rest.len())
         .ok_or(Refusal::Corrupt("header count"))?;
+    if header_count > headers_max {
+        return Err(Refusal::Invalid("a record has too many headers"));
+    }
     let mut headers = Vec::with_capacity(header_count);
     for _ in 0..header_count {
         let name = next_bytes(&mut rest)?.ok_or(Refusal::Corrupt("header without a name"))?;
