@@ -1,6 +1,7 @@
 //! Recognizes secrets that a typing mistake has moved into a key, or into the value of a setting that is shown.
 
 use super::classify::is_known;
+use super::keys::{REGISTRY_TOKEN, REGISTRY_URL, REGISTRY_USER};
 use crate::types::settings::{self, Kind};
 
 fn secret_names() -> impl Iterator<Item = &'static str> {
@@ -8,6 +9,7 @@ fn secret_names() -> impl Iterator<Item = &'static str> {
     secrets
         .map(|setting| setting.name)
         .chain(["sasl.scram.initial.users", "delegation.token.master.key"])
+        .chain([REGISTRY_USER, REGISTRY_TOKEN])
 }
 
 /// Why the value of a setting that is no secret must be refused without being shown.
@@ -24,7 +26,9 @@ pub(super) fn in_value(key: &str, value: &str) -> Option<String> {
             "the value contains a private key, which belongs in ssl.keystore.key or a file"
                 .to_owned(),
         )
-    } else if key.ends_with(".endpoint.url") && authority.is_some_and(|it| it.contains('@')) {
+    } else if (key.ends_with(".endpoint.url") && authority.is_some_and(|it| it.contains('@')))
+        || (key == REGISTRY_URL && value.contains('@'))
+    {
         Some("the URL must not contain a user name or password".to_owned())
     } else {
         None

@@ -10,6 +10,7 @@ mod connections;
 mod listeners;
 mod logins;
 mod requests;
+mod schemas;
 #[cfg(test)]
 mod settings_test;
 pub(super) mod sizing;
@@ -26,6 +27,7 @@ use super::{Config, INT_MAX, Problems, Reader};
 use crate::broker::BrokerSettings;
 use crate::metadata::config::MIN_ISR;
 use crate::metadata::security::ScramMechanism;
+use crate::schema::RegistrySettings;
 
 #[derive(Debug)]
 pub(crate) struct Settings {
@@ -35,6 +37,7 @@ pub(crate) struct Settings {
     pub(crate) broker: BrokerSettings,
     pub(crate) listeners: ListenerSettings,
     pub(crate) access: AccessSettings,
+    pub(crate) schemas: Option<RegistrySettings>,
     /// `min.insync.replicas`, which a dedicated controller stores as the default of the cluster.
     pub(crate) min_isr: Option<u32>,
 }
@@ -62,6 +65,7 @@ impl Settings {
         let sizing = Sizing::read(reader);
         let min_isr = reader.optional(MIN_ISR, 1..=INT_MAX);
         let broker = BrokerSettings::read(reader);
+        let schemas = schemas::read(reader);
         // A few settings are read here as well as for a field, whose message may be worded otherwise.
         let subject = |problem: &String| problem.split(": ").next().map(str::to_owned);
         let reported = Vec::from_iter(problems.iter().map(subject));
@@ -74,7 +78,7 @@ impl Settings {
         let topology = config.topology()?;
         let access = AccessSettings::read(config, &topology);
         let (listeners, access) = both(ListenerSettings::read(config, topology), access)?;
-        Ok(Self { sizing, requests, logins, broker, listeners, access, min_isr })
+        Ok(Self { sizing, requests, logins, broker, listeners, access, schemas, min_isr })
     }
 }
 

@@ -8,9 +8,10 @@ pub struct Key {
     pub documentation: &'static str,
 }
 
+/// A key that is read by its prefix needs no constant.
 macro_rules! keys {
-    ($($constant:ident $name:literal = $default:literal, $documentation:literal;)*) => {
-        $(pub(crate) const $constant: &str = $name;)*
+    ($($($constant:ident)? $name:literal = $default:literal, $documentation:literal;)*) => {
+        $($(pub(crate) const $constant: &str = $name;)?)*
         /// Every key, in the order of the documentation.
         pub const KEYS: &[Key] = &[$(Key {
             name: $name,
@@ -100,6 +101,40 @@ keys! {
     DELETE_TOPICS "delete.topic.enable" = "true", "Allow clients to delete topics.";
     INITIAL_USERS "sasl.scram.initial.users" = "",
         "SCRAM users to create once, separated by commas: `SCRAM-SHA-512=[name=admin,password=secret]`.";
+    REGISTRY_URL "schema.registry.url" = "",
+        "Schema registry that the HTTP API and the console decode records with: `http[s]://HOST[:PORT][/PATH]`, or several separated by commas.";
+    REGISTRY_USER "schema.registry.basic.auth.user.info" = "",
+        "Login at the schema registry, as USER:PASSWORD.";
+    REGISTRY_TOKEN "schema.registry.bearer.auth.token" = "",
+        "Bearer token for the schema registry.";
+    "schema.registry.timeout.ms" = "5000",
+        "Time limit for downloading one schema with its references, at most 60000.";
+    "schema.registry.ssl.truststore.location" = "",
+        "As ssl.truststore.location, for the schema registry.";
+    "schema.registry.ssl.truststore.password" = "",
+        "As ssl.truststore.password, for the schema registry.";
+    "schema.registry.ssl.truststore.type" = "",
+        "As ssl.truststore.type, for the schema registry.";
+    "schema.registry.ssl.truststore.certificates" = "",
+        "As ssl.truststore.certificates, for the schema registry.";
+    "schema.registry.ssl.keystore.location" = "",
+        "As ssl.keystore.location, for the schema registry.";
+    "schema.registry.ssl.keystore.password" = "",
+        "As ssl.keystore.password, for the schema registry.";
+    "schema.registry.ssl.keystore.type" = "",
+        "As ssl.keystore.type, for the schema registry.";
+    "schema.registry.ssl.keystore.key" = "",
+        "As ssl.keystore.key, for the schema registry.";
+    "schema.registry.ssl.keystore.certificate.chain" = "",
+        "As ssl.keystore.certificate.chain, for the schema registry.";
+    "schema.registry.ssl.key.password" = "",
+        "As ssl.key.password, for the schema registry.";
+    "schema.registry.ssl.enabled.protocols" = "",
+        "As ssl.enabled.protocols, for the schema registry.";
+    "schema.registry.ssl.cipher.suites" = "",
+        "As ssl.cipher.suites, for the schema registry.";
+    "schema.registry.ssl.endpoint.identification.algorithm" = "https",
+        "As ssl.endpoint.identification.algorithm, for the schema registry.";
     NUM_PARTITIONS "num.partitions" = "1", "Default number of partitions of a new topic.";
     REPLICATION_FACTOR "default.replication.factor" = "0",
         "Default replication factor of a new topic; 0 means 3, or the number of brokers if that is lower.";

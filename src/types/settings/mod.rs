@@ -164,7 +164,8 @@ pub(crate) fn is_listener_store(key: &str) -> bool {
 /// Whether the value of this key must never be shown.
 pub(crate) fn is_secret(key: &str) -> bool {
     const WORDS: [&str; 5] = ["password", "secret", "jaas", "credential", ".key"];
-    match find_for_key(key) {
+    match find_for_key(key.strip_prefix("schema.registry.").unwrap_or(key)) {
+        _ if [keys::REGISTRY_USER, keys::REGISTRY_TOKEN].contains(&key) => true,
         _ if key.ends_with("sasl.scram.initial.users") => true,
         Some(setting) if find(setting.name).is_some() => setting.kind == Kind::Password,
         // The types of a plug-in's settings are unknown, and any of them may be a password.
@@ -256,6 +257,8 @@ mod tests {
             ("confluent.license", true),
             ("delegation.token.master.key", true),
             ("listener.name.a.ssl.keystore.location", false),
+            ("schema.registry.ssl.keystore.key", true),
+            ("schema.registry.ssl.keystore.location", false),
             ("data.dir", false),
         ] {
             assert_eq!(is_secret(key), secret, "{key}");
