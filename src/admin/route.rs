@@ -76,9 +76,11 @@ routes! {
     PATCH "/v1/loggers" AlterLoggers loggers::alter, "Changes log levels of this node until it stops";
 
     GET "/v1/whoami" Whoami super::console::whoami, "The caller's principal and permissions on the cluster, and the node that answers";
+    GET "/v1/permissions" Permissions super::console::permissions, "The operations that the caller may perform on the cluster, a topic and a group";
 
     GET "/v1/health" ClusterHealth cluster::health, "Cluster health, as `kontiki cluster status`; the verdict is in `healthy`";
     GET "/v1/cluster" Cluster cluster::summary, "Counts of brokers, topics and partitions";
+    GET "/v1/cluster/traffic" Traffic cluster::traffic, "The byte counters and produce latency of every broker; two readings give rates";
     GET "/v1/cluster/configs" ClusterConfigs configs::of_cluster, "The defaults of all brokers";
     GET "/v1/cluster/upgrade" Upgrade cluster::upgrade, "The format level, and the levels that each node supports";
     POST "/v1/cluster/upgrade" FinalizeUpgrade cluster::finalize, "Raises the format level; nodes cannot go back to an older release afterwards";
@@ -123,8 +125,8 @@ routes! {
     POST "/v1/topics/{name}/partitions" AddPartitions topics::add_partitions, "Raises the partition count";
     GET "/v1/topics/{name}/partitions/{partition}/explain" Explain topics::explain, "A partition's state, its eligible leaders and safe next steps";
     GET "/v1/topics/{name}/partitions/{partition}/compare" CompareReplicas topics::compare, "Compares the replicas of a partition byte for byte";
-    GET "/v1/topics/{name}/records" BrowseRecords records::browse, "Reads a page of records, or waits for new ones";
-    POST "/v1/topics/{name}/records" ProduceRecords records::produce, "Writes records with acks=all";
+    GET "/v1/topics/{name}/records" BrowseRecords records::read::browse, "Reads or searches a page of records, or waits for new ones";
+    POST "/v1/topics/{name}/records" ProduceRecords records::write::produce, "Writes records with acks=all";
     POST "/v1/topics/{name}/trim" TrimTopic topics::trim, "Deletes the records before a position";
 
     GET "/v1/reassignments" Reassignments moves::progress, "The reassignments in progress, with the bytes and time left";

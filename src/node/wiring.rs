@@ -9,10 +9,12 @@ use crate::broker::{self, BrokerConfig, BrokerSetup};
 use crate::config::{Config, Settings, Topology};
 use crate::metadata::MetadataImage;
 use crate::quorum::{MetaDirectory, Plan, QuorumConfig, Timing};
+use crate::schema::Registry;
 use crate::security::audit::Audit;
 use crate::security::initial_users::InitialUsers;
 use crate::security::quota::ClientQuotas;
 use crate::server::{self, ServerConfig};
+use crate::service::search::Workers;
 use crate::service::{Policy, StandardAuthorizer};
 use crate::storage::RecoveryProgress;
 use crate::storage::origin::find_owner;
@@ -128,6 +130,8 @@ pub(super) fn policy(
         awaited_users,
         partitions_per_page_max: settings.requests.partitions_per_page_max,
         tls: settings.listeners.tls.all().cloned().collect(),
+        schema_registry: settings.schemas.clone().map(Registry::new),
+        workers: Workers::new(settings.sizing.memory_bytes),
         ..Policy::default()
     }
 }

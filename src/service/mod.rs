@@ -16,6 +16,7 @@ mod client_metrics;
 pub(crate) mod cluster;
 mod command_checks;
 mod configs;
+mod content_calls;
 mod context;
 mod controller;
 mod coordinators;
@@ -40,13 +41,16 @@ mod operations;
 mod quorum_progress;
 mod records;
 mod replicas;
+pub(crate) mod search;
 mod security;
 pub(crate) mod share_fetch;
 mod share_groups;
 mod sizes;
+pub(crate) mod slips;
 mod standard_authorizer;
 mod status;
 mod streams_groups;
+mod streams_readiness;
 mod throttling;
 mod tls_stores;
 mod tokens;
@@ -73,11 +77,12 @@ pub(crate) use self::standard_authorizer::StandardAuthorizer;
 pub(crate) use self::status::NO_CONTROLLER;
 pub(crate) use self::transactions::Enlistment;
 pub(crate) use self::voters::VoterKey;
-use crate::broker::Broker;
+use crate::broker::{Broker, TrafficReader};
 use crate::net::Identity;
 use crate::net::Peers;
 use crate::net::tls::Tls;
 use crate::quorum::Quorum;
+use crate::schema::Registry;
 use crate::security::acl::AclGuard;
 use crate::security::audit::Audit;
 use crate::security::initial_users::InitialUsers;
@@ -100,6 +105,7 @@ pub(crate) struct Policy {
     pub(crate) quorum: Option<Quorum>,
     /// A broker's connections to other nodes, for health checks.
     pub(crate) broker_peers: Option<Peers>,
+    pub(crate) traffic: Option<Arc<TrafficReader>>,
     /// The first of `controller.listener.names`.
     pub(crate) controller_listener: ListenerName,
     /// `delete.topic.enable`
@@ -111,6 +117,8 @@ pub(crate) struct Policy {
     pub(crate) partitions_per_page_max: usize,
     /// This node's SSL listeners, which must be able to load the stores that a request names.
     pub(crate) tls: Arc<[Arc<Tls>]>,
+    pub(crate) schema_registry: Option<Arc<Registry>>,
+    pub(crate) workers: search::Workers,
 }
 
 impl Default for Policy {
@@ -123,12 +131,15 @@ impl Default for Policy {
             mutation_ledger: None,
             quorum: None,
             broker_peers: None,
+            traffic: None,
             controller_listener: ListenerName::new("CONTROLLER"),
             delete_topic_enable: true,
             tokens: TokenSettings::default(),
             awaited_users: InitialUsers::default(),
             partitions_per_page_max: 2000,
             tls: Arc::default(),
+            schema_registry: None,
+            workers: search::Workers::default(),
         }
     }
 }

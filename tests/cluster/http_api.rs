@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::harness::{Cluster, eventually};
 use super::tools::run;
 
-const SMALL: [(&str, &str); 2] =
+pub(super) const SMALL: [(&str, &str); 2] =
     [("offsets.topic.num.partitions", "3"), ("transaction.state.log.num.partitions", "3")];
 
 /// `request` is a method and a path. Repeated while the cluster is not available.
@@ -25,23 +25,29 @@ async fn call(cluster: &Cluster, request: &str, body: Value) -> (u16, Value) {
     .await
 }
 
-async fn ok(cluster: &Cluster, request: &str, body: Value) -> Value {
+pub(super) async fn ok(cluster: &Cluster, request: &str, body: Value) -> Value {
     let (status, answer) = call(cluster, request, body).await;
     assert!([200, 201, 204].contains(&status), "{request}: {status} {answer}");
     answer
 }
 
-async fn get(cluster: &Cluster, path: &str) -> Value {
+pub(super) async fn get(cluster: &Cluster, path: &str) -> Value {
     ok(cluster, &format!("GET {path}"), Value::Null).await
 }
 
-async fn refused(cluster: &Cluster, request: &str, body: Value, expected: u16, mentions: &str) {
+pub(super) async fn refused(
+    cluster: &Cluster,
+    request: &str,
+    body: Value,
+    expected: u16,
+    mentions: &str,
+) {
     let (status, answer) = call(cluster, request, body).await;
     assert_eq!(status, expected, "{request}: {answer}");
     assert!(answer["detail"].to_string().contains(mentions), "{request}: {answer}");
 }
 
-fn column(list: &Value, field: &str) -> Value {
+pub(super) fn column(list: &Value, field: &str) -> Value {
     list.as_array().expect("a list").iter().map(|item| item[field].clone()).collect()
 }
 

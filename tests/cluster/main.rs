@@ -5,6 +5,8 @@
 //! generous deadlines, never for time to pass. Logs of a failed scenario are kept, and their place is printed.
 
 mod harness;
+#[path = "../schemas/mock_registry.rs"]
+mod mock_registry;
 mod observability;
 #[cfg(target_os = "linux")]
 mod shim;
@@ -22,6 +24,8 @@ mod chaos;
 mod chaos_mishaps;
 mod chaos_mixed;
 mod commands;
+mod consume;
+mod contents;
 mod control;
 #[cfg(all(target_os = "linux", feature = "long-tests"))]
 mod descriptors;
@@ -52,6 +56,7 @@ mod quotas;
 mod readme;
 mod recovery;
 mod restart;
+mod search;
 mod security_mistakes;
 mod settings;
 mod stale_disk;

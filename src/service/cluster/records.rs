@@ -1,134 +1,94 @@
 //! Reads and writes a bounded number of records for a caller that keeps no connection.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
-use tokio::time::timeout;
+use tokio::task::yield_now;
+use tokio::time::timeout_at;
 
 use super::{ClusterService, Error, Result, find_partition, refused};
-use crate::client::{
-    ConsumedRecord, ConsumerConfig, Delivered, OffsetQuery, ProducerConfig, Record, StartAt,
-};
+use crate::client::{Consumer, ConsumerConfig, Delivered, ProducerConfig, Record, StartAt};
 use crate::protocol::ErrorCode;
+use crate::schema::Decoder;
+use crate::service::search::page::{Page, Scan};
+use crate::service::search::range::{Cursor, Range, Start};
+use crate::service::search::{Criteria, Filter, Load};
 use crate::service::{AclOperation, RequestContext, Resource};
-use crate::types::{Offset, TopicId, time};
+use crate::types::{Offset, time};
 
-/// A page ends once its records have this many bytes.
-const PAGE_SIZE_MAX: usize = 4 << 20;
-/// Or after this long, as in a search for a rare key.
+/// A page ends after this long.
 const SCAN_TIME_MAX: Duration = Duration::from_secs(5);
+/// A page of a search ends sooner, to show progress and to let other searches take their turn.
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(1);
 const FETCH_SIZE: u32 = 1 << 20;
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
-pub(crate) enum Start {
-    At {
-        position: StartAt,
-        back: Offset,
-    },
-    /// A partition that is not listed was added since, and is read from its start.
-    Continued(TopicId, BTreeMap<i32, Offset>),
-}
-
-#[derive(Debug)]
 pub(crate) struct BrowseRequest {
+    pub(crate) topic: String,
     /// Empty for all partitions.
     pub(crate) partitions: Vec<i32>,
     pub(crate) start: Start,
     pub(crate) limit: usize,
-    pub(crate) key: Option<Bytes>,
+    pub(crate) criteria: Criteria,
+    pub(crate) decode: bool,
     pub(crate) committed_only: bool,
     /// For new records, if no others are found.
     pub(crate) wait: Duration,
 }
 
-#[derive(Debug)]
-pub(crate) struct BrowsedPage {
-    pub(crate) topic_id: TopicId,
-    /// Each with its partition.
-    pub(crate) records: Vec<(i32, ConsumedRecord)>,
-    /// The next offset of each partition.
-    pub(crate) positions: BTreeMap<i32, Offset>,
-    pub(crate) at_end: bool,
-}
-
 impl ClusterService {
+    /// Reads one page. The service moves to a worker thread, so that its connections run there too.
     pub(crate) async fn browse(
-        &self,
+        self,
         context: &RequestContext,
-        topic: &str,
         request: BrowseRequest,
-    ) -> Result<BrowsedPage> {
-        let admin = self.admin_for(context, AclOperation::Read, Resource::Topic(topic)).await?;
-        let BrowseRequest { partitions, start, limit, key, committed_only, wait } = request;
-        let topic_id = admin.describe_topic(topic).await?.topic_id;
-        let position = match start {
-            Start::At { position, .. } => position,
-            Start::Continued(id, _) if id == topic_id => StartAt::Earliest,
-            Start::Continued(..) => {
-                let message =
-                    "the cursor belongs to another topic, or to a deleted one of this name";
-                return Err(refused(ErrorCode::InconsistentTopicId, message));
-            }
-        };
-        let places = admin.find_places(topic, &partitions, position).await?;
-        let mut unread: BTreeMap<_, _> = places.iter().map(|(at, it)| (*at, it.end)).collect();
-        if committed_only {
-            let partitions: Vec<i32> = places.keys().copied().collect();
-            let stable = admin.list_offsets(topic, &partitions, OffsetQuery::LastStable).await?;
-            unread.extend(stable.into_iter().map(|(partition, end)| (partition, end.offset)));
-        }
-        let positions = places.iter().map(|(partition, place)| {
-            let wanted = match &start {
-                Start::At { back, .. } => place.at - back,
-                Start::Continued(_, offsets) => offsets.get(partition).copied().unwrap_or(place.at),
-            };
-            // A new leader's high watermark may be behind the cursor for a moment.
-            (*partition, wanted.max(place.start))
-        });
-        let mut positions: BTreeMap<i32, Offset> = positions.collect();
-        unread.retain(|partition, end| positions.get(partition).is_some_and(|at| at < end));
+    ) -> Result<(Page, Cursor)> {
+        self.policy.authorize(context, AclOperation::Read, Resource::Topic(&request.topic))?;
+        let load = if request.criteria.is_search() { Load::Heavy } else { Load::Light };
+        let workers = self.policy.workers.clone();
+        workers.run(load, Box::pin(self.read_page(request))).await?
+    }
 
-        let waiting =
-            (unread.is_empty() && !wait.is_zero()).then(|| self.source.begin_wait()).flatten();
-        let deadline = time::now() + if waiting.is_some() { wait } else { SCAN_TIME_MAX };
+    async fn read_page(self, request: BrowseRequest) -> Result<(Page, Cursor)> {
+        let BrowseRequest { topic, partitions, start, criteria, committed_only, wait, .. } =
+            request;
+        let is_search = criteria.is_search();
+        let filter = Filter::new(criteria).map_err(|it| refused(ErrorCode::InvalidRequest, it))?;
+        let admin = self.source.admin().await?;
+        let mut range = Range::resolve(admin, &topic, &partitions, &start, committed_only).await?;
+        let is_tail = range.unread.is_empty() && !wait.is_zero();
+        let waiting = is_tail.then(|| self.source.begin_wait()).flatten();
+
         let config = ConsumerConfig {
             committed_only,
             bytes_max: FETCH_SIZE,
             partition_bytes_max: FETCH_SIZE,
             ..ConsumerConfig::default()
         };
-        let mut consumer = admin.client().consumer(config);
-        for (partition, offset) in &positions {
-            if waiting.is_some() || unread.contains_key(partition) {
-                consumer.assign(topic, *partition, StartAt::Offset(*offset)).await?;
+        let mut consumer = admin.client().consumer(config).keeping_batches();
+        for (partition, offset) in &range.cursor.positions {
+            if waiting.is_some() || range.unread.contains_key(partition) {
+                consumer.assign(&topic, *partition, StartAt::Offset(*offset)).await?;
             }
         }
-        let (mut records, mut size) = (Vec::new(), 0);
-        let is_full = |records: &Vec<_>, size| records.len() >= limit || size >= PAGE_SIZE_MAX;
-        while !is_full(&records, size)
-            && (!unread.is_empty() || (waiting.is_some() && records.is_empty()))
-            && let Some(left) = deadline.checked_duration_since(time::now())
-            && let Ok(chunk) = timeout(left, consumer.next()).await
-        {
-            let chunk = chunk?;
-            let mut next_offset = chunk.next_offset;
-            for record in chunk.records.into_iter().filter(|it| key.is_none() || it.key == key) {
-                if is_full(&records, size) {
-                    next_offset = record.offset;
-                    unread.entry(chunk.partition).or_insert(chunk.next_offset);
-                    break;
-                }
-                size += size_of(&record);
-                records.push((chunk.partition, detached(record)));
-            }
-            positions.insert(chunk.partition, next_offset);
-            if unread.get(&chunk.partition).is_some_and(|end| next_offset >= *end) {
-                unread.remove(&chunk.partition);
-            }
+        let time_max = if waiting.is_some() { wait } else { SCAN_TIME_MAX };
+        let scan = Scan {
+            topic: &topic,
+            filter,
+            decoder: request.decode.then(|| Decoder::new(self.policy.schema_registry.clone())),
+            limit: request.limit,
+            batch_size_max: self.policy.workers.batch_size_max,
+            deadline: time::now()
+                + if is_search { time_max.min(SEARCH_TIME_MAX) } else { time_max },
+        };
+        let mut page = fill(consumer, &scan, &mut range, waiting.is_some()).await?;
+        // The consumer follows the name, also to a topic that was created again.
+        range.cursor.check_topic(admin.client().topic(&topic).await?.topic_id)?;
+        page.progress.remaining_offsets = range.remaining();
+        if range.deleted > 0 {
+            page.warnings.push(format!("offsets deleted before they were read: {}", range.deleted));
         }
-        Ok(BrowsedPage { topic_id, records, positions, at_end: unread.is_empty() })
+        Ok((page, range.cursor))
     }
 
     /// Writes with `acks=all` and returns a result per record. Nothing is written if a partition does not exist.
@@ -160,6 +120,41 @@ impl ClusterService {
     }
 }
 
+/// Fetches until the page is complete or the range is read. A tail goes on until it has a record.
+async fn fill(
+    mut consumer: Consumer,
+    scan: &Scan<'_>,
+    range: &mut Range,
+    is_tail: bool,
+) -> Result<Page> {
+    let mut page = Page::default();
+    // If the first fetch were cut short too, a search over a slow link would never advance.
+    let mut deadline = if is_tail { scan.deadline } else { time::now() + SCAN_TIME_MAX };
+    while !page.is_complete(scan)
+        && (!range.unread.is_empty() || (is_tail && page.records.is_empty()))
+        && let Ok(fetched) = timeout_at(deadline.into(), consumer.next_batches()).await
+    {
+        let (chunk, batches) = match fetched {
+            // Retention has overtaken the read. The next page continues at the log start.
+            Err(error) if !is_tail && error.code() == Some(ErrorCode::OffsetOutOfRange) => break,
+            fetched => fetched?,
+        };
+        deadline = scan.deadline;
+        // Lets the next fetch go out before this one is scanned.
+        yield_now().await;
+        let (partition, cursor) = (chunk.partition, &range.cursor);
+        let end =
+            cursor.ends.get(&partition).copied().unwrap_or(Offset::MAX).min(chunk.next_offset);
+        let offsets = cursor.positions[&partition]..end;
+        let next_offset = page.scan(scan, partition, &batches, offsets).await?;
+        range.advance(partition, next_offset, end);
+        if !is_tail && !range.unread.contains_key(&partition) {
+            consumer.unassign(scan.topic, partition);
+        }
+    }
+    Ok(page)
+}
+
 /// The producer reports a batch that it may not send again as out of time.
 fn of_one_attempt(error: Error) -> Error {
     match error {
@@ -172,20 +167,4 @@ fn of_one_attempt(error: Error) -> Error {
         ),
         error => error,
     }
-}
-
-fn size_of(record: &ConsumedRecord) -> usize {
-    let size = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
-    // Many empty headers take room too.
-    let headers = record.headers.iter().map(|(name, value)| 32 + name.len() + size(value));
-    size(&record.key) + size(&record.value) + headers.sum::<usize>()
-}
-
-/// A record shares the buffer of its fetch. A search that finds one in each fetch would keep them all.
-fn detached(mut record: ConsumedRecord) -> ConsumedRecord {
-    let values = record.headers.iter_mut().map(|(_, value)| value);
-    for bytes in values.chain([&mut record.key, &mut record.value]).flatten() {
-        *bytes = Bytes::copy_from_slice(bytes);
-    }
-    record
 }

@@ -1,0 +1,20 @@
+//! Finds records by text, regular expression and JSON field.
+//!
+//! [`Filter`] decides what matches, for a node and for `kontiki consume`. A node reads in pages (`cluster::records`)
+//! and keeps nothing between them: the cursor holds the progress, and a caller cancels by not asking again.
+//!
+//! Invariant: a page is built on one of the [`Workers`], and holds one decompressed batch at a time.
+
+mod decoded;
+mod field;
+mod filter;
+pub(crate) mod page;
+mod pattern;
+pub(crate) mod range;
+#[cfg(test)]
+mod search_test;
+mod workers;
+
+pub(crate) use self::decoded::DecodedRecord;
+pub(crate) use self::filter::{Criteria, Filter, Scope};
+pub(crate) use self::workers::{Load, Workers};
