@@ -10,6 +10,7 @@ mod groups;
 mod operations;
 mod producers;
 mod read;
+mod search;
 mod site;
 mod trial;
 mod verify;

@@ -55,6 +55,9 @@ impl Trial {
         for (partition, replicas) in served {
             self.findings.extend(self.model.judge_replicas(&partition, &replicas));
             self.compare(&partition, replicas[0].0).await;
+            if self.findings.is_empty() {
+                Box::pin(self.judge_search(&partition)).await;
+            }
         }
     }
 

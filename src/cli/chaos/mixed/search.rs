@@ -1,0 +1,101 @@
+//! Searches a partition over HTTP for even keys and for odd ones. Together, the matches must satisfy the model.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::Value;
+
+use super::admin::items;
+use super::trial::{Done, Miss, Trial};
+use super::wire::Whom;
+use crate::model::{Anomaly, Finding, ID_HEADER, Partition, Seen, Served};
+use crate::net::fetch::BODY_SIZE_MAX;
+use crate::protocol::kafka::TIMESTAMP_EARLIEST;
+use crate::types::{NodeId, time};
+
+/// `[02468]$` and `[13579]$`, by the remainder of the keys that they match.
+const PATTERNS: [&str; 2] = ["%5B02468%5D%24", "%5B13579%5D%24"];
+/// Small, so that pages end inside batches and transactions.
+const PAGE_RECORDS: usize = 13;
+
+fn bytes(holder: &Value, name: &str) -> Option<Vec<u8>> {
+    match holder[name].as_str() {
+        Some(text) => Some(text.as_bytes().to_vec()),
+        None => STANDARD.decode(holder[format!("{name}_base64")].as_str()?).ok(),
+    }
+}
+
+fn seen(record: &Value) -> Seen {
+    let id = items(&record["headers"]).find(|it| it["name"] == ID_HEADER);
+    let id = id.and_then(|it| bytes(it, "value"));
+    let (key, value) = (bytes(record, "key"), bytes(record, "value"));
+    let offset = record["offset"].as_i64().unwrap_or(-1);
+    Seen::parse(offset, key.as_deref(), value.as_deref(), id.as_deref())
+}
+
+impl Trial {
+    /// As with a read, findings count the second time: the cleaner may remove a tombstone between two pages.
+    pub(super) async fn judge_search(&mut self, partition: &Partition) {
+        let (deadline, mut is_first) = (time::now() + self.options.heal_timeout, true);
+        loop {
+            self.deadline = deadline;
+            let mut findings = match self.search_both_levels(partition).await {
+                Ok(found) => self.model.judge_replicas(partition, &[found]),
+                Err(_) if self.may_retry().await => continue,
+                Err(miss) => vec![Finding::new(Anomaly::Blocked, Some(partition), miss.text)],
+            };
+            if findings.is_empty() || !std::mem::take(&mut is_first) {
+                findings.iter_mut().for_each(|it| it.text.insert_str(0, "in a search: "));
+                return self.findings.extend(findings);
+            }
+        }
+    }
+
+    async fn search_both_levels(&mut self, partition: &Partition) -> Done<(NodeId, Served)> {
+        let leader = self.leader(partition).ok_or_else(|| Miss::unknown("no leader"))?;
+        let mut served = self.read_replica(partition, leader).await?;
+        let largest =
+            served.uncommitted.iter().filter_map(|it| it.record?.size).fold(1, usize::max);
+        // JSON may take six bytes for one.
+        let limit = (BODY_SIZE_MAX / (8 * largest)).clamp(1, PAGE_RECORDS);
+        served.uncommitted = self.search(partition, false, limit).await?;
+        served.committed = self.search(partition, true, limit).await?;
+        served.log_start =
+            self.list_offset(Whom::Node(leader), partition, TIMESTAMP_EARLIEST).await?;
+        Ok((leader, served))
+    }
+
+    /// Each page comes from another node.
+    async fn search(
+        &mut self,
+        partition: &Partition,
+        is_committed: bool,
+        limit: usize,
+    ) -> Done<Vec<Seen>> {
+        let Partition { topic, index } = partition;
+        let mut found = Vec::new();
+        for (remainder, pattern) in (0_u32..).zip(PATTERNS) {
+            let mut position = "until=latest".to_owned();
+            loop {
+                let path = format!(
+                    "/v1/topics/{topic}/records?partition={index}&read_committed={is_committed}\
+                     &grep={pattern}&regex=true&in=key&limit={limit}&{position}"
+                );
+                let page = self.change("GET", &path, Value::Null).await?;
+                for mut seen in items(&page["records"]).map(seen) {
+                    // The model then reports a wrong match as a phantom.
+                    seen.record = seen.record.filter(|it| it.key % 2 == remainder);
+                    found.push(seen);
+                }
+                if page["at_end"] == true {
+                    break;
+                }
+                position = format!("cursor={}", page["cursor"].as_str().unwrap_or_default());
+                if time::now() > self.deadline {
+                    return Err(Miss::unknown(format!("it does not end; {position}")));
+                }
+            }
+        }
+        found.sort_by_key(|it| it.offset);
+        Ok(found)
+    }
+}
