@@ -225,8 +225,13 @@ fuzz-target:
 # The same for each parser of security settings, files and login messages, or for those in PARSER. fuzz/seeds has their names.
 .PHONY: fuzz-security
 fuzz-security:
-	set -e; for name in $(or $(PARSER),$(notdir $(wildcard fuzz/seeds/*))); do mkdir -p fuzz/corpus/$$name; \
+	set -e; for name in $(or $(PARSER),$(filter-out schema-%,$(notdir $(wildcard fuzz/seeds/*)))); do mkdir -p fuzz/corpus/$$name; \
 	PARSER=$$name $(MAKE) fuzz-target TARGET=security_parser ARGS="-max_len=4096 $(ARGS) fuzz/corpus/$$name fuzz/seeds/$$name"; done
+
+# The same for each decoder of records, with its schema.
+.PHONY: fuzz-schemas
+fuzz-schemas:
+	$(MAKE) fuzz-security PARSER="$(notdir $(wildcard fuzz/seeds/schema-*))"
 
 # What storage costs beside the least that could do its work. `make bench-storage ARGS=append` runs one part.
 bench-storage:
@@ -275,6 +280,11 @@ bench-security:
 .PHONY: bench-neighbours
 bench-neighbours:
 	cargo bench --locked --bench neighbours -- $(ARGS)
+
+# Searches through 1 GB against `kontiki consume`, and produce latency beside them. Fails above twice either. MB=N takes another size.
+.PHONY: bench-search
+bench-search:
+	cargo bench --locked --bench neighbours -- search $(ARGS)
 
 # Failover, recovery and memory with 100,000 idle partitions. ARGS=N takes another number.
 .PHONY: bench-scale

@@ -2,11 +2,14 @@
 //! and the resident memory of those connections. Linux only.
 //!
 //! `BIN` names another server binary. The arguments `cold` and `idle` select one part, and `fsync` that durability.
+//! `search` runs `make bench-search` instead.
 
 #![allow(dead_code, unused_imports, reason = "the harness has more than the benchmark needs")]
 
 #[path = "../tests/cluster/harness/mod.rs"]
 mod harness;
+#[path = "neighbours/search.rs"]
+mod search;
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -52,6 +55,10 @@ async fn main() {
     setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).expect("allowed");
     let durability = if has("fsync") { "fsync" } else { "page-cache" };
     println!("three nodes, three replicas, acks=all, {durability}, Kafka protocol, 5 MB/s");
+    if has("search") {
+        let (cluster, leader) = start(durability).await;
+        return search::run(&cluster, &leader).await;
+    }
     if has("cold") || !has("idle") {
         let (_cluster, leader) = start(durability).await;
         cold_reader(&leader);
@@ -205,13 +212,15 @@ fn latencies(leader: &Leader) -> Vec<Duration> {
     })
 }
 
-fn compare(neighbour: &str, alone: Vec<Duration>, beside: Vec<Duration>) {
+/// Returns the ratio of the p99s.
+fn compare(neighbour: &str, alone: Vec<Duration>, beside: Vec<Duration>) -> f64 {
     let [alone, beside] = [alone, beside].map(|mut times| {
         times.sort();
         [50, 99].map(|percent| times[times.len() * percent / 100])
     });
     let ratio = beside[1].as_secs_f64() / alone[1].as_secs_f64();
     println!("p50 and p99 alone {alone:.2?}, beside {neighbour} {beside:.2?}: p99 x {ratio:.2}");
+    ratio
 }
 
 fn connect(leader: &Leader) -> TcpStream {
