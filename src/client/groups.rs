@@ -172,29 +172,7 @@ impl Admin {
         group: &str,
         topics: &BTreeMap<&str, Vec<Commit<'_>>>,
     ) -> Result<(), Error> {
-        let topics = topics.iter().map(|(&topic, offsets)| {
-            let partitions =
-                offsets.iter().map(|&(partition, offset, metadata)| OffsetCommitPartition {
-                    partition_index: partition,
-                    committed_offset: offset,
-                    committed_metadata: metadata.map(|it| it.to_owned().into()),
-                    ..Default::default()
-                });
-            OffsetCommitTopic {
-                name: topic.to_owned().into(),
-                partitions: partitions.collect(),
-                ..Default::default()
-            }
-        });
-        let request = OffsetCommitRequest {
-            group_id: group.to_owned().into(),
-            topics: topics.collect(),
-            ..Default::default()
-        };
-        let refused = |it: &OffsetCommitResponse| {
-            first_error(it.topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code))
-        };
-        self.ask_group(group, 9, &request, refused).await.map(drop)
+        self.ask_group(group, 9, &commit_request(group, topics), commit_error).await.map(drop)
     }
 
     pub async fn delete_group(&self, group: &str) -> Result<(), Error> {
@@ -215,6 +193,36 @@ impl Admin {
         let whom = Whom::Group(group.into());
         Exchange::new(self.cluster.clone()).ask(&whom, version, request, refused).await
     }
+}
+
+/// Names no member.
+pub(super) fn commit_request(
+    group: &str,
+    topics: &BTreeMap<&str, Vec<Commit<'_>>>,
+) -> OffsetCommitRequest {
+    let topics = topics.iter().map(|(&topic, offsets)| {
+        let partitions =
+            offsets.iter().map(|&(partition, offset, metadata)| OffsetCommitPartition {
+                partition_index: partition,
+                committed_offset: offset,
+                committed_metadata: metadata.map(|it| it.to_owned().into()),
+                ..Default::default()
+            });
+        OffsetCommitTopic {
+            name: topic.to_owned().into(),
+            partitions: partitions.collect(),
+            ..Default::default()
+        }
+    });
+    OffsetCommitRequest {
+        group_id: group.to_owned().into(),
+        topics: topics.collect(),
+        ..Default::default()
+    }
+}
+
+pub(super) fn commit_error(response: &OffsetCommitResponse) -> i16 {
+    first_error(response.topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code))
 }
 
 /// What a group has committed; if `require_stable`, once no open transaction will change it.

@@ -2,7 +2,7 @@
 //!
 //! It says which partitions are whose; reading them is up to the caller, with a [`Consumer`](super::Consumer).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,14 +10,15 @@ use bytes::Bytes;
 use tokio::time::timeout;
 
 use super::exchange::{Exchange, Whom};
-use super::groups::fetch_offsets;
+use super::groups::{commit_error, commit_request, fetch_offsets};
 use super::{Client, Error};
-use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, HeartbeatRequest, JoinGroupProtocol,
-    JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeavingMember, SyncGroupAssignment,
-    SyncGroupRequest, TopicPartitions, decode_stored, encode_stored,
+    JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeavingMember, Reader,
+    SyncGroupAssignment, SyncGroupRequest, Text, TopicPartitions, Wire, decode_stored,
+    encode_stored,
 };
+use crate::protocol::{ErrorCode, Refusal};
 use crate::types::Offset;
 
 /// Of the messages that members exchange.
@@ -38,8 +39,8 @@ pub struct Member {
     id: String,
     generation: i32,
     partitions: Vec<i32>,
-    /// How many partitions it has assigned, if it leads the group.
-    assigned_count: Option<usize>,
+    /// How many partitions of each topic it has assigned. Empty unless it leads the group.
+    assigned_counts: BTreeMap<String, usize>,
 }
 
 impl Client {
@@ -50,22 +51,27 @@ impl Client {
         topic: &str,
         session: Duration,
     ) -> Result<Member, Error> {
-        let mut member = Member {
-            exchange: Exchange::new(self.cluster.clone()),
-            group: group.into(),
-            topic: topic.to_owned(),
-            session_ms: i32::try_from(session.as_millis()).unwrap_or(i32::MAX),
-            id: String::new(),
-            generation: -1,
-            partitions: Vec::new(),
-            assigned_count: None,
-        };
+        let mut member = Member::new(self, group, topic, session);
         member.join().await?;
         Ok(member)
     }
 }
 
 impl Member {
+    /// It has not joined yet.
+    pub(super) fn new(client: &Client, group: &str, topic: &str, session: Duration) -> Self {
+        Self {
+            exchange: Exchange::new(client.cluster.clone()),
+            group: group.into(),
+            topic: topic.to_owned(),
+            session_ms: i32::try_from(session.as_millis()).unwrap_or(i32::MAX),
+            id: String::new(),
+            generation: -1,
+            partitions: Vec::new(),
+            assigned_counts: BTreeMap::new(),
+        }
+    }
+
     pub fn group(&self) -> &str {
         &self.group
     }
@@ -134,26 +140,9 @@ impl Member {
 
     /// The leader says who reads what; everybody is told.
     async fn sync(&mut self, joined: &JoinGroupResponse) -> Result<(), Error> {
-        let mut assignments = Vec::new();
-        self.assigned_count = None;
-        if joined.leader == joined.member_id {
-            let view = self.exchange.topic(&self.topic).await?;
-            self.assigned_count = Some(view.partitions.len());
-            let count = joined.members.len().max(1);
-            for (place, member) in joined.members.iter().enumerate() {
-                let partitions = view.partitions.iter().map(|it| it.partition);
-                let partitions = partitions.skip(place).step_by(count).collect();
-                let topic = self.topic.clone().into();
-                let assignment = ConsumerProtocolAssignment {
-                    assigned_partitions: vec![TopicPartitions { topic, partitions }],
-                    ..Default::default()
-                };
-                assignments.push(SyncGroupAssignment {
-                    member_id: member.member_id.clone(),
-                    assignment: encode(&assignment)?,
-                });
-            }
-        }
+        self.assigned_counts.clear();
+        let leads = joined.leader == joined.member_id;
+        let assignments = if leads { self.assign(joined).await? } else { Vec::new() };
         let request = SyncGroupRequest {
             group_id: self.group.to_string().into(),
             generation_id: joined.generation_id,
@@ -173,6 +162,39 @@ impl Member {
         Ok(())
     }
 
+    /// Deals the partitions of each topic to its subscribers. Other members may read other topics than this one.
+    async fn assign(
+        &mut self,
+        joined: &JoinGroupResponse,
+    ) -> Result<Vec<SyncGroupAssignment>, Error> {
+        let mut subscribers = BTreeMap::<String, BTreeSet<usize>>::new();
+        for (index, member) in joined.members.iter().enumerate() {
+            for topic in subscribed_topics(&member.metadata)? {
+                subscribers.entry(topic.to_string()).or_default().insert(index);
+            }
+        }
+        let mut shares = vec![ConsumerProtocolAssignment::default(); joined.members.len()];
+        for (topic, members) in subscribers {
+            let count = match self.exchange.topic(&topic).await {
+                Err(Error::UnknownTopic { .. }) if topic != self.topic => 0,
+                view => view?.partitions.len(),
+            };
+            for (place, &index) in members.iter().enumerate() {
+                let partitions = (0..).take(count).skip(place).step_by(members.len()).collect();
+                let share = TopicPartitions { topic: topic.clone().into(), partitions };
+                shares[index].assigned_partitions.push(share);
+            }
+            self.assigned_counts.insert(topic, count);
+        }
+        let assignments = joined.members.iter().zip(shares).map(|(member, share)| {
+            Ok(SyncGroupAssignment {
+                member_id: member.member_id.clone(),
+                assignment: encode(&share)?,
+            })
+        });
+        assignments.collect()
+    }
+
     /// False when the group has another generation, or will have: join again before anything else is committed.
     /// The group's leader is also told so when the topic has grown, so that the added partitions are assigned.
     pub async fn heartbeat(&mut self) -> Result<bool, Error> {
@@ -184,12 +206,8 @@ impl Member {
         };
         let whom = Whom::Group(self.group.clone());
         let answer = self.exchange.ask(&whom, 4, &request, |it| it.error_code).await;
-        match answer.as_ref().err().and_then(Error::code) {
-            Some(
-                ErrorCode::RebalanceInProgress
-                | ErrorCode::IllegalGeneration
-                | ErrorCode::UnknownMemberId,
-            ) => Ok(false),
+        match &answer {
+            Err(error) if is_outdated(error) => Ok(false),
             _ => {
                 answer?;
                 Ok(!self.has_topic_grown().await)
@@ -199,9 +217,29 @@ impl Member {
 
     /// In the classic protocol, only the leader can notice it.
     async fn has_topic_grown(&mut self) -> bool {
-        let Some(assigned) = self.assigned_count else { return false };
-        let topic = timeout(METADATA_WAIT, self.exchange.topic(&self.topic)).await;
-        matches!(topic, Ok(Ok(topic)) if topic.partitions.len() > assigned)
+        for (topic, &assigned) in &self.assigned_counts {
+            let topic = timeout(METADATA_WAIT, self.exchange.topic(topic)).await;
+            if matches!(topic, Ok(Ok(topic)) if topic.partitions.len() > assigned) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Commits offsets by partition, in this member's generation.
+    pub(super) async fn commit(&mut self, offsets: &BTreeMap<i32, Offset>) -> Result<(), Error> {
+        let offsets = offsets.iter().map(|(&partition, &offset)| (partition, offset, None));
+        let mut request = commit_request(&self.group, &[(&*self.topic, offsets.collect())].into());
+        request.generation_id_or_member_epoch = self.generation;
+        request.member_id = self.id.clone().into();
+        let whom = Whom::Group(self.group.clone());
+        let answer = self.exchange.ask(&whom, 9, &request, commit_error).await;
+        answer.map(drop).map_err(|error| match error.code() {
+            Some(code) if is_outdated(&error) => {
+                Refusal::new(code, format!("{whom} rebalanced before the commit")).into()
+            }
+            _ => error,
+        })
     }
 
     /// Where the group goes on reading, by partition, once no open transaction will change it.
@@ -222,7 +260,26 @@ impl Member {
     }
 }
 
-fn encode(message: &impl crate::protocol::kafka::Wire) -> Result<Bytes, Error> {
+/// Reads only what every version begins with: some clients state a version and leave out its fields.
+fn subscribed_topics(subscription: &[u8]) -> Result<Vec<Text>, Error> {
+    let mut reader = Reader::new(subscription.get(size_of::<i16>()..).unwrap_or_default().into());
+    reader.set_version(0, false);
+    Wire::read(&mut reader).map_err(|error| Error::Protocol(error.to_string()))
+}
+
+/// Whether the member must join again.
+pub(super) fn is_outdated(error: &Error) -> bool {
+    matches!(
+        error.code(),
+        Some(
+            ErrorCode::RebalanceInProgress
+                | ErrorCode::IllegalGeneration
+                | ErrorCode::UnknownMemberId
+        )
+    )
+}
+
+fn encode(message: &impl Wire) -> Result<Bytes, Error> {
     let encoded = encode_stored(PROTOCOL_VERSION, false, message);
     encoded.map(Bytes::from).map_err(|error| Error::Protocol(error.to_string()))
 }
