@@ -16,7 +16,7 @@ use crate::protocol::{ErrorCode, Refusal};
 use crate::types::HostPort;
 
 /// A broker that is frozen or cut off does not answer; somebody else may by then.
-const ANSWER_MAX: Duration = Duration::from_secs(8);
+pub(super) const ANSWER_MAX: Duration = Duration::from_secs(8);
 /// Of FindCoordinator.
 const FIND_VERSION: i16 = 4;
 
@@ -180,7 +180,7 @@ async fn call<Q: Request>(
 }
 
 /// Whether the same request may succeed later.
-fn is_passing(error: &Error) -> bool {
+pub(super) fn is_passing(error: &Error) -> bool {
     let passes = |code| {
         is_retriable(code)
             || matches!(

@@ -36,6 +36,7 @@ mod error;
 mod exchange;
 #[cfg(test)]
 mod exchange_test;
+pub(crate) mod group_consumer;
 mod group_types;
 mod groups;
 mod kafka;
@@ -57,7 +58,9 @@ mod retry;
 mod scripted_test;
 mod security;
 mod security_admin;
+pub(crate) mod share;
 pub(crate) mod share_groups;
+pub(crate) mod subscriber;
 mod tools;
 mod transaction_watch;
 mod transactions;

@@ -37,7 +37,15 @@ impl KafkaConnection {
         security: &Security,
         within: Duration,
     ) -> Result<Self, Error> {
-        bounded(address, within, Self::connect(&security.connector(), address)).await
+        Self::open_over(&security.connector(), address, within).await
+    }
+
+    pub(in crate::client) async fn open_over(
+        connector: &Connector,
+        address: &HostPort,
+        within: Duration,
+    ) -> Result<Self, Error> {
+        bounded(address, within, Self::connect(connector, address)).await
     }
 
     /// As [`Self::open`], without a time limit.

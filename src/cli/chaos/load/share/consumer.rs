@@ -11,21 +11,21 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::progress::Progress;
-use super::{CALL_MAX, DELIVERIES_MAX, Identity, RETRY, omitted, succeeded};
+use super::{CALL_MAX, DELIVERIES_MAX, RETRY};
 use crate::checker::{Outcome, ShareCall, ShareEvent};
 use crate::cli::chaos::load::value::decode;
 use crate::cli::chaos::load::{FIRST_SHARE_KEY, Tools, Workload};
+use crate::client::share::{
+    Acknowledgements, FetchLimits, Identity, ShareSession, acknowledged, omitted, succeeded,
+};
 use crate::client::{ClusterView, Error, KafkaConnection, decode_records};
 use crate::protocol::kafka::{
-    ACKNOWLEDGE_ACCEPT, ACKNOWLEDGE_RELEASE, AcknowledgementBatch, Records, SHARE_SESSION_OPEN,
-    ShareAcknowledgeRequest, ShareFetchPartitionResponse, ShareFetchRequest,
-    SharePartitionAcknowledgements, ShareTopic,
+    ACKNOWLEDGE_ACCEPT, ACKNOWLEDGE_RELEASE, Records, ShareFetchPartitionResponse,
 };
 use crate::types::random::{self, Seeded};
 use crate::types::{HostPort, TopicId};
 
-const RECORDS_MAX: i32 = 500;
-const FETCH_WAIT_MS: i32 = 100;
+const LIMITS: FetchLimits = FetchLimits { wait_ms: 100, records_max: 500, is_strict: false };
 /// Between two rounds over the member's sessions.
 const PAUSE: Duration = Duration::from_millis(20);
 /// Half of the sessions give up this early, and move to a new leader while the others still wait for the old one.
@@ -39,8 +39,6 @@ const SEPARATE_ACKNOWLEDGE_PERCENT: usize = 30;
 
 /// Offset, value and delivery count.
 type Acquired = (i64, Option<u64>, i16);
-/// By partition: ascending offsets with their acknowledge types.
-type Acknowledgements = BTreeMap<i32, Vec<(i64, i8)>>;
 
 struct Consumer {
     tools: Tools,
@@ -53,12 +51,8 @@ struct Consumer {
 
 /// Dropping it closes the connection, which releases its records.
 struct Session {
-    connection: KafkaConnection,
+    share: ShareSession,
     call_max: Duration,
-    topic_id: TopicId,
-    partitions: BTreeSet<i32>,
-    /// Of the next request.
-    epoch: i32,
     unsent: Acknowledgements,
 }
 
@@ -94,7 +88,7 @@ pub(super) async fn run(
                 None => consumer.on_error(partition, "the partition has no leader".to_owned()),
             }
         }
-        sessions.retain(|address, session| leaders.get(address) == Some(&session.partitions));
+        sessions.retain(|address, session| leaders.get(address) == Some(&session.share.partitions));
         for (address, partitions) in leaders {
             let session = match sessions.remove(&address) {
                 Some(session) => Some(session),
@@ -120,8 +114,9 @@ impl Consumer {
         let opened = KafkaConnection::open(address, &self.tools.plan.security, call_max).await;
         match opened {
             Ok(connection) => {
-                let (epoch, unsent) = (SHARE_SESSION_OPEN, Acknowledgements::new());
-                Some(Session { connection, call_max, topic_id, partitions, epoch, unsent })
+                let share =
+                    ShareSession::new(connection, self.identity.clone(), topic_id, partitions);
+                Some(Session { share, call_max, unsent: Acknowledgements::new() })
             }
             Err(error) => {
                 partitions.into_iter().for_each(|it| self.on_error(it, error.to_string()));
@@ -160,25 +155,13 @@ impl Consumer {
     /// Also carries the unsent acknowledgements. `None` if the session has ended.
     async fn fetch(&mut self, session: &mut Session) -> Option<BTreeMap<i32, Vec<Acquired>>> {
         let sent = std::mem::take(&mut session.unsent);
-        let request = ShareFetchRequest {
-            group_id: Some(self.identity.group.clone()),
-            member_id: Some(self.identity.member.clone()),
-            share_session_epoch: session.next_epoch(),
-            max_wait_ms: FETCH_WAIT_MS,
-            min_bytes: 1,
-            max_records: RECORDS_MAX,
-            batch_size: RECORDS_MAX,
-            topics: topics(session.topic_id, &session.partitions, &sent),
-            ..Default::default()
-        };
         let begin_us = self.tools.recorder.now_us();
-        let response = session.connection.call(&request, session.call_max).await;
+        let response = session.share.fetch(&sent, LIMITS, session.call_max).await;
         let times = (begin_us, self.tools.recorder.now_us());
-        let rows = response.and_then(|response| {
-            succeeded(response.error_code, response.error_message.as_ref())?;
+        let rows = response.map(|response| {
             self.progress.lock().on_lock_duration(response.acquisition_lock_timeout_ms);
             let rows = response.responses.into_iter().flat_map(|topic| topic.partitions);
-            Ok(rows.map(|row| (row.partition_index, row)).collect::<BTreeMap<_, _>>())
+            rows.map(|row| (row.partition_index, row)).collect::<BTreeMap<_, _>>()
         });
         self.record_acknowledgements(&sent, times, |partition| {
             let rows = rows.as_ref().map_err(Error::clone)?;
@@ -186,7 +169,7 @@ impl Consumer {
             succeeded(row.acknowledge_error_code, row.acknowledge_error_message.as_ref())
         });
         let mut acquired = BTreeMap::new();
-        for &partition in &session.partitions {
+        for &partition in &session.share.partitions {
             let result = match rows.as_ref().map(|rows| rows.get(&partition)) {
                 Ok(Some(row)) => {
                     succeeded(row.error_code, row.error_message.as_ref()).map(|()| records_of(row))
@@ -205,24 +188,11 @@ impl Consumer {
     /// Sends the unsent acknowledgements. Returns whether the session goes on.
     async fn acknowledge(&mut self, session: &mut Session, within: Duration) -> bool {
         let sent = std::mem::take(&mut session.unsent);
-        let request = ShareAcknowledgeRequest {
-            group_id: Some(self.identity.group.clone()),
-            member_id: Some(self.identity.member.clone()),
-            share_session_epoch: session.next_epoch(),
-            is_renew_ack: false,
-            topics: topics(session.topic_id, &sent.keys().copied().collect(), &sent),
-        };
         let begin_us = self.tools.recorder.now_us();
-        let response = session.connection.call(&request, within).await;
+        let response = session.share.acknowledge(&sent, within).await;
         let times = (begin_us, self.tools.recorder.now_us());
-        let response = response
-            .and_then(|it| succeeded(it.error_code, it.error_message.as_ref()).map(|()| it));
         self.record_acknowledgements(&sent, times, |partition| {
-            let response = response.as_ref().map_err(Error::clone)?;
-            let mut rows = response.responses.iter().flat_map(|topic| &topic.partitions);
-            let row = rows.find(|row| row.partition_index == partition);
-            let row = row.ok_or_else(|| omitted("the partition"))?;
-            succeeded(row.error_code, row.error_message.as_ref())
+            acknowledged(response.as_ref().map_err(Error::clone)?, partition)
         });
         response.is_ok()
     }
@@ -291,36 +261,8 @@ impl Consumer {
     }
 }
 
-impl Session {
-    fn next_epoch(&mut self) -> i32 {
-        let next = self.epoch.checked_add(1).unwrap_or(1);
-        std::mem::replace(&mut self.epoch, next)
-    }
-}
-
 fn key_of(partition: i32) -> u32 {
     FIRST_SHARE_KEY + partition.unsigned_abs()
-}
-
-fn topics(
-    topic_id: TopicId,
-    partitions: &BTreeSet<i32>,
-    sent: &Acknowledgements,
-) -> Vec<ShareTopic> {
-    let partitions = partitions.iter().map(|&partition_index| {
-        let offsets = sent.get(&partition_index).map(Vec::as_slice).unwrap_or_default();
-        let runs = offsets.chunk_by(|a, b| (a.0 + 1, a.1) == (b.0, b.1));
-        let batches = runs.map(|run| AcknowledgementBatch {
-            first_offset: run[0].0,
-            last_offset: run[run.len() - 1].0,
-            acknowledge_types: vec![run[0].1],
-        });
-        SharePartitionAcknowledgements {
-            partition_index,
-            acknowledgement_batches: batches.collect(),
-        }
-    });
-    vec![ShareTopic { topic_id, partitions: partitions.collect() }]
 }
 
 /// Only the acquired ranges count as delivered. The topic has a record at every offset, so an acquired offset without a

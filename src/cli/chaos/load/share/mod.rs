@@ -1,7 +1,6 @@
 //! A share group (KIP-932) that consumes a topic of its own, always over Kafka's protocol.
 
 mod consumer;
-mod membership;
 mod progress;
 
 use std::collections::BTreeSet;
@@ -18,9 +17,8 @@ use super::{FIRST_SHARE_KEY, Plan, Tools, Workload};
 use crate::checker::{KeyEnd, ShareEvent};
 use crate::cli::chaos::recorder::Recorder;
 use crate::cli::output::say;
+use crate::client::share::{Membership, omitted, succeeded};
 use crate::client::{Error, KafkaConnection};
-use crate::controller::Refusal;
-use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     AlterConfigsResource, AlterableConfig, Api, IncrementalAlterConfigsRequest, RESOURCE_GROUP,
     Text,
@@ -39,6 +37,8 @@ const MEMBERS_MAX: u32 = 200;
 /// Longer than any pause of a node.
 const CALL_MAX: Duration = Duration::from_secs(12);
 const RETRY: Duration = Duration::from_millis(100);
+/// Below the interval that coordinators ask for, so that a short run has its assignments early.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// The drain fails after this long without a first delivery.
 const STALL_MAX: Duration = Duration::from_secs(180);
 
@@ -47,13 +47,6 @@ const STALL_MAX: Duration = Duration::from_secs(180);
 pub(super) struct ShareGroup {
     tasks: JoinSet<()>,
     progress: Arc<Mutex<Progress>>,
-}
-
-/// The names in the requests of one member.
-#[derive(Debug, Clone)]
-struct Identity {
-    group: Text,
-    member: Text,
 }
 
 impl ShareGroup {
@@ -92,11 +85,11 @@ impl ShareGroup {
     }
 
     pub(super) fn add_member(&mut self, tools: Tools) {
-        let member = random::uuid().to_string().into();
-        let identity = Identity { group: group_id(&tools.plan), member };
+        let topic = tools.plan.topic(Workload::Share);
+        let membership = Membership::new(&tools.client, &group_id(&tools.plan), &topic);
         let (assign, assigned) = watch::channel(BTreeSet::new());
-        let (plan, progress) = (tools.plan.clone(), self.progress.clone());
-        self.tasks.spawn(boxed(membership::keep(plan, identity.clone(), assign, progress.clone())));
+        let (identity, progress) = (membership.identity.clone(), self.progress.clone());
+        self.tasks.spawn(boxed(keep(membership, assign, progress.clone())));
         self.tasks.spawn(boxed(consumer::run(tools, identity, assigned, progress)));
     }
 
@@ -126,6 +119,21 @@ impl ShareGroup {
     }
 }
 
+/// Sends heartbeats until it is dropped.
+async fn keep(
+    mut membership: Membership,
+    assign: watch::Sender<BTreeSet<i32>>,
+    progress: Arc<Mutex<Progress>>,
+) {
+    loop {
+        match membership.heartbeat().await {
+            Ok(()) => drop(assign.send_replace(membership.partitions.clone())),
+            Err(error) => progress.lock().last_error = Some(format!("heartbeat: {error}")),
+        }
+        sleep(HEARTBEAT_INTERVAL).await;
+    }
+}
+
 /// The group has the name of its topic.
 fn group_id(plan: &Plan) -> Text {
     plan.topic(Workload::Share).into()
@@ -145,15 +153,4 @@ async fn connect_to_any(plan: &Plan) -> Result<KafkaConnection, Error> {
         }
     }
     Err(failure)
-}
-
-fn succeeded(code: i16, message: Option<&Text>) -> Result<(), Error> {
-    match ErrorCode::from_code(code) {
-        ErrorCode::None => Ok(()),
-        code => Err(Refusal::new(code, message.map_or("refused", Text::as_str).to_owned()).into()),
-    }
-}
-
-fn omitted(what: &str) -> Error {
-    Error::Protocol(format!("it has no result for {what}"))
 }
