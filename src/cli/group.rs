@@ -152,8 +152,11 @@ fn to_text(group: &GroupDescription) -> String {
     if is_share(group.r#type) {
         shown[2].0 = "start offset";
     }
+    let not_ready = group.not_ready.as_ref().map_or_else(String::new, |it| {
+        format!("\ncause:  {} ({})\nremedy: {}", escape(&it.detail), it.status, it.remedy)
+    });
     format!(
-        "{}: {} ({})\n\n{}\n\n{}\n\ntotal lag: {}",
+        "{}: {} ({}){not_ready}\n\n{}\n\n{}\n\ntotal lag: {}",
         escape(&group.name),
         group.state,
         group.r#type.to_lowercase(),

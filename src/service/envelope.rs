@@ -7,9 +7,11 @@ use serde::de::DeserializeOwned;
 
 use super::broker_probes::ProbeBrokers;
 use super::command_checks::{CheckAccess, CheckDeletion, CountHiddenPartitions};
+use super::content_calls::{ReportDisks, ReportGroups, ReportTopics};
 use super::controller::for_nodes_only;
 use super::hidden_offsets::CountHiddenOffsets;
 use super::hidden_topics::CountHiddenTopics;
+use super::streams_readiness::ExplainStreamsGroup;
 use super::{BrokerService, RequestContext, Resource, Service};
 use crate::client::coordinators::ListCoordinators;
 use crate::controller::Refusal;
@@ -28,6 +30,10 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<CheckAccess>(),
     call::<CheckDeletion>(),
     call::<CountHiddenPartitions>(),
+    call::<ExplainStreamsGroup>(),
+    call::<ReportTopics>(),
+    call::<ReportGroups>(),
+    call::<ReportDisks>(),
     #[cfg(test)]
     call::<testing::CountPartitions>(),
 ]);

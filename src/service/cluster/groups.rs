@@ -1,5 +1,6 @@
 //! Groups: listing, lag and deletion.
 
+mod not_ready;
 mod reset;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,6 +11,7 @@ use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 use tokio::task::JoinSet;
 
+use self::not_ready::NotReady;
 pub(crate) use self::reset::{OffsetReset, ResetRequest, ResetTarget};
 use super::preflight::after_deleting;
 use super::{ClusterService, Result, refused};
@@ -43,6 +45,8 @@ pub(crate) struct GroupDescription {
     pub(crate) name: String,
     pub(crate) r#type: &'static str,
     pub(crate) state: String,
+    /// Why a streams group in the state `NotReady` gets no tasks.
+    pub(crate) not_ready: Option<NotReady>,
     /// The partition assignor.
     protocol: String,
     pub(crate) members: Vec<Member>,
@@ -164,6 +168,7 @@ impl ClusterService {
     ) -> Result<GroupDescription> {
         let admin = self.admin_for(context, AclOperation::Describe, Resource::Group(name)).await?;
         let mut group = admin.describe_group(name).await?;
+        let not_ready = NotReady::of(admin, name, &group).await;
         let (mut committed, shared) = if is_share(group.kind) {
             let shared = admin.share_progress(name).await?;
             (shared.iter().map(|(id, it)| (id.clone(), it.start_offset)).collect(), Some(shared))
@@ -195,6 +200,7 @@ impl ClusterService {
             name: name.to_owned(),
             r#type: group.kind,
             state: group.state,
+            not_ready,
             protocol: group.assignor,
             members: members.collect(),
             offsets: offsets.collect(),

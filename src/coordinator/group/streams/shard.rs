@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::groups::records_of_stored;
 use super::heartbeat::{Heartbeat, Outcome};
+use super::layout::Layout;
 use super::membership::{check_request, unknown_member};
 use super::{Plan, StreamsGroup};
 use crate::controller::{Refusal, invalid};
@@ -15,7 +16,7 @@ use crate::metadata::config::StreamsValues;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     DescribedStreamsGroup, STATIC_LEAVE_EPOCH, StreamsGroupHeartbeatRequest as Request,
-    StreamsGroupHeartbeatResponse as Response, StreamsTopicInfo,
+    StreamsGroupHeartbeatResponse as Response, StreamsStatus, StreamsTopicInfo,
 };
 use crate::types::quota::Asker;
 
@@ -49,6 +50,15 @@ impl GroupShard {
     ) -> Result<DescribedStreamsGroup, Refusal> {
         let group = self.streams.find(name).ok_or_else(|| self.not_a(name, "streams"))?;
         Ok(group.describe(name, self.streams.live.get(name), context.image))
+    }
+
+    /// Why the group's topology does not fit the topics that exist.
+    pub(crate) fn streams_problem(
+        &self,
+        name: &str,
+        context: &Context<'_>,
+    ) -> Option<StreamsStatus> {
+        Layout::new(self.streams.find(name)?.topology.as_deref()?, context.image).problem
     }
 
     /// The group that a valid heartbeat is for. It has no records yet if it is new.
