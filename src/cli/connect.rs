@@ -8,6 +8,7 @@ use tokio::time::timeout;
 
 use super::error::Failure;
 use super::output::{Output, say};
+use super::schemas::{Properties, REGISTRY_PREFIX};
 use crate::client::{Client, ClientConfig, Security};
 use crate::config::read_properties;
 
@@ -65,7 +66,7 @@ impl Connect {
         if self.command_config().is_some_and(|path| !path.is_file()) {
             return false;
         }
-        let Ok((mut config, security)) = self.settings_with(drop) else { return false };
+        let Ok((mut config, security, _)) = self.settings_with(drop) else { return false };
         config.deadline = config.deadline.min(DIAGNOSIS_TIMEOUT);
         let deadline = config.deadline;
         let Ok(Ok(client)) = timeout(deadline, Client::connect_secured(config, &security)).await else {
@@ -87,13 +88,17 @@ impl Connect {
 
     pub(super) async fn client_and_security(&self) -> Result<(Client, Security), Failure> {
         let (config, security) = self.settings()?;
-        let connected = Client::connect_secured(config, &security).await;
-        Ok((connected.map_err(Failure::of_first_contact)?, security))
+        Ok((connect(config, &security).await?, security))
+    }
+
+    pub(super) async fn client_and_properties(&self) -> Result<(Client, Properties), Failure> {
+        let (config, security, properties) = self.settings_with(say)?;
+        Ok((connect(config, &security).await?, properties))
     }
 
     /// Reads `--command-config` and the environment, without connecting.
     pub(super) fn settings(&self) -> Result<(ClientConfig, Security), Failure> {
-        self.settings_with(say)
+        self.settings_with(say).map(|(config, security, _)| (config, security))
     }
 
     fn command_config(&self) -> Option<PathBuf> {
@@ -101,29 +106,36 @@ impl Connect {
         self.command_config.clone().or(from_variable.map(Into::into))
     }
 
-    fn settings_with(&self, warn: fn(String)) -> Result<(ClientConfig, Security), Failure> {
-        let (security, servers) = match self.command_config() {
+    fn settings_with(
+        &self,
+        warn: fn(String),
+    ) -> Result<(ClientConfig, Security, Properties), Failure> {
+        let (security, servers, properties) = match self.command_config() {
             Some(path) => read_command_config_with(&path, warn)
                 .map_err(|problem| Failure::usage(format!("--command-config: {problem}")))?,
-            None => (Security::default(), None),
+            None => Default::default(),
         };
         let bootstrap = self.bootstrap.clone().or_else(|| std::env::var("KONTIKI_BOOTSTRAP").ok());
         let bootstrap = bootstrap.as_deref().or(servers.as_deref()).unwrap_or("127.0.0.1:9092");
         let mut config = ClientConfig::new(&[without_schemes(bootstrap)])?;
         config.deadline = self.timeout();
-        Ok((config, security))
+        Ok((config, security, properties))
     }
+}
+
+async fn connect(config: ClientConfig, security: &Security) -> Result<Client, Failure> {
+    Client::connect_secured(config, security).await.map_err(Failure::of_first_contact)
 }
 
 /// Returns the file's security settings and its `bootstrap.servers`.
 pub(super) fn read_command_config(path: &Path) -> Result<(Security, Option<String>), String> {
-    read_command_config_with(path, say)
+    read_command_config_with(path, say).map(|(security, servers, _)| (security, servers))
 }
 
 fn read_command_config_with(
     path: &Path,
     warn: fn(String),
-) -> Result<(Security, Option<String>), String> {
+) -> Result<(Security, Option<String>, Properties), String> {
     let mut properties = read_properties(path).map_err(|problems| problems.to_string())?;
     let security = Security::from_properties(&properties).map_err(|error| error.to_string())?;
     let servers = properties.remove(BOOTSTRAP_SERVERS);
@@ -131,13 +143,14 @@ fn read_command_config_with(
     let is_name = |key: &str| key.bytes().all(|it| matches!(it, b'a'..=b'z' | b'.' | b'_' | b'-'));
     let unused: Vec<_> = (properties.keys())
         .filter(|key| !security.uses(key) && !key.starts_with("config.providers"))
+        .filter(|key| !key.starts_with(REGISTRY_PREFIX))
         .map(|key| if is_name(key) { key.as_str() } else { "(malformed key)" })
         .collect();
     if !unused.is_empty() {
         let unused = unused.join(", ");
         warn(format!("warning: settings in {} with no effect: {unused}", path.display()));
     }
-    Ok((security, servers.as_deref().map(without_schemes)))
+    Ok((security, servers.as_deref().map(without_schemes), properties))
 }
 
 /// Kafka's clients ignore the name of a protocol or listener before an address. A URL stays, and is refused.

@@ -1,26 +1,30 @@
 //! `kontiki consume`: records become lines, byte for byte.
 
+mod member;
+mod printer;
+mod standalone;
+
 use std::collections::BTreeMap;
-use std::io::{self, BufWriter, IsTerminal, Write};
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
-use serde_json::{Map, Value, json};
 
+use self::printer::Printer;
 use super::connect::Connect;
 use super::error::Failure;
-use super::escape::{escape_json, escape_lines};
 use super::moment::From;
-use super::output::Output;
-use crate::client::{ConsumedRecord, ConsumerConfig, FetchedChunk, OffsetQuery, StartAt};
+use super::output::{say, warn};
+use super::schemas::DecodeArgs;
+use crate::client::group_consumer::{Bounds, GroupConsumer};
+use crate::client::share::ShareConsumer;
+use crate::client::{Admin, ConsumerConfig, OffsetQuery, StartAt};
+use crate::service::search::{Criteria, Filter, Scope};
 use crate::types::Offset;
 
 /// Print records: one value per line, or all fields as JSON
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  kontiki consume greetings --until-end\n  kontiki consume orders --from 10m --key-separator ' '\n  kontiki consume orders --from latest --count 1 --output json\n\nPartitions that are added meanwhile are read from their first record, unless --partition or --until-end is given.\nControl characters are escaped on a terminal. A pipe or file receives the exact bytes."
+    after_help = "Examples:\n  kontiki consume greetings --until-end\n  kontiki consume orders --from 10m --key-separator ' '\n  kontiki consume orders --from latest --count 1 --output json\n  kontiki consume orders --group billing\n  kontiki consume orders --from 2h --until 1h --grep timeout --ignore-case\n  kontiki consume orders --decode --schema-registry http://localhost:8081 --field customer.name=Ada\n\nPartitions that are added meanwhile are read from their first record, unless --partition or an end is given.\nControl characters are escaped on a terminal. A pipe or file receives the exact bytes.\nA record that cannot be decoded is printed raw, with a warning, and the exit code is 1."
 )]
 pub(super) struct ConsumeArgs {
     #[command(flatten)]
@@ -30,10 +34,14 @@ pub(super) struct ConsumeArgs {
     /// Read this partition only; may be repeated [default: all]
     #[arg(long = "partition", short, value_name = "PARTITION")]
     partitions: Vec<i32>,
-    /// Start position: earliest, latest, an offset, a time (2026-03-14T15:09:26Z, @MILLISECONDS) or an age (10m)
-    #[arg(long, short, value_name = "WHERE", default_value = "earliest")]
-    from: From,
-    /// Stop after this many records
+    /// Start position: earliest, latest, an offset, a time (2026-03-14T15:09:26Z, @MILLISECONDS) or an age (10m).
+    /// A group's committed offsets take precedence [default: earliest]
+    #[arg(long, short, value_name = "WHERE")]
+    from: Option<From>,
+    /// Stop before this position, given as for --from, or at the current end offsets if they come first
+    #[arg(long, value_name = "WHERE", conflicts_with = "until_end")]
+    until: Option<From>,
+    /// Stop after printing this many records
     #[arg(long, short, value_name = "COUNT")]
     count: Option<u64>,
     /// Stop at the current end offsets
@@ -45,6 +53,41 @@ pub(super) struct ConsumeArgs {
     /// Print the key and this separator before each value
     #[arg(long, value_name = "TEXT")]
     key_separator: Option<String>,
+    /// Join this consumer group, and commit the offsets of printed records
+    #[arg(long, short, value_parser = NonEmptyStringValueParser::new(), conflicts_with_all = ["partitions", "SearchArgs"])]
+    group: Option<String>,
+    /// Join this share group, and accept printed records. Its configs set the start position and isolation level
+    #[arg(
+        long,
+        value_name = "GROUP",
+        value_parser = NonEmptyStringValueParser::new(),
+        conflicts_with_all = ["group", "partitions", "SearchArgs", "from", "until", "isolation_level"]
+    )]
+    share_group: Option<String>,
+    #[command(flatten)]
+    search: SearchArgs,
+    #[command(flatten)]
+    schemas: DecodeArgs,
+}
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Search")]
+struct SearchArgs {
+    /// Print only records with this text in the key, the value or a header
+    #[arg(long, value_name = "TEXT")]
+    grep: Option<String>,
+    /// Read --grep as a regular expression
+    #[arg(long, requires = "grep")]
+    regex: bool,
+    /// Ignore case in --grep
+    #[arg(long, short, requires = "grep")]
+    ignore_case: bool,
+    /// Where --grep looks: key, value, headers [default: all]
+    #[arg(long = "in", value_name = "PART,...", value_delimiter = ',', requires = "grep")]
+    scopes: Vec<Scope>,
+    /// Print only records whose JSON value has this field, such as `items.*.sku=7`; may be repeated
+    #[arg(long = "field", value_name = "PATH=VALUE")]
+    fields: Vec<String>,
 }
 
 /// Named as Kafka does.
@@ -58,202 +101,108 @@ enum IsolationLevel {
 }
 
 pub(super) async fn run(args: ConsumeArgs) -> Result<(), Failure> {
-    let client = args.connect.client().await?;
-    let committed_only = args.isolation_level == IsolationLevel::ReadCommitted;
-    let mut consumer =
-        client.consumer(ConsumerConfig { committed_only, ..ConsumerConfig::default() });
-    let admin = client.admin();
-    let mut places = admin.find_places(&args.topic, &args.partitions, args.from.0).await?;
-    if committed_only && args.until_end {
-        let partitions: Vec<i32> = places.keys().copied().collect();
-        let ends = admin.list_offsets(&args.topic, &partitions, OffsetQuery::LastStable).await?;
-        for (partition, end) in ends {
-            places.entry(partition).and_modify(|place| place.end = end.offset);
-        }
-    }
-    for (partition, place) in &places {
-        consumer.assign(&args.topic, *partition, StartAt::Offset(place.at)).await?;
-    }
-    let (mut known, follows_growth) = (places.len(), args.partitions.is_empty() && !args.until_end);
-    let mut growth = Box::pin(admin.added_partitions(&args.topic, known));
-    let unread = places.into_iter().filter(|(_, place)| args.until_end && place.at < place.end);
-    let mut unread: BTreeMap<i32, Offset> =
-        unread.map(|(partition, place)| (partition, place.end)).collect();
+    let filter = args.search.filter()?;
+    args.check_range()?;
+    let (client, properties) = args.connect.client_and_properties().await?;
     let mut printer = Printer {
-        out: BufWriter::with_capacity(1 << 18, stdout(args.connect.output)),
+        topic: args.topic.clone(),
         output: args.connect.output,
-        key_separator: args.key_separator,
+        key_separator: args.key_separator.clone(),
+        filter,
+        decoder: args.schemas.decoder(&properties)?,
         left: args.count.unwrap_or(u64::MAX),
+        undecoded: 0,
     };
-    while printer.left > 0 && !(args.until_end && unread.is_empty()) {
-        let chunk = tokio::select! {
-            biased; // Records that never pause must not hide new partitions.
-            added = &mut growth, if follows_growth => {
-                known += added.len();
-                growth = Box::pin(admin.added_partitions(&args.topic, known));
-                for partition in added {
-                    consumer.assign(&args.topic, partition, StartAt::Earliest).await?;
-                }
-                continue;
+    let (admin, topic) = (client.admin(), args.topic.as_str());
+    let bounds = args.bounds(&admin).await?;
+    if let Some(group) = &args.group {
+        if args.from.is_some() && has_offsets(&admin, group, false, topic).await {
+            warn([format!(
+                "--from does not apply where group {group:?} has offsets; see `kontiki group reset-offsets`"
+            )]);
+        }
+        let member = GroupConsumer::new(&client, group, topic, args.config(), bounds);
+        Box::pin(member::run(member, &mut printer)).await?;
+    } else if let Some(group) = &args.share_group {
+        if !has_offsets(&admin, group, true, topic).await {
+            say(
+                "note: a new share group skips existing records, unless its share.auto.offset.reset is set",
+            );
+        }
+        let member = ShareConsumer::new(&client, group, topic, bounds.ends);
+        Box::pin(member::run(member, &mut printer)).await?;
+    } else {
+        Box::pin(standalone::run(&client, &args, &bounds, &mut printer)).await?;
+    }
+    printer.finish()
+}
+
+/// Only for a hint: joining the group reports any error.
+async fn has_offsets(admin: &Admin, group: &str, is_share: bool, topic: &str) -> bool {
+    let offsets = Box::pin(admin.offsets_by_type(group, is_share)).await;
+    offsets.is_ok_and(|offsets| offsets.keys().any(|id| *id.topic == *topic))
+}
+
+impl ConsumeArgs {
+    fn start(&self) -> StartAt {
+        self.from.map_or(StartAt::Earliest, |from| from.0)
+    }
+
+    fn config(&self) -> ConsumerConfig {
+        let committed_only = self.isolation_level == IsolationLevel::ReadCommitted;
+        ConsumerConfig { committed_only, ..ConsumerConfig::default() }
+    }
+
+    fn check_range(&self) -> Result<(), Failure> {
+        match (self.start(), self.until.map(|until| until.0)) {
+            (StartAt::Offset(from), Some(StartAt::Offset(until)))
+            | (StartAt::Time(from), Some(StartAt::Time(until)))
+                if until < from =>
+            {
+                Err(Failure::usage("--until is before --from"))
             }
-            chunk = consumer.next() => chunk?,
-        };
-        let end = unread.get(&chunk.partition).copied();
-        if args.until_end && end.is_none() {
-            continue;
-        }
-        printer.print(&chunk, end.unwrap_or(Offset::MAX))?;
-        if end.is_some_and(|end| chunk.next_offset >= end) {
-            unread.remove(&chunk.partition);
+            _ => Ok(()),
         }
     }
-    Ok(())
-}
 
-fn stdout(output: Output) -> Box<dyn Write> {
-    let out = io::stdout().lock();
-    if out.is_terminal() { Box::new(Terminal { out, output }) } else { Box::new(out) }
-}
-
-/// Escapes control characters other than tab and line feed. No write may end inside a character.
-struct Terminal<W> {
-    out: W,
-    output: Output,
-}
-
-impl<W: Write> Write for Terminal<W> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let text = String::from_utf8_lossy(bytes);
-        let escaped = match self.output {
-            Output::Table => text.split('\t').map(escape_lines).collect::<Vec<_>>().join("\t"),
-            Output::Json => text.split('\n').map(escape_json).collect::<Vec<_>>().join("\n"),
-        };
-        self.out.write_all(escaped.as_bytes())?;
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.out.flush()
-    }
-}
-
-struct Printer<W: Write> {
-    out: W,
-    output: Output,
-    key_separator: Option<String>,
-    left: u64,
-}
-
-impl<W: Write> Printer<W> {
-    /// Prints the records before `end`.
-    fn print(&mut self, chunk: &FetchedChunk, end: Offset) -> io::Result<()> {
-        for record in chunk.records.iter().filter(|record| record.offset < end) {
-            if self.left == 0 {
-                break;
+    async fn bounds(&self, admin: &Admin) -> Result<Bounds, Failure> {
+        let places = admin.find_places(&self.topic, &self.partitions, self.start()).await?;
+        let partitions: Vec<i32> = places.keys().copied().collect();
+        let starts = places.iter().map(|(partition, place)| (*partition, place.at)).collect();
+        let mut ends: BTreeMap<i32, Offset> = match self.until {
+            Some(until) => {
+                let places = admin.find_places(&self.topic, &partitions, until.0).await?;
+                places.into_iter().map(|(partition, place)| (partition, place.at)).collect()
             }
-            self.left -= 1;
-            match self.output {
-                Output::Table => self.line(record)?,
-                Output::Json => writeln!(self.out, "{}", to_json(chunk, record))?,
+            None if self.until_end => {
+                places.into_iter().map(|(partition, place)| (partition, place.end)).collect()
+            }
+            None => return Ok(Bounds { starts, ends: None }),
+        };
+        if self.config().committed_only {
+            let stable = admin.list_offsets(&self.topic, &partitions, OffsetQuery::LastStable);
+            for (partition, stable) in stable.await? {
+                ends.entry(partition).and_modify(|end| *end = stable.offset.min(*end));
             }
         }
-        self.out.flush()
-    }
-
-    fn line(&mut self, record: &ConsumedRecord) -> io::Result<()> {
-        if let Some(separator) = &self.key_separator {
-            self.out.write_all(record.key.as_deref().unwrap_or_default())?;
-            self.out.write_all(separator.as_bytes())?;
-        }
-        self.out.write_all(record.value.as_deref().unwrap_or_default())?;
-        self.out.write_all(b"\n")
+        Ok(Bounds { starts, ends: Some(ends) })
     }
 }
 
-fn to_json(chunk: &FetchedChunk, record: &ConsumedRecord) -> Value {
-    let mut json = Map::new();
-    json.insert("topic".to_owned(), json!(chunk.topic));
-    json.insert("partition".to_owned(), json!(chunk.partition));
-    json.insert("offset".to_owned(), json!(record.offset));
-    json.insert("timestamp_ms".to_owned(), json!(record.timestamp_ms));
-    insert_bytes(&mut json, "key", record.key.as_ref());
-    insert_bytes(&mut json, "value", record.value.as_ref());
-    // A name may come more than once, so this is no object.
-    let headers = record.headers.iter().map(|(name, value)| {
-        let mut header = Map::new();
-        header.insert("name".to_owned(), json!(name));
-        insert_bytes(&mut header, "value", value.as_ref());
-        Value::Object(header)
-    });
-    json.insert("headers".to_owned(), headers.collect());
-    Value::Object(json)
-}
+impl SearchArgs {
+    fn is_set(&self) -> bool {
+        self.grep.is_some() || !self.fields.is_empty()
+    }
 
-/// As text under `name`; bytes that are none, in base64 under `name_base64`.
-fn insert_bytes(json: &mut Map<String, Value>, name: &str, bytes: Option<&Bytes>) {
-    match bytes.map(|bytes| std::str::from_utf8(bytes).map_err(|_| bytes)) {
-        None => json.insert(name.to_owned(), Value::Null),
-        Some(Ok(text)) => json.insert(name.to_owned(), json!(text)),
-        Some(Err(bytes)) => json.insert(format!("{name}_base64"), json!(STANDARD.encode(bytes))),
-    };
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn chunk() -> FetchedChunk {
-        let record = |offset, value: &'static [u8]| ConsumedRecord {
-            offset,
-            timestamp_ms: 5,
-            key: Some("k".into()),
-            value: Some(value.into()),
-            headers: vec![("h".to_owned(), Some("x".into())), ("h".to_owned(), None)],
+    fn filter(&self) -> Result<Filter, Failure> {
+        let criteria = Criteria {
+            grep: self.grep.clone(),
+            regex: self.regex,
+            ignore_case: self.ignore_case,
+            scopes: self.scopes.clone(),
+            fields: self.fields.clone(),
+            key: None,
         };
-        FetchedChunk {
-            topic: "t".into(),
-            partition: 1,
-            records: vec![record(7, b"a\xff\r"), record(8, b"b"), record(9, b"c")],
-            next_offset: 10,
-            high_watermark: 10,
-        }
-    }
-
-    fn printed(output: Output, key_separator: Option<&str>, left: u64, end: Offset) -> Vec<u8> {
-        let key_separator = key_separator.map(str::to_owned);
-        let mut printer = Printer { out: Vec::new(), output, key_separator, left };
-        printer.print(&chunk(), end).expect("into memory");
-        printer.out
-    }
-
-    #[test]
-    fn text_keeps_every_byte_and_stops_where_told() {
-        assert_eq!(printed(Output::Table, None, 10, 100), b"a\xff\r\nb\nc\n");
-        assert_eq!(printed(Output::Table, Some("="), 10, 9), b"k=a\xff\r\nk=b\n");
-        assert_eq!(printed(Output::Table, None, 1, 100), b"a\xff\r\n");
-    }
-
-    #[test]
-    fn a_terminal_receives_no_escape_sequences() {
-        let shown = |output, text: &str| {
-            let mut terminal = Terminal { out: Vec::new(), output };
-            terminal.write_all(text.as_bytes()).unwrap();
-            String::from_utf8(terminal.out).unwrap()
-        };
-        assert_eq!(shown(Output::Table, "é\t\x1b[31m\r\n"), "é\t\\u{1b}[31m\\r\n");
-        assert_eq!(shown(Output::Json, "\"\u{9b}\"\n"), "\"\\u009b\"\n");
-    }
-
-    #[test]
-    fn json_says_everything() {
-        let text = String::from_utf8(printed(Output::Json, None, 2, 100)).expect("JSON is UTF-8");
-        let lines: Vec<Value> =
-            text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
-        assert_eq!(lines[0]["value_base64"], json!("Yf8N"));
-        let expected = json!({
-            "topic": "t", "partition": 1, "offset": 8, "timestamp_ms": 5, "key": "k", "value": "b",
-            "headers": [{ "name": "h", "value": "x" }, { "name": "h", "value": null }],
-        });
-        assert_eq!(lines[1], expected);
+        Filter::new(criteria).map_err(Failure::usage)
     }
 }

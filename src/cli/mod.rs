@@ -42,6 +42,7 @@ mod report_html;
 mod report_timeline;
 mod reset;
 mod restore;
+mod schemas;
 mod server;
 mod session;
 mod topic;

@@ -85,6 +85,11 @@ pub(super) fn columns<const N: usize>(rows: &impl Serialize, columns: [(&str, &s
     table(columns.map(|(heading, _)| heading), rows.map(row))
 }
 
+/// For a number that could not be read. A dash would mean that there is none.
+pub(super) fn or_unknown(value: Option<impl Display>) -> String {
+    value.map_or_else(|| "unknown".to_owned(), |value| value.to_string())
+}
+
 /// A dash stands for nothing.
 fn cell(value: &Value) -> String {
     match value {
@@ -126,6 +131,11 @@ impl Progress {
             self.bar.set_draw_target(ProgressDrawTarget::stderr());
         }
         self.bar.inc(by);
+    }
+
+    /// Clears the bar while `print` writes to the terminal.
+    pub(super) fn suspend<T>(&self, print: impl FnOnce() -> T) -> T {
+        self.bar.suspend(print)
     }
 
     pub(super) fn elapsed(&self) -> Duration {

@@ -23,6 +23,7 @@ use super::configs::parse_pair;
 use super::connect::Connect;
 use super::error::Failure;
 use super::output::{Progress, count, say};
+use super::schemas::{EncodeArgs, Encoders};
 use crate::client::{Acks, Compression, Delivery, Error, Producer, ProducerConfig, Record};
 use crate::types::Offset;
 use crate::types::tasks::boxed;
@@ -39,7 +40,7 @@ const OUTCOMES_MAX: usize = 1 << 17;
 /// Write one record per line from standard input or a file
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  echo hello | kontiki produce greetings\n  kontiki produce orders --file orders.csv --key-separator ,\n  yes tick | kontiki produce clock --rate 10 --header source=cli\n\nLF, CRLF and CR each end a line, as in Kafka's console producer. Byte order marks are\nremoved and UTF-16 is converted to UTF-8. Use --raw for binary data. Lines are not parsed\nas CSV or JSON: quotes stay, and a header row is a record.\n\nKeys are hashed with murmur2, as in the Java client. kcat and other librdkafka clients\nchoose the same partitions only with partitioner=murmur2_random."
+    after_help = "Examples:\n  echo hello | kontiki produce greetings\n  kontiki produce orders --file orders.csv --key-separator ,\n  yes tick | kontiki produce clock --rate 10 --header source=cli\n  kontiki produce orders --file orders.jsonl --schema orders-value --schema-registry http://localhost:8081\n\nLF, CRLF and CR each end a line, as in Kafka's console producer. Byte order marks are\nremoved and UTF-16 is converted to UTF-8. Use --raw for binary data. Without --schema, lines\nare not parsed as CSV or JSON: quotes stay, and a header row is a record.\n\nKeys are hashed with murmur2, as in the Java client. kcat and other librdkafka clients\nchoose the same partitions only with partitioner=murmur2_random."
 )]
 pub(super) struct ProduceArgs {
     #[command(flatten)]
@@ -59,10 +60,10 @@ pub(super) struct ProduceArgs {
     #[arg(long)]
     skip_blank_lines: bool,
     /// Split each line into key and value at the first occurrence of this text; a line without it is an error
-    #[arg(long, value_name = "TEXT")]
+    #[arg(long, value_name = "TEXT", group = "keys")]
     key_separator: Option<String>,
     /// The key of every record
-    #[arg(long, short, conflicts_with = "key_separator")]
+    #[arg(long, short, group = "keys")]
     key: Option<String>,
     /// A header of every record; may be repeated
     #[arg(long = "header", short = 'H', value_name = "NAME=VALUE", value_parser = parse_pair)]
@@ -83,6 +84,8 @@ pub(super) struct ProduceArgs {
     /// Maximum records per second
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     rate: Option<u32>,
+    #[command(flatten)]
+    schemas: EncodeArgs,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -98,7 +101,8 @@ enum AcksArg {
 }
 
 pub(super) async fn run(args: ProduceArgs) -> Result<(), Failure> {
-    let client = args.connect.client().await?;
+    let (client, properties) = args.connect.client_and_properties().await?;
+    let encoders = args.schemas.encoders(&properties).await?;
     let (input, size) = open(&args)?;
     // Without this, a topic that does not exist would be noticed after the first line was typed.
     client.topic(&args.topic).await?;
@@ -110,7 +114,7 @@ pub(super) async fn run(args: ProduceArgs) -> Result<(), Failure> {
     let noun = if size.is_some() { "bytes" } else { "records" };
     let seen = tokio::spawn(boxed(see(to_see, Progress::start(size, noun), size.is_some())));
     let mut unsent = None;
-    let sent = send_all(&args, &producer, input, &outcomes, &mut unsent).await;
+    let sent = send_all(&args, &encoders, &producer, input, &outcomes, &mut unsent).await;
     drop(outcomes);
     producer.flush().await;
     let mut summary = seen.await.map_err(|error| Failure::refused(error.to_string()))?;
@@ -157,6 +161,7 @@ struct Pending {
 /// Leaves the first line that was not sent in `unsent`, or `None` if the input ended.
 async fn send_all(
     args: &ProduceArgs,
+    encoders: &Encoders,
     producer: &Producer,
     input: Box<dyn Read + Send>,
     outcomes: &mpsc::Sender<Pending>,
@@ -201,6 +206,7 @@ async fn send_all(
                     "line {line} has no key: separator {separator:?} not found"
                 ))
             })?;
+            let record = encoders.encode(record, line)?;
             // Reserved first, so that every record that is sent is also counted.
             let Ok(place) = outcomes.reserve().await else { return Ok(()) };
             place.send(Pending { line, size, delivery: producer.send(record).await? });

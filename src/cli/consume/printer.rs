@@ -1,0 +1,257 @@
+//! Turns records into lines: decodes, filters, counts and formats them.
+
+use std::io::{self, IsTerminal, Write};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use serde_json::{Map, Value, json};
+
+use crate::cli::error::Failure;
+use crate::cli::escape::{escape, escape_json, escape_lines};
+use crate::cli::output::{Output, count, warn};
+use crate::cli::schemas::NAME_A_REGISTRY;
+use crate::client::ConsumedRecord;
+use crate::schema::{self, Decoded, Decoder, looks_framed};
+use crate::service::search::{DecodedRecord, Filter};
+
+/// Later records that cannot be decoded are only counted.
+const WARNINGS_MAX: usize = 10;
+
+pub(super) fn stdout(output: Output) -> Box<dyn Write> {
+    let out = io::stdout().lock();
+    if out.is_terminal() { Box::new(Terminal { out, output }) } else { Box::new(out) }
+}
+
+/// Escapes control characters other than tab and line feed. No write may end inside a character.
+struct Terminal<W> {
+    out: W,
+    output: Output,
+}
+
+impl<W: Write> Write for Terminal<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let text = String::from_utf8_lossy(bytes);
+        let escaped = match self.output {
+            Output::Table => text.split('\t').map(escape_lines).collect::<Vec<_>>().join("\t"),
+            Output::Json => text.split('\n').map(escape_json).collect::<Vec<_>>().join("\n"),
+        };
+        self.out.write_all(escaped.as_bytes())?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.out.flush()
+    }
+}
+
+pub(super) struct Printer {
+    pub(super) topic: String,
+    pub(super) output: Output,
+    pub(super) key_separator: Option<String>,
+    pub(super) filter: Filter,
+    pub(super) decoder: Option<Decoder>,
+    /// Lines still to print.
+    pub(super) left: u64,
+    pub(super) undecoded: usize,
+}
+
+/// The key or the value of a record.
+struct Field<'a> {
+    name: &'static str,
+    raw: Option<&'a Bytes>,
+    decoded: Option<&'a Decoded>,
+    error: Option<String>,
+    /// The error is about the registry, not about the record.
+    lacks_registry: bool,
+}
+
+impl Printer {
+    /// Appends the record's line, if it matches. What cannot be decoded appears raw. If that is for want of a registry,
+    /// the failure is also returned.
+    pub(super) async fn render(
+        &mut self,
+        partition: i32,
+        record: &ConsumedRecord,
+        out: &mut Vec<u8>,
+    ) -> Option<Failure> {
+        let decoded = match &self.decoder {
+            Some(decoder) => Box::pin(DecodedRecord::of(decoder, &self.topic, record)).await,
+            None => DecodedRecord::default(),
+        };
+        let key = self.field("key", record.key.as_ref(), decoded.key.as_ref());
+        let value = self.field("value", record.value.as_ref(), decoded.value.as_ref());
+        if self.filter.matches(record, &decoded) {
+            self.left -= 1;
+            if self.output == Output::Json {
+                let json = to_json(&self.topic, partition, record, [&key, &value]);
+                out.extend_from_slice(json.to_string().as_bytes());
+            } else {
+                if let Some(separator) = &self.key_separator {
+                    out.extend_from_slice(key.text());
+                    out.extend_from_slice(separator.as_bytes());
+                }
+                out.extend_from_slice(value.text());
+            }
+            out.push(b'\n');
+        }
+        let shows_key = self.output == Output::Json || self.key_separator.is_some();
+        let field = if value.error.is_none() && shows_key { key } else { value };
+        let (name, error) = (field.name, field.error?);
+        let place = format!("offset {} of {}-{partition}", record.offset, self.topic);
+        self.undecoded += 1;
+        warn(
+            (self.undecoded <= WARNINGS_MAX)
+                .then(|| format!("cannot decode the {name} at {place}: {error}")),
+        );
+        field
+            .lacks_registry
+            .then(|| Failure::refused(format!("stopped before {place}: {}", escape(&error))))
+    }
+
+    fn field<'a>(
+        &self,
+        name: &'static str,
+        raw: Option<&'a Bytes>,
+        decoded: Option<&'a Result<Decoded, schema::Error>>,
+    ) -> Field<'a> {
+        let (error, lacks_registry) = match decoded {
+            Some(Err(error)) => (Some(error.to_string()), error.is_unavailable()),
+            None if self.decoder.is_some() && raw.is_some_and(|raw| looks_framed(raw)) => {
+                (Some(format!("it seems to have a schema id; {NAME_A_REGISTRY}")), true)
+            }
+            _ => (None, false),
+        };
+        Field { name, raw, decoded: decoded.and_then(|it| it.as_ref().ok()), error, lacks_registry }
+    }
+
+    pub(super) fn finish(self) -> Result<(), Failure> {
+        match self.undecoded {
+            0 => Ok(()),
+            records => {
+                Err(Failure::refused(format!("{} could not be decoded", count(records, "record"))))
+            }
+        }
+    }
+}
+
+impl Field<'_> {
+    fn text(&self) -> &[u8] {
+        let decoded = self.decoded.map(|it| it.json.as_bytes());
+        decoded.or(self.raw.map(|raw| &raw[..])).unwrap_or_default()
+    }
+
+    /// Under the names that the HTTP API has.
+    fn insert_into(&self, object: &mut Map<String, Value>) {
+        insert_bytes(object, self.name, self.raw);
+        if let Some(it) = self.decoded {
+            let decoded =
+                json!({ "format": it.format, "schema_id": it.schema_id, "json": it.json });
+            object.insert(format!("{}_decoded", self.name), decoded);
+        }
+        if let Some(error) = &self.error {
+            object.insert(format!("{}_error", self.name), json!(error));
+        }
+    }
+}
+
+fn to_json(topic: &str, partition: i32, record: &ConsumedRecord, fields: [&Field<'_>; 2]) -> Value {
+    let mut json = Map::new();
+    json.insert("topic".to_owned(), json!(topic));
+    json.insert("partition".to_owned(), json!(partition));
+    json.insert("offset".to_owned(), json!(record.offset));
+    json.insert("timestamp_ms".to_owned(), json!(record.timestamp_ms));
+    for field in fields {
+        field.insert_into(&mut json);
+    }
+    // A name may come more than once, so this is no object.
+    let headers = record.headers.iter().map(|(name, value)| {
+        let mut header = Map::new();
+        header.insert("name".to_owned(), json!(name));
+        insert_bytes(&mut header, "value", value.as_ref());
+        Value::Object(header)
+    });
+    json.insert("headers".to_owned(), headers.collect());
+    Value::Object(json)
+}
+
+/// As text under `name`; bytes that are none, in base64 under `name_base64`.
+fn insert_bytes(json: &mut Map<String, Value>, name: &str, bytes: Option<&Bytes>) {
+    match bytes.map(|bytes| std::str::from_utf8(bytes).map_err(|_| bytes)) {
+        None => json.insert(name.to_owned(), Value::Null),
+        Some(Ok(text)) => json.insert(name.to_owned(), json!(text)),
+        Some(Err(bytes)) => json.insert(format!("{name}_base64"), json!(STANDARD.encode(bytes))),
+    };
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::cli::consume::standalone::print;
+    use crate::client::FetchedChunk;
+    use crate::service::search::Criteria;
+    use crate::types::Offset;
+
+    fn chunk() -> FetchedChunk {
+        let record = |offset, value: &'static [u8]| ConsumedRecord {
+            offset,
+            timestamp_ms: 5,
+            key: Some("k".into()),
+            value: Some(value.into()),
+            headers: vec![("h".to_owned(), Some("x".into())), ("h".to_owned(), None)],
+        };
+        FetchedChunk {
+            topic: "t".into(),
+            partition: 1,
+            records: vec![record(7, b"a\xff\r"), record(8, b"b"), record(9, b"c")],
+            next_offset: 10,
+            high_watermark: 10,
+        }
+    }
+
+    fn printed(output: Output, key_separator: Option<&str>, left: u64, end: Offset) -> Vec<u8> {
+        let key_separator = key_separator.map(str::to_owned);
+        let (topic, filter) = ("t".to_owned(), Filter::new(Criteria::default()).unwrap());
+        let mut printer =
+            Printer { topic, output, key_separator, filter, decoder: None, left, undecoded: 0 };
+        let mut out = Vec::new();
+        print(&mut printer, &chunk(), end, |lines| out.write_all(lines))
+            .now_or_never()
+            .unwrap()
+            .unwrap();
+        out
+    }
+
+    #[test]
+    fn text_keeps_every_byte_and_stops_where_told() {
+        assert_eq!(printed(Output::Table, None, 10, 100), b"a\xff\r\nb\nc\n");
+        assert_eq!(printed(Output::Table, Some("="), 10, 9), b"k=a\xff\r\nk=b\n");
+        assert_eq!(printed(Output::Table, None, 1, 100), b"a\xff\r\n");
+    }
+
+    #[test]
+    fn a_terminal_receives_no_escape_sequences() {
+        let shown = |output, text: &str| {
+            let mut terminal = Terminal { out: Vec::new(), output };
+            terminal.write_all(text.as_bytes()).unwrap();
+            String::from_utf8(terminal.out).unwrap()
+        };
+        assert_eq!(shown(Output::Table, "é\t\x1b[31m\r\n"), "é\t\\u{1b}[31m\\r\n");
+        assert_eq!(shown(Output::Json, "\"\u{9b}\"\n"), "\"\\u009b\"\n");
+    }
+
+    #[test]
+    fn json_says_everything() {
+        let text = String::from_utf8(printed(Output::Json, None, 2, 100)).expect("JSON is UTF-8");
+        let lines: Vec<Value> =
+            text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
+        assert_eq!(lines[0]["value_base64"], json!("Yf8N"));
+        let expected = json!({
+            "topic": "t", "partition": 1, "offset": 8, "timestamp_ms": 5, "key": "k", "value": "b",
+            "headers": [{ "name": "h", "value": "x" }, { "name": "h", "value": null }],
+        });
+        assert_eq!(lines[1], expected);
+    }
+}
