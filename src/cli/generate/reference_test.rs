@@ -56,6 +56,7 @@ fn section(command: &Command, heading: &str, shared: &[String]) -> String {
             text += "Takes the [connection options](#connection-options).\n\n";
         }
         text += &table(&rows);
+        text.extend(command.get_arguments().filter_map(value_table));
     }
     text += &code_block(command.get_after_help());
     text.extend(subcommands(command).map(|command| section(command, "###", shared)));
@@ -66,7 +67,7 @@ fn row(arg: &Arg) -> Option<String> {
     if arg.is_hide_set() || matches!(arg.get_long(), Some("help" | "version")) {
         return None;
     }
-    let mut help = prose(arg.get_long_help().or(arg.get_help()));
+    let mut help = split_help(arg).0;
     if arg.get_action().takes_values() {
         let values = arg.get_possible_values().into_iter().filter(|value| !value.is_hide_set());
         let values: Vec<_> = values.map(|value| format!("`{}`", value.get_name())).collect();
@@ -81,6 +82,25 @@ fn row(arg: &Arg) -> Option<String> {
     let short = arg.get_short().map(|short| format!("`-{short}`, ")).unwrap_or_default();
     let [name, help] = [format!("{short}`{arg}`"), help].map(|cell| cell.replace('|', "\\|"));
     Some(format!("| {name} | {} |\n", help.trim()))
+}
+
+/// The prose of an argument's help, and a table row for each line that it lays out in two columns.
+fn split_help(arg: &Arg) -> (String, Vec<String>) {
+    let help = arg.get_long_help().or(arg.get_help()).map(ToString::to_string).unwrap_or_default();
+    let (mut lines, mut rows) = (Vec::new(), Vec::new());
+    for line in help.lines() {
+        match line.trim().split_once("  ").filter(|(value, _)| !value.contains(' ')) {
+            Some((value, meaning)) => rows.push(format!("| `{value}` | {} |\n", meaning.trim())),
+            None => lines.push(line),
+        }
+    }
+    (prose(Some(&lines.join("\n").into())), rows)
+}
+
+fn value_table(arg: &Arg) -> Option<String> {
+    let (name, rows) = (arg.get_long()?, split_help(arg).1.concat());
+    (!rows.is_empty())
+        .then(|| format!("| Value of `--{name}` | Description |\n|---|---|\n{rows}\n"))
 }
 
 fn table(rows: &[String]) -> String {
