@@ -13,6 +13,7 @@ use crate::controller::Refusal;
 use crate::net::BoxFuture;
 use crate::protocol::ErrorCode;
 use crate::record::DECOMPRESSED_SIZE_MAX;
+use crate::schema::STACK_SIZE;
 use crate::types::tasks::boxed_local;
 
 /// Leaves one of the node's four broker connections to other operations.
@@ -57,11 +58,7 @@ impl Workers {
         load: Load,
         work: BoxFuture<'static, T>,
     ) -> Result<T, Refusal> {
-        let (turn, stack_size) = match load {
-            Load::Light => (None, 4 << 20),
-            // The parsers of schemas recurse.
-            Load::Heavy => (Some(acquire(&self.heavy).await?), 16 << 20),
-        };
+        let turn = if load == Load::Heavy { Some(acquire(&self.heavy).await?) } else { None };
         let permits = (turn, acquire(&self.threads).await?);
         let (mut sender, receiver) = oneshot::channel();
         let run = move || {
@@ -81,7 +78,7 @@ impl Workers {
                 Err(error) => _ = sender.send(Err(unavailable(error))),
             }
         };
-        let thread = thread::Builder::new().name("records".to_owned()).stack_size(stack_size);
+        let thread = thread::Builder::new().name("records".to_owned()).stack_size(STACK_SIZE);
         thread.spawn(run).map_err(unavailable)?;
         receiver.await.map_err(unavailable)?
     }
