@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::call::Call;
 use super::input::{Body, Change, Filtered, Query, contains};
@@ -11,6 +11,7 @@ use super::output::{Json, NoContent, Reply, listing};
 use super::problem::Problem;
 use crate::controller::ConfigOperation;
 use crate::protocol::native::ConfigView;
+use crate::service::cluster::configs::ShownConfig;
 use crate::service::cluster::topics::retention_warning;
 use crate::service::inventory::TopicView;
 use crate::types::ConfigResource;
@@ -19,7 +20,7 @@ use crate::types::ConfigResource;
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "AlterTopic")]
 pub(super) struct AlterBody {
-    /// Null deletes a key, so that its default applies.
+    /// Null deletes a key, so that its default applies. Durations and sizes may have a unit: `7d`, `1GB`.
     configs: BTreeMap<String, Option<String>>,
     /// The same as the parameter `dry_run`.
     #[serde(default)]
@@ -43,37 +44,55 @@ pub(super) async fn alter_topic(
     call: Call,
     change: Change<AlterBody>,
 ) -> Result<Option<Json<TopicView>>, Problem> {
-    let (operations, dry_run) = operations(change)?;
+    let (mut operations, dry_run) = operations(change)?;
+    let warnings =
+        call.cluster.review_configs(&call.context, Some(&call.name), &mut operations).await?;
     let warning = retention_warning(&call.name, &operations);
     let mut view = call.node.alter_topic(&call.context, &call.name, operations, dry_run).await?;
     if let Some(view) = &mut view {
-        view.warning = warning;
+        (view.warning, view.warnings) = (warning, warnings);
     }
     Ok(view.map(Json))
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct WithWarnings {
+    /// Answer 200 with the warnings, instead of 204.
+    #[serde(default)]
+    warnings: bool,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct ConfigWarnings {
+    /// Values of the request that are legal, but probably a mistake.
+    warnings: Vec<String>,
 }
 
 /// The route of the defaults of all brokers has no path parameter.
 pub(super) async fn alter_brokers(
     call: Call,
-    change: Change<AlterBody>,
-) -> Result<NoContent, Problem> {
-    let (operations, dry_run) = operations(change)?;
+    (change, Query(wanted)): (Change<AlterBody>, Query<WithWarnings>),
+) -> Result<Option<Json<ConfigWarnings>>, Problem> {
+    let (mut operations, dry_run) = operations(change)?;
+    let warnings = call.cluster.review_configs(&call.context, None, &mut operations).await?;
     let id = Some(call.name.as_str()).filter(|id| !id.is_empty());
     call.node.alter_brokers(&call.context, id, operations, dry_run).await?;
-    Ok(NoContent)
+    Ok(wanted.warnings.then_some(Json(ConfigWarnings { warnings })))
 }
 
 pub(super) async fn alter_group(
     call: Call,
     change: Change<AlterBody>,
 ) -> Result<NoContent, Problem> {
-    let (operations, dry_run) = operations(change)?;
+    let (mut operations, dry_run) = operations(change)?;
+    // Group configs have bounds instead of warnings.
+    call.cluster.review_configs(&call.context, None, &mut operations).await?;
     let group = ConfigResource::Group(call.name.as_str().into());
     call.node.alter_resource(&call.context, group, operations, dry_run).await?;
     Ok(NoContent)
 }
 
-listing!(ConfigList { configs: ConfigView });
+listing!(ConfigList { configs: ShownConfig });
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct ConfigFilter {
@@ -92,7 +111,7 @@ fn list(
         contains(&it.name, filter.name.as_ref()) && !(filter.changed && it.source == "default")
     });
     configs.sort_by(|left, right| left.name.cmp(&right.name));
-    ConfigList::page(configs, &page)
+    ConfigList::page(configs.into_iter().map(ShownConfig::from).collect(), &page)
 }
 
 pub(super) async fn of_topic(call: Call, query: Filtered<ConfigFilter>) -> Reply<ConfigList> {

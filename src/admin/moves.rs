@@ -38,7 +38,9 @@ pub(super) struct MoveBroker {
     to: NodeId,
     /// Default: all topics.
     topic: Option<String>,
-    /// Bytes per second and broker. Default: no limit.
+    /// Bytes per second and broker, or a text such as `50MB`. Default: no limit.
+    #[serde(default, deserialize_with = "crate::types::units::throttle")]
+    #[schemars(extend("type" = ["integer", "string", "null"]))]
     throttle: Option<NonZeroU64>,
 }
 
@@ -55,7 +57,9 @@ pub(super) async fn move_broker(
 pub(super) struct MovePartition {
     /// The preferred leader first.
     replicas: Vec<NodeId>,
-    /// Bytes per second and broker. Default: no limit.
+    /// Bytes per second and broker, or a text such as `50MB`. Default: no limit.
+    #[serde(default, deserialize_with = "crate::types::units::throttle")]
+    #[schemars(extend("type" = ["integer", "string", "null"]))]
     throttle: Option<NonZeroU64>,
 }
 

@@ -47,7 +47,9 @@ pub(super) async fn describe(call: Call, (): ()) -> Reply<OperationView> {
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Throttle {
-    /// Bytes per second and broker. Default: no limit.
+    /// Bytes per second and broker, or a text such as `50MB`. Default: no limit.
+    #[serde(default, deserialize_with = "crate::types::units::throttle")]
+    #[schemars(extend("type" = ["integer", "string", "null"]))]
     throttle: Option<NonZeroU64>,
 }
 
@@ -55,7 +57,8 @@ pub(super) struct Throttle {
 #[serde(deny_unknown_fields)]
 pub(super) struct ThrottleChange {
     /// Bytes per second and broker; null removes the limit. Must be present.
-    #[serde(deserialize_with = "Option::deserialize")]
+    #[serde(deserialize_with = "crate::types::units::throttle")]
+    #[schemars(extend("type" = ["integer", "string", "null"]))]
     throttle: Option<NonZeroU64>,
 }
 
@@ -98,7 +101,9 @@ pub(super) struct Decommission {
     /// Further brokers that leave in the same operation, so that no replica moves twice.
     #[serde(default)]
     together_with: Vec<NodeId>,
-    /// Bytes per second and broker. Default: no limit.
+    /// Bytes per second and broker, or a text such as `50MB`. Default: no limit.
+    #[serde(default, deserialize_with = "crate::types::units::throttle")]
+    #[schemars(extend("type" = ["integer", "string", "null"]))]
     throttle: Option<NonZeroU64>,
 }
 
@@ -114,7 +119,9 @@ pub(super) async fn decommission(
 #[serde(deny_unknown_fields)]
 pub(super) struct ReplicationFactor {
     replication_factor: u16,
-    /// Bytes per second and broker. Default: no limit.
+    /// Bytes per second and broker, or a text such as `50MB`. Default: no limit.
+    #[serde(default, deserialize_with = "crate::types::units::throttle")]
+    #[schemars(extend("type" = ["integer", "string", "null"]))]
     throttle: Option<NonZeroU64>,
 }
 

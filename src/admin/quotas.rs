@@ -12,7 +12,7 @@ use super::output::{Json, Reply, listing};
 use super::problem::Problem;
 use crate::metadata::security::{QuotaEntity, QuotaKey, QuotaName};
 use crate::security::quota::Subject;
-use crate::service::cluster::quotas::{QuotaUpdate, QuotaView};
+use crate::service::cluster::quotas::{NewQuota, QuotaUpdate, QuotaView};
 
 /// An entity in a query.
 #[derive(Deserialize, JsonSchema)]
@@ -67,7 +67,15 @@ pub(super) struct SetQuotas {
     /// Names by entity type: `user`, `client-id` or `ip`. Null is the default entity.
     entity: BTreeMap<String, Option<String>>,
     /// Values by Kafka's name, such as `producer_byte_rate`.
-    quotas: BTreeMap<String, f64>,
+    quotas: BTreeMap<String, QuotaAmount>,
+}
+
+/// A number, or for a byte rate a text such as `10MB`.
+#[derive(Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "a quota must be a number, or a text such as \"10MB\"")]
+enum QuotaAmount {
+    Number(f64),
+    Text(String),
 }
 
 pub(super) async fn set(
@@ -82,7 +90,10 @@ pub(super) async fn set(
     if entity.user == Some(QuotaName::Named(String::new())) {
         return Err(Problem::bad_request("the user name is empty; null stands for the default"));
     }
-    let values = body.quotas.iter().map(|(name, value)| Ok((key(name)?, *value)));
+    let values = body.quotas.iter().map(|(name, amount)| match amount {
+        QuotaAmount::Number(value) => Ok(NewQuota::new(key(name)?, *value)),
+        QuotaAmount::Text(text) => NewQuota::parse(key(name)?, text).map_err(Problem::bad_request),
+    });
     let values = values.collect::<Result<Vec<_>, Problem>>()?;
     if values.is_empty() {
         return Err(Problem::bad_request("`quotas` is empty: there is nothing to set"));

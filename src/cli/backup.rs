@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 
 use clap::builder::{PathBufValueParser, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
-use indicatif::HumanBytes;
 
 use super::connect::Connect;
 use super::error::Failure;
@@ -13,6 +12,7 @@ use super::output::{Output, Progress, count, escape, table, warn};
 use super::session::Session;
 use super::utc::utc;
 use crate::service::cluster::backup::{self, BackupRequest, Observer, Part, Selection, Summary};
+use crate::types::units::Size;
 
 /// Back up a running cluster to a directory, and inspect backups
 #[derive(Debug, Args)]
@@ -186,7 +186,7 @@ pub(super) async fn run(args: BackupArgs) -> Result<(), Failure> {
                 let text = format!(
                     "checked {} ({})\nintact generations: {}\ndamaged generations: {}",
                     count(found.files, "data file"),
-                    HumanBytes(found.size),
+                    Size(found.size),
                     numbers(&found.intact),
                     numbers(&found.damaged)
                 );
@@ -212,7 +212,7 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
     warn(&report.warnings);
     output.print(&report, || {
         let mut text =
-            format!("wrote {}\ncopied {}", describe(&report.summary), HumanBytes(report.copied));
+            format!("wrote {}\ncopied {}", describe(&report.summary), Size(report.copied));
         if report.recopied_partitions > 0 {
             text += &format!(", {} from the start", count(report.recopied_partitions, "partition"));
         }
@@ -242,7 +242,7 @@ pub(super) fn describe(summary: &Summary) -> String {
         summary.generation,
         utc(summary.taken_ms),
         count(summary.topics, "topic"),
-        HumanBytes(summary.size),
+        Size(summary.size),
         count(summary.groups, "group"),
         count(summary.broker_configs, "broker config"),
         count(summary.acls, "ACL"),
@@ -258,7 +258,7 @@ fn to_table(generations: &[Summary]) -> String {
             it.cluster_id.clone(),
             it.topics.to_string(),
             it.groups.to_string(),
-            HumanBytes(it.size).to_string(),
+            Size(it.size).to_string(),
         ]
     });
     table(["generation", "taken", "cluster", "topics", "groups", "size"], rows)

@@ -1,13 +1,14 @@
 //! Configs of topics and brokers: seeing and changing them.
 
 use clap::Args;
-use serde_json::Value;
 
 use super::error::Failure;
-use super::output::{columns, count, escape, to_json};
+use super::output::{columns, count, escape, warn};
 use super::session::Session;
 use crate::controller::ConfigOperation;
+use crate::service::cluster::configs::ShownConfig;
 use crate::types::ConfigResource;
+use crate::types::units::without_unit;
 
 #[derive(Debug, Args)]
 pub(super) struct ConfigChanges {
@@ -37,6 +38,12 @@ pub(super) fn parse_pair(text: &str) -> Result<(String, String), String> {
     }
 }
 
+/// A topic config in Kafka's syntax, from one that may have a unit.
+pub(super) fn parse_config(text: &str) -> Result<(String, String), String> {
+    let (key, value) = parse_pair(text)?;
+    without_unit(&key, &value).map(|value| (key, value))
+}
+
 /// Makes the changes; shows the configs when there are none to make.
 pub(super) async fn run(
     session: &Session,
@@ -48,36 +55,14 @@ pub(super) async fn run(
     if operations.is_empty() {
         session.warn_if_stale().await;
         let configs = service.describe_configs(context, resource).await?;
-        return output.print(&configs, || to_text(to_json(&configs)));
+        let configs: Vec<_> = configs.into_iter().map(ShownConfig::from).collect();
+        let shown =
+            [("name", "name"), ("value", "value"), ("source", "source"), ("display", "display")];
+        return output.print(&configs, || columns(&configs, shown));
     }
     let configs = count(operations.len(), "config");
     let update = service.alter_configs(context, resource, operations, changes.dry_run).await?;
+    warn(&update.warnings);
     let verb = if changes.dry_run { "would change" } else { "changed" };
     output.print(&update, || format!("{verb} {configs} of {}", escape(&update.name)))
-}
-
-fn to_text(mut configs: Value) -> String {
-    // Programs want a number; but unless it is set, it goes by the replicas of each partition.
-    for config in configs.as_array_mut().into_iter().flatten() {
-        if config["name"] == "min.insync.replicas" && config["source"] == "default" {
-            config["value"] = "2 of 3 replicas or more, else 1".into();
-        }
-    }
-    columns(&configs, ["name", "value", "source"].map(|field| (field, field)))
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn a_default_that_goes_by_the_replicas_is_said_in_words() {
-        let shown = |source| {
-            to_text(json!([{ "name": "min.insync.replicas", "value": "1", "source": source }]))
-        };
-        assert!(shown("default").contains("2 of 3 replicas or more, else 1"));
-        assert!(shown("topic").contains("  1  "), "{}", shown("topic"));
-    }
 }

@@ -3,7 +3,6 @@
 use std::num::NonZeroU64;
 
 use clap::{ArgGroup, Args};
-use indicatif::HumanBytes;
 
 use super::bench::units::parse_throttle;
 use super::error::Failure;
@@ -11,6 +10,7 @@ use super::output::{count, table, warn};
 use super::session::Session;
 use crate::service::cluster::log_dirs::{LogMove, LogMoveRequest};
 use crate::types::NodeId;
+use crate::types::units::Size;
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("replicas").args(["from", "topic", "cancel"]).multiple(true).required(true))]
@@ -48,8 +48,8 @@ pub(super) async fn list(session: &Session, id: i32) -> Result<(), Failure> {
                 it.path.clone(),
                 if it.offline { "offline" } else { "online" }.to_owned(),
                 it.replicas.to_string(),
-                HumanBytes(it.bytes).to_string(),
-                it.free_bytes.map_or_else(|| "-".to_owned(), |free| HumanBytes(free).to_string()),
+                Size(it.bytes).to_string(),
+                it.free_bytes.map_or_else(|| "-".to_owned(), |free| Size(free).to_string()),
             ]
         });
         format!(
@@ -93,7 +93,7 @@ fn to_table(moves: &[LogMove]) -> String {
             format!("{}-{}", it.topic, it.partition),
             it.from.clone(),
             it.to.clone(),
-            HumanBytes(it.bytes_left).to_string(),
+            Size(it.bytes_left).to_string(),
         ]
     };
     if moves.is_empty() {

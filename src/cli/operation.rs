@@ -4,7 +4,6 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use indicatif::HumanBytes;
 use tokio::time::sleep;
 
 use super::bench::units::parse_throttle;
@@ -15,6 +14,7 @@ use super::session::Session;
 use super::utc::utc;
 use crate::protocol::ErrorCode;
 use crate::service::cluster::operations::OperationView;
+use crate::types::units::Size;
 
 const POLL: Duration = Duration::from_millis(500);
 /// What an operation waits for is printed once it has lasted so many polls. So long, too, a broker may not know a new one.
@@ -166,8 +166,8 @@ pub(super) fn to_text(it: &OperationView) -> String {
         ),
         format!(
             "copied    {} of {}",
-            HumanBytes(it.bytes_total.saturating_sub(it.bytes_left)),
-            HumanBytes(it.bytes_total)
+            Size(it.bytes_total.saturating_sub(it.bytes_left)),
+            Size(it.bytes_total)
         ),
     ];
     lines.extend(it.throttle.map(|rate| format!("throttle  {rate} bytes per second and broker")));

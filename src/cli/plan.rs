@@ -4,7 +4,6 @@ use std::num::{NonZeroU32, NonZeroU64};
 use std::path::Path;
 
 use clap::{Args, ValueEnum};
-use indicatif::HumanBytes;
 
 use super::bench::units::parse_throttle;
 use super::error::Failure;
@@ -16,6 +15,7 @@ use crate::controller::BrokerLoad;
 use crate::service::cluster::operations::BalancerChange;
 use crate::service::cluster::plans::{Goal, Plan, ReassignmentFile};
 use crate::types::text_file::read_text;
+use crate::types::units::Size;
 
 /// More moves are listed only in JSON.
 const MOVES_SHOWN: usize = 20;
@@ -59,7 +59,7 @@ fn to_text(plan: &Plan) -> String {
             it.rack.clone().unwrap_or_else(|| "-".to_owned()),
             cell(|load| load.replicas.to_string()),
             cell(|load| load.leaders.to_string()),
-            cell(|load| HumanBytes(load.bytes).to_string()),
+            cell(|load| Size(load.bytes).to_string()),
         ]
     });
     let mut parts = vec![table(["broker", "rack", "replicas", "leaders", "size"], brokers)];
@@ -69,7 +69,7 @@ fn to_text(plan: &Plan) -> String {
                 format!("{}-{}", it.topic, it.partition),
                 nodes(&it.from),
                 nodes(&it.to),
-                HumanBytes(it.bytes).to_string(),
+                Size(it.bytes).to_string(),
             ]
         });
         let mut moves = table(["partition", "from", "to", "copies"], moves);
@@ -85,7 +85,7 @@ fn to_text(plan: &Plan) -> String {
             "log directories named for {replicas}; `kontiki broker log-dirs` shows those moves"
         ));
     }
-    let work = format!("{}, {} to copy", count(plan.moves.len(), "move"), HumanBytes(plan.bytes));
+    let work = format!("{}, {} to copy", count(plan.moves.len(), "move"), Size(plan.bytes));
     parts.push(match plan.operation_id {
         Some(id) => format!(
             "started operation {id}: {work}; follow it with `kontiki operation status {id} --wait`"

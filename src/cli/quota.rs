@@ -11,7 +11,7 @@ use super::session::Session;
 use super::typos;
 use crate::metadata::security::{QuotaEntity, QuotaKey, QuotaName};
 use crate::security::quota::Subject;
-use crate::service::cluster::quotas::{QuotaUpdate, QuotaView};
+use crate::service::cluster::quotas::{NewQuota, QuotaUpdate, QuotaView};
 
 /// Limit the bytes, request time, topic changes and connections of clients
 #[derive(Debug, Args)]
@@ -29,14 +29,14 @@ enum QuotaCommand {
     List(EntityArgs),
     /// Set quotas of a user, a client id, both, or an address
     #[command(
-        after_help = "Examples:\n  kontiki quota set --user alice producer_byte_rate=1048576\n  kontiki quota set --default-ip connection_creation_rate=50"
+        after_help = "Examples:\n  kontiki quota set --user alice producer_byte_rate=1MB\n  kontiki quota set --default-ip connection_creation_rate=50"
     )]
     Set {
         #[command(flatten)]
         entity: EntityArgs,
         /// producer_byte_rate, consumer_byte_rate, request_percentage, controller_mutation_rate or connection_creation_rate
         #[arg(required = true, value_name = "KEY=VALUE", value_delimiter = ',', value_parser = parse_quota)]
-        quotas: Vec<(QuotaKey, f64)>,
+        quotas: Vec<NewQuota>,
         /// Validate only
         #[arg(long)]
         dry_run: bool,
@@ -128,6 +128,7 @@ pub(super) async fn run(args: QuotaArgs) -> Result<(), Failure> {
             warn(entity.user.as_deref().and_then(typos::user_list));
             warn(entity.client_id.as_deref().and_then(typos::name_list));
             let update = service.set_quotas(context, entity.required()?, &quotas, dry_run).await?;
+            warn(&update.warnings);
             output.print(&update, || update_text(&update, "set", "would set"))
         }
         QuotaCommand::Delete { entity, keys, dry_run } => {
@@ -151,10 +152,16 @@ fn parse_key(text: &str) -> Result<QuotaKey, String> {
     })
 }
 
-fn parse_quota(text: &str) -> Result<(QuotaKey, f64), String> {
+fn parse_quota(text: &str) -> Result<NewQuota, String> {
     let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE")?;
-    let value = value.parse().ok().filter(|it: &f64| it.is_finite() && *it > 0.0);
-    Ok((parse_key(key)?, value.ok_or("the value must be a number above 0, without a unit")?))
+    NewQuota::parse(parse_key(key)?, value)
+}
+
+fn value_text(quota: &QuotaView) -> String {
+    match &quota.display {
+        Some(shown) => format!("{} ({shown})", quota.value),
+        None => quota.value.to_string(),
+    }
 }
 
 fn entity_text(quota: &QuotaView) -> String {
@@ -166,7 +173,7 @@ fn entity_text(quota: &QuotaView) -> String {
 }
 
 fn to_text(quotas: &[QuotaView]) -> String {
-    let row = |it: &QuotaView| [entity_text(it), it.key.to_owned(), it.value.to_string()];
+    let row = |it: &QuotaView| [entity_text(it), it.key.to_owned(), value_text(it)];
     table(["entity", "quota", "value"], quotas.iter().map(row))
 }
 
@@ -181,7 +188,7 @@ fn explanation(quotas: &[QuotaView]) -> String {
     let row = |it: &QuotaView| {
         let kinds: Vec<_> = it.entity.keys().rev().copied().collect();
         let shared = format!("connections with this {}", kinds.join(" and "));
-        [it.key.to_owned(), it.value.to_string(), entity_text(it), shared]
+        [it.key.to_owned(), value_text(it), entity_text(it), shared]
     };
     table(["quota", "value", "set for", "shared by"], quotas.iter().map(row))
 }

@@ -3,16 +3,16 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use indicatif::HumanBytes;
 
 use super::backup::{Bars, SelectionArgs, describe, local_directory};
-use super::configs::parse_pair;
+use super::configs::parse_config;
 use super::connect::Connect;
 use super::error::Failure;
 use super::output::{say, table, warn};
 use super::session::Session;
 use crate::node::StopSignals;
 use crate::service::cluster::backup::{RestoreReport, RestoreRequest};
+use crate::types::units::Size;
 
 /// Restore a backup into a new cluster, with every record at its offset
 #[derive(Debug, Args)]
@@ -32,7 +32,7 @@ pub(super) struct RestoreArgs {
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
     /// Set this config on every restored topic; may be repeated
-    #[arg(long = "config", value_name = "KEY=VALUE", value_parser = parse_pair)]
+    #[arg(long = "config", value_name = "KEY=VALUE", value_parser = parse_config)]
     configs: Vec<(String, String)>,
     /// Continue into topics that exist, if they are empty or hold only the beginning of this backup
     #[arg(long)]
@@ -82,7 +82,7 @@ fn to_text(report: &RestoreReport) -> String {
             topic.name.clone(),
             topic.partitions.to_string(),
             topic.replication_factor.to_string(),
-            HumanBytes(topic.size).to_string(),
+            Size(topic.size).to_string(),
             if topic.existed { "resume" } else { "create" }.to_owned(),
         ]
     });

@@ -32,6 +32,7 @@ pub mod tasks;
 pub(crate) mod text;
 pub(crate) mod text_file;
 pub mod time;
+pub(crate) mod units;
 pub(crate) mod wakes;
 
 pub(crate) use agenda::Agenda;

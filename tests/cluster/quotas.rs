@@ -30,7 +30,8 @@ async fn quota_commands_set_explain_and_delete() {
     assert_eq!(quota("list --user alice"), Ok(json!([own])));
     for (line, error) in [
         ("set producer_byte_rate=1", "name an entity"),
-        ("set --user a producer_byte_rate=1MB", "without a unit"),
+        ("set --user a producer_byte_rate=1h", "such as 50MB"),
+        ("set --user a request_percentage=1MB", "only byte rates"),
         ("set --user a bytes=1", "must be one of"),
         ("set --default-ip producer_byte_rate=1", "connection_creation_rate"),
         ("delete --user alice", "no such quota"),

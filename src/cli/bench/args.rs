@@ -7,7 +7,7 @@ use clap::{Args, Subcommand, value_parser};
 
 use super::payload::Content;
 use super::units::{Rate, parse_duration, parse_rate, parse_size};
-use crate::cli::configs::parse_pair;
+use crate::cli::configs::parse_config;
 use crate::cli::connect::Connect;
 use crate::cli::moment;
 use crate::client::Compression;
@@ -101,7 +101,7 @@ pub(super) struct TopicArgs {
     #[arg(long, short, value_name = "COUNT", value_parser = value_parser!(i16).range(1..), help_heading = TEMPORARY)]
     pub(super) replication_factor: Option<i16>,
     /// Set a topic config; may be repeated
-    #[arg(long = "topic-config", value_name = "KEY=VALUE", value_parser = parse_pair, help_heading = TEMPORARY)]
+    #[arg(long = "topic-config", value_name = "KEY=VALUE", value_parser = parse_config, help_heading = TEMPORARY)]
     pub(super) topic_configs: Vec<(String, String)>,
 }
 

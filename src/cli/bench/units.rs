@@ -4,6 +4,7 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use crate::cli::moment::age_ms;
+use crate::types::units::{Unit, parse_bytes};
 
 /// Half of the producer's buffer.
 const SIZE_MAX: u64 = 16 << 20;
@@ -17,33 +18,14 @@ pub(super) enum Rate {
     BytesPerSecond(u64),
 }
 
-/// A decimal number with an optional unit, which comes to whole bytes.
-fn bytes(text: &str) -> Option<u64> {
-    let digits = text.bytes().take_while(|byte| byte.is_ascii_digit() || *byte == b'.').count();
-    let unit: u64 = match text[digits..].to_ascii_lowercase().as_str() {
-        "" | "b" => 1,
-        "kb" => 1000,
-        "kib" => 1 << 10,
-        "mb" => 1_000_000,
-        "mib" => 1 << 20,
-        "gb" => 1_000_000_000,
-        "gib" => 1 << 30,
-        _ => return None,
-    };
-    let (whole, fraction) = text[..digits].split_once('.').unwrap_or((&text[..digits], ""));
-    let scale = 10_u64.checked_pow(fraction.len().try_into().ok()?)?;
-    let scaled = format!("{whole}{fraction}").parse::<u64>().ok()?.checked_mul(unit)?;
-    (scaled.is_multiple_of(scale) && (unit > 1 || scale == 1)).then_some(scaled / scale)
-}
-
 pub(super) fn parse_size(text: &str) -> Result<u32, String> {
-    let size = bytes(text).ok_or("expected a size such as 100, 1KB, 16KiB or 1MiB")?;
+    let size = parse_bytes(text).ok_or("expected a size such as 100, 1KB, 16KiB or 1MiB")?;
     let size = u32::try_from(size).ok().filter(|size| u64::from(*size) <= SIZE_MAX);
     size.ok_or_else(|| "the maximum is 16MiB".to_owned())
 }
 
 pub(in crate::cli) fn parse_throttle(text: &str) -> Result<NonZeroU64, &'static str> {
-    let rate = bytes(text.strip_suffix("/s").unwrap_or(text)).and_then(NonZeroU64::new);
+    let rate = Unit::BytesPerSecond.parse(text).ok().and_then(NonZeroU64::new);
     rate.ok_or("expected bytes per second above 0, such as 50000000, 50MB or 64MiB")
 }
 
@@ -52,7 +34,7 @@ pub(super) fn parse_rate(text: &str) -> Result<Rate, String> {
         return Ok(Rate::Unthrottled);
     }
     let amount = text.strip_suffix("/s").unwrap_or(text);
-    match (amount.parse::<u64>().ok(), bytes(amount)) {
+    match (amount.parse::<u64>().ok(), parse_bytes(amount)) {
         (Some(records @ 1..), _) => Ok(Rate::RecordsPerSecond(records)),
         (None, Some(bytes @ 1..)) => Ok(Rate::BytesPerSecond(bytes)),
         _ => Err("expected records per second (5000), bytes per second (5MB/s) or max".to_owned()),

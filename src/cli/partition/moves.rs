@@ -10,6 +10,7 @@ use crate::cli::session::Session;
 use crate::service::cluster::move_progress::{MoveProgress, waiting_for_space};
 use crate::service::cluster::moves::{Move, MoveRequest, MoveScope};
 use crate::types::NodeId;
+use crate::types::units::Unit;
 
 #[derive(Debug, Args)]
 pub(super) struct MoveArgs {
@@ -26,7 +27,7 @@ pub(super) struct MoveArgs {
     #[arg(long, value_name = "ID,...", required = true, value_delimiter = ',')]
     to: Vec<i32>,
     /// Replication limit per broker in bytes per second; removed when the move ends
-    #[arg(long, value_name = "BYTES")]
+    #[arg(long, value_name = "BYTES", value_parser = |text: &str| Unit::BytesPerSecond.parse(text))]
     throttle: Option<u64>,
     /// Show the plan without starting it
     #[arg(long)]

@@ -71,7 +71,9 @@ pub(crate) struct LogMoveRequest {
     pub(crate) from: Option<String>,
     pub(crate) topic: Option<String>,
     pub(crate) partition: Option<i32>,
-    /// Bytes per second. Sets the broker's `replica.alter.log.dirs.io.max.bytes.per.second`, which stays set.
+    /// Bytes per second, or a text such as `50MB`. Sets the broker's `replica.alter.log.dirs.io.max.bytes.per.second`, which stays set.
+    #[serde(default, deserialize_with = "crate::types::units::throttle")]
+    #[schemars(extend("type" = ["integer", "string", "null"]))]
     pub(crate) throttle: Option<NonZeroU64>,
 }
 

@@ -64,7 +64,9 @@ pub(crate) struct BalancerChange {
     pub(crate) enabled: bool,
     /// Between checks. Default: 300.
     pub(crate) interval_seconds: Option<NonZeroU32>,
-    /// Bytes per second and broker. Default: no limit.
+    /// Bytes per second and broker, or a text such as `50MB`. Default: no limit.
+    #[serde(default, deserialize_with = "crate::types::units::throttle")]
+    #[schemars(extend("type" = ["integer", "string", "null"]))]
     pub(crate) throttle: Option<NonZeroU64>,
 }
 

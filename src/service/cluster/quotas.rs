@@ -10,7 +10,32 @@ use crate::controller::QuotaChange;
 use crate::metadata::security::{QuotaEntity, QuotaKey, QuotaValue, QuotaValues};
 use crate::protocol::ErrorCode;
 use crate::security::quota::{Rules, Subject};
+use crate::service::slips::slip;
 use crate::service::{AclOperation, RequestContext, Resource};
+use crate::types::units::{with_unit, without_unit};
+
+/// A value to set.
+#[derive(Debug, Clone)]
+pub(crate) struct NewQuota {
+    key: QuotaKey,
+    value: f64,
+    warning: Option<String>,
+}
+
+impl NewQuota {
+    /// The controller judges the number.
+    pub(crate) fn new(key: QuotaKey, value: f64) -> Self {
+        Self { key, value, warning: slip(key.name(), &value.to_string(), None) }
+    }
+
+    pub(crate) fn parse(key: QuotaKey, text: &str) -> Result<Self, String> {
+        let value = without_unit(key.name(), text)?.parse().ok();
+        let value = value.filter(|it: &f64| it.is_finite() && *it > 0.0);
+        let value =
+            value.ok_or("the value must be a number above 0; only byte rates take a unit")?;
+        Ok(Self { key, value, warning: slip(key.name(), text, None) })
+    }
+}
 
 /// One quota of one entity.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -19,12 +44,15 @@ pub(crate) struct QuotaView {
     pub(crate) entity: BTreeMap<&'static str, Option<String>>,
     pub(crate) key: &'static str,
     pub(crate) value: f64,
+    /// The value with a unit, such as `7d` or `1MB/s`, if one is exact.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) display: Option<String>,
 }
 
 impl QuotaView {
     fn new(entity: &QuotaEntity, key: QuotaKey, value: f64) -> Self {
         let entity = entity.parts().map(|(kind, name)| (kind, name.map(str::to_owned))).collect();
-        Self { entity, key: key.name(), value }
+        Self { entity, key: key.name(), value, display: with_unit(key.name(), &value.to_string()) }
     }
 
     fn all(entity: &QuotaEntity, values: &QuotaValues) -> Vec<Self> {
@@ -37,6 +65,9 @@ impl QuotaView {
 pub(crate) struct QuotaUpdate {
     pub(crate) quotas: Vec<QuotaView>,
     pub(crate) dry_run: bool,
+    /// Values of the request that are legal, but probably a mistake.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) warnings: Vec<String>,
 }
 
 impl ClusterService {
@@ -71,12 +102,13 @@ impl ClusterService {
         &self,
         context: &RequestContext,
         entity: QuotaEntity,
-        values: &[(QuotaKey, f64)],
+        values: &[NewQuota],
         dry_run: bool,
     ) -> Result<QuotaUpdate> {
-        let quotas = values.iter().map(|it| QuotaView::new(&entity, it.0, it.1)).collect();
+        let quotas = values.iter().map(|it| QuotaView::new(&entity, it.key, it.value)).collect();
+        let warnings = values.iter().filter_map(|it| it.warning.clone()).collect();
         let value = |quota: &QuotaView| Some(QuotaValue::new(quota.value));
-        self.update_quotas(context, entity, QuotaUpdate { quotas, dry_run }, value).await
+        self.update_quotas(context, entity, QuotaUpdate { quotas, dry_run, warnings }, value).await
     }
 
     /// Without `keys`, deletes all quotas of the entity.
@@ -95,7 +127,8 @@ impl ClusterService {
             return Err(refused(ErrorCode::ResourceNotFound, message));
         }
         let quotas = QuotaView::all(&entity, &values);
-        self.update_quotas(context, entity, QuotaUpdate { quotas, dry_run }, |_| None).await
+        let update = QuotaUpdate { quotas, dry_run, warnings: Vec::new() };
+        self.update_quotas(context, entity, update, |_| None).await
     }
 
     async fn update_quotas(

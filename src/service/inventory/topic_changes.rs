@@ -20,7 +20,10 @@ pub(crate) struct CreatedView {
     #[serde(skip_serializing_if = "Option::is_none")]
     topic_id: Option<String>,
     partition_count: i32,
-    replication_factor: i16,
+    pub(crate) replication_factor: i16,
+    /// Values of the request that are legal, but probably a mistake.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) warnings: Vec<String>,
 }
 
 impl Service {
@@ -41,6 +44,7 @@ impl Service {
             topic_id: (!validate_only).then(|| created.topic_id.to_string()),
             partition_count: created.partition_count,
             replication_factor: created.replication_factor,
+            warnings: Vec::new(),
         })
     }
 
