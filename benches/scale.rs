@@ -1,4 +1,4 @@
-//! `make bench-scale`: failover and recovery of three nodes that hold many idle partitions, with three replicas each.
+//! `make bench-scale`: the topic list, failover and recovery of three nodes that hold many idle partitions, with three replicas each.
 //!
 //! The argument is the number of partitions, 100,000 by default. `BIN` names another server binary, for comparisons.
 //! A small topic is written to throughout, with `acks=all`.
@@ -11,9 +11,10 @@ mod harness;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use harness::{Cluster, DEADLINE};
+use harness::{Cluster, DEADLINE, kontiki};
 use kontiki::client::{NewTopic, Producer, ProducerConfig, Record};
 use kontiki::types::{NodeId, time};
+use serde_json::Value;
 use tokio::time::sleep;
 
 const TOPIC_SIZE: i32 = 1000;
@@ -55,6 +56,9 @@ async fn main() {
     write(&producer).await;
     sleep(REST).await;
     print_memory(&cluster);
+    if std::env::var_os("BIN").is_none() {
+        list_topics(&cluster);
+    }
 
     let controller = cluster.controller().await;
     let plain = NODES.into_iter().rfind(|id| *id != controller).expect("there are three");
@@ -67,6 +71,29 @@ async fn main() {
     println!("kill -9 of all nodes");
     restart_all(&mut cluster, count + 3).await;
     print_memory(&cluster);
+}
+
+/// The target is one second at 10,000 partitions.
+fn list_topics(cluster: &Cluster) {
+    let measure = |label: &str, list: &dyn Fn() -> Value| {
+        let runs = (0..5).map(|_| {
+            let start = time::now();
+            let topics = list();
+            let is_known = |topic: &Value| topic["contents"]["size_bytes"].is_u64();
+            assert!(topics.as_array().expect("a list").iter().all(is_known), "{topics}");
+            start.elapsed()
+        });
+        println!("  {label:31}{:.2?}", runs.max().expect("five runs"));
+    };
+    println!("topic list with sizes, slowest of five");
+    measure("CLI", &|| {
+        let mut command = kontiki();
+        command.args(["topic", "list", "--output", "json", "--bootstrap", &cluster.bootstrap()[0]]);
+        serde_json::from_slice(&command.output().expect("it runs").stdout).expect("JSON")
+    });
+    measure("HTTP", &|| {
+        cluster.get(1, "/v1/topics?contents=true").expect("answered").json()["topics"].take()
+    });
 }
 
 async fn restart_all(cluster: &mut Cluster, partitions: i32) {

@@ -12,6 +12,7 @@ use crate::protocol::native::{METADATA_LOG_LIMIT_MAX, MetadataLogPage, MetadataL
 use crate::service::cluster::health::Health;
 use crate::service::cluster::metadata::MetadataSnapshot;
 use crate::service::cluster::quorum::{QuorumChange, QuorumDescription};
+use crate::service::cluster::traffic::ClusterTraffic;
 use crate::service::cluster::upgrade::{Finalization, UpgradeStatus};
 use crate::service::inventory::{BrokerView, ClusterView, QuorumView};
 use crate::types::NodeId;
@@ -24,6 +25,10 @@ pub(super) async fn summary(call: Call, (): ()) -> Reply<ClusterView> {
     Ok(Json(call.node.cluster_view(&call.context)?))
 }
 
+pub(super) async fn traffic(call: Call, (): ()) -> Reply<ClusterTraffic> {
+    Ok(Json(call.node.cluster_traffic(&call.context).await?))
+}
+
 listing!(BrokerList { brokers: BrokerView });
 
 #[derive(Deserialize, JsonSchema)]
@@ -32,17 +37,33 @@ pub(super) struct BrokerFilter {
     rack: Option<String>,
 }
 
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct WithDisk {
+    /// Also ask the brokers for their disk use.
+    #[serde(default)]
+    disk: bool,
+}
+
 pub(super) async fn brokers(
     call: Call,
-    (Query(filter), Query(page)): Filtered<BrokerFilter>,
+    ((Query(filter), Query(page)), Query(wanted)): (Filtered<BrokerFilter>, Query<WithDisk>),
 ) -> Reply<BrokerList> {
     let mut brokers = call.node.brokers_view(&call.context)?;
     brokers.retain(|broker| filter.rack.is_none() || broker.rack == filter.rack);
-    Ok(BrokerList::page(brokers, &page))
+    let Json(mut list) = BrokerList::page(brokers, &page);
+    if wanted.disk {
+        let disks = list.brokers.iter_mut().map(|it| (NodeId(it.node_id), &mut it.disk)).collect();
+        call.cluster.add_disk_use(disks).await;
+    }
+    Ok(Json(list))
 }
 
-pub(super) async fn broker(call: Call, (): ()) -> Reply<BrokerView> {
-    Ok(Json(call.node.broker_view(&call.context, &call.name)?))
+pub(super) async fn broker(call: Call, Query(wanted): Query<WithDisk>) -> Reply<BrokerView> {
+    let mut broker = call.node.broker_view(&call.context, &call.name)?;
+    if wanted.disk {
+        call.cluster.add_disk_use(vec![(NodeId(broker.node_id), &mut broker.disk)]).await;
+    }
+    Ok(Json(broker))
 }
 
 pub(super) async fn quorum(call: Call, (): ()) -> Reply<QuorumView> {

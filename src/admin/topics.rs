@@ -14,10 +14,12 @@ use super::records::position;
 use crate::controller::CreatableTopic;
 use crate::metadata::InternalTopic;
 use crate::service::cluster::compare::Comparison;
+use crate::service::cluster::configs::plain_configs;
 use crate::service::cluster::explain::Diagnosis;
 use crate::service::cluster::topics::PartitionIncrease;
 use crate::service::cluster::trim::{Trim, TrimRequest};
 use crate::service::inventory::{CreatedView, PartitionView, TopicSummary, TopicView};
+use crate::service::slips;
 use crate::types::{NodeId, TopicId};
 
 listing!(TopicList { topics: TopicSummary });
@@ -31,20 +33,31 @@ pub(super) struct TopicFilter {
     under_replicated: bool,
 }
 
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct WithContents {
+    /// Also ask the brokers for sizes, offsets and rates, and for one topic its groups.
+    #[serde(default)]
+    contents: bool,
+}
+
 pub(super) async fn list(
     call: Call,
-    (Query(filter), Query(page)): Filtered<TopicFilter>,
+    ((Query(filter), Query(page)), Query(wanted)): (Filtered<TopicFilter>, Query<WithContents>),
 ) -> Reply<TopicList> {
     let mut topics = call.node.topics_view(&call.context);
     topics.retain(|topic| {
         contains(&topic.name, filter.name.as_ref())
             && (!filter.under_replicated || topic.under_replicated_partitions > 0)
     });
-    Ok(TopicList::page(topics, &page))
+let Json(mut list) = TopicList::page(topics, &page);
+if wanted.contents { call.cluster.add_contents(list.topics.iter_mut().collect()).await; }
+Ok(Json(list))
 }
 
-pub(super) async fn describe(call: Call, (): ()) -> Reply<TopicView> {
-    Ok(Json(call.node.topic_view(&call.context, &call.name)?))
+pub(super) async fn describe(call: Call, Query(wanted): Query<WithContents>) -> Reply<TopicView> {
+    let mut topic = call.node.topic_view(&call.context, &call.name)?;
+if wanted.contents { call.cluster.add_details(&call.context, vec![&mut topic.detail], true).await; }
+Ok(Json(topic))
 }
 
 listing!(PartitionList { partitions: PartitionView });
@@ -60,9 +73,11 @@ pub(super) struct PartitionFilter {
 
 pub(super) async fn partitions(
     call: Call,
-    (Query(filter), Query(page)): Filtered<PartitionFilter>,
+    ((Query(filter), Query(page)), Query(wanted)): (Filtered<PartitionFilter>, Query<WithContents>),
 ) -> Reply<PartitionList> {
-    let mut partitions = call.node.partitions_view(&call.context, &call.name)?;
+    let mut topic = call.node.topic_detail(&call.context, &call.name)?;
+if wanted.contents { call.cluster.add_details(&call.context, vec![&mut topic], false).await; }
+let mut partitions = topic.partitions;
     partitions.retain(|it| {
         filter.broker.is_none_or(|broker| it.replicas.contains(&broker))
             && (!filter.under_replicated || it.isr.len() < it.replicas.len())
@@ -83,6 +98,7 @@ pub(super) struct CreateTopicBody {
     #[serde(default)]
     #[schemars(with = "BTreeMap<String, Vec<i32>>")]
     assignments: BTreeMap<i32, Vec<i32>>,
+    /// Durations and sizes may have a unit: `7d`, `1GB`.
     #[serde(default)]
     configs: BTreeMap<String, String>,
     /// The same as the parameter `dry_run`.
@@ -107,10 +123,13 @@ impl CreateTopicBody {
 
 pub(super) async fn create(
     call: Call,
-    (Body(body), Query(query)): Change<CreateTopicBody>,
+    (Body(mut body), Query(query)): Change<CreateTopicBody>,
 ) -> Result<Created<CreatedView>, Problem> {
     let dry_run = body.validate_only || query.dry_run;
-    let view = call.node.create_topic(&call.context, body.into_request(), dry_run).await?;
+let typed = Vec::from_iter(body.configs);
+body.configs = plain_configs(&typed)?.into_iter().collect();
+let mut view = call.node.create_topic(&call.context, body.into_request(), dry_run).await?;
+view.warnings = slips::of_new_topic(&typed, view.replication_factor);
     // Topic names have no character that a header or a path would have to escape.
     Ok(Created { location: (!dry_run).then(|| format!("/v1/topics/{}", view.name)), view })
 }

@@ -18,6 +18,7 @@ pub(crate) mod client_metrics;
 mod cluster_test;
 pub(crate) mod cold_read;
 mod config;
+pub(crate) mod contents;
 mod control_plane;
 mod coordinator;
 mod deferred;
@@ -67,6 +68,7 @@ pub use coordinator::{Coordinators, InternalTopicConfig, InternalTopicsConfig, P
 pub use log_reporter::LogReporter;
 pub(crate) use membership::visibility::wait_until_visible;
 pub use metrics::Metrics;
+pub(crate) use metrics::traffic::{TrafficCounters, TrafficReader};
 pub use partition::*;
 pub use purgatory::{FetchWaiter, ProduceResult, ProduceWaiter};
 pub(crate) use quotas::Quotas;

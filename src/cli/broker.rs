@@ -1,15 +1,18 @@
 //! `kontiki broker`.
 
+use std::collections::BTreeSet;
+
 use clap::{Args, Subcommand};
 
 use super::configs::{self, ConfigChanges};
 use super::connect::Connect;
 use super::error::Failure;
-use super::output::{table, warn};
+use super::output::{or_unknown, table, warn};
 use super::session::Session;
 use super::{drain, log_dirs, plan};
 use crate::service::cluster::brokers::BrokerSummary;
 use crate::service::cluster::plans::Goal;
+use crate::types::units::Size;
 use crate::types::{ConfigResource, NodeId};
 
 /// List, configure, drain and decommission brokers
@@ -23,14 +26,14 @@ pub(super) struct BrokerArgs {
 
 #[derive(Debug, Subcommand)]
 enum BrokerCommand {
-    /// List brokers with their state, leader count and replica count
+    /// List brokers with their state, leaders, replicas and disk use
     #[command(after_help = "Example:\n  kontiki broker list --output json")]
     List,
     /// Show or change the configs of one broker, or the cluster-wide defaults
     ///
     /// Changes apply without a restart. Topic defaults affect every topic that does not override them.
     #[command(
-        after_help = "Examples:\n  kontiki broker config\n  kontiki broker config --set log.retention.ms=86400000\n  kontiki broker config 2 --unset log.retention.ms"
+        after_help = "Examples:\n  kontiki broker config\n  kontiki broker config --set log.retention.ms=1d\n  kontiki broker config 2 --unset log.retention.ms"
     )]
     Config {
         /// Broker id [default: all brokers]
@@ -64,7 +67,7 @@ enum BrokerCommand {
     /// Move all replicas off brokers and remove them from the cluster and its quorum
     ///
     /// The brokers may be down. A running one stops by itself at the end, and can rejoin only with empty directories.
-    #[command(after_help = "Examples:\n  kontiki broker decommission 4 5 --dry-run\n  kontiki broker decommission 4 5 --throttle 50000000 --wait")]
+    #[command(after_help = "Examples:\n  kontiki broker decommission 4 5 --dry-run\n  kontiki broker decommission 4 5 --throttle 50MB --wait")]
     Decommission {
         /// Broker ids
         #[arg(required = true, value_delimiter = ',')]
@@ -96,8 +99,9 @@ pub(super) async fn run(args: BrokerArgs) -> Result<(), Failure> {
             let latest = service.describe_operation(context, None).await.ok();
             let running = latest.filter(|it| it.ended_ms.is_none());
             warn(running.map(|it| format!("operation {} is running: {}", it.id, it.description)));
-            let heading = ["id", "state", "address", "rack", "leads", "replicas", "offline"];
-            output.print(&brokers, || table(heading, brokers.iter().map(to_row)))
+            let disks = brokers.iter_mut().map(|it| (it.id, &mut it.disk)).collect();
+            service.add_disk_use(disks).await;
+            output.print(&brokers, || to_text(&brokers))
         }
         BrokerCommand::Config { id, changes } => {
             let resource = id.map(NodeId).map_or(ConfigResource::Cluster, ConfigResource::Broker);
@@ -115,7 +119,17 @@ pub(super) async fn run(args: BrokerArgs) -> Result<(), Failure> {
     }
 }
 
-fn to_row(broker: &BrokerSummary) -> [String; 7] {
+fn to_text(brokers: &[BrokerSummary]) -> String {
+    let live = brokers.iter().filter(|it| it.state != "fenced");
+    let reasons: BTreeSet<_> = live.filter_map(|it| it.disk.as_ref()?.unknown.as_ref()).collect();
+    warn(reasons.iter().map(|reason| format!("disk use is unknown: {reason}")));
+    let heading = ["id", "state", "address", "rack", "leads", "replicas", "offline", "logs", "free"];
+    table(heading, brokers.iter().map(to_row))
+}
+
+fn to_row(broker: &BrokerSummary) -> [String; 9] {
+    let disk = broker.disk.as_ref();
+    let space = disk.and_then(|it| it.free_bytes.zip(it.total_bytes));
     [
         broker.id.to_string(),
         broker.state.to_owned(),
@@ -124,6 +138,8 @@ fn to_row(broker: &BrokerSummary) -> [String; 7] {
         broker.leads.to_string(),
         broker.replicas.to_string(),
         offline(broker),
+        or_unknown(disk.and_then(|it| it.log_bytes).map(Size)),
+        or_unknown(space.map(|(free, total)| format!("{} of {}", Size(free), Size(total)))),
     ]
 }
 

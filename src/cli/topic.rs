@@ -1,5 +1,7 @@
 //! `kontiki topic`.
 
+mod show;
+
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Write};
 
@@ -8,16 +10,13 @@ use clap::{Args, Subcommand};
 use super::configs::{self, ConfigChanges};
 use super::connect::Connect;
 use super::error::Failure;
-use super::output::{columns, count, escape, nodes, table, warn};
+use super::output::{count, warn};
 use super::plan;
 use super::session::Session;
 use super::trim::{self, TrimArgs};
 use crate::client::NewTopic;
 use crate::service::cluster::plans::Goal;
-use crate::service::cluster::topics::{
-    CreateRequest, DeleteRequest, TopicDescription, retention_warning,
-};
-use crate::service::inventory::PartitionView;
+use crate::service::cluster::topics::{CreateRequest, DeleteRequest, retention_warning};
 use crate::types::{ConfigResource, NodeId};
 
 /// Create, describe, change and delete topics
@@ -33,13 +32,13 @@ pub(super) struct TopicArgs {
 enum TopicCommand {
     /// Create a topic
     #[command(
-        after_help = "Examples:\n  kontiki topic create orders --partitions 12 --config max.message.bytes=4194304\n  kontiki topic create pinned --assign 0=1,2,3 --assign 1=2,3,1"
+        after_help = "Examples:\n  kontiki topic create orders --partitions 12 --config retention.ms=7d\n  kontiki topic create pinned --assign 0=1,2,3 --assign 1=2,3,1"
     )]
     Create(CreateArgs),
-    /// List topics
+    /// List topics with their record counts, sizes and rates
     #[command(after_help = "Example:\n  kontiki topic list --output json")]
     List,
-    /// Show each partition's leader, replicas and ISR
+    /// Show each partition's replicas, offsets and size, and the topic's groups
     #[command(after_help = "Example:\n  kontiki topic describe orders")]
     Describe {
         /// Topic names
@@ -64,7 +63,7 @@ enum TopicCommand {
     },
     /// Show or change the configs of a topic
     #[command(
-        after_help = "Examples:\n  kontiki topic config orders\n  kontiki topic config orders --set max.message.bytes=4194304 --unset segment.bytes"
+        after_help = "Examples:\n  kontiki topic config orders\n  kontiki topic config orders --set max.message.bytes=4MiB --unset segment.bytes"
     )]
     Config(ConfigArgs),
     /// Increase the partition count of a topic, or change its replication factor
@@ -155,8 +154,8 @@ pub(super) async fn run(args: TopicArgs) -> Result<(), Failure> {
     let session = &Session::open(&args.connect).await?;
     match args.command {
         TopicCommand::Create(args) => create(session, args).await,
-        TopicCommand::List => list(session).await,
-        TopicCommand::Describe { names } => describe(session, &names).await,
+        TopicCommand::List => show::list(session).await,
+        TopicCommand::Describe { names } => show::describe(session, &names).await,
         TopicCommand::Delete { names, dry_run, if_exists, yes } => {
             delete(session, DeleteRequest { names, if_exists, dry_run }, yes).await
         }
@@ -194,7 +193,7 @@ async fn create(session: &Session, args: CreateArgs) -> Result<(), Failure> {
     };
     let request = CreateRequest { topic, if_not_exists: args.if_not_exists, dry_run: args.dry_run };
     let creation = session.service.create_topic(&session.context, request).await?;
-    warn(&creation.warning);
+    warn(&creation.warnings);
     session.output.print(&creation, || match &creation.layout {
         Some(layout) => format!(
             "{} {} with {}, {} each",
@@ -205,56 +204,6 @@ async fn create(session: &Session, args: CreateArgs) -> Result<(), Failure> {
         ),
         None => format!("{} exists already", creation.name),
     })
-}
-
-async fn list(session: &Session) -> Result<(), Failure> {
-    session.warn_if_stale().await;
-    let topics = session.service.list_topics(&session.context).await?;
-    let shown = [
-        ("name", "name"),
-        ("partitions", "partitions"),
-        ("replicas", "replication_factor"),
-        ("under-replicated", "under_replicated"),
-    ];
-    session.output.print(&topics, || columns(&topics, shown))
-}
-
-async fn describe(session: &Session, names: &[String]) -> Result<(), Failure> {
-    session.warn_if_stale().await;
-    let mut topics = Vec::new();
-    for name in names {
-        topics.push(session.service.describe_topic(&session.context, name).await?);
-    }
-    session.output.print(&topics, || topics.iter().map(topic_text).collect::<Vec<_>>().join("\n\n"))
-}
-
-fn topic_text(topic: &TopicDescription) -> String {
-    let configs: Vec<String> =
-        topic.configs.iter().map(|(key, value)| escape(&format!("{key}={value}"))).collect();
-    let configs = match topic.configs_hidden {
-        Some(reason) => format!("not shown: {reason}"),
-        None if configs.is_empty() => "all default".to_owned(),
-        None => configs.join(" "),
-    };
-    let row = |partition: &PartitionView| {
-        [
-            partition.partition.to_string(),
-            partition.leader.map_or_else(|| "none".to_owned(), |id| id.to_string()),
-            partition.leader_epoch.to_string(),
-            nodes(&partition.replicas),
-            nodes(&partition.isr),
-            nodes(&partition.elr),
-        ]
-    };
-    format!(
-        "topic    {}\nid       {}\nconfigs  {configs}\n\n{}",
-        topic.name,
-        topic.topic_id,
-        table(
-            ["partition", "leader", "epoch", "replicas", "isr", "elr"],
-            topic.partitions.iter().map(row)
-        ),
-    )
 }
 
 /// What is lost with an internal topic.

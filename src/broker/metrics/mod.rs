@@ -5,9 +5,11 @@
 pub(super) mod compaction_metrics;
 pub(super) mod group_lag;
 pub(super) mod journal_metrics;
+mod rate;
 pub(super) mod rebalances;
 pub(super) mod sampled;
 pub(super) mod topic_metrics;
+pub(super) mod traffic;
 pub(super) mod workload_metrics;
 
 use std::fmt;
@@ -24,7 +26,7 @@ use super::publication::Publication;
 use super::quotas::Quotas;
 use crate::storage::LogDirs;
 use crate::types::NodeId;
-use crate::types::metrics::gauge;
+use crate::types::metrics::{Latency, gauge};
 
 /// Cheap to clone: all clones count together.
 #[derive(Debug, Clone, Default)]
@@ -38,6 +40,7 @@ pub struct Metrics {
     pub(super) isr_change_requests: Counter,
     pub(super) reconcile_failures: Counter,
     pub(super) heartbeats_unanswered: Counter,
+    produce_latency: Vec<Arc<Latency>>,
     observed: Arc<OnceLock<Observed>>,
     compaction: CompactionMetrics,
     pub(super) journal: super::metrics::journal_metrics::JournalMetrics,

@@ -12,10 +12,12 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use prometheus_client::encoding::DescriptorEncoder;
 
+use super::rate::RateWindow;
 use super::sampled::Sampled;
 use crate::broker::partition::Partition;
 use crate::broker::registry::Registry;
 use crate::types::metrics::{counters, gauges};
+use crate::types::time;
 
 /// Not a valid topic name.
 const OTHER: &str = "(other)";
@@ -27,15 +29,23 @@ pub(in crate::broker) struct Traffic {
     produced_bytes: AtomicU64,
     produced_records: AtomicU64,
     fetched_bytes: AtomicU64,
+    window: RateWindow,
 }
 
 impl Traffic {
+    fn totals(&self) -> [u64; 3] {
+        [&self.produced_bytes, &self.produced_records, &self.fetched_bytes]
+            .map(|it| it.load(Ordering::Relaxed))
+    }
+
     pub(in crate::broker) fn on_produced(&self, size: BatchSize) {
+        self.window.mark(time::steady_ms(), || self.totals());
         self.produced_bytes.fetch_add(size.bytes, Ordering::Relaxed);
         self.produced_records.fetch_add(size.records, Ordering::Relaxed);
     }
 
     pub(in crate::broker) fn on_fetched(&self, bytes: usize) {
+        self.window.mark(time::steady_ms(), || self.totals());
         self.fetched_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 }
@@ -70,6 +80,18 @@ impl TopicMetrics {
         series_max: usize,
     ) -> &'a Traffic {
         partition.traffic.get_or_init(|| self.find_or_add(&partition.name().topic, series_max))
+    }
+
+    /// The rates of a topic, from the counters of its partitions. `None` if other topics add to them too.
+    pub(in crate::broker) fn milli_rates(&self, counters: &[Arc<Traffic>]) -> Option<[u64; 3]> {
+        if counters.iter().any(|it| Arc::ptr_eq(it, &self.other)) {
+            return None;
+        }
+        Some(
+            counters
+                .first()
+                .map_or([0; 3], |it| it.window.milli_rates(time::steady_ms(), it.totals())),
+        )
     }
 
     fn find_or_add(&self, topic: &Arc<str>, series_max: usize) -> Arc<Traffic> {
@@ -168,6 +190,8 @@ mod tests {
         };
         let partitions = ["a", "a", "b", "c", "d"].map(fetch);
         assert_eq!(fetched(), r#"{topic="(other)"} 15{topic="a"} 10"#);
+        assert!(metrics.milli_rates(&partitions[..2]).is_some());
+        assert_eq!(metrics.milli_rates(&partitions[2..3]), None);
         drop(partitions);
         assert_eq!(fetched(), r#"{topic="(other)"} 15"#);
         let _partition = fetch("e");

@@ -22,7 +22,7 @@ pub(in crate::broker) struct WorkloadMetrics {
     pub(in crate::broker) rebalances: Arc<Rebalances>,
     pub(in crate::broker) clients: Arc<ClientMetrics>,
     pub(in crate::broker) shares: Arc<Shares>,
-    topics: Arc<TopicMetrics>,
+    pub(in crate::broker) topics: Arc<TopicMetrics>,
     lag: Arc<GroupLag>,
     series_max: Arc<AtomicUsize>,
 }

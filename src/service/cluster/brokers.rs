@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::contents::DiskUse;
 use super::{ClusterService, Result, omission};
 use crate::client::ClusterView;
 use crate::service::counts::ReplicaCounts;
@@ -12,8 +13,14 @@ use crate::service::hidden_topics::HiddenTopics;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::NodeId;
 
+/// `id`, `state`, `epoch`, `kafka` and `leads` are older names of `node_id`, `status`, `broker_epoch`, `client` and `leaders`.
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct BrokerSummary {
+    node_id: NodeId,
+    status: &'static str,
+    broker_epoch: i64,
+    client: String,
+    leaders: usize,
     pub(crate) id: NodeId,
     /// `active`, `draining`, `fenced`, or `unknown` if no active controller answers.
     pub(crate) state: &'static str,
@@ -29,6 +36,9 @@ pub(crate) struct BrokerSummary {
     pub(crate) offline_replicas: u64,
     /// Failed log directories with their errors.
     pub(crate) offline_directories: BTreeMap<String, String>,
+    /// Only in `kontiki broker list`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) disk: Option<DiskUse>,
 }
 
 impl BrokerSummary {
@@ -36,7 +46,7 @@ impl BrokerSummary {
     pub(crate) fn mark_stale(&mut self) {
         self.is_controller = false;
         if self.state != "fenced" {
-            self.state = "unknown";
+            (self.state, self.status) = ("unknown", "unknown");
         }
     }
 }
@@ -58,13 +68,20 @@ impl ClusterService {
 pub(super) fn summaries(view: &ClusterView, hidden: &HiddenTopics) -> Vec<BrokerSummary> {
     let summaries = view.brokers.iter().map(|(&id, broker)| {
         let counts = replica_counts(view, hidden, id);
+        let state = match (broker.fenced, broker.in_controlled_shutdown) {
+            (true, _) => "fenced",
+            (false, true) => "draining",
+            (false, false) => "active",
+        };
         BrokerSummary {
+            node_id: id,
+            status: state,
+            broker_epoch: broker.broker_epoch,
+            client: broker.endpoints.client.to_string(),
+            leaders: counts.leaders,
+            disk: None,
             id,
-            state: match (broker.fenced, broker.in_controlled_shutdown) {
-                (true, _) => "fenced",
-                (false, true) => "draining",
-                (false, false) => "active",
-            },
+            state,
             epoch: broker.broker_epoch,
             kafka: broker.endpoints.client.to_string(),
             peer: broker.endpoints.peer.to_string(),

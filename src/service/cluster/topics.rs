@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::{sleep, timeout};
 
+use super::configs::plain_configs;
 use super::preflight::after_deleting;
 use super::quorum::has_separate_roles;
 use super::{ClusterService, Error, Result};
@@ -14,9 +15,8 @@ use crate::client::{Admin, ClusterView, NewTopic};
 use crate::controller::{ConfigOperation, CreatedTopic, DEFAULT_REPLICATION_FACTOR};
 use crate::metadata::InternalTopic;
 use crate::protocol::ErrorCode;
-use crate::service::counts::PartitionCounts;
-use crate::service::inventory::{CONFIGS_HIDDEN, PartitionView};
-use crate::service::{AclOperation, RequestContext, Resource};
+use crate::service::inventory::{CONFIGS_HIDDEN, PartitionView, TopicDetail, TopicSummary};
+use crate::service::{AclOperation, RequestContext, Resource, slips};
 use crate::types::text::count;
 use crate::types::{ConfigResource, NodeId};
 
@@ -34,37 +34,37 @@ pub(crate) struct TopicCreation {
     /// `None` if the topic already existed.
     #[serde(flatten)]
     pub(crate) layout: Option<Layout>,
-    #[serde(skip)]
-    pub(crate) warning: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) warnings: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Layout {
     /// `None` in a dry run.
     topic_id: Option<String>,
+    partition_count: i32,
     pub(crate) partitions: i32,
     pub(crate) replication_factor: i16,
 }
 
 #[derive(Debug, Serialize)]
-pub(crate) struct TopicSummary {
-    name: String,
-    topic_id: String,
+pub(crate) struct ListedTopic {
+    #[serde(flatten)]
+    pub(crate) summary: TopicSummary,
+    /// Older names of two fields of the summary.
     partitions: usize,
-    replication_factor: usize,
     under_replicated: usize,
 }
 
 #[derive(Debug, Serialize)]
 pub(crate) struct TopicDescription {
-    pub(crate) name: String,
-    pub(crate) topic_id: String,
+    #[serde(flatten)]
+    pub(crate) detail: TopicDetail,
     /// Overrides only; empty without DescribeConfigs on the topic.
     pub(crate) configs: BTreeMap<String, String>,
     /// Why `configs` is not shown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) configs_hidden: Option<&'static str>,
-    pub(crate) partitions: Vec<PartitionView>,
 }
 
 #[derive(Debug)]
@@ -86,6 +86,8 @@ pub(crate) struct TopicDeletion {
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct PartitionIncrease {
     name: String,
+    partition_count: i32,
+    /// The older name of `partition_count`.
     partitions: i32,
     /// Of the new partitions.
     pub(crate) replication_factor: usize,
@@ -98,7 +100,9 @@ impl ClusterService {
         context: &RequestContext,
         request: CreateRequest,
     ) -> Result<TopicCreation> {
-        let CreateRequest { topic, if_not_exists, dry_run } = request;
+        let CreateRequest { mut topic, if_not_exists, dry_run } = request;
+        let typed = std::mem::take(&mut topic.configs);
+        topic.configs = plain_configs(&typed)?;
         let name = topic.name.clone();
         let resource = match self.policy.allows(context, AclOperation::Create, Resource::Cluster) {
             true => Resource::Cluster,
@@ -113,40 +117,41 @@ impl ClusterService {
         };
         let created = match created {
             Err(error) if if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) => {
-                return Ok(TopicCreation { name, created: false, layout: None, warning: None });
+                return Ok(TopicCreation {
+                    name,
+                    created: false,
+                    layout: None,
+                    warnings: Vec::new(),
+                });
             }
             created => created?,
         };
-        let mut warning = None;
+        let mut warnings = slips::of_new_topic(&typed, created.replication_factor);
         if is_placed_by_default
             && let Ok(view) = admin.refresh().await
             && let Ok(quorum) = admin.quorum_status().await
             && fewer_replicas(&view, &quorum.voter_ids(), &created).is_some()
         {
             let voters = voting_brokers(admin, quorum.voter_ids()).await;
-            warning = fewer_replicas(&view, &voters, &created);
+            warnings.extend(fewer_replicas(&view, &voters, &created));
         }
         let layout = Layout {
             topic_id: (!dry_run).then(|| created.topic_id.to_string()),
+            partition_count: created.partition_count,
             partitions: created.partition_count,
             replication_factor: created.replication_factor,
         };
-        Ok(TopicCreation { name, created: !dry_run, layout: Some(layout), warning })
+        Ok(TopicCreation { name, created: !dry_run, layout: Some(layout), warnings })
     }
 
-    pub(crate) async fn list_topics(&self, context: &RequestContext) -> Result<Vec<TopicSummary>> {
+    pub(crate) async fn list_topics(&self, context: &RequestContext) -> Result<Vec<ListedTopic>> {
         let view = self.visible_metadata(context).await?;
         let summaries = view.topics.values().map(|topic| {
-            let counts = PartitionCounts::of(&topic.partitions);
-            TopicSummary {
-                name: topic.name.clone(),
-                topic_id: topic.topic_id.to_string(),
-                partitions: counts.total,
-                replication_factor: topic
-                    .partitions
-                    .first()
-                    .map_or(0, |first| first.replicas.len() - first.removing.len()),
-                under_replicated: counts.under_replicated,
+            let summary = TopicSummary::from(&**topic);
+            ListedTopic {
+                partitions: summary.partition_count,
+                under_replicated: summary.under_replicated_partitions,
+                summary,
             }
         });
         Ok(summaries.collect())
@@ -166,11 +171,13 @@ impl ClusterService {
             topic.configs.clear();
         }
         Ok(TopicDescription {
-            name: topic.name,
-            topic_id: topic.topic_id.to_string(),
+            detail: TopicDetail {
+                summary: TopicSummary::from(&topic),
+                partitions: topic.partitions.into_iter().map(PartitionView::from).collect(),
+                consumers: None,
+            },
             configs: topic.configs,
             configs_hidden: is_hidden.then_some(CONFIGS_HIDDEN),
-            partitions: topic.partitions.into_iter().map(PartitionView::from).collect(),
         })
     }
 
@@ -229,6 +236,7 @@ impl ClusterService {
         admin.create_partitions(name, partitions, dry_run).await?;
         Ok(PartitionIncrease {
             name: topic.name,
+            partition_count: partitions,
             partitions,
             replication_factor,
             changed: !dry_run,

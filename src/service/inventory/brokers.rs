@@ -11,9 +11,10 @@ use super::topic_changes::{only, unexpected_reply};
 use crate::controller::{
     ConfigChange, ConfigOperation, ControllerReply, ControllerRequest, Refusal,
 };
-use crate::metadata::{BrokerImage, MetadataImage, PartitionImage};
+use crate::metadata::{BrokerImage, InternalTopic, MetadataImage, PartitionImage};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{QuorumMember, QuorumStatus};
+use crate::service::cluster::contents::DiskUse;
 use crate::service::counts::{PartitionCounts, ReplicaCounts};
 use crate::service::{AclOperation, RequestContext, Resource, Service};
 use crate::types::{ConfigResource, NodeId};
@@ -29,6 +30,8 @@ pub(crate) struct ClusterView {
     stale: bool,
     brokers: Counts,
     topics: usize,
+    /// Those of `topics` that hold the state of groups and transactions.
+    internal_topics: usize,
     partitions: usize,
     /// Partitions that nobody leads: neither readable nor writable.
     leaderless_partitions: usize,
@@ -69,10 +72,12 @@ struct MemberView {
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct BrokerView {
-    node_id: i32,
+    pub(crate) node_id: i32,
     /// `active`, `fenced`, `shutting-down` for a broker that is drained or stopping, or `unknown` while this node has no
     /// contact with an active controller.
     state: &'static str,
+    /// As `state`, with `draining` for `shutting-down`. It is the same in the CLI and in `/v1/health`.
+    status: &'static str,
     pub(crate) rack: Option<String>,
     client: String,
     peer: String,
@@ -86,6 +91,9 @@ pub(crate) struct BrokerView {
     offline_replicas: usize,
     /// Log directories that failed, and why.
     offline_directories: BTreeMap<String, String>,
+    /// Present only if it was asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) disk: Option<DiskUse>,
 }
 
 impl Service {
@@ -190,6 +198,7 @@ fn cluster(image: &MetadataImage, status: &QuorumStatus, stale: bool) -> Cluster
             active: image.brokers.values().filter(|broker| broker.is_active()).count(),
         },
         topics: image.topics.len(),
+        internal_topics: InternalTopic::ALL.iter().filter_map(|it| image.topic(it.name())).count(),
         partitions: counts.total,
         leaderless_partitions: counts.leaderless,
         under_replicated_partitions: counts.under_replicated,
@@ -238,14 +247,17 @@ fn view(image: &MetadataImage, broker: &BrokerImage, is_stale: bool) -> BrokerVi
     let id = registration.node_id;
     let offline = image.offline.get(&id);
     let ReplicaCounts { leaders, replicas } = ReplicaCounts::of(id, partitions(image));
+    let status = match broker {
+        _ if broker.fenced => "fenced",
+        _ if is_stale => "unknown",
+        _ if broker.in_controlled_shutdown => "draining",
+        _ => "active",
+    };
     BrokerView {
         node_id: id.0,
-        state: match broker {
-            _ if broker.fenced => "fenced",
-            _ if is_stale => "unknown",
-            _ if broker.in_controlled_shutdown => "shutting-down",
-            _ => "active",
-        },
+        state: if status == "draining" { "shutting-down" } else { status },
+        status,
+        disk: None,
         rack: registration.rack.clone(),
         client: registration.endpoints.client.to_string(),
         peer: registration.endpoints.peer.to_string(),

@@ -4,14 +4,16 @@
 //! `/v1/cluster`, `/v1/quorum`, `/v1/brokers` and `/v1/topics`.
 
 mod brokers;
+mod permissions;
 mod topic_changes;
 mod topics;
 
 use std::time::Duration;
 
 pub(crate) use self::brokers::{BrokerView, ClusterView, QuorumView};
+pub(crate) use self::permissions::Permissions;
 pub(crate) use self::topic_changes::CreatedView;
-pub(crate) use self::topics::{PartitionView, TopicSummary, TopicView};
+pub(crate) use self::topics::{PartitionView, TopicDetail, TopicSummary, TopicView};
 
 /// How long a change may wait for a controller and for the other brokers.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);

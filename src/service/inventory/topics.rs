@@ -10,38 +10,83 @@ use super::CONFIGS_HIDDEN;
 use crate::controller::Refusal;
 use crate::metadata::TopicImage;
 use crate::protocol::{ErrorCode, native};
+use crate::service::cluster::contents::{PartitionContents, TopicConsumers, TopicContents};
 use crate::service::counts::PartitionCounts;
 use crate::service::{AclOperation, RequestContext, Resource, Service};
-use crate::types::{ConfigResource, LeaderEpoch, NodeId, PartitionEpoch, nearest};
+use crate::types::units::with_unit;
+use crate::types::{ConfigResource, LeaderEpoch, NodeId, PartitionEpoch, TopicId, nearest};
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct TopicSummary {
     pub(crate) name: String,
+    #[serde(skip)]
+    pub(crate) id: TopicId,
     topic_id: String,
-    partition_count: usize,
-    replication_factor: usize,
+    pub(crate) partition_count: usize,
+    pub(crate) replication_factor: usize,
     leaderless_partitions: usize,
     pub(crate) under_replicated_partitions: usize,
+    /// Present only if it was asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) contents: Option<TopicContents>,
+}
+
+impl TopicSummary {
+    fn new(name: &str, id: TopicId, counts: &PartitionCounts, replication_factor: usize) -> Self {
+        Self {
+            name: name.to_owned(),
+            id,
+            topic_id: id.to_string(),
+            partition_count: counts.total,
+            replication_factor,
+            leaderless_partitions: counts.leaderless,
+            under_replicated_partitions: counts.under_replicated,
+            contents: None,
+        }
+    }
+}
+
+impl From<&native::TopicView> for TopicSummary {
+    fn from(topic: &native::TopicView) -> Self {
+        let factor = topic.partitions.first().map_or(0, |it| it.replicas.len() - it.removing.len());
+        Self::new(&topic.name, topic.topic_id, &PartitionCounts::of(&topic.partitions), factor)
+    }
+}
+
+/// A topic with its partitions.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct TopicDetail {
+    #[serde(flatten)]
+    pub(crate) summary: TopicSummary,
+    pub(crate) partitions: Vec<PartitionView>,
+    /// Present with `contents`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) consumers: Option<TopicConsumers>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct TopicView {
     #[serde(flatten)]
-    summary: TopicSummary,
+    pub(crate) detail: TopicDetail,
     /// Effective values, defaults included; empty without DescribeConfigs on the topic.
     configs: BTreeMap<String, ConfigValue>,
     /// Why `configs` is not shown.
     #[serde(skip_serializing_if = "Option::is_none")]
     configs_hidden: Option<&'static str>,
-    partitions: Vec<PartitionView>,
     /// Only in the response to a change of configs that loses groups or transactions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) warning: Option<String>,
+    /// Values of the request that are legal, but probably a mistake.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) warnings: Vec<String>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
 struct ConfigValue {
     value: Option<String>,
+    /// The value with a unit, such as `7d` or `1MB/s`, if one is exact.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    display: Option<String>,
     source: String,
 }
 
@@ -54,6 +99,9 @@ pub(crate) struct PartitionView {
     pub(crate) replicas: Vec<NodeId>,
     pub(crate) isr: Vec<NodeId>,
     pub(crate) elr: Vec<NodeId>,
+    /// Present only if it was asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) contents: Option<PartitionContents>,
 }
 
 impl From<native::PartitionView> for PartitionView {
@@ -66,6 +114,7 @@ impl From<native::PartitionView> for PartitionView {
             replicas: view.replicas,
             isr: view.isr,
             elr: view.elr,
+            contents: None,
         }
     }
 }
@@ -88,25 +137,27 @@ impl Service {
         let is_shown = self.allows(context, AclOperation::DescribeConfigs, Resource::Topic(name));
         if is_shown {
             for it in self.describe_configs(context, &ConfigResource::Topic(topic.name.clone()))? {
-                configs.insert(it.name, ConfigValue { value: it.value, source: it.source });
+                let display = it.value.as_deref().and_then(|value| with_unit(&it.name, value));
+                configs
+                    .insert(it.name, ConfigValue { value: it.value, display, source: it.source });
             }
         }
         Ok(TopicView {
             warning: None,
-            summary: summary(&topic),
+            warnings: Vec::new(),
+            detail: detail(&topic),
             configs,
             configs_hidden: (!is_shown).then_some(CONFIGS_HIDDEN),
-            partitions: partitions(&topic),
         })
     }
 
-    pub(crate) fn partitions_view(
+    pub(crate) fn topic_detail(
         &self,
         context: &RequestContext,
         name: &str,
-    ) -> Result<Vec<PartitionView>, Refusal> {
+    ) -> Result<TopicDetail, Refusal> {
         let topic = self.find_topic(context, name)?;
-        Ok(partitions(&topic))
+        Ok(detail(&topic))
     }
 
     /// For an unknown name, the error suggests the nearest that the caller may describe.
@@ -127,7 +178,7 @@ impl Service {
     }
 }
 
-fn partitions(topic: &TopicImage) -> Vec<PartitionView> {
+fn detail(topic: &TopicImage) -> TopicDetail {
     let views = (0..).zip(&topic.partitions).map(|(partition, image)| PartitionView {
         partition,
         leader: image.leader.known(),
@@ -136,18 +187,12 @@ fn partitions(topic: &TopicImage) -> Vec<PartitionView> {
         replicas: image.replicas.clone(),
         isr: image.isr.clone(),
         elr: image.elr.clone(),
+        contents: None,
     });
-    views.collect()
+    TopicDetail { summary: summary(topic), partitions: views.collect(), consumers: None }
 }
 
 fn summary(topic: &TopicImage) -> TopicSummary {
     let counts = PartitionCounts::of(&topic.partitions);
-    TopicSummary {
-        name: topic.name.to_string(),
-        topic_id: topic.topic_id.to_string(),
-        partition_count: counts.total,
-        replication_factor: topic.replication_factor(),
-        leaderless_partitions: counts.leaderless,
-        under_replicated_partitions: counts.under_replicated,
-    }
+    TopicSummary::new(&topic.name, topic.topic_id, &counts, topic.replication_factor())
 }

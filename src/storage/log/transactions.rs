@@ -69,6 +69,11 @@ impl PartitionLog {
         first.map_or(high_watermark, |first| first.max(self.start_offset()).min(high_watermark))
     }
 
+    /// Whether a producer that has not expired has used transactions here.
+    pub(crate) fn knows_transactions(&self) -> bool {
+        self.writer.lock().producers.know_transactions()
+    }
+
     /// Every producer that is known.
     pub fn producers(&self) -> Vec<ProducerEntry> {
         self.writer.lock().producers.entries().collect()

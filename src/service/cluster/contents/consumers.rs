@@ -1,0 +1,58 @@
+//! The groups that read a topic, and their lag in it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::survey::Survey;
+use crate::service::cluster::ClusterService;
+use crate::service::content_calls::{GroupReport, ReportGroups};
+use crate::service::inventory::TopicDetail;
+use crate::service::{RequestContext, Resource};
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct TopicConsumers {
+    /// The groups with offsets in the topic that the caller may describe, sorted by name.
+    pub(crate) groups: Vec<TopicGroup>,
+    /// Why further groups may be missing.
+    pub(crate) unknown: Option<String>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct TopicGroup {
+    pub(crate) name: String,
+    pub(crate) r#type: String,
+    pub(crate) state: String,
+    /// The sum over this topic's partitions with a committed offset; null if the end of one is unknown.
+    pub(crate) lag: Option<i64>,
+}
+
+impl ClusterService {
+    /// The topic's partitions must have their contents.
+    pub(super) async fn consumers(
+        &self,
+        context: &RequestContext,
+        survey: &mut Survey,
+        topic: &TopicDetail,
+    ) -> TopicConsumers {
+        let ends = topic.partitions.iter().map(|it| it.contents?.end_offset).collect();
+        let reports = survey.ask(ReportGroups { topic: topic.summary.name.clone(), ends }).await;
+        let covered: BTreeSet<_> = reports.values().flat_map(|it| &it.shards).collect();
+        let shard_count = reports.values().map(|it| it.shard_count).max();
+        let is_complete =
+            shard_count.is_some_and(|count| (0..count).all(|it| covered.contains(&it)));
+        // While a coordinator moves, two brokers can report a group.
+        let mut groups = BTreeMap::new();
+        for GroupReport { name, kind, state, lag } in reports.into_values().flat_map(|it| it.groups)
+        {
+            if self.may_describe(context, Resource::Group(&name)) {
+                groups.insert(name.clone(), TopicGroup { name, r#type: kind, state, lag });
+            }
+        }
+        TopicConsumers {
+            groups: groups.into_values().collect(),
+            unknown: (!is_complete).then(|| survey.explain("not every group coordinator reported")),
+        }
+    }
+}

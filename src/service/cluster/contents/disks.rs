@@ -1,0 +1,39 @@
+//! How full the disks of brokers are.
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::survey::Survey;
+use crate::service::cluster::ClusterService;
+use crate::service::content_calls::ReportDisks;
+use crate::types::NodeId;
+
+/// Of a broker's online log directories.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct DiskUse {
+    /// The segments of all its replicas.
+    pub(crate) log_bytes: Option<u64>,
+    /// Summed over its file systems. One of them can be full while others have room.
+    pub(crate) free_bytes: Option<u64>,
+    pub(crate) total_bytes: Option<u64>,
+    /// Why the numbers are null.
+    pub(crate) unknown: Option<String>,
+}
+
+impl ClusterService {
+    /// Fills in the disk use of each broker.
+    pub(crate) async fn add_disk_use(&self, brokers: Vec<(NodeId, &mut Option<DiskUse>)>) {
+        let mut survey = Survey::start(self).await;
+        survey.limit_to(&Vec::from_iter(brokers.iter().map(|(id, _)| *id)));
+        let reports = survey.ask(ReportDisks).await;
+        for (id, disk) in brokers {
+            let report = reports.get(&id);
+            *disk = Some(DiskUse {
+                log_bytes: report.map(|it| it.log_bytes),
+                free_bytes: report.map(|it| it.free_bytes),
+                total_bytes: report.map(|it| it.total_bytes),
+                unknown: report.is_none().then(|| survey.problem_of(id)),
+            });
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! Sends a call to all live brokers concurrently, and keeps why some gave no answer.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use serde::de::DeserializeOwned;
+use tokio::time::timeout;
+
+use crate::client::{Admin, Error};
+use crate::controller::Refusal;
+use crate::protocol::envelope::{FRAME_KIND, Sealed};
+use crate::service::cluster::ClusterService;
+use crate::service::content_calls::BrokerAnswer;
+use crate::service::envelope::ClientCall;
+use crate::types::text::nodes;
+use crate::types::{ClusterId, HostPort, NodeId};
+
+/// A frozen broker delays a survey once by this much, until it is fenced.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(super) struct Survey {
+    /// `Err` says why no broker can be asked.
+    client: Result<(Admin, Option<ClusterId>), String>,
+    /// Each broker's address, or why it is not asked again.
+    brokers: BTreeMap<NodeId, Result<HostPort, String>>,
+}
+
+impl Survey {
+    pub(super) async fn start(service: &ClusterService) -> Self {
+        let connect = Box::pin(async {
+            let admin = service.source.admin().await?;
+            Ok::<_, Error>((admin.clone(), admin.refresh().await?))
+        });
+        let mut brokers = BTreeMap::new();
+        let client = in_time(connect).await.map(|(admin, view)| {
+            for (id, broker) in &view.brokers {
+                let address = (!broker.fenced).then(|| broker.endpoints.client.clone());
+                brokers.insert(*id, address.ok_or_else(|| "fenced".to_owned()));
+            }
+            (admin, view.cluster_id)
+        });
+        Self { client, brokers }
+    }
+
+    pub(super) fn limit_to(&mut self, brokers: &[NodeId]) {
+        self.brokers.retain(|id, _| brokers.contains(id));
+    }
+
+    pub(super) async fn ask<T: DeserializeOwned>(
+        &mut self,
+        call: impl ClientCall<Reply = BrokerAnswer<T>>,
+    ) -> BTreeMap<NodeId, T> {
+        let Ok((admin, cluster_id)) = &self.client else { return BTreeMap::new() };
+        let (call, mut ids, mut asked) = (Sealed::new(&call), Vec::new(), Vec::new());
+        for (id, address) in &self.brokers {
+            let Ok(address) = address else { continue };
+            ids.push(*id);
+            let answer =
+                admin.ask_at::<_, Result<BrokerAnswer<T>, Refusal>>(address, FRAME_KIND, &call);
+            asked.push(in_time(answer));
+        }
+        let answers = join_all(asked).await;
+        let mut reports = BTreeMap::new();
+        for (id, answer) in ids.into_iter().zip(answers) {
+            let problem = match answer {
+                Ok(Ok(it)) if it.node_id == id && Some(it.cluster_id) == *cluster_id => {
+                    reports.insert(id, it.report);
+                    continue;
+                }
+                Ok(Ok(_)) => "the advertised address leads to another broker".to_owned(),
+                Ok(Err(refusal)) => refusal.message,
+                Err(problem) => problem,
+            };
+            self.brokers.insert(id, Err(problem));
+        }
+        reports
+    }
+
+    /// Why this broker gave no answer.
+    pub(super) fn problem_of(&self, broker: NodeId) -> String {
+        match (&self.client, self.brokers.get(&broker)) {
+            (Err(problem), _) | (_, Some(Err(problem))) => problem.clone(),
+            _ => "no address is known".to_owned(),
+        }
+    }
+
+    /// `lack`, followed by the brokers that gave no answer.
+    pub(super) fn explain(&self, lack: &str) -> String {
+        let mut silent = BTreeMap::<&str, Vec<NodeId>>::new();
+        for (id, address) in &self.brokers {
+            if let Err(problem) = address {
+                silent.entry(problem).or_default().push(*id);
+            }
+        }
+        let mut parts = vec![lack.to_owned()];
+        parts.extend(self.client.as_ref().err().cloned());
+        parts.extend(
+            silent.iter().map(|(problem, ids)| format!("broker {}: {problem}", nodes(ids))),
+        );
+        parts.join("; ")
+    }
+}
+
+async fn in_time<T>(asked: impl Future<Output = Result<T, Error>>) -> Result<T, String> {
+    let silence = |_| format!("no answer within {} s", TIMEOUT.as_secs());
+    timeout(TIMEOUT, asked).await.map_err(silence)?.map_err(|error| error.to_string())
+}
