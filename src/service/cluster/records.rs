@@ -77,7 +77,8 @@ impl ClusterService {
             filter,
             decoder: request.decode.then(|| Decoder::new(self.policy.schema_registry.clone())),
             limit: request.limit,
-            batch_size_max: self.policy.workers.batch_size_max,
+            batch_size_max: (is_search || request.decode)
+                .then_some(self.policy.workers.batch_size_max),
             deadline: time::now()
                 + if is_search { time_max.min(SEARCH_TIME_MAX) } else { time_max },
         };

@@ -49,7 +49,8 @@ pub(crate) struct Scan<'a> {
     pub(crate) filter: Filter,
     pub(crate) decoder: Option<Decoder>,
     pub(crate) limit: usize,
-    pub(crate) batch_size_max: usize,
+    /// Larger batches are skipped with a warning. `None` for a plain read, which returns every record or fails.
+    pub(crate) batch_size_max: Option<usize>,
     /// Applies once the page has passed an offset, so that every page makes progress.
     pub(crate) deadline: Instant,
 }
@@ -87,6 +88,7 @@ impl Page {
             match self.scan_batch(scan, partition, &batch, &mut offsets).await {
                 Ok(true) => {}
                 Ok(false) => return Ok(offsets.start),
+                Err(reason) if scan.batch_size_max.is_none() => return Err(reason),
                 Err(reason) => self.warnings.push(format!(
                     "skipped offsets {} to {} of partition {partition}: {reason}; use `kontiki consume`",
                     offsets.start,
@@ -113,8 +115,11 @@ impl Page {
         batch: &Batch<'_>,
         offsets: &mut Range<Offset>,
     ) -> Result<bool, Refusal> {
-        let records = record::records(batch, scan.batch_size_max)?;
-        for record in records.iter_bounded(HEADERS_MAX) {
+        let (size_max, headers_max) = scan
+            .batch_size_max
+            .map_or((record::DECOMPRESSED_SIZE_MAX, usize::MAX), |it| (it, HEADERS_MAX));
+        let records = record::records(batch, size_max)?;
+        for record in records.iter_bounded(headers_max) {
             let record = record?;
             if offsets.contains(&record.offset) {
                 if self.is_complete(scan) {
@@ -156,7 +161,7 @@ impl Page {
             return;
         }
         // JSON may take six bytes for one.
-        if size > scan.batch_size_max / 4 {
+        if scan.batch_size_max.is_some_and(|max| size > max / 4) {
             return self.warnings.push(format!(
                 "left out offset {offset} of partition {partition}: it has {size} bytes; use `kontiki consume`"
             ));

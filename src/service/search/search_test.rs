@@ -120,7 +120,7 @@ fn scan(limit: usize, seconds: u64) -> Scan<'static> {
         filter: Filter::new(text("x")).unwrap(),
         decoder: None,
         limit,
-        batch_size_max: 200_000,
+        batch_size_max: Some(200_000),
         deadline: time::now() + Duration::from_secs(seconds),
     }
 }
@@ -157,6 +157,10 @@ async fn what_exceeds_the_memory_limit_is_named_and_passed() {
         Vec::from_iter(page.warnings.iter().filter_map(|it| it.split(" of ").next())),
         ["skipped offsets 0 to 1", "skipped offsets 2 to 2", "left out offset 3"]
     );
+
+    let (mut page, plain) = (Page::default(), Scan { batch_size_max: None, ..scan(9, 3600) });
+    assert_eq!(page.scan(&plain, 0, &batches, 0..5).await, Ok(5));
+    assert_eq!((page.records.len(), page.warnings.len()), (5, 0), "a plain read skips nothing");
 }
 
 #[tokio::test]
