@@ -1,11 +1,11 @@
-//! The private security parsers by name, for `make fuzz-security`. Not part of a release build.
+//! The private parsers by name, for `make fuzz-security` and `make fuzz-schemas`. Not part of a release build.
 //!
 //! Each function takes any bytes, and panics if its parser breaks a rule. `fuzz/seeds/NAME` has valid inputs for it.
 
 use crate::net::tls;
 use crate::security::sasl::{gssapi, jaas, oauth, plain, scram};
 use crate::security::{acl, node_principals};
-use crate::{admin, config, net};
+use crate::{admin, config, net, schema};
 
 type Check = fn(&[u8]);
 
@@ -26,6 +26,10 @@ const PARSERS: &[(&str, Check)] = &[
     ("peer-principals", node_principals::fuzz),
     ("pem", tls::fuzz::pem_text),
     ("plain", plain::fuzz),
+    ("schema-avro", schema::fuzz::avro),
+    ("schema-internal", schema::fuzz::internal),
+    ("schema-json", schema::fuzz::json),
+    ("schema-protobuf", schema::fuzz::protobuf),
     ("scram", scram::fuzz),
 ];
 

@@ -23,6 +23,8 @@ mod logging;
 #[cfg(not(all(test, feature = "lower-layers")))]
 pub mod net;
 #[cfg(not(all(test, feature = "lower-layers")))]
+mod schema;
+#[cfg(not(all(test, feature = "lower-layers")))]
 mod security;
 pub mod storage;
 

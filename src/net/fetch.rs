@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http1;
-use hyper::{Request, StatusCode};
+use hyper::{Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tokio::runtime::Builder;
@@ -53,6 +53,23 @@ impl Fetch {
             None => Ok(socket.into()),
         }
     }
+}
+
+/// An `http` or `https` URL without a user name or password, and the address that it names.
+pub(crate) fn parse_http(url: &str) -> Option<(Uri, HostPort)> {
+    let uri: Uri = url.parse().ok()?;
+    let default_port = match uri.scheme_str()? {
+        "http" => 80,
+        "https" => 443,
+        _ => return None,
+    };
+    let host = uri.host().filter(|host| !host.is_empty())?;
+    let port = match uri.authority()?.as_str().strip_prefix(host)? {
+        "" => default_port,
+        rest => rest.strip_prefix(':')?.parse().ok()?,
+    };
+    let address = HostPort { host: host.trim_matches(['[', ']']).to_owned(), port };
+    Some((uri, address))
 }
 
 async fn exchange(stream: Stream, request: Request<Bytes>) -> Result<(StatusCode, Bytes), String> {

@@ -12,7 +12,7 @@ use hyper::header::{ACCEPT, HOST, USER_AGENT};
 use hyper::http::request::Builder;
 use hyper::{StatusCode, Uri};
 
-use crate::net::fetch::{BODY_SIZE_MAX, Fetch};
+use crate::net::fetch::{BODY_SIZE_MAX, Fetch, parse_http};
 use crate::net::tls::{self, Tls};
 use crate::security::sasl::renewal::millis;
 use crate::security::sasl::{Settings, java_property};
@@ -115,22 +115,6 @@ impl Http {
         }
         Ok((status, body))
     }
-}
-
-fn parse_http(url: &str) -> Option<(Uri, HostPort)> {
-    let uri: Uri = url.parse().ok()?;
-    let default_port = match uri.scheme_str()? {
-        "http" => 80,
-        "https" => 443,
-        _ => return None,
-    };
-    let host = uri.host().filter(|host| !host.is_empty())?;
-    let port = match uri.authority()?.as_str().strip_prefix(host)? {
-        "" => default_port,
-        rest => rest.strip_prefix(':')?.parse().ok()?,
-    };
-    let address = HostPort { host: host.trim_matches(['[', ']']).to_owned(), port };
-    Some((uri, address))
 }
 
 fn file_path(text: &str) -> Option<PathBuf> {

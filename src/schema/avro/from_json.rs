@@ -1,0 +1,219 @@
+//! Checks JSON against an Avro schema, and makes the value to encode.
+
+use apache_avro::schema::{NamesRef, RecordField, RecordSchema};
+use apache_avro::types::Value;
+use apache_avro::{Decimal, Schema, Uuid};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Map, Value as Json};
+
+use super::logical::{TimeType, parse_decimal};
+use super::{DEPTH_MAX, resolve};
+use crate::schema::limits::{Budget, too_deep};
+use crate::schema::{Error, Result};
+
+const DECIMAL_COST: usize = 1000;
+const SYMBOLS_SHOWN: usize = 30;
+
+pub(super) fn read<'a>(names: &'a NamesRef<'a>, schema: &'a Schema, json: &Json) -> Result<Value> {
+    Reader { names, budget: Budget::default(), in_default: false }.value(schema, json, 1)
+}
+
+struct Reader<'a> {
+    names: &'a NamesRef<'a>,
+    /// Nested defaults and unions can take exponential work.
+    budget: Budget,
+    /// A default spells bytes as Latin-1.
+    in_default: bool,
+}
+
+impl<'a> Reader<'a> {
+    fn value(&mut self, schema: &'a Schema, json: &Json, depth: usize) -> Result<Value> {
+        self.budget.spend(cost(schema, json))?;
+        if depth > DEPTH_MAX {
+            return Err(too_deep(DEPTH_MAX));
+        }
+        let depth = depth + 1;
+        match (schema, json) {
+            (Schema::Ref { .. }, _) => self.value(resolve(self.names, schema), json, depth),
+            (Schema::Union(union), _) => self.union(union.variants(), json, depth),
+            (Schema::Record(record), Json::Object(object)) => self.record(record, object, depth),
+            (Schema::Array(array), Json::Array(items)) => {
+                let items = items.iter().enumerate().map(|(index, item)| {
+                    self.value(&array.items, item, depth).map_err(|it| it.within(index))
+                });
+                items.collect::<Result<_>>().map(Value::Array)
+            }
+            (Schema::Map(map), Json::Object(object)) => {
+                let entries = object.iter().map(|(key, item)| {
+                    let value = self.value(&map.types, item, depth).map_err(|it| it.within(key));
+                    value.map(|value| (key.clone(), value))
+                });
+                entries.collect::<Result<_>>().map(Value::Map)
+            }
+            _ => self.scalar(schema, json).ok_or_else(|| mismatch(schema, json)),
+        }
+    }
+
+    /// Takes the first branch that fits, or else the one named as in Avro's JSON encoding: `{"long": 1}`.
+    fn union(&mut self, branches: &'a [Schema], json: &Json, depth: usize) -> Result<Value> {
+        let names = self.names;
+        let wrapper = json.as_object().filter(|object| object.len() == 1);
+        let plain = (0..).zip(branches).map(|(index, branch)| (index, branch, json));
+        let named = (0..).zip(branches).filter_map(|(index, branch)| {
+            Some((index, branch, wrapper?.get(type_name(resolve(names, branch)))?))
+        });
+        let mut reasons = Vec::new();
+        for (index, branch, json) in plain.chain(named) {
+            match self.value(branch, json, depth) {
+                Ok(value) => return Ok(Value::Union(index, Box::new(value))),
+                Err(_) if matches!(branch, Schema::Null) && branches.len() > 1 => {}
+                Err(error) => {
+                    self.budget.spend(error.text.len())?;
+                    reasons.push(error.text);
+                }
+            }
+        }
+        Err(Error::invalid(reasons.join("; or ")))
+    }
+
+    fn record(
+        &mut self,
+        record: &'a RecordSchema,
+        object: &Map<String, Json>,
+        depth: usize,
+    ) -> Result<Value> {
+        if let Some(key) = object.keys().find(|key| !record.lookup.contains_key(*key)) {
+            return Err(Error::invalid(format!("{key}: unknown field")));
+        }
+        let mut values = Vec::new();
+        for field in &record.fields {
+            self.budget.spend(field.name.len())?;
+            let value = match object.get(&field.name) {
+                Some(json) => self.value(&field.schema, json, depth),
+                None => self.default_of(field, depth),
+            };
+            values.push((field.name.clone(), value.map_err(|it| it.within(&field.name))?));
+        }
+        Ok(Value::Record(values))
+    }
+
+    fn default_of(&mut self, field: &'a RecordField, depth: usize) -> Result<Value> {
+        let text =
+            field.doc.as_ref().ok_or_else(|| Error::invalid("missing, and has no default"))?;
+        self.budget.spend_on_json(text.as_bytes())?;
+        let json: Json = serde_json::from_str(text).map_err(Error::invalid)?;
+        let outer = std::mem::replace(&mut self.in_default, true);
+        let value = self.value(&field.schema, &json, depth);
+        self.in_default = outer;
+        value.map_err(|error| error.within("invalid default"))
+    }
+
+    fn scalar(&self, schema: &Schema, json: &Json) -> Option<Value> {
+        let integer = || json.as_i64().or_else(|| TimeType::of(schema)?.parse(json.as_str()?));
+        Some(match schema {
+            Schema::Null if json.is_null() => Value::Null,
+            Schema::Boolean => Value::Boolean(json.as_bool()?),
+            Schema::Int | Schema::Date | Schema::TimeMillis => {
+                Value::Int(integer()?.try_into().ok()?)
+            }
+            Schema::Float => {
+                let number = float_text(json)?.parse::<f32>().ok();
+                Value::Float(number.filter(|it| it.is_finite() == json.is_number())?)
+            }
+            Schema::Double => Value::Double(float_text(json)?.parse().ok()?),
+            Schema::String => Value::String(json.as_str()?.to_owned()),
+            Schema::Bytes => Value::Bytes(self.bytes(json)?),
+            Schema::Fixed(fixed) => {
+                Value::Fixed(fixed.size, self.bytes(json).filter(|it| it.len() == fixed.size)?)
+            }
+            Schema::Enum(schema) => {
+                let (index, symbol) = (0..).zip(&schema.symbols).find(|(_, it)| json == *it)?;
+                Value::Enum(index, symbol.clone())
+            }
+            Schema::Uuid(_) if self.in_default => {
+                Value::Uuid(Uuid::from_slice(&self.bytes(json)?).ok()?)
+            }
+            Schema::Uuid(_) => Value::Uuid(json.as_str()?.parse().ok()?),
+            Schema::Decimal(_) if self.in_default => {
+                Value::Decimal(Decimal::new(self.bytes(json)?).ok()?)
+            }
+            Schema::Decimal(schema) => Value::Decimal(parse_decimal(&decimal_text(json)?, schema)?),
+            _ if type_name(schema) == "long" => Value::Long(integer()?),
+            _ => return None,
+        })
+    }
+
+    fn bytes(&self, json: &Json) -> Option<Vec<u8>> {
+        if self.in_default {
+            return json.as_str()?.chars().map(|it| u8::try_from(it).ok()).collect();
+        }
+        STANDARD.decode(json.as_str()?).ok()
+    }
+}
+
+/// Of memory and work for one value, without the values inside it.
+fn cost(schema: &Schema, json: &Json) -> usize {
+    let of_schema = match schema {
+        Schema::Enum(schema) => schema.symbols.len(),
+        Schema::Decimal(_) => DECIMAL_COST,
+        _ => 0,
+    };
+    let of_json = match json {
+        Json::String(text) => text.len(),
+        Json::Object(object) => object.keys().map(String::len).sum(),
+        _ => 0,
+    };
+    size_of::<Value>() + of_schema + of_json
+}
+
+fn float_text(json: &Json) -> Option<String> {
+    match json.as_str() {
+        Some(text @ ("NaN" | "Infinity" | "-Infinity")) => Some(text.to_owned()),
+        _ => json.as_number().map(ToString::to_string),
+    }
+}
+
+/// A JSON number with a fraction may have lost digits when it was parsed.
+fn decimal_text(json: &Json) -> Option<String> {
+    json.as_str().map(str::to_owned).or_else(|| Some(json.as_i64()?.to_string()))
+}
+
+/// What names the type as a branch of a union.
+fn type_name(schema: &Schema) -> &str {
+    match schema {
+        Schema::Null => "null",
+        Schema::Boolean => "boolean",
+        Schema::Int | Schema::Date | Schema::TimeMillis => "int",
+        Schema::Float => "float",
+        Schema::Double => "double",
+        Schema::String => "string",
+        Schema::Array(_) => "array",
+        Schema::Map(_) => "map",
+        Schema::Long => "long",
+        _ if TimeType::of(schema).is_some() => "long",
+        _ => schema.doc().map_or("bytes", |name| name),
+    }
+}
+
+fn mismatch(schema: &Schema, json: &Json) -> Error {
+    let expected = match schema {
+        Schema::Enum(schema) if schema.symbols.len() <= SYMBOLS_SHOWN => {
+            format!("one of {}", schema.symbols.join(", "))
+        }
+        Schema::Bytes => "Base64".to_owned(),
+        Schema::Fixed(fixed) => format!("{} bytes in Base64", fixed.size),
+        Schema::Uuid(_) => "a UUID".to_owned(),
+        Schema::Decimal(it) => format!("a decimal({}, {}) in quotes", it.precision, it.scale),
+        _ => match TimeType::of(schema).and_then(|time| time.format(1)) {
+            Some(example) => format!("a number or text like \"{example}\""),
+            None => type_name(schema).to_owned(),
+        },
+    };
+    let found = match json {
+        Json::Array(_) => "an array".to_owned(),
+        Json::Object(_) => "an object".to_owned(),
+        _ => json.to_string(),
+    };
+    Error::invalid(format!("expected {expected}, found {found}"))
+}

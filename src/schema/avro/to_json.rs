@@ -1,0 +1,83 @@
+//! Writes a decoded Avro value as JSON.
+
+use apache_avro::Schema;
+use apache_avro::schema::NamesRef;
+use apache_avro::types::Value;
+
+use super::logical::{DIGITS_MAX, TimeType, format_decimal};
+use super::resolve;
+use crate::schema::output::Output;
+use crate::schema::{Error, Result};
+
+/// `value` was read with `schema`.
+pub(super) fn write<'a>(
+    names: &NamesRef<'a>,
+    schema: &'a Schema,
+    value: Value,
+    output: &mut Output,
+) -> Result<()> {
+    match (resolve(names, schema), value) {
+        (Schema::Union(union), Value::Union(index, value)) => {
+            write(names, &union.variants()[index as usize], *value, output)
+        }
+        (Schema::Record(record), Value::Record(values)) => {
+            output.raw("{")?;
+            for (field, (name, value)) in record.fields.iter().zip(values) {
+                write(names, &field.schema, value, output.key(&name)?)?;
+            }
+            output.raw("}")
+        }
+        (Schema::Map(map), Value::Map(mut values)) => {
+            let mut keys = Vec::from_iter(values.keys().cloned());
+            keys.sort();
+            output.raw("{")?;
+            for (key, value) in keys.iter().filter_map(|key| values.remove_entry(key)) {
+                write(names, &map.types, value, output.key(&key)?)?;
+            }
+            output.raw("}")
+        }
+        (Schema::Array(array), Value::Array(values)) => {
+            output.raw("[")?;
+            for value in values {
+                write(names, &array.items, value, output.item()?)?;
+            }
+            output.raw("]")
+        }
+        (Schema::Decimal(schema), Value::Decimal(decimal)) => {
+            let long = || Error::invalid(format!("a decimal has more than {DIGITS_MAX} digits"));
+            output.value(&format_decimal(decimal, schema).ok_or_else(long)?)
+        }
+        (schema, value) => scalar(schema, value, output),
+    }
+}
+
+fn scalar(schema: &Schema, value: Value, output: &mut Output) -> Result<()> {
+    match value {
+        Value::Null => output.raw("null"),
+        Value::Boolean(value) => output.value(&value),
+        Value::Float(number) => output.float(number),
+        Value::Double(number) => output.float(number),
+        Value::String(text) | Value::Enum(_, text) => output.value(&text),
+        Value::Bytes(bytes) | Value::Fixed(_, bytes) => output.bytes(&bytes),
+        Value::Uuid(uuid) => output.value(&uuid.to_string()),
+        Value::Int(number) | Value::Date(number) | Value::TimeMillis(number) => {
+            integer(schema, number.into(), output)
+        }
+        Value::Long(number)
+        | Value::TimeMicros(number)
+        | Value::TimestampMillis(number)
+        | Value::TimestampMicros(number)
+        | Value::TimestampNanos(number)
+        | Value::LocalTimestampMillis(number)
+        | Value::LocalTimestampMicros(number)
+        | Value::LocalTimestampNanos(number) => integer(schema, number, output),
+        _ => Err(Error::invalid("a value does not match its type")),
+    }
+}
+
+fn integer(schema: &Schema, number: i64, output: &mut Output) -> Result<()> {
+    match TimeType::of(schema).and_then(|time| time.format(number)) {
+        Some(text) => output.value(&text),
+        None => output.value(&number),
+    }
+}

@@ -1,0 +1,75 @@
+//! A schema of any format, from its text to the form that decodes records.
+
+use std::path::PathBuf;
+
+use prost_reflect::MessageDescriptor;
+
+use super::avro::Avro;
+use super::limits::Budget;
+use super::output::Output;
+use super::protobuf::{self, Protobuf};
+use super::wire::Payload;
+use super::{Error, Format, Result, json};
+
+/// The text of a schema, and of those that it refers to.
+#[derive(Debug, Default)]
+pub(super) struct Sources {
+    pub(super) root: String,
+    /// Names and texts, each after its own references.
+    pub(super) references: Vec<(String, String)>,
+    /// The absolute path of a local schema. Without it, no file is read.
+    pub(super) path: Option<PathBuf>,
+}
+
+#[derive(Debug)]
+pub(super) enum Compiled {
+    Avro(Avro),
+    Protobuf(Protobuf),
+    /// Its records are JSON already, and only encoding reads the schema.
+    Json,
+}
+
+impl Compiled {
+    pub(super) fn new(format: Format, sources: &Sources, budget: &mut Budget) -> Result<Self> {
+        match format {
+            Format::Avro => Avro::compile(sources, budget).map(Self::Avro),
+            Format::Protobuf => Protobuf::compile(sources, budget).map(Self::Protobuf),
+            Format::JsonSchema | Format::Internal => Ok(Self::Json),
+        }
+        .map_err(|error| error.within(format!("invalid {format} schema")))
+    }
+
+    pub(super) fn format(&self) -> Format {
+        match self {
+            Self::Avro(_) => Format::Avro,
+            Self::Protobuf(_) => Format::Protobuf,
+            Self::Json => Format::JsonSchema,
+        }
+    }
+
+    pub(super) fn message(&self, name: &str) -> Result<MessageDescriptor> {
+        match self {
+            Self::Protobuf(file) => file.message_named(name),
+            _ => Err(Error::invalid("a message name applies only to a Protobuf schema")),
+        }
+    }
+
+    /// `message` overrides the message indexes.
+    pub(super) fn decode(
+        &self,
+        payload: Payload<'_>,
+        message: Option<&MessageDescriptor>,
+    ) -> Result<String> {
+        let mut output = Output::default();
+        match self {
+            Self::Avro(avro) => avro.decode(payload.bytes(), &mut output),
+            Self::Protobuf(file) => payload.split_indexes().and_then(|(indexes, bytes)| {
+                let message = message.cloned().map_or_else(|| file.message_at(&indexes), Ok)?;
+                protobuf::decode(message, bytes, &mut output)
+            }),
+            Self::Json => json::compact(payload.bytes(), &mut output),
+        }
+        .map_err(|error| error.within(format!("invalid {} record", self.format())))?;
+        output.finish()
+    }
+}

@@ -1,0 +1,71 @@
+//! Writes compact JSON of bounded size, with keys in the order given.
+
+use std::io::{self, Write};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde::Serialize;
+
+use super::limits::JSON_SIZE_MAX;
+use super::{Error, Result};
+
+#[derive(Debug, Default)]
+pub(super) struct Output(Vec<u8>);
+
+impl Output {
+    pub(super) fn raw(&mut self, text: &str) -> Result<()> {
+        self.write_all(text.as_bytes()).map_err(Error::invalid)
+    }
+
+    pub(super) fn value(&mut self, value: &(impl Serialize + ?Sized)) -> Result<()> {
+        serde_json::to_writer(self, value).map_err(Error::invalid)
+    }
+
+    pub(super) fn bytes(&mut self, bytes: &[u8]) -> Result<()> {
+        self.value(&STANDARD.encode(bytes))
+    }
+
+    /// What JSON has no number for is a string, as in Protobuf's JSON mapping.
+    pub(super) fn float(&mut self, number: impl Serialize + Into<f64> + Copy) -> Result<()> {
+        let wide: f64 = number.into();
+        match wide {
+            f64::INFINITY => self.value("Infinity"),
+            f64::NEG_INFINITY => self.value("-Infinity"),
+            _ if wide.is_nan() => self.value("NaN"),
+            _ => self.value(&number),
+        }
+    }
+
+    /// Starts a member of the open object.
+    pub(super) fn key(&mut self, key: &str) -> Result<&mut Self> {
+        self.item()?.value(key)?;
+        self.raw(":")?;
+        Ok(self)
+    }
+
+    /// Starts an item of the open array.
+    pub(super) fn item(&mut self) -> Result<&mut Self> {
+        if !matches!(self.0.last(), Some(b'[' | b'{')) {
+            self.raw(",")?;
+        }
+        Ok(self)
+    }
+
+    pub(super) fn finish(self) -> Result<String> {
+        String::from_utf8(self.0).map_err(Error::invalid)
+    }
+}
+
+impl Write for Output {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.0.len() + bytes.len() > JSON_SIZE_MAX {
+            let reason = format!("larger than {} MiB as JSON", JSON_SIZE_MAX >> 20);
+            return Err(io::Error::other(reason));
+        }
+        self.0.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,79 @@
+//! Links a Protobuf file with its imports: built-in files, the registry's references, or local files.
+
+use prost_reflect::prost_types::FileDescriptorProto;
+use prost_reflect::{DescriptorPool, FileDescriptor};
+
+use super::parse::parse;
+use super::reduce::reduce;
+use crate::schema::compiled::Sources;
+use crate::schema::file::read_schema;
+use crate::schema::limits::{Budget, check_name_size, check_reference_count};
+use crate::schema::{Error, Result};
+
+const ROOT: &str = "the schema";
+
+/// By prefix, the imports that serializers do not register, besides `google/protobuf`.
+const BUILT_IN: [(&str, &str); 3] = [
+    ("google/type/", include_str!("google_type.proto")),
+    ("confluent/type", include_str!("confluent_type.proto")),
+    // It defines only options.
+    ("confluent/meta.proto", ""),
+];
+
+pub(super) fn link(sources: &Sources, budget: &mut Budget) -> Result<FileDescriptor> {
+    let mut linker = Linker { sources, budget, pool: DescriptorPool::new(), started: Vec::new() };
+    linker.add(ROOT, parse(&sources.root)?)?;
+    Ok(linker.pool.get_file_by_name(ROOT).expect("the file was added"))
+}
+
+struct Linker<'a> {
+    sources: &'a Sources,
+    budget: &'a mut Budget,
+    pool: DescriptorPool,
+    started: Vec<String>,
+}
+
+impl Linker<'_> {
+    fn add(&mut self, name: &str, mut file: FileDescriptorProto) -> Result<()> {
+        check_reference_count(self.started.len().max(file.dependency.len()))?;
+        check_name_size(name.len())?;
+        self.started.push(name.to_owned());
+        let imports = std::mem::take(&mut file.dependency);
+        let mut file = reduce(file, self.budget)?;
+        for import in imports {
+            self.import(&import).map_err(|error| error.within(format!("import \"{import}\"")))?;
+        }
+        // Seeing all earlier files replaces public imports, on which the library can recurse without end.
+        file.dependency = self.pool.files().map(|it| it.name().to_owned()).collect();
+        self.budget.spend(2 * file.dependency.iter().map(String::len).sum::<usize>())?;
+        file.name = Some(name.to_owned());
+        self.pool.add_file_descriptor_proto(file).map_err(Error::invalid)
+    }
+
+    fn import(&mut self, name: &str) -> Result<()> {
+        let built_in = BUILT_IN.iter().find(|(prefix, _)| name.starts_with(prefix));
+        let name = built_in.map_or(name, |(prefix, _)| prefix);
+        if self.pool.get_file_by_name(name).is_some() {
+            return Ok(());
+        }
+        if self.started.iter().any(|it| it == name) {
+            return Err(Error::invalid("circular import"));
+        }
+        let file = match (DescriptorPool::global().get_file_by_name(name), built_in) {
+            (Some(well_known), _) => well_known.file_descriptor_proto().clone(),
+            (None, Some((_, text))) => parse(text)?,
+            (None, None) => parse(&self.text_of(name)?)?,
+        };
+        self.add(name, file)
+    }
+
+    fn text_of(&self, name: &str) -> Result<String> {
+        let Some(root) = &self.sources.path else {
+            let found = self.sources.references.iter().find(|(other, _)| other == name);
+            return Ok(found.ok_or_else(|| Error::invalid("no such reference"))?.1.clone());
+        };
+        let path = root.ancestors().skip(1).map(|it| it.join(name)).find(|it| it.is_file());
+        let missing = || Error::invalid("not found in the schema's directory or those above it");
+        read_schema(&path.ok_or_else(missing)?)
+    }
+}

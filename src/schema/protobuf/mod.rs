@@ -1,0 +1,108 @@
+//! Protobuf, through `protox-parse` and `prost-reflect`.
+
+mod imports;
+mod parse;
+mod reduce;
+mod scan;
+mod to_json;
+
+use prost::Message;
+use prost_reflect::{
+    Cardinality, DescriptorPool, DynamicMessage, FileDescriptor, MessageDescriptor, ReflectMessage,
+    Value,
+};
+
+pub(super) use self::to_json::decode;
+use super::compiled::Sources;
+use super::json::json_error;
+use super::limits::Budget;
+use super::{Error, Result};
+
+/// Of messages within messages.
+const DEPTH_MAX: usize = 50;
+const ONEOF_FIELDS_MAX: usize = 1000;
+
+#[derive(Debug)]
+pub(super) struct Protobuf(FileDescriptor);
+
+impl Protobuf {
+    pub(super) fn compile(sources: &Sources, budget: &mut Budget) -> Result<Self> {
+        let file = imports::link(sources, budget)?;
+        if file.messages().next().is_none() {
+            return Err(Error::invalid("it defines no message"));
+        }
+        file.parent_pool().all_messages().try_for_each(|it| check_message(&it))?;
+        Ok(Self(file))
+    }
+
+    pub(super) fn message_at(&self, indexes: &[usize]) -> Result<MessageDescriptor> {
+        let found = indexes.split_first().and_then(|(first, rest)| {
+            rest.iter().try_fold(self.0.messages().nth(*first)?, |parent, index| {
+                // A writer that counts in the schema's text does not see the entry types of maps.
+                let is_declared = |it: &MessageDescriptor| !it.is_map_entry();
+                let child = parent.child_messages().nth(*index).filter(is_declared);
+                child.or_else(|| parent.child_messages().filter(is_declared).nth(*index))
+            })
+        });
+        found.ok_or_else(|| Error::invalid(format!("the schema has no message at {indexes:?}")))
+    }
+
+    /// The package may be left out.
+    pub(super) fn message_named(&self, name: &str) -> Result<MessageDescriptor> {
+        let own = self.0.parent_pool().all_messages();
+        let own = Vec::from_iter(own.filter(|it| it.parent_file() == self.0 && !it.is_map_entry()));
+        let qualified = format!("{}.{name}", self.0.package_name());
+        let found = own.iter().find(|it| it.full_name() == name || it.full_name() == qualified);
+        found.cloned().ok_or_else(|| {
+            let names = Vec::from_iter(own.iter().map(MessageDescriptor::full_name)).join(", ");
+            Error::invalid(format!("no message {name}; the schema has {names}"))
+        })
+    }
+}
+
+/// When it reads JSON, the library knows well-known types by name, and visits a whole oneof for each field.
+fn check_message(message: &MessageDescriptor) -> Result<()> {
+    let name = message.full_name();
+    let well_known = DescriptorPool::global().get_message_by_name(name);
+    if well_known.is_some_and(|it| it.parent_file().name() != message.parent_file().name()) {
+        return Err(Error::invalid(format!("{name} must be imported from google/protobuf")));
+    }
+    if message.oneofs().any(|it| it.fields().len() > ONEOF_FIELDS_MAX) {
+        return Err(Error::invalid(format!(
+            "a oneof of {name} has over {ONEOF_FIELDS_MAX} fields"
+        )));
+    }
+    Ok(())
+}
+
+/// The inverse of [`Protobuf::message_at`].
+pub(super) fn indexes(message: &MessageDescriptor) -> Vec<usize> {
+    // A path alternates between field numbers of descriptor.proto and indexes.
+    message.path().iter().skip(1).step_by(2).map(|it| it.unsigned_abs() as usize).collect()
+}
+
+pub(super) fn encode(descriptor: MessageDescriptor, json: &[u8]) -> Result<Vec<u8>> {
+    let mut json = serde_json::Deserializer::from_slice(json);
+    let message = DynamicMessage::deserialize(descriptor, &mut json).map_err(json_error)?;
+    let bytes = message.encode_to_vec();
+    check_required(&Value::Message(message), &mut Budget::default())?;
+    Ok(bytes)
+}
+
+/// The library would write a proto2 message that other readers refuse.
+fn check_required(value: &Value, budget: &mut Budget) -> Result<()> {
+    match value {
+        Value::List(items) => items.iter().try_for_each(|it| check_required(it, budget)),
+        Value::Map(entries) => entries.values().try_for_each(|it| check_required(it, budget)),
+        Value::Message(message) => message.descriptor().fields().try_for_each(|field| {
+            budget.spend(scan::VISIT_COST)?;
+            match (message.has_field(&field), field.cardinality()) {
+                (true, _) => check_required(&message.get_field(&field), budget),
+                (false, Cardinality::Required) => Err(Error::invalid("missing, but required")),
+                (false, _) => Ok(()),
+            }
+            .map_err(|error| error.within(field.name()))
+        }),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,58 @@
+//! Parses one Protobuf file, given as text or as a descriptor in Base64.
+
+use std::sync::LazyLock;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use prost::Message;
+use prost_reflect::ReflectMessage;
+use prost_reflect::prost_types::FileDescriptorProto;
+use regex::Regex;
+
+use super::scan::scan;
+use crate::schema::limits::{Budget, check_name_size};
+use crate::schema::{Error, Result};
+
+/// An estimate of the memory for a token's syntax node and source location.
+const TOKEN_SIZE: usize = 400;
+const RANGES_WITH_OPTIONS_MAX: usize = 4;
+
+/// A comment, a string, a word, or any other character.
+static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
+    let pattern =
+        r#"(//|#).*|/\*(?s:.*?)(\*/|$)|"([^"\\\n]|\\.)*"?|'([^'\\\n]|\\.)*'?|[[:word:]]+|\S"#;
+    Regex::new(pattern).expect("the pattern is valid")
+});
+
+pub(super) fn parse(text: &str) -> Result<FileDescriptorProto> {
+    // A statement has punctuation that Base64 lacks.
+    if let Ok(bytes) = STANDARD.decode(text) {
+        scan(&FileDescriptorProto::default().descriptor(), &bytes, 0, &mut Budget::default())?;
+        return FileDescriptorProto::decode(bytes.as_slice()).map_err(Error::invalid);
+    }
+    check_tokens(text)?;
+    protox_parse::parse("", text).map_err(|error| {
+        let before = text.bytes().take(error.span().map_or(text.len(), |span| span.start));
+        Error::invalid(format!("line {}: {error}", 1 + before.filter(|it| *it == b'\n').count()))
+    })
+}
+
+/// The parser copies the name after `extend` for each field, and the options of `extensions` for each range.
+fn check_tokens(text: &str) -> Result<()> {
+    let mut budget = Budget::default();
+    let (mut name_size, mut commas) = (0, 0);
+    for token in TOKEN.find_iter(text) {
+        budget.spend(TOKEN_SIZE)?;
+        match token.as_str().as_bytes()[0] {
+            b'/' | b'#' | b'-' => {}
+            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'_' | b'.' => name_size += token.len(),
+            b',' => (name_size, commas) = (0, commas + 1),
+            b'[' if commas >= RANGES_WITH_OPTIONS_MAX => {
+                return Err(Error::invalid("too many extension ranges share their options"));
+            }
+            _ => (name_size, commas) = (0, 0),
+        }
+        check_name_size(name_size)?;
+    }
+    Ok(())
+}
