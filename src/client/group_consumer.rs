@@ -9,7 +9,7 @@ use super::member::is_outdated;
 use super::subscriber::{LEAVE_MAX, Polled, Subscriber, UPKEEP_INTERVAL};
 use super::{Admin, Client, Consumer, ConsumerConfig, Error, FetchedChunk, Member, StartAt};
 use crate::protocol::{ErrorCode, Refusal};
-use crate::types::Offset;
+use crate::types::{Offset, TopicId};
 
 /// Also how long a rebalance waits for this member.
 const SESSION: Duration = Duration::from_secs(20);
@@ -35,6 +35,8 @@ pub(crate) struct GroupConsumer {
     member: Member,
     consumer: Consumer,
     bounds: Bounds,
+    /// As of the first join.
+    topic_id: Option<TopicId>,
     must_join: bool,
     /// The first unprocessed offset of each assigned partition.
     positions: BTreeMap<i32, Offset>,
@@ -57,6 +59,7 @@ impl GroupConsumer {
             member: Member::new(client, group, topic, SESSION),
             consumer: client.consumer(config),
             bounds,
+            topic_id: None,
             must_join: true,
             positions: BTreeMap::new(),
             committed: BTreeMap::new(),
@@ -76,6 +79,10 @@ impl GroupConsumer {
         }
         for partition in std::mem::take(&mut self.positions).into_keys() {
             self.consumer.unassign(self.member.topic(), partition);
+        }
+        if self.topic_id.is_none() {
+            let topic = Box::pin(self.admin.describe_topic(self.member.topic())).await?;
+            self.topic_id = Some(topic.topic_id);
         }
         Box::pin(self.join()).await?;
         self.committed = self.member.committed().await?;
@@ -116,6 +123,15 @@ impl GroupConsumer {
         let mut moved = self.positions.clone();
         moved.retain(|partition, offset| self.committed.get(partition) != Some(&*offset));
         if !moved.is_empty() {
+            // Offsets are committed by topic name, so those of a deleted topic would skip records of its successor.
+            let name = self.member.topic();
+            let topic = timeout(UPKEEP_INTERVAL, Box::pin(self.admin.describe_topic(name))).await;
+            if matches!(topic, Ok(Ok(topic)) if Some(topic.topic_id) != self.topic_id) {
+                let message = format!(
+                    "topic {name:?} was deleted and created again; restart to read the new one"
+                );
+                return Err(Refusal::new(ErrorCode::UnknownTopicId, message).into());
+            }
             Box::pin(self.member.commit(&moved)).await?;
             self.committed.append(&mut moved);
         }

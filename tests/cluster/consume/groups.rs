@@ -99,7 +99,23 @@ async fn each_run_goes_on_after_the_last_line_that_was_printed() {
     assert!(run(&cluster, "consume t --group s", "", 1).1.contains("not a consumer group"));
     assert!(run(&cluster, "consume t --share-group g", "", 1).1.contains("not a share group"));
     a_streams_group_names_its_missing_topic(&cluster).await;
+    old_offsets_are_not_committed_to_a_recreated_topic(&cluster).await;
     cluster.finish();
+}
+
+async fn old_offsets_are_not_committed_to_a_recreated_topic(cluster: &Cluster) {
+    cluster.create_topic("again", 1).await;
+    produce(cluster, "again", 0..2);
+    let mut member = Running::start(cluster, "consume again --group r --count 3", Stdio::null());
+    group_when(cluster, "r", |it| it["offsets"][0]["lag"] == 0).await;
+    kill_process(Pid::from_child(&member.0), Signal::STOP).expect("signalled");
+    printed(cluster, "topic delete again --yes");
+    cluster.create_topic("again", 1).await;
+    produce(cluster, "again", 10..15);
+    kill_process(Pid::from_child(&member.0), Signal::CONT).expect("signalled");
+    assert_eq!(member.0.wait().expect("ended").code(), Some(1));
+    let all = printed(cluster, "consume again --group r --until-end");
+    assert_eq!(numbers(&all), Vec::from_iter(10..15));
 }
 
 async fn a_streams_group_names_its_missing_topic(cluster: &Cluster) {
