@@ -238,6 +238,12 @@ impl Member {
             Some(code) if is_outdated(&error) => {
                 Refusal::new(code, format!("{whom} rebalanced before the commit")).into()
             }
+            Some(code @ ErrorCode::TopicAuthorizationFailed) => {
+                let topic = &*self.topic;
+                let message =
+                    format!("authorization failed: this user may not read topic {topic:?}");
+                Refusal::new(code, message).into()
+            }
             _ => error,
         })
     }
