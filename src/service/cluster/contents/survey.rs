@@ -10,6 +10,7 @@ use tokio::time::timeout;
 use crate::client::{Admin, Error};
 use crate::controller::Refusal;
 use crate::protocol::envelope::{FRAME_KIND, Sealed};
+use crate::protocol::native::WireError;
 use crate::service::cluster::ClusterService;
 use crate::service::content_calls::BrokerAnswer;
 use crate::service::envelope::ClientCall;
@@ -104,5 +105,10 @@ impl Survey {
 
 async fn in_time<T>(asked: impl Future<Output = Result<T, Error>>) -> Result<T, String> {
     let silence = |_| format!("no answer within {} s", TIMEOUT.as_secs());
-    timeout(TIMEOUT, asked).await.map_err(silence)?.map_err(|error| error.to_string())
+    timeout(TIMEOUT, asked).await.map_err(silence)?.map_err(|error| match error {
+        Error::Unreachable { cause, .. } if cause == WireError::Unexpected.to_string() => {
+            "this needs a newer release on the broker".to_owned()
+        }
+        error => error.to_string(),
+    })
 }
