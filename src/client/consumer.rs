@@ -24,7 +24,7 @@ use crate::protocol::native::{
     FetchEntry, FetchReply, FetchRequest, Fetched, Kind, ListedOffset, OffsetQuery, PartitionError,
 };
 use crate::types::tasks::boxed;
-use crate::types::{Backoff, HostPort, LeaderEpoch, Offset, TimestampMs};
+use crate::types::{Backoff, HostPort, LeaderEpoch, Offset, TimestampMs, TopicId};
 
 /// A fetch without an answer is given up when the broker is this much late.
 const ANSWER_GRACE: Duration = Duration::from_secs(5);
@@ -91,6 +91,8 @@ struct Position {
     next_offset: Offset,
     /// Of what was read last.
     last_epoch: LeaderEpoch,
+    /// Of the last successful fetch.
+    topic_id: Option<TopicId>,
     is_fetching: bool,
     /// Not before this.
     retry_at: Option<Instant>,
@@ -109,6 +111,7 @@ type FetchAnswer = Result<(FetchReply, Bytes), net::Error>;
 #[derive(Debug)]
 struct Asked {
     key: PartitionKey,
+    topic_id: TopicId,
     generation: u64,
     fetch_offset: Offset,
     last_epoch: LeaderEpoch,
@@ -209,7 +212,7 @@ impl Consumer {
     /// The next chunk of any assigned partition, in the order of offsets within each. Waits until there is one.
     ///
     /// An error names the partition that it concerns. One that a retry cannot mend (an offset out of range) unassigns it.
-    /// Cancel safe.
+    /// A re-created topic is read from offset 0. Cancel safe.
     pub async fn next(&mut self) -> Result<FetchedChunk, Error> {
         self.next_batches().await.map(|(chunk, _)| chunk)
     }
@@ -264,9 +267,14 @@ impl Consumer {
             if self.latest_fetches.contains_key(&leader.address) {
                 continue;
             }
+            if position.topic_id.is_some_and(|id| id != leader.topic_id) {
+                warn!(topic = %key.0, partition = key.1, "topic was re-created; reading from offset 0");
+                *position = Position::new(position.generation, 0);
+            }
             position.is_fetching = true;
             let asked = Asked {
                 key: key.clone(),
+                topic_id: leader.topic_id,
                 generation: position.generation,
                 fetch_offset: position.next_offset,
                 last_epoch: position.last_epoch,
@@ -372,6 +380,7 @@ impl Consumer {
     fn on_batches(&mut self, asked: &Asked, fetched: Fetched, batches: &Bytes) {
         let Some(position) = position_of(&mut self.assigned, asked) else { return };
         position.is_fetching = false;
+        position.topic_id = Some(asked.topic_id);
         position.failing_since = None;
         position.backoff.reset();
         if let Some((epoch, end_offset)) = fetched.diverging {
@@ -440,6 +449,7 @@ impl Position {
             generation,
             next_offset,
             last_epoch: LeaderEpoch::NONE,
+            topic_id: None,
             is_fetching: false,
             retry_at: None,
             backoff: BACKOFF,
@@ -506,7 +516,7 @@ mod tests {
 
     fn asked((partition, generation): (i32, u64)) -> Asked {
         let (key, last_epoch) = (("t".into(), partition), LeaderEpoch::NONE);
-        Asked { key, generation, fetch_offset: 10, last_epoch }
+        Asked { key, topic_id: TopicId::ZERO, generation, fetch_offset: 10, last_epoch }
     }
 
     /// What a fetch brings that was sent when partitions had these generations.

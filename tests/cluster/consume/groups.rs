@@ -6,6 +6,7 @@ use std::io::Read;
 use std::ops::Range;
 use std::process::{Child, Stdio};
 
+use kontiki::client::{ConsumerConfig, StartAt};
 use kontiki::protocol::kafka::{
     Nullable, StreamsGroupHeartbeatRequest, StreamsSubtopology, StreamsTopology,
 };
@@ -100,7 +101,21 @@ async fn each_run_goes_on_after_the_last_line_that_was_printed() {
     assert!(run(&cluster, "consume t --share-group g", "", 1).1.contains("not a share group"));
     a_streams_group_names_its_missing_topic(&cluster).await;
     old_offsets_are_not_committed_to_a_recreated_topic(&cluster).await;
+    a_recreated_topic_is_read_from_its_start(&cluster).await;
     cluster.finish();
+}
+
+async fn a_recreated_topic_is_read_from_its_start(cluster: &Cluster) {
+    cluster.create_topic("anew", 1).await;
+    produce(cluster, "anew", 0..1);
+    let mut consumer = cluster.client().await.consumer(ConsumerConfig::default());
+    consumer.assign("anew", 0, StartAt::Earliest).await.expect("it exists");
+    assert_eq!(consumer.next().await.expect("readable").next_offset, 1);
+    printed(cluster, "topic delete anew --yes");
+    cluster.create_topic("anew", 1).await;
+    produce(cluster, "anew", 10..15);
+    let first = consumer.next().await.expect("readable").records.remove(0);
+    assert_eq!((first.offset, first.key.as_deref()), (0, Some(&b"10"[..])));
 }
 
 async fn old_offsets_are_not_committed_to_a_recreated_topic(cluster: &Cluster) {
