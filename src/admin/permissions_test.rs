@@ -74,6 +74,7 @@ async fn a_denied_caller_gets_nothing_from_any_route() {
             | Operation::Metrics
             | Operation::OpenApi
             | Operation::Whoami
+            | Operation::Permissions
             | Operation::Topics => 200,
             // These ask the brokers, which this node cannot reach, and filter the answer.
             Operation::Groups | Operation::Transactions => 503,

@@ -110,7 +110,7 @@ impl Node {
                 policy: policy(settings, authorizer.clone(), audit.clone()),
                 authorizer,
                 connections,
-                metrics: broker::Metrics::default(),
+                metrics: broker::Metrics::with_produce_latency(server_metrics.produce_latency()),
                 server_metrics,
                 control: &control,
                 data: data.handle().clone(),
@@ -170,6 +170,8 @@ impl Start<'_> {
         self.policy.quorum = Some(quorum.clone());
         self.policy.broker_peers =
             (self.topology.roles != Roles::Controller).then(|| self.peers.clone());
+        let (node_id, peers) = (self.config.node_id, self.peers.clone());
+        self.policy.traffic = Some(broker::TrafficReader::new(node_id, &self.metrics, peers));
         if let Some((name, _)) = &self.topology.controller {
             self.policy.controller_listener = name.clone();
         }

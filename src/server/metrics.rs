@@ -1,5 +1,7 @@
 //! Metrics of the clients port. Their names are stable and documented in `docs/metrics.md`.
 
+use std::sync::Arc;
+
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -7,6 +9,7 @@ use prometheus_client::registry::{Registry, Unit};
 
 use super::request_latency::RequestLatency;
 use crate::protocol::kafka::Api;
+use crate::types::metrics::Latency;
 
 /// Cheap to clone: all clones count together.
 #[derive(Debug, Clone)]
@@ -61,6 +64,11 @@ impl Metrics {
             self.request_bytes.clone(),
         );
         registry.register_collector(Box::new(self.latency.clone()));
+    }
+
+    /// One histogram per protocol.
+    pub(crate) fn produce_latency(&self) -> Vec<Arc<Latency>> {
+        self.latency.of_produce()
     }
 
     #[inline]

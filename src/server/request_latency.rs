@@ -31,6 +31,12 @@ impl RequestLatency {
         Some(self.kafka[Api::ALL.iter().position(|it| *it == api)?].start())
     }
 
+    pub(super) fn of_produce(&self) -> Vec<Arc<Latency>> {
+        let kafka = Api::ALL.iter().position(|it| *it == Api::Produce).map(|at| &self.kafka[at]);
+        let [native, ..] = &*self.native;
+        kafka.into_iter().chain([native]).cloned().collect()
+    }
+
     pub(super) fn start_native(&self, kind: Kind) -> Stopwatch {
         let [produce, fetch, other] = &*self.native;
         match kind {

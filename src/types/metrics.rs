@@ -39,6 +39,9 @@ pub(crate) struct Latency {
 }
 
 impl Latency {
+    /// Stands for the bound of the last bucket.
+    pub(crate) const UNBOUNDED: u32 = u32::MAX;
+
     const fn new() -> Self {
         Self {
             buckets: [const { AtomicU64::new(0) }; BOUNDS_US.len() + 1],
@@ -68,6 +71,12 @@ impl Latency {
 
     pub(crate) fn start(self: &Arc<Self>) -> Stopwatch {
         Stopwatch { latency: self.clone(), start: time::now() }
+    }
+
+    /// The upper bound in microseconds, and the count, of each bucket.
+    pub(crate) fn buckets(&self) -> impl Iterator<Item = (u32, u64)> {
+        let counts = self.buckets.iter().map(|bucket| bucket.load(Ordering::Relaxed));
+        BOUNDS_US.into_iter().chain([Self::UNBOUNDED]).zip(counts)
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -7,6 +7,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::broker::Broker;
+use crate::broker::metrics::traffic::ReadTraffic;
 use crate::controller::Refusal;
 use crate::controller::formats::require_level;
 use crate::net::{self, BoxFuture, Reply};
@@ -16,6 +17,7 @@ use crate::types::NodeId;
 
 /// Every version of every call.
 const CALLS: Registry<Handler> = Registry::new(&[
+    call::<ReadTraffic>(),
     #[cfg(test)]
     call::<super::envelope_test::AskNodeId>(),
 ]);

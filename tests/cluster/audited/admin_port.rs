@@ -30,13 +30,14 @@ fn rule(route: &str) -> (Needs, &'static str) {
     use Needs::*;
     match route {
         "GET /healthz" | "GET /readyz" | "GET /safe-to-stop" => (Nothing, ""),
-        "GET /v1/whoami" => (Login, ""),
+        "GET /v1/whoami" | "GET /v1/permissions" => (Login, ""),
         "GET /v1/openapi.json" | "GET /v1/topics" | "GET /v1/groups" | "GET /v1/transactions" => {
             (Login, "")
         }
         "GET /metrics"
         | "GET /v1/health"
         | "GET /v1/cluster"
+        | "GET /v1/cluster/traffic"
         | "GET /v1/quorum"
         | "GET /v1/brokers"
         | "GET /v1/brokers/{id}" => (Acl(Describe, Cluster, CLUSTER), ""),
