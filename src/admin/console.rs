@@ -13,13 +13,17 @@ use hyper::header::{
 };
 use hyper::http::request::Parts;
 use hyper::{Method, Response, StatusCode};
+use schemars::JsonSchema;
+use serde::Deserialize;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::call::Call;
+use super::input::Query;
 use super::origin;
 use super::output::{Json, Reply, respond};
 use super::problem::Problem;
 use crate::service::identity::Identity;
+use crate::service::inventory::Permissions;
 
 /// Only the console's own files and its own origin. Trusted Types make the browser refuse markup from strings.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
@@ -33,13 +37,14 @@ macro_rules! embed {
 }
 
 const FILES: &[(&str, &str)] = embed! {
-    "api.js" "cluster.js" "demo.js" "format.js" "keyboard.js" "logo.svg" "main.js" "metrics.js"
-    "poll.js" "reader.js" "router.js" "sections.js" "shell.js" "theme.js" "traffic.js"
-    "views.js"
-    "pages/acls.js" "pages/broker.js" "pages/brokers.js" "pages/configs.js" "pages/group.js"
-    "pages/groups.js" "pages/history.js" "pages/login.js" "pages/moves.js" "pages/nodes.js"
-    "pages/overview.js" "pages/partition.js" "pages/plan.js" "pages/record.js"
-    "pages/records.js" "pages/replicas.js" "pages/topic.js" "pages/topics.js" "pages/users.js"
+    "api.js" "cluster.js" "demo.js" "format.js" "keyboard.js" "logo.svg" "main.js"
+    "permissions.js" "poll.js" "reader.js" "router.js" "scan.js" "sections.js" "shell.js"
+    "theme.js" "traffic.js" "views.js"
+    "pages/acls.js" "pages/broker.js" "pages/brokers.js" "pages/configs.js" "pages/consumers.js"
+    "pages/group.js" "pages/groups.js" "pages/history.js" "pages/login.js" "pages/moves.js"
+    "pages/nodes.js" "pages/overview.js" "pages/partition.js" "pages/plan.js" "pages/produce.js"
+    "pages/quotas.js" "pages/record.js" "pages/records.js" "pages/replicas.js" "pages/search.js"
+    "pages/topic.js" "pages/topics.js" "pages/users.js"
     "style/controls.css" "style/data.css" "style/layout.css" "style/theme.css"
     "ui/chart.js" "ui/dialog.js" "ui/dom.js" "ui/fields.js" "ui/icons.js" "ui/payload.js"
     "ui/table.js" "ui/widgets.js"
@@ -86,6 +91,18 @@ fn media_type(name: &str) -> &'static str {
 
 pub(super) async fn whoami(call: Call, (): ()) -> Reply<Identity> {
     Ok(Json(call.node.identity(&call.context)))
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct Resources {
+    /// A topic name. The topic need not exist.
+    topic: Option<String>,
+    /// A group id. The group need not exist.
+    group: Option<String>,
+}
+
+pub(super) async fn permissions(call: Call, Query(on): Query<Resources>) -> Reply<Permissions> {
+    Ok(Json(call.node.permissions(&call.context, on.topic.as_deref(), on.group.as_deref())))
 }
 
 pub(super) fn is_sender_of(headers: &HeaderMap) -> bool {

@@ -38,11 +38,16 @@ site.test("the console outlives the node that answers it, and shows the failover
   await see(node(page, victim), "killed");
   await eventually(async () => assert.equal(await node(page, victim).locator(".chip.behind").count(), 6));
   assert.equal(await page.locator(".node .chip.leader").count(), 6);
-  await see(page, "Degraded.");
-  await see(page, "Whole cluster, 2 nodes reporting");
+  await see(page, new RegExp(`Degraded. Broker ${victim} is fenced`));
+  await see(page, "2 of 3 brokers reporting");
   await see(page.locator(".chart"), `node ${victim} killed`);
   await writesContinue(page, process.env.SCREENSHOTS ? 1500 : 200);
   assert.notEqual(await answeringNode(page), victim);
+  await see(page, "The group console-demo-readers reads them");
+  const committed = async () =>
+    (await site.api("GET", "v1/groups/console-demo-readers")).offsets.reduce((sum, it) => sum + it.offset, 0);
+  const before = await eventually(committed);
+  await eventually(async () => assert.ok((await committed()) > before));
   await screenshot(page, "overview");
   await page.keyboard.type("d");
   await screenshot(page, "overview-dark");
@@ -96,13 +101,13 @@ site.test("a cluster without a quorum, and then without a node, is started again
   for (const id of [1, 2, 3]) await press(page, `Start node ${id}`);
   await see(page, HEALTHY);
   await see(page, "User:ANONYMOUS");
-  await see(page, "Whole cluster, 3 nodes reporting");
+  await see(page, "Whole cluster, 3 brokers");
 });
 
 site.test("a node's own console has no buttons, and links to the others when the node dies", async (page) => {
   await site.healthy();
   await page.goto(`http://${site.nodes[0].admin}/`);
-  await see(page, "Node 1 only");
+  await see(page, "Whole cluster, 3 brokers");
   await see(node(page, 3), "active");
   assert.equal(await page.getByRole("button", { name: /Kill|Pause|demo/ }).count(), 0);
   assert.equal((await fetch(`http://${site.nodes[0].admin}/dev/nodes/2/kill`, { method: "POST" })).status, 404);

@@ -27,6 +27,10 @@ const BROWSER_FLAGS = [
 /** Text that creates an element with the class `injected` wherever it is taken for markup. */
 export const markup = (name) => `"'></code><img class=injected src=x onerror=alert(1)>&amp;${name}`;
 
+/** Markup with a direction override and a control character, and how the console must show it. */
+export const hostile = (name) => `${markup(name)}\u202egnp.exe\u0007`;
+export const escaped = (name) => `${markup(name)}\\u202egnp.exe\\u0007`;
+
 /** Repeats `check` until it passes. */
 export async function eventually(check) {
   for (const deadline = Date.now() + DEADLINE_MS; ; await delay(100)) {
@@ -82,7 +86,7 @@ class Site {
 
   /**
    * A test in a new browser context. It also fails on an exception in the page, a violation of the content security
-   * policy, a request to another origin, and text that became markup.
+   * policy, a request to another origin, text that became markup, and a direction override in the page.
    */
   test(name, body) {
     test(name, async (t) => {
@@ -100,6 +104,7 @@ class Site {
       try {
         await body(page, t);
         assert.equal(await page.locator(".injected").count(), 0);
+        assert.doesNotMatch(await page.locator("html").textContent(), /\p{Bidi_Control}/u);
       } catch (error) {
         t.diagnostic([...problems, await page.locator("body").innerText()].join("\n").slice(0, 3000));
         throw error;
@@ -155,6 +160,19 @@ export const see = (within, text) => within.getByText(text).first().waitFor();
 export const press = (within, name) => within.getByRole("button", { name, exact: true }).click();
 
 export const rowWith = (within, hasText) => within.locator("tbody tr").filter({ hasText });
+
+/** The texts of the column with this title, in the first table. */
+export const column = (within, title) =>
+  within
+    .locator("table")
+    .first()
+    .evaluate(({ rows: [head, ...rows] }, title) => {
+      const index = [...head.cells].findIndex((cell) => cell.textContent === title);
+      return rows.map((row) => row.cells[index].textContent);
+    }, title);
+
+export const seeColumn = (within, title, texts) =>
+  eventually(async () => assert.deepEqual(await column(within, title), texts));
 
 /** Fills fields by their labels. */
 export async function fill(within, values) {

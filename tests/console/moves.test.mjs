@@ -25,6 +25,8 @@ const replicasOf = async (topic) =>
 site.test("brokers and the quorum are listed, and the controller is transferred", async (page) => {
   await page.goto("/#/brokers");
   await see(rowWith(page, "Broker 2"), RACK);
+  await see(rowWith(page, "Broker 1"), /^10 MB$/);
+  await see(rowWith(page, "Broker 1"), /B of .*B free/);
   const next = ((await site.api("GET", "v1/quorum")).leader_id % 3) + 1;
   await press(page, `Make node ${next} active`);
   await confirm(page, {}, "Transfer");
@@ -38,9 +40,12 @@ site.test("a broker is drained and undrained", async (page) => {
   await see(page.getByLabel("Log directories"), /\d MB/);
   await page.goto("/#/brokers/3");
   await see(page, /^Safe to stop/);
+  const configs = page.getByLabel("configs", { exact: true });
+  await see(configs, "broker.rack");
+  assert.equal(await configs.getByText("No effect").count(), 0);
   await press(page, "Drain");
   await confirm(page, {}, "Drain");
-  await see(page, "shutting-down");
+  await see(page, "draining");
   await screenshot(page, "broker");
   await page.goto("/#/brokers/2");
   await see(page, "Not safe to stop");
@@ -54,7 +59,7 @@ site.test("a broker is drained and undrained", async (page) => {
 site.test("a partition's move is shown and cancelled", async (page) => {
   await page.goto("/#/topics/large/partitions/0");
   await press(page, "Move");
-  await confirm(page, { Replicas: "2", "Throttle in MB/s": "0.01" }, "Preview", "Start move");
+  await confirm(page, { Replicas: "2", Throttle: "10kB" }, "Preview", "Start move");
   await press(page, "Cancel the move of large-0");
   await confirm(page, {}, "Cancel move");
   await see(page, "No partition is moving");
@@ -64,10 +69,10 @@ site.test("a partition's move is shown and cancelled", async (page) => {
 site.test("a change of the replication factor is throttled and cancelled", async (page) => {
   await page.goto("/#/topics/large");
   await press(page, "Change replication");
-  await confirm(page, { "Replication factor": "2", "Throttle in MB/s": "0.01" }, "Preview", "Change");
+  await confirm(page, { "Replication factor": "2", Throttle: "10kB" }, "Preview", "Change");
   await see(rowWith(page, "running"), "10 kB/s");
   await page.getByRole("button", { name: /^Throttle operation/ }).click();
-  await confirm(page, { "Throttle in MB/s": "0.02" }, "Save");
+  await confirm(page, { Throttle: "20000" }, "Save");
   await see(rowWith(page, "running"), "20 kB/s");
   await screenshot(page, "moves");
   await page.getByRole("button", { name: /^Cancel operation/ }).click();

@@ -3,7 +3,21 @@
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 
-import { cluster, confirm, eventually, fill, HEALTHY, markup, press, rowWith, screenshot, see } from "./harness.mjs";
+import {
+  cluster,
+  confirm,
+  escaped,
+  eventually,
+  fill,
+  HEALTHY,
+  hostile,
+  markup,
+  press,
+  rowWith,
+  screenshot,
+  see,
+  seeColumn,
+} from "./harness.mjs";
 import { joinGroup } from "./member.mjs";
 
 const START_MS = Math.floor(Date.now() / 60_000) * 60_000 - 3_600_000;
@@ -40,7 +54,8 @@ site.test("the overview shows health and links to the other pages", async (page)
   await page.goto("/");
   await see(page, HEALTHY);
   await see(page, "3 of 3 brokers active");
-  await see(page, "Whole cluster, 3 nodes reporting");
+  await see(page, "Whole cluster, 3 brokers");
+  await see(page.locator(".stats"), /^2 \+ \d internal$/);
   await page.getByRole("link", { name: "Node 2", exact: true }).click();
   await page.getByRole("heading", { name: "Broker 2" }).waitFor();
   await page.goto("/#/security/acls");
@@ -56,7 +71,11 @@ site.test("a topic is created, configured, grown and deleted", async (page) => {
   await fill(page.getByRole("dialog"), { Name: markup("topic") });
   await press(page, "Create");
   await page.getByRole("dialog").getByRole("alert").waitFor();
-  await confirm(page, { Name: "payments", Partitions: "4", "Cleanup policy": "compact" }, "Create");
+  await confirm(
+    page,
+    { Name: "payments", Partitions: "4", "Cleanup policy": "compact,delete", "Retention size": "10GB" },
+    "Create",
+  );
   await eventually(async () => assert.equal(await page.locator("tbody .chip.leader").count(), 4));
   await press(page, "Add partitions");
   await confirm(page, { "New total": "8" }, "Add partitions");
@@ -65,11 +84,20 @@ site.test("a topic is created, configured, grown and deleted", async (page) => {
 
   await page.getByRole("link", { name: "Configs" }).click();
   await press(page, "Edit retention.ms");
-  await confirm(page, { Value: "123456789" }, "Save");
-  await see(page, "123456789");
+  assert.equal(await page.getByLabel("Value", { exact: true }).inputValue(), "7d");
+  await fill(page, { Value: "7" });
+  await press(page, "Save");
+  await page.getByRole("button", { name: "Save anyway" }).waitFor();
+  await screenshot(page, "warning");
+  assert.equal((await site.api("GET", "v1/topics/payments")).configs["retention.ms"].value, "604800000");
+  await confirm(page, { Value: "36h" }, "Save");
+  await see(page, /^36h$/);
   await screenshot(page, "configs");
   const { configs } = await site.api("GET", "v1/topics/payments");
-  assert.deepEqual([configs["retention.ms"].value, configs["cleanup.policy"].value], ["123456789", "compact"]);
+  assert.deepEqual(
+    ["retention.ms", "retention.bytes", "cleanup.policy"].map((name) => configs[name].value),
+    ["129600000", "10000000000", "compact,delete"],
+  );
 
   await press(page, "Delete");
   await fill(page, { "Type payments to confirm": "payment" });
@@ -82,9 +110,23 @@ site.test("a topic is created, configured, grown and deleted", async (page) => {
   await confirm(page, { "Type payments to confirm": "payments" }, "Delete topic");
   await rowWith(page, "orders").waitFor();
   assert.equal((await site.send("GET", "v1/topics/payments")).status, 404);
-  await screenshot(page, "topics");
   await page.goto("/#/topics/payments");
   await page.getByRole("alert").first().waitFor();
+});
+
+site.test("a topic shows its records, size, offsets and groups", async (page) => {
+  await page.goto("/#/topics");
+  await press(page, "Size");
+  await seeColumn(page, "Records", ["300", "4"]);
+  await see(rowWith(page, "orders"), /^[\d.]+ kB$/);
+  await screenshot(page, "topics");
+  await page.getByRole("link", { name: "orders" }).click();
+  await seeColumn(page, "End offset", ["100", "100", "100"]);
+  await see(page.locator(".stats"), /^300$/);
+  await screenshot(page, "contents");
+  await page.getByRole("link", { name: "Consumer groups" }).click();
+  await see(rowWith(page, GROUP), "180");
+  await screenshot(page, "consumers");
 });
 
 site.test("records are found by offset, time and key, and links keep the choice", async (page) => {
@@ -152,7 +194,18 @@ site.test("the tail shows new records, and a trim deletes only those that it pre
   await site.api("POST", "v1/topics/events/records", { records: [{ key: "first", value: "1" }] });
   await see(page, "1 new record,");
   await press(page, "Produce record");
+  for (const value of ["a", "removed", "b"]) {
+    await press(page, "Add header");
+    await fill(page.locator(".header-fields").last(), { "Header name": "trace", "Header value": value });
+  }
+  await press(page.locator(".header-fields").nth(1), "Remove header");
+  await screenshot(page, "produce");
   await confirm(page, { Key: "second", Value: "2" }, "Produce");
+  const [{ headers }] = (await site.api("GET", "v1/topics/events/records?key=second")).records;
+  assert.deepEqual(
+    headers.map(({ name, value }) => `${name}=${value}`),
+    ["trace=a", "trace=b"],
+  );
   await see(page, "2 new records");
   assert.deepEqual(await keys(page), ["second", "first"]);
   await press(page, "Stop tail");
@@ -202,6 +255,66 @@ site.test("a group shows its lag, and is reset after a preview", async (page) =>
   await see(page, "No groups");
 });
 
+site.test("groups and their partitions are sorted by lag, and control characters in ids are escaped", async (page) => {
+  const reset = (group, to, partitions) =>
+    site.api("POST", `v1/groups/${encodeURIComponent(group)}/reset-offsets`, { topic: "orders", to, partitions });
+  await reset("audit", "99");
+  await reset("mail", "0");
+  await reset(hostile("group"), "90");
+  await reset(hostile("group"), "50", [1]);
+  await page.goto("/#/groups");
+  await press(page, "Lag");
+  await seeColumn(page, "Lag", ["300", "70", "3"]);
+  await screenshot(page, "lag");
+  await page.getByRole("link", { name: escaped("group") }).click();
+  await press(page.getByLabel("Offsets"), "Lag");
+  await seeColumn(page, "Partition", ["1", "0", "2"]);
+});
+
+site.test("quotas are set with units, explained, changed and removed", async (page) => {
+  const values = async () => (await site.api("GET", "v1/quotas")).quotas.map((it) => it.value);
+  await page.goto("/#/quotas");
+  await press(page, "Set quota");
+  await fill(page, { "Applies to": "User and client id", "Client id": markup("client"), Limit: "10 parsecs" });
+  await press(page, "Save");
+  await page.getByRole("dialog").getByRole("alert").waitFor();
+  await screenshot(page, "set-quota");
+  await confirm(page, { Limit: "10MB" }, "Save");
+  await see(rowWith(page, markup("client")), "10MB/s");
+  await press(page, "Set quota");
+  await confirm(page, { Limit: "1GB" }, "Save", "Save anyway");
+  await press(page, "Edit producer_byte_rate of the default user");
+  await confirm(page, { Limit: "2GB" }, "Save", "Save anyway");
+  await see(page, "2GB/s");
+  await screenshot(page, "quotas");
+
+  await press(page, "Check client");
+  await fill(page, { User: "alice", "Client id": markup("client") });
+  await press(page, "Check");
+  await seeColumn(page.getByRole("dialog"), "Limit", ["10MB/s"]);
+  await page.keyboard.press("Escape");
+  await rowWith(page, markup("client")).getByText("Remove").click();
+  await confirm(page, {}, "Remove");
+  assert.deepEqual(await values(), [2e9]);
+});
+
+site.test("a node's charts show the traffic of another broker, also after a reload", async (page) => {
+  await site.api("POST", "v1/topics", { name: "far", assignments: { 0: [3] } });
+  const chart = page.getByLabel("Throughput", { exact: true });
+  await page.goto(`http://${site.nodes[0].admin}/#/?minutes=15`);
+  await see(chart.locator("figcaption"), "0 B/s");
+  await site.api("POST", "v1/topics/far/records", { records: [{ value: "x".repeat(500_000) }] });
+  // The scale of the axis follows the peak.
+  await see(chart.getByRole("img"), /kB\/s/);
+  await page.reload();
+  await see(chart.getByRole("img"), /kB\/s/);
+  await page
+    .getByLabel("Produce latency", { exact: true })
+    .locator('.line[d^="M"]')
+    .first()
+    .waitFor({ state: "attached" });
+});
+
 site.test("a group with a member shows it, and refuses a reset", async (page) => {
   const member = { group: "shipping", client: markup("client"), topic: "orders", partitions: [0, 1, 2] };
   await eventually(() => Promise.any(site.nodes.map(({ kafka }) => joinGroup(kafka, member))));
@@ -222,10 +335,10 @@ site.test("the history is searched, and markup in it stays text", async (page) =
     configs: { "consumer.session.timeout.ms": "50000" },
   });
   await page.goto("/#/history");
-  await see(page, "class=injected");
+  await see(page, markup("tuned"));
   await screenshot(page, "history");
   await page.getByLabel("Search the history").fill("odd");
-  await rowWith(page, "class=injected").waitFor({ state: "detached" });
+  await rowWith(page, "class=injected").first().waitFor({ state: "detached" });
   await rowWith(page, "odd").first().waitFor();
   assert.match(page.url(), /q=odd/);
 });

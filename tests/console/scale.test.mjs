@@ -19,7 +19,7 @@ const site = cluster([], async ({ api }) => {
 const PAGES = {
   "/": "main:has(.notice.good):has(.stats):has(.node.good)",
   "/brokers": "tbody a",
-  "/topics": "tbody a",
+  "/topics": "tbody data",
   "/topics/wide": "main:has(.stats):has(tbody .chip.leader)",
   "/topics/wide?page=200": "main:has(.stats):has(tbody .chip.leader)",
   "/topics/wide/partitions/9999": "tbody a",

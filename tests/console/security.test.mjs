@@ -12,6 +12,8 @@ async function logIn(page, user = "admin", password = site.password) {
   await page.keyboard.press("Enter");
 }
 
+const actions = (page) => page.locator("main button:not(th *)").allInnerTexts();
+
 async function createUser(name, password, ...operations) {
   await site.api("POST", "v1/users", { name, credential: { password } });
   const resource = { resource_type: "Cluster", resource_name: "kafka-cluster", pattern_type: "Literal" };
@@ -99,9 +101,46 @@ site.test("the buttons need Alter on the cluster, and a deleted user is logged o
   }
   await page.goto("/");
   await logIn(page, "viewer", "secret");
-  assert.ok(await page.getByRole("button", { name: "Kill node 1" }).isDisabled());
+  await page.getByRole("article", { name: "Node 1" }).waitFor();
+  await see(page, "Whole cluster, 3 brokers");
+  assert.deepEqual(await actions(page), []);
+  for (const [route, text] of Object.entries({
+    brokers: /^voter$/,
+    "brokers/1": "Offline replicas",
+    moves: "No operations",
+    security: "SCRAM-SHA-256",
+    "security/acls": "kafka-cluster",
+  })) {
+    await page.goto(`/#/${route}`);
+    await see(page.locator("main"), text);
+    assert.deepEqual(await actions(page), [], route);
+  }
   await site.api("DELETE", "v1/users/viewer");
   await see(page, "Your credentials are no longer accepted");
+});
+
+site.test("a user is offered only what its ACLs on that topic allow", async (page) => {
+  await createUser("writer", "secret");
+  for (const [name, operation] of Object.entries({ orders: "Write", scratch: "Delete" })) {
+    await site.api("POST", "v1/topics", { name, partition_count: 1 });
+    const resource = { resource_type: "Topic", resource_name: name, pattern_type: "Literal" };
+    await site.api("POST", "v1/acls", {
+      acls: [{ ...resource, principal: "User:writer", host: "*", operation, permission: "Allow" }],
+    });
+  }
+  await page.goto("/#/topics");
+  await logIn(page, "writer", "secret");
+  await rowWith(page, "orders").waitFor();
+  assert.deepEqual(await actions(page), []);
+  assert.deepEqual(await page.locator("aside nav a").allInnerTexts(), ["Overview", "Topics", "Groups"]);
+  await page.getByRole("link", { name: "orders" }).click();
+  await press(page, "Produce record");
+  await confirm(page, { Value: "allowed" }, "Produce");
+  assert.deepEqual(await actions(page), ["Produce record"]);
+  assert.deepEqual(await page.locator(".tabs a").allInnerTexts(), ["Partitions", "Consumer groups"]);
+  await screenshot(page, "writer");
+  await page.goto("/#/topics/scratch");
+  await eventually(async () => assert.deepEqual(await actions(page), ["Trim", "Delete"]));
 });
 
 site.test("with every node killed, only a login that was accepted before can start one", async (page) => {

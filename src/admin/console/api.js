@@ -1,6 +1,6 @@
 // Requests to the admin API, and the credentials that they carry.
 
-/** @typedef {Record<string, string | number | boolean | number[] | null | undefined>} Query */
+/** @typedef {Record<string, string | number | boolean | number[] | string[] | null | undefined>} Query */
 /** @typedef {{query?: Query, body?: unknown, signal?: AbortSignal, timeoutMs?: number}} Options */
 
 const CREDENTIALS = "kontiki.authorization";
@@ -33,7 +33,8 @@ export const credentials = {
   get: () => sessionStorage.getItem(CREDENTIALS),
   /** @param {string} header */
   set: (header) => sessionStorage.setItem(CREDENTIALS, header),
-  clear: () => sessionStorage.removeItem(CREDENTIALS),
+  /** Also removes what was read with them. */
+  clear: () => sessionStorage.clear(),
 };
 
 /**

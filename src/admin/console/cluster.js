@@ -80,7 +80,7 @@ const troubles = ({ stale, brokers, leaderless_partitions, under_replicated_part
 export function watchCluster(signal) {
   const options = { signal, timeoutMs: ANSWER_TIMEOUT_MS };
   /** @param {Broker[]} brokers */
-  const states = (brokers) => brokers.map((broker) => ({ id: broker.node_id, state: broker.state }));
+  const states = (brokers) => brokers.map((broker) => ({ id: broker.node_id, state: broker.status }));
   const step = async () => {
     if (state.identity?.may_describe_cluster) {
       const [summary, { brokers }] = await Promise.all([

@@ -1,15 +1,19 @@
-// Demo traffic under `kontiki dev`: the browser writes records, so that a failover has something to interrupt.
+// Demo traffic under `kontiki dev`: the browser writes records and reads them as a consumer group, so that a failover
+// has something to interrupt.
 
-import { ApiError, request } from "./api.js";
+import { ApiError, get, request } from "./api.js";
 import { notify } from "./cluster.js";
 import { rest } from "./poll.js";
 
-/** @import {Produced} from "./views.js" */
+/** @import {Group, Produced, RecordPage} from "./views.js" */
 
 export const DEMO_TOPIC = "console-demo";
+export const DEMO_GROUP = "console-demo-readers";
 const PARTITIONS = 6;
 const BATCH_SIZE = 30;
 const INTERVAL_MS = 250;
+const READ_INTERVAL_MS = 1000;
+const READ_MAX = 500;
 const PORTS = ["Callao", "Raroia", "Papeete", "Angatau", "Puka-Puka"];
 
 export const demo = {
@@ -21,11 +25,12 @@ export const demo = {
   slowestMs: 0,
   /** Whether the last attempt failed. */
   isWaiting: false,
+  hasGroup: false,
 };
 
 export async function startDemo() {
   const running = new AbortController();
-  Object.assign(demo, { running, acknowledged: 0, retried: 0, slowestMs: 0, isWaiting: false });
+  Object.assign(demo, { running, acknowledged: 0, retried: 0, slowestMs: 0, isWaiting: false, hasGroup: false });
   notify();
   const configs = { "retention.ms": "600000", "segment.ms": "600000" };
   try {
@@ -36,6 +41,7 @@ export async function startDemo() {
       throw error;
     }
   }
+  consume(running.signal).catch(reportError);
   try {
     while (!running.signal.aborted) await writeBatch(running.signal);
   } catch (error) {
@@ -74,6 +80,50 @@ async function writeBatch(signal) {
     notify();
     await rest(INTERVAL_MS, signal);
   }
+}
+
+/**
+ * Reads one partition at a time, so the lag of each rises and falls.
+ * @param {AbortSignal} signal
+ */
+async function consume(signal) {
+  for (let turn = 0; !signal.aborted; turn += 1) {
+    try {
+      await readPartition(turn, signal);
+    } catch (error) {
+      // The next turn retries, as after a failover.
+      if (!signal.aborted && !(error instanceof ApiError)) throw error;
+      if (error instanceof ApiError && error.status === 404) demo.hasGroup = false;
+    }
+    await rest(READ_INTERVAL_MS, signal);
+  }
+}
+
+/**
+ * Commits without joining the group, as a consumer that assigns partitions to itself does.
+ * @param {number} turn
+ * @param {AbortSignal} signal
+ */
+async function readPartition(turn, signal) {
+  /** @type {(to: string, partitions?: number[]) => Promise<unknown>} */
+  const commit = (to, partitions) =>
+    request("POST", `v1/groups/${DEMO_GROUP}/reset-offsets`, { body: { topic: DEMO_TOPIC, to, partitions }, signal });
+  if (!demo.hasGroup) await commit("latest");
+  demo.hasGroup = true;
+  /** @type {Group} */
+  const { members, offsets } = await get(`v1/groups/${DEMO_GROUP}`, signal);
+  const own = offsets.filter(({ topic }) => topic === DEMO_TOPIC);
+  // A consumer that joins the group takes over.
+  if (members.length > 0 || own.length === 0) return;
+  const { partition, offset } = own[turn % own.length];
+  /** @type {RecordPage} */
+  const { records } = await get(`v1/topics/${DEMO_TOPIC}/records`, signal, {
+    partition,
+    from: offset,
+    limit: READ_MAX,
+  });
+  const last = records.at(-1);
+  if (last) await commit(String(last.offset + 1), [partition]);
 }
 
 /** @param {number} id */

@@ -3,6 +3,12 @@
 const INTEGER = new Intl.NumberFormat("en-US", { maximumFractionDigits: 0 });
 const SHORT = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 3 });
 const UNKNOWN = "–";
+/** Control characters other than white space, and those that change the direction of text. */
+const INVISIBLE = /[^\P{Cc}\t\n\r]|\p{Bidi_Control}/gu;
+
+/** @param {string} text */
+export const visible = (text) =>
+  text.replace(INVISIBLE, (it) => `\\u${it.charCodeAt(0).toString(16).padStart(4, "0")}`);
 
 /** @param {number | null | undefined} value */
 export const number = (value) => (typeof value === "number" ? INTEGER.format(value) : UNKNOWN);

@@ -3,6 +3,7 @@
 /** A slow request is repeated less often: polling takes at most a third of the time. */
 const REST_FACTOR = 2;
 const REST_MAX_MS = 5000;
+const SUPPLEMENT_INTERVAL_MS = 4000;
 
 const wakeUps = new EventTarget();
 let refreshes = 0;
@@ -56,4 +57,28 @@ export async function poll(signal, intervalMs, step, onError) {
     const interval = typeof intervalMs === "number" ? intervalMs : intervalMs();
     await rest(Math.max(interval - took, Math.min(took * REST_FACTOR, REST_MAX_MS)), signal);
   }
+}
+
+/**
+ * Polls figures that need an answer from every broker, so that the rest of a page does not wait for them.
+ * @template T
+ * @param {AbortSignal} signal
+ * @param {() => Promise<T>} load
+ */
+export function supplement(signal, load) {
+  /** @type {{value?: T, onchange: () => void}} */
+  const latest = { onchange: () => {} };
+  /** @param {T} [value] */
+  const set = (value) => {
+    latest.value = value;
+    latest.onchange();
+  };
+  // The page's main request reports a failure.
+  poll(
+    signal,
+    SUPPLEMENT_INTERVAL_MS,
+    () => load().then(set),
+    () => set(),
+  );
+  return latest;
 }

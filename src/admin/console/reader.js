@@ -46,7 +46,7 @@ export function parsePartitions(text) {
 
 /** @type {(selection: Selection, query: Query, signal: AbortSignal) => Promise<RecordPage>} */
 const readPage = ({ topic, partitions, key }, query, signal) =>
-  get(path`v1/topics/${topic}/records`, signal, { partition: partitions, key, ...query });
+  get(path`v1/topics/${topic}/records`, signal, { partition: partitions, key, decode: true, ...query });
 
 /**
  * One partition keeps the order of its offsets, whatever its timestamps are.

@@ -3,14 +3,17 @@
 import { aclsPage } from "./pages/acls.js";
 import { brokerPage } from "./pages/broker.js";
 import { brokersPage } from "./pages/brokers.js";
+import { consumersPage } from "./pages/consumers.js";
 import { groupPage } from "./pages/group.js";
 import { groupsPage } from "./pages/groups.js";
 import { historyPage } from "./pages/history.js";
 import { movesPage } from "./pages/moves.js";
 import { overviewPage } from "./pages/overview.js";
 import { partitionPage } from "./pages/partition.js";
+import { quotasPage } from "./pages/quotas.js";
 import { recordsPage } from "./pages/records.js";
 import { replicasPage } from "./pages/replicas.js";
+import { searchPage } from "./pages/search.js";
 import { topicConfigsPage } from "./pages/topic.js";
 import { topicsPage } from "./pages/topics.js";
 import { usersPage } from "./pages/users.js";
@@ -19,17 +22,18 @@ import { usersPage } from "./pages/users.js";
 /** @import {IconName} from "./ui/icons.js" */
 
 /**
- * `key` follows `g` in the keyboard shortcut.
- * @type {{route: string, name: string, symbol: IconName, key: string}[]}
+ * `key` follows `g` in the keyboard shortcut. `needs` is an operation on the cluster.
+ * @type {{route: string, name: string, symbol: IconName, key: string, needs?: "Describe" | "DescribeConfigs" | "Alter"}[]}
  */
 export const SECTIONS = [
   { route: "/", name: "Overview", symbol: "overview", key: "o" },
-  { route: "/brokers", name: "Brokers", symbol: "brokers", key: "b" },
+  { route: "/brokers", name: "Brokers", symbol: "brokers", key: "b", needs: "Describe" },
   { route: "/topics", name: "Topics", symbol: "topics", key: "t" },
   { route: "/groups", name: "Groups", symbol: "groups", key: "g" },
-  { route: "/moves", name: "Moves", symbol: "moves", key: "m" },
-  { route: "/security", name: "Users and ACLs", symbol: "security", key: "u" },
-  { route: "/history", name: "History", symbol: "history", key: "h" },
+  { route: "/moves", name: "Moves", symbol: "moves", key: "m", needs: "Describe" },
+  { route: "/security", name: "Users and ACLs", symbol: "security", key: "u", needs: "Describe" },
+  { route: "/quotas", name: "Quotas", symbol: "quotas", key: "q", needs: "DescribeConfigs" },
+  { route: "/history", name: "History", symbol: "history", key: "h", needs: "Alter" },
 ];
 
 /** @type {Record<string, Page>} */
@@ -40,6 +44,8 @@ export const PAGES = {
   "/topics": topicsPage,
   "/topics/*": replicasPage,
   "/topics/*/records": recordsPage,
+  "/topics/*/search": searchPage,
+  "/topics/*/groups": consumersPage,
   "/topics/*/configs": topicConfigsPage,
   "/topics/*/partitions/*": partitionPage,
   "/groups": groupsPage,
@@ -47,5 +53,6 @@ export const PAGES = {
   "/moves": movesPage,
   "/security": usersPage,
   "/security/acls": aclsPage,
+  "/quotas": quotasPage,
   "/history": historyPage,
 };

@@ -3,13 +3,14 @@
 import { ApiError, connection, credentials } from "./api.js";
 import { state, subscribe } from "./cluster.js";
 import { showShortcuts } from "./keyboard.js";
+import { loadPermissions, may } from "./permissions.js";
 import { currentRoute, match } from "./router.js";
 import { PAGES, SECTIONS } from "./sections.js";
 import { toggleTheme } from "./theme.js";
 import { closeDialogs } from "./ui/dialog.js";
 import { h, patch } from "./ui/dom.js";
 import { icon } from "./ui/icons.js";
-import { badge, button, empty, failure, heading, link, muted, notice, row, toasts } from "./ui/widgets.js";
+import { badge, button, empty, failure, heading, link, loading, muted, notice, row, toasts } from "./ui/widgets.js";
 
 function verdict() {
   const { summary, error } = state;
@@ -26,7 +27,7 @@ function verdict() {
 /** A page may not call another origin, so it offers links to the same page on the other nodes. */
 function otherNodes() {
   const others = state.brokers.filter(
-    (broker) => broker.node_id !== state.summary?.node_id && broker.state !== "fenced",
+    (broker) => broker.node_id !== state.summary?.node_id && broker.status !== "fenced",
   );
   const links = others.map(({ node_id, admin }) =>
     h("a", { href: `${location.protocol}//${admin}/${location.hash}` }, `node ${node_id} (${admin})`),
@@ -62,10 +63,12 @@ function logOut() {
   location.reload();
 }
 
+const currentSection = () => `/${currentRoute().split("/")[1] ?? ""}`;
+
 function navigation() {
-  const current = `/${currentRoute().split("/")[1] ?? ""}`;
-  return SECTIONS.map(({ route, name, symbol }) =>
-    h("a", { href: `#${route}`, "aria-current": route === current && "page" }, icon(symbol), name),
+  const current = currentSection();
+  return SECTIONS.filter(({ needs }) => !needs || may(needs, "cluster")).map(({ route, name, symbol }) =>
+    h("a", { href: `#${route}`, "data-key": route, "aria-current": route === current && "page" }, icon(symbol), name),
   );
 }
 
@@ -119,14 +122,20 @@ export function showShell(signal) {
   });
 
   let visit = new AbortController();
-  const openPage = () => {
+  const openPage = async () => {
     visit.abort();
-    visit = new AbortController();
+    const { signal } = (visit = new AbortController());
     closeDialogs();
-    patch(nav, navigation());
     const { page, names } = match(PAGES) ?? { page: notFound, names: [] };
+    main.replaceChildren(loading());
+    await loadPermissions(
+      { "/topics": { topic: names[0] }, "/groups": { group: names[0] } }[currentSection()] ?? {},
+      signal,
+    );
+    if (signal.aborted) return;
+    patch(nav, navigation());
     main.replaceChildren();
-    patch(main, page(visit.signal, ...names));
+    patch(main, page(signal, ...names));
     main.focus({ preventScroll: true });
     scrollTo(0, 0);
   };

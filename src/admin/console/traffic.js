@@ -1,83 +1,95 @@
-// The history of throughput and latency. It is kept in the browser; nodes keep only counters.
+// The history of the cluster's throughput and latency. It is kept in the tab; nodes keep only counters.
 
 import { connection, request } from "./api.js";
 import { notify, state } from "./cluster.js";
-import { addToBucket, parseCounters, quantile } from "./metrics.js";
 import { poll } from "./poll.js";
 import { currentRoute } from "./router.js";
 
-/** @import {Counters} from "./metrics.js" */
+/** @import {BrokerTraffic, ClusterTraffic} from "./views.js" */
 /** @typedef {{time: number, produced: number | null, fetched: number | null, p50: number | null, p99: number | null}} Sample */
-/** @typedef {Counters & {time: number}} Reading */
 
 export const HISTORY_MS = 900_000;
-const SCRAPE_TIMEOUT_MS = 3000;
+const STORAGE_KEY = "kontiki.traffic.1";
+const READ_TIMEOUT_MS = 3000;
 /** A longer time between two readings, as in a hidden tab, is a gap in the charts. */
 const GAP_MS = 20_000;
 /** A refresh can repeat a poll at once, and a rate over a moment is noise. */
 const WINDOW_MIN_MS = 500;
 
 export const traffic = {
+  clusterId: "",
   /** @type {Sample[]} */
   samples: [],
-  /**
-   * The nodes that the latest sample covers.
-   * @type {number[]}
-   */
-  nodes: [],
+  /** @type {ClusterTraffic} */
+  latest: { brokers: [], missing: [] },
 };
 
-/** The gateway of `kontiki dev` reaches every node. A node has only its own metrics. */
-function sources() {
-  if (!connection.isDev) return [{ id: state.summary?.node_id ?? state.identity?.node_id ?? 0, route: "metrics" }];
-  const running = state.processes.filter((node) => node.state === "running");
-  return running.map(({ id }) => ({ id, route: `dev/nodes/${id}/metrics` }));
+/**
+ * Interpolates within the bucket. Returns milliseconds, or null without requests.
+ * @param {Map<number | null, number>} histogram Requests by upper bound in microseconds, fastest first.
+ * @param {number} fraction
+ */
+function quantile(histogram, fraction) {
+  let rank = fraction * [...histogram.values()].reduce((sum, requests) => sum + requests, 0);
+  if (rank <= 0) return null;
+  let lower = 0;
+  for (const [bound, requests] of histogram) {
+    if (bound === null) break;
+    if (rank <= requests) return (lower + ((bound - lower) * rank) / requests) / 1000;
+    [lower, rank] = [bound, rank - requests];
+  }
+  return lower / 1000;
 }
 
 /**
- * @param {Map<number, Reading>} before
- * @param {Map<number, Reading>} after
+ * @param {BrokerTraffic[]} before
+ * @param {BrokerTraffic[]} after
  * @returns {Sample}
  */
 function difference(before, after) {
   /** @type {Sample} */
   const sample = { time: Date.now(), produced: null, fetched: null, p50: null, p99: null };
   const latency = new Map();
-  for (const [id, now] of after) {
-    const old = before.get(id);
-    // Counters begin again when a node restarts.
-    if (!old || now.produced < old.produced || now.fetched < old.fetched || GAP_MS < now.time - old.time) continue;
-    const seconds = (now.time - old.time) / 1000;
-    sample.produced = (sample.produced ?? 0) + (now.produced - old.produced) / seconds;
-    sample.fetched = (sample.fetched ?? 0) + (now.fetched - old.fetched) / seconds;
-    for (const [bound, count] of now.latency) addToBucket(latency, bound, count - (old.latency.get(bound) ?? 0));
+  for (const now of after) {
+    const old = before.find((it) => it.node_id === now.node_id && it.incarnation === now.incarnation);
+    // Counters begin again with a restart, a moment before the incarnation changes.
+    if (!old || now.produced_bytes < old.produced_bytes || now.fetched_bytes < old.fetched_bytes) continue;
+    const ms = now.clock_ms - old.clock_ms;
+    if (ms <= 0 || GAP_MS < ms) continue;
+    sample.produced = (sample.produced ?? 0) + (1000 * (now.produced_bytes - old.produced_bytes)) / ms;
+    sample.fetched = (sample.fetched ?? 0) + (1000 * (now.fetched_bytes - old.fetched_bytes)) / ms;
+    for (const [index, { max_us, requests }] of now.produce_latency.entries()) {
+      latency.set(max_us, (latency.get(max_us) ?? 0) + requests - (old.produce_latency[index]?.requests ?? 0));
+    }
   }
   return { ...sample, p50: quantile(latency, 0.5), p99: quantile(latency, 0.99) };
 }
 
+function restore() {
+  const stored = JSON.parse(sessionStorage.getItem(STORAGE_KEY) ?? "{}");
+  Object.assign(traffic, stored.traffic);
+  state.events = stored.events ?? [];
+}
+
 /** @param {AbortSignal} signal */
 export function watchTraffic(signal) {
-  /** @type {Map<number, Reading>} */
-  let before = new Map();
+  restore();
   const step = async () => {
-    if (!state.identity?.may_describe_cluster || (connection.isDev && state.processes.length === 0)) return;
-    if (Date.now() - (traffic.samples.at(-1)?.time ?? 0) < WINDOW_MIN_MS) return;
-    /** @type {Map<number, Reading>} */
-    const after = new Map();
-    // A node that does not answer is left out of the sample.
-    await Promise.allSettled(
-      sources().map(async ({ id, route }) => {
-        const text = await request("GET", route, { signal, timeoutMs: SCRAPE_TIMEOUT_MS });
-        after.set(id, { ...parseCounters(text), time: Date.now() });
-      }),
-    );
+    if (!state.identity?.may_describe_cluster) return;
+    if (Math.abs(Date.now() - (traffic.samples.at(-1)?.time ?? 0)) < WINDOW_MIN_MS) return;
+    // A failure is a gap in the charts, and the banner has the reason.
+    const nothing = () => ({ brokers: [], missing: [] });
+    const latest = await request("GET", "v1/cluster/traffic", { signal, timeoutMs: READ_TIMEOUT_MS }).catch(nothing);
+    signal.throwIfAborted();
+    // `kontiki dev` starts new clusters at the same address.
+    const clusterId = state.summary?.cluster_id ?? traffic.clusterId;
+    if (traffic.clusterId && clusterId !== traffic.clusterId) [traffic.samples, state.events] = [[], []];
     const kept = traffic.samples.filter(({ time }) => Date.now() - time < HISTORY_MS);
-    traffic.samples = [...kept, difference(before, after)];
-    traffic.nodes = [...after.keys()].sort((left, right) => left - right);
-    before = after;
+    const samples = [...kept, difference(traffic.latest.brokers, latest.brokers)];
+    Object.assign(traffic, { clusterId, samples, latest });
     notify();
+    sessionStorage.setItem(STORAGE_KEY, JSON.stringify({ traffic, events: state.events }));
   };
-  // Each scrape makes the node measure sizes and lag.
   const intervalMs = () => (currentRoute() !== "/" ? 5000 : connection.isDev ? 1000 : 2000);
   poll(signal, intervalMs, step, reportError);
 }

@@ -2,32 +2,39 @@
 
 /**
  * @typedef {{principal: string, node_id: number, version: string, may_describe_cluster: boolean, may_alter_cluster: boolean}} Identity
- * @typedef {{cluster_id: string, node_id: number, controller_id: number | null, stale: boolean, brokers: {registered: number, active: number}, topics: number, partitions: number, leaderless_partitions: number, under_replicated_partitions: number, under_min_isr_partitions: number}} Cluster
+ * @typedef {{cluster_id: string, node_id: number, controller_id: number | null, stale: boolean, brokers: {registered: number, active: number}, topics: number, internal_topics: number, partitions: number, leaderless_partitions: number, under_replicated_partitions: number, under_min_isr_partitions: number}} Cluster
  * @typedef {{healthy: boolean, problems: string[], warnings?: string[], remark: string | null}} Health
- * @typedef {{node_id: number, state: string, rack: string | null, client: string, peer: string, admin: string, broker_epoch: number, leaders: number, replicas: number, offline_replicas: number, offline_directories: Record<string, string>}} Broker
+ * @typedef {{log_bytes: number | null, free_bytes: number | null, total_bytes: number | null, unknown: string | null}} DiskUse
+ * @typedef {{node_id: number, status: string, disk?: DiskUse, rack: string | null, client: string, peer: string, admin: string, broker_epoch: number, leaders: number, replicas: number, offline_replicas: number, offline_directories: Record<string, string>}} Broker
  * @typedef {{node_id: number, peer: string, lag: number | null}} QuorumMember
  * @typedef {{node_id: number, leader_id: number | null, term: number, last_log_index: number, applied_index: number, voters: QuorumMember[], learners: QuorumMember[]}} Quorum
- * @typedef {{name: string, value: string | null, source: string, read_only: boolean, documentation: string}} Config
+ * @typedef {{name: string, value: string | null, display?: string, secret: boolean, source: string, read_only: boolean, documentation: string}} Config
  * @typedef {{path: string, offline: boolean, replicas: number, bytes: number, free_bytes: number | null}} LogDirectory
  * @typedef {{id: number, state: string}} DevNode
+ * @typedef {{node_id: number, incarnation: string, clock_ms: number, produced_bytes: number, fetched_bytes: number, produce_latency: {max_us: number | null, requests: number}[]}} BrokerTraffic
+ * @typedef {{brokers: BrokerTraffic[], missing: {node_id: number, reason: string}[]}} ClusterTraffic
  */
 
 /**
- * @typedef {{name: string, topic_id: string, partition_count: number, replication_factor: number, leaderless_partitions: number, under_replicated_partitions: number}} Topic
- * @typedef {{partition: number, leader: number | null, leader_epoch: number, replicas: number[], isr: number[], elr: number[]}} Partition
+ * @typedef {{size_bytes: number | null, record_count: number | null, overcounts: string[], produced_bytes_per_second: number | null, fetched_bytes_per_second: number | null, unknown: string | null}} TopicContents
+ * @typedef {{start_offset: number | null, end_offset: number | null, record_count: number | null, size_bytes: number | null}} PartitionContents
+ * @typedef {{name: string, topic_id: string, contents?: TopicContents, partition_count: number, replication_factor: number, leaderless_partitions: number, under_replicated_partitions: number}} Topic
+ * @typedef {{partition: number, leader: number | null, leader_epoch: number, replicas: number[], isr: number[], elr: number[], contents?: PartitionContents}} Partition
  * @typedef {{node_id: number, is_leader: boolean, in_sync: boolean, may_lead: boolean, away_since_ms: number | null, reasons: string[]}} ReplicaVerdict
  * @typedef {{state: string, summary: string, replicas: ReplicaVerdict[], waits_for: string[], advice: string[]}} Explanation
  * @typedef {{name: string, value?: string, value_base64?: string}} Header
- * @typedef {{partition: number, offset: number, timestamp_ms: number, key: string | null, key_base64?: string, value: string | null, value_base64?: string, headers: Header[]}} StoredRecord
- * @typedef {{records: StoredRecord[], cursor: string, at_end: boolean}} RecordPage
+ * @typedef {{format: string, schema_id: number | null, json: string}} Decoded
+ * @typedef {{partition: number, offset: number, timestamp_ms: number, key: string | null, key_base64?: string, value: string | null, value_base64?: string, key_decoded?: Decoded, key_error?: string, value_decoded?: Decoded, value_error?: string, headers: Header[]}} StoredRecord
+ * @typedef {{scanned_records: number, scanned_bytes: number, scanned_offsets: number, undecoded_records: number, remaining_offsets: number}} ScanProgress
+ * @typedef {{records: StoredRecord[], cursor: string, at_end: boolean, progress: ScanProgress, warnings?: string[]}} RecordPage
  * @typedef {{records: {partition: number | null, offset: number | null, error: string | null}[]}} Produced
  */
 
 /**
- * @typedef {{name: string, state: string, type: string}} GroupSummary
+ * @typedef {{name: string, state: string, type: string, lag?: number | null}} GroupSummary
  * @typedef {{id: string, instance: string | null, client: string, host: string, assigned: string[]}} Member
  * @typedef {{topic: string, partition: number, offset: number | null, end: number | null, lag: number | null}} PartitionLag
- * @typedef {GroupSummary & {protocol: string, members: Member[], offsets: PartitionLag[], omitted_offsets: number}} Group
+ * @typedef {GroupSummary & {protocol: string, members: Member[], offsets: PartitionLag[], omitted_offsets: number, not_ready: {detail: string, remedy: string} | null}} Group
  */
 
 /**
@@ -41,6 +48,7 @@
 /**
  * @typedef {{name: string, principal: string, credentials: {mechanism: string, iterations: number}[]}} User
  * @typedef {{resource_type: string, resource_name: string, pattern_type: string, principal: string, host: string, operation: string, permission: string}} Acl
+ * @typedef {{entity: Record<string, string | null>, key: string, value: number, display?: string}} Quota
  * @typedef {{index: number, time_ms: number, principal: string, request: string, changes: string[], more_changes: number}} LogEntry
  * @typedef {{entries: LogEntry[], next: number | null}} LogPage
  */

@@ -2,11 +2,12 @@
 
 import { get, request } from "../api.js";
 import { count, sentence } from "../format.js";
-import { confirmChange, openDialog } from "../ui/dialog.js";
-import { h, patch } from "../ui/dom.js";
+import { may } from "../permissions.js";
+import { confirmChange, openQuestion } from "../ui/dialog.js";
+import { h } from "../ui/dom.js";
 import { input, options, select, valuesOf } from "../ui/fields.js";
 import { listing } from "../ui/table.js";
-import { badge, button, code, failure, list, muted, notice, warnings } from "../ui/widgets.js";
+import { badge, button, code, list, muted, notice, warnings } from "../ui/widgets.js";
 import { securityFrame } from "./users.js";
 
 /** @import {Column} from "../ui/table.js" */
@@ -100,37 +101,14 @@ function removeAcl(acl) {
 }
 
 function checkAccess() {
-  const result = h("div", { class: "stack" });
-  /** @param {SubmitEvent} event */
-  const onsubmit = async (event) => {
-    event.preventDefault();
-    try {
-      /** @type {{allowed: boolean, reason: string, acls: Acl[], notes: string[]}} */
-      const { allowed, reason, acls, notes } = await get("v1/acls/explain", undefined, valuesOf(form));
-      const verdict = h("strong", {}, allowed ? "Allowed. " : "Denied. ");
-      patch(
-        result,
-        notice(
-          allowed ? "good" : "bad",
-          verdict,
-          REASONS[reason],
-          list([...acls.map(describe), ...notes.map(sentence)]),
-        ),
-      );
-    } catch (error) {
-      patch(result, failure(error));
-    }
-  };
-  /** @type {HTMLFormElement} */
-  const form = h(
-    "form",
-    { class: "stack", onsubmit, oninput: () => patch(result) },
-    h("div", { class: "pairs" }, accessFields([]), input("Client address", "host", { placeholder: "Any" })),
-    result,
-    h("footer", {}, h("button", { type: "submit", class: "primary" }, "Check")),
-  );
-  openDialog("Check an access", form, "wide");
-  form.principal.focus();
+  const fields = [accessFields([]), input("Client address", "host", { placeholder: "Any" })];
+  openQuestion("Check an access", fields, async (access) => {
+    /** @type {{allowed: boolean, reason: string, acls: Acl[], notes: string[]}} */
+    const { allowed, reason, acls, notes } = await get("v1/acls/explain", undefined, access);
+    const verdict = h("strong", {}, allowed ? "Allowed. " : "Denied. ");
+    const details = list([...acls.map(describe), ...notes.map(sentence)]);
+    return notice(allowed ? "good" : "bad", verdict, REASONS[reason], details);
+  });
 }
 
 /** @type {Column<Acl>[]} */
@@ -149,13 +127,18 @@ const COLUMNS = [
   {
     title: "Actions",
     kind: "actions",
-    cell: (it) => button("Remove", () => removeAcl(it), { kind: "small danger", label: `Remove: ${describe(it)}` }),
+    cell: (it) =>
+      may("Alter", "cluster") &&
+      button("Remove", () => removeAcl(it), { kind: "small danger", label: `Remove: ${describe(it)}` }),
   },
 ];
 
 /** @param {AbortSignal} signal */
 export const aclsPage = (signal) => [
-  securityFrame([button("Check access", checkAccess), button("Add ACL", addAcl, { kind: "primary", symbol: "plus" })]),
+  securityFrame([
+    may("Describe", "cluster") && may("DescribeConfigs", "cluster") && button("Check access", checkAccess),
+    may("Alter", "cluster") && button("Add ACL", addAcl, { kind: "primary", symbol: "plus" }),
+  ]),
   listing(signal, {
     noun: "ACLs",
     columns: COLUMNS,

@@ -2,6 +2,7 @@
 
 import { get, path, request } from "../api.js";
 import { bytes, number } from "../format.js";
+import { may } from "../permissions.js";
 import { confirmChange } from "../ui/dialog.js";
 import { h, patch } from "../ui/dom.js";
 import { checkbox } from "../ui/fields.js";
@@ -68,14 +69,16 @@ export function brokerPage(signal, id) {
     const broker = await get(path`v1/brokers/${id}`, signal);
     patch(
       actions,
-      broker.state === "shutting-down"
-        ? button("Undrain", () => undrain(id))
-        : button("Drain", () => drain(id), { disabled: broker.state !== "active" }),
-      button("Decommission", () => decommission(id), { kind: "danger" }),
+      may("Alter", "cluster") && [
+        broker.status === "draining"
+          ? button("Undrain", () => undrain(id))
+          : button("Drain", () => drain(id), { disabled: broker.status !== "active" }),
+        button("Decommission", () => decommission(id), { kind: "danger" }),
+      ],
     );
     return [
       stats([
-        ["State", badge(broker.state)],
+        ["State", badge(broker.status)],
         ["Leaders", number(broker.leaders)],
         ["Replicas", number(broker.replicas)],
         ["Offline replicas", number(broker.offline_replicas), broker.offline_replicas > 0 && "bad"],
@@ -106,6 +109,6 @@ export function brokerPage(signal, id) {
     live(signal, 1500, summary),
     live(signal, 3000, safety),
     card("Log directories", null, live(signal, 10_000, directories)),
-    configsCard(signal, path`v1/brokers/${id}`),
+    may("DescribeConfigs", "cluster") && configsCard(signal, path`v1/brokers/${id}`, "cluster"),
   ];
 }

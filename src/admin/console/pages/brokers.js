@@ -1,15 +1,17 @@
 // The list of brokers, and the metadata quorum.
 
 import { get, path, request } from "../api.js";
-import { count, number } from "../format.js";
+import { bytes, count, number } from "../format.js";
+import { may } from "../permissions.js";
+import { supplement } from "../poll.js";
 import { confirmChange } from "../ui/dialog.js";
 import { h } from "../ui/dom.js";
 import { listing, numberColumn, table } from "../ui/table.js";
-import { badge, button, card, code, heading, link, live, muted, row, stats } from "../ui/widgets.js";
+import { badge, button, card, code, heading, link, live, meter, muted, row, stats } from "../ui/widgets.js";
 import { balance } from "./plan.js";
 
 /** @import {Column} from "../ui/table.js" */
-/** @import {Broker, Quorum, QuorumMember} from "../views.js" */
+/** @import {Broker, DiskUse, Quorum, QuorumMember} from "../views.js" */
 
 /** @type {Column<Broker>[]} */
 const COLUMNS = [
@@ -21,14 +23,53 @@ const COLUMNS = [
   {
     title: "State",
     cell: (it) =>
-      row(badge(it.state), it.offline_replicas > 0 && badge(`${count(it.offline_replicas, "replica")} offline`, "bad")),
-    order: (it) => it.state,
+      row(
+        badge(it.status),
+        it.offline_replicas > 0 && badge(`${count(it.offline_replicas, "replica")} offline`, "bad"),
+      ),
+    order: (it) => it.status,
   },
   { title: "Rack", kind: "name", cell: (it) => it.rack ?? muted("none"), order: (it) => it.rack ?? "" },
   { title: "Address", kind: "wide", cell: (it) => code(it.client) },
   numberColumn("Leaders", (it) => it.leaders),
   numberColumn("Replicas", (it) => it.replicas),
 ];
+
+/**
+ * @param {(broker: Broker) => DiskUse | undefined} diskOf
+ * @returns {Column<Broker>[]}
+ */
+function diskColumns(diskOf) {
+  /** @param {Broker} broker */
+  const usage = (broker) => {
+    const { free_bytes: free = null, total_bytes: total, unknown } = diskOf(broker) ?? {};
+    if (free === null || !total) return h("span", { title: unknown }, bytes(null));
+    return [
+      meter(total - free, total, `Disk use of broker ${broker.node_id}`),
+      h("small", {}, `${bytes(free)} of ${bytes(total)} free`),
+    ];
+  };
+  return [
+    numberColumn("Log size", (it) => diskOf(it)?.log_bytes, bytes),
+    { title: "Disk", cell: usage, order: (it) => diskOf(it)?.free_bytes ?? -1 },
+  ];
+}
+
+/** @param {AbortSignal} signal */
+function brokerList(signal) {
+  /** @type {(disk: boolean) => Promise<Broker[]>} */
+  const load = async (disk) => (await get("v1/brokers", signal, { disk })).brokers;
+  const more = supplement(signal, () => load(true));
+  return listing(signal, {
+    noun: "brokers",
+    columns: [...COLUMNS, ...diskColumns(({ node_id }) => more.value?.find((it) => it.node_id === node_id)?.disk)],
+    key: (it) => String(it.node_id),
+    text: (it) => `${it.node_id} ${it.status} ${it.rack ?? ""} ${it.client}`,
+    intervalMs: 1500,
+    load: () => load(false),
+    more,
+  });
+}
 
 /** @param {number} id */
 function transfer(id) {
@@ -59,6 +100,7 @@ function quorumView(quorum) {
       kind: "actions",
       cell: (it) =>
         role(it) === "voter" &&
+        may("Alter", "cluster") &&
         button("Make active", () => transfer(it.node_id), { kind: "small", label: `Make node ${it.node_id} active` }),
     },
   ];
@@ -93,15 +135,8 @@ function quorumView(quorum) {
 
 /** @param {AbortSignal} signal */
 export const brokersPage = (signal) => [
-  heading("Brokers", { actions: button("Balance cluster", balance) }),
-  listing(signal, {
-    noun: "brokers",
-    columns: COLUMNS,
-    key: (it) => String(it.node_id),
-    text: (it) => `${it.node_id} ${it.state} ${it.rack ?? ""} ${it.client}`,
-    intervalMs: 1500,
-    load: async () => (await get("v1/brokers", signal)).brokers,
-  }),
+  heading("Brokers", { actions: may("Alter", "cluster") && button("Balance cluster", balance) }),
+  brokerList(signal),
   card(
     "Metadata quorum",
     null,

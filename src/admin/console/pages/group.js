@@ -2,12 +2,13 @@
 
 import { get, path, request } from "../api.js";
 import { count, number } from "../format.js";
+import { may } from "../permissions.js";
 import { refresh } from "../poll.js";
 import { navigate } from "../router.js";
 import { confirmChange } from "../ui/dialog.js";
 import { h, patch } from "../ui/dom.js";
 import { input, options } from "../ui/fields.js";
-import { numberColumn, PAGE_SIZE, pager, pageStart, table } from "../ui/table.js";
+import { numberColumn, PAGE_SIZE, pager, pageStart, sorted, table } from "../ui/table.js";
 import {
   badge,
   button,
@@ -16,9 +17,12 @@ import {
   empty,
   heading,
   link,
+  list,
   live,
   meter,
   muted,
+  notice,
+  prose,
   row,
   stats,
   warnings,
@@ -121,7 +125,7 @@ function lagTable({ offsets, members, type }) {
     path`/topics/${it.topic}/records?partitions=${it.partition}&start=offset&offset=${it.offset ?? 0}`;
   /** @type {Column<PartitionLag>[]} */
   const columns = [
-    { title: "Topic", kind: "wide", cell: (it) => link(path`/topics/${it.topic}`, it.topic) },
+    { title: "Topic", kind: "wide", cell: (it) => link(path`/topics/${it.topic}`, it.topic), order: key },
     numberColumn("Partition", (it) => it.partition),
     { title: "Client", kind: "name", cell: (it) => clients(owners.get(key(it))) ?? muted("none") },
     numberColumn(type === "Share" ? "Start offset" : "Committed", (it) => it.offset),
@@ -130,11 +134,13 @@ function lagTable({ offsets, members, type }) {
       title: "Lag",
       kind: "number",
       cell: (it) => row(number(it.lag), meter(it.lag ?? 0, lagMax, "Lag, relative to the largest")),
+      order: (it) => it.lag ?? -1,
     },
-    { title: "Actions", kind: "actions", cell: (it) => link(unread(it), "Unread records") },
+    { title: "Actions", kind: "actions", cell: (it) => may("Read", "topic") && link(unread(it), "Unread records") },
   ];
   const start = pageStart(offsets.length);
-  return [table(columns, offsets.slice(start, start + PAGE_SIZE), key), pager(offsets.length, refresh)];
+  const shown = sorted(columns, offsets).slice(start, start + PAGE_SIZE);
+  return [table(columns, shown, key, refresh), pager(offsets.length, refresh)];
 }
 
 /** @param {Member[]} members */
@@ -174,10 +180,16 @@ export function groupPage(signal, name) {
     const group = await get(path`v1/groups/${name}`, signal);
     patch(
       actions,
-      button("Reset offsets", () => resetOffsets(group)),
-      button("Delete", () => remove(name), { kind: "danger" }),
+      may("Read", "group") && may("Read", "topic") && button("Reset offsets", () => resetOffsets(group)),
+      may("Delete", "group") && button("Delete", () => remove(name), { kind: "danger" }),
     );
     return [
+      group.not_ready &&
+        notice(
+          "warn",
+          h("strong", {}, "Not ready. "),
+          list([group.not_ready.detail, group.not_ready.remedy].map(prose)),
+        ),
       stats([
         ["State", badge(group.state)],
         ["Total lag", totalLag(group)],

@@ -2,6 +2,7 @@
 
 import { get, path } from "../api.js";
 import { number } from "../format.js";
+import { parameter } from "../router.js";
 import { listing } from "../ui/table.js";
 import { badge, heading, link, muted } from "../ui/widgets.js";
 
@@ -22,6 +23,15 @@ export function totalLag({ offsets, omitted_offsets }) {
 /** @param {Group} group */
 export const topicsOf = (group) => [...new Set(group.offsets.map(({ topic }) => topic))];
 
+/** @type {Column<GroupSummary>[]} */
+export const GROUP_COLUMNS = [
+  { title: "Group", kind: "wide", cell: (it) => link(path`/groups/${it.name}`, it.name), order: (it) => it.name },
+  { title: "State", cell: (it) => badge(it.state), order: (it) => it.state },
+  { title: "Protocol", cell: (it) => it.type, order: (it) => it.type },
+];
+
+const isByLag = () => parameter("sort").endsWith("Lag");
+
 /** @param {AbortSignal} signal */
 export function groupsPage(signal) {
   /**
@@ -38,20 +48,19 @@ export function groupsPage(signal) {
       return group ? text(group) : muted(group === null ? "unknown" : "…");
     },
   });
+  const lag = detail("Lag", "number", totalLag);
   /** @type {Column<GroupSummary>[]} */
   const columns = [
-    { title: "Group", kind: "wide", cell: (it) => link(path`/groups/${it.name}`, it.name), order: (it) => it.name },
-    { title: "State", cell: (it) => badge(it.state), order: (it) => it.state },
-    { title: "Protocol", cell: (it) => it.type, order: (it) => it.type },
+    ...GROUP_COLUMNS,
     detail("Topics", "number", (it) => number(topicsOf(it).length)),
     detail("Members", "number", (it) => number(it.members.length)),
-    detail("Lag", "number", (it) => totalLag(it)),
+    { ...lag, cell: (it) => (typeof it.lag === "number" ? number(it.lag) : lag.cell(it)), order: (it) => it.lag ?? -1 },
   ];
   /** @type {(shown: GroupSummary[], draw: () => void) => Promise<void>} */
   const enrich = async (shown, draw) => {
     // One at a time: a node has four broker connections for all its callers.
     for (const { name } of shown) {
-      if (signal.aborted) return;
+      if (signal.aborted || (isByLag() && shown[0].lag === undefined)) return;
       details.set(name, await get(path`v1/groups/${name}`, signal).catch(() => null));
       draw();
     }
@@ -62,7 +71,8 @@ export function groupsPage(signal) {
       noun: "groups",
       columns,
       key: (it) => it.name,
-      load: async () => (await get("v1/groups", signal)).groups,
+      // The lag of all groups costs the node a request for each, so only sorting asks for it.
+      load: async () => (await get("v1/groups", signal, { lag: isByLag() })).groups,
       enrich,
       hint: "A group appears when a consumer joins it or commits an offset.",
     }),

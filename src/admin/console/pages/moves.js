@@ -2,6 +2,7 @@
 
 import { get, path, request } from "../api.js";
 import { byteRate, bytes, count, duration, number, sentence, time } from "../format.js";
+import { may } from "../permissions.js";
 import { refresh } from "../poll.js";
 import { confirmChange } from "../ui/dialog.js";
 import { h } from "../ui/dom.js";
@@ -98,6 +99,7 @@ const OPERATIONS = [
     kind: "actions",
     cell: (it) =>
       it.state === "running" &&
+      may("Alter", "cluster") &&
       row(
         button("Throttle", () => changeThrottle(it), { kind: "small", label: `Throttle operation ${it.id}` }),
         button("Cancel", () => cancelOperation(it), { kind: "small danger", label: `Cancel operation ${it.id}` }),
@@ -116,6 +118,7 @@ const REASSIGNMENTS = [
     title: "Actions",
     kind: "actions",
     cell: (it) =>
+      may("Alter", "cluster") &&
       button("Cancel", () => cancelMove(it), {
         kind: "small danger",
         label: `Cancel the move of ${it.topic}-${it.partition}`,
@@ -149,7 +152,7 @@ export function movesPage(signal) {
   };
   return [
     heading("Moves", {
-      actions: [
+      actions: may("Alter", "cluster") && [
         button("Elect preferred leaders", electPreferred),
         button("Balance cluster", balance, { kind: "primary" }),
       ],

@@ -2,8 +2,9 @@
 
 import { connection, get, path, request } from "../api.js";
 import { activeController, setProcesses, state, subscribe } from "../cluster.js";
-import { DEMO_TOPIC, demo, startDemo, stopDemo } from "../demo.js";
+import { DEMO_GROUP, DEMO_TOPIC, demo, startDemo, stopDemo } from "../demo.js";
 import { count, duration, number } from "../format.js";
+import { may } from "../permissions.js";
 import { poll } from "../poll.js";
 import { h, patch } from "../ui/dom.js";
 import { badge, button, card, link, loading, muted, row, toneOf } from "../ui/widgets.js";
@@ -22,8 +23,7 @@ function controls(id, process) {
   /** @type {(text: string, symbol: "kill" | "pause" | "play", kind?: string) => HTMLElement} */
   const command = (text, symbol, kind = "") => {
     const run = async () => setProcesses((await request("POST", `dev/nodes/${id}/${text.toLowerCase()}`)).nodes);
-    const disabled = state.identity?.may_alter_cluster === false;
-    return button(text, run, { kind: `small ${kind}`, symbol, label: `${text} node ${id}`, disabled });
+    return button(text, run, { kind: `small ${kind}`, symbol, label: `${text} node ${id}` });
   };
   if (["killed", "died", "stopped"].includes(process)) return row(command("Start", "play", "primary"));
   if (process === "decommissioned") return row();
@@ -40,7 +40,7 @@ function controls(id, process) {
 function nodeTile(id, partitions) {
   const broker = state.brokers.find((it) => it.node_id === id);
   const process = state.processes.find((it) => it.id === id)?.state;
-  const condition = process && process !== "running" ? process : (broker?.state ?? "starting");
+  const condition = process && process !== "running" ? process : (broker?.status ?? "starting");
   const chips = partitions
     .filter(({ replicas }) => replicas.includes(id))
     .map((it) => replicaChip(it, id, `P${it.partition}`));
@@ -59,7 +59,7 @@ function nodeTile(id, partitions) {
       "footer",
       {},
       muted(broker && `${count(broker.leaders, "leader")}, ${count(broker.replicas, "replica")}`),
-      process && controls(id, process),
+      process && may("Alter", "cluster") && controls(id, process),
     ),
   );
 }
@@ -88,6 +88,7 @@ function guide() {
         ". ",
       ),
       `${number(demo.acknowledged)} records acknowledged, ${number(demo.retried)} retried; the slowest write took ${duration(demo.slowestMs)}.`,
+      demo.hasGroup && [" The group ", link(`/groups/${DEMO_GROUP}`, DEMO_GROUP), " reads them."],
     ),
     button("Stop demo traffic", stopDemo, { symbol: "stop" }),
   ];
@@ -103,7 +104,7 @@ export function nodesCard(signal) {
     patch(aside, partitions.length > 0 ? replicaLegend() : link("/brokers", `All ${count(ids.length, "broker")}`));
     patch(
       content,
-      connection.isDev && h("div", { class: "guide" }, guide()),
+      connection.isDev && may("Alter", "cluster") && may("Write", "topic") && h("div", { class: "guide" }, guide()),
       ids.length === 0
         ? !state.error && loading()
         : h(

@@ -1,6 +1,6 @@
 // The first page: health, counts, nodes, live charts and the latest changes.
 
-import { connection, get } from "../api.js";
+import { get } from "../api.js";
 import { activeController, state, subscribe } from "../cluster.js";
 import { byteRate, count, duration, number } from "../format.js";
 import { poll } from "../poll.js";
@@ -9,7 +9,7 @@ import { HISTORY_MS, traffic } from "../traffic.js";
 import { chart } from "../ui/chart.js";
 import { h, patch } from "../ui/dom.js";
 import { options } from "../ui/fields.js";
-import { card, failure, heading, link, list, live, loading, notice, prose, stats } from "../ui/widgets.js";
+import { card, failure, heading, link, list, live, loading, muted, notice, prose, stats } from "../ui/widgets.js";
 import { historyTable } from "./history.js";
 import { nodesCard } from "./nodes.js";
 
@@ -29,7 +29,10 @@ function verdict({ healthy, problems, warnings = [], remark }) {
   if (summary.stale) return healthy ? null : notice("bad", h("strong", {}, "Unhealthy. "), list(problems.map(prose)));
   const isDown = summary.leaderless_partitions + summary.under_min_isr_partitions > 0;
   const isWell = healthy && !isDown && summary.under_replicated_partitions === 0;
-  const notes = [...problems, ...warnings, ...(remark ? [remark] : [])].map((note) => [prose(note), ". "]);
+  // A broker that is down is the cause of the other problems.
+  const isCause = (/** @type {string} */ problem) => Number(/^(broker|node) /.test(problem));
+  const ordered = problems.toSorted((left, right) => isCause(right) - isCause(left));
+  const notes = [...ordered, ...warnings, ...(remark ? [remark] : [])].map((note) => [prose(note), ". "]);
   if (isWell && notes.length === 0) notes.push(["Every broker is active and every replica is in sync."]);
   const title = h("strong", {}, isWell ? "Healthy. " : isDown ? "Unhealthy. " : "Degraded. ");
   return notice(isWell ? "good" : isDown ? "bad" : "warn", title, notes.length > 2 ? list(notes) : notes);
@@ -56,7 +59,7 @@ function healthNotice(signal) {
 
 function counts() {
   if (!state.summary) return null;
-  const { brokers, topics, partitions, stale } = state.summary;
+  const { brokers, topics, internal_topics: internal, partitions, stale } = state.summary;
   const controller = activeController();
   const {
     under_replicated_partitions: behind,
@@ -72,7 +75,7 @@ function counts() {
   return stats([
     ["Active brokers", active, brokers.active < brokers.registered && "warn"],
     ["Controller", controller === null ? "None" : `Node ${controller}`, controller === null && "bad"],
-    ["Topics", number(topics)],
+    ["Topics", [number(topics - internal), internal > 0 && muted(` + ${internal} internal`)]],
     ["Partitions", number(partitions)],
     ["Under-replicated", troubled(behind), behind > 0 && "warn"],
     ["Below min. ISR", troubled(refusing), refusing > 0 && "bad"],
@@ -81,9 +84,10 @@ function counts() {
 }
 
 function scope() {
-  if (!connection.isDev) return `Node ${state.summary?.node_id ?? state.identity?.node_id} only`;
-  if (traffic.samples.length === 0) return "Whole cluster";
-  return `Whole cluster, ${count(traffic.nodes.length, "node")} reporting`;
+  const { brokers, missing } = traffic.latest;
+  if (missing.length === 0) return brokers.length > 0 && `Whole cluster, ${count(brokers.length, "broker")}`;
+  const title = missing.map(({ node_id, reason }) => `Broker ${node_id}: ${reason}`).join("\n");
+  return h("span", { title }, `${brokers.length} of ${count(brokers.length + missing.length, "broker")} reporting`);
 }
 
 const spanMin = () => SPANS_MIN.find((it) => it === parameter("minutes")) ?? SPANS_MIN[0];

@@ -2,6 +2,7 @@
 
 import { get, path, request } from "../api.js";
 import { time } from "../format.js";
+import { may } from "../permissions.js";
 import { navigate } from "../router.js";
 import { confirmChange } from "../ui/dialog.js";
 import { h } from "../ui/dom.js";
@@ -80,7 +81,7 @@ function move(topic, partition) {
         { required: true, pattern: " *\\d+ *(, *\\d+ *)*" },
         "Broker ids with commas, the preferred leader first.",
       ),
-      throttleField(),
+      may("AlterConfigs", "cluster") && throttleField(),
     ],
     preview: async (values) => {
       const plan = await send(values, true);
@@ -112,8 +113,9 @@ export const partitionPage = (signal, topic, partition) => [
       [path`/topics/${topic}`, topic],
     ],
     actions: [
-      button("Browse records", () => navigate(path`/topics/${topic}/records?partitions=${partition}`)),
-      button("Move", () => move(topic, partition)),
+      may("Read", "topic") &&
+        button("Browse records", () => navigate(path`/topics/${topic}/records?partitions=${partition}`)),
+      may("Alter", "cluster") && button("Move", () => move(topic, partition)),
     ],
   }),
   live(signal, 1500, async () =>

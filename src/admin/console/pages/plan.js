@@ -2,10 +2,11 @@
 
 import { request } from "../api.js";
 import { bytes, count, number } from "../format.js";
+import { may } from "../permissions.js";
 import { navigate } from "../router.js";
 import { confirmChange } from "../ui/dialog.js";
 import { h } from "../ui/dom.js";
-import { input } from "../ui/fields.js";
+import { amount, input } from "../ui/fields.js";
 import { table } from "../ui/table.js";
 import { muted, notice, warnings } from "../ui/widgets.js";
 
@@ -14,20 +15,20 @@ import { muted, notice, warnings } from "../ui/widgets.js";
 /** @import {Load, Plan, PlannedMove} from "../views.js" */
 
 const MOVES_SHOWN = 20;
-const MEGABYTE = 1_000_000;
+/** A small number without a unit is a slip, and would stall the move. */
+const RATE = "\\d{4,}|.*[A-Za-z].*";
 
 /** @param {number | null} [current] Bytes per second. */
 export const throttleField = (current) =>
-  input("Throttle in MB/s", "throttle", {
-    type: "number",
-    min: 0.001,
-    step: "any",
-    placeholder: "No limit",
-    value: current && current / MEGABYTE,
-  });
+  input(
+    "Throttle",
+    "throttle",
+    { placeholder: "No limit", pattern: RATE, value: current },
+    "Bytes per second, such as 50MB.",
+  );
 
 /** @param {Values} values */
-export const throttleOf = ({ throttle }) => (throttle ? Math.round(Number(throttle) * MEGABYTE) : undefined);
+export const throttleOf = ({ throttle }) => (throttle ? amount(throttle) : undefined);
 
 /** @param {Plan} plan */
 function planView(plan) {
@@ -84,7 +85,7 @@ export function confirmPlan(change, method, route, body = () => ({})) {
     request(method, route, { query: { dry_run }, body: { ...body(values), throttle: throttleOf(values) } });
   confirmChange({
     ...change,
-    fields: [change.fields, throttleField()],
+    fields: [change.fields, may("AlterConfigs", "cluster") && throttleField()],
     preview: async (values) => planView(await send(values, true)),
     apply: async (values) => {
       const { operation_id } = await send(values, false);

@@ -1,16 +1,28 @@
-// The dialogs of the record browser: one record in full, and producing one.
+// Records as a table, and one record in full.
 
-import { path, request } from "../api.js";
+import { path } from "../api.js";
 import { preciseTime } from "../format.js";
-import { confirmChange, openDialog } from "../ui/dialog.js";
+import { openDialog } from "../ui/dialog.js";
 import { h } from "../ui/dom.js";
-import { checkbox, input, optionalNumber, select, textarea } from "../ui/fields.js";
-import { viewer } from "../ui/payload.js";
-import { link, muted } from "../ui/widgets.js";
+import { preview, viewer } from "../ui/payload.js";
+import { table } from "../ui/table.js";
+import { button, link, muted } from "../ui/widgets.js";
 
-/** @import {Produced, StoredRecord} from "../views.js" */
+/** @import {Column} from "../ui/table.js" */
+/** @import {StoredRecord} from "../views.js" */
 
 const HEADERS_SHOWN = 100;
+
+/**
+ * @param {StoredRecord} record
+ * @param {"key" | "value"} part
+ */
+const payloadOf = (record, part) => ({
+  text: record[part],
+  base64: record[`${part}_base64`],
+  decoded: record[`${part}_decoded`],
+  error: record[`${part}_error`],
+});
 
 /**
  * @param {string} topic
@@ -29,8 +41,8 @@ export function showRecord(topic, record) {
       [h("dt", {}, "Timestamp"), h("dd", {}, preciseTime(timestamp_ms), muted(` (${timestamp_ms})`))],
       [h("dt", {}, "Link"), h("dd", {}, link(address, "This record"))],
     ),
-    viewer("Key", { text: record.key, base64: record.key_base64 }, `${name}.key`),
-    viewer("Value", { text: record.value, base64: record.value_base64 }, `${name}.value`),
+    viewer("Key", payloadOf(record, "key"), `${name}.key`),
+    viewer("Value", payloadOf(record, "value"), `${name}.value`),
     headers
       .slice(0, HEADERS_SHOWN)
       .map((it) => viewer(`Header ${it.name}`, { text: it.value, base64: it.value_base64 }, `${name}.header`)),
@@ -40,33 +52,36 @@ export function showRecord(topic, record) {
 }
 
 /**
- * @param {string} topic
- * @param {() => void} onProduced
+ * A click anywhere in a row opens its record, unless it ends a selection of text.
+ * @param {MouseEvent} event
  */
-export function produceRecord(topic, onProduced) {
-  confirmChange({
-    title: `Produce to ${topic}`,
-    verb: "Produce",
-    fields: [
-      input("Key", "key", { placeholder: "None" }),
-      textarea("Value", "value"),
-      select("Encoding of key and value", "suffix", [
-        ["", "Text"],
-        ["_base64", "Base64"],
-      ]),
-      input("Partition", "partition", { type: "number", min: 0, placeholder: "By the key" }),
-      checkbox("Tombstone: a null value", { name: "tombstone" }),
-    ],
-    apply: async ({ key, value, suffix, partition, tombstone }) => {
-      const record = {
-        partition: optionalNumber(partition),
-        [`key${suffix}`]: key || undefined,
-        [`value${suffix}`]: tombstone ? undefined : value,
-      };
-      /** @type {Produced} */
-      const { records } = await request("POST", path`v1/topics/${topic}/records`, { body: { records: [record] } });
-      onProduced();
-      return `Wrote offset ${records[0].offset} of partition ${records[0].partition}.`;
-    },
-  });
+function openRow({ target }) {
+  if (target instanceof Element && !target.closest("button") && getSelection()?.isCollapsed)
+    target.closest("tbody tr")?.querySelector("button")?.click();
+}
+
+/**
+ * @param {string} topic
+ * @param {StoredRecord[]} records
+ */
+export function recordTable(topic, records) {
+  /** @param {StoredRecord} it */
+  const open = (it) =>
+    button(String(it.offset), () => showRecord(topic, it), {
+      kind: "link",
+      label: `Open offset ${it.offset} of partition ${it.partition}`,
+    });
+  /** @type {Column<StoredRecord>[]} */
+  const columns = [
+    { title: "Offset", kind: "number", cell: open },
+    { title: "Partition", kind: "number", cell: (it) => it.partition },
+    { title: "Timestamp", cell: (it) => preciseTime(it.timestamp_ms) },
+    { title: "Key", kind: "key", cell: (it) => preview(payloadOf(it, "key")) },
+    { title: "Value", kind: "value", cell: (it) => preview(payloadOf(it, "value")) },
+  ];
+  return h(
+    "div",
+    { class: "records", onclick: openRow },
+    table(columns, records, (it) => `${it.partition}-${it.offset}`),
+  );
 }

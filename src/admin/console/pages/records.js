@@ -6,44 +6,20 @@ import { parsePartitions, PARTITIONS_MAX, readForward, readNewest, tail } from "
 import { parameter, setParameters } from "../router.js";
 import { h, patch } from "../ui/dom.js";
 import { input, select, valuesOf } from "../ui/fields.js";
-import { preview } from "../ui/payload.js";
-import { table } from "../ui/table.js";
 import { badge, button, empty, failure, loading, muted, row } from "../ui/widgets.js";
-import { produceRecord, showRecord } from "./record.js";
+import { PRODUCED } from "./produce.js";
+import { recordTable, showRecord } from "./record.js";
 import { topicFrame } from "./topic.js";
 
 /** @import {Query} from "../api.js" */
 /** @import {Selection} from "../reader.js" */
 /** @import {Child} from "../ui/dom.js" */
-/** @import {Column} from "../ui/table.js" */
 /** @import {StoredRecord} from "../views.js" */
 /** @typedef {(records: StoredRecord[], ...footer: Child[]) => void} Show */
 
 const LIMITS = ["50", "200", "500"];
 /** Of a topic that has too many to read all. */
 const FIRST_PARTITIONS = "0-19";
-
-/**
- * @param {string} topic
- * @param {StoredRecord[]} records
- */
-function recordTable(topic, records) {
-  /** @param {StoredRecord} it */
-  const open = (it) =>
-    button(String(it.offset), () => showRecord(topic, it), {
-      kind: "link",
-      label: `Open offset ${it.offset} of partition ${it.partition}`,
-    });
-  /** @type {Column<StoredRecord>[]} */
-  const columns = [
-    { title: "Offset", kind: "number", cell: open },
-    { title: "Partition", kind: "number", cell: (it) => it.partition },
-    { title: "Timestamp", cell: (it) => preciseTime(it.timestamp_ms) },
-    { title: "Key", kind: "key", cell: (it) => preview({ text: it.key, base64: it.key_base64 }) },
-    { title: "Value", kind: "value", cell: (it) => preview({ text: it.value, base64: it.value_base64 }) },
-  ];
-  return table(columns, records, (it) => `${it.partition}-${it.offset}`);
-}
 
 /** @type {(selection: Selection, signal: AbortSignal, show: Show) => Promise<void>} */
 async function showTail(selection, signal, show) {
@@ -150,7 +126,7 @@ function filterForm(onsubmit) {
  * @param {string} topic
  */
 export function recordsPage(pageSignal, topic) {
-  const [results, actions] = [h("div", { class: "records" }), row()];
+  const [results, actions] = [h("div"), row()];
   let reading = new AbortController();
   pageSignal.addEventListener("abort", () => reading.abort());
 
@@ -209,16 +185,11 @@ export function recordsPage(pageSignal, topic) {
       parameter("tail")
         ? button("Stop tail", stopTail, { symbol: "stop" })
         : button("Live tail", startTail, { symbol: "play" }),
-      button("Produce record", () => produceRecord(topic, () => parameter("tail") || read()), { symbol: "plus" }),
     );
   }
 
   const form = filterForm(read);
-  // A click anywhere in a row opens its record, unless it ends a selection of text.
-  results.onclick = ({ target }) => {
-    if (target instanceof Element && !target.closest("button") && getSelection()?.isCollapsed)
-      target.closest("tbody tr")?.querySelector("button")?.click();
-  };
+  document.addEventListener(PRODUCED, () => parameter("tail") || read(), { signal: pageSignal });
   read();
   return [
     topicFrame(pageSignal, topic),

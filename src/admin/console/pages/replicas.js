@@ -2,7 +2,8 @@
 
 import { get, path } from "../api.js";
 import { state } from "../cluster.js";
-import { refresh } from "../poll.js";
+import { bytes } from "../format.js";
+import { refresh, supplement } from "../poll.js";
 import { parameter, setParameters } from "../router.js";
 import { h } from "../ui/dom.js";
 import { toggle } from "../ui/fields.js";
@@ -49,12 +50,14 @@ function health({ leader, isr, replicas }) {
 /**
  * @param {string} topic
  * @param {Partition[]} partitions
+ * @param {Partition[]} [measured] With their contents.
  */
-function replicaMap(topic, partitions) {
+function replicaMap(topic, partitions, measured) {
+  const contents = new Map(measured?.map((it) => [it.partition, it.contents]));
   const brokers = [...new Set(partitions.flatMap(({ replicas }) => replicas))].sort((left, right) => left - right);
   /** @type {(id: number) => Column<Partition>} */
   const brokerColumn = (id) => {
-    const condition = state.brokers.find(({ node_id }) => node_id === id)?.state ?? "active";
+    const condition = state.brokers.find(({ node_id }) => node_id === id)?.status ?? "active";
     const title = condition === "active" ? `Broker ${id}` : `Broker ${id} (${condition})`;
     return { title, kind: "centre", cell: (it) => it.replicas.includes(id) && replicaChip(it, id) };
   };
@@ -67,6 +70,9 @@ function replicaMap(topic, partitions) {
     ...brokers.map(brokerColumn),
     { title: "Replica order", cell: (it) => it.replicas.join(", ") },
     numberColumn("Leader epoch", (it) => it.leader_epoch),
+    numberColumn("Start offset", (it) => contents.get(it.partition)?.start_offset),
+    numberColumn("End offset", (it) => contents.get(it.partition)?.end_offset),
+    numberColumn("Size", (it) => contents.get(it.partition)?.size_bytes, bytes),
     { title: "Actions", kind: "actions", cell: (it) => link(explain(it), "Explain") },
   ];
   return table(columns, partitions, (it) => it.partition);
@@ -77,21 +83,25 @@ function replicaMap(topic, partitions) {
  * @param {string} topic
  */
 export function replicasPage(signal, topic) {
-  const load = async () => {
-    const query = {
+  /** @type {(contents: boolean) => Promise<{partitions: Partition[], total: number}>} */
+  const list = (contents) =>
+    get(path`v1/topics/${topic}/partitions`, signal, {
       limit: PAGE_SIZE,
       offset: pageStart(),
       under_replicated: parameter("problems"),
       broker: parameter("broker"),
-    };
-    /** @type {{partitions: Partition[], total: number}} */
-    const { partitions, total } = await get(path`v1/topics/${topic}/partitions`, signal, query);
+      contents,
+    });
+  const more = supplement(signal, () => list(true));
+  const load = async () => {
+    const { partitions, total } = await list(false);
     if (total === 0) return empty("No partition matches the filters.");
     if (partitions.length === 0) {
       setParameters({ page: Math.ceil(total / PAGE_SIZE) });
       refresh();
     }
-    return h("div", {}, replicaMap(topic, partitions), pager(total, refresh));
+    return () =>
+      h("div", { class: "map" }, replicaMap(topic, partitions, more.value?.partitions), pager(total, refresh));
   };
   const broker = h("input", {
     type: "number",
@@ -112,6 +122,6 @@ export function replicasPage(signal, topic) {
   );
   return [
     topicFrame(signal, topic),
-    h("section", { class: "card", "aria-label": "Replica map" }, bar, live(signal, 1500, load)),
+    h("section", { class: "card", "aria-label": "Replica map" }, bar, live(signal, 1500, load, more)),
   ];
 }

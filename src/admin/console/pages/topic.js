@@ -1,15 +1,18 @@
 // What the pages of one topic share: its heading, figures, tabs and changes. Also the tab of its configs.
 
 import { get, path, request } from "../api.js";
-import { count, number } from "../format.js";
+import { byteRate, bytes, count, number } from "../format.js";
+import { may } from "../permissions.js";
+import { supplement } from "../poll.js";
 import { navigate } from "../router.js";
 import { confirmChange } from "../ui/dialog.js";
 import { patch } from "../ui/dom.js";
 import { input } from "../ui/fields.js";
-import { button, code, heading, live, notice, row, stats, tabs } from "../ui/widgets.js";
+import { button, code, heading, live, notice, row, stats, tabs, warnings } from "../ui/widgets.js";
 import { configsCard } from "./configs.js";
 import { confirmPlan } from "./plan.js";
-import { isInternal, topicHealth } from "./topics.js";
+import { produceRecord } from "./produce.js";
+import { isInternal, recordCount, topicHealth } from "./topics.js";
 
 /** @import {Topic} from "../views.js" */
 
@@ -17,11 +20,12 @@ import { isInternal, topicHealth } from "./topics.js";
  * The list has the summary without the partitions, which can be megabytes.
  * @param {string} name
  * @param {AbortSignal} signal
+ * @param {boolean} [contents]
  * @returns {Promise<Topic>}
  */
-async function findTopic(name, signal) {
+async function findTopic(name, signal, contents) {
   /** @type {{topics: Topic[]}} */
-  const { topics } = await get("v1/topics", signal, { name });
+  const { topics } = await get("v1/topics", signal, { name, contents });
   return topics.find((topic) => topic.name === name) ?? get(path`v1/topics/${name}`, signal);
 }
 
@@ -111,33 +115,46 @@ function remove({ name, partition_count }) {
  * @param {string} name
  */
 export function topicFrame(signal, name) {
-  const actions = row();
+  const [actions, id] = [row(), code("…")];
+  const more = supplement(signal, async () => (await findTopic(name, signal, true)).contents);
   const summary = async () => {
     const topic = await findTopic(name, signal);
+    patch(id, topic.topic_id);
     patch(
       actions,
-      button("Change replication", () => changeReplication(topic)),
+      !isInternal(name) &&
+        may("Write", "topic") &&
+        button("Produce record", () => produceRecord(name), { symbol: "plus" }),
+      may("Alter", "cluster") && button("Change replication", () => changeReplication(topic)),
       !isInternal(name) && [
-        button("Add partitions", () => addPartitions(topic)),
-        button("Trim", () => trim(topic), { kind: "danger" }),
-        button("Delete", () => remove(topic), { kind: "danger" }),
+        may("Alter", "topic") && button("Add partitions", () => addPartitions(topic)),
+        may("Delete", "topic") && button("Trim", () => trim(topic), { kind: "danger" }),
+        may("Delete", "topic") && button("Delete", () => remove(topic), { kind: "danger" }),
       ],
     );
-    return stats([
-      ["Health", topicHealth(topic)],
-      ["Partitions", number(topic.partition_count)],
-      ["Replication factor", number(topic.replication_factor)],
-      ["Topic id", code(topic.topic_id)],
-    ]);
+    return () => [
+      stats([
+        ["Health", topicHealth(topic)],
+        ["Partitions", number(topic.partition_count)],
+        ["Replication factor", number(topic.replication_factor)],
+        ["Records", recordCount(more.value)],
+        ["Size of one copy", bytes(more.value?.size_bytes)],
+        ["Produced", byteRate(more.value?.produced_bytes_per_second)],
+        ["Fetched", byteRate(more.value?.fetched_bytes_per_second)],
+      ]),
+      more.value?.unknown && warnings([more.value.unknown]),
+    ];
   };
   const route = path`/topics/${name}`;
   return [
-    heading(name, { parents: [["/topics", "Topics"]], actions }),
-    live(signal, 2000, summary),
+    heading(name, { parents: [["/topics", "Topics"]], about: ["Topic id ", id], actions }),
+    live(signal, 2000, summary, more),
     tabs([
       [route, "Partitions"],
-      [`${route}/records`, "Records"],
-      [`${route}/configs`, "Configs"],
+      may("Read", "topic") && [`${route}/records`, "Records"],
+      may("Read", "topic") && [`${route}/search`, "Search"],
+      [`${route}/groups`, "Consumer groups"],
+      may("DescribeConfigs", "topic") && [`${route}/configs`, "Configs"],
     ]),
   ];
 }
@@ -148,5 +165,5 @@ export function topicFrame(signal, name) {
  */
 export const topicConfigsPage = (signal, name) => [
   topicFrame(signal, name),
-  configsCard(signal, path`v1/topics/${name}`),
+  configsCard(signal, path`v1/topics/${name}`, "topic"),
 ];

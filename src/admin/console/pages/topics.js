@@ -1,7 +1,9 @@
 // The list of topics, and the dialog that creates one.
 
 import { get, path, request } from "../api.js";
-import { number } from "../format.js";
+import { byteRate, bytes, number } from "../format.js";
+import { may } from "../permissions.js";
+import { supplement } from "../poll.js";
 import { navigate, parameter } from "../router.js";
 import { confirmChange } from "../ui/dialog.js";
 import { h, patch } from "../ui/dom.js";
@@ -9,8 +11,10 @@ import { input, optionalNumber, select, toggle } from "../ui/fields.js";
 import { listing, numberColumn } from "../ui/table.js";
 import { badge, button, heading, link, stats } from "../ui/widgets.js";
 
+/** @import {Values} from "../ui/dialog.js" */
 /** @import {Column} from "../ui/table.js" */
-/** @import {Topic} from "../views.js" */
+/** @import {Topic, TopicContents} from "../views.js" */
+/** @typedef {(topic: Topic) => TopicContents | undefined} ContentsOf */
 
 /** @param {string} name */
 export const isInternal = (name) => name === "__consumer_offsets" || name === "__transaction_state";
@@ -21,8 +25,17 @@ export function topicHealth({ leaderless_partitions: offline, under_replicated_p
   return behind > 0 ? badge(`${number(behind)} under-replicated`, "warn") : badge("healthy");
 }
 
-/** @type {Column<Topic>[]} */
-const COLUMNS = [
+/** @param {TopicContents} [contents] */
+export function recordCount(contents) {
+  const { record_count: value = null, overcounts = [], unknown } = contents ?? {};
+  if (value === null) return h("span", { title: unknown }, number(value));
+  const title =
+    value > 0 && overcounts.length > 0 && `Some offsets hold no record, because of ${overcounts.join(" and ")}.`;
+  return h("data", { value, title }, title && "≤ ", number(value));
+}
+
+/** @type {(contentsOf: ContentsOf) => Column<Topic>[]} */
+const columns = (contentsOf) => [
   {
     title: "Name",
     kind: "wide",
@@ -36,45 +49,69 @@ const COLUMNS = [
   },
   numberColumn("Partitions", (it) => it.partition_count),
   numberColumn("Replication factor", (it) => it.replication_factor),
-  { title: "Actions", kind: "actions", cell: (it) => link(path`/topics/${it.name}/records`, "Records") },
+  { ...numberColumn("Records", (it) => contentsOf(it)?.record_count), cell: (it) => recordCount(contentsOf(it)) },
+  numberColumn("Size", (it) => contentsOf(it)?.size_bytes, bytes),
+  numberColumn("Produced", (it) => contentsOf(it)?.produced_bytes_per_second, byteRate),
+  numberColumn("Fetched", (it) => contentsOf(it)?.fetched_bytes_per_second, byteRate),
+  {
+    title: "Actions",
+    kind: "actions",
+    cell: (it) => may("Read", "topic") && link(path`/topics/${it.name}/records`, "Browse"),
+  },
 ];
 
-/** @param {Topic[]} topics */
-function totals(topics) {
+/**
+ * @param {Topic[]} topics
+ * @param {ContentsOf} contentsOf
+ */
+function totals(topics, contentsOf) {
   /** @param {(topic: Topic) => number} value */
   const sum = (value) => topics.reduce((total, topic) => total + value(topic), 0);
   const [behind, offline] = [sum((it) => it.under_replicated_partitions), sum((it) => it.leaderless_partitions)];
+  const size = sum((it) => contentsOf(it)?.size_bytes ?? NaN);
   return stats([
     ["Topics", number(topics.length)],
     ["Partitions", number(sum((it) => it.partition_count))],
     ["Replicas", number(sum((it) => it.partition_count * it.replication_factor))],
+    ["Size of one copy", bytes(Number.isNaN(size) ? null : size)],
     ["Under-replicated", number(behind), behind > 0 && "warn"],
     ["Offline", number(offline), offline > 0 && "bad"],
   ]);
 }
 
 function createTopic() {
-  const optional = { type: "number", min: 1, placeholder: "The cluster's default" };
+  const placeholder = "The cluster's default";
+  const optional = { type: "number", min: 1, placeholder };
+  /** @type {(values: Values, dry_run: boolean) => Promise<{warnings?: string[]}>} */
+  const send = ({ name, partitions, replicas, ...configs }, dry_run) => {
+    const body = {
+      name,
+      partition_count: optionalNumber(partitions),
+      replication_factor: optionalNumber(replicas),
+      configs: Object.fromEntries(Object.entries(configs).filter(([, value]) => value)),
+    };
+    return request("POST", "v1/topics", { query: { dry_run }, body });
+  };
   confirmChange({
     title: "Create a topic",
     verb: "Create",
     fields: [
       input("Name", "name", { required: true }),
-      input("Partitions", "partitions", optional),
-      input("Replication factor", "replicas", optional),
-      select("Cleanup policy", "policy", [["", "The cluster's default"], "delete", "compact", "compact,delete"]),
+      h(
+        "div",
+        { class: "pairs" },
+        input("Partitions", "partitions", optional),
+        input("Replication factor", "replicas", optional),
+        input("Retention time", "retention.ms", { placeholder }, "Such as 7d or 12h; -1 for no limit."),
+        input("Retention size", "retention.bytes", { placeholder }, "Per partition, such as 10GB."),
+      ),
+      select("Cleanup policy", "cleanup.policy", [["", placeholder], "delete", "compact", "compact,delete"]),
     ],
-    apply: async ({ name, partitions, replicas, policy }) => {
-      const configs = policy ? { "cleanup.policy": policy } : {};
-      const body = {
-        name,
-        partition_count: optionalNumber(partitions),
-        replication_factor: optionalNumber(replicas),
-        configs,
-      };
-      await request("POST", "v1/topics", { body });
-      navigate(path`/topics/${name}`);
-      return `Created ${name}.`;
+    check: (values) => send(values, true),
+    apply: async (values) => {
+      await send(values, false);
+      navigate(path`/topics/${values.name}`);
+      return `Created ${values.name}.`;
     },
   });
 }
@@ -82,21 +119,27 @@ function createTopic() {
 /** @param {AbortSignal} signal */
 export function topicsPage(signal) {
   const figures = h("div", { class: "stack" });
-  const load = async () => {
-    /** @type {{topics: Topic[]}} */
-    const { topics } = await get("v1/topics", signal, { under_replicated: parameter("problems") });
-    const shown = topics.filter(({ name }) => parameter("internal") || !isInternal(name));
-    patch(figures, totals(shown));
-    return shown;
-  };
+  /** @type {(contents: boolean) => Promise<Topic[]>} */
+  const list = async (contents) =>
+    (await get("v1/topics", signal, { under_replicated: parameter("problems"), contents })).topics;
+  const load = async () => (await list(false)).filter(({ name }) => parameter("internal") || !isInternal(name));
+  const more = supplement(signal, async () => new Map((await list(true)).map((it) => [it.topic_id, it.contents])));
+  /** @type {ContentsOf} */
+  const contentsOf = (topic) => more.value?.get(topic.topic_id);
   return [
-    heading("Topics", { actions: button("Create topic", createTopic, { kind: "primary", symbol: "plus" }) }),
+    heading("Topics", {
+      actions:
+        (may("Create", "cluster") || may("Create", "topic")) &&
+        button("Create topic", createTopic, { kind: "primary", symbol: "plus" }),
+    }),
     figures,
     listing(signal, {
       noun: "topics",
-      columns: COLUMNS,
+      columns: columns(contentsOf),
       key: (it) => it.name,
       load,
+      more,
+      ondraw: (topics) => patch(figures, totals(topics, contentsOf)),
       filters: [toggle("Only with problems", "problems"), toggle("Internal topics", "internal")],
       hint: "Create one, or change the filters.",
     }),

@@ -2,6 +2,7 @@
 
 import { get, path, request } from "../api.js";
 import { state } from "../cluster.js";
+import { may } from "../permissions.js";
 import { confirmChange } from "../ui/dialog.js";
 import { input } from "../ui/fields.js";
 import { listing } from "../ui/table.js";
@@ -76,15 +77,17 @@ const COLUMNS = [
     cell: (it) =>
       row(
         link(path`/security/acls?q=${it.principal}`, "ACLs"),
-        button("Set password", () => setPassword(it), { kind: "small", label: `Set the password of ${it.name}` }),
-        button("Delete", () => remove(it), { kind: "small danger", label: `Delete ${it.name}` }),
+        may("Alter", "cluster") &&
+          button("Set password", () => setPassword(it), { kind: "small", label: `Set the password of ${it.name}` }),
+        may("Alter", "cluster") &&
+          button("Delete", () => remove(it), { kind: "small danger", label: `Delete ${it.name}` }),
       ),
   },
 ];
 
 /** @param {AbortSignal} signal */
 export const usersPage = (signal) => [
-  securityFrame(button("Create user", createUser, { kind: "primary", symbol: "plus" })),
+  securityFrame(may("Alter", "cluster") && button("Create user", createUser, { kind: "primary", symbol: "plus" })),
   listing(signal, {
     noun: "users",
     columns: COLUMNS,

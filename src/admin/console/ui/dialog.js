@@ -1,10 +1,11 @@
 // Modal dialogs. Every change to the cluster is confirmed in one.
 
 import { messageOf } from "../api.js";
+import { visible } from "../format.js";
 import { refresh } from "../poll.js";
 import { h, patch } from "./dom.js";
 import { input, valuesOf } from "./fields.js";
-import { button, failure, toast } from "./widgets.js";
+import { button, failure, toast, warnings } from "./widgets.js";
 
 /** @import {Child} from "./dom.js" */
 /** @typedef {Record<string, string>} Values */
@@ -38,6 +39,31 @@ export function closeDialogs() {
 }
 
 /**
+ * A form that changes nothing, with its answer below it.
+ * @param {string} title
+ * @param {Child} fields
+ * @param {(values: Values) => Promise<Child>} answer
+ */
+export function openQuestion(title, fields, answer) {
+  const result = h("div", { class: "stack" });
+  /** @param {SubmitEvent} event */
+  const onsubmit = async (event) => {
+    event.preventDefault();
+    patch(result, await answer(valuesOf(form)).catch(failure));
+  };
+  /** @type {HTMLFormElement} */
+  const form = h(
+    "form",
+    { class: "stack", onsubmit, oninput: () => patch(result) },
+    h("div", { class: "pairs" }, fields),
+    result,
+    h("footer", {}, h("button", { type: "submit", class: "primary" }, "Check")),
+  );
+  openDialog(title, form, "wide");
+  form.querySelector("input")?.focus();
+}
+
+/**
  * @typedef {object} Change
  * @property {string} title
  * @property {string} verb The text of the button that applies it.
@@ -46,11 +72,12 @@ export function closeDialogs() {
  * @property {boolean} [isDestructive]
  * @property {string} [typed] A name that the user must type first.
  * @property {(values: Values) => Promise<Child>} [preview] A dry run. It must succeed for these values before `apply`.
+ * @property {(values: Values) => Promise<{warnings?: string[]}>} [check] A dry run. Its warnings need a second confirmation.
  * @property {(values: Values) => Promise<string>} apply Returns the message of success.
  */
 
 /** @param {Change} change */
-export function confirmChange({ title, verb, about, fields, isDestructive, typed, preview, apply }) {
+export function confirmChange({ title, verb, about, fields, isDestructive, typed, preview, check, apply }) {
   const [effect, problem] = [h("div", { class: "stack" }), h("div", { class: "stack" })];
   const submit = h("button", { type: "submit" });
   const cancel = button("Cancel", () => dialog.close());
@@ -58,12 +85,13 @@ export function confirmChange({ title, verb, about, fields, isDestructive, typed
   let previewed;
   let isBusy = false;
   const fingerprint = () => JSON.stringify({ ...valuesOf(form), typed: "" });
-  const needsPreview = () => preview !== undefined && previewed !== fingerprint();
+  const isPreviewed = () => previewed === fingerprint();
+  const needsPreview = () => preview !== undefined && !isPreviewed();
   const update = () => {
-    if (needsPreview()) patch(effect);
-    submit.textContent = needsPreview() ? "Preview" : verb;
+    if (!isPreviewed()) patch(effect);
+    submit.textContent = needsPreview() ? "Preview" : check && isPreviewed() ? `${verb} anyway` : verb;
     submit.className = isDestructive && !needsPreview() ? "destructive" : "primary";
-    submit.disabled = isBusy || (!needsPreview() && typed !== undefined && valuesOf(form).typed !== typed);
+    submit.disabled = isBusy || (!needsPreview() && typed !== undefined && valuesOf(form).typed !== visible(typed));
   };
   const proceed = async () => {
     const [values, asked] = [valuesOf(form), fingerprint()];
@@ -71,8 +99,11 @@ export function confirmChange({ title, verb, about, fields, isDestructive, typed
     update();
     patch(problem);
     try {
-      if (preview && needsPreview()) {
-        patch(effect, await preview(values));
+      const doubts = (check && !isPreviewed() && (await check(values)).warnings) || [];
+      // The user may have cancelled during the dry run.
+      if (!dialog.open || !dialog.isConnected) return;
+      if (needsPreview() || doubts.length > 0) {
+        patch(effect, warnings(doubts), await preview?.(values));
         previewed = asked;
       } else {
         toast(await apply(values));
@@ -87,7 +118,7 @@ export function confirmChange({ title, verb, about, fields, isDestructive, typed
     update();
     // A button loses the focus while it is disabled.
     if ([document.body, submit].some((it) => it === document.activeElement)) {
-      (isDestructive || preview ? cancel : submit).focus();
+      (isDestructive || preview || isPreviewed() ? cancel : submit).focus();
     }
   };
   /** @type {HTMLFormElement} */
@@ -99,7 +130,7 @@ export function confirmChange({ title, verb, about, fields, isDestructive, typed
       // Enter in a field asks for the preview, and never applies it.
       onkeydown: (/** @type {KeyboardEvent} */ event) => {
         const isInField = event.target instanceof HTMLInputElement || event.target instanceof HTMLSelectElement;
-        if (event.key === "Enter" && isInField && preview && !needsPreview()) event.preventDefault();
+        if (event.key === "Enter" && isInField && isPreviewed()) event.preventDefault();
       },
       onsubmit: (event) => {
         event.preventDefault();

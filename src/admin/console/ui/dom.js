@@ -1,9 +1,14 @@
 // Builds and updates elements.
 //
-// Invariant: strings become text nodes or attribute values, never markup.
+// Invariant: strings become text nodes or attribute values, never markup. Control characters and direction overrides
+// in text and labels are shown as escapes.
+
+import { visible } from "../format.js";
 
 /** @typedef {Node | string | number | false | null | undefined | Child[]} Child */
 /** @typedef {Record<string, string | number | boolean | null | undefined | ((event: any) => unknown)>} Attributes */
+
+const LABELS = ["title", "aria-label"];
 
 /** @type {WeakMap<Node, Record<string, unknown>>} */
 const handlers = new WeakMap();
@@ -16,7 +21,7 @@ function nodes(child) {
   if (Array.isArray(child)) return child.flatMap(nodes);
   if (child instanceof Node) return [child];
   const isAbsent = child === false || child === null || child === undefined || child === "";
-  return isAbsent ? [] : [new Text(String(child))];
+  return isAbsent ? [] : [new Text(visible(String(child)))];
 }
 
 /**
@@ -30,6 +35,7 @@ function fill(element, attributes, children) {
   const own = {};
   for (const [name, value] of Object.entries(attributes)) {
     if (typeof value === "function") own[name] = value;
+    else if (typeof value === "string" && LABELS.includes(name)) element.setAttribute(name, visible(value));
     else if (value === true) element.setAttribute(name, "");
     else if (value !== false && value !== null && value !== undefined) element.setAttribute(name, String(value));
   }

@@ -99,3 +99,9 @@ export const valuesOf = (form) => /** @type {Record<string, string>} */ (Object.
 
 /** @param {string} text */
 export const optionalNumber = (text) => (text === "" ? undefined : Number(text));
+
+/**
+ * A number, or text with a unit, which the node parses.
+ * @param {string} text
+ */
+export const amount = (text) => (/^\s*-?\d+(\.\d+)?\s*$/.test(text) ? Number(text) : text.trim());

@@ -1,19 +1,18 @@
-// Shows the bytes of a key, value or header as JSON, text or a hex dump.
+// Shows the bytes of a key, value or header decoded, or as JSON, text or a hex dump.
 
 import { bytes as size } from "../format.js";
 import { h, patch } from "./dom.js";
-import { button, muted, row, toast } from "./widgets.js";
+import { button, muted, notice, row, toast } from "./widgets.js";
 
 /** @import {Child} from "./dom.js" */
-/** @typedef {{text?: string | null, base64?: string}} Payload */
+/** @import {Decoded} from "../views.js" */
+/** @typedef {{text?: string | null, base64?: string, decoded?: Decoded, error?: string}} Payload */
 
 const PREVIEW_MAX = 160;
 /** Characters or bytes that are shown. A download has all. */
 const SHOWN_MAX = 65_536;
 const INDENT_MAX = 32;
 const JSON_TOKEN = /"(?:[^"\\]|\\.)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s{}[\],:"]+/g;
-/** Control characters other than white space, and those that change the direction of text. */
-const INVISIBLE = /[^\P{Cc}\t\n\r]|\p{Bidi_Control}/gu;
 
 /** @param {Payload} payload */
 const bytesOf = ({ text, base64 }) =>
@@ -21,9 +20,6 @@ const bytesOf = ({ text, base64 }) =>
 
 /** @param {Uint8Array} bytes */
 const hex = (bytes) => Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join(" ");
-
-/** @param {string} text */
-const visible = (text) => text.replace(INVISIBLE, (it) => `\\u${it.charCodeAt(0).toString(16).padStart(4, "0")}`);
 
 /**
  * Small binary numbers are valid UTF-8 too.
@@ -49,13 +45,20 @@ function isJson(text) {
  * @returns {Child}
  */
 export function preview(payload) {
-  const { text, base64 } = payload;
-  if (isBinary(payload)) {
-    const start = bytesOf({ text: text?.slice(0, PREVIEW_MAX), base64: base64?.slice(0, PREVIEW_MAX) });
-    return h("code", { class: "clip" }, h("span", { class: "tag" }, "binary"), hex(start));
+  const { base64, decoded, error } = payload;
+  const text = decoded?.json ?? payload.text;
+  /** @type {(format: string | undefined, ...content: Child[]) => Child} */
+  const line = (format, ...content) => {
+    const tag = error
+      ? h("span", { class: "tag warn", title: error }, "not decoded")
+      : format && h("span", { class: "tag" }, format);
+    return h("code", { class: "clip" }, tag, content);
+  };
+  if (!decoded && isBinary(payload)) {
+    return line("binary", hex(bytesOf({ text: text?.slice(0, PREVIEW_MAX), base64: base64?.slice(0, PREVIEW_MAX) })));
   }
   if (!text) return muted(text === "" ? "empty" : "null");
-  return h("code", { class: "clip" }, visible(text.slice(0, PREVIEW_MAX)), text.length > PREVIEW_MAX && "…");
+  return line(decoded?.format, text.slice(0, PREVIEW_MAX), text.length > PREVIEW_MAX && "…");
 }
 
 /**
@@ -78,7 +81,7 @@ function indented(text) {
     if (token === ",") return token + newLine();
     if (token === ":") return ": ";
     const kind = tokens[index + 1] === ":" ? "name" : token.startsWith('"') ? "string" : "literal";
-    return h("span", { class: `json-${kind}` }, visible(token));
+    return h("span", { class: `json-${kind}` }, token);
   });
 }
 
@@ -103,6 +106,12 @@ function download(bytes, name) {
   URL.revokeObjectURL(href);
 }
 
+/** @param {Payload} payload */
+async function copy({ text, base64 }) {
+  await navigator.clipboard.writeText(base64 ?? text ?? "");
+  toast(base64 === undefined ? "Copied." : "Copied as base64.");
+}
+
 /**
  * The whole payload, with a choice of formats.
  * @param {string} title
@@ -115,20 +124,23 @@ export function viewer(title, payload, fileName) {
     patch(element, h("header", {}, h("h3", {}, title, muted("null"))));
     return element;
   }
+  const { decoded, error } = payload;
+  const schema = decoded && `, ${decoded.format}${decoded.schema_id === null ? "" : `, schema ${decoded.schema_id}`}`;
   const bytes = bytesOf(payload);
   const text = payload.text ?? new TextDecoder().decode(bytes);
   /** @type {Record<string, () => Child>} */
   const formats = {
+    ...(decoded && {
+      Decoded: () => (isJson(decoded.json) ? indented(decoded.json) : decoded.json.slice(0, SHOWN_MAX)),
+    }),
     ...(isJson(text) && { JSON: () => indented(text) }),
-    Text: () => visible(text.slice(0, SHOWN_MAX)),
+    Text: () => text.slice(0, SHOWN_MAX),
     Hex: () => hexDump(bytes),
-  };
-  const copy = async () => {
-    await navigator.clipboard.writeText(payload.base64 ?? text);
-    toast(payload.base64 === undefined ? "Copied." : "Copied as base64.");
   };
   /** @param {string} chosen */
   const show = (chosen) => {
+    const [shown, name] = chosen === "Decoded" ? [{ text: decoded?.json }, `${fileName}.json`] : [payload, fileName];
+    const content = bytesOf(shown);
     const choices = Object.keys(formats).map((name) =>
       h(
         "button",
@@ -138,16 +150,17 @@ export function viewer(title, payload, fileName) {
     );
     const tools = row(
       h("div", { class: "segments" }, choices),
-      isSecureContext && button("Copy", copy, { kind: "small" }),
-      button("Download", () => download(bytes, fileName), { kind: "small" }),
+      isSecureContext && button("Copy", () => copy(shown), { kind: "small" }),
+      button("Download", () => download(content, name), { kind: "small" }),
     );
     patch(
       element,
-      h("header", {}, h("h3", {}, title, muted(size(bytes.length))), tools),
+      h("header", {}, h("h3", {}, title, muted(size(bytes.length), schema)), tools),
+      error && notice("warn", `Not decoded: ${error}`),
       h("pre", { tabindex: 0 }, formats[chosen]()),
-      bytes.length > SHOWN_MAX && muted("Only the beginning is shown; the download has all of it."),
+      content.length > SHOWN_MAX && muted("Only the beginning is shown; the download has all of it."),
     );
   };
-  show(isBinary(payload) ? "Hex" : Object.keys(formats)[0]);
+  show(!decoded && isBinary(payload) ? "Hex" : Object.keys(formats)[0]);
   return element;
 }

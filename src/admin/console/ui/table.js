@@ -1,7 +1,7 @@
 // Tables. Only one page of rows is in the document, however long the list is.
 
 import { number } from "../format.js";
-import { poll } from "../poll.js";
+import { poll, refresh } from "../poll.js";
 import { parameter, setParameters } from "../router.js";
 import { h, patch } from "./dom.js";
 import { search } from "./fields.js";
@@ -32,7 +32,9 @@ export function table(columns, items, key, onsort) {
     if (!order || !onsort) return h("th", { class: kind, scope: "col" }, h("span", {}, title));
     const direction = { [title]: "ascending", [`-${title}`]: "descending" }[parameter("sort")];
     const sort = () => {
-      setParameters({ sort: direction === "ascending" ? `-${title}` : title, page: null });
+      // Of amounts, the largest are of interest.
+      const isDescending = direction ? direction === "ascending" : kind === "number";
+      setParameters({ sort: isDescending ? `-${title}` : title, page: null });
       onsort();
     };
     return h("th", { class: kind, scope: "col", "aria-sort": direction }, button(title, sort, { kind: "plain" }));
@@ -51,12 +53,13 @@ export function table(columns, items, key, onsort) {
  * @template T
  * @param {string} title
  * @param {(item: T) => number | null | undefined} value
+ * @param {(value: number | null | undefined) => string} [format]
  * @returns {Column<T>}
  */
-export const numberColumn = (title, value) => ({
+export const numberColumn = (title, value, format = number) => ({
   title,
   kind: "number",
-  cell: (item) => number(value(item)),
+  cell: (item) => format(value(item)),
   order: (item) => value(item) ?? -1,
 });
 
@@ -104,6 +107,8 @@ export function pager(total, onchange, name = "page") {
  * @property {(item: T) => string} [text] What the search looks at. Default: the key.
  * @property {() => Promise<T[]>} load
  * @property {(shown: T[], draw: () => void) => Promise<void>} [enrich] Loads more about the rows that are shown.
+ * @property {{onchange: () => void}} [more] A `supplement` that the columns read.
+ * @property {(all: T[]) => void} [ondraw]
  * @property {Child} [filters]
  * @property {string} [hint] Shown with an empty list.
  * @property {number} [intervalMs]
@@ -115,7 +120,8 @@ export function pager(total, onchange, name = "page") {
  * @param {AbortSignal} signal
  * @param {Listing<T>} listing
  */
-export function listing(signal, { noun, columns, key, text = key, load, enrich, filters, hint, intervalMs = 3000 }) {
+export function listing(signal, listing) {
+  const { noun, columns, key, text = key, load, enrich, more, ondraw, filters, hint, intervalMs = 3000 } = listing;
   const [problem, content] = [h("div", { class: "stack problem" }), h("div", {}, loading())];
   /** @type {T[] | undefined} */
   let all;
@@ -123,6 +129,7 @@ export function listing(signal, { noun, columns, key, text = key, load, enrich, 
   let shown = [];
   const draw = () => {
     if (!all) return;
+    ondraw?.(all);
     const wanted = parameter("q").toLowerCase();
     const items = sorted(
       columns,
@@ -130,9 +137,15 @@ export function listing(signal, { noun, columns, key, text = key, load, enrich, 
     );
     const start = pageStart(items.length);
     shown = items.slice(start, start + PAGE_SIZE);
-    if (items.length > 0) patch(content, table(columns, shown, key, draw), pager(items.length, draw));
+    if (items.length > 0) patch(content, table(columns, shown, key, onsort), pager(items.length, draw));
     else if (all.length > 0) patch(content, empty(`No ${noun} match the search.`));
     else patch(content, empty(h("strong", {}, `No ${noun}`), hint));
+  };
+  if (more) more.onchange = draw;
+  const onsort = () => {
+    draw();
+    // What is loaded may depend on the order.
+    refresh();
   };
   const step = async () => {
     all = await load();
@@ -155,12 +168,12 @@ export function listing(signal, { noun, columns, key, text = key, load, enrich, 
  * @param {Column<T>[]} columns
  * @param {T[]} items
  */
-function sorted(columns, items) {
+export function sorted(columns, items) {
   const sort = parameter("sort");
   const order = columns.find(({ title }) => title === sort.replace(/^-/, ""))?.order;
   if (!order) return items;
   const sign = sort.startsWith("-") ? -1 : 1;
-  return items.sort((left, right) => {
+  return items.toSorted((left, right) => {
     const [a, b] = [order(left), order(right)];
     return sign * (typeof a === "number" && typeof b === "number" ? a - b : COLLATOR.compare(String(a), String(b)));
   });

@@ -1,7 +1,7 @@
 // The small parts that pages are made of.
 
 import { ApiError, messageOf, path } from "../api.js";
-import { sentence } from "../format.js";
+import { sentence, visible } from "../format.js";
 import { poll } from "../poll.js";
 import { currentRoute } from "../router.js";
 import { h, patch } from "./dom.js";
@@ -18,12 +18,13 @@ const TOASTS_MAX = 3;
 const STATES = {
   good: ["active", "healthy", "done", "Stable", "Allow"],
   warn: [
-    "shutting-down",
+    "draining",
     "unknown",
     "paused",
     "starting",
     "stopping",
     "degraded",
+    "NotReady",
     "PreparingRebalance",
     "CompletingRebalance",
   ],
@@ -138,7 +139,7 @@ export function toast(text, tone = "good") {
  * @param {{parents?: [route: string, name: string][], about?: Child, actions?: Child}} [options]
  */
 export function heading(title, { parents = [], about, actions } = {}) {
-  document.title = `${title} · Kontiki`;
+  document.title = `${visible(title)} · Kontiki`;
   const trail = parents.map(([route, name]) => link(route, name));
   return h(
     "header",
@@ -170,14 +171,14 @@ export const stats = (figures) =>
     figures.map(([name, value, tone]) => h("div", {}, h("dt", {}, name), h("dd", { class: tone }, value))),
   );
 
-/** @param {[route: string, name: string][]} pages */
+/** @param {([route: string, name: string] | false)[]} pages */
 export const tabs = (pages) =>
   h(
     "nav",
     { class: "tabs", "aria-label": "Sections" },
-    pages.map(([route, name]) =>
-      h("a", { href: `#${route}`, "aria-current": route === currentRoute() && "page" }, name),
-    ),
+    pages
+      .filter((page) => page !== false)
+      .map(([route, name]) => h("a", { href: `#${route}`, "aria-current": route === currentRoute() && "page" }, name)),
   );
 
 /**
@@ -191,12 +192,16 @@ export const meter = (value, max, label) => h("progress", { value, max: Math.max
  * A region that shows what `load` returns, again and again. After a failure it keeps the last content, dimmed.
  * @param {AbortSignal} signal
  * @param {number} intervalMs
- * @param {() => Promise<Child>} load
+ * @param {() => Promise<Child | (() => Child)>} load
+ * @param {{onchange: () => void}} [more] A `supplement`, which the function that `load` returns reads.
  */
-export function live(signal, intervalMs, load) {
+export function live(signal, intervalMs, load, more) {
   const [problem, content] = [h("div", { class: "stack problem" }), h("div", { class: "stack" }, loading())];
   const show = async () => {
-    patch(content, await load());
+    const view = await load();
+    const draw = () => patch(content, typeof view === "function" ? view() : view);
+    if (more) more.onchange = draw;
+    draw();
     patch(problem);
     content.classList.remove("outdated");
   };
