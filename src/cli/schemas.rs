@@ -163,6 +163,7 @@ impl Encoders {
 }
 
 fn is_file(schema: &str) -> bool {
+    let schema = schema.to_ascii_lowercase();
     [".avsc", ".proto", ".json"].iter().any(|extension| schema.ends_with(extension))
 }
 
