@@ -14,7 +14,7 @@ use tokio::task::{self, JoinSet};
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 
-use super::decode::decode;
+use super::decode::{decode_batch, visit_batches};
 use super::error::{cause, login_failure};
 use super::metadata::{Cluster, Leader};
 use super::retry::{BACKOFF, is_retriable, jittered};
@@ -24,7 +24,7 @@ use crate::protocol::native::{
     FetchEntry, FetchReply, FetchRequest, Fetched, Kind, ListedOffset, OffsetQuery, PartitionError,
 };
 use crate::types::tasks::boxed;
-use crate::types::{Backoff, HostPort, LeaderEpoch, Offset, TimestampMs};
+use crate::types::{Backoff, HostPort, LeaderEpoch, Offset, TimestampMs, TopicId};
 
 /// A fetch without an answer is given up when the broker is this much late.
 const ANSWER_GRACE: Duration = Duration::from_secs(5);
@@ -68,7 +68,9 @@ pub struct Consumer {
     cluster: Arc<Cluster>,
     config: ConsumerConfig,
     assigned: BTreeMap<PartitionKey, Position>,
-    ready: VecDeque<FetchedChunk>,
+    ready: VecDeque<(FetchedChunk, Vec<Bytes>)>,
+    /// Chunks come with their batches instead of their records.
+    keeps_batches: bool,
     /// What the caller was not told yet.
     errors: VecDeque<(PartitionKey, Error)>,
     /// Fetches, and at most one refresh of the metadata.
@@ -89,6 +91,8 @@ struct Position {
     next_offset: Offset,
     /// Of what was read last.
     last_epoch: LeaderEpoch,
+    /// Of the last successful fetch.
+    topic_id: Option<TopicId>,
     is_fetching: bool,
     /// Not before this.
     retry_at: Option<Instant>,
@@ -107,6 +111,7 @@ type FetchAnswer = Result<(FetchReply, Bytes), net::Error>;
 #[derive(Debug)]
 struct Asked {
     key: PartitionKey,
+    topic_id: TopicId,
     generation: u64,
     fetch_offset: Offset,
     last_epoch: LeaderEpoch,
@@ -119,12 +124,18 @@ impl Consumer {
             config,
             assigned: BTreeMap::new(),
             ready: VecDeque::new(),
+            keeps_batches: false,
             errors: VecDeque::new(),
             under_way: JoinSet::new(),
             latest_fetches: BTreeMap::new(),
             refreshing: false,
             generation: 0,
         }
+    }
+
+    /// For a caller that decompresses within its own limits, and reads with [`Consumer::next_batches`].
+    pub(crate) fn keeping_batches(self) -> Self {
+        Self { keeps_batches: true, ..self }
     }
 
     /// Reads this partition from `start` on; again, if it was assigned before. Returns the offset of the start.
@@ -194,15 +205,20 @@ impl Consumer {
 
     /// Of an assignment that is over.
     fn forget_news(&mut self, topic: &str, partition: i32) {
-        self.ready.retain(|chunk| (chunk.topic.as_ref(), chunk.partition) != (topic, partition));
+        self.ready.retain(|(it, _)| (it.topic.as_ref(), it.partition) != (topic, partition));
         self.errors.retain(|(key, _)| (key.0.as_ref(), key.1) != (topic, partition));
     }
 
     /// The next chunk of any assigned partition, in the order of offsets within each. Waits until there is one.
     ///
     /// An error names the partition that it concerns. One that a retry cannot mend (an offset out of range) unassigns it.
-    /// Cancel safe.
+    /// A re-created topic is read from offset 0. Cancel safe.
     pub async fn next(&mut self) -> Result<FetchedChunk, Error> {
+        self.next_batches().await.map(|(chunk, _)| chunk)
+    }
+
+    /// As [`Consumer::next`], with the batches that were kept. The first may begin before the position.
+    pub(crate) async fn next_batches(&mut self) -> Result<(FetchedChunk, Vec<Bytes>), Error> {
         loop {
             if let Some(((topic, partition), error)) = self.errors.pop_front() {
                 return Err(Error::Partition { topic, partition, error: Box::new(error) });
@@ -251,9 +267,14 @@ impl Consumer {
             if self.latest_fetches.contains_key(&leader.address) {
                 continue;
             }
+            if position.topic_id.is_some_and(|id| id != leader.topic_id) {
+                warn!(topic = %key.0, partition = key.1, "topic was re-created; reading from offset 0");
+                *position = Position::new(position.generation, 0);
+            }
             position.is_fetching = true;
             let asked = Asked {
                 key: key.clone(),
+                topic_id: leader.topic_id,
                 generation: position.generation,
                 fetch_offset: position.next_offset,
                 last_epoch: position.last_epoch,
@@ -359,6 +380,7 @@ impl Consumer {
     fn on_batches(&mut self, asked: &Asked, fetched: Fetched, batches: &Bytes) {
         let Some(position) = position_of(&mut self.assigned, asked) else { return };
         position.is_fetching = false;
+        position.topic_id = Some(asked.topic_id);
         position.failing_since = None;
         position.backoff.reset();
         if let Some((epoch, end_offset)) = fetched.diverging {
@@ -371,16 +393,25 @@ impl Consumer {
         if batches.is_empty() {
             return;
         }
-        match decode(batches, asked.fetch_offset, fetched.aborted) {
-            Ok((records, next_offset, last_epoch)) => {
+        let (mut records, mut kept) = (Vec::new(), Vec::new());
+        let visited = visit_batches(batches, asked.fetch_offset, fetched.aborted, |batch| {
+            if self.keeps_batches {
+                kept.push(batches.slice_ref(batch.bytes));
+                return Ok(());
+            }
+            decode_batch(batches, batch, asked.fetch_offset, &mut records)
+        });
+        match visited {
+            Ok((next_offset, last_epoch)) => {
                 (position.next_offset, position.last_epoch) = (next_offset, last_epoch);
-                self.ready.push_back(FetchedChunk {
+                let chunk = FetchedChunk {
                     topic: asked.key.0.clone(),
                     partition: asked.key.1,
                     records,
                     next_offset,
                     high_watermark: fetched.high_watermark,
-                });
+                };
+                self.ready.push_back((chunk, kept));
             }
             Err(refusal) => self.give_up(asked, refusal.into()),
         }
@@ -418,6 +449,7 @@ impl Position {
             generation,
             next_offset,
             last_epoch: LeaderEpoch::NONE,
+            topic_id: None,
             is_fetching: false,
             retry_at: None,
             backoff: BACKOFF,
@@ -484,7 +516,7 @@ mod tests {
 
     fn asked((partition, generation): (i32, u64)) -> Asked {
         let (key, last_epoch) = (("t".into(), partition), LeaderEpoch::NONE);
-        Asked { key, generation, fetch_offset: 10, last_epoch }
+        Asked { key, topic_id: TopicId::ZERO, generation, fetch_offset: 10, last_epoch }
     }
 
     /// What a fetch brings that was sent when partitions had these generations.
