@@ -183,7 +183,10 @@ pub(super) fn sync_dir(path: &Path) -> Result<()> {
 /// there since `dir` was opened, or was synced last. False where the operating system cannot tell whether it worked.
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub(super) fn sync_file_system(dir: &File, path: &Path) -> Result<bool> {
-    if !*IS_SYNCFS_RELIABLE && !cfg!(feature = "simulation") {
+    static IS_RELIABLE: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| {
+        syncfs_reports_errors(&rustix::system::uname().release().to_string_lossy())
+    });
+    if !*IS_RELIABLE && !cfg!(feature = "simulation") {
         return Ok(false);
     }
     // Without a journal, ext4 may write inodes after the call's flush of the disk's cache, so a second flush must follow.
@@ -194,16 +197,16 @@ pub(super) fn sync_file_system(dir: &File, path: &Path) -> Result<bool> {
     Ok(true)
 }
 
-#[cfg(all(target_os = "linux", not(feature = "portable")))]
-static IS_SYNCFS_RELIABLE: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| {
-    syncfs_reports_errors(&rustix::system::uname().release().to_string_lossy())
-});
-
 /// Before Linux 5.8, `syncfs` succeeds although writes have failed.
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub(super) fn syncfs_reports_errors(kernel_release: &str) -> bool {
+    is_kernel_from(kernel_release, 5, 8)
+}
+
+#[cfg(all(target_os = "linux", not(feature = "portable")))]
+fn is_kernel_from(kernel_release: &str, major: u32, minor: u32) -> bool {
     let mut numbers = kernel_release.split(['.', '-']).map(|it| it.parse().unwrap_or(0_u32));
-    (numbers.next(), numbers.next()) >= (Some(5), Some(8))
+    (numbers.next(), numbers.next()) >= (Some(major), Some(minor))
 }
 
 #[cfg(any(not(target_os = "linux"), feature = "portable"))]
