@@ -7,28 +7,31 @@ use std::sync::Arc;
 
 use super::log_dir::LogDir;
 
+/// The directory of the first append, whose flusher is still to be woken. Others are woken at once.
+type Held = Option<Arc<LogDir>>;
+
 thread_local! {
-    /// `Some` inside [`append_together`]: the directories whose flusher is still to be woken.
-    static HELD: RefCell<Option<Vec<Arc<LogDir>>>> = const { RefCell::new(None) };
+    /// `Some` inside [`append_together`].
+    static HELD: RefCell<Option<Held>> = const { RefCell::new(None) };
 }
 
 /// Runs `append`, which must not wait for a flush. Appends of other threads wake the flusher as usual.
 pub(crate) fn append_together<R>(append: impl FnOnce() -> R) -> R {
-    let _scope = Scope { outer: HELD.replace(Some(Vec::new())) };
+    let _scope = Scope { outer: HELD.replace(Some(None)) };
     append()
 }
 
 /// Wakes the flusher of `dir` now, or at the end of this thread's appends.
 pub(super) fn wake_flusher(dir: Arc<LogDir>) {
     HELD.with_borrow_mut(|held| match held {
-        Some(held) if held.iter().any(|it| Arc::ptr_eq(it, &dir)) => {}
-        Some(held) => held.push(dir),
-        None => _ = dir.flush.wake.notify_one(),
+        Some(None) => *held = Some(Some(dir)),
+        Some(Some(first)) if Arc::ptr_eq(first, &dir) => {}
+        _ => _ = dir.flush.wake.notify_one(),
     });
 }
 
 struct Scope {
-    outer: Option<Vec<Arc<LogDir>>>,
+    outer: Option<Held>,
 }
 
 impl Drop for Scope {
@@ -53,7 +56,7 @@ mod tests {
                 for log in &logs {
                     append(log, 0, batch(Compression::None, &[(1, 1)])).unwrap();
                 }
-                assert_eq!(HELD.with_borrow(|held| held.as_ref().map(Vec::len)), Some(1));
+                assert!(HELD.with_borrow(|held| matches!(held, Some(Some(_)))));
             });
             assert!(HELD.with_borrow(Option::is_none));
             wait_until("all are durable", || logs.iter().all(|it| it.durable_end_offset() == end));
