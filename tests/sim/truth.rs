@@ -449,7 +449,7 @@ impl Cluster {
                     assert_eq!(found, Some(*written), "acknowledged at {at} (INV-10)");
                 }
             }
-            let mut last = BTreeMap::new();
+            let mut last = BTreeMap::<_, u32>::new();
             for (_, written) in &log {
                 let expected = last.get(&written.producer).map_or(0, |last| last + 1);
                 assert_eq!(written.number, expected, "of producer {} (INV-21)", written.producer);
