@@ -8,13 +8,15 @@ use regex::Regex;
 use crate::{files_under, repository};
 
 /// These modules write JSON, which names its fields.
-const JSON_MODULES: [&str; 6] = [
+const JSON_MODULES: [&str; 8] = [
     "src/admin",
     "src/checker",
     "src/cli",
+    "src/schema",
     "src/security/audit",
     "src/service/cluster",
     "src/service/inventory",
+    "src/service/search",
 ];
 /// `Outcome` never leaves its process, and the wrappers add no bytes.
 const WITHOUT_LAYOUT: [&str; 3] = ["Outcome", "Proposal", "Frozen"];
