@@ -35,7 +35,7 @@ impl ClusterService {
         let registry = self.policy.schema_registry.clone().ok_or_else(|| {
             refused(ErrorCode::InvalidRequest, "schema.registry.url is not set on this node")
         })?;
-        self.policy.workers.run(Load::Heavy, Box::pin(encode(registry, records, encoding))).await?
+        self.policy.workers.run(Load::Encode, Box::pin(encode(registry, records, encoding))).await?
     }
 }
 

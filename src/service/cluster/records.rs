@@ -11,7 +11,7 @@ use crate::protocol::ErrorCode;
 use crate::schema::Decoder;
 use crate::service::search::page::{Page, Scan};
 use crate::service::search::range::{Cursor, Range, Start};
-use crate::service::search::{Criteria, Filter, Load};
+use crate::service::search::{Criteria, Filter, Load, use_only_idle_time};
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::{Offset, time};
 
@@ -19,6 +19,8 @@ use crate::types::{Offset, time};
 const SCAN_TIME_MAX: Duration = Duration::from_secs(5);
 /// A page of a search ends sooner, to show progress and to let other searches take their turn.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(1);
+/// Beyond this, a page of a search uses only idle time. So it advances on a busy node too.
+const SEARCH_SIZE_ASSURED: usize = 4 << 20;
 const FETCH_SIZE: u32 = 1 << 20;
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -44,7 +46,7 @@ impl ClusterService {
         request: BrowseRequest,
     ) -> Result<(Page, Cursor)> {
         self.policy.authorize(context, AclOperation::Read, Resource::Topic(&request.topic))?;
-        let load = if request.criteria.is_search() { Load::Heavy } else { Load::Light };
+        let load = if request.criteria.is_search() { Load::Search } else { Load::Read };
         let workers = self.policy.workers.clone();
         workers.run(load, Box::pin(self.read_page(request))).await?
     }
@@ -82,7 +84,7 @@ impl ClusterService {
             deadline: time::now()
                 + if is_search { time_max.min(SEARCH_TIME_MAX) } else { time_max },
         };
-        let mut page = fill(consumer, &scan, &mut range, waiting.is_some()).await?;
+        let mut page = fill(consumer, &scan, &mut range, waiting.is_some(), is_search).await?;
         // The consumer follows the name, also to a topic that was created again.
         range.cursor.check_topic(admin.client().topic(&topic).await?.topic_id)?;
         page.progress.remaining_offsets = range.remaining();
@@ -127,6 +129,7 @@ async fn fill(
     scan: &Scan<'_>,
     range: &mut Range,
     is_tail: bool,
+    is_search: bool,
 ) -> Result<Page> {
     let mut page = Page::default();
     // If the first fetch were cut short too, a search over a slow link would never advance.
@@ -141,6 +144,9 @@ async fn fill(
             fetched => fetched?,
         };
         deadline = scan.deadline;
+        if is_search && page.progress.scanned_bytes > SEARCH_SIZE_ASSURED {
+            use_only_idle_time();
+        }
         // Lets the next fetch go out before this one is scanned.
         yield_now().await;
         let (partition, cursor) = (chunk.partition, &range.cursor);

@@ -1,18 +1,29 @@
 //! The condition `PATH=VALUE` on a JSON document. It is checked while parsing, so no tree is built.
 
 use std::fmt;
+use std::iter::successors;
 use std::str::FromStr;
 
 use regex::bytes::Regex;
 use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
+
+const PREFILTER_SIZE_MAX: usize = 64;
 
 #[derive(Debug)]
 pub(super) struct Field {
     /// Names and array indexes. `None` is `*`.
     path: Vec<Option<Literal>>,
     value: Literal,
-    /// Finds the text of the value, which is far faster than parsing. `None` for a number, which has many spellings.
-    prefilter: Option<Regex>,
+    prefilter: Option<Prefilter>,
+}
+
+/// Rules out most documents by a search for text, which is far faster than parsing.
+#[derive(Debug)]
+struct Prefilter {
+    /// The start of the value. A number has many spellings, so for one it is the last name, in quotes.
+    text: Regex,
+    /// The escapes that could spell that text differently.
+    escape: Regex,
 }
 
 /// A text, and the number that it spells.
@@ -67,17 +78,51 @@ impl FromStr for Field {
     }
 }
 
+impl Prefilter {
+    fn new(path: &[Option<Literal>], value: &Literal) -> Option<Self> {
+        let (text, quote) = if value.float.is_none() {
+            (&value.text[..value.text.floor_char_boundary(PREFILTER_SIZE_MAX)], "")
+        } else {
+            // An index does not appear in the text.
+            let is_name =
+                |it: &&Literal| it.integer.is_none() && it.text.len() <= PREFILTER_SIZE_MAX;
+            (path.last()?.as_ref().filter(is_name)?.text.as_str(), "\"")
+        };
+        let has_short_escape = text.contains(|it| it < ' ' || ['"', '\\', '/'].contains(&it));
+        Some(Self {
+            text: Regex::new(&format!("{quote}{}{quote}", regex::escape(text))).ok()?,
+            escape: Regex::new(if has_short_escape { r"\\" } else { r"\\u" }).ok()?,
+        })
+    }
+
+    fn rules_out(&self, json: &[u8], value: &Literal) -> bool {
+        if self.escape.is_match(json) {
+            return false;
+        }
+        if value.float.is_none() {
+            return !self.text.is_match(json);
+        }
+        // Two occurrences may share a quote.
+        !successors(self.text.find(json), |last| self.text.find_at(json, last.start() + 1))
+            .filter_map(|name| json[name.end()..].trim_ascii_start().strip_prefix(b":"))
+            .any(|rest| starts_with_scalar(rest.trim_ascii_start(), value))
+    }
+}
+
+fn starts_with_scalar(json: &[u8], value: &Literal) -> bool {
+    let mut parser = serde_json::Deserializer::from_slice(json);
+    !matches!(json.first(), Some(b'[' | b'{'))
+        && Probe { path: &[], value }.deserialize(&mut parser).unwrap_or(false)
+}
+
 impl Field {
     fn new(path: Vec<Option<Literal>>, value: Literal) -> Self {
-        let start = &value.text[..value.text.floor_char_boundary(64)];
-        let prefilter = Regex::new(&regex::escape(start)).ok();
-        Self { path, prefilter: prefilter.filter(|_| value.float.is_none()), value }
+        Self { prefilter: Prefilter::new(&path, &value), path, value }
     }
 
     /// False for bytes that are not JSON.
     pub(super) fn matches(&self, json: &[u8]) -> bool {
-        // An escape may spell the value differently.
-        if self.prefilter.as_ref().is_some_and(|it| !it.is_match(json) && !json.contains(&b'\\')) {
+        if self.prefilter.as_ref().is_some_and(|it| it.rules_out(json, &self.value)) {
             return false;
         }
         let mut parser = serde_json::Deserializer::from_slice(json);

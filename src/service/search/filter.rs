@@ -3,12 +3,12 @@
 use std::str::FromStr;
 
 use bytes::Bytes;
-use regex::bytes::Regex;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use super::DecodedRecord;
 use super::field::Field;
-use super::{DecodedRecord, pattern};
+use super::pattern::{self, Pattern};
 use crate::client::ConsumedRecord;
 use crate::record::Record;
 use crate::schema::Part;
@@ -54,7 +54,7 @@ pub(crate) struct Criteria {
 
 #[derive(Debug)]
 pub(crate) struct Filter {
-    pattern: Option<Regex>,
+    pattern: Option<Pattern>,
     scopes: Vec<Scope>,
     fields: Vec<Field>,
     key: Option<Bytes>,
@@ -95,10 +95,24 @@ impl Filter {
         self.key.is_none() || self.key.as_deref() == key
     }
 
+    /// An upper bound on the steps of [`Self::matches_content`], which cannot be interrupted.
+    pub(super) fn work(&self, record: &Record<'_>, decoded: &DecodedRecord) -> usize {
+        let size = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+        let value = size(decoded.json(Part::Value).or(record.value));
+        let searched = self.scopes.iter().map(|scope| match scope {
+            Scope::Key => size(decoded.json(Part::Key).or(record.key)),
+            Scope::Value => value,
+            Scope::Headers => record.headers.iter().map(|it| it.0.len() + size(it.1)).sum(),
+        });
+        let elements = self.pattern.as_ref().map_or(0, |it| it.elements);
+        let of_fields = value.saturating_mul(self.fields.len());
+        elements.saturating_mul(searched.sum()).saturating_add(of_fields)
+    }
+
     pub(super) fn matches_content(&self, record: &Record<'_>, decoded: &DecodedRecord) -> bool {
         let value = decoded.json(Part::Value).or(record.value);
         let has_pattern = self.pattern.as_ref().is_none_or(|pattern| {
-            let is_in = |bytes: Option<&[u8]>| bytes.is_some_and(|it| pattern.is_match(it));
+            let is_in = |bytes: Option<&[u8]>| bytes.is_some_and(|it| pattern.regex.is_match(it));
             self.scopes.iter().any(|scope| match scope {
                 Scope::Key => is_in(decoded.json(Part::Key).or(record.key)),
                 Scope::Value => is_in(value),

@@ -10,6 +10,7 @@ mod field;
 mod filter;
 pub(crate) mod page;
 mod pattern;
+mod priority;
 pub(crate) mod range;
 #[cfg(test)]
 mod search_test;
@@ -17,4 +18,5 @@ mod workers;
 
 pub(crate) use self::decoded::DecodedRecord;
 pub(crate) use self::filter::{Criteria, Filter, Scope};
+pub(crate) use self::priority::use_only_idle_time;
 pub(crate) use self::workers::{Load, Workers};

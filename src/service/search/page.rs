@@ -17,6 +17,8 @@ use crate::types::{Offset, time};
 const SIZE_MAX: usize = 4 << 20;
 /// An empty header takes two bytes in a batch, and over a hundred in a response.
 const HEADERS_MAX: usize = 50_000;
+/// Of [`Filter::work`] for one record: a second or two at worst, by which a page may overrun its deadline.
+const WORK_MAX: usize = 64 << 20;
 const WARNINGS_MAX: usize = 20;
 const NO_REGISTRY: &str = "this looks like Confluent's wire format; set schema.registry.url";
 
@@ -143,6 +145,11 @@ impl Page {
             Some(decoder) => DecodedRecord::of_borrowed(decoder, scan.topic, record).await,
             None => DecodedRecord::default(),
         };
+        if scan.filter.work(record, &parts) > WORK_MAX {
+            return self.warnings.push(format!(
+                "skipped offset {offset} of partition {partition}: it is too large for this search; shorten the search, or use `kontiki consume`"
+            ));
+        }
         let is_match = scan.filter.matches_content(record, &parts);
         let mut decoded =
             [parts.key, parts.value].map(|part| part.map(|it| it.map_err(|it| it.to_string())));

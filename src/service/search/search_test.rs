@@ -4,7 +4,8 @@ use std::future::pending;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::oneshot;
+use futures_util::future::join_all;
+use tokio::sync::{mpsc, oneshot};
 
 use super::field::Field;
 use super::page::{Page, Scan};
@@ -72,12 +73,36 @@ fn fields_compare_by_path_and_value() {
 }
 
 #[test]
+fn the_prefilter_hides_no_spelling() {
+    for (field, json) in [
+        ("id=7", r#"{"id":7}"#),
+        ("id=7", "{\"id\" \n:\t70e-1}"),
+        ("id=7", r#"{"id":"7"}"#),
+        ("id=7", r#"{"id":"\u0037"}"#),
+        ("id=7", r#"{"\u0069d":7}"#),
+        ("id=7", r#"{"a":{"id":[7]},"b":"id","c":"\"id","id":7.0}"#),
+        ("a.0=7", r#"{"a":[7]}"#),
+        ("a.*=7", r#"{"a":[7]}"#),
+        (",=7", r#"{"a":"",",":7}"#),
+        ("a/b=7", r#"{"a\/b":7}"#),
+        ("a=x/y", r#"{"a":"x\/y"}"#),
+        ("a=x\ny", r#"{"a":"x\ny"}"#),
+        ("a=\"", r#"{"a":"\""}"#),
+        ("a=inf", r#"{"a":"inf"}"#),
+    ] {
+        assert!(field.parse::<Field>().unwrap().matches(json.as_bytes()), "{field} in {json}");
+    }
+    assert!(!"id=7".parse::<Field>().unwrap().matches(br#"{"a":{"id":7},"id":8}"#));
+}
+
+#[test]
 fn bad_or_costly_criteria_are_refused() {
     let fields = |it: &str, count| Criteria { fields: vec![it.to_owned(); count], ..text("a") };
     for (criteria, mentions) in [
         (text(""), "1 to 1024 bytes"),
         (regex("(a"), "expression: unclosed group"),
         (regex("(a{30}){30}"), "more than 500 elements"),
+        (regex("(?:(?:(?:a+)*)+){200}"), "more than 500 elements"),
         (Criteria { ignore_case: true, ..Criteria::default() }, "only to `grep`"),
         (fields("a", 1), "PATH=VALUE"),
         (fields("a..b=1", 1), "PATH=VALUE"),
@@ -164,6 +189,50 @@ async fn what_exceeds_the_memory_limit_is_named_and_passed() {
 }
 
 #[tokio::test]
+async fn a_record_that_could_take_too_long_is_named_and_passed() {
+    let batches = [batch(Compression::None, 0, &[&"x".repeat(200_000), &"x".repeat(500)], 0)];
+    let long = "x".repeat(500);
+    for (criteria, found, warnings) in [
+        (text(&long), vec![0, 1], vec![]),
+        (regex("x+"), vec![0, 1], vec![]),
+        (Criteria { scopes: vec![Scope::Key], ..regex("x{500}") }, vec![], vec![]),
+        (regex("x{500}"), vec![1], vec!["skipped offset 0"]),
+        (Criteria { ignore_case: true, ..text(&long) }, vec![1], vec!["skipped offset 0"]),
+    ] {
+        let filter = Filter::new(criteria).unwrap();
+        let scan = Scan { filter, batch_size_max: Some(1 << 20), ..scan(9, 3600) };
+        let mut page = Page::default();
+        assert_eq!(page.scan(&scan, 0, &batches, 0..2).await, Ok(2));
+        assert_eq!(Vec::from_iter(page.records.iter().map(|it| it.record.offset)), found);
+        let named = page.warnings.iter().filter_map(|it| it.split(" of ").next());
+        assert_eq!(Vec::from_iter(named), warnings);
+    }
+}
+
+#[tokio::test]
+async fn encoding_waits_for_no_search_or_read() {
+    let (workers, (started, mut has_started)) = (Workers::default(), mpsc::channel(3));
+    let endless = [Load::Search, Load::Read, Load::Read].map(|load| {
+        let started = started.clone();
+        let work = async move {
+            started.send(()).await.unwrap();
+            pending::<()>().await;
+        };
+        workers.run(load, Box::pin(work))
+    });
+    let encode = async {
+        for _ in 0..3 {
+            has_started.recv().await.unwrap();
+        }
+        workers.run(Load::Encode, Box::pin(async { 7 })).await
+    };
+    tokio::select! {
+        ended = join_all(endless) => panic!("{ended:?}"),
+        encoded = encode => assert_eq!(encoded.unwrap(), 7),
+    }
+}
+
+#[tokio::test]
 async fn a_search_does_not_hold_up_reads_and_ends_with_its_caller() {
     let (workers, (started, has_started)) = (Workers::default(), oneshot::channel());
     let endless = async move {
@@ -173,11 +242,11 @@ async fn a_search_does_not_hold_up_reads_and_ends_with_its_caller() {
     let read = async {
         has_started.await.unwrap();
         let name = async { std::thread::current().name().map(str::to_owned) };
-        workers.run(Load::Light, Box::pin(name)).await.unwrap()
+        workers.run(Load::Read, Box::pin(name)).await.unwrap()
     };
     tokio::select! {
-        ended = workers.run(Load::Heavy, Box::pin(endless)) => panic!("{ended:?}"),
+        ended = workers.run(Load::Search, Box::pin(endless)) => panic!("{ended:?}"),
         name = read => assert_eq!(name.as_deref(), Some("records")),
     }
-    workers.run(Load::Heavy, Box::pin(async {})).await.unwrap();
+    workers.run(Load::Search, Box::pin(async {})).await.unwrap();
 }

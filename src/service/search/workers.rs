@@ -9,6 +9,7 @@ use tokio::runtime::Builder;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::timeout;
 
+use super::priority;
 use crate::controller::Refusal;
 use crate::net::BoxFuture;
 use crate::protocol::ErrorCode;
@@ -17,21 +18,24 @@ use crate::schema::STACK_SIZE;
 use crate::types::tasks::boxed_local;
 
 /// Leaves one of the node's four broker connections to other operations.
-const THREADS_MAX: usize = 3;
+const READERS_MAX: usize = 3;
 const QUEUE_TIME_MAX: Duration = Duration::from_secs(10);
 const BATCH_LIMIT_MIN: usize = 16 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Load {
-    Light,
-    /// Runs a user's pattern or compiles a schema: one at a time, at a lower priority.
-    Heavy,
+    Read,
+    /// One at a time, at a lower priority.
+    Search,
+    /// The same. It needs no broker connection, so it waits for no read or search.
+    Encode,
 }
 
 #[derive(Debug, Clone)]
 pub(crate) struct Workers {
-    threads: Arc<Semaphore>,
-    heavy: Arc<Semaphore>,
+    readers: Arc<Semaphore>,
+    search: Arc<Semaphore>,
+    encode: Arc<Semaphore>,
     /// Of one batch, decompressed.
     pub(crate) batch_size_max: usize,
 }
@@ -46,8 +50,9 @@ impl Workers {
     pub(crate) fn new(node_memory_bytes: u64) -> Self {
         let share = usize::try_from(node_memory_bytes / 32).unwrap_or(usize::MAX);
         Self {
-            threads: Arc::new(Semaphore::new(THREADS_MAX)),
-            heavy: Arc::new(Semaphore::new(1)),
+            readers: Arc::new(Semaphore::new(READERS_MAX)),
+            search: Arc::new(Semaphore::new(1)),
+            encode: Arc::new(Semaphore::new(1)),
             batch_size_max: share.clamp(BATCH_LIMIT_MIN, DECOMPRESSED_SIZE_MAX),
         }
     }
@@ -58,15 +63,22 @@ impl Workers {
         load: Load,
         work: BoxFuture<'static, T>,
     ) -> Result<T, Refusal> {
-        let turn = if load == Load::Heavy { Some(acquire(&self.heavy).await?) } else { None };
-        let permits = (turn, acquire(&self.threads).await?);
+        let permits = match load {
+            Load::Read => vec![acquire(&self.readers, "reads").await?],
+            Load::Search => {
+                vec![
+                    acquire(&self.search, "searches").await?,
+                    acquire(&self.readers, "reads").await?,
+                ]
+            }
+            Load::Encode => vec![acquire(&self.encode, "records to encode").await?],
+        };
         let (mut sender, receiver) = oneshot::channel();
         let run = move || {
             // The thread holds them, so a caller that gives up cannot start a second one beside it.
             let _permits = permits;
-            // Elsewhere this would apply to the whole process. The work is the same if it fails.
-            if cfg!(target_os = "linux") && load == Load::Heavy {
-                let _ = rustix::process::nice(10);
+            if load != Load::Read {
+                priority::lower();
             }
             match Builder::new_current_thread().enable_all().build() {
                 Ok(runtime) => runtime.block_on(boxed_local(async {
@@ -84,9 +96,11 @@ impl Workers {
     }
 }
 
-async fn acquire(permits: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, Refusal> {
+async fn acquire(permits: &Arc<Semaphore>, holders: &str) -> Result<OwnedSemaphorePermit, Refusal> {
     let permit = timeout(QUEUE_TIME_MAX, permits.clone().acquire_owned()).await;
-    permit.map_err(|_| unavailable("it is busy with other searches"))?.map_err(unavailable)
+    permit
+        .map_err(|_| unavailable(format!("it is busy with other {holders}")))?
+        .map_err(unavailable)
 }
 
 fn unavailable(cause: impl Display) -> Refusal {
