@@ -99,7 +99,7 @@ impl Lookup {
         properties: &Properties,
     ) -> Result<Option<Encoder>, Failure> {
         let Some(schema) = schema else { return Ok(None) };
-        if is_file(schema) {
+        if SchemaFile::is_path(schema) {
             return Ok(Some(Encoder::from_file(self.file(Path::new(schema), part)?)));
         }
         let selector: Selector = schema.parse().map_err(Failure::usage)?;
@@ -131,7 +131,9 @@ impl DecodeArgs {
 impl EncodeArgs {
     pub(super) async fn encoders(&self, properties: &Properties) -> Result<Encoders, Failure> {
         let (key, value) = (self.key_schema.as_deref(), self.schema.as_deref());
-        if self.lookup.schema_registry.is_some() && key.into_iter().chain(value).all(is_file) {
+        if self.lookup.schema_registry.is_some()
+            && key.into_iter().chain(value).all(SchemaFile::is_path)
+        {
             return Err(Failure::usage(
                 "--schema-registry does not register a schema file; name a subject or an id instead",
             ));
@@ -160,11 +162,6 @@ impl Encoders {
         }
         Ok(record)
     }
-}
-
-fn is_file(schema: &str) -> bool {
-    let schema = schema.to_ascii_lowercase();
-    [".avsc", ".proto", ".json"].iter().any(|extension| schema.ends_with(extension))
 }
 
 fn sentence(error: &schema::Error) -> String {

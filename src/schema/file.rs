@@ -22,6 +22,11 @@ pub(crate) struct SchemaFile {
 }
 
 impl SchemaFile {
+    /// Whether the name has the extension of a schema file.
+    pub(crate) fn is_path(name: &str) -> bool {
+        format_by_extension(name).is_some()
+    }
+
     /// Also reads the files that the schema imports. Blocks.
     pub(crate) fn load(path: &Path, message: Option<&str>) -> Result<Self> {
         let root = read_schema(path)?;
@@ -45,11 +50,18 @@ pub(super) fn read_schema(path: &Path) -> Result<String> {
     Ok(read_text(path).map_err(Error::invalid)?.replace("\r\n", "\n").replace('\r', "\n"))
 }
 
+fn format_by_extension(name: &str) -> Option<Format> {
+    match name.rsplit_once('.')?.1.to_ascii_lowercase().as_str() {
+        "avsc" => Some(Format::Avro),
+        "proto" => Some(Format::Protobuf),
+        "json" => Some(Format::JsonSchema),
+        _ => None,
+    }
+}
+
 fn format_of(path: &Path, text: &str) -> Result<Format> {
-    match path.extension().unwrap_or_default().to_ascii_lowercase().to_str() {
-        Some("avsc") => Ok(Format::Avro),
-        Some("proto") => Ok(Format::Protobuf),
-        Some("json") => {
+    match format_by_extension(&path.to_string_lossy()) {
+        Some(Format::JsonSchema) => {
             let json: Value = serde_json::from_str(text).map_err(Error::invalid)?;
             // It would pass as a JSON Schema that allows everything.
             if json["schema"].is_string() {
@@ -60,6 +72,7 @@ fn format_of(path: &Path, text: &str) -> Result<Format> {
             let is_avro = json.is_array() || json.is_string() || json["type"] == "record";
             Ok(if is_avro { Format::Avro } else { Format::JsonSchema })
         }
-        _ => Err(Error::invalid("a schema file's name must end in .avsc, .proto or .json")),
+        Some(format) => Ok(format),
+        None => Err(Error::invalid("a schema file's name must end in .avsc, .proto or .json")),
     }
 }

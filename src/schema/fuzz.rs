@@ -21,10 +21,12 @@ pub(crate) fn protobuf(input: &[u8]) {
 
 pub(crate) fn json(input: &[u8]) {
     let parse = |bytes: &[u8]| serde_json::from_slice::<serde_json::Value>(bytes).ok();
-    if let Ok(json) = Compiled::Json.decode(Payload::Bare(input), None) {
-        assert_eq!(parse(json.as_bytes()), parse(input));
+    let (_, record) = split(input);
+    if let Ok(json) = Compiled::Json.decode(Payload::Bare(record), None) {
+        assert_eq!(parse(json.as_bytes()), parse(record));
         check(Ok(json));
     }
+    decode(Format::JsonSchema, input);
 }
 
 pub(crate) fn internal(input: &[u8]) {
@@ -52,8 +54,13 @@ fn decode(format: Format, input: &[u8]) -> bool {
     };
     let sources = Sources { root, ..Sources::default() };
     let Ok(file) = SchemaFile::new(format, &sources, None) else { return false };
-    check(file.schema.decode(Payload::AfterId(record), None))
-        || Encoder::from_file(file).encode(record).is_ok()
+    let is_decoded = check(file.schema.decode(Payload::AfterId(record), None));
+    let encoded = Encoder::from_file(file.clone()).encode(record);
+    // Mutations of JSON reach deeper into the decoder than those of bytes.
+    if let Ok(bytes) = &encoded {
+        check(file.schema.decode(Payload::Bare(bytes), None));
+    }
+    is_decoded || encoded.is_ok()
 }
 
 fn check(decoded: Result<String>) -> bool {
@@ -117,6 +124,7 @@ mod tests {
 
     #[test]
     fn fuzz_json() {
+        assert!(seeds("json").iter().all(|seed| decode(Format::JsonSchema, seed)));
         mutate("json", json);
     }
 

@@ -101,6 +101,37 @@ fn protobuf_schemas_are_reduced() {
 }
 
 #[test]
+fn protobuf_options_cannot_be_redefined() {
+    for schema in [
+        "package google.protobuf; message EnumOptions { repeated bool a = 2; } enum E { A = 0; }",
+        "package google; message protobuf { message FieldOptions { repeated bool a = 2 [packed = true]; } }",
+    ] {
+        assert_refused(
+            inline(Protobuf, format!("syntax = 'proto3'; {schema}")),
+            "must be imported",
+        );
+    }
+}
+
+#[test]
+fn long_protobuf_tokens_are_bounded() {
+    let long = "é".repeat(200_000);
+    let schema = format!(
+        "// {long}\noption a = '{long}'; message M {{ optional bool b = 1 [json_name = 'é😀']; }}"
+    );
+    let encoder = Encoder::from_file(inline(Protobuf, schema).unwrap());
+    assert_eq!(encoder.encode(r#"{"é😀":true}"#.as_bytes()).unwrap(), [8, 1]);
+    for errors in [
+        "/*".repeat(100_000),
+        format!("'{}'", r"\q ".repeat(100_000)),
+        ("1f".repeat(500) + ";").repeat(200),
+        "\u{a0}".repeat(100_000),
+    ] {
+        assert_refused(inline(Protobuf, errors), "memory");
+    }
+}
+
+#[test]
 fn encoding_is_bounded() {
     let encode = |format, schema: &str, json: &str| {
         Encoder::from_file(inline(format, schema)?).encode(json.as_bytes())

@@ -1,6 +1,6 @@
 //! Links a Protobuf file with its imports: built-in files, the registry's references, or local files.
 
-use prost_reflect::prost_types::FileDescriptorProto;
+use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
 use prost_reflect::{DescriptorPool, FileDescriptor};
 
 use super::parse::parse;
@@ -40,6 +40,7 @@ impl Linker<'_> {
         self.started.push(name.to_owned());
         let imports = std::mem::take(&mut file.dependency);
         let mut file = reduce(file, self.budget)?;
+        check_well_known(name, file.package(), &file.message_type)?;
         for import in imports {
             self.import(&import).map_err(|error| error.within(format!("import \"{import}\"")))?;
         }
@@ -76,4 +77,17 @@ impl Linker<'_> {
         let missing = || Error::invalid("not found in the schema's directory or those above it");
         read_schema(&path.ok_or_else(missing)?)
     }
+}
+
+/// The library knows the types of `google/protobuf` by name, and can panic on other definitions even while it links.
+fn check_well_known(file: &str, scope: &str, messages: &[DescriptorProto]) -> Result<()> {
+    messages.iter().try_for_each(|message| {
+        let name = format!("{scope}.{}", message.name());
+        let name = name.trim_start_matches('.');
+        let well_known = DescriptorPool::global().get_message_by_name(name);
+        if well_known.is_some_and(|it| it.parent_file().name() != file) {
+            return Err(Error::invalid(format!("{name} must be imported from google/protobuf")));
+        }
+        check_well_known(file, name, &message.nested_type)
+    })
 }

@@ -8,8 +8,7 @@ mod to_json;
 
 use prost::Message;
 use prost_reflect::{
-    Cardinality, DescriptorPool, DynamicMessage, FileDescriptor, MessageDescriptor, ReflectMessage,
-    Value,
+    Cardinality, DynamicMessage, FileDescriptor, MessageDescriptor, ReflectMessage, Value,
 };
 
 pub(super) use self::to_json::decode;
@@ -31,7 +30,7 @@ impl Protobuf {
         if file.messages().next().is_none() {
             return Err(Error::invalid("it defines no message"));
         }
-        file.parent_pool().all_messages().try_for_each(|it| check_message(&it))?;
+        file.parent_pool().all_messages().try_for_each(|it| check_oneofs(&it))?;
         Ok(Self(file))
     }
 
@@ -60,13 +59,9 @@ impl Protobuf {
     }
 }
 
-/// When it reads JSON, the library knows well-known types by name, and visits a whole oneof for each field.
-fn check_message(message: &MessageDescriptor) -> Result<()> {
+/// When it reads JSON, the library visits a whole oneof for each field.
+fn check_oneofs(message: &MessageDescriptor) -> Result<()> {
     let name = message.full_name();
-    let well_known = DescriptorPool::global().get_message_by_name(name);
-    if well_known.is_some_and(|it| it.parent_file().name() != message.parent_file().name()) {
-        return Err(Error::invalid(format!("{name} must be imported from google/protobuf")));
-    }
     if message.oneofs().any(|it| it.fields().len() > ONEOF_FIELDS_MAX) {
         return Err(Error::invalid(format!(
             "a oneof of {name} has over {ONEOF_FIELDS_MAX} fields"

@@ -1,5 +1,6 @@
 //! Parses one Protobuf file, given as text or as a descriptor in Base64.
 
+use std::fmt::Write;
 use std::sync::LazyLock;
 
 use base64::Engine;
@@ -19,8 +20,7 @@ const RANGES_WITH_OPTIONS_MAX: usize = 4;
 
 /// A comment, a string, a word, or any other character.
 static TOKEN: LazyLock<Regex> = LazyLock::new(|| {
-    let pattern =
-        r#"(//|#).*|/\*(?s:.*?)(\*/|$)|"([^"\\\n]|\\.)*"?|'([^'\\\n]|\\.)*'?|[[:word:]]+|\S"#;
+    let pattern = r#"(//|#).*|/\*(?s:.*?)(\*/|$)|"([^"\\\n]|\\.)*"?|'([^'\\\n]|\\.)*'?|[[:word:]]+|[[:^space:]]"#;
     Regex::new(pattern).expect("the pattern is valid")
 });
 
@@ -31,10 +31,33 @@ pub(super) fn parse(text: &str) -> Result<FileDescriptorProto> {
         return FileDescriptorProto::decode(bytes.as_slice()).map_err(Error::invalid);
     }
     check_tokens(text)?;
-    protox_parse::parse("", text).map_err(|error| {
+    let text = to_ascii(text);
+    protox_parse::parse("", &text).map_err(|error| {
         let before = text.bytes().take(error.span().map_or(text.len(), |span| span.start));
         Error::invalid(format!("line {}: {error}", 1 + before.filter(|it| *it == b'\n').count()))
     })
+}
+
+/// The lexer takes stack for each character of a comment or string that is not ASCII. An escape means the same there.
+fn to_ascii(text: &str) -> String {
+    let mut ascii = String::with_capacity(text.len());
+    for character in text.chars() {
+        match character.is_ascii() {
+            true => ascii.push(character),
+            false => _ = write!(ascii, "\\U{:08x}", u32::from(character)),
+        }
+    }
+    ascii
+}
+
+/// The lexer goes on after an error, and keeps them all. This is how many one token can cause, besides the first.
+fn errors_max(token: &str) -> usize {
+    match token.as_bytes() {
+        [b'/', b'*', ..] => token.matches("/*").count(),
+        [b'"' | b'\'', ..] => token.matches(['\\', '\0']).count(),
+        [b'0'..=b'9', ..] => token.matches(['f', 'F']).count(),
+        _ => 0,
+    }
 }
 
 /// The parser copies the name after `extend` for each field, and the options of `extensions` for each range.
@@ -42,7 +65,7 @@ fn check_tokens(text: &str) -> Result<()> {
     let mut budget = Budget::default();
     let (mut name_size, mut commas) = (0, 0);
     for token in TOKEN.find_iter(text) {
-        budget.spend(TOKEN_SIZE)?;
+        budget.spend(TOKEN_SIZE * (1 + errors_max(token.as_str())))?;
         match token.as_str().as_bytes()[0] {
             b'/' | b'#' | b'-' => {}
             b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'_' | b'.' => name_size += token.len(),
