@@ -26,7 +26,8 @@ pub(crate) fn use_only_idle_time() {
 #[cfg(not(all(target_os = "linux", target_env = "gnu", not(feature = "portable"))))]
 pub(crate) fn use_only_idle_time() {}
 
-#[cfg(all(test, target_os = "linux", target_env = "gnu", not(feature = "portable")))]
+#[cfg(test)]
+#[cfg(all(target_os = "linux", target_env = "gnu", not(feature = "portable")))]
 mod tests {
     use super::*;
 
