@@ -197,16 +197,11 @@ pub(super) fn sync_file_system(dir: &File, path: &Path) -> Result<bool> {
     Ok(true)
 }
 
-/// Before Linux 5.8, `syncfs` succeeds although writes have failed.
+/// Before Linux 5.17, `syncfs` succeeds although the file system's own log was not committed; before 5.8, after any failed write.
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 pub(super) fn syncfs_reports_errors(kernel_release: &str) -> bool {
-    is_kernel_from(kernel_release, 5, 8)
-}
-
-#[cfg(all(target_os = "linux", not(feature = "portable")))]
-fn is_kernel_from(kernel_release: &str, major: u32, minor: u32) -> bool {
     let mut numbers = kernel_release.split(['.', '-']).map(|it| it.parse().unwrap_or(0_u32));
-    (numbers.next(), numbers.next()) >= (Some(major), Some(minor))
+    (numbers.next(), numbers.next()) >= (Some(5), Some(17))
 }
 
 #[cfg(any(not(target_os = "linux"), feature = "portable"))]

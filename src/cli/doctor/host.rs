@@ -64,8 +64,8 @@ fn open_files(hard_limit: Option<u64>, connections: usize) -> Finding {
 fn kernel(release: &str) -> Finding {
     let mut numbers = release.split(['.', '-']).map(|it| it.parse().unwrap_or(0_u32));
     Finding::ok("kernel", format!("Linux {release}")).warn_if(
-        (numbers.next(), numbers.next()) < (Some(5), Some(8)),
-        "use Linux 5.8 or later: before that, syncfs hides write errors, so each file is synced separately",
+        (numbers.next(), numbers.next()) < (Some(5), Some(17)),
+        "use Linux 5.17 or later: before that, syncfs hides write errors, so each file is synced separately",
     )
 }
 
@@ -207,7 +207,7 @@ mod tests {
     fn limits_and_kernels_are_judged() {
         let limits = [Some(1024), Some(20_000), None].map(|it| open_files(it, 10_000).status);
         assert_eq!(limits, [Warning, Ok, Ok]);
-        let kernels = ["4.19.0-6-amd64", "5.8.0", "5.15.0-1"].map(|it| kernel(it).status);
+        let kernels = ["5.15.0-1", "5.17.0", "6.1.0-6-amd64"].map(|it| kernel(it).status);
         assert_eq!(kernels, [Warning, Ok, Ok]);
         let swaps = [("heading\n", 60), ("heading\n/swap\n", 60), ("heading\n/swap\n", 1)];
         assert_eq!(swaps.map(|(swaps, value)| swap(swaps, value).status), [Ok, Warning, Ok]);

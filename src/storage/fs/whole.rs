@@ -16,9 +16,8 @@ const UNWRITTEN_MAX: u64 = 64 << 20;
 pub(in super::super) fn open_file_system(dir: &Path) -> Option<File> {
     const EXT4: rustix::fs::FsWord = 0xef53;
     const XFS: rustix::fs::FsWord = 0x5846_5342;
-    // Earlier kernels may hide a failed commit of the file system's own log.
     let release = rustix::system::uname().release().to_string_lossy().into_owned();
-    let opened = File::open(dir).ok().filter(|_| super::is_kernel_from(&release, 5, 17))?;
+    let opened = File::open(dir).ok().filter(|_| super::syncfs_reports_errors(&release))?;
     matches!(rustix::fs::fstatfs(&opened).ok()?.f_type, EXT4 | XFS).then_some(opened)
 }
 

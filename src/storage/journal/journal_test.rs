@@ -449,6 +449,24 @@ fn after_a_failed_frame_nothing_is_acknowledged() {
     }
 }
 
+/// `make portable-test` runs this without `syncfs`.
+#[test]
+fn records_that_only_the_page_cache_has_are_synced_before_their_damaged_journal_goes() {
+    let Node { dirs, tape, temp: root, .. } = Node::new(AMPLE);
+    let dir = root.path().join("a");
+    dirs.prefer(name("t", 0), &dir).unwrap();
+    let log = dirs.create(&name("t", 0), TOPIC_ID, Arc::new(TopicConfig::default())).unwrap();
+    (0..3).for_each(|_| write(&log, 0, 100));
+    let records = read_all(&log, 0);
+    drop((log, dirs));
+    super::fs::create(&dir.join(JOURNAL)).and_then(|file| super::fs::sync(&file, &dir)).unwrap();
+    let expected = super::super::expectation::Expectation::read(&dir, None, true).unwrap();
+    assert_eq!(super::recover(&expected, None).unwrap().loss, None);
+    let crashed = temp();
+    tape.restore(tape.len(), Crash::PowerLost, crashed.path());
+    assert!(contents(crashed.path()) == [records]);
+}
+
 /// The page cache still shows what a failed sync did not write.
 #[test]
 fn a_restart_writes_journaled_records_again_after_a_failed_sync() {

@@ -13,7 +13,7 @@ use super::super::expectation::Expectation;
 use super::super::flusher::Unsynced;
 use super::super::log::PARTITION_METADATA;
 use super::super::log_dir::partition_dir;
-use super::super::ownership::keep_as_stray;
+use super::super::ownership::{Contents, keep_as_stray};
 use super::super::scan::Scanner;
 use super::super::segment::file_name;
 use super::super::{Error, LIFE_FILE, Result, fs};
@@ -91,7 +91,7 @@ pub(in super::super) fn recover(expected: &Expectation, lock: Option<&File>) -> 
         *loss = journal.damage.or(loss.take());
         if let Some(reason) = loss.take_if(|_| expected.kept_page_cache) {
             tracing::warn!(path = %path.display(), reason, "damaged journal; the page cache has its records");
-            fs::sync_file_system(&opened, dir)?;
+            sync_all_logs(dir, &opened)?;
         }
         let (partitions, records) =
             (restored.len(), restored.iter().map(|it| it.records).sum::<u64>());
@@ -112,6 +112,20 @@ pub(in super::super) fn recover(expected: &Expectation, lock: Option<&File>) -> 
     fs::remove_if_exists(&path)?;
     fs::sync_dir(dir)?;
     Ok(replay.result)
+}
+
+/// Syncs every partition in `dir`: a damaged journal cannot say which of them have unsynced records.
+fn sync_all_logs(dir: &Path, opened: &File) -> Result<()> {
+    let synced_device = fs::sync_file_system(opened, dir)?.then(|| fs::device(dir)).flatten();
+    let mut unsynced = Unsynced { dirs: vec![dir.to_owned()], ..Unsynced::default() };
+    for path in Contents::list(dir)?.foreign {
+        let name = path.file_name().and_then(|name| TopicPartition::parse(name.to_str()?));
+        if name.is_some() && path.is_dir() && fs::device(&path) != synced_device {
+            unsynced.paths.extend(Contents::list(&path)?.own);
+            unsynced.dirs.push(path);
+        }
+    }
+    unsynced.sync_in(dir, None)
 }
 
 struct Replay<'a> {

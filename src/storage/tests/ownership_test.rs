@@ -177,8 +177,8 @@ fn a_replica_lost_while_another_directory_is_offline_is_missed_later() {
 
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 #[test]
-fn syncfs_is_trusted_from_linux_5_8_on() {
-    let releases = ["4.18.0-553.el8", "5.4.0", "unknown", "5.8-rc1", "5.15.0", "6.1.0"];
+fn syncfs_is_trusted_from_linux_5_17_on() {
+    let releases = ["4.18.0-553.el8", "5.8.0", "unknown", "5.16.20", "5.17-rc3", "6.1.0"];
     let trusted = releases.map(crate::storage::fs::syncfs_reports_errors);
-    assert_eq!(trusted, [false, false, false, true, true, true]);
+    assert_eq!(trusted, [false, false, false, false, true, true]);
 }
