@@ -64,6 +64,21 @@ pub struct Served {
     pub committed: Vec<Seen>,
 }
 
+/// What a topic's description says of one partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Contents {
+    pub(crate) start_offset: Offset,
+    pub(crate) end_offset: Offset,
+    pub(crate) record_count: i64,
+}
+
+/// The last record of a transactional id in `__transaction_state`, as decoded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct StoredTransaction {
+    pub(crate) is_open: bool,
+    pub(crate) timeout_ms: i64,
+}
+
 /// A record that was read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Seen {

@@ -29,6 +29,7 @@ mod step;
 mod surface_test;
 
 pub use coverage::Coverage;
+pub(crate) use facts::{Contents, StoredTransaction};
 pub use facts::{Facts, PartitionFacts, Seen, Served};
 pub use finding::{Anomaly, Finding};
 pub use generator::Generator;

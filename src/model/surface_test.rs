@@ -65,7 +65,7 @@ const TABLE: &[(&str, Standing)] = &[
     ),
     (
         "JoinGroup, SyncGroup, Heartbeat, LeaveGroup",
-        Excused("classic groups run under faults in the workload `copy`"),
+        Excused("only `kontiki chaos` has classic members; it runs them between the drawn steps"),
     ),
     (
         "StreamsGroupHeartbeat, StreamsGroupTopologyDescriptionUpdate",

@@ -6,14 +6,17 @@
 mod clients;
 mod cluster;
 mod history;
+mod members;
 #[cfg(test)]
 mod reference_test;
 mod replica;
 mod topics;
+mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::history::History;
+use self::members::Reading;
 use self::topics::Topic;
 use super::coverage::Coverage;
 use super::facts::Seen;
@@ -64,6 +67,7 @@ struct Log {
     commits: BTreeMap<String, Vec<Commit>>,
     /// By the share group.
     accepted: Vec<Seen>,
+    reading: Reading,
 }
 
 #[derive(Debug, Clone)]

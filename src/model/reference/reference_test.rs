@@ -3,9 +3,9 @@
 use crate::model::Anomaly::{self, *};
 use crate::model::Outcome::{Ok as Done, Refused, Unknown};
 use crate::model::{
-    Capabilities, Ending, Facts, Fault, FaultKind, Finding, Model, Op, OpKind, Outcome, Partition,
-    PartitionFacts, Policy, Producer, Record, Retention, Seen, Served, Setup, Shape, Step,
-    TopicSpec, Transaction, Write,
+    Capabilities, Contents, Ending, Facts, Fault, FaultKind, Finding, Model, Op, OpKind, Outcome,
+    Partition, PartitionFacts, Policy, Producer, Record, Retention, Seen, Served, Setup, Shape,
+    Step, StoredTransaction, TopicSpec, Transaction, Write,
 };
 use crate::types::{NodeId, Offset};
 
@@ -392,4 +392,50 @@ fn an_explanation_has_the_seed_the_faults_and_the_steps_of_its_key() {
         assert!(text.contains(part), "{part}: {text}");
     }
     assert!(!text.contains("#1(") && story.0.full_history().contains("#1("), "{text}");
+}
+
+#[test]
+fn a_group_skips_nothing_and_repeats_only_what_it_has_not_committed() {
+    let (Story(mut model), all) = (Story::of_two(spec(Policy::Delete)), seen(&both()));
+    assert_eq!(anomalies(model.process(&partition(), &all[1..])), CLEAN);
+    assert_eq!(anomalies(model.judge_progress(&partition(), 2, &all)), [Lost]);
+    assert_eq!(anomalies(model.judge_progress(&partition(), 2, &all[1..])), CLEAN, "trimmed");
+    assert_eq!(anomalies(model.process(&partition(), &all)), CLEAN, "after a crash");
+    assert_eq!(anomalies(model.judge_progress(&partition(), 2, &all)), CLEAN);
+    model.confirm_progress(&partition(), 1);
+    assert_eq!(anomalies(model.process(&partition(), &all[1..])), CLEAN);
+    assert_eq!(anomalies(model.process(&partition(), &all)), [Duplicated]);
+}
+
+#[test]
+fn contents_agree_with_the_model_and_the_log() {
+    let judge = |policy, before, (start_offset, end_offset, record_count), after: Served| {
+        let contents = Contents { start_offset, end_offset, record_count };
+        let Story(model) = Story::of_two(spec(policy));
+        anomalies(model.judge_contents(&partition(), before, contents, &after))
+    };
+    let (whole, thinned) = (|| served(0, 2, &both()), || served(0, 2, &both()[1..]));
+    assert_eq!(judge(Policy::Delete, (0, 2), (0, 2, 2), whole()), CLEAN);
+    assert_eq!(judge(Policy::Delete, (0, 2), (0, 2, 2), served(0, 3, &both())), CLEAN, "late");
+    assert_eq!(judge(Policy::Delete, (0, 2), (0, 1, 1), whole()), [Lost, Phantom], "early end");
+    assert_eq!(judge(Policy::Delete, (0, 2), (1, 2, 1), whole()), [Lost, Phantom], "late start");
+    assert_eq!(judge(Policy::Compact, (0, 2), (0, 3, 3), whole()), [Phantom], "late end");
+    assert_eq!(judge(Policy::Compact, (0, 2), (0, 2, 1), whole()), [Phantom], "too few");
+    assert_eq!(judge(Policy::Compact, (0, 2), (0, 2, 2), thinned()), CLEAN, "an upper bound");
+    assert_eq!(judge(Policy::Delete, (0, 2), (0, 2, 2), thinned()), [Phantom], "too many");
+}
+
+#[test]
+fn an_ended_transaction_is_stored_as_ended() {
+    let mut story = Story::new(spec(Policy::Delete));
+    story.transact(value(1, 1), 0, Ending::Commit, Done);
+    let timeout_ms = story.0.setup.transaction_timeout_ms.into();
+    let judge = |found: Option<StoredTransaction>| {
+        let stored = found.map(|it| (TRANSACTION.producer, it)).into_iter().collect();
+        anomalies(story.0.judge_stored_transactions(&stored))
+    };
+    assert_eq!(judge(Some(StoredTransaction { is_open: false, timeout_ms })), CLEAN);
+    assert_eq!(judge(Some(StoredTransaction { is_open: true, timeout_ms })), [Phantom]);
+    assert_eq!(judge(Some(StoredTransaction { is_open: false, timeout_ms: 1 })), [Phantom]);
+    assert_eq!(judge(None), [Lost]);
 }

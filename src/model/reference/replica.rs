@@ -4,6 +4,7 @@
 //! last committed record of each key, or nothing if that is a tombstone. Only a trim or retention may move the log start.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use super::{Entry, Fate, Log, Model};
 use crate::model::facts::{Seen, Served};
@@ -40,6 +41,23 @@ impl Model {
     ) -> Vec<Finding> {
         let mut findings = Vec::new();
         self.with_judge(partition, reader, &mut findings, |judge| judge.records(records, true));
+        findings
+    }
+
+    /// Judges only a log start and a high watermark.
+    pub(super) fn judge_bounds(
+        &self,
+        partition: &Partition,
+        teller: &str,
+        offsets: Range<Offset>,
+    ) -> Vec<Finding> {
+        let served =
+            Served { log_start: offsets.start, high_watermark: offsets.end, ..Served::default() };
+        let mut findings = Vec::new();
+        self.with_judge(partition, teller, &mut findings, |judge| {
+            judge.trim(offsets.start);
+            judge.bounds(&served);
+        });
         findings
     }
 
@@ -115,10 +133,7 @@ impl Judge<'_> {
             );
             self.add(Anomaly::StuckStableOffset, None, &text);
         }
-        if log_start < self.log.trimmed {
-            let text = format!("starts at {log_start} after a trim to {}", self.log.trimmed);
-            self.add(Anomaly::TrimUndone, None, &text);
-        }
+        self.trim(log_start);
         self.records(&served.uncommitted, false);
         self.records(&served.committed, true);
         self.bounds(served);
@@ -129,6 +144,13 @@ impl Judge<'_> {
             }
         } else {
             self.completeness(served);
+        }
+    }
+
+    fn trim(&mut self, log_start: Offset) {
+        if log_start < self.log.trimmed {
+            let text = format!("starts at {log_start} after a trim to {}", self.log.trimmed);
+            self.add(Anomaly::TrimUndone, None, &text);
         }
     }
 

@@ -5,8 +5,11 @@
 
 mod admin;
 mod backup;
+mod contents;
 mod faults;
 mod groups;
+mod internal;
+mod member;
 mod operations;
 mod producers;
 mod read;
@@ -14,6 +17,7 @@ mod search;
 mod site;
 mod trial;
 mod verify;
+mod views;
 mod wire;
 
 use std::fs;

@@ -46,6 +46,10 @@ fn transactional_id(transaction: Transaction) -> String {
     format!("producer-{}", transaction.producer)
 }
 
+pub(super) fn producer_of(transactional_id: &str) -> Option<u32> {
+    transactional_id.strip_prefix("producer-")?.parse().ok()
+}
+
 fn row(response: &ProduceResponse) -> Option<&ProducePartitionResponse> {
     response.responses.first()?.partition_responses.first()
 }

@@ -7,10 +7,10 @@ use serde_json::Value;
 use super::admin::items;
 use super::trial::{Done, Miss, Trial};
 use super::wire::Whom;
-use crate::model::{Anomaly, Finding, ID_HEADER, Partition, Seen, Served};
+use crate::model::{Finding, ID_HEADER, Partition, Seen};
 use crate::net::fetch::BODY_SIZE_MAX;
 use crate::protocol::kafka::TIMESTAMP_EARLIEST;
-use crate::types::{NodeId, time};
+use crate::types::time;
 
 /// `[02468]$` and `[13579]$`, by the remainder of the keys that they match.
 const PATTERNS: [&str; 2] = ["%5B02468%5D%24", "%5B13579%5D%24"];
@@ -33,24 +33,7 @@ fn seen(record: &Value) -> Seen {
 }
 
 impl Trial {
-    /// As with a read, findings count the second time: the cleaner may remove a tombstone between two pages.
-    pub(super) async fn judge_search(&mut self, partition: &Partition) {
-        let (deadline, mut is_first) = (time::now() + self.options.heal_timeout, true);
-        loop {
-            self.deadline = deadline;
-            let mut findings = match self.search_both_levels(partition).await {
-                Ok(found) => self.model.judge_replicas(partition, &[found]),
-                Err(_) if self.may_retry().await => continue,
-                Err(miss) => vec![Finding::new(Anomaly::Blocked, Some(partition), miss.text)],
-            };
-            if findings.is_empty() || !std::mem::take(&mut is_first) {
-                findings.iter_mut().for_each(|it| it.text.insert_str(0, "in a search: "));
-                return self.findings.extend(findings);
-            }
-        }
-    }
-
-    async fn search_both_levels(&mut self, partition: &Partition) -> Done<(NodeId, Served)> {
+    pub(super) async fn inspect_search(&mut self, partition: &Partition) -> Done<Vec<Finding>> {
         let leader = self.leader(partition).ok_or_else(|| Miss::unknown("no leader"))?;
         let mut served = self.read_replica(partition, leader).await?;
         let largest =
@@ -61,7 +44,7 @@ impl Trial {
         served.committed = self.search(partition, true, limit).await?;
         served.log_start =
             self.list_offset(Whom::Node(leader), partition, TIMESTAMP_EARLIEST).await?;
-        Ok((leader, served))
+        Ok(self.model.judge_replicas(partition, &[(leader, served)]))
     }
 
     /// Each page comes from another node.

@@ -27,6 +27,8 @@ const ROUND_MAX: Duration = Duration::from_secs(15);
 const STEP_MAX: Duration = Duration::from_millis(1500);
 /// Once the cluster has had its time to get over a fault, more attempts are mostly in vain.
 const FUTILE_STEP_MAX: Duration = Duration::from_millis(200);
+/// A group member reads after so many writes.
+const WRITES_PER_MEMBER: usize = 5;
 const FACTS_AGE_MAX: Duration = Duration::from_secs(1);
 const SETTLE_MAX: Duration = Duration::from_secs(3);
 const START_MAX: Duration = Duration::from_secs(60);
@@ -146,7 +148,7 @@ impl Trial {
         let mut generator = Generator::new(&self.setup);
         for _ in 0..ROUNDS {
             let (end, mut looked, mut steps) = (time::now() + ROUND_MAX, time::now(), 0);
-            let mut is_outdated = false;
+            let (mut is_outdated, mut writes) = (false, 0);
             while steps < ROUND_STEPS
                 && time::now() < end
                 && self.findings.is_empty()
@@ -167,6 +169,20 @@ impl Trial {
                 if is_outdated && !generator.is_urgent() {
                     self.refresh().await;
                     (looked, is_outdated) = (time::now(), false);
+                }
+                let topic = match &step {
+                    Step::Do(Op::Write(write)) if !is_burst => {
+                        writes += 1;
+                        (writes >= WRITES_PER_MEMBER).then_some(&write.partition.topic)
+                    }
+                    Step::Do(Op::Consume { topic, .. }) => Some(topic),
+                    Step::Do(Op::Trim { partition, .. }) => Some(&partition.topic),
+                    _ => None,
+                };
+                if let Some(topic) = topic.filter(|_| !generator.is_urgent()) {
+                    writes = 0;
+                    self.allow_step();
+                    Box::pin(self.read_as_member(topic)).await;
                 }
             }
             if !self.findings.is_empty() {
@@ -215,8 +231,7 @@ impl Trial {
         if matches!(step, Step::Break(_) | Step::Heal(_)) {
             self.disturbed = time::now();
         }
-        let is_futile = !self.faults.is_empty() && self.disturbed.elapsed() > 2 * STEP_MAX;
-        self.allow(if is_futile { FUTILE_STEP_MAX } else { STEP_MAX });
+        self.allow_step();
         let done = match step {
             Step::Do(op) => Box::pin(self.operate(op)).await,
             Step::Break(fault) => Box::pin(self.inflict(fault)).await,
@@ -230,6 +245,11 @@ impl Trial {
         self.end(step, &done);
         self.tend().await;
         done
+    }
+
+    fn allow_step(&mut self) {
+        let is_futile = !self.faults.is_empty() && self.disturbed.elapsed() > 2 * STEP_MAX;
+        self.allow(if is_futile { FUTILE_STEP_MAX } else { STEP_MAX });
     }
 
     pub(super) fn begin(&mut self, step: &Step) {

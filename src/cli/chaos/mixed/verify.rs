@@ -12,7 +12,7 @@ use crate::model::{Anomaly, Finding, Op, Partition, Served};
 use crate::types::{NodeId, time};
 
 /// Between two reads of a replica that has findings.
-const REREAD_PAUSE: Duration = Duration::from_millis(300);
+pub(super) const REREAD_PAUSE: Duration = Duration::from_millis(300);
 /// Between two rounds of requests that a lost or late one may have made necessary.
 const NUDGE_PAUSE: Duration = Duration::from_secs(1);
 
@@ -52,13 +52,11 @@ impl Trial {
             }
         }
         // A later replica may have shown a write with an unknown outcome that an earlier one lacks.
-        for (partition, replicas) in served {
-            self.findings.extend(self.model.judge_replicas(&partition, &replicas));
-            self.compare(&partition, replicas[0].0).await;
-            if self.findings.is_empty() {
-                Box::pin(self.judge_search(&partition)).await;
-            }
+        for (partition, replicas) in &served {
+            self.findings.extend(self.model.judge_replicas(partition, replicas));
+            self.compare(partition, replicas[0].0).await;
         }
+        Box::pin(self.judge_views(&Vec::from_iter(served.into_keys()))).await;
     }
 
     /// Replicas that agree with the model must not differ in their keys by `partition compare`.
