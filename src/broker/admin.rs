@@ -94,7 +94,7 @@ impl Broker {
                     frame.body().map_err(|error| WireError::Malformed(error.to_string()))?;
                 let broker = self.clone();
                 let served =
-                    spawn_on(&self.data, boxed(async move { broker.high_watermarks(&request) }));
+                    spawn_on(&self.data, boxed(async move { broker.led_offsets(&request).await }));
                 let reply = served.await.map_err(|error| WireError::Failed(error.to_string()))?;
                 Ok(Reply::new(&reply?))
             }

@@ -155,14 +155,20 @@ fn to_text(group: &GroupDescription) -> String {
     let not_ready = group.not_ready.as_ref().map_or_else(String::new, |it| {
         format!("\ncause:  {} ({})\nremedy: {}", escape(&it.detail), it.status, it.remedy)
     });
+    let lag = match (group.lag, group.uncounted_partitions()) {
+        (None, _) => "-".to_owned(),
+        (Some(lag), 0) => lag.to_string(),
+        (Some(lag), others) => {
+            format!("{lag}, without {} where it has no offset", count(others, "partition"))
+        }
+    };
     format!(
-        "{}: {} ({}){not_ready}\n\n{}\n\n{}\n\ntotal lag: {}",
+        "{}: {} ({}){not_ready}\n\n{}\n\n{}\n\ntotal lag: {lag}",
         escape(&group.name),
         group.state,
         group.r#type.to_lowercase(),
         table(["member", "client", "host", "partitions"], members),
         columns(&group.offsets, shown),
-        group.lag.map_or_else(|| "-".to_owned(), |lag| lag.to_string()),
     )
 }
 

@@ -449,6 +449,22 @@ impl Admin {
         Ok(self.cluster.ask_until(Instant::now(), FRAME_KIND, Sealed::new(call), accept).await??)
     }
 
+    /// As [`Admin::call_enveloped`], at one broker. A release without envelopes counts as refusing the call.
+    pub(crate) async fn call_enveloped_at<R: serde::de::DeserializeOwned>(
+        &self,
+        address: &HostPort,
+        call: &Sealed,
+    ) -> Result<Result<R, Refusal>, Error> {
+        match self.cluster.peers.call(address, FRAME_KIND, call, Bytes::new(), ANSWER_MAX).await {
+            Ok((answer, _)) => Ok(answer),
+            Err(net::Error::Remote(WireError::Unexpected)) => {
+                let message = "this needs a newer release on the broker";
+                Ok(Err(Refusal::new(ErrorCode::UnsupportedVersion, message)))
+            }
+            Err(error) => Err(failed_at(address, &error)),
+        }
+    }
+
     /// Returns when the broker at this address has answered a request that needs no permission and no other node.
     pub(crate) async fn ping(&self, address: &HostPort) -> Result<(), Error> {
         let question = MetadataRequest { topics: Some(Vec::new()) };

@@ -19,6 +19,7 @@ pub(crate) fn is_share(group_type: &str) -> bool {
 /// How far a share group is in one partition.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ShareProgress {
+    /// Negative until the first fetch.
     pub(crate) start_offset: Offset,
     /// Offsets from the start on that still need a delivery; `None` if the leader does not answer.
     pub(crate) lag: Option<i64>,
@@ -30,6 +31,16 @@ impl Admin {
         &self,
         group: &str,
     ) -> Result<BTreeMap<TopicPartition, ShareProgress>, Error> {
+        let mut all = self.share_partitions(group).await?;
+        all.retain(|_, it| it.start_offset >= 0);
+        Ok(all)
+    }
+
+    /// Of all partitions that the group has state for.
+    pub(crate) async fn share_partitions(
+        &self,
+        group: &str,
+    ) -> Result<BTreeMap<TopicPartition, ShareProgress>, Error> {
         let groups = vec![ShareOffsetsQuery { group_id: group.to_owned().into(), topics: None }];
         let request = DescribeShareGroupOffsetsRequest { groups };
         let described = self.ask_group(group, 1, &request, |it| {
@@ -37,7 +48,7 @@ impl Admin {
         });
         let mut all = BTreeMap::new();
         for topic in described.await?.groups.into_iter().flat_map(|group| group.topics) {
-            for row in topic.partitions.iter().filter(|row| row.start_offset >= 0) {
+            for row in &topic.partitions {
                 let id = TopicPartition {
                     topic: topic.topic_name.as_str().into(),
                     partition: row.partition_index,

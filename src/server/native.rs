@@ -285,7 +285,7 @@ impl Service {
 
     async fn call(&self, frame: Frame, held: &mut Reservation) -> Result<Reply, WireError> {
         let (operations, context) = (&self.operations, &self.context);
-        if let Some((lane, size)) = admission::estimate(&frame) {
+        if let Some((lane, size)) = admission::estimate(operations, &frame) {
             *held = self.admission.reserve(lane, size).await;
         }
         match frame.kind {

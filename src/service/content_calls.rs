@@ -1,6 +1,7 @@
 //! One broker's answers about the contents of topics, their groups and its disks. `cluster::contents` combines them.
 //!
-//! Invariant: no answer waits for another node, except for a group coordinator's commits, and then only briefly.
+//! Invariant: only the answer about groups waits for other nodes, and briefly: for its coordinators' commits, and for the
+//! leaders of partitions that a share group never fetched.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,6 +22,8 @@ use crate::protocol::kafka::ListGroupsRequest;
 use crate::types::{ClusterId, NodeId, Offset, TopicId};
 
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(1);
+/// In addition. Both must end before the caller stops waiting.
+const LEADERS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Names its sender, because an advertised address can lead to another broker.
 #[derive(Debug, Serialize, Deserialize)]
@@ -98,12 +101,8 @@ pub(super) struct GroupReport {
 }
 
 impl ReportGroups {
-    /// Never a partial sum.
-    fn lag(&self, offsets: &[(i32, Offset)]) -> Option<i64> {
-        offsets.iter().try_fold(0_i64, |sum, &(partition, offset)| {
-            let end = (*self.ends.get(usize::try_from(partition).ok()?)?)?;
-            Some(sum.saturating_add(end.saturating_sub(offset).max(0)))
-        })
+    fn end_of(&self, partition: i32) -> Option<Offset> {
+        *self.ends.get(usize::try_from(partition).ok()?)?
     }
 }
 
@@ -133,7 +132,7 @@ impl ClientCall for ReportGroups {
             let read = shards.read_on(Some(number), move |shard, turn| {
                 let positions = shard.positions_in(turn.image, |id| id == topic_id).into_iter();
                 let mut offsets: BTreeMap<_, _> =
-                    positions.map(|it| (it.group, it.offsets)).collect();
+                    positions.map(|it| (it.group.clone(), it)).collect();
                 if offsets.is_empty() {
                     return Vec::new();
                 }
@@ -142,6 +141,7 @@ impl ClientCall for ReportGroups {
             });
             reads.push((number, read));
         }
+        let mut positions = Vec::new();
         for (number, read) in reads {
             let Ok(Ok(groups)) = timeout_at(deadline, read).await else { continue };
             report.shards.push(number);
@@ -151,10 +151,18 @@ impl ClientCall for ReportGroups {
                         name: group.group_id.to_string(),
                         kind: group.group_type.to_string(),
                         state: group.group_state.to_string(),
-                        lag: self.lag(&offsets),
+                        lag: None,
                     });
+                    positions.push(offsets);
                 }
             }
+        }
+        let mut silent = BTreeSet::new();
+        let located = service.broker.locate_starts(&mut positions, &mut silent);
+        // The lag of a group with a start that is still unknown stays unknown.
+        let _ = timeout_at(deadline + LEADERS_TIMEOUT, located).await;
+        for (group, positions) in report.groups.iter_mut().zip(positions) {
+            group.lag = positions.lag(|partition| self.end_of(partition));
         }
         Ok(BrokerAnswer::new(service, report))
     }

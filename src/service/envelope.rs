@@ -11,6 +11,7 @@ use super::content_calls::{ReportDisks, ReportGroups, ReportTopics};
 use super::controller::for_nodes_only;
 use super::hidden_offsets::CountHiddenOffsets;
 use super::hidden_topics::CountHiddenTopics;
+use super::share_lag::MeasureShareLag;
 use super::streams_readiness::ExplainStreamsGroup;
 use super::{BrokerService, RequestContext, Resource, Service};
 use crate::client::coordinators::ListCoordinators;
@@ -34,6 +35,7 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<ReportTopics>(),
     call::<ReportGroups>(),
     call::<ReportDisks>(),
+    call::<MeasureShareLag>(),
     #[cfg(test)]
     call::<testing::CountPartitions>(),
 ]);

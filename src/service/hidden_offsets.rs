@@ -46,8 +46,9 @@ impl ClientCall for CountHiddenOffsets {
             fetched.await.map_err(|code| Refusal::new(code, "cannot read the group's offsets"))?;
         let image = service.broker.image();
         let committed = committed.topics.iter().map(|it| (it.name.as_str(), it.partitions.len()));
-        let shared = shared.iter().filter(|(_, progress)| progress.start_offset >= 0);
-        let shared = shared.filter_map(|(id, _)| Some((&*image.topic_by_id(id.topic_id)?.name, 1)));
+        // Partitions without a start offset count too, because they have a lag.
+        let shared =
+            shared.keys().filter_map(|id| Some((&*image.topic_by_id(id.topic_id)?.name, 1)));
         let is_hidden = |topic: &str| !service.allows(context, Describe, Resource::Topic(topic));
         Ok(committed
             .chain(shared)

@@ -45,6 +45,7 @@ pub(crate) mod search;
 mod security;
 pub(crate) mod share_fetch;
 mod share_groups;
+mod share_lag;
 mod sizes;
 pub(crate) mod slips;
 mod standard_authorizer;

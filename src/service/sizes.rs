@@ -1,7 +1,11 @@
 //! How much state a reply could list. Front ends reserve memory by these numbers, and never show them to a caller.
 
+use super::content_calls::{ReportGroups, ReportTopics};
+use super::share_lag::MeasureShareLag;
 use super::{BrokerService, Service};
 use crate::broker::Quotas;
+use crate::protocol::envelope::{Message, Sealed};
+use crate::protocol::native::Frame;
 use crate::types::TopicId;
 
 impl Service {
@@ -23,6 +27,16 @@ impl BrokerService {
             1 + topic.map_or(0, |topic| topic.partitions.len())
         };
         topics.map(rows).sum()
+    }
+
+    /// What the reply to an enveloped call may list. `None` if it does not grow with the cluster.
+    pub(crate) fn enveloped_rows(&self, frame: &Frame) -> Option<usize> {
+        let number = Sealed::from_frame(frame).ok()?.number();
+        if number == ReportTopics::SCHEMA.number {
+            return Some(self.metadata_rows());
+        }
+        let of_groups = [ReportGroups::SCHEMA.number, MeasureShareLag::SCHEMA.number];
+        of_groups.contains(&number).then(|| self.group_rows())
     }
 
     /// The members of this broker's groups.

@@ -1,7 +1,7 @@
 //! Consumer lag of the groups that this broker coordinates: high watermarks minus committed offsets, summed by topic.
 //!
-//! High watermarks come from the partition leaders, by `ClientListOffsets` between nodes. A release that does not serve
-//! that counts as unavailable.
+//! High watermarks come from the partition leaders, by `ClientListOffsets` between nodes. So does the start of a share group
+//! in a partition that it never fetched. A release that does not serve that counts as unavailable.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use tracing::debug;
 
 use super::sampled::Sampled;
-use crate::broker::Broker;
+use crate::broker::{Broker, cold_read};
 use crate::coordinator::group::positions::Positions;
 use crate::protocol::native::{Kind, ListOffsetsReply, ListOffsetsRequest, OffsetQuery, WireError};
 use crate::types::metrics::{gauges, label_value};
@@ -24,7 +24,7 @@ use crate::types::{LeaderEpoch, NodeId, Offset, TopicIdPartition};
 
 /// How long a shard or a leader may take.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// Partitions of one question, which is answered without yielding.
+/// Partitions of one question.
 const PARTITIONS_MAX: usize = 1000;
 
 #[derive(Debug, Default)]
@@ -71,13 +71,10 @@ impl GroupLag {
 impl Lags {
     /// A sum that lacks a partition would look like progress, so such a topic is left out.
     fn add(&mut self, shard: Vec<Positions>, ends: &Ends, series_max: usize) {
-        for Positions { group, topic, topic_id, offsets } in shard {
-            let lag = offsets.into_iter().try_fold(0_i64, |sum, (partition, offset)| {
-                let end = (*ends.get(&TopicIdPartition { topic_id, partition })?)?;
-                Some(sum.saturating_add(end.saturating_sub(offset).max(0)))
-            });
-            match lag {
-                Some(lag) => self.highest.push((Reverse(lag), group, topic)),
+        for it in shard {
+            let topic_id = it.topic_id;
+            match it.lag(|partition| *ends.get(&TopicIdPartition { topic_id, partition })?) {
+                Some(lag) => self.highest.push((Reverse(lag), it.group, it.topic)),
                 None => self.unavailable += 1,
             }
         }
@@ -91,10 +88,13 @@ impl Broker {
     /// Takes one shard at a time, which bounds the offsets that are copied.
     async fn measure_lag(&self, series_max: usize) -> Lags {
         let (mut lags, mut ends, mut silent) = (Lags::default(), Ends::new(), BTreeSet::new());
+        // An older release tells ends, but no starts.
+        let mut silent_on_starts = BTreeSet::new();
         let shards = &self.coordinators.groups;
         for number in shards.led() {
             let read = shards.read_on(Some(number), |it, context| it.positions(context.image));
-            let Ok(Ok(shard)) = timeout(TIMEOUT, read).await else { continue };
+            let Ok(Ok(mut shard)) = timeout(TIMEOUT, read).await else { continue };
+            self.locate_starts(&mut shard, &mut silent_on_starts).await;
             let partitions = shard.iter().flat_map(|Positions { topic_id, offsets, .. }| {
                 let topic_id = *topic_id;
                 offsets.iter().map(move |&(partition, _)| TopicIdPartition { topic_id, partition })
@@ -115,46 +115,65 @@ impl Broker {
         ends.into_iter().filter_map(|(id, end)| Some((id, end?))).collect()
     }
 
-    /// Asks for the partitions that `ends` lacks. A leader that does not answer joins `silent` and is not asked again.
+    /// Asks for the partitions that `ends` lacks.
     async fn complete_ends(
         &self,
         ends: &mut Ends,
         partitions: Vec<TopicIdPartition>,
         silent: &mut BTreeSet<NodeId>,
     ) {
-        let (image, mut by_leader) = (self.image(), BTreeMap::<_, Vec<_>>::new());
+        let mut questions = Vec::new();
         for id in partitions {
             ends.entry(id).or_insert_with(|| {
-                let leader = image.partition(id)?.leader.known()?;
-                by_leader.entry(leader).or_default().push(id);
+                questions.push((id, OffsetQuery::Latest));
                 None
             });
         }
-        for (leader, partitions) in by_leader {
-            for chunk in partitions.chunks(PARTITIONS_MAX) {
+        let answers = self.offsets_at_leaders(&questions, silent).await;
+        ends.extend(questions.into_iter().map(|(id, _)| id).zip(answers));
+    }
+
+    /// One answer for each question. A leader that does not answer joins `silent` and is not asked again.
+    pub(in crate::broker) async fn offsets_at_leaders(
+        &self,
+        questions: &[(TopicIdPartition, OffsetQuery)],
+        silent: &mut BTreeSet<NodeId>,
+    ) -> Vec<Option<Offset>> {
+        let (image, mut by_leader) = (self.image(), BTreeMap::<_, Vec<_>>::new());
+        for (index, (id, _)) in questions.iter().enumerate() {
+            if let Some(leader) = image.partition(*id).and_then(|it| it.leader.known()) {
+                by_leader.entry(leader).or_default().push(index);
+            }
+        }
+        let mut answers = vec![None; questions.len()];
+        for (leader, indexes) in by_leader {
+            for chunk in indexes.chunks(PARTITIONS_MAX) {
                 if silent.contains(&leader) {
                     break;
                 }
-                let Some(reply) = self.ask_high_watermarks(leader, chunk).await else {
+                let entries = chunk.iter().map(|&index| questions[index]);
+                let entries = entries.map(|(id, query)| (id.topic_id, id.partition, query));
+                let request = ListOffsetsRequest { entries: entries.collect() };
+                let Some(reply) = self.ask_leader(leader, request).await else {
                     silent.insert(leader);
                     break;
                 };
-                let offsets = reply.results.into_iter().map(|it| Some(it.ok()?.offset));
-                ends.extend(chunk.iter().copied().zip(offsets));
+                for (&index, result) in chunk.iter().zip(reply.results) {
+                    answers[index] = result.ok().map(|it| it.offset);
+                }
                 yield_now().await;
             }
         }
+        answers
     }
 
-    async fn ask_high_watermarks(
+    async fn ask_leader(
         &self,
         leader: NodeId,
-        partitions: &[TopicIdPartition],
+        request: ListOffsetsRequest,
     ) -> Option<ListOffsetsReply> {
-        let entries = partitions.iter().map(|it| (it.topic_id, it.partition, OffsetQuery::Latest));
-        let request = ListOffsetsRequest { entries: entries.collect() };
         if leader == self.node_id() {
-            return self.high_watermarks(&request).ok();
+            return self.led_offsets(&request).await.ok();
         }
         let peer = self.image().broker(leader)?.registration.endpoints.peer.clone();
         let kind = Kind::ClientListOffsets;
@@ -163,26 +182,28 @@ impl Broker {
         asked.ok().map(|(reply, _)| reply)
     }
 
-    /// Serves only what needs no disk.
-    pub(in crate::broker) fn high_watermarks(
+    /// The leader's side of [`Broker::offsets_at_leaders`].
+    pub(in crate::broker) async fn led_offsets(
         &self,
         request: &ListOffsetsRequest,
     ) -> Result<ListOffsetsReply, WireError> {
-        let entries = &request.entries;
-        if entries.len() > PARTITIONS_MAX || entries.iter().any(|it| it.2 != OffsetQuery::Latest) {
+        if request.entries.len() > PARTITIONS_MAX {
             return Err(WireError::Unexpected);
         }
-        let results = entries.iter().map(|&(topic_id, partition, query)| {
+        let list = |&(topic_id, partition, query): &(_, _, _)| {
             let id = TopicIdPartition { topic_id, partition };
             self.list_offset(id, query, LeaderEpoch::NONE, false)
-        });
-        Ok(ListOffsetsReply { results: results.collect() })
+        };
+        let is_cold = request.entries.iter().any(|it| it.2.reads_batches());
+        let results = cold_read::run(is_cold, || request.entries.iter().map(list).collect()).await;
+        Ok(ListOffsetsReply { results })
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::coordinator::group::positions::Unstarted;
     use crate::types::Uuid;
 
     #[test]
@@ -195,12 +216,15 @@ mod tests {
             topic: "t".into(),
             topic_id,
             offsets: offsets.to_vec(),
+            unstarted: Vec::new(),
         };
         let mut lags = Lags::default();
         lags.add(vec![of("done", &[(0, 100)]), of("ahead", &[(0, 90), (1, 70)])], &ends, 2);
         lags.add(vec![of("slow", &[(0, 1), (1, 2)]), of("offline", &[(0, 0), (2, 0)])], &ends, 2);
+        let unstarted = vec![(1, Unstarted::AtReset)];
+        lags.add(vec![Positions { unstarted, ..of("unlocated", &[(0, 0)]) }], &ends, 2);
         let row = |lag, group: &str| (Reverse(lag), group.into(), "t".into());
         let highest = vec![row(147, "slow"), row(10, "ahead")];
-        assert_eq!(lags, Lags { highest, over_limit: 1, unavailable: 1 });
+        assert_eq!(lags, Lags { highest, over_limit: 1, unavailable: 2 });
     }
 }

@@ -13,6 +13,7 @@ mod metrics;
 mod partition;
 mod persistence;
 mod sessions;
+mod unstarted;
 
 use std::collections::HashMap;
 use std::sync::Arc;

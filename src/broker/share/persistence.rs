@@ -14,7 +14,6 @@ use super::partition::SharePartition;
 use crate::broker::{Broker, cold_read};
 use crate::coordinator::group::share::window::{Tally, Window};
 use crate::coordinator::{InternalTopic, partition_of};
-use crate::metadata::config::OffsetReset;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{
     Kind, OffsetQuery, ShareSnapshot, ShareStateAction, ShareStateReply, ShareStateRequest,
@@ -178,13 +177,7 @@ impl Task<'_> {
         broker: &Broker,
         committed_only: bool,
     ) -> Result<Offset, ErrorCode> {
-        let query = match broker.group_settings(&self.shared.group).share.offset_reset {
-            OffsetReset::Earliest => OffsetQuery::Earliest,
-            OffsetReset::Latest => OffsetQuery::Latest,
-            OffsetReset::ByDuration { age_ms } => {
-                OffsetQuery::Timestamp(time::wall_ms().saturating_sub(age_ms).max(0))
-            }
-        };
+        let query = broker.reset_query(&self.shared.group);
         let list = |query| {
             let listed = broker.list_offset(
                 self.shared.partition.id(),

@@ -12,8 +12,28 @@ pub(crate) struct Positions {
     pub(crate) group: Arc<str>,
     pub(crate) topic: Arc<str>,
     pub(crate) topic_id: TopicId,
-    /// By partition. Not empty.
+    /// By partition.
     pub(crate) offsets: Vec<(i32, Offset)>,
+    /// The other partitions, for a share group. Only their leaders know where it will start.
+    pub(crate) unstarted: Vec<(i32, Unstarted)>,
+}
+
+/// Where a share group will start in a partition that has no start offset.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Unstarted {
+    /// By `share.auto.offset.reset`.
+    AtReset,
+    AtFirstRecord,
+}
+
+impl Positions {
+    /// `None` while a start or an end is unknown: a partial sum would look like progress.
+    pub(crate) fn lag(&self, end_of: impl Fn(i32) -> Option<Offset>) -> Option<i64> {
+        let sum = self.offsets.iter().try_fold(0_i64, |sum, &(partition, offset)| {
+            Some(sum.saturating_add(end_of(partition)?.saturating_sub(offset).max(0)))
+        });
+        sum.filter(|_| self.unstarted.is_empty())
+    }
 }
 
 impl GroupShard {
@@ -28,8 +48,7 @@ impl GroupShard {
         image: &MetadataImage,
         is_wanted: impl Fn(TopicId) -> bool,
     ) -> Vec<Positions> {
-        let mut all = self.share.positions(image);
-        all.retain(|it| is_wanted(it.topic_id));
+        let mut all = self.share.positions(image, &is_wanted);
         for (group, topics) in self.offsets.committed() {
             for (topic, stored) in topics {
                 let topic_id = image.topic(topic).map(|it| it.topic_id);
@@ -39,7 +58,7 @@ impl GroupShard {
                 let is_current = stored.topic_id.is_zero() || stored.topic_id == topic_id;
                 if is_current && !offsets.is_empty() {
                     let (group, topic) = (group.clone(), topic.clone());
-                    all.push(Positions { group, topic, topic_id, offsets });
+                    all.push(Positions { group, topic, topic_id, offsets, unstarted: Vec::new() });
                 }
             }
         }

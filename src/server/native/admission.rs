@@ -9,9 +9,12 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use crate::net::FrameReader;
+use crate::protocol::envelope::Sealed;
 use crate::protocol::native::{Frame, Kind, WireError};
 use crate::server::ServerConfig;
-use crate::server::memory::work::{LISTING_SIZE_MIN, Lane, Reservation, Unsent, WorkMemory};
+use crate::server::memory::work::{
+    LISTING_SIZE_MIN, Lane, ROW_SIZE, Reservation, Unsent, WorkMemory,
+};
 use crate::server::memory::{FREE_SIZE, Share, SharedMemory};
 use crate::service::BrokerService;
 use crate::types::Uuid;
@@ -120,12 +123,15 @@ fn lane_of(kind: Kind) -> Option<Lane> {
 }
 
 /// What to reserve before a call is decoded. `None` if it has no lane, or reserves for itself.
-pub(super) fn estimate(frame: &Frame) -> Option<(Lane, usize)> {
+pub(super) fn estimate(service: &BrokerService, frame: &Frame) -> Option<(Lane, usize)> {
     let reply = match frame.kind {
         Kind::ClientMetadata => return None,
         Kind::ClientDescribeConfigs | Kind::ClientMetadataLog => LISTING_SIZE_MIN,
         // Some list ACLs or users. Others wait for the controller, and must leave room meanwhile.
         Kind::Controller => FREE_SIZE,
+        _ if Sealed::is_in(frame) => {
+            service.enveloped_rows(frame).map_or(0, |rows| LISTING_SIZE_MIN + rows * ROW_SIZE)
+        }
         _ => 0,
     };
     Some((lane_of(frame.kind)?, reply + EXPANSION * frame.body.len()))

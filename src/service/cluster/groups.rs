@@ -2,6 +2,7 @@
 
 mod not_ready;
 mod reset;
+mod unread;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,10 +14,11 @@ use tokio::task::JoinSet;
 
 use self::not_ready::NotReady;
 pub(crate) use self::reset::{OffsetReset, ResetRequest, ResetTarget};
+use self::unread::{share_lags, with_siblings};
 use super::preflight::after_deleting;
 use super::{ClusterService, Result, refused};
 use crate::client::share_groups::is_share;
-use crate::client::{Admin, OffsetQuery};
+use crate::client::{Admin, ClusterView, OffsetQuery};
 use crate::protocol::ErrorCode;
 use crate::service::hidden_offsets::CountHiddenOffsets;
 use crate::service::{AclOperation, RequestContext, Resource};
@@ -53,9 +55,16 @@ pub(crate) struct GroupDescription {
     pub(crate) offsets: Vec<PartitionLag>,
     /// Further offsets, of topics that the caller may not describe.
     pub(crate) omitted_offsets: usize,
-    /// The sum over the partitions with a committed offset; `None` if there is none, if a leader does not answer, or if
-    /// offsets are omitted.
+    /// The sum over the partitions with a committed offset, or over all of a share group; `None` if there is none, if a
+    /// leader does not answer, or if offsets are omitted.
     pub(crate) lag: Option<i64>,
+}
+
+impl GroupDescription {
+    /// The partitions that may hold unread records, and are not in the total lag.
+    pub(crate) fn uncounted_partitions(&self) -> usize {
+        self.offsets.iter().filter(|it| it.lag.is_none() && it.end != Some(0)).count()
+    }
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -143,17 +152,20 @@ impl ClusterService {
         let committed: Vec<_> =
             stream::iter(fetches).buffered(GROUPS_IN_FLIGHT_MAX).try_collect().await?;
         let consumed = committed.iter().flat_map(BTreeMap::keys).cloned().collect();
-        let ends = end_offsets(admin, &consumed).await?;
+        let cluster = admin.describe_cluster().await?;
+        let ends = end_offsets(admin, &cluster, &consumed).await;
         for (group, committed) in groups.iter_mut().zip(&committed) {
             group.lag = Some(total_lag(committed, &ends));
             if is_share(&group.r#type) && self.may_describe(context, Resource::Group(&group.name)) {
                 // It leaves out records after the start offset that are finished, so the coordinator is asked.
-                let mut progress = match admin.share_progress(&group.name).await {
+                let mut progress = match admin.share_partitions(&group.name).await {
                     Err(error) if error.is_access_denied() => continue,
                     progress => progress?,
                 };
                 if self.omit_hidden(context, admin, &group.name, &mut progress).await == 0 {
-                    group.lag = Some(sum(progress.into_values().map(|it| it.lag)));
+                    let partitions = with_siblings(&cluster, progress.keys());
+                    let lags = share_lags(admin, &group.name, &progress, &partitions).await;
+                    group.lag = Some(sum(lags.into_values()));
                 }
             }
         }
@@ -170,7 +182,7 @@ impl ClusterService {
         let mut group = admin.describe_group(name).await?;
         let not_ready = NotReady::of(admin, name, &group).await;
         let (mut committed, shared) = if is_share(group.kind) {
-            let shared = admin.share_progress(name).await?;
+            let shared = admin.share_partitions(name).await?;
             (shared.iter().map(|(id, it)| (id.clone(), it.start_offset)).collect(), Some(shared))
         } else {
             (admin.group_offsets(name).await?, None)
@@ -178,15 +190,23 @@ impl ClusterService {
         let is_visible =
             |id: &TopicPartition| self.may_describe(context, Resource::Topic(&id.topic));
         let omitted_offsets = self.omit_hidden(context, admin, name, &mut committed).await;
-        let mut consumed: BTreeSet<TopicPartition> = committed.keys().cloned().collect();
+        let cluster = admin.describe_cluster().await?;
+        let mut consumed = with_siblings(&cluster, committed.keys());
         for member in &mut group.members {
             member.assigned.retain(is_visible);
             consumed.extend(member.assigned.iter().cloned());
         }
-        let ends = end_offsets(admin, &consumed).await?;
+        let ends = end_offsets(admin, &cluster, &consumed).await;
+        let shared = match shared {
+            Some(progress) => {
+                committed.retain(|_, start_offset| *start_offset >= 0);
+                Some(share_lags(admin, name, &progress, &consumed).await)
+            }
+            None => None,
+        };
         let offsets = consumed.into_iter().map(|id| {
             let (offset, end) = (committed.get(&id).copied(), ends.get(&id).copied());
-            let lag = shared.as_ref().map_or_else(|| lag(offset, end), |it| it.get(&id)?.lag);
+            let lag = shared.as_ref().map_or_else(|| lag(offset, end), |it| *it.get(&id)?);
             PartitionLag { topic: id.topic, partition: id.partition, offset, end, lag }
         });
         let members = group.members.into_iter().map(|member| Member {
@@ -207,7 +227,7 @@ impl ClusterService {
             omitted_offsets,
             lag: match &shared {
                 _ if omitted_offsets > 0 => None,
-                Some(shared) => sum(shared.values().map(|it| it.lag)),
+                Some(shared) => sum(shared.values().copied()),
                 None => total_lag(&committed, &ends),
             },
         })
@@ -263,9 +283,9 @@ fn lag(committed: Option<Offset>, end: Option<Offset>) -> Option<i64> {
 /// The high watermarks of those partitions whose leaders answer.
 async fn end_offsets(
     admin: &Admin,
+    cluster: &ClusterView,
     partitions: &BTreeSet<TopicPartition>,
-) -> Result<BTreeMap<TopicPartition, Offset>> {
-    let cluster = admin.describe_cluster().await?;
+) -> BTreeMap<TopicPartition, Offset> {
     let mut by_topic: BTreeMap<Arc<str>, Vec<i32>> = BTreeMap::new();
     for TopicPartition { topic, partition } in partitions {
         if cluster.partition(topic, *partition).is_some_and(|it| it.leader.known().is_some()) {
@@ -291,7 +311,7 @@ async fn end_offsets(
             }
             // A topic that was just deleted or lost a leader must not hide the others.
             Some(_) => {}
-            None => return Ok(ends),
+            None => return ends,
         }
     }
 }

@@ -17,7 +17,7 @@ pub(super) fn sum(cluster: &Cluster, prefix: &str) -> Option<f64> {
     values.map(|value| value.expect("a number")).reduce(|sum, value| sum + value)
 }
 
-async fn becomes(cluster: &Cluster, prefix: &str, is_right: impl Fn(f64) -> bool) {
+pub(super) async fn becomes(cluster: &Cluster, prefix: &str, is_right: impl Fn(f64) -> bool) {
     eventually(prefix, || {
         let value = sum(cluster, prefix);
         ready(value.filter(|value| is_right(*value)).ok_or_else(|| format!("{value:?}")))

@@ -10,13 +10,13 @@ import { badge, heading, link, muted } from "../ui/widgets.js";
 /** @import {Group, GroupSummary} from "../views.js" */
 
 /**
- * A lower bound is marked as one: a partition without a leader, or of a hidden topic, has no known lag.
+ * A lower bound is marked as one: a partition without a leader or a commit, or of a hidden topic, has no known lag.
  * @param {Group} group
  */
 export function totalLag({ offsets, omitted_offsets }) {
-  if (offsets.every((it) => it.offset === null)) return number(null);
+  if (offsets.every((it) => it.offset === null && it.lag === null)) return number(null);
   const lag = number(offsets.reduce((sum, it) => sum + (it.lag ?? 0), 0));
-  const isPartial = omitted_offsets > 0 || offsets.some((it) => it.offset !== null && it.lag === null);
+  const isPartial = omitted_offsets > 0 || offsets.some((it) => it.lag === null && it.end !== 0);
   return isPartial ? `at least ${lag}` : lag;
 }
 

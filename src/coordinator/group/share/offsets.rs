@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use super::record::ShareRecord;
 use super::window::{ACKNOWLEDGED, ARCHIVED};
-use super::{ShareGroups, TypedGroups, check_enabled};
+use super::{ShareGroup, ShareGroups, TypedGroups, check_enabled};
 use crate::controller::Refusal;
 use crate::coordinator::group::GroupShard;
-use crate::coordinator::group::positions::Positions;
+use crate::coordinator::group::positions::{Positions, Unstarted};
 use crate::coordinator::{Changes, Context};
 use crate::metadata::MetadataImage;
 use crate::protocol::ErrorCode;
@@ -42,32 +42,50 @@ impl Progress {
     }
 }
 
-impl ShareGroups {
-    pub(in crate::coordinator::group) fn positions(&self, image: &MetadataImage) -> Vec<Positions> {
-        let mut all: Vec<Positions> = Vec::new();
-        for (name, group) in &self.groups {
-            for (id, stored) in &group.partitions {
-                let Some(position) = Progress::of(stored).position() else { continue };
-                let Some(topic) = image.topic_by_id(id.topic_id) else { continue };
-                let is_same = |it: &&mut Positions| {
-                    it.topic_id == id.topic_id && Arc::ptr_eq(&it.group, name)
-                };
-                match all.last_mut().filter(is_same) {
-                    Some(last) => last.offsets.push((id.partition, position)),
-                    None => all.push(Positions {
-                        group: name.clone(),
-                        topic: topic.name.clone(),
-                        topic_id: id.topic_id,
-                        offsets: vec![(id.partition, position)],
-                    }),
+impl ShareGroup {
+    /// Covers every partition of the topics that the group has state in.
+    fn positions(
+        &self,
+        name: &Arc<str>,
+        image: &MetadataImage,
+        is_wanted: impl Fn(TopicId) -> bool,
+    ) -> Vec<Positions> {
+        let mut ids: Vec<_> = self.partitions.keys().map(|id| id.topic_id).collect();
+        ids.dedup();
+        let topics = ids.into_iter().filter(|id| is_wanted(*id));
+        let all = topics.filter_map(|id| image.topic_by_id(id)).map(|topic| {
+            let (topic_id, mut offsets, mut unstarted) = (topic.topic_id, Vec::new(), Vec::new());
+            for partition in (0..).take(topic.partitions.len()) {
+                let stored = self.partitions.get(&TopicIdPartition { topic_id, partition });
+                match stored.map(|it| Progress::of(it).position()) {
+                    Some(Some(position)) => offsets.push((partition, position)),
+                    Some(None) => unstarted.push((partition, Unstarted::AtReset)),
+                    None => unstarted.push((partition, Unstarted::AtFirstRecord)),
                 }
             }
-        }
-        all
+            let (group, topic) = (name.clone(), topic.name.clone());
+            Positions { group, topic, topic_id, offsets, unstarted }
+        });
+        all.collect()
+    }
+}
+
+impl ShareGroups {
+    pub(in crate::coordinator::group) fn positions(
+        &self,
+        image: &MetadataImage,
+        is_wanted: impl Fn(TopicId) -> bool,
+    ) -> Vec<Positions> {
+        self.groups.iter().flat_map(|(name, it)| it.positions(name, image, &is_wanted)).collect()
     }
 }
 
 impl GroupShard {
+    pub(crate) fn share_positions(&self, name: &str, image: &MetadataImage) -> Vec<Positions> {
+        let group = self.share.groups.get_key_value(name);
+        group.map(|(name, it)| it.positions(name, image, |_| true)).unwrap_or_default()
+    }
+
     /// As in Kafka, an unknown group has no offsets.
     pub(crate) fn share_progress(&self, name: &str) -> BTreeMap<TopicIdPartition, Progress> {
         let partitions = self.share.groups.get(name).into_iter().flat_map(|it| &it.partitions);

@@ -24,7 +24,7 @@ pub(crate) struct TopicGroup {
     pub(crate) name: String,
     pub(crate) r#type: String,
     pub(crate) state: String,
-    /// The sum over this topic's partitions with a committed offset; null if the end of one is unknown.
+    /// The sum over this topic's partitions with a committed offset, or over all for a share group; null if one is unknown.
     pub(crate) lag: Option<i64>,
 }
 

@@ -8,9 +8,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 use crate::client::{Admin, Error};
-use crate::controller::Refusal;
-use crate::protocol::envelope::{FRAME_KIND, Sealed};
-use crate::protocol::native::WireError;
+use crate::protocol::envelope::Sealed;
 use crate::service::cluster::ClusterService;
 use crate::service::content_calls::BrokerAnswer;
 use crate::service::envelope::ClientCall;
@@ -57,9 +55,7 @@ impl Survey {
         for (id, address) in &self.brokers {
             let Ok(address) = address else { continue };
             ids.push(*id);
-            let answer =
-                admin.ask_at::<_, Result<BrokerAnswer<T>, Refusal>>(address, FRAME_KIND, &call);
-            asked.push(in_time(answer));
+            asked.push(in_time(admin.call_enveloped_at::<BrokerAnswer<T>>(address, &call)));
         }
         let answers = join_all(asked).await;
         let mut reports = BTreeMap::new();
@@ -105,10 +101,5 @@ impl Survey {
 
 async fn in_time<T>(asked: impl Future<Output = Result<T, Error>>) -> Result<T, String> {
     let silence = |_| format!("no answer within {} s", TIMEOUT.as_secs());
-    timeout(TIMEOUT, asked).await.map_err(silence)?.map_err(|error| match error {
-        Error::Unreachable { cause, .. } if cause == WireError::Unexpected.to_string() => {
-            "this needs a newer release on the broker".to_owned()
-        }
-        error => error.to_string(),
-    })
+    timeout(TIMEOUT, asked).await.map_err(silence)?.map_err(|error| error.to_string())
 }

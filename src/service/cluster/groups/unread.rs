@@ -1,0 +1,44 @@
+//! The partitions in which a group has no offset yet.
+//!
+//! A share group's configs say where it will start in them. A consumer group's clients decide that, so it has no lag there.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::client::share_groups::ShareProgress;
+use crate::client::{Admin, ClusterView};
+use crate::service::share_lag::{MeasureShareLag, ShareLags};
+use crate::types::TopicPartition;
+
+/// These partitions, and all others of their topics.
+pub(super) fn with_siblings<'a>(
+    cluster: &ClusterView,
+    partitions: impl Iterator<Item = &'a TopicPartition>,
+) -> BTreeSet<TopicPartition> {
+    let mut all: BTreeSet<_> = partitions.cloned().collect();
+    let topics: BTreeSet<_> = all.iter().map(|id| id.topic.clone()).collect();
+    for topic in topics {
+        let numbers = (0..).take_while(|number| cluster.partition(&topic, *number).is_some());
+        all.extend(numbers.map(|partition| TopicPartition { topic: topic.clone(), partition }));
+    }
+    all
+}
+
+/// The lag in each of `partitions`. Before format level 6, it is unknown in those without a start offset.
+pub(super) async fn share_lags(
+    admin: &Admin,
+    group: &str,
+    progress: &BTreeMap<TopicPartition, ShareProgress>,
+    partitions: &BTreeSet<TopicPartition>,
+) -> BTreeMap<TopicPartition, Option<i64>> {
+    let started = |id: &TopicPartition| progress.get(id).filter(|it| it.start_offset >= 0);
+    let mut measured = ShareLags::new();
+    if partitions.iter().any(|id| started(id).is_none()) {
+        let call = MeasureShareLag { group: group.to_owned() };
+        measured = Box::pin(admin.call_enveloped(&call)).await.unwrap_or_default();
+    }
+    let lag = |id: &TopicPartition| match started(id) {
+        Some(progress) => progress.lag,
+        None => measured.get(&*id.topic)?.get(&id.partition).copied(),
+    };
+    partitions.iter().map(|id| (id.clone(), lag(id))).collect()
+}
