@@ -35,8 +35,12 @@ class Brokers(Nodes):
         super().__init__(root, count, range(1, count + 1))
         self.count, self.binary = count, binary
         self.kafka_libs: Path | None = None
+        self.flushes = False
+
+    @property
+    def topic_configs(self) -> list[str]:
         # Deleted topics must not be unlinked during a later workload.
-        self.topic_configs = ["file.delete.delay.ms=0"]
+        return ["file.delete.delay.ms=0", *(["flush.messages=1"] if self.flushes else [])]
 
     def spawn_node(self, name: object, log: Path, *arguments: str | Path) -> None:
         self.spawn(name, log, self.binary, "server", "--no-env", "--exit-with-parent", *arguments)

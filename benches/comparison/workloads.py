@@ -45,7 +45,7 @@ WARM_UPS = (
     WORKLOADS["tail-3groups"],
     WORKLOADS["txn-16"],
 )
-WARM_UP_SECONDS = 3
+WARM_UP_SECONDS = 2
 PROGRESS = re.compile(r" *\d+ s  ")
 
 

@@ -7,6 +7,7 @@
 mod client;
 mod cluster;
 mod disk;
+mod idle;
 mod node;
 mod system;
 mod wire;
@@ -17,6 +18,6 @@ fn main() -> io::Result<()> {
     let wanted = std::env::args().skip(1).find(|it| !it.starts_with('-')).unwrap_or_default();
     let root = std::env::temp_dir().join(format!("kontiki-floor-{}", std::process::id()));
     // Latency comes first, because large writes and deletions disturb the disk.
-    let rows = cluster::run(&root, &wanted)? + disk::run(&root, &wanted)?;
+    let rows = idle::run(&wanted)? + cluster::run(&root, &wanted)? + disk::run(&root, &wanted)?;
     if rows == 0 { Err(io::Error::other(format!("no row contains {wanted:?}"))) } else { Ok(()) }
 }
