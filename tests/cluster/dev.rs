@@ -148,6 +148,12 @@ async fn nodes_can_be_killed_and_started_and_the_data_outlives_the_command() {
     let killed = dev.pids()[1];
     all_gone(&[killed]).await;
     act(&["start", "2"], directory.path());
+    // The first node of a stopped cluster cannot be ready before the second starts.
+    for id in ["1", "2", "3"] {
+        act(&["kill", id], directory.path());
+    }
+    assert!(act(&["start", "1"], directory.path()).contains("starting"));
+    assert!(act(&["start", "2"], directory.path()).contains("running"));
     let status = act(&["status", "--output", "json"], directory.path());
     assert!(status.contains("\"id\""), "{status}");
     let elsewhere = tempfile::tempdir().expect("a temporary directory");

@@ -267,10 +267,17 @@ impl Supervisor {
         }
         say(format_args!("node {id}: {}", self.children[index].state.name()));
         Ok(match request.command {
-            Command::Start => Some((id, Until::Ready)),
+            Command::Start => self.may_form_quorum().then_some((id, Until::Ready)),
             Command::Kill | Command::Stop => Some((id, Until::Ended)),
             _ => None,
         })
+    }
+
+    /// Otherwise no node becomes ready until another is started.
+    fn may_form_quorum(&self) -> bool {
+        let voters = self.children.iter().filter(|it| it.state != State::Decommissioned);
+        let up = voters.clone().filter(|it| matches!(it.state, State::Starting | State::Running));
+        2 * up.count() > voters.count()
     }
 
     fn status(&self) -> Value {
