@@ -17,9 +17,9 @@ use super::output::{say, warn};
 use super::schemas::DecodeArgs;
 use crate::client::group_consumer::{Bounds, GroupConsumer};
 use crate::client::share::ShareConsumer;
-use crate::client::{Admin, ConsumerConfig, OffsetQuery, StartAt};
+use crate::client::{Admin, ConsumerConfig, StartAt};
 use crate::service::search::{Criteria, Filter, Scope};
-use crate::types::Offset;
+use crate::types::ConfigResource;
 
 /// Print records: one value per line, or all fields as JSON
 #[derive(Debug, Args)]
@@ -112,9 +112,14 @@ pub(super) async fn run(args: ConsumeArgs) -> Result<(), Failure> {
         decoder: args.schemas.decoder(&properties)?,
         left: args.count.unwrap_or(u64::MAX),
         undecoded: 0,
+        has_json: None,
     };
     let (admin, topic) = (client.admin(), args.topic.as_str());
-    let bounds = args.bounds(&admin).await?;
+    let configs = share_configs(&admin, args.share_group.as_deref()).await;
+    let has = |name: &str, value: &str| configs.get(name).map(|it| it == value);
+    let committed_only =
+        has("share.isolation.level", "read_committed").unwrap_or(args.config().committed_only);
+    let bounds = args.bounds(&admin, committed_only).await?;
     if let Some(group) = &args.group {
         if args.from.is_some() && has_offsets(&admin, group, false, topic).await {
             warn([format!(
@@ -124,7 +129,8 @@ pub(super) async fn run(args: ConsumeArgs) -> Result<(), Failure> {
         let member = GroupConsumer::new(&client, group, topic, args.config(), bounds);
         Box::pin(member::run(member, &mut printer)).await?;
     } else if let Some(group) = &args.share_group {
-        if !has_offsets(&admin, group, true, topic).await {
+        let may_skip = has("share.auto.offset.reset", "latest").unwrap_or(true);
+        if may_skip && !has_offsets(&admin, group, true, topic).await {
             say(
                 "note: a new share group skips existing records, unless its share.auto.offset.reset is set",
             );
@@ -135,6 +141,13 @@ pub(super) async fn run(args: ConsumeArgs) -> Result<(), Failure> {
         Box::pin(standalone::run(&client, &args, &bounds, &mut printer)).await?;
     }
     printer.finish()
+}
+
+/// Empty if the user may not describe them, which a member does not need.
+async fn share_configs(admin: &Admin, group: Option<&str>) -> BTreeMap<String, String> {
+    let Some(group) = group else { return BTreeMap::new() };
+    let configs = Box::pin(admin.describe_configs(ConfigResource::Group(group.into()))).await;
+    configs.into_iter().flatten().filter_map(|it| Some((it.name, it.value?))).collect()
 }
 
 /// Only for a hint: joining the group reports any error.
@@ -165,27 +178,21 @@ impl ConsumeArgs {
         }
     }
 
-    async fn bounds(&self, admin: &Admin) -> Result<Bounds, Failure> {
-        let places = admin.find_places(&self.topic, &self.partitions, self.start()).await?;
-        let partitions: Vec<i32> = places.keys().copied().collect();
+    async fn bounds(&self, admin: &Admin, committed_only: bool) -> Result<Bounds, Failure> {
+        let (topic, start) = (&self.topic, self.start());
+        let places = admin.find_readable(topic, &self.partitions, start, committed_only).await?;
         let starts = places.iter().map(|(partition, place)| (*partition, place.at)).collect();
-        let mut ends: BTreeMap<i32, Offset> = match self.until {
+        let until = match self.until {
             Some(until) => {
-                let places = admin.find_places(&self.topic, &partitions, until.0).await?;
-                places.into_iter().map(|(partition, place)| (partition, place.at)).collect()
+                admin.find_places(topic, &Vec::from_iter(places.keys().copied()), until.0).await?
             }
-            None if self.until_end => {
-                places.into_iter().map(|(partition, place)| (partition, place.end)).collect()
-            }
+            None if self.until_end => BTreeMap::new(),
             None => return Ok(Bounds { starts, ends: None }),
         };
-        if self.config().committed_only {
-            let stable = admin.list_offsets(&self.topic, &partitions, OffsetQuery::LastStable);
-            for (partition, stable) in stable.await? {
-                ends.entry(partition).and_modify(|end| *end = stable.offset.min(*end));
-            }
-        }
-        Ok(Bounds { starts, ends: Some(ends) })
+        let ends = places.iter().map(|(partition, place)| {
+            (*partition, until.get(partition).map_or(place.end, |it| it.at.min(place.end)))
+        });
+        Ok(Bounds { starts, ends: Some(ends.collect()) })
     }
 }
 

@@ -174,6 +174,9 @@ impl Consumer {
             StartAt::Earliest => {
                 list(OffsetQuery::Earliest).await?.into_iter().map(offset_of).collect()
             }
+            StartAt::Latest if self.config.committed_only => {
+                list(OffsetQuery::LastStable).await?.into_iter().map(offset_of).collect()
+            }
             StartAt::Latest => {
                 list(OffsetQuery::Latest).await?.into_iter().map(offset_of).collect()
             }

@@ -15,7 +15,7 @@ const GROWTH_CHECK: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Place {
     pub(crate) start: Offset,
-    /// Clamped to `start..=end`.
+    /// From `start` to the high watermark.
     pub(crate) at: Offset,
     pub(crate) end: Offset,
 }
@@ -61,6 +61,28 @@ impl Admin {
             (partition, Place::new(at, offset(&found), start, end))
         };
         Ok(partitions.into_iter().map(place).collect())
+    }
+
+    /// The same for a reader. With `committed_only`, its end and `latest` are the last stable offset.
+    pub(crate) async fn find_readable(
+        &self,
+        topic: &str,
+        chosen: &[i32],
+        at: StartAt,
+        committed_only: bool,
+    ) -> Result<BTreeMap<i32, Place>, Error> {
+        let mut places = self.find_places(topic, chosen, at).await?;
+        if committed_only {
+            let partitions = Vec::from_iter(places.keys().copied());
+            let stable = self.list_offsets(topic, &partitions, OffsetQuery::LastStable).await?;
+            for (partition, place) in &mut places {
+                place.end = stable.get(partition).map_or(place.end, |it| it.offset.min(place.end));
+                if at == StartAt::Latest {
+                    place.at = place.end.max(place.start);
+                }
+            }
+        }
+        Ok(places)
     }
 }
 

@@ -54,6 +54,8 @@ pub(super) struct Printer {
     /// Lines still to print.
     pub(super) left: u64,
     pub(super) undecoded: usize,
+    /// Whether a search by field has met a JSON object or array. `None` before its first value.
+    pub(super) has_json: Option<bool>,
 }
 
 /// The key or the value of a record.
@@ -81,6 +83,9 @@ impl Printer {
         };
         let key = self.field("key", record.key.as_ref(), decoded.key.as_ref());
         let value = self.field("value", record.value.as_ref(), decoded.value.as_ref());
+        if self.filter.has_fields() && value.raw.is_some() && self.has_json != Some(true) {
+            self.has_json = Some(matches!(value.text().trim_ascii_start(), [b'{' | b'[', ..]));
+        }
         if self.filter.matches(record, &decoded) {
             self.left -= 1;
             if self.output == Output::Json {
@@ -126,6 +131,9 @@ impl Printer {
     }
 
     pub(super) fn finish(self) -> Result<(), Failure> {
+        if self.has_json == Some(false) {
+            warn(["--field met no JSON; for Avro or Protobuf, add --schema FILE or --decode"]);
+        }
         match self.undecoded {
             0 => Ok(()),
             records => {
@@ -214,8 +222,16 @@ mod tests {
     fn printed(output: Output, key_separator: Option<&str>, left: u64, end: Offset) -> Vec<u8> {
         let key_separator = key_separator.map(str::to_owned);
         let (topic, filter) = ("t".to_owned(), Filter::new(Criteria::default()).unwrap());
-        let mut printer =
-            Printer { topic, output, key_separator, filter, decoder: None, left, undecoded: 0 };
+        let mut printer = Printer {
+            topic,
+            output,
+            key_separator,
+            filter,
+            decoder: None,
+            left,
+            undecoded: 0,
+            has_json: None,
+        };
         let mut out = Vec::new();
         print(&mut printer, &chunk(), end, |lines| out.write_all(lines))
             .now_or_never()

@@ -91,6 +91,10 @@ impl Filter {
         self.matches_key(record.key.as_deref()) && self.matches_content(&record.borrowed(), decoded)
     }
 
+    pub(crate) fn has_fields(&self) -> bool {
+        !self.fields.is_empty()
+    }
+
     pub(super) fn matches_key(&self, key: Option<&[u8]>) -> bool {
         self.key.is_none() || self.key.as_deref() == key
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::client::{Admin, Error, OffsetQuery, StartAt};
+use crate::client::{Admin, Error, StartAt};
 use crate::controller::Refusal;
 use crate::protocol::ErrorCode;
 use crate::types::{Offset, TopicId};
@@ -93,7 +93,7 @@ impl Range {
             Start::At { position, .. } => *position,
             Start::Continued(cursor) => cursor.check_topic(topic_id).map(|()| StartAt::Earliest)?,
         };
-        let places = admin.find_places(topic, chosen, position).await?;
+        let places = admin.find_readable(topic, chosen, position, committed_only).await?;
         let partitions = Vec::from_iter(places.keys().copied());
         let until = match start {
             Start::At { until: Some(until), .. } => {
@@ -103,14 +103,10 @@ impl Range {
             Start::At { until: None, .. } => BTreeMap::new(),
             Start::Continued(cursor) => cursor.ends.clone(),
         };
-        let stable = match committed_only {
-            true => admin.list_offsets(topic, &partitions, OffsetQuery::LastStable).await?,
-            false => BTreeMap::new(),
-        };
         let cursor = Cursor { topic_id, positions: BTreeMap::new(), ends: BTreeMap::new() };
         let mut range = Self { cursor, unread: BTreeMap::new(), deleted: 0 };
         for (partition, place) in places {
-            let mut end = stable.get(&partition).map_or(place.end, |it| it.offset);
+            let mut end = place.end;
             if start.has_end() {
                 // A partition that was added since has nothing before the end.
                 end = end.min(until.get(&partition).copied().unwrap_or(0));

@@ -2,6 +2,7 @@
 
 mod groups;
 mod records;
+mod transactions;
 
 use std::fs;
 use std::process::Command;

@@ -66,5 +66,8 @@ async fn schemas(cluster: &Cluster) {
     let file = "--schema tests/schemas/files/order.proto";
     run(cluster, &format!("produce bare {file}"), &order.json.to_string(), 0);
     assert!(!printed(cluster, "consume bare --until-end").contains("customer"));
+    let search = "consume bare --until-end --field customer.name=Grace";
+    assert!(run(cluster, search, "", 0).1.contains("--field met no JSON"));
+    assert_eq!(run(cluster, &format!("{search} {file}"), "", 0).1, "");
     assert_eq!(parse(&printed(cluster, &format!("consume bare --until-end {file}"))), order.json);
 }
