@@ -3,8 +3,9 @@
 
 The input is {"workload": {"system": {"mb_s": ..., "p50_ms": ..., "p99_ms": ...}}}.
 `make bench-kafka` writes it as nodes-1.json and nodes-3.json.
-Workloads named max-* go into the throughput chart and 5MBs-* into the latency chart.
-Other workloads and fields are not drawn. A missing or null figure is shown as "n/a".
+Workloads named max-* go into the throughput chart, and small requests into the latency
+chart. Other workloads and fields are not drawn.
+A missing or null figure is shown as "n/a".
 """
 
 import argparse
@@ -31,10 +32,6 @@ WORKLOADS = {
     "max-100B": ("100-byte records",),
     "max-zstd": ("zstd",),
     "max-1MB-batches": ("1 MB batches",),
-    "5MBs-1p": ("1 partition",),
-    "5MBs-100p": ("100 partitions",),
-    "5MBs-100p-neighbour": ("100 partitions,", "noisy neighbour"),
-    "5MBs-1000p": ("1,000 partitions",),
 }
 # The chart has an opaque background, so it does not depend on the page's theme.
 PAPER, INK, GRID = "#ffffff", "#1f2328", "#d8dee4"
@@ -76,7 +73,7 @@ class Chart:
     """One panel per field, side by side on a common scale."""
 
     title: str
-    prefix: str
+    prefixes: tuple[str, ...]
     # Field of the input and the caption of its axis.
     panels: dict[str, str]
     is_log: bool
@@ -85,13 +82,13 @@ class Chart:
 CHARTS = {
     "throughput.svg": Chart(
         "Maximum produce throughput (higher is better)",
-        "max-",
+        ("max-",),
         {"mb_s": "Throughput (MB/s)"},
         is_log=False,
     ),
     "latency.svg": Chart(
-        "Latency at 5 MB/s (lower is better)",
-        "5MBs-",
+        "Latency (lower is better)",
+        ("5MBs-", "tail-", "200-", "sync-", "txn-"),
         {
             "p50_ms": "p50 latency (ms, log scale)",
             "p99_ms": "p99 latency (ms, log scale)",
@@ -176,7 +173,9 @@ def draw_bar(
 
 def draw(chart: Chart, results: Results) -> str:
     known_first = dict.fromkeys([*WORKLOADS, *results])
-    workloads = [w for w in known_first if w in results and w.startswith(chart.prefix)]
+    workloads = [
+        w for w in known_first if w in results and w.startswith(chart.prefixes)
+    ]
     systems = [s for s in SYSTEMS if any(s in results[w] for w in workloads)]
     figures = {
         (workload, system, field): figure(results, workload, system, field)
@@ -186,7 +185,7 @@ def draw(chart: Chart, results: Results) -> str:
     }
     values = [value for value in figures.values() if value is not None]
     if not values:
-        raise ValueError(f"no {chart.prefix}* workload has {' or '.join(chart.panels)}")
+        raise ValueError(f"no workload has {' or '.join(chart.panels)}")
     axis = Axis.logarithmic(values) if chart.is_log else Axis.linear(values)
     group_height = len(systems) * (BAR + BAR_GAP) - BAR_GAP + GROUP_GAP
     bottom = TOP + len(workloads) * group_height

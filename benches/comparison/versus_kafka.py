@@ -92,13 +92,16 @@ def main() -> None:
         # Systems take turns, so that a slow period of the machine does not hit one in every run.
         for _, count in product(range(args.runs), args.nodes):
             record = partial(results.record, f"nodes-{count}")
-            record("disk-limit", "disk", partial(disk_limit, Path(work), count, args.seconds))
             for kind, systems in clusters(args.systems).items():
                 with warm_cluster(args, Path(work), kind, count) as brokers:
                     for name, system in schedule(args, systems):
                         brokers.flushes = system == "kafka-flush"
                         run = partial(measure, brokers, name, args.seconds, args.megabytes)
                         record(name, system, run)
+        # Last, because freeing its files stalls the disk for the next workload.
+        for _, count in product(range(args.runs), args.nodes):
+            limit = partial(disk_limit, Path(work), count, args.seconds)
+            results.record(f"nodes-{count}", "disk-limit", "disk", limit)
     results.finish()
 
 
