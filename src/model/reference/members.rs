@@ -38,7 +38,9 @@ impl Model {
         reading.committed = reading.committed.max(offset);
     }
 
-    /// A member has reached `end`. `kept` is what a `read_committed` consumer got afterwards, so it was there all along.
+    /// A member has reached `end`. `kept` is what a `read_committed` consumer got afterwards.
+    ///
+    /// Replicas compact on their own, so the member's leader may have lacked a tombstone or a superseded record of it.
     pub(crate) fn judge_progress(
         &self,
         partition: &Partition,
@@ -46,7 +48,14 @@ impl Model {
         kept: &[Seen],
     ) -> Option<Finding> {
         let reading = &self.logs.get(partition).filter(|_| self.keeps_offsets(partition))?.reading;
-        let skipped = kept.iter().find(|it| it.offset < end && !reading.processed.contains(it))?;
+        let key = |seen: &Seen| seen.record.map(|it| it.key);
+        let is_obsolete = |seen: &Seen| {
+            seen.record.is_some_and(|it| it.size.is_none())
+                || kept.iter().any(|it| it.offset > seen.offset && key(it) == key(seen))
+        };
+        let is_compacted = self.may_be_compacted(&partition.topic);
+        let mut due = kept.iter().filter(|it| !is_compacted || !is_obsolete(it));
+        let skipped = due.find(|it| it.offset < end && !reading.processed.contains(it))?;
         let text = format!("the group is at {end}, but no member got offset {}", skipped.offset);
         Some(Finding::new(Anomaly::Lost, Some(partition), text))
     }

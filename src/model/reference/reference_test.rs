@@ -408,6 +408,20 @@ fn a_group_skips_nothing_and_repeats_only_what_it_has_not_committed() {
 }
 
 #[test]
+fn a_group_may_miss_only_what_another_replica_may_have_compacted() {
+    let judge = |policy, kept: &[(Offset, Record)]| {
+        let Story(mut model) = Story::of_two(spec(policy));
+        model.process(&partition(), &seen(&both()[1..]));
+        anomalies(model.judge_progress(&partition(), 2, &seen(kept)))
+    };
+    let superseded = [(0, value(1, 1)), (1, value(2, 2)), (2, value(3, 1))];
+    assert_eq!(judge(Policy::Compact, &superseded), CLEAN);
+    assert_eq!(judge(Policy::Compact, &[(0, tombstone(1, 1))]), CLEAN);
+    assert_eq!(judge(Policy::Compact, &both()), [Lost], "the last of its key");
+    assert_eq!(judge(Policy::Delete, &superseded), [Lost]);
+}
+
+#[test]
 fn contents_agree_with_the_model_and_the_log() {
     let judge = |policy, before, (start_offset, end_offset, record_count), after: Served| {
         let contents = Contents { start_offset, end_offset, record_count };
