@@ -46,14 +46,17 @@ class Site {
   #dev;
   #browser;
 
-  async start(flags) {
-    const args = ["dev", "--ephemeral", "--exit-with-parent", "--output", "json", "--base-port", BASE_PORT, ...flags];
+  async startCluster(flags, basePort = BASE_PORT) {
+    const args = ["dev", "--ephemeral", "--exit-with-parent", "--output", "json", "--base-port", basePort, ...flags];
     const dev = (this.#dev = spawn(BIN, args, { stdio: ["pipe", "pipe", "inherit"] }));
     const failed = once(dev, "exit").then(() => assert.fail("`kontiki dev` did not start"));
     const [line] = await Promise.race([once(createInterface(dev.stdout), "line"), failed]);
     const { console: url, nodes, secure } = JSON.parse(line);
     Object.assign(this, { url, nodes });
     if (secure) this.password = (await readFile(secure.password_file, "utf8")).trim();
+  }
+
+  async startBrowser() {
     this.#browser = await chromium.launch({ executablePath: CHROMIUM, args: BROWSER_FLAGS });
   }
 
@@ -144,11 +147,21 @@ function watch(page) {
 export function cluster(flags = [], prepare = async () => {}) {
   const site = new Site();
   before(async () => {
-    await site.start(flags);
+    await site.startCluster(flags);
+    await site.startBrowser();
     await prepare(site);
   });
   after(() => site.stop());
   return site;
+}
+
+/** A further cluster of one node, without a browser. It stops after the test `t`. */
+export async function sourceCluster(t) {
+  const source = new Site();
+  t.after(() => source.stop());
+  await source.startCluster(["--nodes", "1"], String(Number(BASE_PORT) + 50));
+  await source.healthy();
+  return source;
 }
 
 // A string would also match "Unhealthy.".

@@ -7,6 +7,7 @@ import { consumersPage } from "./pages/consumers.js";
 import { groupPage } from "./pages/group.js";
 import { groupsPage } from "./pages/groups.js";
 import { historyPage } from "./pages/history.js";
+import { linkPage, linksPage } from "./pages/links.js";
 import { movesPage } from "./pages/moves.js";
 import { overviewPage } from "./pages/overview.js";
 import { partitionPage } from "./pages/partition.js";
@@ -31,6 +32,7 @@ export const SECTIONS = [
   { route: "/topics", name: "Topics", symbol: "topics", key: "t" },
   { route: "/groups", name: "Groups", symbol: "groups", key: "g" },
   { route: "/moves", name: "Moves", symbol: "moves", key: "m", needs: "Describe" },
+  { route: "/links", name: "Links", symbol: "links", key: "l", needs: "Describe" },
   { route: "/security", name: "Users and ACLs", symbol: "security", key: "u", needs: "Describe" },
   { route: "/quotas", name: "Quotas", symbol: "quotas", key: "q", needs: "DescribeConfigs" },
   { route: "/history", name: "History", symbol: "history", key: "h", needs: "Alter" },
@@ -51,6 +53,8 @@ export const PAGES = {
   "/groups": groupsPage,
   "/groups/*": groupPage,
   "/moves": movesPage,
+  "/links": linksPage,
+  "/links/*": linkPage,
   "/security": usersPage,
   "/security/acls": aclsPage,
   "/quotas": quotasPage,

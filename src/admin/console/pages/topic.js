@@ -10,6 +10,7 @@ import { patch } from "../ui/dom.js";
 import { input } from "../ui/fields.js";
 import { button, code, heading, live, notice, row, stats, tabs, warnings } from "../ui/widgets.js";
 import { configsCard } from "./configs.js";
+import { mirrorNotice, watchMirror } from "./mirrors.js";
 import { confirmPlan } from "./plan.js";
 import { produceRecord } from "./produce.js";
 import { isInternal, recordCount, topicHealth } from "./topics.js";
@@ -117,33 +118,40 @@ function remove({ name, partition_count }) {
 export function topicFrame(signal, name) {
   const [actions, id] = [row(), code("…")];
   const more = supplement(signal, async () => (await findTopic(name, signal, true)).contents);
+  const mirror = watchMirror(signal, name, () => more.onchange());
+  /** @param {Topic} topic */
+  const offerActions = (topic) => {
+    const isWritable = !isInternal(name) && !mirror.value;
+    patch(
+      actions,
+      isWritable && may("Write", "topic") && button("Produce record", () => produceRecord(name), { symbol: "plus" }),
+      may("Alter", "cluster") && button("Change replication", () => changeReplication(topic)),
+      isWritable && [
+        may("Alter", "topic") && button("Add partitions", () => addPartitions(topic)),
+        may("Delete", "topic") && button("Trim", () => trim(topic), { kind: "danger" }),
+      ],
+      !isInternal(name) && may("Delete", "topic") && button("Delete", () => remove(topic), { kind: "danger" }),
+    );
+  };
   const summary = async () => {
     const topic = await findTopic(name, signal);
     patch(id, topic.topic_id);
-    patch(
-      actions,
-      !isInternal(name) &&
-        may("Write", "topic") &&
-        button("Produce record", () => produceRecord(name), { symbol: "plus" }),
-      may("Alter", "cluster") && button("Change replication", () => changeReplication(topic)),
-      !isInternal(name) && [
-        may("Alter", "topic") && button("Add partitions", () => addPartitions(topic)),
-        may("Delete", "topic") && button("Trim", () => trim(topic), { kind: "danger" }),
-        may("Delete", "topic") && button("Delete", () => remove(topic), { kind: "danger" }),
-      ],
-    );
-    return () => [
-      stats([
-        ["Health", topicHealth(topic)],
-        ["Partitions", number(topic.partition_count)],
-        ["Replication factor", number(topic.replication_factor)],
-        ["Records", recordCount(more.value)],
-        ["Size of one copy", bytes(more.value?.size_bytes)],
-        ["Produced", byteRate(more.value?.produced_bytes_per_second)],
-        ["Fetched", byteRate(more.value?.fetched_bytes_per_second)],
-      ]),
-      more.value?.unknown && warnings([more.value.unknown]),
-    ];
+    return () => {
+      offerActions(topic);
+      return [
+        stats([
+          ["Health", topicHealth(topic)],
+          ["Partitions", number(topic.partition_count)],
+          ["Replication factor", number(topic.replication_factor)],
+          ["Records", recordCount(more.value)],
+          ["Size of one copy", bytes(more.value?.size_bytes)],
+          ["Produced", byteRate(more.value?.produced_bytes_per_second)],
+          ["Fetched", byteRate(more.value?.fetched_bytes_per_second)],
+        ]),
+        mirror.value && mirrorNotice(mirror.value),
+        more.value?.unknown && warnings([more.value.unknown]),
+      ];
+    };
   };
   const route = path`/topics/${name}`;
   return [

@@ -9,6 +9,7 @@ const PATHS = {
   topics: "M12 4l9 4-9 4-9-4zM3 12l9 4 9-4M3 16l9 4 9-4",
   groups: "M6 8a3 3 0 1 0 6 0a3 3 0 1 0-6 0M3 20a6 6 0 0 1 12 0M16 5a3 3 0 0 1 0 6M18 15a6 6 0 0 1 3 5",
   moves: "M4 8h15M15 4l4 4-4 4M20 16H5M9 12l-4 4 4 4",
+  links: "M9 7H7a5 5 0 0 0 0 10h2M15 7h2a5 5 0 0 1 0 10h-2M8 12h8",
   security: "M12 3l8 3v6c0 4-3 7.5-8 9-5-1.5-8-5-8-9V6z",
   quotas: "M5 19a9 9 0 1 1 14 0M12 14l4-5",
   history: `${RING}M12 7v5l3 2`,
