@@ -111,3 +111,82 @@ groups:
         annotations:
           summary: "Groups in {{ $labels.job }} keep rebalancing: {{ $labels.cause }}"
           description: The brokers' "group rebalance" log lines name the groups and members.
+
+  # docs/links.md#problems has the causes and remedies.
+  - name: kontiki-links
+    rules:
+      # These remove `instance`, so that the series survive a change of leader.
+      - record: job_link_state:kontiki_link_partitions:sum
+        expr: sum by (job, link, state) (kontiki_link_partitions)
+      - record: job_link:kontiki_link_source_up:max
+        expr: max by (job, link) (kontiki_link_source_up)
+      - record: job_link:kontiki_link_skipped_offsets:sum
+        expr: sum by (job, link) (kontiki_link_skipped_offsets)
+      - alert: KontikiLinkMirrorFailed
+        expr: job_link_state:kontiki_link_partitions:sum{state="FAILED"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Link {{ $labels.link }} has {{ $value }} failed mirror partitions"
+          description: They are no longer copied. `kontiki link describe` gives the cause and the remedy.
+      - alert: KontikiLinkSourceDown
+        # After the cut-over, the source may be gone.
+        expr: job_link:kontiki_link_source_up:max == 0 and on (job, link) job_link_state:kontiki_link_partitions:sum{state="ACTIVE"} > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Link {{ $labels.link }} cannot read its source"
+          description: "`kontiki link describe` gives the error. If the source is lost, run `kontiki link failover`."
+      - alert: KontikiLinkStalled
+        expr: sum by (job, link) (kontiki_link_stalled_partitions) > 0 unless job_link:kontiki_link_source_up:max == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Link {{ $labels.link }} cannot copy {{ $value }} partitions"
+          description: It keeps retrying. `kontiki link describe` gives the error.
+      - alert: KontikiLinkLagging
+        expr: max by (job, link) (kontiki_link_lag_seconds) > 300 unless job_link:kontiki_link_source_up:max == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Link {{ $labels.link }} has been behind for {{ $value | humanizeDuration }}"
+          description: This is normal during the first copy. Otherwise check its throttle, the network and the source's quotas.
+      - alert: KontikiLinkPaused
+        # Paused mirrors report no lag.
+        expr: job_link_state:kontiki_link_partitions:sum{state="PAUSED"} > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Link {{ $labels.link }} has {{ $value }} paused mirror partitions"
+          description: Run `kontiki link resume` before the source's retention passes them.
+      - alert: KontikiLinkSkippedOffsets
+        # Fires for an hour after each increase. The gauge dips while a leader changes, so `increase` would count it again.
+        expr: >-
+          job_link:kontiki_link_skipped_offsets:sum
+          > (max_over_time(job_link:kontiki_link_skipped_offsets:sum[1d] offset 1h) or job_link:kontiki_link_skipped_offsets:sum * 0)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The source of link {{ $labels.link }} deleted records before they were copied"
+          description: "`kontiki link describe` names the partitions. Raise the source's retention, or the link's throttle."
+      - alert: KontikiLinkSyncProblems
+        expr: max by (job, link) (kontiki_link_sync_problems) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Link {{ $labels.link }} cannot copy {{ $value }} topics, groups or ACLs"
+          description: They would be missing after a failover. `kontiki link describe` names them.
+      - alert: KontikiLinkGroupOffsetsStale
+        expr: max by (job, link) (kontiki_link_group_offsets_age_seconds) > 300 unless job_link:kontiki_link_source_up:max == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The group offsets of link {{ $labels.link }} are {{ $value | humanizeDuration }} old"
+          description: After a failover, groups would repeat that much work. `kontiki link describe` names what they wait for.
+      - alert: KontikiLinkSourceWritten
+        expr: max by (job, link) (kontiki_link_unmirrored_offsets) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The source of link {{ $labels.link }} has {{ $value }} offsets beyond the cut-over"
+          description: They are not copied. Move the producers, and see `kontiki link describe --partitions`.

@@ -56,9 +56,9 @@ def check_names(address):
     assert all("disk_stall_milliseconds" in it for it in remarks), remarks
 
 
-def scenario(nodes):
-    def kontiki(line, stdin=""):
-        cluster.run(cluster.BINARY, *line.split(), "--bootstrap", nodes.client[1], input=stdin)
+def scenario(nodes, source):
+    def kontiki(line, stdin="", on=nodes):
+        cluster.run(cluster.BINARY, *line.split(), "--bootstrap", on.client[1], input=stdin)
 
     root = nodes.root
     for node in NODES:
@@ -70,6 +70,11 @@ def scenario(nodes):
     kontiki("topic create strict --partitions 1")
     kontiki("topic config strict --set min.insync.replicas=3")
     kontiki("group reset-offsets stalled --topic orders --to earliest")
+    source.start(1)
+    kontiki("topic create moved --partitions 1", on=source)
+    kontiki("topic create dropped --partitions 1", on=source)
+    kontiki(f"link create old --source {source.client[1]}")
+    kontiki("link promote old --topic moved")
     start_prometheus(nodes)
     wait("Prometheus has all nodes and the lag", lambda: len(query("up == 1")) == 3 and query("kontiki_group_lag"))
     assert not alerts(state="firing|pending"), alerts(state="firing|pending")
@@ -77,10 +82,15 @@ def scenario(nodes):
     def produce():
         kontiki("produce orders", "record\n" * 500)
 
+    kontiki("produce moved", "late\n", on=source)
+    kontiki("topic delete dropped --yes", on=source)
     disk = os.statvfs(root / "1")
     (root / "1" / "filler").write_bytes(bytes((disk.f_bavail - disk.f_blocks // 8) * disk.f_frsize))
     found = wait("KontikiDiskFilling fires", lambda: alerts("KontikiDiskFilling"), produce)
     assert {it["instance"] for it in found} == {nodes.admin[1]}, found
+    for name in ("KontikiLinkSourceWritten", "KontikiLinkMirrorFailed"):
+        found = wait(f"{name} fires", functools.partial(alerts, name), produce)
+        assert [it["link"] for it in found] == ["old"], found
     check_dashboard()
     check_names(nodes.admin[1])
 
@@ -107,8 +117,9 @@ def main():
     root = pathlib.Path(tempfile.gettempdir()) / "kontiki-alerts"
     root.mkdir(exist_ok=True)
     subprocess.run(["mount", "-t", "tmpfs", "tmpfs", root], check=True)
-    with cluster.Nodes(root, len(NODES)) as nodes:
-        scenario(nodes)
+    (root / "source").mkdir()
+    with cluster.Nodes(root, len(NODES)) as nodes, cluster.Nodes(root / "source", 1, voters=[1]) as source:
+        scenario(nodes, source)
     print("alerts-test passed")
 
 
