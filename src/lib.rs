@@ -28,6 +28,11 @@ mod schema;
 mod security;
 pub mod storage;
 
+#[cfg(feature = "simulation")]
+#[doc(hidden)]
+pub mod link;
+#[cfg(not(any(feature = "simulation", all(test, feature = "lower-layers"))))]
+mod link;
 #[cfg(not(all(test, feature = "lower-layers")))]
 pub mod quorum;
 

@@ -23,6 +23,7 @@ mod groups;
 mod handle;
 mod health;
 mod input;
+mod links;
 mod loggers;
 mod memory;
 mod metric_names;

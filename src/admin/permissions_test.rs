@@ -53,6 +53,8 @@ fn sample(operation: Operation) -> (&'static str, &'static str) {
                 "principal": "User:a", "host": "*", "operation": "Read", "permission": "Allow"}]}"#
         }
         CreateUser => r#"{"name": "a", "credential": {"password": "p"}}"#,
+        CreateLink => r#"{"name": "a", "source": "127.0.0.1:1"}"#,
+        AlterLink => "{}",
         SetPassword => r#"{"password": "p"}"#,
         SetQuotas => r#"{"entity": {"user": "a"}, "quotas": {"producer_byte_rate": 1}}"#,
         _ => "",

@@ -9,7 +9,7 @@ use super::openapi::{self, Description};
 use super::output::Output;
 use super::problem::Problem;
 use super::{
-    acls, brokers, cluster, configs, groups, health, loggers, moves, operations, quotas, records, topics, users,
+    acls, brokers, cluster, configs, groups, health, links, loggers, moves, operations, quotas, records, topics, users,
 };
 use crate::net::BoxFuture;
 use crate::types::nearest;
@@ -146,6 +146,19 @@ routes! {
     GET "/v1/transactions" Transactions groups::transactions, "Lists transactional ids";
     GET "/v1/transactions/{transactional_id}" Transaction groups::transaction, "The state and partitions of a transaction";
     POST "/v1/transactions/{transactional_id}/abort" AbortTransaction groups::abort, "Aborts the open transaction and fences its producer";
+
+    GET "/v1/links" Links links::list, "Lists cluster links with their lag";
+    POST "/v1/links" CreateLink links::create, "Starts mirroring another cluster; a dry run reports what would not carry over";
+    GET "/v1/links/{name}" Link links::describe, "One link with its mirror partitions";
+    PATCH "/v1/links/{name}" AlterLink links::alter, "Changes the source's address or credentials, the selection or the settings";
+    DELETE "/v1/links/{name}" DeleteLink links::delete, "Deletes a link whose topics are cut over; the topics stay";
+    POST "/v1/links/{name}/pause" PauseLink links::pause, "Stops copying until the link is resumed";
+    POST "/v1/links/{name}/resume" ResumeLink links::resume, "Copies again after a pause, and retries failed mirrors";
+    POST "/v1/links/{name}/resync" ResyncMirrors links::resync, "Sets the logs of the named mirror topics aside, and copies them again";
+    POST "/v1/links/{name}/promote" PromoteLink links::promote, "Makes mirror topics writable once the source is no longer written and all is copied";
+    POST "/v1/links/{name}/failover" FailOverLink links::fail_over, "Makes mirror topics writable at once; what is not copied stays at the source";
+    POST "/v1/links/{name}/rollback" RollBackLink links::roll_back, "Writes the records since the cut-over to the source, and moves the groups back";
+    GET "/v1/links/{name}/verify" VerifyLink links::verify, "Compares the mirrors with the source; the verdict is in `equal`";
 
     GET "/v1/acls" Acls acls::list, "Lists ACLs";
     POST "/v1/acls" AddAcls acls::add, "Adds ACLs";

@@ -17,6 +17,7 @@ use crate::types::TopicPartition;
 pub(super) enum Removal {
     /// Closes a replica that was in service, and deletes its log.
     Close(Arc<Partition>),
+    CloseAndSetAside(Arc<Partition>),
     Delete(Arc<PartitionLog>),
     SetAside(Arc<PartitionLog>),
 }
@@ -24,7 +25,7 @@ pub(super) enum Removal {
 impl Removal {
     fn log(&self) -> &Arc<PartitionLog> {
         match self {
-            Self::Close(partition) => partition.log(),
+            Self::Close(partition) | Self::CloseAndSetAside(partition) => partition.log(),
             Self::Delete(log) | Self::SetAside(log) => log,
         }
     }
@@ -34,6 +35,10 @@ impl Removal {
             Self::Close(partition) => {
                 partition.close();
                 logs.delete(partition.log());
+            }
+            Self::CloseAndSetAside(partition) => {
+                partition.close();
+                logs.set_aside(partition.log());
             }
             Self::Delete(log) => logs.delete(log),
             Self::SetAside(log) => logs.set_aside(log),

@@ -27,6 +27,7 @@ mod describe;
 pub(crate) mod disk_watch;
 mod envelope;
 mod events;
+pub(crate) mod link;
 mod log_reporter;
 pub(crate) mod membership;
 mod metrics;
@@ -64,6 +65,8 @@ use tokio::sync::watch;
 pub use config::BrokerConfig;
 pub use control_plane::{ControlPlane, Unanswered};
 pub use coordinator::{Coordinators, InternalTopicConfig, InternalTopicsConfig, Pending, Shards};
+#[cfg(feature = "simulation")]
+pub use link::simulated as simulated_link;
 #[cfg(feature = "simulation")]
 pub use log_reporter::LogReporter;
 pub(crate) use membership::visibility::wait_until_visible;
@@ -115,6 +118,7 @@ pub struct Broker {
     visibility: Visibility,
     logs: LogDirs,
     coordinators: Arc<Coordinators>,
+    links: Arc<link::Links>,
     marker_demands: Demands,
     completions: Completions,
     internal_topics: InternalTopicsConfig,

@@ -20,6 +20,7 @@ use super::coordinator::Coordinators;
 use super::deferred::Deferred;
 use super::deletions::{Deletions, Removal};
 use super::disk_watch;
+use super::link::{Links, role_of};
 use super::membership::departures::Departures;
 use super::membership::lifecycle::Signals;
 use super::membership::previous_life::Lives;
@@ -33,6 +34,7 @@ use super::settings::live::SettingsFollower;
 use super::streams::stream_follower::{FollowerStreams, Target};
 use super::ticks::Ticks;
 use crate::metadata::config::{Durability, TopicSettings};
+use crate::metadata::link::Mirrors;
 use crate::metadata::{
     BrokerDelta, BrokerImage, MetadataDelta, MetadataImage, PartitionDelta, PartitionImage,
 };
@@ -65,6 +67,9 @@ pub(super) struct Reconciler {
     pub(super) metrics: Metrics,
     pub(super) departures: Arc<Departures>,
     pub(super) coordinators: Arc<Coordinators>,
+    pub(super) links: Arc<Links>,
+    /// The link tables of the image that is being followed.
+    pub(super) mirrors: Mirrors,
     /// What the partitions follow.
     pub(super) followed: Arc<MetadataImage>,
     /// The repair of some damaged replica found no room or no free descriptor.
@@ -114,6 +119,7 @@ impl Reconciler {
         self.deferred.exchange(&mut delta, &image, &self.registry);
         self.settings.follow(&image);
         self.settings.report_overruled(&image, &self.publication.statics);
+        self.follow_mirrors(&image);
         self.follow_brokers(&delta.brokers);
         self.remove(&delta.partitions);
         self.part_with_strays(&image);
@@ -141,6 +147,7 @@ impl Reconciler {
                 "metadata applied to local replicas"
             );
         }
+        self.links.publish(&image, &self.mirrors);
         self.publication.set_applied(image.index);
         if !delta.brokers.is_empty() {
             // Registrations and controlled shutdowns wait until brokers say that they know.
@@ -161,6 +168,16 @@ impl Reconciler {
             self.identity.set_broker_epoch(own.broker_epoch);
         }
         true
+    }
+
+    /// Before any replica takes a new role, so that no client writes to a topic that has become a mirror.
+    fn follow_mirrors(&mut self, image: &MetadataImage) {
+        for id in self.mirrors.follow(&self.followed, image) {
+            // A deleted mirror stays read-only until it is closed.
+            if let Some(partition) = self.registry.get(id).filter(|_| image.partition(id).is_some()) {
+                partition.set_mirror(role_of(&self.mirrors, id));
+            }
+        }
     }
 
     fn follow_brokers(&self, changes: &[BrokerDelta]) {
@@ -210,7 +227,12 @@ impl Reconciler {
         for partition in &removed {
             self.streams.unfollow(partition.id());
         }
-        self.deletions.run(removed.iter().cloned().map(Removal::Close).collect());
+        let replaced = self.mirrors.replaced();
+        let removal = |it: &Arc<Partition>| match replaced.contains(&it.id().topic_id) {
+            true => Removal::CloseAndSetAside(it.clone()),
+            false => Removal::Close(it.clone()),
+        };
+        self.deletions.run(removed.iter().map(removal).collect());
         info!(count = removed.len(), first = %removed[0].name(), "replicas deleted");
     }
 
@@ -255,7 +277,9 @@ impl Reconciler {
                         deleted.push(name);
                     }
                     let (timing, events) = (self.timing, self.events.clone());
-                    created.push((*id, Partition::new(self.me(), log, timing, events)));
+                    let partition = Partition::new(self.me(), log, timing, events);
+                    partition.set_mirror(role_of(&self.mirrors, *id));
+                    created.push((*id, partition));
                 }
                 Err(error) => {
                     self.metrics.reconcile_failures.inc();
@@ -415,9 +439,10 @@ impl Reconciler {
         let is_held = |image: &MetadataImage, id: &TopicIdPartition| {
             image.partition(*id).is_some_and(|partition| partition.replicas.contains(&me))
         };
-        let mut removals = Vec::new();
+        let (mut removals, replaced) = (Vec::new(), self.mirrors.replaced());
         for (id, log) in self.recovered.extract_if(|id, _| !is_held(image, id)) {
-            if is_held(&before, &id) && self.identity.trusts_stored_metadata() {
+            let is_deleted = is_held(&before, &id) && !replaced.contains(&id.topic_id);
+            if is_deleted && self.identity.trusts_stored_metadata() {
                 info!(partition = %log.name(), "deleted a replica that is no longer assigned to this broker");
                 removals.push(Removal::Delete(log));
             } else {

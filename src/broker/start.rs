@@ -17,7 +17,7 @@ use super::registry::Registry;
 use super::streams::alter_partition::AlterPartitionSender;
 use super::ticks::Ticks;
 use super::wiring::Wiring;
-use super::{Broker, BrokerConfig, BrokerSetup, ControlPlane};
+use super::{Broker, BrokerConfig, BrokerSetup, ControlPlane, link};
 use crate::metadata::MetadataImage;
 use crate::net::{Identity, Peers};
 use crate::storage::{self, LogDirs};
@@ -70,6 +70,7 @@ impl Broker {
         spawn_on(control, boxed(wiring.offline_reporter().run()));
         spawn_on(control, boxed(keep_producer_ids(Arc::downgrade(&broker))));
         spawn_on(&broker.data, boxed(wiring.markers.run(Arc::downgrade(&broker))));
+        spawn_on(&broker.data, boxed(link::supervise(Arc::downgrade(&broker))));
         spawn_on(control, boxed(keep_replicated(Arc::downgrade(&broker))));
         if let Some(quotas) = broker.quotas.clone() {
             let (registry, metrics) = (Arc::downgrade(&broker.registry), broker.metrics.clone());
@@ -89,7 +90,7 @@ impl Broker {
         self.signals.wait_for(|phase| *phase == Phase::Stopped).await;
         let thread = self.partitions_thread.lock().take();
         let Some(thread) = thread else { return };
-        let (registry, logs) = (self.registry.clone(), self.logs.clone());
+        let (registry, logs, links) = (self.registry.clone(), self.logs.clone(), self.links.clone());
         // A broker that stops before it has registered has changed nothing since its last shutdown.
         let broker_epoch = match self.identity.broker_epoch() {
             BrokerEpoch::NONE => self.clean_broker_epoch,
@@ -98,6 +99,7 @@ impl Broker {
         let closing = tokio::task::spawn_blocking(move || {
             // No image is followed any more, so what is closed stays closed.
             thread.stop();
+            links.stop();
             for partition in registry.all().values() {
                 partition.close();
             }
@@ -117,6 +119,7 @@ impl Broker {
         if let Some(thread) = thread {
             thread.stop();
         }
+        self.links.stop();
     }
 }
 

@@ -8,6 +8,7 @@ use tokio::sync::watch;
 
 use super::deletions::Deletions;
 use super::events::Events;
+use super::link::Links;
 use super::log_reporter::LogReporter;
 use super::membership::departures::Departures;
 use super::membership::isolation::Isolation;
@@ -55,6 +56,7 @@ pub(super) struct Wiring<'a> {
     departures: Arc<Departures>,
     recent_writes: Arc<RecentWrites>,
     coordinators: Arc<Coordinators>,
+    links: Arc<Links>,
     pub(super) markers: Arc<Markers>,
 }
 
@@ -93,6 +95,7 @@ impl<'a> Wiring<'a> {
             departures: Arc::default(),
             recent_writes: Arc::default(),
             coordinators: Arc::new(coordinators),
+            links: Arc::new(Links::new(setup.make_connector)),
             setup,
             identity,
             control,
@@ -181,6 +184,8 @@ impl<'a> Wiring<'a> {
             FollowerStreams::new(self.peers.clone(), config.data.clone(), config.metrics.clone());
         Reconciler {
             coordinators: self.coordinators.clone(),
+            links: self.links.clone(),
+            mirrors: Default::default(),
             departures: self.departures.clone(),
             identity: self.identity.clone(),
             publication: self.publication.clone(),
@@ -233,6 +238,7 @@ impl<'a> Wiring<'a> {
             visibility: self.visibility.clone(),
             logs: self.logs.clone(),
             coordinators: self.coordinators.clone(),
+            links: self.links.clone(),
             marker_demands: Demands::default(),
             completions: Completions::default(),
             internal_topics: config.internal_topics.clone(),

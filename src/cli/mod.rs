@@ -27,6 +27,7 @@ mod fsck;
 mod generate;
 mod group;
 mod lifeline;
+mod link;
 mod log;
 mod log_dirs;
 mod metadata;
@@ -104,6 +105,8 @@ enum Command {
     Acl(acl::AclArgs),
     Explain(explain::ExplainArgs),
     Doctor(doctor::DoctorArgs),
+    Link(link::LinkArgs),
+    Mirror(link::mirror::MirrorArgs),
     Backup(backup::BackupArgs),
     Restore(restore::RestoreArgs),
     Bench(bench::BenchArgs),
@@ -141,6 +144,8 @@ pub fn run() -> ExitCode {
         Command::Acl(args) => block_on(acl::run(args)),
         Command::Explain(args) => block_on(explain::run(args)),
         Command::Doctor(args) => block_on(doctor::run(args)),
+        Command::Link(args) => block_on(link::run(args)),
+        Command::Mirror(args) => block_on(link::mirror::run(args)),
         Command::Backup(args) => block_on(backup::run(args)),
         Command::Restore(args) => block_on(restore::run(args)),
         Command::Bench(args) => bench::run(&args),

@@ -60,6 +60,7 @@ mod security;
 mod security_admin;
 pub(crate) mod share;
 pub(crate) mod share_groups;
+pub(crate) mod source;
 pub(crate) mod subscriber;
 mod tools;
 mod transaction_watch;

@@ -66,6 +66,11 @@ fn alter_resource(
     for (key, operation) in change.operations.iter().filter(|(key, _)| key != KEEP_THROTTLE) {
         let value = altered(image, resource, key, operation, current.get(key).map(String::as_str))
             .map_err(|invalid| Refusal::new(invalid_code(resource, key, operation), invalid.0))?;
+        if let ConfigResource::Topic(topic) = resource
+            && current.get(key) != value.as_ref()
+        {
+            super::link::check_config(image, topic, key)?;
+        }
         if wanted.insert(key, value).is_some() {
             return Err(Refusal::new(
                 ErrorCode::InvalidRequest,

@@ -30,6 +30,7 @@ pub(super) fn create(
                 format!("topic {} appears twice", asked.name),
             );
         }
+        super::link::check_growth(image, &asked.name)?;
         let made = grow(image, asked, RECORDS_MAX - records.len(), random.number())?;
         budget.take(&asked.name, made.len())?;
         records.extend(made);
@@ -43,6 +44,17 @@ pub(super) fn create(
         records,
         reply: Ok(ControllerReply::CreatePartitions { results, index: image.index }),
     }
+}
+
+/// For a link, which may add partitions to its mirror topics.
+pub(super) fn add(
+    image: &MetadataImage,
+    asked: &MorePartitions,
+    seed: u64,
+) -> Result<Vec<MetadataRecord>, Refusal> {
+    let made = grow(image, asked, RECORDS_MAX, seed)?;
+    PartitionBudget::of(image).take(&asked.name, made.len())?;
+    Ok(made)
 }
 
 /// At most `records_max` records.

@@ -19,6 +19,7 @@ mod golden_test;
 mod heartbeat;
 #[cfg(test)]
 mod history_test;
+pub(crate) mod link;
 mod liveness;
 mod offline;
 mod operations;

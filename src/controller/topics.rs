@@ -346,6 +346,7 @@ pub(super) fn delete(image: &MetadataImage, selectors: &[TopicSelector]) -> Deci
                     format!("topic {} appears twice", topic.name),
                 );
             }
+            records.extend(super::link::deletion(image, topic)?);
             records.push(MetadataRecord::RemoveTopic { topic_id: topic.topic_id });
             Ok(DeletedTopic { name: topic.name.clone(), topic_id: topic.topic_id })
         }));

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use imbl::ordmap::DiffItem;
 
+use super::link::MirrorTopic;
 use super::{BrokerImage, MetadataImage, PartitionImage, TopicImage};
 use crate::types::{ConfigResource, NodeId, TopicId, TopicIdPartition};
 
@@ -96,6 +97,11 @@ impl MetadataDelta {
                     self.topics_reconfigured.extend(new.topics.keys().copied().filter(survives));
                 }
             }
+        }
+        if !old.configs.ptr_eq(&new.configs) {
+            let mirrors = new.rows::<MirrorTopic>().changes_since(&old.rows()).map(|(id, _)| id);
+            let kept = mirrors.filter(|id| new.topics.contains_key(id));
+            self.topics_reconfigured.extend(kept.filter(survives));
         }
         self.topics_reconfigured.sort_unstable();
         self.topics_reconfigured.dedup();

@@ -16,6 +16,7 @@ mod frozen;
 mod golden_test;
 mod image;
 mod internal_topic;
+pub(crate) mod link;
 mod listeners;
 pub mod operations;
 pub(crate) mod partition_limit;

@@ -8,7 +8,7 @@ use tokio::runtime::Handle;
 use super::parts::Parts;
 use super::wiring::{broker_setup, plan, quorum_config};
 use super::{Error, decommission};
-use crate::broker::{Broker, Metrics};
+use crate::broker::{Broker, BrokerSetup, Metrics};
 use crate::config::{Config, Settings};
 use crate::metadata::MetadataImage;
 use crate::metadata::operations::Operation;
@@ -78,6 +78,7 @@ impl SimulatedNode {
             [idle.clone(), idle],
             Metrics::default(),
         );
+        let setup = BrokerSetup { make_connector: crate::link::simulated::connector, ..setup };
         let control = Arc::new(self.parts.quorum.clone());
         let broker = Broker::start_with(setup, self.identity.clone(), control, peers).await?;
         self.parts.quorum.prioritize(broker.recent_writes.clone());

@@ -85,7 +85,8 @@ pub(super) fn broker_setup(
         metrics,
     };
     let quotas = Some(settings.sizing.quotas.clone());
-    BrokerSetup { config, settings: settings.broker.clone(), quotas }
+    let make_connector = crate::client::source::connector;
+    BrokerSetup { config, settings: settings.broker.clone(), quotas, make_connector }
 }
 
 pub(super) fn server_config(

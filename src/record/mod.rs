@@ -12,8 +12,10 @@ mod compression;
 mod decode;
 mod encode;
 mod error;
+mod foreign;
 #[cfg(test)]
 mod java_framing_test;
+mod legacy;
 mod marker;
 mod records;
 mod rewrite;
@@ -30,6 +32,7 @@ pub use builder::BatchBuilder;
 pub use compression::Compression;
 pub(crate) use decode::decompress;
 pub use error::{RecordError, Refusal};
+pub(crate) use foreign::{FOREIGN_OFFSET_MAX, ForeignBatches, as_produced, first_conflict};
 pub use marker::{EndMarker, end_marker};
 pub use records::{Record, Records, records, visit_timestamps};
 pub use selection::{KeyedRecord, Selection, select, without_records};

@@ -1,6 +1,7 @@
 //! Envelopes from clients: their permissions, and the place for new native calls.
 //!
-//! A call is answered with `Result<Reply, Refusal>`. It only reads: a change is a controller request, which is audited.
+//! A call is answered with `Result<Reply, Refusal>`. A change of this cluster is a controller request, which is audited
+//! as such. A call that acts on a link's source writes its own audit event.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -11,9 +12,12 @@ use super::content_calls::{ReportDisks, ReportGroups, ReportTopics};
 use super::controller::for_nodes_only;
 use super::hidden_offsets::CountHiddenOffsets;
 use super::hidden_topics::CountHiddenTopics;
+use super::link_calls::{AskSource, DescribeLinks};
 use super::share_lag::MeasureShareLag;
 use super::streams_readiness::ExplainStreamsGroup;
 use super::{BrokerService, RequestContext, Resource, Service};
+use crate::broker::link::inspect::InspectSource;
+use crate::broker::link::sync::AwaitSync;
 use crate::client::coordinators::ListCoordinators;
 use crate::controller::Refusal;
 use crate::controller::envelope::Access;
@@ -36,6 +40,10 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<ReportGroups>(),
     call::<ReportDisks>(),
     call::<MeasureShareLag>(),
+    call::<AwaitSync>(),
+    call::<DescribeLinks>(),
+    call::<InspectSource>(),
+    call::<AskSource>(),
     #[cfg(test)]
     call::<testing::CountPartitions>(),
 ]);

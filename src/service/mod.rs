@@ -30,6 +30,7 @@ mod hidden_topics;
 mod history;
 pub(crate) mod identity;
 pub(crate) mod inventory;
+mod link_calls;
 mod loggers;
 mod metadata_view;
 mod mutation_quota;

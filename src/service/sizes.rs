@@ -1,6 +1,7 @@
 //! How much state a reply could list. Front ends reserve memory by these numbers, and never show them to a caller.
 
 use super::content_calls::{ReportGroups, ReportTopics};
+use super::link_calls::DescribeLinks;
 use super::share_lag::MeasureShareLag;
 use super::{BrokerService, Service};
 use crate::broker::Quotas;
@@ -34,6 +35,9 @@ impl BrokerService {
         let number = Sealed::from_frame(frame).ok()?.number();
         if number == ReportTopics::SCHEMA.number {
             return Some(self.metadata_rows());
+        }
+        if number == DescribeLinks::SCHEMA.number {
+            return Some(self.broker.mirror_partition_count());
         }
         let of_groups = [ReportGroups::SCHEMA.number, MeasureShareLag::SCHEMA.number];
         of_groups.contains(&number).then(|| self.group_rows())

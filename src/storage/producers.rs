@@ -53,6 +53,8 @@ struct Producer {
     batches: Vec<AppendedBatch>,
     /// Of its last marker.
     coordinator_epoch: i32,
+    /// Of its last marker; -1 without one, and after a snapshot, which does not have it.
+    marker_offset: Offset,
     /// -1 without an open transaction.
     transaction_first_offset: Offset,
     /// Of its last batch or marker.
@@ -167,6 +169,7 @@ impl Producers {
             epoch: header.producer_epoch,
             batches: Vec::new(),
             coordinator_epoch: -1,
+            marker_offset: -1,
             transaction_first_offset: -1,
             timestamp_ms: -1,
             seen_ms: now_ms,
@@ -189,7 +192,7 @@ impl Producers {
         let removed = EndMarker { commits: true, coordinator_epoch: producer.coordinator_epoch };
         let marker = marker.or((header.record_count == 0).then_some(removed));
         let EndMarker { commits, coordinator_epoch } = marker?;
-        producer.coordinator_epoch = coordinator_epoch;
+        (producer.coordinator_epoch, producer.marker_offset) = (coordinator_epoch, header.base_offset);
         producer.timestamp_ms = header.max_timestamp_ms;
         let first_offset = std::mem::replace(&mut producer.transaction_first_offset, -1);
         self.open.remove(&first_offset)?;
@@ -208,6 +211,22 @@ impl Producers {
         let later = self.open.split_off(&offset);
         for id in std::mem::replace(&mut self.open, later).into_values() {
             self.by_id.entry(id).and_modify(|it| it.transaction_first_offset = -1);
+        }
+    }
+
+    /// Forgets what one producer wrote below `offset`, unless its transaction from there is still open.
+    pub(super) fn forget_below(&mut self, producer_id: ProducerId, offset: Offset) {
+        let Some(producer) = self.by_id.get_mut(&producer_id) else { return };
+        if (0..offset).contains(&producer.transaction_first_offset) {
+            return;
+        }
+        producer.batches.retain(|batch| batch.last_offset >= offset);
+        if (0..offset).contains(&producer.marker_offset) {
+            producer.coordinator_epoch = -1;
+        }
+        let is_open = producer.transaction_first_offset >= 0;
+        if producer.batches.is_empty() && producer.marker_offset < offset && !is_open {
+            self.by_id.remove(&producer_id);
         }
     }
 
@@ -392,6 +411,7 @@ impl Producers {
                 epoch: i16::from_be_bytes(*entry[8..].first_chunk()?),
                 batches: earlier.map(|earlier| earlier.batches).unwrap_or_default(),
                 coordinator_epoch: i32::from_be_bytes(*entry[34..].first_chunk()?),
+                marker_offset: -1,
                 transaction_first_offset: i64::from_be_bytes(*entry[38..].first_chunk()?),
                 timestamp_ms: last.timestamp_ms,
                 seen_ms: now_ms,

@@ -89,6 +89,14 @@ pub enum Regression {
     LoseEmptyReplicas,
     /// A follower that starts again at the leader's log start lacks the producers of the deleted records.
     RestartWithoutProducers,
+    /// A mirror goes on copying from a source that has lost records.
+    TrustTruncatedSource,
+    /// A mirror that was behind goes on copying after the source has removed tombstones and markers.
+    IgnoreMissedTombstones,
+    /// After a cut-over, a new producer is taken for the source's producer with the same id.
+    TrustMirroredProducers,
+    /// A failover leaves the source's transactions open.
+    KeepMirroredTransactions,
 }
 
 impl Regression {
@@ -107,6 +115,10 @@ impl Regression {
             Self::AwaitDoomedMove,
             Self::LoseEmptyReplicas,
             Self::RestartWithoutProducers,
+            Self::TrustTruncatedSource,
+            Self::IgnoreMissedTombstones,
+            Self::TrustMirroredProducers,
+            Self::KeepMirroredTransactions,
         ]
         .into_iter()
     }

@@ -7,6 +7,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::broker::Broker;
+use crate::broker::link::status::ReportLink;
+use crate::broker::link::sync::{AwaitSync, CopyOffsets};
 use crate::broker::metrics::traffic::ReadTraffic;
 use crate::controller::Refusal;
 use crate::controller::formats::require_level;
@@ -18,6 +20,9 @@ use crate::types::NodeId;
 /// Every version of every call.
 const CALLS: Registry<Handler> = Registry::new(&[
     call::<ReadTraffic>(),
+    call::<ReportLink>(),
+    call::<CopyOffsets>(),
+    call::<AwaitSync>(),
     #[cfg(test)]
     call::<super::envelope_test::AskNodeId>(),
 ]);

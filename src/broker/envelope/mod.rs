@@ -1,6 +1,6 @@
 //! Envelopes between brokers: the place for new calls, and for new messages on a replica stream.
 
-#![cfg_attr(not(test), expect(dead_code, reason = "`ask_peer` and reports have no user yet"))]
+#![cfg_attr(not(test), expect(dead_code, reason = "reports have no user yet"))]
 
 pub(super) mod calls;
 #[cfg(test)]

@@ -12,6 +12,7 @@ use super::rebalances::Rebalances;
 use super::topic_metrics::{TopicMetrics, Traffic};
 use crate::broker::Broker;
 use crate::broker::client_metrics::ClientMetrics;
+use crate::broker::link::metrics::LinkMetrics;
 use crate::broker::partition::Partition;
 use crate::broker::share::Shares;
 use crate::types::tasks::boxed;
@@ -24,6 +25,7 @@ pub(in crate::broker) struct WorkloadMetrics {
     pub(in crate::broker) shares: Arc<Shares>,
     pub(in crate::broker) topics: Arc<TopicMetrics>,
     lag: Arc<GroupLag>,
+    links: Arc<LinkMetrics>,
     series_max: Arc<AtomicUsize>,
 }
 
@@ -32,6 +34,7 @@ impl WorkloadMetrics {
     pub(in crate::broker) fn start(&self, broker: &Arc<Broker>) {
         let series_max = broker.settings.series_max;
         self.series_max.store(series_max, Ordering::Relaxed);
+        self.links.0.get_or_init(|| Arc::downgrade(broker));
         if cfg!(feature = "simulation") {
             return;
         }
@@ -53,6 +56,7 @@ impl Collector for WorkloadMetrics {
         self.topics.encode(&mut encoder)?;
         self.clients.encode(&mut encoder)?;
         self.lag.encode(&mut encoder)?;
+        self.links.encode(&mut encoder)?;
         self.shares.encode(&mut encoder)?;
         self.rebalances.encode(&mut encoder)
     }

@@ -76,7 +76,7 @@ impl Partition {
             aborted: Vec::new(),
             nearest_replica: None,
         };
-        let epoch_end = |epoch| self.log.end_offset_for_epoch(epoch);
+        let epoch_end = |epoch| self.client_epoch_end(epoch);
         match check_fetch(offset, last_fetched_epoch, ends, epoch_end) {
             Ok(()) => {}
             Err(_) if !served.is_leader && offset >= ends.start => {
@@ -227,7 +227,7 @@ impl Partition {
         leader_epoch: LeaderEpoch,
     ) -> Result<Option<(LeaderEpoch, Offset)>, PartitionError> {
         self.served(leader_epoch, false)?;
-        Ok(self.log.end_offset_for_epoch(epoch))
+        Ok(self.client_epoch_end(epoch))
     }
 
     /// That this broker serves readers, under the epoch that the client knows.

@@ -17,6 +17,7 @@ mod fetch;
 mod follow;
 mod isr;
 mod lead;
+mod mirror;
 #[cfg(test)]
 mod partition_test;
 mod produce;
@@ -32,11 +33,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
+use arc_swap::ArcSwapOption;
+
 pub use error::{FollowerError, NextStep};
 pub use events::PartitionEvents;
 pub use fetch::{FetchLimits, FetchedSlice};
 pub use isr::AlterReply;
 pub use lead::FollowerRead;
+pub(super) use mirror::MirrorRole;
 pub use produce::ProduceOutcome;
 pub(super) use producer_state::{LiveProducers, LogStart};
 pub use trim::TrimResult;
@@ -60,6 +64,7 @@ pub struct Partition {
     /// Set while the broker ticks this partition.
     ticking: AtomicBool,
     state: StateLock,
+    mirror: ArcSwapOption<MirrorRole>,
     /// The counters of its topic, from its first traffic on.
     pub(super) traffic: OnceLock<Arc<Traffic>>,
 }
@@ -96,8 +101,8 @@ impl Partition {
             log.high_watermark_checkpoint().min(log.end_offset()).max(log.start_offset());
         let replica = Replica::new(me, id, high_watermark, Settings { topic, timing });
         let state = StateLock::new(State::new(replica));
-        let traffic = OnceLock::new();
-        Arc::new(Self { id, me, log, events, ticking: AtomicBool::new(false), state, traffic })
+        let (ticking, mirror, traffic) = Default::default();
+        Arc::new(Self { id, me, log, events, ticking, state, mirror, traffic })
     }
 
     pub fn id(&self) -> TopicIdPartition {

@@ -42,7 +42,7 @@ impl Partition {
         match valid {
             Ok(batch) => self.update(|state, context, after| {
                 let append = |leader_epoch| self.log.append_valid(batch, leader_epoch);
-                self.append(state, append, acks, deadline, context, after)
+                self.append_for_client(state, append, acks, deadline, context, after)
                     .unwrap_or_else(|error| ProduceOutcome::Done(Err(error)))
             }),
             Err(error) => ProduceOutcome::Done(Err(error)),
@@ -62,10 +62,24 @@ impl Partition {
                 let appended = self.log.append_imported(&mut batches, expected_end, epoch);
                 appended.map(|appended| (appended, Cow::default()))
             };
-            let outcome = self.append(state, append, -1, deadline, context, after);
+            let outcome = self.append_for_client(state, append, -1, deadline, context, after);
             state.streams.iter_mut().for_each(|stream| self.tell_live_producers(stream));
             outcome.unwrap_or_else(|error| ProduceOutcome::Done(Err(error)))
         })
+    }
+
+    fn append_for_client<'a>(
+        &self,
+        state: &mut State,
+        append: impl FnOnce(LeaderEpoch) -> Result<(Appended, Cow<'a, [u8]>), AppendError>,
+        acks: i16,
+        deadline: Instant,
+        context: Context<'_>,
+        after: &mut AfterUnlock,
+    ) -> Result<ProduceOutcome, PartitionError> {
+        state.leader(self.me)?;
+        self.check_not_mirror()?;
+        self.append(state, append, acks, deadline, context, after)
     }
 
     /// `append` also returns the written bytes, or none if followers are to be served from the log.

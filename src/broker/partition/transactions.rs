@@ -25,7 +25,10 @@ impl Partition {
                 PartitionError::new(code, "the transaction marker is no longer pending")
             });
             demanded
-                .and_then(|()| self.append(state, append, -1, deadline, context, after))
+                .and_then(|()| match self.ignores_markers() {
+                    true => self.ignored_marker(state),
+                    false => self.append(state, append, -1, deadline, context, after),
+                })
                 .unwrap_or_else(|error| ProduceOutcome::Done(Err(error)))
         })
     }

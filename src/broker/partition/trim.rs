@@ -36,6 +36,7 @@ impl Partition {
     ) -> Result<oneshot::Receiver<TrimResult>, PartitionError> {
         self.update(|state, context, after| {
             let high_watermark = state.leader(self.me)?.high_watermark();
+            self.check_not_mirror()?;
             let policy = self.log.settings().cleanup_policy;
             if policy.compact && !policy.delete {
                 let message = "cannot delete records by offset from a compacted topic";

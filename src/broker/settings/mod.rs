@@ -9,6 +9,7 @@ pub(super) mod rates;
 use std::time::Duration;
 
 use super::{BrokerConfig, Quotas};
+use crate::link::source::MakeConnector;
 use crate::metadata::config::{StaticConfig, cluster_def, validate_cluster};
 use crate::storage::journal;
 use crate::types::settings::keys::*;
@@ -21,13 +22,16 @@ pub(crate) struct BrokerSetup {
     pub(crate) settings: BrokerSettings,
     /// `None`: the broker has no limits.
     pub(crate) quotas: Option<Quotas>,
+    /// How links reach their sources.
+    pub(crate) make_connector: MakeConnector,
 }
 
 impl BrokerSetup {
     /// Converts the released type. The error lists every invalid entry of `static_configs`.
     pub(super) fn parse(config: BrokerConfig) -> Result<Self, Vec<String>> {
         let settings = Reader::read(&config.static_configs, BrokerSettings::read)?;
-        Ok(Self { config, settings, quotas: None })
+        let make_connector = |_: &_| Err("a broker runs links only as part of a node".to_owned());
+        Ok(Self { config, settings, quotas: None, make_connector })
     }
 
     /// The static configuration as text, with the defaults that depend on other settings filled in.

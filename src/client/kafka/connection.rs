@@ -56,7 +56,7 @@ impl KafkaConnection {
         let opening = async {
             let (stream, route) = connector.open(address, Purpose::Client).await?;
             let (mut stream, versions) = shake_hands(stream).await?;
-            let renew_at = renewal_time(login::log_in(&mut stream, &route).await?);
+            let renew_at = renewal_time(login::log_in(&mut stream, &route, &versions).await?);
             Ok(Self { address: address.clone(), stream, versions, correlation_id: 0, renew_at })
         };
         Box::pin(opening).await.map_err(|source| failed(address, source))
@@ -117,7 +117,10 @@ impl KafkaConnection {
         Err(Error::Protocol(message))
     }
 
-    async fn round_trip(&mut self, request: &Encoded) -> io::Result<BytesMut> {
+    pub(in crate::client) async fn round_trip(
+        &mut self,
+        request: &Encoded,
+    ) -> io::Result<BytesMut> {
         self.stream.send(&framed(request)).await?;
         read_frame(&mut self.stream).await
     }

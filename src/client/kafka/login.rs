@@ -5,19 +5,24 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::translate::Versions;
 use super::{framed, invalid, read_frame};
 use crate::net::login::{LoginChannel, NO_SASL, login_refused, sasl_required};
 use crate::net::{BoxFuture, Route, Stream};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
-    Request, SaslAuthenticateRequest, SaslHandshakeRequest, decode_response, encode_request,
+    Api, Request, SaslAuthenticateRequest, SaslHandshakeRequest, decode_response, encode_request,
 };
 
-/// Of both requests. Kafka has them since 2.2.
+/// Of both requests. Before Kafka 2.2, SaslAuthenticate has only version 0.
 const VERSION: i16 = 1;
 
 /// Logs in if the route has credentials. Returns the session's lifetime, if it has one.
-pub(super) async fn log_in(stream: &mut Stream, route: &Route) -> io::Result<Option<Duration>> {
+pub(super) async fn log_in(
+    stream: &mut Stream,
+    route: &Route,
+    versions: &Versions,
+) -> io::Result<Option<Duration>> {
     let Some(credentials) = &route.dial.login else { return Ok(None) };
     let mechanism = credentials.mechanism();
     match propose(stream, mechanism).await? {
@@ -29,7 +34,8 @@ pub(super) async fn log_in(stream: &mut Stream, route: &Route) -> io::Result<Opt
         }
         _ => return Err(login_refused(NO_SASL)),
     }
-    let mut channel = Requests { stream, lifetime: None };
+    let version = versions.highest(Api::SaslAuthenticate).map_or(VERSION, |it| it.min(VERSION));
+    let mut channel = Requests { stream, version, lifetime: None };
     credentials.log_in(&route.address.host, &mut channel).await?;
     Ok(channel.lifetime)
 }
@@ -47,26 +53,29 @@ pub(super) async fn check_not_required(stream: &mut Stream) -> io::Result<()> {
 /// Returns the outcome and the enabled mechanisms.
 async fn propose(stream: &mut Stream, mechanism: &str) -> io::Result<(ErrorCode, String)> {
     let response =
-        ask(stream, SaslHandshakeRequest { mechanism: mechanism.to_owned().into() }).await?;
+        ask(stream, VERSION, SaslHandshakeRequest { mechanism: mechanism.to_owned().into() })
+            .await?;
     let enabled: Vec<_> = response.mechanisms.iter().map(ToString::to_string).collect();
     Ok((ErrorCode::from_code(response.error_code), enabled.join(", ")))
 }
 
-async fn ask<Q: Request>(stream: &mut Stream, request: Q) -> io::Result<Q::Response> {
-    let frame = framed(&encode_request(VERSION, 0, None, &request).map_err(invalid)?);
+async fn ask<Q: Request>(stream: &mut Stream, version: i16, request: Q) -> io::Result<Q::Response> {
+    let frame = framed(&encode_request(version, 0, None, &request).map_err(invalid)?);
     stream.send(&frame).await?;
-    Ok(decode_response::<Q>(VERSION, read_frame(stream).await?).map_err(invalid)?.1)
+    Ok(decode_response::<Q>(version, read_frame(stream).await?).map_err(invalid)?.1)
 }
 
 struct Requests<'a> {
     stream: &'a mut Stream,
+    version: i16,
     lifetime: Option<Duration>,
 }
 
 impl LoginChannel for Requests<'_> {
     fn exchange(&mut self, auth_bytes: Bytes) -> BoxFuture<'_, io::Result<Bytes>> {
         Box::pin(async move {
-            let response = ask(self.stream, SaslAuthenticateRequest { auth_bytes }).await?;
+            let response =
+                ask(self.stream, self.version, SaslAuthenticateRequest { auth_bytes }).await?;
             if response.error_code != 0 {
                 let message = response.error_message.map(|it| it.to_string());
                 return Err(login_refused(message.as_deref().unwrap_or("authentication failed")));

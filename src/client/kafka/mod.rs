@@ -74,7 +74,7 @@ impl Dialect for KafkaDialect {
             if route.dial.login.is_none() && self.suspects_sasl.swap(false, Ordering::Relaxed) {
                 login::check_not_required(&mut stream).await.map_err(failed)?;
             }
-            let lifetime = login::log_in(&mut stream, &route).await.map_err(failed)?;
+            let lifetime = login::log_in(&mut stream, &route, &versions).await.map_err(failed)?;
             let translator = Translator { versions, topics: self.topics.clone() };
             let (requests, queue) = mpsc::channel(Limits::DEFAULT.calls_max);
             let (answers, replies) = mpsc::channel(Limits::DEFAULT.calls_max);

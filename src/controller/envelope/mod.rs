@@ -6,8 +6,6 @@
 //!
 //! Invariant: no other file knows the carriers.
 
-#![cfg_attr(not(test), expect(dead_code, reason = "the first request comes with format level 6"))]
-
 #[cfg(test)]
 mod envelope_test;
 #[cfg(test)]
@@ -19,6 +17,7 @@ use std::sync::Arc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::link::{ChangeLink, SyncAcls, SyncTopics, UpdateMirrors};
 use super::request::refuse;
 use super::{
     ControllerReply, ControllerRequest, Decision, DecisionContext, OperationReply, RECORDS_MAX,
@@ -32,6 +31,10 @@ use crate::types::{BrokerEpoch, NodeId};
 
 /// Every version of every request.
 const REQUESTS: Registry<Handler> = Registry::new(&[
+    request::<ChangeLink>(),
+    request::<UpdateMirrors>(),
+    request::<SyncTopics>(),
+    request::<SyncAcls>(),
     #[cfg(test)]
     request::<testing::PutNote>(),
 ]);

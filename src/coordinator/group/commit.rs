@@ -48,6 +48,21 @@ impl GroupShard {
         version: Option<i16>,
         context: &Context<'_>,
     ) -> (Changes<Self>, OffsetCommitResponse) {
+        let expiry = match request.retention_time_ms {
+            AS_CONFIGURED => AS_CONFIGURED,
+            retention_ms => context.wall_ms.saturating_add(retention_ms).max(AS_CONFIGURED),
+        };
+        self.commit_until(request, transaction, version, expiry, context)
+    }
+
+    pub(super) fn commit_until(
+        &mut self,
+        request: &OffsetCommitRequest,
+        transaction: Option<Producer>,
+        version: Option<i16>,
+        expire_timestamp_tagged: i64,
+        context: &Context<'_>,
+    ) -> (Changes<Self>, OffsetCommitResponse) {
         let is_old = version.is_some_and(|version| version < MEMBER_EPOCH_FROM);
         let id = &*request.group_id;
         // Only a commit without a generation creates its group.
@@ -71,10 +86,6 @@ impl GroupShard {
                 .map(|()| Committer::Anybody),
         };
         let admitted = admitted.and_then(|it| pending.map(|()| it).map_err(|refusal| refusal.code));
-        let expire_timestamp_tagged = match request.retention_time_ms {
-            AS_CONFIGURED => AS_CONFIGURED,
-            retention_ms => context.wall_ms.saturating_add(retention_ms),
-        };
         let (mut records, streams) = (Vec::new(), self.streams.find(id));
         let topics = request.topics.iter().map(|asked| {
             let found = topic(context, &asked.name, asked.topic_id);

@@ -9,6 +9,7 @@ mod config;
 pub mod consumer;
 mod expiry;
 mod footprint;
+pub(crate) mod linked;
 mod manage;
 mod modern;
 mod offsets;

@@ -13,6 +13,8 @@ use crate::types::{ProducerId, TimestampMs, TopicId};
 
 /// Instead of a time: offsets are kept as long as the cluster is configured to keep them.
 pub(super) const AS_CONFIGURED: TimestampMs = -1;
+/// As [`AS_CONFIGURED`], and marks an offset that a cluster link committed.
+pub(super) const COPIED: TimestampMs = -2;
 
 /// Counts the offsets that were written, in the order of the log.
 type Write = u64;
@@ -175,7 +177,10 @@ impl Offsets {
             commit_ms: value.commit_timestamp,
             metadata: value.metadata.as_str().into(),
             leader_epoch: value.leader_epoch,
-            expire_ms: value.expire_timestamp.max(value.expire_timestamp_tagged),
+            expire_ms: match value.expire_timestamp_tagged {
+                COPIED => COPIED,
+                tagged => value.expire_timestamp.max(tagged),
+            },
         };
         let written = Written { topic_id, write, committed };
         if let Some(producer) = transaction {
@@ -288,6 +293,10 @@ impl Offsets {
 }
 
 impl Committed {
+    pub(super) fn is_copied(&self) -> bool {
+        self.expire_ms == COPIED
+    }
+
     /// Whether its time is over, when the group has not used it since `used_ms`.
     pub(super) fn is_expired(
         &self,

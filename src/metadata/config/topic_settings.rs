@@ -68,7 +68,9 @@ impl MetadataImage {
         let of_topic = self.topic_configs(topic);
         let of_broker = self.configs.get(&ConfigResource::Broker(node_id));
         let of_cluster = self.configs.get(&ConfigResource::Cluster);
+        let follows_start = self.following_mirror(topic).is_some_and(|it| it.follows_start);
         if of_topic.is_none()
+            && !follows_start
             && of_broker.is_none()
             && of_cluster.is_none()
             && !self.has_static_defaults()
@@ -91,6 +93,10 @@ impl MetadataImage {
             if let Some(value) = own.or_else(default).map(String::as_str).or_else(of_file) {
                 settings.set(def.name, value);
             }
+        }
+        if follows_start {
+            settings.set("retention.ms", "-1");
+            settings.set("retention.bytes", "-1");
         }
         Arc::new(settings)
     }

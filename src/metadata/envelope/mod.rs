@@ -6,8 +6,6 @@
 //!
 //! Invariant: every row of an image was decoded once, by replay or when its snapshot was read.
 
-#![cfg_attr(not(test), expect(dead_code, reason = "the first table comes with format level 6"))]
-
 #[cfg(test)]
 mod envelope_test;
 #[cfg(test)]
@@ -16,6 +14,7 @@ pub(crate) mod testing;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::link::{Link, LinkedAcl, Mirror, MirrorTopic};
 use super::tables::{self, Configs, Table};
 use super::{FORMAT_LEVEL_MAX, MetadataImage, MetadataRecord};
 use crate::protocol::envelope::{Error, Message, Registry, Schema, Sealed, malformed};
@@ -23,6 +22,10 @@ use crate::types::ConfigResource;
 
 /// Every version of every table.
 const TABLES: Registry<Handler> = Registry::new(&[
+    table::<Link>(),
+    table::<MirrorTopic>(),
+    table::<Mirror>(),
+    table::<LinkedAcl>(),
     #[cfg(test)]
     table::<testing::NoteV1>(),
     #[cfg(test)]

@@ -53,6 +53,7 @@ pub(crate) use self::presented::Presented;
 pub(crate) use self::reload::watch_stores;
 pub(crate) use self::session::Session;
 pub(crate) use self::settings::{Settings, Usage, asks_for_tls};
+pub(crate) use self::stores::inline::inline_stores;
 use super::LogLimit;
 
 /// The TLS state of one listener or client. New connections use the stores that were loaded last.

@@ -2,7 +2,7 @@
 //!
 //! Each broker returns the digest of a range of its replica. Bytes are fetched only where digests differ.
 
-mod latest;
+pub(super) mod latest;
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -21,6 +21,7 @@ pub(crate) mod encode;
 pub(crate) mod explain;
 pub(crate) mod groups;
 pub(crate) mod health;
+pub(crate) mod links;
 pub(crate) mod log_dirs;
 pub(crate) mod metadata;
 pub(crate) mod move_progress;

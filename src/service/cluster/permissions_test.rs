@@ -1,6 +1,8 @@
 //! Each cluster-wide operation requires its permission before it contacts a broker.
 
 use super::groups::{ResetRequest, ResetTarget};
+use super::links::create::NewLink;
+use super::links::cut_over::CutOverRequest;
 use super::moves::{MoveRequest, MoveScope};
 use super::quorum::QuorumChange;
 use super::recovery::RecoveryRequest;
@@ -79,4 +81,24 @@ async fn changes_need_their_permission_even_in_a_dry_run() {
     denied("TRANSACTIONAL_ID", without(AclOperation::Write).abort_transaction(context, "x")).await;
     let (service, topic) = (without(AclOperation::AlterConfigs), ConfigResource::Topic("t".into()));
     denied("TOPIC", service.alter_configs(context, topic, vec![], dry_run)).await;
+}
+
+#[tokio::test]
+async fn links_need_their_permission() {
+    let (service, context) = (without(AclOperation::Describe), &RequestContext::for_test());
+    denied("CLUSTER", service.list_links(context)).await;
+    denied("CLUSTER", service.describe_link(context, "l")).await;
+
+    let (service, dry_run) = (without(AclOperation::Alter), true);
+    let (name, settings, reverses) = ("l".to_owned(), Default::default(), Default::default());
+    let new = NewLink { name, settings, reverses, sets_aside: false };
+    denied("CLUSTER", service.create_link(context, new, dry_run)).await;
+    denied("CLUSTER", service.alter_link(context, "l", Default::default(), dry_run)).await;
+    denied("CLUSTER", service.pause_link(context, "l", (vec![], true), dry_run)).await;
+    denied("CLUSTER", service.resync_mirrors(context, "l", vec!["t".into()], dry_run)).await;
+    denied("CLUSTER", service.delete_link(context, "l", dry_run)).await;
+    let request = CutOverRequest { link: "l".into(), dry_run, ..Default::default() };
+    denied("CLUSTER", service.promote_link(context, &request, &|_| ())).await;
+    denied("CLUSTER", service.fail_over_link(context, &request)).await;
+    denied("CLUSTER", service.roll_back_link(context, &request)).await;
 }

@@ -101,6 +101,7 @@ impl PartitionLog {
         let mut writer = self.writer.lock();
         self.check_writable(&writer)?;
         self.check_whole()?;
+        self.forget_mirrored(&mut writer, header.producer_id);
         let verification = writer.verifications.get(header.producer_id);
         let copy = writer.producers.check(&header, admission, verification)?;
         let (base_offset, last_offset, timestamp_ms) = match copy {
@@ -332,17 +333,18 @@ impl PartitionLog {
         now_ms: TimestampMs,
     ) -> Result<Arc<Segment>> {
         let segments = self.segments.load_full();
+        // A new segment begins where the log ends, so that a gap between segments is a loss and the log start stays.
+        // The first batch may begin later, where compaction has left a gap.
+        let base_offset = || {
+            let end = self.end_offset();
+            let is_near = header.last_offset() - end <= i64::from(i32::MAX);
+            if is_near { end } else { header.base_offset }
+        };
         match segments.last() {
-            None => self.make_directory(header.base_offset, now_ms),
-            Some(active) if active.must_roll(header, 0, config, now_ms) => {
-                // The next segment begins where this one ends, so that a gap between them is a loss. The first batch
-                // may begin later, where compaction has left a gap.
-                let end = self.end_offset();
-                let is_near = header.last_offset() - end <= i64::from(i32::MAX);
-                let base_offset = if is_near { end } else { header.base_offset };
-                self.roll(writer, active, base_offset, now_ms)
-                    .map_err(|error| self.on_write_failed(error))
-            }
+            None => self.make_directory(base_offset(), now_ms),
+            Some(active) if active.must_roll(header, 0, config, now_ms) => self
+                .roll(writer, active, base_offset(), now_ms)
+                .map_err(|error| self.on_write_failed(error)),
             Some(active) => Ok(Arc::clone(active)),
         }
     }

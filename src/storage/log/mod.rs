@@ -16,6 +16,7 @@ mod discard;
 mod entry;
 mod flush;
 mod journaling;
+mod mirrored;
 mod open;
 mod prepare;
 mod read;
@@ -90,6 +91,8 @@ pub struct PartitionLog {
     clean_end: AtomicI64,
     /// The lowest end of this leader's known followers.
     copied_end: AtomicI64,
+    /// See [`PartitionLog::set_mirrored_end`].
+    mirrored_end: AtomicI64,
     /// In order; the last one is active. Empty, without a directory, as long as nothing was written and the log
     /// ends at 0.
     segments: ArcSwap<Vec<Arc<Segment>>>,
@@ -176,6 +179,7 @@ impl PartitionLog {
             high_watermark: AtomicI64::new(0),
             clean_end: AtomicI64::new(0),
             copied_end: AtomicI64::new(Offset::MAX),
+            mirrored_end: AtomicI64::new(0),
             segments: ArcSwap::default(),
             epochs: Mutex::default(),
             writer: Mutex::default(),

@@ -1,4 +1,4 @@
-//! Starts that find a replica gone, with two log directories.
+//! Starts with two log directories: a replica that is gone, and a log that begins with a gap.
 
 use std::fs;
 use std::path::Path;
@@ -9,9 +9,9 @@ use tempfile::TempDir;
 use super::test_support::{append, batch, name};
 use crate::metadata::config::Durability;
 use crate::metadata::test_support::image_with_topic;
-use crate::record::Compression;
+use crate::record::{Compression, assign_offset};
 use crate::storage::{Error, LogDirs, RecoveredLogs, StorageConfig};
-use crate::types::BrokerEpoch;
+use crate::types::{BrokerEpoch, LeaderEpoch};
 
 fn open(temp: &Path) -> Result<(LogDirs, RecoveredLogs), Error> {
     let config = StorageConfig {
@@ -64,4 +64,19 @@ fn a_replica_that_may_lie_in_an_unread_directory_is_not_replaced() {
     fs::rename(&away, &b).unwrap();
     let (_dirs, logs) = open(temp.path()).unwrap();
     assert!(logs.len() == 1 && !logs[0].is_damaged() && logs[0].end_offset() == 1);
+}
+
+#[test]
+fn a_gap_before_the_first_batch_does_not_move_the_log_start() {
+    let temp = tempfile::tempdir().unwrap();
+    let (dirs, _) = open(temp.path()).unwrap();
+    let topic_id = image_with_topic("t", 1).topic("t").unwrap().topic_id;
+    let log = dirs.create(&name("t", 0), topic_id, Arc::default()).unwrap();
+    let mut bytes = batch(Compression::None, &[(1, 1)]);
+    assign_offset(&mut bytes, 77, LeaderEpoch(0));
+    log.append_mirrored(&mut bytes, 0, LeaderEpoch(0)).unwrap();
+    dirs.shut_down(BrokerEpoch(1));
+    drop((log, dirs));
+    let (_dirs, logs) = open(temp.path()).unwrap();
+    assert_eq!((logs[0].start_offset(), logs[0].end_offset()), (0, 78));
 }

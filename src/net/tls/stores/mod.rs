@@ -1,6 +1,7 @@
 //! Reads key stores and trust stores: PEM (a file or inline), PKCS#12, JKS and JCEKS.
 
 mod cipher;
+pub(super) mod inline;
 mod java;
 pub(super) mod pem;
 mod pkcs12;

@@ -12,7 +12,7 @@ use crate::record::{DECOMPRESSED_SIZE_MAX, Refusal, batches, end_marker, records
 use crate::types::{Offset, ProducerId};
 
 /// What holds for a record, and on which replica.
-pub(super) type Reason = (&'static str, &'static str);
+pub(in crate::service::cluster) type Reason = (&'static str, &'static str);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Entry {
@@ -34,26 +34,30 @@ impl Entry {
 }
 
 #[derive(Debug)]
-pub(super) struct Latest {
+pub(in crate::service::cluster) struct Latest {
     /// By the hash of a key or of a producer id.
     entries: BTreeMap<u64, Entry>,
     entries_max: usize,
     /// The hashes that are tracked. The range shrinks to keep `entries_max`; the rest needs another pass.
-    pub(super) hashes: RangeInclusive<u64>,
+    pub(in crate::service::cluster) hashes: RangeInclusive<u64>,
     uncommitted: BTreeMap<ProducerId, Vec<(u64, Entry)>>,
     /// The highest log start seen while reading.
-    pub(super) start_offset: Offset,
+    pub(in crate::service::cluster) start_offset: Offset,
     end_offset: Offset,
 }
 
 impl Latest {
-    pub(super) fn new(hashes: RangeInclusive<u64>, entries_max: usize, end_offset: Offset) -> Self {
+    pub(in crate::service::cluster) fn new(
+        hashes: RangeInclusive<u64>,
+        entries_max: usize,
+        end_offset: Offset,
+    ) -> Self {
         let (entries, uncommitted) = Default::default();
         Self { entries, entries_max, hashes, uncommitted, start_offset: 0, end_offset }
     }
 
     /// Takes the next batches. Those from `end_offset` on count too, because they can have replaced earlier ones.
-    pub(super) fn read(&mut self, bytes: &[u8]) -> Result<(), Refusal> {
+    pub(in crate::service::cluster) fn read(&mut self, bytes: &[u8]) -> Result<(), Refusal> {
         for batch in batches(bytes) {
             let batch = batch?;
             let (header, producer) = (&batch.header, batch.header.producer_id);
@@ -103,7 +107,10 @@ impl Latest {
     }
 
     /// What is in force on only one of the two replicas, by offset.
-    pub(super) fn differences(&self, other: &Self) -> BTreeMap<Offset, Reason> {
+    pub(in crate::service::cluster) fn differences(
+        &self,
+        other: &Self,
+    ) -> BTreeMap<Offset, Reason> {
         self.only(other, "here").chain(other.only(self, "there")).collect()
     }
 

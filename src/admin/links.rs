@@ -1,0 +1,212 @@
+//! The routes of cluster links.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use hyper::StatusCode;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use super::call::Call;
+use super::input::{Body, Change, DryRun, OptionalBody, Page, Query};
+use super::output::{Created, Json, NoContent, Reply, listing};
+use super::problem::Problem;
+use crate::service::cluster::links::create::{LinkPlan, LinkSettings, NewLink, Reversed};
+use crate::service::cluster::links::cut_over::{CutOverReport, CutOverRequest};
+use crate::service::cluster::links::rollback::Rollback;
+use crate::service::cluster::links::verify::Verification;
+use crate::service::cluster::links::views::LinkView;
+
+/// For writes to stop and mirrors to catch up. The rest of the command must fit into the time limit of a request.
+const WAIT: Duration = Duration::from_secs(15);
+
+listing!(LinkList { links: LinkView });
+
+pub(super) async fn list(call: Call, Query(page): Query<Page>) -> Reply<LinkList> {
+    let mut links = call.cluster.list_links(&call.context).await?;
+    links.iter_mut().for_each(|link| link.mirrors.clear());
+    Ok(LinkList::page(links, &page))
+}
+
+pub(super) async fn describe(call: Call, (): ()) -> Reply<LinkView> {
+    Ok(Json(call.cluster.describe_link(&call.context, &call.name).await?))
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct LinkCreation {
+    name: String,
+    /// The source's bootstrap servers, as `HOST:PORT,...`.
+    source: String,
+    /// Kafka's client properties for the source. Keys and certificates are inline PEM.
+    source_config: Option<BTreeMap<String, String>>,
+    /// Names, or prefixes followed by `*`. Default: all.
+    topics: Option<Vec<String>>,
+    exclude_topics: Option<Vec<String>>,
+    groups: Option<Vec<String>>,
+    /// Link settings, such as `acl.sync.enable`.
+    #[serde(default)]
+    configs: BTreeMap<String, String>,
+    /// To reverse a link: the local topics that the source has mirrored and cut over.
+    #[serde(default)]
+    reverses: BTreeMap<String, Reversed>,
+    /// Allows a reversed topic with records beyond its cut-over to be set aside and copied again.
+    #[serde(default)]
+    set_aside: bool,
+}
+
+fn checked(settings: LinkSettings, call: &Call) -> Result<LinkSettings, Problem> {
+    if settings.source_config.as_ref().is_some_and(|it| !it.is_empty()) && !call.takes_passwords {
+        let detail = "credentials are not accepted over plain HTTP beyond loopback; \
+            use admin.listener=https://HOST:PORT, or set admin.plaintext.login=true";
+        return Err(Problem::new(StatusCode::FORBIDDEN, detail));
+    }
+    Ok(settings)
+}
+
+pub(super) async fn create(
+    call: Call,
+    (Body(body), Query(DryRun { dry_run })): Change<LinkCreation>,
+) -> Result<Created<LinkPlan>, Problem> {
+    let LinkCreation {
+        name,
+        source,
+        source_config,
+        topics,
+        exclude_topics,
+        groups,
+        configs,
+        reverses,
+        set_aside,
+    } = body;
+    let settings = LinkSettings {
+        source: Some(source),
+        source_config,
+        topics,
+        exclude_topics,
+        groups,
+        configs,
+    };
+    let new =
+        NewLink { name, settings: checked(settings, &call)?, reverses, sets_aside: set_aside };
+    let view = Box::pin(call.cluster.create_link(&call.context, new, dry_run)).await?;
+    // The characters of a link's name need no encoding.
+    let location = (!dry_run).then(|| format!("/v1/links/{}", view.name));
+    Ok(Created { view, location })
+}
+
+pub(super) async fn alter(
+    call: Call,
+    (Body(settings), Query(DryRun { dry_run })): Change<LinkSettings>,
+) -> Reply<LinkView> {
+    let settings = checked(settings, &call)?;
+    Ok(Json(Box::pin(call.cluster.alter_link(&call.context, &call.name, settings, dry_run)).await?))
+}
+
+pub(super) async fn delete(
+    call: Call,
+    Query(DryRun { dry_run }): Query<DryRun>,
+) -> Result<NoContent, Problem> {
+    call.cluster.delete_link(&call.context, &call.name, dry_run).await?;
+    Ok(NoContent)
+}
+
+#[derive(Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct MirrorTopics {
+    /// Names of mirror topics. Default: all of the link.
+    #[serde(default)]
+    topics: Vec<String>,
+}
+
+type ForTopics = (OptionalBody<MirrorTopics>, Query<DryRun>);
+
+pub(super) async fn pause(
+    call: Call,
+    (OptionalBody(body), Query(query)): ForTopics,
+) -> Reply<LinkView> {
+    Ok(Json(
+        call.cluster
+            .pause_link(&call.context, &call.name, (body.topics, true), query.dry_run)
+            .await?,
+    ))
+}
+
+pub(super) async fn resume(
+    call: Call,
+    (OptionalBody(body), Query(query)): ForTopics,
+) -> Reply<LinkView> {
+    Ok(Json(
+        call.cluster
+            .pause_link(&call.context, &call.name, (body.topics, false), query.dry_run)
+            .await?,
+    ))
+}
+
+pub(super) async fn resync(
+    call: Call,
+    (OptionalBody(body), Query(query)): ForTopics,
+) -> Reply<LinkView> {
+    Ok(Json(
+        Box::pin(call.cluster.resync_mirrors(
+            &call.context,
+            &call.name,
+            body.topics,
+            query.dry_run,
+        ))
+        .await?,
+    ))
+}
+
+#[derive(Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Promotion {
+    /// Names of mirror topics. Default: all of the link.
+    #[serde(default)]
+    topics: Vec<String>,
+    /// First adds an ACL at the source that denies all users to write to the topics.
+    #[serde(default)]
+    fence_source: bool,
+}
+
+fn cut_over(call: &Call, topics: Vec<String>, dry_run: bool) -> CutOverRequest {
+    CutOverRequest { link: call.name.clone(), topics, fences_source: false, wait: WAIT, dry_run }
+}
+
+pub(super) async fn promote(
+    call: Call,
+    (OptionalBody(body), Query(query)): (OptionalBody<Promotion>, Query<DryRun>),
+) -> Reply<CutOverReport> {
+    let request = CutOverRequest {
+        fences_source: body.fence_source,
+        ..cut_over(&call, body.topics, query.dry_run)
+    };
+    Ok(Json(Box::pin(call.cluster.promote_link(&call.context, &request, &|_| ())).await?))
+}
+
+pub(super) async fn fail_over(
+    call: Call,
+    (OptionalBody(body), Query(query)): ForTopics,
+) -> Reply<CutOverReport> {
+    let request = cut_over(&call, body.topics, query.dry_run);
+    Ok(Json(Box::pin(call.cluster.fail_over_link(&call.context, &request)).await?))
+}
+
+pub(super) async fn roll_back(
+    call: Call,
+    (OptionalBody(body), Query(query)): ForTopics,
+) -> Reply<Rollback> {
+    let request = cut_over(&call, body.topics, query.dry_run);
+    Ok(Json(Box::pin(call.cluster.roll_back_link(&call.context, &request)).await?))
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct VerifiedTopic {
+    /// Only this mirror topic.
+    topic: Option<String>,
+}
+
+pub(super) async fn verify(call: Call, Query(query): Query<VerifiedTopic>) -> Reply<Verification> {
+    let topics = Vec::from_iter(query.topic);
+    Ok(Json(Box::pin(call.cluster.verify_link(&call.context, &call.name, &topics, &|_| ())).await?))
+}

@@ -1,0 +1,153 @@
+//! Copies the mirror partitions of one link that this broker leads.
+//!
+//! One task owns a [`Cursor`] for each partition and a connection to each source broker. Each connection has one request
+//! in flight, so memory does not grow with the lag.
+
+mod answers;
+mod cursor;
+mod requests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::stream::{FuturesUnordered, StreamExt};
+
+use self::cursor::Cursor;
+use super::{Running, View};
+use crate::broker::Broker;
+use crate::controller::Refusal;
+use crate::link::source::{Channel, Layout};
+use crate::metadata::link::{Mirror, MirrorState};
+use crate::net::BoxFuture;
+use crate::protocol::kafka::{FetchResponse, ListOffsetsResponse, OffsetForLeaderEpochResponse};
+use crate::types::tasks::sleep;
+use crate::types::{Backoff, HostPort, TimestampMs, TopicId, TopicIdPartition, time};
+
+/// Between two requests for metadata while some partition has no source leader.
+const REROUTE: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
+
+struct Copier {
+    broker: Arc<Broker>,
+    running: Arc<Running>,
+    cursors: BTreeMap<TopicIdPartition, Cursor>,
+    /// By the source's broker id.
+    lanes: BTreeMap<i32, Lane>,
+    in_flight: FuturesUnordered<BoxFuture<'static, Done>>,
+    /// When metadata last arrived, and the pause before the next request. `None` while one is in flight.
+    routed: Option<(Instant, Duration)>,
+    reroute: Backoff,
+    /// When rows may be sent to the controller next. `None` while some are in flight.
+    update_at: Option<Instant>,
+    /// This broker's share of the link's limit.
+    bytes_per_second: Option<u64>,
+    fetch_at: Instant,
+    /// Counts appends, to order partitions by their last one.
+    turn: u64,
+}
+
+/// The requests to one source broker.
+struct Lane {
+    address: HostPort,
+    /// `None` until it is connected, and while a request is in flight.
+    channel: Option<Channel>,
+    is_busy: bool,
+    ready_at: Instant,
+}
+
+/// The partitions of one request.
+#[derive(Default)]
+struct Asked {
+    /// The state of each cursor that the answer is for.
+    tickets: BTreeMap<TopicIdPartition, cursor::Ticket>,
+    by_name: BTreeMap<Arc<str>, TopicId>,
+    by_source_id: BTreeMap<TopicId, TopicId>,
+    sent_ms: TimestampMs,
+}
+
+enum Answer {
+    Connected,
+    Epochs(OffsetForLeaderEpochResponse),
+    Starts(ListOffsetsResponse),
+    Fetched(FetchResponse),
+}
+
+enum Done {
+    Routed(Vec<String>, Result<Layout, Refusal>),
+    Updated(Vec<TopicIdPartition>, Result<Vec<Option<Mirror>>, Refusal>),
+    Lane(i32, Asked, Result<(Channel, Answer), Refusal>),
+}
+
+pub(super) async fn run(broker: Arc<Broker>, running: Arc<Running>) {
+    let (mut views, now) = (broker.links.view.subscribe(), time::now());
+    let mut copier = Copier {
+        broker,
+        running,
+        cursors: BTreeMap::new(),
+        lanes: BTreeMap::new(),
+        in_flight: FuturesUnordered::new(),
+        routed: Some((now, Duration::ZERO)),
+        reroute: REROUTE,
+        update_at: Some(now),
+        bytes_per_second: None,
+        fetch_at: now,
+        turn: 0,
+    };
+    views.mark_changed();
+    loop {
+        let pause = copier.launch();
+        let is_waiting = !copier.in_flight.is_empty();
+        tokio::select! {
+            biased;
+            changed = views.changed() => {
+                if changed.is_err() {
+                    return;
+                }
+                let view = views.borrow_and_update().clone();
+                copier.follow(&view);
+            }
+            Some(done) = copier.in_flight.next(), if is_waiting => copier.finish(done),
+            () = sleep(pause), if !copier.cursors.is_empty() => {}
+        }
+    }
+}
+
+impl Copier {
+    /// Keeps a cursor for each active mirror partition that this broker leads.
+    fn follow(&mut self, view: &View) {
+        let (running, me) = (self.running.clone(), self.broker.node_id());
+        let (mut before, mut active) = (std::mem::take(&mut self.cursors), 0_u64);
+        for (id, row) in view.partitions_of(&running.name) {
+            if view.mirrors.state(id) != Some(MirrorState::Active) {
+                continue;
+            }
+            active += 1;
+            let state = view.image.partition(id).filter(|it| it.leader == me);
+            let found =
+                state.zip(self.broker.partition(id)).zip(view.mirrors.topics.get(&id.topic_id));
+            let Some(((state, partition), topic)) = found else { continue };
+            let known = before.remove(&id).filter(|it| it.is_for(&partition, state.leader_epoch));
+            let mut cursor = known.unwrap_or_else(|| {
+                let cursor = Cursor::new(partition, state.leader_epoch, topic.clone(), row);
+                running.progress.lock().insert(id, Arc::downgrade(&cursor.progress));
+                self.routed = self.routed.map(|(at, _)| (at, Duration::ZERO));
+                cursor
+            });
+            cursor.topic = topic.clone();
+            cursor.on_row(row);
+            self.cursors.insert(id, cursor);
+        }
+        drop(before);
+        running.progress.lock().retain(|_, progress| progress.strong_count() > 0);
+        if self.cursors.is_empty() {
+            self.lanes.retain(|_, lane| lane.is_busy);
+        }
+        let limit =
+            view.mirrors.links.get(&running.name).and_then(|it| it.options.bytes_per_second);
+        let share = |limit: u64| limit.saturating_mul(self.cursors.len() as u64) / active.max(1);
+        let rate = limit.map(|limit| share(limit).max(1));
+        if std::mem::replace(&mut self.bytes_per_second, rate) != rate {
+            self.fetch_at = time::now();
+        }
+    }
+}

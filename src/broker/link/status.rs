@@ -1,0 +1,197 @@
+//! The state of a link, gathered from the leaders of its mirrors and from the link coordinator.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+
+use super::View;
+use super::sync::SyncStatus;
+use crate::broker::Broker;
+use crate::broker::envelope::calls::PeerCall;
+use crate::controller::Refusal;
+use crate::controller::link::unknown_link;
+use crate::metadata::link::{CutOver, LinkOptions, MirrorState, schema};
+use crate::protocol::ErrorCode;
+use crate::protocol::envelope::{Message, Schema};
+use crate::types::{NodeId, Offset, TimestampMs, TopicId, TopicIdPartition, TopicPartition};
+
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What the copy of one partition knows.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Progress {
+    pub(crate) source_start: Option<Offset>,
+    pub(crate) source_end: Option<Offset>,
+    /// `None` if the last fetch reached the source's end.
+    pub(crate) behind_since_ms: Option<TimestampMs>,
+    pub(crate) converted: u64,
+    pub(crate) problem: Option<String>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct LeaderReport {
+    pub(crate) start: Offset,
+    pub(crate) last_stable: Offset,
+    pub(crate) high_watermark: Offset,
+    pub(crate) progress: Progress,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct BrokerReport {
+    pub(super) led: BTreeMap<TopicIdPartition, LeaderReport>,
+    /// Only from the link coordinator.
+    sync: Option<SyncStatus>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(in crate::broker) struct ReportLink(String);
+
+impl Message for ReportLink {
+    const SCHEMA: Schema = schema("ReportLink", 10);
+}
+
+impl PeerCall for ReportLink {
+    type Reply = BrokerReport;
+
+    async fn serve(self, broker: &Broker) -> Result<BrokerReport, Refusal> {
+        broker.report_link(&broker.links.view(), &self.0)
+    }
+}
+
+/// Holds no credentials.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct LinkStatus {
+    pub(crate) name: String,
+    pub(crate) servers: String,
+    pub(crate) security_protocol: String,
+    pub(crate) source_cluster_id: String,
+    pub(crate) options: LinkOptions,
+    pub(crate) is_paused: bool,
+    pub(crate) is_cut_over: bool,
+    pub(crate) pending: Vec<String>,
+    /// `None` if the link coordinator does not answer, or has not reached the source yet.
+    pub(crate) sync: Option<SyncStatus>,
+    /// In the order of their names.
+    pub(crate) mirrors: Vec<MirrorStatus>,
+    /// The topics that the caller may not describe.
+    pub(crate) hidden_topics: usize,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct MirrorStatus {
+    pub(crate) name: TopicPartition,
+    pub(crate) topic_id: TopicId,
+    pub(crate) state: MirrorState,
+    /// `None` without a leader that answers.
+    pub(crate) leader: Option<LeaderReport>,
+    pub(crate) source_end: Option<Offset>,
+    pub(crate) failure: Option<String>,
+    pub(crate) skipped: i64,
+    pub(crate) converted: u64,
+    pub(crate) cut_over: Option<CutOver>,
+    /// After the cut-over, its time.
+    pub(crate) current_ms: TimestampMs,
+}
+
+impl Broker {
+    pub(super) fn report_link(&self, view: &View, name: &str) -> Result<BrokerReport, Refusal> {
+        let running = self.links.running(view, name)?;
+        let led = view.partitions_of(name).filter_map(|(id, _)| {
+            let epoch =
+                view.image.partition(id).filter(|it| it.leader == self.node_id())?.leader_epoch;
+            let partition = self.partition(id).filter(|it| !it.is_blocked())?;
+            let high_watermark = partition.committed_under(&(epoch..=epoch)).ok()??;
+            let progress = running.progress.lock().get(&id).and_then(std::sync::Weak::upgrade);
+            let report = LeaderReport {
+                start: partition.log().start_offset(),
+                last_stable: partition.log().last_stable_offset(high_watermark),
+                high_watermark,
+                progress: progress.map(|it| it.lock().clone()).unwrap_or_default(),
+            };
+            Some((id, report))
+        });
+        let is_coordinator = view.image.link_coordinator() == Some(self.node_id());
+        Ok(BrokerReport {
+            led: led.collect(),
+            sync: running.sync.status().filter(|_| is_coordinator),
+        })
+    }
+
+    /// Runs a call on a broker, which may be this one.
+    pub(super) async fn ask_broker<C: PeerCall + Sync>(
+        &self,
+        node_id: NodeId,
+        call: C,
+        within: Duration,
+    ) -> Result<C::Reply, Refusal> {
+        if node_id == self.node_id() {
+            return call.serve(self).await;
+        }
+        let answer = self.ask_peer(node_id, &call, within).await;
+        answer.map_err(|error| {
+            Refusal::new(ErrorCode::NetworkException, format!("broker {node_id}: {error}"))
+        })?
+    }
+
+    /// The reports of all brokers that answer, as one.
+    pub(super) async fn gather_link(&self, view: &View, name: &str) -> BrokerReport {
+        let leaders =
+            view.partitions_of(name).filter_map(|(id, _)| view.image.partition(id)?.leader.known());
+        let nodes: BTreeSet<_> = leaders.chain(view.image.link_coordinator()).collect();
+        let ask = |node| self.ask_broker(node, ReportLink(name.to_owned()), REPORT_TIMEOUT);
+        let mut all = BrokerReport::default();
+        for mut report in join_all(nodes.into_iter().map(ask)).await.into_iter().flatten() {
+            all.led.append(&mut report.led);
+            all.sync = all.sync.or(report.sync);
+        }
+        all
+    }
+
+    pub(crate) fn link_names(&self) -> Vec<String> {
+        self.links.view().mirrors.links.keys().cloned().collect()
+    }
+
+    pub(crate) fn mirror_partition_count(&self) -> usize {
+        self.links.view().mirrors.partitions.len()
+    }
+
+    pub(crate) async fn link_status(&self, name: &str) -> Result<LinkStatus, Refusal> {
+        let view = self.links.view();
+        let link = view.mirrors.links.get(name).ok_or_else(|| unknown_link(name))?;
+        let BrokerReport { mut led, mut sync } = self.gather_link(&view, name).await;
+        let ends = sync.as_mut().map(|it| std::mem::take(&mut it.source_ends)).unwrap_or_default();
+        let mirrors = view.partitions_of(name).filter_map(|(id, row)| {
+            let leader = led.remove(&id);
+            let progress = leader.as_ref().map(|it| &it.progress);
+            Some(MirrorStatus {
+                name: view.name(id)?,
+                topic_id: id.topic_id,
+                state: view.mirrors.state(id)?,
+                source_end: ends.get(&id).copied().max(progress.and_then(|it| it.source_end)),
+                failure: row.failure.clone(),
+                skipped: row.skipped,
+                converted: row.converted.max(progress.map_or(0, |it| it.converted)),
+                cut_over: row.cut_over.clone(),
+                current_ms: row.current_ms,
+                leader,
+            })
+        });
+        let mut mirrors: Vec<_> = mirrors.collect();
+        mirrors.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(LinkStatus {
+            name: name.to_owned(),
+            servers: link.access.servers(),
+            security_protocol: link.access.security_protocol(),
+            source_cluster_id: link.source_cluster_id.clone(),
+            options: link.options.clone(),
+            is_paused: link.is_paused,
+            is_cut_over: link.is_cut_over,
+            pending: link.pending.keys().cloned().collect(),
+            sync,
+            mirrors,
+            hidden_topics: 0,
+        })
+    }
+}

@@ -1,0 +1,190 @@
+//! A partition that is, or was, a mirror: who may write to it, and the link's appends.
+//!
+//! Invariant: the role is read under the partition's lock by every write, so the link and clients never both write (INV-29).
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use super::Partition;
+use super::produce::{ProduceOutcome, refused_batch};
+use super::state::State;
+use crate::broker::disk_watch;
+use crate::metadata::link::{Intent, Mirror, MirrorTopic};
+use crate::protocol::ErrorCode;
+use crate::protocol::native::{PartitionError, Produced};
+use crate::record::{BatchHeader, EndMarker};
+use crate::storage::TransactionMarker;
+use crate::storage::inspect::ProducerEntry;
+use crate::types::{LeaderEpoch, Offset, time};
+
+/// Followers learn the age of a producer from the leader if its batches are older than this.
+const FRESH_MS: i64 = 60_000;
+
+#[derive(Debug)]
+pub(in crate::broker) struct MirrorRole {
+    pub(in crate::broker) topic: Arc<MirrorTopic>,
+    pub(in crate::broker) row: Arc<Mirror>,
+}
+
+impl MirrorRole {
+    /// An unclean election can shorten the log to below the cut-over, which must then be repeated.
+    pub(in crate::broker) fn is_cut_over(&self, end: Offset) -> bool {
+        self.row.own_from().is_some_and(|own_from| own_from <= end)
+    }
+}
+
+impl Partition {
+    /// Takes no lock, so a hung disk cannot delay it.
+    pub(in crate::broker) fn set_mirror(&self, role: Option<MirrorRole>) {
+        self.log.set_mirrored_end(role.as_ref().and_then(|it| it.row.own_from()).unwrap_or(0));
+        self.mirror.store(role.map(Arc::new));
+    }
+
+    pub(in crate::broker) fn mirror(&self) -> Option<Arc<MirrorRole>> {
+        self.mirror.load_full()
+    }
+
+    /// Refuses a client's write or trim. Call it under the lock, as leader.
+    pub(super) fn check_not_mirror(&self) -> Result<(), PartitionError> {
+        let role = self.mirror.load();
+        let Some(role) = &*role else { return Ok(()) };
+        let (topic, link) = (&self.name().topic, role.topic.link.as_deref().unwrap_or_default());
+        let (code, message) = match role.topic.intent {
+            Intent::Stop if role.is_cut_over(self.log.end_offset()) => return Ok(()),
+            Intent::Stop => (
+                ErrorCode::NotEnoughReplicas,
+                format!("the cut-over of {topic} is not complete yet"),
+            ),
+            Intent::RollBack => (
+                ErrorCode::PolicyViolation,
+                format!(
+                    "{topic} was rolled back to the source of link {link}, and is read-only here"
+                ),
+            ),
+            Intent::Follow | Intent::Pause => (
+                ErrorCode::PolicyViolation,
+                format!(
+                    "{topic} is a read-only mirror; write to the source, or run `kontiki link promote {link}`"
+                ),
+            ),
+        };
+        Err(PartitionError::new(code, message))
+    }
+
+    /// Whether no local transaction can have records here, so that its marker must not take an offset.
+    pub(super) fn ignores_markers(&self) -> bool {
+        self.mirror.load().as_ref().is_some_and(|role| !role.is_cut_over(self.log.end_offset()))
+    }
+
+    /// As the log's answer. An epoch of the source ends with the mirrored records, so consumers that know one go on.
+    pub(super) fn client_epoch_end(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
+        match &*self.mirror.load() {
+            Some(role) if (LeaderEpoch(0)..role.row.first_epoch).contains(&epoch) => {
+                let end = self.log.end_offset();
+                Some((epoch, role.row.cut_over.as_ref().map_or(end, |it| it.offset.min(end))))
+            }
+            _ => self.log.end_offset_for_epoch(epoch),
+        }
+    }
+
+    fn check_following(&self, state: &mut State, epoch: LeaderEpoch) -> Result<(), PartitionError> {
+        let follows = self.mirror.load().as_ref().is_some_and(|it| it.topic.intent.follows());
+        if state.leader(self.me)?.epoch() == epoch && follows {
+            return Ok(());
+        }
+        Err(PartitionError::new(
+            ErrorCode::NotLeaderOrFollower,
+            "this broker no longer copies the partition",
+        ))
+    }
+
+    /// Appends checked batches of the source, and does not wait for followers.
+    pub(in crate::broker) fn append_mirrored(
+        &self,
+        epoch: LeaderEpoch,
+        batches: &mut [u8],
+        expected_end: Offset,
+    ) -> Result<(), PartitionError> {
+        let is_fresh = BatchHeader::parse(batches)
+            .is_ok_and(|it| it.producer_id < 0 || it.max_timestamp_ms > time::wall_ms() - FRESH_MS);
+        self.update(|state, context, after| {
+            self.check_following(state, epoch)?;
+            let append = |epoch| {
+                let written = batches;
+                let appended = self.log.append_mirrored(written, expected_end, epoch)?;
+                Ok((appended, Cow::Borrowed(if is_fresh { &*written } else { &[] })))
+            };
+            self.append(state, append, 0, context.now, context, after)?;
+            if !is_fresh {
+                state.streams.iter_mut().for_each(|stream| self.tell_live_producers(stream));
+            }
+            Ok(())
+        })
+    }
+
+    /// Raises the log start to the source's, as far as the log is committed.
+    pub(in crate::broker) fn follow_start(
+        &self,
+        epoch: LeaderEpoch,
+        start: Offset,
+    ) -> Result<(), PartitionError> {
+        self.update(|state, context, after| {
+            self.check_following(state, epoch)?;
+            let start = start.min(state.replica.high_watermark());
+            if start > self.log.start_offset() {
+                self.log.raise_start_offset(start).map_err(refused_batch)?;
+                let effects = state.leader(self.me)?.on_log(self.log_ends(), context);
+                self.take_effects(state, effects, after);
+                state.streams.iter_mut().for_each(|stream| stream.mark());
+            }
+            Ok(())
+        })
+    }
+
+    pub(in crate::broker) fn open_transactions(&self) -> Vec<ProducerEntry> {
+        let mut producers = disk_watch::on_log(&self.log, || self.log.producers());
+        producers.retain(|it| it.transaction_first_offset >= 0);
+        producers
+    }
+
+    /// Aborts the source's open transactions, unless clients can have begun theirs.
+    pub(in crate::broker) fn abort_mirrored(
+        &self,
+        epoch: LeaderEpoch,
+    ) -> Result<(), PartitionError> {
+        self.update(|state, context, after| {
+            let has_stopped =
+                self.mirror.load().as_ref().is_some_and(|it| it.row.cut_over.is_some());
+            if state.leader(self.me)?.epoch() != epoch || !has_stopped || !self.ignores_markers() {
+                return Ok(());
+            }
+            for it in self.log.producers().iter().filter(|it| it.transaction_first_offset >= 0) {
+                let marker = TransactionMarker {
+                    producer_id: it.producer_id,
+                    producer_epoch: it.producer_epoch,
+                    end: EndMarker {
+                        commits: false,
+                        coordinator_epoch: it.coordinator_epoch.max(0),
+                    },
+                    is_epoch_bumped: false,
+                };
+                let append = |epoch| self.log.write_marker(&marker, epoch, time::wall_ms());
+                self.append(state, append, 0, context.now, context, after)?;
+            }
+            Ok(())
+        })
+    }
+
+    /// The answer to a marker that [`Partition::ignores_markers`].
+    pub(super) fn ignored_marker(
+        &self,
+        state: &mut State,
+    ) -> Result<ProduceOutcome, PartitionError> {
+        state.leader(self.me)?;
+        Ok(ProduceOutcome::Done(Ok(Produced {
+            base_offset: self.log.end_offset(),
+            log_append_time_ms: -1,
+            log_start_offset: self.log.start_offset(),
+        })))
+    }
+}

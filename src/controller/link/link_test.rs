@@ -1,0 +1,194 @@
+//! The life of a link, through the controller's turn.
+
+use std::collections::BTreeMap;
+
+use super::*;
+use crate::codec::testing::Golden;
+use crate::controller::envelope::Request;
+use crate::controller::test_support::{CLUSTER, World};
+use crate::metadata::envelope::testing::level_record;
+use crate::metadata::link::{CutOver, Intent, LINK_LEVEL, SourceAccess};
+use crate::metadata::security::{
+    AclBinding, AclOperation, AclPermission, PatternType, ResourceType, SecurityRecord,
+};
+use crate::metadata::test_support::{apply, uuid};
+use crate::types::LeaderEpoch;
+
+const SOURCE: &str = "source";
+
+fn send<R: Request>(world: &mut World, request: &R) -> Result<R::Reply, Refusal> {
+    R::read_reply(&world.call(request.to_request())?)
+}
+
+fn change(world: &mut World, change: LinkChange) -> Result<(), Refusal> {
+    send(world, &ChangeLink { name: "l".to_owned(), change, dry_run: false })
+}
+
+fn create(source_cluster_id: String) -> LinkChange {
+    let bootstrap = vec!["127.0.0.1:1".parse().unwrap()];
+    let access = SourceAccess { bootstrap, ..SourceAccess::default() };
+    let (options, pending) = (LinkOptions::default(), BTreeMap::new());
+    LinkChange::Create { access, source_cluster_id, options, pending }
+}
+
+fn world_at(level: i16) -> World {
+    let mut world = World::new(3);
+    apply(&mut world.image, vec![level_record(level)]);
+    world
+}
+
+/// The source has the topic `t`, with these leader epochs. A new mirror gets the id `uuid(id)`.
+fn sync(
+    world: &mut World,
+    id: u8,
+    epochs: &[i32],
+    configs: &[(&str, &str)],
+) -> Result<(), Refusal> {
+    let topic = WantedTopic {
+        name: "t".to_owned(),
+        source_topic_id: uuid(99),
+        new_topic_id: uuid(id),
+        leader_epochs: epochs.iter().copied().map(LeaderEpoch).collect(),
+        configs: configs.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect(),
+    };
+    let (link, source_cluster_id) = ("l".to_owned(), SOURCE.to_owned());
+    send(world, &SyncTopics { link, source_cluster_id, topics: vec![topic] })?.remove(0)
+}
+
+fn mirroring() -> World {
+    let mut world = world_at(LINK_LEVEL);
+    change(&mut world, create(SOURCE.to_owned())).unwrap();
+    sync(&mut world, 1, &[50], &[("retention.ms", "7")]).unwrap();
+    world
+}
+
+fn first() -> TopicIdPartition {
+    TopicIdPartition { topic_id: uuid(1), partition: 0 }
+}
+
+fn row(world: &World) -> Mirror {
+    world.image.rows::<Mirror>().get(&first()).unwrap()
+}
+
+/// Whether the controller took the row.
+fn update(world: &mut World, epoch_lag: i32, row: &Mirror) -> bool {
+    let leader_epoch = LeaderEpoch(world.partition(1, 0).leader_epoch.0 - epoch_lag);
+    let update = MirrorUpdate { partition: first(), leader_epoch, row: row.clone() };
+    send(world, &UpdateMirrors(vec![update])).unwrap()[0].as_ref() == Some(row)
+}
+
+fn stop() -> LinkChange {
+    LinkChange::Stop { topics: Vec::new(), ends_link: true }
+}
+
+#[test]
+fn a_link_needs_its_format_level_and_another_cluster() {
+    let early = change(&mut world_at(LINK_LEVEL - 1), create(SOURCE.to_owned())).unwrap_err();
+    assert_eq!(early.code, ErrorCode::UnsupportedVersion);
+    let own = change(&mut world_at(LINK_LEVEL), create(uuid(CLUSTER).to_string())).unwrap_err();
+    assert!(own.message.contains("is this cluster"), "{own}");
+    let twice = change(&mut mirroring(), create(SOURCE.to_owned())).unwrap_err();
+    assert_eq!(twice.code, ErrorCode::DuplicateResource);
+}
+
+#[test]
+fn a_mirror_follows_partitions_and_configs_above_the_epochs_of_its_source() {
+    let mut world = mirroring();
+    sync(&mut world, 2, &[51, 3], &[("cleanup.policy", "compact")]).unwrap();
+    let epochs = [0, 1].map(|it| world.partition(1, it).leader_epoch.0);
+    assert_eq!(epochs, [100_050, 100_003]);
+    assert_eq!(Vec::from_iter(world.image.topic_configs("t").unwrap().keys()), ["cleanup.policy"]);
+}
+
+#[test]
+fn a_local_topic_of_the_same_name_is_left_alone() {
+    let mut world = world_at(LINK_LEVEL);
+    world.create("t", 1, &[&[1]]);
+    change(&mut world, create(SOURCE.to_owned())).unwrap();
+    let refusal = sync(&mut world, 2, &[0, 0], &[]).unwrap_err();
+    assert_eq!(refusal.code, ErrorCode::TopicAlreadyExists);
+    assert_eq!(world.image.topic("t").unwrap().partitions.len(), 1);
+}
+
+#[test]
+fn a_mirror_is_guarded_until_it_is_cut_over() {
+    let mut world = mirroring();
+    let allowed = |image: &MetadataImage| {
+        [
+            check_growth(image, "t").is_ok(),
+            check_config(image, "t", "retention.ms").is_ok(),
+            check_config(image, "t", "min.insync.replicas").is_ok(),
+            deletion(image, image.topic("t").unwrap()).is_ok(),
+        ]
+    };
+    assert_eq!(allowed(&world.image), [false, false, true, false]);
+    change(&mut world, stop()).unwrap();
+    assert_eq!(allowed(&world.image), [true; 4]);
+    sync(&mut world, 2, &[50, 0], &[]).unwrap();
+    assert_eq!(world.image.topic("t").unwrap().partitions.len(), 1, "the link has let it go");
+}
+
+#[test]
+fn only_the_current_leader_changes_a_row_and_only_as_the_operator_wants() {
+    let mut world = mirroring();
+    let failed = Mirror { failure: Some("x".to_owned()), ..row(&world).next() };
+    assert!(!update(&mut world, 1, &failed), "a deposed leader");
+    assert!(!update(&mut world, 0, &failed.next()), "a skipped version");
+    assert!(update(&mut world, 0, &failed));
+
+    let cut_over = Some(CutOver { offset: 5, aborted: Vec::new(), own_from: Some(5) });
+    let stopped = Mirror { cut_over, ..failed.next() };
+    assert!(!update(&mut world, 0, &stopped), "no operator has asked for it");
+    change(&mut world, stop()).unwrap();
+    assert!(change(&mut world, LinkChange::Delete).is_err(), "the cut-over is not complete");
+    assert!(!update(&mut world, 0, &failed.next()), "a late request of the copier");
+    assert!(update(&mut world, 0, &stopped));
+
+    change(&mut world, LinkChange::Delete).unwrap();
+    let topic = world.image.rows::<MirrorTopic>().get(&uuid(1)).unwrap();
+    assert_eq!((topic.link, topic.intent, row(&world)), (None, Intent::Stop, stopped));
+}
+
+#[test]
+fn a_resync_replaces_the_topic_once() {
+    let mut world = mirroring();
+    change(&mut world, LinkChange::Resync { topics: vec!["t".to_owned()] }).unwrap();
+    for id in [2, 3] {
+        sync(&mut world, id, &[0], &[]).unwrap();
+        assert_eq!(world.image.topic("t").unwrap().topic_id, uuid(2));
+    }
+    assert_eq!(world.image.rows::<MirrorTopic>().get(&uuid(2)).unwrap().replaces, [uuid(1)]);
+    assert_eq!(world.image.rows::<Mirror>().get(&first()), None);
+}
+
+#[test]
+fn a_link_removes_only_the_acls_that_it_created() {
+    let acl = |name: &str| AclBinding {
+        resource_type: ResourceType::Topic,
+        resource_name: name.to_owned(),
+        pattern_type: PatternType::Literal,
+        principal: "User:alice".to_owned(),
+        host: "*".to_owned(),
+        operation: AclOperation::Read,
+        permission: AclPermission::Allow,
+    };
+    let (mut world, both) = (mirroring(), vec![acl("local"), acl("copied")]);
+    apply(&mut world.image, vec![MetadataRecord::Security(SecurityRecord::Acl(acl("local")))]);
+    for (added, removed, expected) in [(both.clone(), Vec::new(), 2), (Vec::new(), both, 1)] {
+        send(&mut world, &SyncAcls { link: "l".to_owned(), added, removed }).unwrap();
+        assert_eq!(world.image.acls().len(), expected);
+    }
+    assert_eq!(Vec::from_iter(world.image.acls().keys()), [acl("local")]);
+}
+
+#[test]
+fn the_requests_match_their_golden_bytes() {
+    Golden::new("link-requests")
+        .with::<ChangeLink>("ChangeLink")
+        .with::<UpdateMirrors>("UpdateMirrors")
+        .with::<<UpdateMirrors as Request>::Reply>("UpdateMirrorsReply")
+        .with::<SyncTopics>("SyncTopics")
+        .with::<<SyncTopics as Request>::Reply>("SyncTopicsReply")
+        .with::<SyncAcls>("SyncAcls")
+        .check();
+}

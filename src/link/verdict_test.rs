@@ -1,0 +1,106 @@
+//! Tables of source answers, and what a mirror does with each.
+
+use super::*;
+use crate::record::end_marker;
+
+/// Batches as (first offset, records, source epoch).
+fn log(batches: &[(Offset, usize, i32)]) -> BytesMut {
+    let mut bytes = BytesMut::new();
+    for &(offset, count, epoch) in batches {
+        let mut builder = BatchBuilder::new(Compression::None);
+        (0..count).for_each(|_| builder.push(i64::from(epoch), Some(b"k"), Some(b"v"), &[]));
+        let mut batch = builder.build();
+        assign_offset(&mut batch, offset, LeaderEpoch(epoch));
+        bytes.extend_from_slice(&batch);
+    }
+    bytes
+}
+
+const AT_10: Local<'static> = Local {
+    start: 0,
+    end: 10,
+    is_late: false,
+    follows_start: true,
+    is_compacted: false,
+    open: &[],
+};
+const MISSED: Result<(Vec<Offset>, i64), Failure> = Err(Failure::MissedDeletions { offset: 10 });
+
+/// The first offsets of the appended batches, and the skipped offsets.
+fn planned(
+    local: Local<'_>,
+    batches: &[(Offset, usize, i32)],
+    (source_start, gap_end): (Offset, Offset),
+) -> Result<(Vec<Offset>, i64), Failure> {
+    let plan = plan(&local, log(batches), source_start, gap_end, 0)?;
+    Ok((headers(&plan.batches).map(|it| it.base_offset).collect(), plan.skipped))
+}
+
+#[test]
+fn batches_continue_the_log_or_contradict_it() {
+    assert_eq!(planned(AT_10, &[(8, 2, 0), (10, 1, 0)], (0, 0)), Ok((vec![10], 0)));
+    assert_eq!(planned(AT_10, &[], (0, 0)), Ok((vec![], 0)));
+    assert_eq!(planned(AT_10, &[(9, 2, 0)], (0, 0)), Err(Failure::Diverged { end: 10 }));
+}
+
+#[test]
+fn an_empty_mirror_begins_at_the_log_start_even_within_a_batch() {
+    let empty = Local { end: 0, is_late: true, ..AT_10 };
+    assert_eq!(planned(empty, &[(98, 5, 0)], (100, 0)), Ok((vec![98], 0)));
+    assert_eq!(planned(empty, &[], (100, 0)), Ok((vec![99], 0)));
+}
+
+#[test]
+fn a_late_mirror_stops_at_what_compaction_removed() {
+    let late = Local { is_late: true, ..AT_10 };
+    for (batches, gap_end) in
+        [(&[(12, 1, 0)][..], 0), (&[(10, 1, 0), (12, 1, 0)], 0), (&[(10, 0, 0)], 0), (&[], 15)]
+    {
+        assert_eq!(planned(late, batches, (0, gap_end)), MISSED);
+        assert!(!planned(AT_10, batches, (0, gap_end)).unwrap().0.is_empty());
+    }
+    assert_eq!(planned(late, &[(10, 2, 0), (12, 1, 0)], (0, 0)), Ok((vec![10, 12], 0)));
+}
+
+#[test]
+fn an_overtaken_mirror_counts_the_offsets_and_ends_open_transactions() {
+    assert_eq!(planned(AT_10, &[(30, 1, 0)], (30, 0)), Ok((vec![30], 20)));
+    let open = Local { open: &[(7, 0), (8, 0)], ..AT_10 };
+    assert_eq!(planned(open, &[], (30, 0)), Ok((vec![10, 11, 29], 20)));
+    let appended = plan(&open, log(&[]), 30, 0, 0).unwrap().batches;
+    assert!(!end_marker(&Batch::split_first(&appended).unwrap().0).unwrap().unwrap().commits);
+    assert_eq!(planned(open, &[(11, 1, 0)], (11, 0)), MISSED);
+
+    let own = Local { follows_start: false, ..AT_10 };
+    assert_eq!(planned(own, &[(30, 1, 0)], (30, 0)), Ok((vec![30], 20)));
+    assert_eq!(planned(Local { open: open.open, ..own }, &[], (30, 0)), MISSED);
+    assert_eq!(planned(Local { is_compacted: true, ..own }, &[], (30, 0)), MISSED);
+}
+
+#[test]
+fn a_batch_waits_until_its_source_epoch_is_noted() {
+    let fetched = log(&[(10, 1, 4), (11, 1, 6), (12, 1, -1)]);
+    let mut noted = SourceEpochs::default();
+    noted.assign(LeaderEpoch(4), 3);
+    let mut first = Plan { batches: fetched.clone(), skipped: 0 };
+    let noted = first.split_at_new_epoch(&noted).unwrap();
+    assert_eq!(headers(&first.batches).count(), 1);
+    assert_eq!([10, 11, 12].map(|at| noted.at(at).unwrap().0), [4, 6, -1]);
+    assert_eq!(Plan { batches: fetched, skipped: 0 }.split_at_new_epoch(&noted), None);
+}
+
+#[test]
+fn a_source_that_lost_records_is_noticed_by_epoch_or_by_content() {
+    for (answer, is_lost) in
+        [((5, 10), false), ((5, 99), false), ((-1, -1), false), ((5, 9), true), ((4, 99), true)]
+    {
+        let checked = check_epoch(LeaderEpoch(5), (LeaderEpoch(answer.0), answer.1), 10);
+        assert_eq!(checked.is_err(), is_lost, "{answer:?}");
+    }
+    let ours = log(&[(8, 2, 5)]);
+    for (theirs, is_lost) in
+        [((8, 2, 5), false), ((12, 1, 6), false), ((9, 0, 5), false), ((9, 1, 6), true)]
+    {
+        assert_eq!(check_last_batch(&ours, &log(&[theirs]), 10).is_err(), is_lost, "{theirs:?}");
+    }
+}

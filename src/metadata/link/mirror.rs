@@ -1,0 +1,225 @@
+//! The rows of a mirror topic and of its partitions, and the state that follows from them.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::schema;
+use crate::metadata::MetadataImage;
+use crate::metadata::envelope::Row;
+use crate::protocol::envelope::{Message, Schema};
+use crate::types::{LeaderEpoch, Offset, ProducerId, TimestampMs, TopicId, TopicIdPartition};
+
+/// Source epochs that are kept below the high watermark, for a leader that was elected with a shorter log.
+const EPOCHS_KEPT: usize = 16;
+
+/// What the operator wants of a mirror topic. A topic that stops never follows again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Intent {
+    Follow,
+    Pause,
+    Stop,
+    /// Stopped and read-only, because its clients return to the source.
+    RollBack,
+}
+
+impl Intent {
+    pub(crate) fn follows(self) -> bool {
+        matches!(self, Self::Follow | Self::Pause)
+    }
+}
+
+/// Keyed by the local topic id.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct MirrorTopic {
+    /// `None` once the link is deleted.
+    pub(crate) link: Option<String>,
+    /// Zero if the source has no topic ids.
+    pub(crate) source_topic_id: TopicId,
+    pub(crate) intent: Intent,
+    /// A copy of the link's option.
+    pub(crate) follows_start: bool,
+    /// The link may replace group offsets that were committed before.
+    pub(crate) created_ms: TimestampMs,
+    /// Earlier topics of this name, whose logs brokers set aside instead of deleting them.
+    pub(crate) replaces: Vec<TopicId>,
+}
+
+/// Keyed by the local partition.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Mirror {
+    /// Counts changes, so that a late request cannot undo a newer one.
+    pub(crate) version: u32,
+    /// Lower leader epochs are the source's.
+    pub(crate) first_epoch: LeaderEpoch,
+    /// Where the log ended before the link wrote to it.
+    pub(crate) began_at: Offset,
+    /// Covers every batch that the link has appended.
+    pub(crate) source_epochs: SourceEpochs,
+    /// No tombstone or marker that this mirror needs can have expired before this time plus `delete.retention.ms`.
+    pub(crate) current_ms: TimestampMs,
+    /// Offsets that the source deleted before they were copied.
+    pub(crate) skipped: i64,
+    /// Batches that were converted from message formats 0 and 1. It trails the log by seconds.
+    pub(crate) converted: u64,
+    /// Why copying has stopped.
+    pub(crate) failure: Option<String>,
+    pub(crate) cut_over: Option<CutOver>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct CutOver {
+    /// The end of the mirrored records.
+    pub(crate) offset: Offset,
+    /// The transactions that were open there, by producer and first offset.
+    pub(crate) aborted: Vec<(ProducerId, Offset)>,
+    /// The end of their abort markers, once those are committed. Clients write from there on.
+    pub(crate) own_from: Option<Offset>,
+}
+
+/// The state of a mirror partition.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub(crate) enum MirrorState {
+    Failed,
+    PendingStopped,
+    Paused,
+    Active,
+    RolledBack,
+    Stopped,
+}
+
+impl MirrorState {
+    pub(crate) const ALL: [Self; 6] = [
+        Self::Failed,
+        Self::PendingStopped,
+        Self::Paused,
+        Self::Active,
+        Self::RolledBack,
+        Self::Stopped,
+    ];
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Failed => "FAILED",
+            Self::PendingStopped => "PENDING_STOPPED",
+            Self::Paused => "PAUSED",
+            Self::Active => "ACTIVE",
+            Self::RolledBack => "ROLLED_BACK",
+            Self::Stopped => "STOPPED",
+        }
+    }
+
+    pub(crate) fn follows(self) -> bool {
+        matches!(self, Self::Failed | Self::Paused | Self::Active)
+    }
+}
+
+impl Mirror {
+    pub(crate) fn new(first_epoch: LeaderEpoch, began_at: Offset, current_ms: TimestampMs) -> Self {
+        Self {
+            version: 0,
+            first_epoch,
+            began_at,
+            source_epochs: SourceEpochs::default(),
+            current_ms,
+            skipped: 0,
+            converted: 0,
+            failure: None,
+            cut_over: None,
+        }
+    }
+
+    /// A copy with the next version.
+    pub(crate) fn next(&self) -> Self {
+        Self { version: self.version.wrapping_add(1), ..self.clone() }
+    }
+
+    pub(crate) fn own_from(&self) -> Option<Offset> {
+        self.cut_over.as_ref()?.own_from
+    }
+
+    pub(crate) fn state(&self, intent: Intent, is_link_paused: bool) -> MirrorState {
+        match intent {
+            Intent::Stop | Intent::RollBack if self.own_from().is_none() => {
+                MirrorState::PendingStopped
+            }
+            Intent::Stop => MirrorState::Stopped,
+            Intent::RollBack => MirrorState::RolledBack,
+            _ if self.failure.is_some() => MirrorState::Failed,
+            Intent::Follow if !is_link_paused => MirrorState::Active,
+            Intent::Follow | Intent::Pause => MirrorState::Paused,
+        }
+    }
+}
+
+/// The source's leader epochs, each with the first offset that was copied under it. `NONE` marks offsets without one.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SourceEpochs(Vec<(LeaderEpoch, Offset)>);
+
+impl SourceEpochs {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(crate) fn at(&self, offset: Offset) -> Option<LeaderEpoch> {
+        self.0.iter().rfind(|(_, first)| *first <= offset).map(|(epoch, _)| *epoch)
+    }
+
+    /// Drops what was noted from `offset` on.
+    pub(crate) fn assign(&mut self, epoch: LeaderEpoch, offset: Offset) {
+        self.0.retain(|(_, first)| *first < offset);
+        if self.0.last().is_none_or(|(last, _)| *last != epoch) {
+            self.0.push((epoch, offset));
+        }
+    }
+
+    pub(crate) fn prune(&mut self, high_watermark: Offset) {
+        let below = self.0.partition_point(|(_, first)| *first < high_watermark);
+        self.0.drain(..below.saturating_sub(EPOCHS_KEPT));
+    }
+}
+
+impl Message for MirrorTopic {
+    const SCHEMA: Schema = schema("MirrorTopic", 2);
+}
+
+impl Row for MirrorTopic {
+    type Key = TopicId;
+
+    fn describe(image: &MetadataImage, id: &TopicId, row: Option<&Self>) -> Option<String> {
+        let state = match row?.intent {
+            Intent::Follow => "follows its source",
+            Intent::Pause => "is paused",
+            Intent::Stop => "is cut over",
+            Intent::RollBack => "is rolled back",
+        };
+        Some(format!("mirror topic {} {state}", topic_name(image, *id)))
+    }
+}
+
+impl Message for Mirror {
+    const SCHEMA: Schema = schema("Mirror", 3);
+}
+
+impl Row for Mirror {
+    type Key = TopicIdPartition;
+
+    fn describe(image: &MetadataImage, id: &Self::Key, row: Option<&Self>) -> Option<String> {
+        let name = format!("mirror {}-{}", topic_name(image, id.topic_id), id.partition);
+        match (&row?.cut_over, &row?.failure) {
+            (Some(cut_over), _) => Some(format!("{name} stopped at offset {}", cut_over.offset)),
+            (None, Some(failure)) => Some(format!("{name} failed: {failure}")),
+            (None, None) => None,
+        }
+    }
+}
+
+fn topic_name(image: &MetadataImage, id: TopicId) -> String {
+    image.topic_by_id(id).map_or_else(|| id.to_string(), |topic| topic.name.to_string())
+}

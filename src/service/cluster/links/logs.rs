@@ -1,0 +1,177 @@
+//! Reads a partition's batches here or at the source, for commands that compare the two.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::{Instant, sleep};
+
+use super::{Calls, POLL};
+use crate::broker::link::questions::{Answer, Question};
+use crate::client::{LogRead, LogReader, OffsetQuery, unexpected};
+use crate::protocol::ErrorCode;
+use crate::record::{Batch, BatchHeader, Refusal};
+use crate::service::cluster::{Error, Result, refused};
+use crate::types::{LeaderEpoch, Offset, TopicIdPartition, TopicPartition};
+
+/// How long a source may be unable to answer.
+pub(super) const SOURCE_PATIENCE: Duration = Duration::from_secs(20);
+/// Empty answers below the source's end that count as a gap left by compaction.
+const EMPTY_ANSWERS: usize = 3;
+
+#[derive(Clone, Copy)]
+pub(super) enum Side<'a> {
+    Here(&'a LogReader, TopicIdPartition),
+    Source(Calls<'a>, &'a TopicPartition),
+}
+
+/// Whether a source may answer the same question later.
+pub(super) fn is_passing(error: &Error) -> bool {
+    use ErrorCode as E;
+    matches!(
+        error.code(),
+        Some(
+            E::NetworkException
+                | E::RequestTimedOut
+                | E::LeaderNotAvailable
+                | E::NotLeaderOrFollower
+                | E::FencedLeaderEpoch
+                | E::UnknownLeaderEpoch
+                | E::OffsetNotAvailable
+                | E::KafkaStorageError
+                | E::NotEnoughReplicas
+                | E::NotEnoughReplicasAfterAppend
+                | E::CoordinatorLoadInProgress
+                | E::CoordinatorNotAvailable
+                | E::NotCoordinator
+        )
+    )
+}
+
+pub(super) fn unreadable(refusal: Refusal) -> Error {
+    refused(ErrorCode::CorruptMessage, refusal.to_string())
+}
+
+impl Calls<'_> {
+    /// Only for a question that may be repeated.
+    pub(super) async fn insist(self, question: Question) -> Result<Answer> {
+        let deadline = Instant::now() + SOURCE_PATIENCE;
+        loop {
+            match self.source(question.clone()).await {
+                Err(error) if is_passing(&error) && Instant::now() < deadline => {
+                    sleep(2 * POLL).await
+                }
+                answer => return answer,
+            }
+        }
+    }
+}
+
+/// One batch.
+pub(super) struct Held {
+    pub(super) header: BatchHeader,
+    pub(super) bytes: Bytes,
+}
+
+impl Held {
+    pub(super) fn batch(&self) -> Batch<'_> {
+        Batch { header: self.header, bytes: &self.bytes }
+    }
+}
+
+/// The batches that have offsets in a range.
+pub(super) struct Batches<'a> {
+    side: Side<'a>,
+    offsets: Range<Offset>,
+    buffer: Bytes,
+    /// The source's, in its last answer.
+    high_watermark: Offset,
+}
+
+impl<'a> Batches<'a> {
+    pub(super) fn new(side: Side<'a>, offsets: Range<Offset>) -> Self {
+        Self { side, offsets, buffer: Bytes::new(), high_watermark: 0 }
+    }
+
+    /// Extends the range to the present end of the log.
+    pub(super) async fn extend(&mut self) -> Result<()> {
+        let end = match self.side {
+            Side::Here(reader, id) => {
+                reader.offsets(&[id], OffsetQuery::Latest).await?.get(&id).copied()
+            }
+            Side::Source(..) => Some(self.high_watermark),
+        };
+        self.offsets.end = self.offsets.end.max(end.unwrap_or(0));
+        Ok(())
+    }
+
+    /// Fails with OFFSET_OUT_OF_RANGE if the log start passes the reader.
+    pub(super) async fn next(&mut self) -> Result<Option<Held>> {
+        while !self.offsets.is_empty() {
+            if self.buffer.is_empty() {
+                self.buffer = Box::pin(self.read()).await?;
+            }
+            if self.buffer.is_empty() {
+                break;
+            }
+            let header = Batch::split_first(&self.buffer).map_err(unreadable)?.0.header;
+            if header.base_offset >= self.offsets.end {
+                break;
+            }
+            let bytes = self.buffer.split_to(header.size);
+            if header.next_offset() > self.offsets.start {
+                self.offsets.start = header.next_offset();
+                return Ok(Some(Held { header, bytes }));
+            }
+            if self.buffer.is_empty() {
+                return Err(refused(
+                    ErrorCode::CorruptMessage,
+                    "a broker returned only batches below the offset asked for",
+                ));
+            }
+        }
+        Ok(None)
+    }
+
+    /// As [`Batches::next`], without empty batches.
+    pub(super) async fn next_with_records(&mut self) -> Result<Option<Held>> {
+        loop {
+            match self.next().await? {
+                Some(held) if held.header.record_count == 0 => {}
+                other => return Ok(other),
+            }
+        }
+    }
+
+    async fn read(&mut self) -> Result<Bytes> {
+        let offset = self.offsets.start;
+        let (calls, partition) = match self.side {
+            Side::Source(calls, partition) => (calls, partition),
+            Side::Here(reader, id) => {
+                return match reader.read(id, offset, LeaderEpoch::NONE).await? {
+                    LogRead::Batches(bytes) => Ok(bytes),
+                    LogRead::Discontinued => Err(refused(
+                        ErrorCode::OffsetOutOfRange,
+                        format!("offset {offset} was deleted here"),
+                    )),
+                    LogRead::TopicDeleted => Err(refused(
+                        ErrorCode::UnknownTopicOrPartition,
+                        "the topic was deleted here",
+                    )),
+                };
+            }
+        };
+        for _ in 0..EMPTY_ANSWERS {
+            let Answer::Read(read) =
+                calls.insist(Question::Read { partition: partition.clone(), offset }).await?
+            else {
+                return Err(unexpected());
+            };
+            self.high_watermark = read.high_watermark;
+            if !read.batches.is_empty() {
+                return Ok(read.batches.into());
+            }
+        }
+        Ok(Bytes::new())
+    }
+}

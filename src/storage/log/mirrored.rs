@@ -1,0 +1,65 @@
+//! The log of a mirror partition: batches of another cluster, and their producers after the cut-over.
+
+use std::sync::atomic::Ordering;
+
+use super::super::{AppendError, room};
+use super::copied::age_ms;
+use super::{Appended, PartitionLog, Writer};
+use crate::record::{self, BatchHeader, Refusal};
+use crate::types::probes::regressed;
+use crate::types::time::wall_ms;
+use crate::types::{LeaderEpoch, Offset, ProducerId};
+
+impl PartitionLog {
+    /// Appends checked batches at their offsets, if the log ends at `expected_end`. Only their leader epoch changes.
+    /// Unlike an import, it opens no batch.
+    pub(crate) fn append_mirrored(
+        &self,
+        bytes: &mut [u8],
+        expected_end: Offset,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<Appended, AppendError> {
+        let (mut next, mut first, mut position) = (expected_end, None, 0);
+        while position < bytes.len() {
+            let header = BatchHeader::parse(&bytes[position..])?;
+            if header.base_offset < next {
+                return Err(AppendError::NotNext { expected: next, found: header.base_offset });
+            }
+            record::assign_offset(&mut bytes[position..], header.base_offset, leader_epoch);
+            first.get_or_insert(header.base_offset);
+            (next, position) = (header.next_offset(), position + header.size);
+        }
+        let base_offset = first.ok_or(Refusal::Corrupt("no batch"))?;
+        let mut writer = self.writer.lock();
+        self.check_writable(&writer)?;
+        self.check_whole()?;
+        let end = self.end_offset();
+        if end != expected_end {
+            return Err(AppendError::OtherEnd { end, expected: expected_end });
+        }
+        self.dir().room.take(&self.dir().path, bytes.len() as u64, room::Writer::Client)?;
+        self.write(&mut writer, bytes, &self.config.load(), wall_ms())?;
+        self.backdate_producers(&mut writer, bytes, &age_ms);
+        drop(writer);
+        Ok(Appended {
+            base_offset,
+            last_offset: next - 1,
+            log_append_time_ms: -1,
+            log_start_offset: self.start_offset(),
+            duplicate: false,
+        })
+    }
+
+    /// The producers of batches below `offset` belong to another cluster, which may have handed out the same ids.
+    pub(crate) fn set_mirrored_end(&self, offset: Offset) {
+        self.mirrored_end.store(offset, Ordering::Relaxed);
+    }
+
+    /// Call it before a producer's state decides about a write.
+    pub(super) fn forget_mirrored(&self, writer: &mut Writer, producer_id: ProducerId) {
+        let end = self.mirrored_end.load(Ordering::Relaxed);
+        if end > 0 && !regressed!(TrustMirroredProducers) {
+            writer.producers.forget_below(producer_id, end);
+        }
+    }
+}
