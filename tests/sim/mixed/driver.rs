@@ -13,6 +13,7 @@ use kontiki::model::{
 use kontiki::types::tasks::sleep;
 use kontiki::types::{ConfigResource, TopicId};
 
+use super::link::Link;
 use super::nodes::Cluster;
 use super::operator::alter_configs;
 use super::producers::Producers;
@@ -55,13 +56,14 @@ impl<'a> Driver<'a> {
     }
 
     /// Ends with the first round that has findings.
-    pub(super) async fn run(mut self) -> Vec<Finding> {
+    pub(super) async fn run(mut self, has_link: bool) -> Vec<Finding> {
         let mut generator = Generator::new(&self.cluster.setup);
         self.form().await;
+        let mut link = if has_link { Some(Link::create(&mut self).await) } else { None };
         for round in 1..=ROUNDS {
-            self.disturb(&mut generator).await;
+            self.disturb(&mut generator, &mut link).await;
             self.wind_down(&mut generator).await;
-            self.judge(&mut generator, round == ROUNDS).await;
+            self.judge(&mut generator, &mut link, round == ROUNDS).await;
             if self.has_failed() || self.model.is_rolled_back() {
                 break;
             }
@@ -112,7 +114,7 @@ impl<'a> Driver<'a> {
         }
     }
 
-    async fn disturb(&mut self, generator: &mut Generator) {
+    async fn disturb(&mut self, generator: &mut Generator, link: &mut Option<Link>) {
         self.cluster.links.lock().is_calm = false;
         let (mut count, mut was_burst) = (0, false);
         while count < STEPS && !self.has_failed() {
@@ -126,7 +128,13 @@ impl<'a> Driver<'a> {
                 matches!(step, Step::Do(Op::Write(Write { producer: Producer::ShortLived, .. })));
             count += usize::from(!(is_burst && was_burst));
             was_burst = is_burst;
+            if let (Some(link), Step::Break(fault)) = (link.as_mut(), &step) {
+                link.meet(self, fault);
+            }
             self.take(&step).await;
+            if let Some(link) = link.as_mut().filter(|_| !is_burst && !generator.is_urgent()) {
+                link.act(self).await;
+            }
         }
         self.cluster.links.lock().is_calm = true;
     }

@@ -28,7 +28,11 @@ fn check(code: i16) -> Result<(), ErrorCode> {
 }
 
 /// By topic id, so that a late request spares the next topic of the name.
-fn commit_request(group: &str, id: TopicIdPartition, offset: Offset) -> OffsetCommitRequest {
+pub(super) fn commit_request(
+    group: &str,
+    id: TopicIdPartition,
+    offset: Offset,
+) -> OffsetCommitRequest {
     let partitions = vec![OffsetCommitPartition {
         partition_index: id.partition,
         committed_offset: offset,
@@ -61,7 +65,7 @@ async fn store(
 }
 
 impl Cluster {
-    async fn commit(
+    pub(super) async fn commit(
         &self,
         request: &OffsetCommitRequest,
         transaction: Option<(Within, Producer)>,

@@ -6,6 +6,7 @@
 mod driver;
 mod faults;
 mod groups;
+mod link;
 mod network;
 mod nodes;
 mod operator;
@@ -28,7 +29,7 @@ use kontiki::model::{
 use kontiki::net::simulated::install;
 use kontiki::quorum::database;
 use kontiki::types::mutants::Regression;
-use kontiki::types::simulation::{World, with_world};
+use kontiki::types::simulation::{World, take_marks, with_world};
 use parking_lot::Mutex;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::Writer;
@@ -36,7 +37,7 @@ use tracing_subscriber::fmt::format::Writer;
 use self::driver::Driver;
 use self::nodes::Cluster;
 use crate::run::{STEPS_AT_ONCE_MAX, new_root, panic_text, quiet_panics};
-use crate::spread;
+use crate::{exit_with, spread, text};
 
 /// The regressions that only `kontiki chaos --workload mixed` reaches: they need backups, a disk that fills as it is written,
 /// or several log directories.
@@ -45,6 +46,48 @@ const OUT_OF_REACH: [Regression; 3] = [
     Regression::MoveIntoReservedSpace,
     Regression::LoseEmptyReplicas,
 ];
+
+/// The regressions that need a cluster link.
+const OF_LINKS: [Regression; 4] = [
+    Regression::TrustTruncatedSource,
+    Regression::IgnoreMissedTombstones,
+    Regression::TrustMirroredProducers,
+    Regression::KeepMirroredTransactions,
+];
+
+/// So many seeds with a link must reach all of [`link::PATHS`].
+const LINKED_FULL_RUN: u64 = 200;
+
+/// Which seeds have a cluster link.
+#[derive(Clone, Copy)]
+enum Linked {
+    None,
+    /// A quarter of those without older metadata.
+    Some,
+    All,
+}
+
+impl Linked {
+    fn from_environment() -> Self {
+        match text("LINKS").as_deref() {
+            None => Self::Some,
+            Some("all") => Self::All,
+            Some("none") => Self::None,
+            Some(other) => exit_with(&format!("LINKS={other}: expected all or none")),
+        }
+    }
+
+    /// Whether the seed has a link. If so, it gets no older metadata, which would forget source epochs and cut-overs.
+    fn apply(self, setup: &mut Setup) -> bool {
+        let has_link = match self {
+            Self::None => false,
+            Self::Some => setup.seed % 4 == 2 && !setup.faults.contains(&FaultKind::OldMetadata),
+            Self::All => true,
+        };
+        setup.faults.retain(|it| !has_link || *it != FaultKind::OldMetadata);
+        has_link
+    }
+}
 
 /// Every seed that is a multiple of this runs twice, and must take the same steps.
 const REPLAYED: u64 = 10;
@@ -75,6 +118,7 @@ struct Run {
     findings: Vec<Finding>,
     model: Model,
     subject: &'static str,
+    has_link: bool,
     trace: u64,
     steps: u64,
     history: Vec<String>,
@@ -88,25 +132,27 @@ impl Run {
     }
 }
 
-fn run(seed: u64, regression: Option<Regression>, tell: bool) -> Run {
+fn run(seed: u64, linked: Linked, regression: Option<Regression>, tell: bool) -> Run {
     if !tell {
         quiet_panics();
     }
     Regression::put_back(regression);
     World::begin(seed, tell);
-    let (setup, root) = (Setup::draw(seed, &capabilities()), new_root());
+    let (mut setup, root) = (Setup::draw(seed, &capabilities()), new_root());
+    let has_link = linked.apply(&mut setup);
     let idle = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
     let cluster = Cluster::new(setup.clone(), root.clone(), idle.handle().clone());
     install(Some(Arc::new(cluster.clone())));
     let (mut model, mut steps) = (Model::new(&setup), 0);
     let outcome = catch_unwind(AssertUnwindSafe(|| {
-        let findings = block_on(Driver::new(&cluster, &mut model).run(), &mut steps);
+        let findings = block_on(Driver::new(&cluster, &mut model).run(has_link), &mut steps);
         let stray = idle.metrics().num_alive_tasks();
         assert_eq!(stray, 0, "a broker spawned a task past the simulator; use tasks::spawn_on");
         findings
     }));
     cluster.end();
     install(None);
+    kontiki::link::simulated::install(None);
     let (trace, history) = catch_unwind(World::end).unwrap_or_default();
     database::forget_all();
     Regression::put_back(None);
@@ -114,7 +160,7 @@ fn run(seed: u64, regression: Option<Regression>, tell: bool) -> Run {
     let findings = outcome.unwrap_or_else(|panic| {
         vec![Finding::new(Anomaly::NodeDown, None, format!("panic: {}", panic_text(&*panic)))]
     });
-    Run { findings, model, subject: setup.subject, trace, steps, history }
+    Run { findings, model, subject: setup.subject, has_link, trace, steps, history }
 }
 
 struct Woken(AtomicBool);
@@ -171,9 +217,10 @@ pub(crate) fn tell(seed: u64) {
     if logs {
         init_logging();
     }
-    let first = run(seed, None, true);
+    let linked = Linked::from_environment();
+    let first = run(seed, linked, None, true);
     if first.findings.is_empty() {
-        let again = run(seed, None, true);
+        let again = run(seed, linked, None, true);
         crate::check_replay(seed, (first.trace, &first.history), (again.trace, &again.history));
         return println!("mixed seed {seed} holds");
     }
@@ -188,37 +235,52 @@ pub(crate) fn tell(seed: u64) {
 struct Total {
     steps: u64,
     coverage: Coverage,
+    linked_seeds: u64,
+    paths: BTreeMap<&'static str, u64>,
     failed: BTreeMap<u64, String>,
 }
 
 /// Runs `count` seeds, and exits if one fails.
 pub(crate) fn seeds(first: u64, count: u64) {
     let (started, total) = (Instant::now(), Mutex::new(Total::default()));
+    let linked = Linked::from_environment();
     spread(count, |number| {
         let seed = first + number;
-        let mut done = run(seed, None, false);
-        if seed.is_multiple_of(REPLAYED) && run(seed, None, false).trace != done.trace {
+        take_marks();
+        let mut done = run(seed, linked, None, false);
+        let marks = take_marks();
+        if seed.is_multiple_of(REPLAYED) && run(seed, linked, None, false).trace != done.trace {
             let text = "the seed does not replay".to_owned();
             done.findings.insert(0, Finding::new(Anomaly::Phantom, None, text));
         }
         let mut total = total.lock();
         total.steps += done.steps;
         total.coverage.merge(done.model.coverage());
+        total.linked_seeds += u64::from(done.has_link);
+        marks.into_keys().for_each(|path| *total.paths.entry(path).or_default() += 1);
         if let Some(failure) = done.failure() {
             println!("mixed seed {seed} fails: {failure}");
             total.failed.insert(seed, done.model.explain(&done.findings));
         }
     });
-    let Total { steps, coverage, failed } = total.into_inner();
+    let Total { steps, coverage, linked_seeds, paths, failed } = total.into_inner();
     println!("{}", coverage.report(&capabilities()));
+    println!("{linked_seeds} seeds had a link, and so many of them reached these situations:");
+    for path in link::PATHS {
+        println!("{:>10}  {path}", paths.get(path).unwrap_or(&0));
+    }
     let (violations, took) = (failed.len(), started.elapsed());
     println!(
         "{count} mixed seeds from {first}: {violations} violations, {steps} steps, in {took:.1?}"
     );
     if let Some((seed, explanation)) = failed.first_key_value() {
         println!("{explanation}");
-        println!("again, with all that happened: make sim WORKLOAD=mixed SEED={seed}");
+        let links = text("LINKS").map(|it| format!(" LINKS={it}")).unwrap_or_default();
+        println!("again, with all that happened: make sim WORKLOAD=mixed{links} SEED={seed}");
         std::process::exit(1);
+    }
+    if linked_seeds >= LINKED_FULL_RUN && link::PATHS.iter().any(|it| !paths.contains_key(it)) {
+        exit_with("a situation of links was never reached");
     }
 }
 
@@ -230,9 +292,10 @@ pub(crate) fn regressions() -> impl Iterator<Item = Regression> {
 /// Whether one of `count` seeds fails with the regression and holds without it.
 pub(crate) fn finds(regression: Regression, count: u64) -> bool {
     let started = Instant::now();
+    let linked = if OF_LINKS.contains(&regression) { Linked::All } else { Linked::None };
     for seed in 1..=count {
-        let Some(failure) = run(seed, Some(regression), false).failure() else { continue };
-        if let Some(other) = run(seed, None, false).failure() {
+        let Some(failure) = run(seed, linked, Some(regression), false).failure() else { continue };
+        if let Some(other) = run(seed, linked, None, false).failure() {
             println!("{regression:?}: mixed seed {seed} fails without it too: {other}");
             continue;
         }

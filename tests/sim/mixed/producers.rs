@@ -56,7 +56,7 @@ impl Session {
         Self { producer, sequences: BTreeMap::new(), added: BTreeSet::new() }
     }
 
-    fn batch(&mut self, id: TopicIdPartition, write: &Write) -> Vec<u8> {
+    pub(super) fn batch(&mut self, id: TopicIdPartition, write: &Write) -> Vec<u8> {
         let sequence = self.sequences.entry(id).or_default();
         let mut batch = BatchBuilder::new(Compression::None);
         batch.set_producer(self.producer.id, self.producer.epoch, *sequence);
@@ -218,7 +218,7 @@ impl Driver<'_> {
         }
     }
 
-    fn within(&mut self, transaction: Transaction) -> Within {
+    pub(super) fn within(&mut self, transaction: Transaction) -> Within {
         let protocols = [TransactionProtocol::Abortable, TransactionProtocol::Implicit];
         let slot = transaction.producer;
         let protocol = *self.producers.protocols.entry(slot).or_insert_with(|| pick(&protocols));
@@ -226,7 +226,7 @@ impl Driver<'_> {
     }
 
     /// InitProducerId, which aborts the open transaction of the id.
-    async fn init(&self, id: &Arc<str>) -> Result<Session, Failed> {
+    pub(super) async fn init(&self, id: &Arc<str>) -> Result<Session, Failed> {
         let timeout_ms = self.cluster.setup.transaction_timeout_ms;
         let init = move |broker: Arc<Broker>, id| async move {
             broker.init_transactional_producer(id, timeout_ms, None).await

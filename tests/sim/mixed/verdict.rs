@@ -12,6 +12,7 @@ use kontiki::types::{NodeId, TopicIdPartition};
 
 use super::driver::{Driver, HEALED_WITHIN, LOOK_EVERY};
 use super::elapsed;
+use super::link::Link;
 use super::reads::served;
 use super::requests::retry;
 
@@ -23,8 +24,18 @@ const ELECTED_WITHIN: Duration = Duration::from_secs(4);
 type Replicas = BTreeMap<Partition, Vec<(NodeId, Served)>>;
 
 impl Driver<'_> {
-    pub(super) async fn judge(&mut self, generator: &mut Generator, is_last: bool) {
+    pub(super) async fn judge(
+        &mut self,
+        generator: &mut Generator,
+        link: &mut Option<Link>,
+        is_last: bool,
+    ) {
         self.await_recovery().await;
+        if let Some(link) = link.as_mut().filter(|_| !self.has_failed()) {
+            link.wind_down(self).await;
+            // A resync that was pending has made new partitions.
+            self.await_recovery().await;
+        }
         let mut replicas = Replicas::new();
         let turns = self.facts.partitions.iter().map(|it| it.replicas.len()).max().unwrap_or(0);
         for _ in 0..turns {
@@ -39,12 +50,22 @@ impl Driver<'_> {
                 self.findings.extend(findings);
             }
             self.judge_offsets().await;
+            if let Some(link) = link {
+                link.judge_leaders(self).await;
+            }
+        }
+        if let Some(link) = link {
+            link.repair(self).await;
+            self.look();
         }
         // Last of all, since a batch that is written twice would disturb the other judgements.
         for _ in 0..if is_last { turns } else { 0 } {
             if !self.has_failed() {
                 self.repeat_batches().await;
                 self.rotate_leaders().await;
+            }
+            if let Some(link) = link {
+                link.judge_leaders(self).await;
             }
         }
         for partition in replicas.keys() {

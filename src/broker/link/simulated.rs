@@ -1,0 +1,74 @@
+//! What the simulator's operator does with a link, and sees of it.
+
+use std::collections::BTreeMap;
+
+use crate::controller::ControllerRequest;
+use crate::controller::envelope::Request;
+use crate::controller::link::{ChangeLink, LinkChange};
+use crate::metadata::MetadataImage;
+use crate::metadata::link::{Link, LinkOptions, Mirror, MirrorTopic, SourceAccess};
+use crate::types::{HostPort, Offset, TopicIdPartition};
+
+/// An empty list of topics stands for the whole link.
+#[derive(Debug, Clone)]
+pub enum Command {
+    Create { address: HostPort, cluster_id: String, settings: Vec<(&'static str, &'static str)> },
+    Pause(Vec<String>),
+    Resume(Vec<String>),
+    Failover(Vec<String>),
+    Resync(Vec<String>),
+}
+
+impl Command {
+    /// # Panics
+    /// If a setting is invalid.
+    pub fn request(self, link: &str) -> ControllerRequest {
+        let change = match self {
+            Self::Create { address, cluster_id, settings } => {
+                let mut options = LinkOptions::default();
+                for (key, value) in settings {
+                    options.set(key, value).expect("a valid link setting");
+                }
+                LinkChange::Create {
+                    access: SourceAccess { bootstrap: vec![address], security: BTreeMap::new() },
+                    source_cluster_id: cluster_id,
+                    options,
+                    pending: BTreeMap::new(),
+                }
+            }
+            Self::Pause(topics) => LinkChange::Pause { topics },
+            Self::Resume(topics) => LinkChange::Resume { topics },
+            Self::Failover(topics) => LinkChange::Stop { ends_link: topics.is_empty(), topics },
+            Self::Resync(topics) => LinkChange::Resync { topics },
+        };
+        ChangeLink { name: link.to_owned(), change, dry_run: false }.to_request()
+    }
+}
+
+/// A mirror partition as the metadata has it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MirrorFacts {
+    /// As `kontiki mirror list` prints it.
+    pub state: &'static str,
+    pub failure: Option<String>,
+    /// A resync is about to replace the topic.
+    pub is_pending: bool,
+    pub skipped: i64,
+    /// Of a complete cut-over: the end of the mirrored records, and the first offset of clients.
+    pub cut_over: Option<(Offset, Offset)>,
+}
+
+impl MirrorFacts {
+    pub fn find(image: &MetadataImage, id: TopicIdPartition) -> Option<Self> {
+        let topic = image.rows::<MirrorTopic>().get(&id.topic_id)?;
+        let link = image.rows::<Link>().get(topic.link.as_ref()?)?;
+        let row = image.rows::<Mirror>().get(&id)?;
+        Some(Self {
+            state: row.state(topic.intent, link.is_paused).name(),
+            is_pending: link.pending.contains_key(&*image.topic_by_id(id.topic_id)?.name),
+            skipped: row.skipped,
+            cut_over: row.cut_over.as_ref().map(|it| it.offset).zip(row.own_from()),
+            failure: row.failure,
+        })
+    }
+}

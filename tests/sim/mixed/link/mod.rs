@@ -1,0 +1,179 @@
+//! A cluster link beside the mixed workload. Between the generator's steps, the source changes and an operator acts.
+//!
+//! The generator's faults and operations hit the mirrors like any other topic. The model does not know them: `truth` and
+//! `verdict` judge them by what the source has written.
+
+mod acts;
+mod clients;
+mod source;
+mod source_log;
+mod truth;
+mod verdict;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use kontiki::broker::simulated_link::{Command, MirrorFacts};
+use kontiki::link::simulated::install;
+use kontiki::model::{FaultKind, Partition};
+use kontiki::types::simulation::random;
+use kontiki::types::{Offset, ProducerId, TopicIdPartition};
+
+use self::acts::Act;
+use self::clients::Clients;
+use self::source::{BROKERS, CLUSTER_ID, Source, State, Topic, address};
+use self::source_log::SourceLog;
+use super::driver::Driver;
+use super::nodes::Cluster;
+use super::requests::Failed;
+use crate::nemesis::pick;
+
+/// Situations that a long run must have reached.
+pub(super) const PATHS: &[&str] = &[
+    "link: a batch of the source is corrupt",
+    "link: a client is refused by a mirror",
+    "link: a cut-over aborts a transaction",
+    "link: a cut-over begins during a fault",
+    "link: a failed mirror keeps records that the source has lost",
+    "link: a local commit outlasts a synced one",
+    "link: a local producer reuses a mirrored id",
+    "link: a local transaction reuses a mirrored id",
+    "link: a marker expires at the source",
+    "link: a mirror fails after missed deletions",
+    "link: a mirror is an exact copy",
+    "link: a mirror is an exact copy after an unclean election",
+    "link: a mirror is an exact copy of a compacted log",
+    "link: a mirror is paused",
+    "link: a resync repairs a mirror",
+    "link: a resync sets a log aside",
+    "link: a synced offset equals the source's",
+    "link: a synced offset is capped",
+    "link: a tombstone expires at the source",
+    "link: a trim overtakes a mirror",
+    "link: an answer of the source is malformed",
+    "link: the source does not answer",
+    "link: the source elects a leader",
+    "link: the source loses records as a fault hits the mirror's leader",
+];
+
+const NAME: &str = "sim";
+const DAY_MS: i64 = 86_400_000;
+/// The producers of the source's plain writes. Clients of the mirror have the same ids.
+const IDEMPOTENT: [ProducerId; 3] = [900_000, 900_001, 900_002];
+/// Clients of the mirror commit only for the last one.
+const GROUPS: [&str; 2] = ["synced", "shared"];
+
+pub(super) struct Link {
+    source: Source,
+    partitions: Vec<Partition>,
+    /// The acts of this seed, each as often as its weight.
+    acts: Vec<Act>,
+    /// Acts that were drawn together with an earlier one.
+    queue: VecDeque<(Act, Partition)>,
+    /// The source's transactional producers. The first has the id of a client of the mirror.
+    transactional: [ProducerId; 2],
+    /// A link compares the times of several brokers, which a clock fault sets further apart than the retentions here.
+    has_true_clocks: bool,
+    /// The generator's steps so far.
+    steps: usize,
+    /// The step from which each topic is due for its cut-over.
+    due: BTreeMap<String, usize>,
+    /// The topics whose cut-over was sent.
+    stopping: BTreeSet<String>,
+    /// The highest high watermark that a replica has had.
+    reached: BTreeMap<TopicIdPartition, Offset>,
+    /// The partitions whose failed mirror was replaced, until the new one is judged.
+    resynced: BTreeSet<Partition>,
+    /// The id of the source's last record.
+    record_id: u64,
+    clients: Clients,
+}
+
+fn draw_source() -> State {
+    let mut state = State { response_size: pick(&[200, 1000, 1 << 20]), ..State::default() };
+    let policies =
+        [("plain", "delete"), ("keyed", pick(&["compact", "compact", "compact,delete"]))];
+    for (name, policy) in policies {
+        let (id, delete_retention_ms) =
+            (kontiki::types::random::uuid(), pick(&[300, 1500, DAY_MS]));
+        state.topics.insert(name.to_owned(), Topic { id, policy, delete_retention_ms });
+        for index in 0..pick(&[1, 1, 1, 2]) {
+            let log = SourceLog::new(pick(&BROKERS), pick(&[0, 50]));
+            state.logs.insert(Partition { topic: name.to_owned(), index }, log);
+        }
+    }
+    state
+}
+
+impl Link {
+    /// Starts a source that has a past, and links the cluster to it.
+    pub(super) async fn create(driver: &mut Driver<'_>) -> Self {
+        let state = draw_source();
+        let is_clock =
+            |it: &FaultKind| matches!(it, FaultKind::ClockAhead | FaultKind::ClockBehind);
+        let first_due = pick(&[30, 80, 110, usize::MAX / 2, usize::MAX / 2]);
+        let due = |name: &String| (name.clone(), first_due + random(|random| random.below(20)));
+        let mut link = Self {
+            partitions: state.logs.keys().cloned().collect(),
+            due: state.topics.keys().map(due).collect(),
+            source: Source::new(state, pick(&[true, false, false])),
+            acts: Act::draw_subset(),
+            queue: VecDeque::new(),
+            transactional: [clients::transactional_id(driver).await, 900_010],
+            has_true_clocks: !driver.cluster.setup.faults.iter().any(is_clock),
+            steps: 0,
+            stopping: BTreeSet::new(),
+            reached: BTreeMap::new(),
+            resynced: BTreeSet::new(),
+            record_id: 0,
+            clients: Clients::default(),
+        };
+        for _ in 0..pick(&[0, 10, 40]) {
+            let (act, partition) = link.draw();
+            link.change_source(driver, act, &partition);
+        }
+        install(Some(Arc::new(link.source.clone())));
+        let settings = vec![
+            ("acl.sync.enable", "false"),
+            ("consumer.offset.sync.ms", pick(&["300", "1000"])),
+            ("link.max.bytes.per.second", pick(&["none", "none", "20000"])),
+        ];
+        let (address, cluster_id) = (address(BROKERS[0]), CLUSTER_ID.to_owned());
+        let created = command(driver, Command::Create { address, cluster_id, settings }).await;
+        created.expect("a healthy cluster takes a link");
+        link
+    }
+
+    fn is_compacted(&self, partition: &Partition) -> bool {
+        self.source.state().topics[&partition.topic].policy.contains("compact")
+    }
+
+    /// Notes the high watermark of each replica.
+    fn observe(&mut self, cluster: &Cluster) {
+        for (id, _) in self.partitions.iter().filter_map(|it| find_mirror(cluster, it)) {
+            let brokers = cluster.broker_ids().into_iter().filter_map(|it| cluster.broker(it));
+            let highest = brokers.filter_map(|it| Some(it.partition(id)?.high_watermark())).max();
+            let reached = self.reached.entry(id).or_default();
+            *reached = highest.unwrap_or(0).max(*reached);
+        }
+    }
+}
+
+/// By the active controller's metadata.
+fn find_mirror(cluster: &Cluster, of: &Partition) -> Option<(TopicIdPartition, MirrorFacts)> {
+    let image = cluster.image()?;
+    let id = TopicIdPartition { topic_id: image.topic(&of.topic)?.topic_id, partition: of.index };
+    Some((id, MirrorFacts::find(&image, id)?))
+}
+
+fn tell(driver: &mut Driver<'_>, partition: Option<&Partition>, text: &str) {
+    driver.model.set_time_ms(super::elapsed().as_millis().try_into().expect("a short run"));
+    driver.model.note(partition, text);
+    super::note(format!("link: {} {text}", partition.map(ToString::to_string).unwrap_or_default()));
+}
+
+async fn command(driver: &mut Driver<'_>, command: Command) -> Result<(), Failed> {
+    let result = driver.cluster.administer(command.clone().request(NAME)).await;
+    tell(driver, None, &format!("{command:?}: {result:?}"));
+    result
+}
