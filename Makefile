@@ -135,9 +135,10 @@ start-time:
 	cargo test --release --locked --features long-tests --lib storage::tests::start_time -- --nocapture --test-threads 1
 
 # Random faults under load for DURATION, on the release build, and the verdict of the checker. SEED draws them again.
+# LINK=1 runs the mixed workload with a second cluster that mirrors the first.
 DURATION ?= 5m
 chaos:
-	cargo run --release --locked -- chaos --duration $(DURATION) $(if $(SEED),--seed $(SEED)) $(ARGS)
+	cargo run --release --locked -- chaos --duration $(DURATION) $(if $(LINK),--workload mixed --link) $(if $(SEED),--seed $(SEED)) $(ARGS)
 
 # The share workload against brokers with one known bug at a time. Fails unless the checker reports each bug's anomaly.
 share-drill: BUILT = $(or $(CARGO_TARGET_DIR),target)
@@ -183,6 +184,11 @@ snippets-test:
 .PHONY: ecosystem
 ecosystem:
 	examples/integrations/run $(ARGS)
+
+# Cluster links from Apache Kafka 4.4, 3.9 and 2.8. ARGS=4.4 runs one case. Needs Python, Java and Maven. BIN skips the build.
+.PHONY: link-test
+link-test:
+	tests/link/run $(ARGS)
 
 # Prometheus scrapes a real cluster, and the shipped alerts must fire. Needs root and prometheus. BIN skips the build.
 .PHONY: alerts-test
@@ -264,6 +270,12 @@ bench-kafka:
 bench-delay:
 	$(if $(BIN),,cargo build --release --locked)
 	$(COMPARISON) benches/comparison/delay.py $(ARGS)
+
+# A cluster link beside MirrorMaker 2: rate per core, lag, cut-over and memory. Needs Python, Java and Maven. BIN skips the build.
+.PHONY: bench-link
+bench-link:
+	$(if $(BIN),,cargo build --release --locked)
+	$(subst tests/launcher,tests/launcher:tests/link,$(COMPARISON)) benches/comparison/link.py $(ARGS)
 
 # Kafka's share-consumer-perf against Kontiki and Apache Kafka. Needs Java and Maven. ARGS=kontiki runs one system.
 .PHONY: bench-share-groups

@@ -79,6 +79,7 @@ SUITES = [
     with_libraries("console", "tests/console/run", [NODE, *debian("chromium", "nginx")]),
     with_libraries("api", "tests/api/run", [VENV]),
     with_libraries("compat", "tests/compat/run", [VENV, *JAVA], '"$BIN"'),
+    with_libraries("link", "tests/link/run", [*JAVA, *debian("openssl")]),
     with_libraries("ecosystem", "examples/integrations/run", [*JAVA, *debian("curl", "jq", "ss:iproute2")]),
     Suite(
         "snippets",
