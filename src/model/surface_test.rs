@@ -1,7 +1,9 @@
 //! Every HTTP route and Kafka API that changes something is one that the generator draws, or is excused with a reason.
 //!
 //! A new route or API fails this test until it has a row. "Drawn" means that the generator draws the operation behind it;
-//! a driver reaches that operation by one of its routes or APIs.
+//! a driver reaches that operation by one of its routes or APIs. Native calls have no rows: those of links (`ChangeLink`,
+//! `AwaitSync`, `AskSource`) are sent by the link's routes. No seed sends the `AskSource` questions that change the source,
+//! which belong to `--fence-source` and to a rollback.
 
 use std::collections::BTreeSet;
 
@@ -11,10 +13,12 @@ use crate::protocol::kafka::Api;
 #[derive(Debug, Clone, Copy)]
 enum Standing {
     Drawn(&'static [O]),
+    /// `kontiki chaos --workload mixed --link` does it between the generator's steps.
+    OfLink,
     Excused(&'static str),
 }
 
-use Standing::{Drawn, Excused};
+use Standing::{Drawn, Excused, OfLink};
 
 const WRITES: &[O] =
     &[O::Write, O::Tombstone, O::OldWrite, O::BulkWrite, O::ShortLivedProducer, O::Transact];
@@ -62,6 +66,13 @@ const TABLE: &[(&str, Standing)] = &[
     (
         "AlterReplicaLogDirs, POST /v1/brokers/{id}/log-dirs/moves",
         Drawn(&[O::MoveLogs, O::RetireLogDir]),
+    ),
+    ("POST /v1/links, PATCH /v1/links/{name}, POST /v1/links/{name}/resync", OfLink),
+    ("POST /v1/links/{name}/pause, POST /v1/links/{name}/resume", OfLink),
+    ("POST /v1/links/{name}/promote, POST /v1/links/{name}/failover", OfLink),
+    (
+        "POST /v1/links/{name}/rollback, DELETE /v1/links/{name}",
+        Excused("not modelled: it follows the cut-over, with which a seed ends"),
     ),
     (
         "JoinGroup, SyncGroup, Heartbeat, LeaveGroup",
@@ -130,6 +141,7 @@ fn every_operation_has_a_route_and_every_excuse_a_reason() {
     for (names, standing) in TABLE {
         match standing {
             Drawn(kinds) => drawn.extend(*kinds),
+            OfLink => {}
             Excused(reason) => assert!(reason.len() > 20, "{names}"),
         }
     }

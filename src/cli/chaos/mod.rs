@@ -116,6 +116,9 @@ pub(super) struct ChaosArgs {
     /// Client workloads [default: all that the protocol supports, except share and mixed]
     #[arg(long, value_enum, value_delimiter = ',')]
     workload: Vec<Workload>,
+    /// With --workload mixed: mirror each cluster into a second one through a cluster link, and cut over at the end
+    #[arg(long)]
+    link: bool,
     /// Partitions of each topic
     #[arg(long, default_value_t = LOAD_DEFAULTS[0], value_parser = clap::value_parser!(u32).range(1..=1000))]
     partitions: u32,
@@ -149,6 +152,9 @@ pub(super) async fn run(args: ChaosArgs) -> Result<(), Failure> {
     let out = args.out.clone().unwrap_or_else(|| PathBuf::from(format!("chaos-{seed}")));
     if workloads.contains(&Workload::Mixed) {
         return Box::pin(mixed::run(&args, seed, &out)).await;
+    }
+    if args.link {
+        return Err(Failure::usage("--link needs --workload mixed"));
     }
     let cannot = |error| Failure::refused(format!("cannot write to {}: {error}", out.display()));
     fs::create_dir_all(&out).map_err(cannot)?;
@@ -606,6 +612,7 @@ mod tests {
             (&["--protocol", "kafka", "--workload", "admin"], 2),
             (&["--target", "leader", "--workload", "admin"], 2),
             (&["--workload", "mixed"], 2),
+            (&["--link"], 2),
         ] {
             let failure = run(args(&[&foreign[..], &commands, more].concat())).await.unwrap_err();
             assert!(format!("{failure:?}").contains(&format!("code: {code},")), "{failure:?}");

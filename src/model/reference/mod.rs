@@ -7,6 +7,7 @@ mod clients;
 mod cluster;
 mod history;
 mod members;
+mod mirror;
 #[cfg(test)]
 mod reference_test;
 mod replica;

@@ -84,7 +84,12 @@ impl Model {
         brokers.saturating_sub(self.leaving.len()).min(3)..=brokers.min(3)
     }
 
-    pub(super) fn may_be_compacted(&self, topic: &str) -> bool {
+    /// Whether it may have been compacted at one time, and not at another.
+    pub(crate) fn has_mixed_policies(&self, topic: &str) -> bool {
+        self.may_be_compacted(topic) && self.topics[topic].policies.contains(&Policy::Delete)
+    }
+
+    pub(crate) fn may_be_compacted(&self, topic: &str) -> bool {
         self.topics.get(topic).is_some_and(|it| it.policies.iter().any(|it| *it != Policy::Delete))
     }
 

@@ -11,7 +11,7 @@ use tokio::task::spawn_blocking;
 use super::trial::{Done, Miss, Trial};
 use crate::model::{Facts, Outcome, Partition, PartitionFacts};
 use crate::net::fetch::Fetch;
-use crate::types::{NodeId, Uuid};
+use crate::types::{HostPort, NodeId, Uuid};
 
 const LOOK_MAX: Duration = Duration::from_millis(700);
 /// Of a change, and of a health check, which waits for nodes that lag.
@@ -130,9 +130,19 @@ impl Trial {
 
     /// One attempt, at any sound node.
     pub(super) async fn change(&mut self, method: &str, path: &str, body: Value) -> Done<Value> {
+        self.change_within(method, path, body, CHANGE_MAX).await
+    }
+
+    pub(super) async fn change_within(
+        &mut self,
+        method: &str,
+        path: &str,
+        body: Value,
+        within: Duration,
+    ) -> Done<Value> {
         let node =
             self.in_turn(&self.site.sound_nodes()).ok_or_else(|| Miss::refused("no node runs"))?;
-        self.http(node, method, path, body, CHANGE_MAX).await
+        self.http(node, method, path, body, within).await
     }
 
     async fn http(
@@ -144,29 +154,36 @@ impl Trial {
         within: Duration,
     ) -> Done<Value> {
         let address = self.site.admin_address(node);
-        let request =
-            Request::builder().method(method).uri(path).header("host", address.to_string());
-        let request = match body {
-            Value::Null => request.body(Bytes::new()),
-            body => {
-                request.header("content-type", "application/json").body(body.to_string().into())
-            }
-        };
-        let request = request.map_err(|error| Miss::refused(error.to_string()))?;
-        let fetch = Fetch { address, tls: None, connect_timeout: within, read_timeout: within };
-        let answer = spawn_blocking(move || fetch.send(request)).await;
-        let (status, body) =
-            answer.unwrap_or_else(|error| Err(error.to_string())).map_err(Miss::unknown)?;
-        let body: Value = serde_json::from_slice(&body).unwrap_or_default();
-        if status.is_success() {
-            return Ok(body);
-        }
-        let part = |name: &str| body[name].as_str().unwrap_or_default();
-        let outcome = if status.is_client_error() { Outcome::Refused } else { Outcome::Unknown };
-        Err(Miss {
-            outcome,
-            code: None,
-            text: format!("{} {}: {}", status.as_u16(), part("code"), part("detail")),
-        })
+        request(address, method, path, body, within).await
     }
+}
+
+pub(super) async fn request(
+    address: HostPort,
+    method: &str,
+    path: &str,
+    body: Value,
+    within: Duration,
+) -> Done<Value> {
+    let request = Request::builder().method(method).uri(path).header("host", address.to_string());
+    let request = match body {
+        Value::Null => request.body(Bytes::new()),
+        body => request.header("content-type", "application/json").body(body.to_string().into()),
+    };
+    let request = request.map_err(|error| Miss::refused(error.to_string()))?;
+    let fetch = Fetch { address, tls: None, connect_timeout: within, read_timeout: within };
+    let answer = spawn_blocking(move || fetch.send(request)).await;
+    let (status, body) =
+        answer.unwrap_or_else(|error| Err(error.to_string())).map_err(Miss::unknown)?;
+    let body: Value = serde_json::from_slice(&body).unwrap_or_default();
+    if status.is_success() {
+        return Ok(body);
+    }
+    let part = |name: &str| body[name].as_str().unwrap_or_default();
+    let outcome = if status.is_client_error() { Outcome::Refused } else { Outcome::Unknown };
+    Err(Miss {
+        outcome,
+        code: None,
+        text: format!("{} {}: {}", status.as_u16(), part("code"), part("detail")),
+    })
 }

@@ -17,7 +17,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{LeaveGroupRequest, LeavingMember};
 use crate::types::Offset;
 
-const GROUP: &str = "members";
+pub(super) const GROUP: &str = "members";
 /// Of a member between steps. Few, so that it commits inside batches and transactions.
 const RECORDS_MAX: usize = 5;
 /// Small, so that a member needs several fetches.

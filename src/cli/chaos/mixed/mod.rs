@@ -1,15 +1,19 @@
 //! `kontiki chaos --workload mixed`: the generator and the reference model of `model`, on real processes.
 //!
 //! A run is a series of seeds. Each seed gets a new cluster of a drawn shape, and a few rounds of steps. After each round
-//! the faults end, and every replica in turn is made leader and compared with the model.
+//! the faults end, and every replica in turn is made leader and compared with the model. With `--link`, so is every
+//! replica of a second cluster that mirrors the first.
 
 mod admin;
 mod backup;
 mod contents;
+mod cut_over;
 mod faults;
 mod groups;
 mod internal;
+mod link;
 mod member;
+mod mirrors;
 mod operations;
 mod producers;
 mod read;
@@ -27,6 +31,7 @@ use std::time::Duration;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
+use self::link::Link;
 use self::trial::{Options, Trial};
 use super::ChaosArgs;
 use super::act::name_of;
@@ -67,12 +72,16 @@ pub(super) async fn run(args: &ChaosArgs, first_seed: u64, out: &Path) -> Result
             heal_timeout: args.heal_timeout,
         };
         let mut trial = Box::pin(Trial::start(&setup, &directory, options)).await?;
+        let mut link = match args.link {
+            true => Some(Box::pin(Link::start(&mut trial)).await?),
+            false => None,
+        };
         tokio::select! {
-            () = Box::pin(trial.run()) => {}
+            () = Box::pin(trial.run(link.as_mut())) => {}
             _ = interrupts.recv() => is_interrupted = true,
         }
         let Trial { model, findings, steps, reads, site, .. } = trial;
-        drop(site);
+        drop((link, site));
         fs::write(directory.join("history.txt"), model.full_history()).map_err(cannot)?;
         coverage.merge(model.coverage());
         let verdict = match findings.first() {
@@ -169,6 +178,8 @@ fn capabilities(args: &ChaosArgs) -> Result<Capabilities, Failure> {
             ))
         })?);
     }
+    // After older metadata the model no longer says what the source has, so it could not judge a mirror.
+    faults.retain(|it| !args.link || *it != FaultKind::OldMetadata);
     faults.sort();
     faults.dedup();
     if faults.iter().any(|it| faults::needs_volume(*it))

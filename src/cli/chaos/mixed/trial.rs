@@ -8,6 +8,7 @@ use tokio::time::sleep;
 
 use super::admin::Metadata;
 use super::faults::Squeeze;
+use super::link::Link;
 use super::producers::Producers;
 use super::site::Site;
 use crate::cli::error::Failure;
@@ -144,17 +145,18 @@ impl Trial {
     }
 
     /// Ends with the first round that has findings.
-    pub(super) async fn run(&mut self) {
+    pub(super) async fn run(&mut self, mut link: Option<&mut Link>) {
         let mut generator = Generator::new(&self.setup);
         for _ in 0..ROUNDS {
-            let (end, mut looked, mut steps) = (time::now() + ROUND_MAX, time::now(), 0);
+            let (mut end, mut looked, mut steps) = (time::now() + ROUND_MAX, time::now(), 0);
             let (mut is_outdated, mut writes) = (false, 0);
             while steps < ROUND_STEPS
                 && time::now() < end
                 && self.findings.is_empty()
                 && !self.model.is_rolled_back()
             {
-                let step = generator.next(&self.model, &self.metadata.facts);
+                let mut step = generator.next(&self.model, &self.metadata.facts);
+                link.iter_mut().for_each(|link| link.prepare(&mut step));
                 let is_burst =
                     matches!(&step, Step::Do(op) if op.kind() == OpKind::ShortLivedProducer);
                 steps += usize::from(!is_burst);
@@ -184,6 +186,11 @@ impl Trial {
                     self.allow_step();
                     Box::pin(self.read_as_member(topic)).await;
                 }
+                if let Some(link) = link.as_mut().filter(|_| !is_burst && !generator.is_urgent()) {
+                    let began = time::now();
+                    Box::pin(link.interleave(self)).await;
+                    end += began.elapsed();
+                }
             }
             if !self.findings.is_empty() {
                 return;
@@ -198,9 +205,15 @@ impl Trial {
                     self.insist(&step, Some(&partition)).await;
                 }
             }
+            if let Some(link) = link.as_mut().filter(|_| self.findings.is_empty()) {
+                Box::pin(link.judge(self)).await;
+            }
             if !self.findings.is_empty() || self.model.is_rolled_back() {
                 return;
             }
+        }
+        if let Some(link) = link {
+            Box::pin(link.cut_over(self)).await;
         }
     }
 
@@ -226,7 +239,7 @@ impl Trial {
     }
 
     /// Carries out a step, and tells the model.
-    async fn take(&mut self, step: &Step) -> Done {
+    pub(super) async fn take(&mut self, step: &Step) -> Done {
         self.begin(step);
         if matches!(step, Step::Break(_) | Step::Heal(_)) {
             self.disturbed = time::now();
@@ -254,8 +267,18 @@ impl Trial {
 
     pub(super) fn begin(&mut self, step: &Step) {
         self.steps += 1;
-        self.model.set_time_ms(u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX));
+        self.tell_time();
         self.model.begin(step);
+    }
+
+    /// Adds a line to the history.
+    pub(super) fn remark(&mut self, text: &str) {
+        self.tell_time();
+        self.model.note(None, text);
+    }
+
+    fn tell_time(&mut self) {
+        self.model.set_time_ms(u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX));
     }
 
     pub(super) fn end(&mut self, step: &Step, done: &Done) {

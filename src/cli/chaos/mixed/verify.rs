@@ -24,6 +24,15 @@ impl Trial {
         if self.findings.iter().any(is_blocking) {
             return;
         }
+        let Some(served) = Box::pin(self.judge_in_turns(true)).await else { return };
+        Box::pin(self.judge_views(&Vec::from_iter(served.into_keys()))).await;
+    }
+
+    /// Returns what the replicas serve, unless a turn has findings.
+    pub(super) async fn judge_in_turns(
+        &mut self,
+        with_offsets: bool,
+    ) -> Option<BTreeMap<Partition, Vec<(NodeId, Served)>>> {
         let mut served = BTreeMap::<Partition, Vec<(NodeId, Served)>>::new();
         // Internal topics take part, so that each of their replicas serves as the coordinator.
         let mut layout = self.metadata.facts.partitions.clone();
@@ -46,9 +55,11 @@ impl Trial {
                     served.entry(partition).or_default().push((node, read));
                 }
             }
-            self.judge_offsets().await;
+            if with_offsets {
+                self.judge_offsets().await;
+            }
             if self.findings.len() > earlier {
-                return;
+                return None;
             }
         }
         // A later replica may have shown a write with an unknown outcome that an earlier one lacks.
@@ -56,7 +67,7 @@ impl Trial {
             self.findings.extend(self.model.judge_replicas(partition, replicas));
             self.compare(partition, replicas[0].0).await;
         }
-        Box::pin(self.judge_views(&Vec::from_iter(served.into_keys()))).await;
+        Some(served)
     }
 
     /// Replicas that agree with the model must not differ in their keys by `partition compare`.
