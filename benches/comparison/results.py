@@ -24,6 +24,9 @@ COLUMNS = {
     "disk_p99_ms": "Bare sync p99 ms",
     "disk_max_ms": "Bare sync max ms",
     "relay_cores": "Relay cores",
+    "mb_s_core": "MB/s per core",
+    "mb_s_worker_core": "MB/s per worker core",
+    "peak_mb": "Peak MB",
 }
 
 
