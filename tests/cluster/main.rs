@@ -41,6 +41,7 @@ mod identity;
 mod journal;
 #[cfg(target_os = "linux")]
 mod limits;
+mod link;
 mod listeners;
 mod log_paths;
 mod lost_files;

@@ -1,0 +1,182 @@
+//! A Kafka broker whose logs and faults a test writes, for what a Kontiki source never does.
+
+mod answers;
+mod topic;
+
+use std::collections::BTreeMap;
+use std::future::ready;
+use std::io::{self, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::sync::Arc;
+use std::thread;
+
+use bytes::BytesMut;
+use kontiki::protocol::kafka::{Api, Reader, RequestHeader};
+use parking_lot::{Condvar, Mutex, MutexGuard};
+
+pub(super) use self::topic::Topic;
+use crate::harness::kafka::sized;
+use crate::harness::{Ports, eventually};
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Release {
+    /// Without leader epochs in its metadata.
+    Kafka2_0,
+    /// Without topic ids.
+    Kafka2_1,
+    #[default]
+    Kafka3_1,
+}
+
+/// What every request gets instead of its response.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fault {
+    Silence,
+    Hangup,
+    /// Sent as they are, without a length.
+    Bytes(&'static [u8]),
+}
+
+/// Requests that only a command causes, if the link's intervals are long.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Step {
+    Fence,
+    ReadEnds,
+    ReadAcls,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Script {
+    pub(super) release: Release,
+    pub(super) cluster_id: String,
+    pub(super) fault: Option<Fault>,
+    pub(super) topics: BTreeMap<&'static str, Topic>,
+    /// By group and topic. They are committed with the topic's leader epoch.
+    pub(super) offsets: BTreeMap<(&'static str, &'static str), i64>,
+    /// The topics that have an ACL which denies writes.
+    pub(super) fenced: Vec<String>,
+    port: u16,
+    /// The requests that get no answer yet, and whether one has come.
+    gate: Option<(Step, bool)>,
+    /// Counts the gates, so that a request waits only for its own.
+    gates: usize,
+    is_closed: bool,
+}
+
+impl Script {
+    /// Creates it if need be.
+    pub(super) fn topic(&mut self, name: &'static str) -> &mut Topic {
+        self.topics.entry(name).or_insert_with(Topic::new)
+    }
+}
+
+#[derive(Debug, Default)]
+struct Shared {
+    script: Mutex<Script>,
+    changed: Condvar,
+}
+
+/// Listens on loopback until it is dropped.
+#[derive(Debug)]
+pub(super) struct Source {
+    pub(super) address: String,
+    shared: Arc<Shared>,
+    _ports: Ports,
+}
+
+impl Source {
+    pub(super) fn start(write: impl FnOnce(&mut Script)) -> Self {
+        let ports = Ports::reserve();
+        let listener = TcpListener::bind(("127.0.0.1", ports.port(0))).unwrap();
+        let address = listener.local_addr().unwrap();
+        let source = Self { address: address.to_string(), shared: Arc::default(), _ports: ports };
+        source.edit(|script| {
+            (script.port, script.cluster_id) =
+                (address.port(), format!("scripted-{}", address.port()));
+            write(script);
+        });
+        let shared = source.shared.clone();
+        thread::spawn(move || {
+            let open = listener.incoming().take_while(|_| !shared.script.lock().is_closed);
+            for stream in open.flatten() {
+                let shared = shared.clone();
+                thread::spawn(move || shared.serve(stream));
+            }
+        });
+        source
+    }
+
+    /// No request sees a part of the change.
+    pub(super) fn edit<T>(&self, change: impl FnOnce(&mut Script) -> T) -> T {
+        let result = change(&mut self.shared.script.lock());
+        self.shared.changed.notify_all();
+        result
+    }
+
+    /// Answers the requests that were held, and holds those of `step` from now on.
+    pub(super) fn hold(&self, step: Option<Step>) {
+        self.edit(|it| (it.gate, it.gates) = (step.map(|step| (step, false)), it.gates + 1));
+    }
+
+    pub(super) async fn holds_a_request(&self) {
+        eventually("the source holds a request", || {
+            let gate = self.shared.script.lock().gate;
+            ready(gate.filter(|it| it.1).map(drop).ok_or_else(|| format!("{gate:?}")))
+        })
+        .await;
+    }
+
+    /// Stops listening. The port stays reserved.
+    pub(super) fn close(&self) {
+        self.edit(|script| script.is_closed = true);
+        // Wakes the thread that accepts.
+        let _ = TcpStream::connect(&self.address);
+    }
+}
+
+impl Drop for Source {
+    fn drop(&mut self) {
+        self.close();
+    }
+}
+
+impl Shared {
+    fn serve(&self, mut stream: TcpStream) -> io::Result<()> {
+        stream.set_nodelay(true)?;
+        loop {
+            let mut size = [0; 4];
+            stream.read_exact(&mut size)?;
+            // Such as the beginning of a TLS handshake.
+            if size[0] > 0 {
+                return Ok(());
+            }
+            let mut frame = BytesMut::zeroed(u32::from_be_bytes(size) as usize);
+            stream.read_exact(&mut frame)?;
+            let mut script = self.script.lock();
+            self.changed
+                .wait_while(&mut script, |it| it.fault == Some(Fault::Silence) && !it.is_closed);
+            let answer = match script.fault {
+                _ if script.is_closed => return Ok(()),
+                Some(Fault::Bytes(bytes)) => bytes.to_vec(),
+                Some(Fault::Silence | Fault::Hangup) => return Ok(()),
+                None => {
+                    let mut body = Reader::new(frame);
+                    let header = RequestHeader::read(&mut body).unwrap();
+                    let api = Api::from_key(header.api_key).unwrap();
+                    sized(&answers::answer(self, &mut script, api, &header, body))
+                }
+            };
+            drop(script);
+            stream.write_all(&answer)?;
+        }
+    }
+
+    /// Waits if requests of this step are held.
+    fn pass(&self, script: &mut MutexGuard<'_, Script>, step: Step) {
+        if script.gate.is_some_and(|it| it.0 == step) {
+            script.gate = Some((step, true));
+            let own = script.gates;
+            self.changed.wait_while(script, |it| it.gates == own && !it.is_closed);
+        }
+    }
+}

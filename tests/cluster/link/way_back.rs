@@ -1,0 +1,125 @@
+//! `link rollback` and `link reverse`.
+
+use kontiki::protocol::ErrorCode;
+use serde_json::json;
+
+use super::batches::plain;
+use super::site::{AUTHORIZER, Server, assert_names, becomes, log};
+
+/// Each topic has the records `a` and `b` on both sides.
+async fn linked(topics: &[&str]) -> (Server, Server) {
+    let (source, target) = Server::pair(&AUTHORIZER).await;
+    for topic in topics {
+        source.ok(&format!("topic create {topic}"));
+        source.write(topic, "a b").await;
+    }
+    target.link("l", &source.address);
+    target.ok("link describe l --wait");
+    (source, target)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_returns_committed_records_and_groups_and_lifts_the_fence() {
+    let (source, target) = linked(&["plain", "transactional"]).await;
+    target.ok("link promote l --fence-source");
+    target.write("plain", "c d").await;
+    target.begin("aborts", "transactional", "aborted").await.abort().await.unwrap();
+    becomes("the end", 4, async || target.read("transactional").await.end).await;
+    target.begin("commits", "transactional", "c").await.commit().await.unwrap();
+    becomes("the end", 6, async || target.read("transactional").await.end).await;
+    target.write("transactional", "d").await;
+    target.commit("g", "plain", 3).await;
+    target.commit("g", "transactional", 6).await;
+
+    assert_names(
+        &target.text("link rollback l --dry-run"),
+        &["Would take 4 records and 1 group back"],
+    );
+    assert_eq!(
+        (source.read("plain").await.end, &target.view("l")["state"]),
+        (2, &json!("STOPPED"))
+    );
+    assert_names(&source.ok("acl list"), &["Deny"]);
+
+    for _ in 0..2 {
+        let report = target.ok("link rollback l");
+        let same = [0, 1].map(|index| &report["partitions"][index]["same_offsets"]);
+        assert_eq!(json!([same, report["groups"]]), json!([[true, false], ["g"]]));
+        for topic in ["plain", "transactional"] {
+            assert_eq!(source.read(topic).await, log(0..4, "0:a 1:b 2:c 3:d"));
+            assert_eq!(source.committed("g", topic).await, Some(3));
+        }
+    }
+    assert_eq!(
+        (source.ok("acl list"), &target.view("l")["state"]),
+        (json!([]), &json!("ROLLED_BACK"))
+    );
+    let (code, message) = target.produce("plain", &plain("x")).unwrap_err();
+    assert_eq!(code, ErrorCode::PolicyViolation);
+    assert_names(&message, &["rolled back"]);
+
+    // A second attempt at the migration.
+    target.refused("link promote l", &["was rolled back", "`kontiki mirror resync plain`"]);
+    source.write("transactional", "e").await;
+    target.ok("mirror resync transactional");
+    target.mirrors("l", "transactional", log(0..5, "0:a 1:b 2:c 3:d 4:e")).await;
+    target.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_source_that_has_grown_refuses_a_rollback_and_is_reversed_only_if_set_aside() {
+    let (source, target) = linked(&["grown", "still"]).await;
+    target.ok("link failover l");
+    source.write("grown", "there").await;
+    target.write("grown", "here").await;
+
+    target.refused("link rollback l", &["grown-0 was cut over at offset 2", "cannot be merged"]);
+    assert_eq!(target.produce("still", &plain("c")), Ok(2));
+    target.refused("link reverse l", &["topic grown does not end at its cut-over", "--set-aside"]);
+    assert_eq!(source.ok("link list"), json!([]));
+    assert_eq!(source.read("grown").await, log(0..3, "0:a 1:b 2:there"));
+
+    let plan = target.ok("link reverse l --set-aside");
+    assert_eq!([0, 1].map(|index| &plan["topics"][index]["action"]), ["replace", "continue"]);
+    source.mirrors("l", "grown", log(0..3, "0:a 1:b 2:here")).await;
+    source.mirrors("l", "still", log(0..3, "0:a 1:b 2:c")).await;
+    assert_eq!(source.set_aside("grown").await, "a b there");
+    source.finish();
+    target.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reversed_link_continues_the_old_source_and_can_be_promoted_back() {
+    let (source, target) = linked(&["t"]).await;
+    source.commit("g", "t", 1).await;
+    target.refused("link reverse l", &["first run `kontiki link promote l`"]);
+    target.ok("link promote l --fence-source");
+    target.write("t", "c").await;
+    target.ok("topic create new");
+    target.write("new", "a").await;
+    target.commit("g", "t", 3).await;
+    let topic_id =
+        async || source.client().await.admin().describe_topic("t").await.unwrap().topic_id;
+    let before = topic_id().await;
+
+    assert_names(&target.text("link reverse l --dry-run"), &["Would create link l at"]);
+    assert_eq!(
+        (source.ok("link list"), &target.view("l")["state"]),
+        (json!([]), &json!("STOPPED"))
+    );
+    target.ok("link reverse l");
+    assert_eq!((target.ok("link list"), source.ok("acl list")), (json!([]), json!([])));
+    assert_eq!(source.produce("t", &plain("x")).unwrap_err().0, ErrorCode::PolicyViolation);
+    source.mirrors("l", "t", log(0..3, "0:a 1:b 2:c")).await;
+    source.mirrors("l", "new", log(0..1, "0:a")).await;
+    assert_eq!(topic_id().await, before);
+    becomes("the offset", Some(3), async || source.committed("g", "t").await).await;
+    assert_eq!(source.ok("link verify l")["equal"], true);
+
+    source.ok("link promote l");
+    assert_eq!(source.produce("t", &plain("d")), Ok(3));
+    source.ok("link reverse l");
+    target.mirrors("l", "t", log(0..4, "0:a 1:b 2:c 3:d")).await;
+    source.finish();
+    target.finish();
+}
