@@ -39,6 +39,7 @@ impl RequestBody {
             encoding.decode_without_bom_handling_and_without_replacement(&self.bytes[mark_size..])
         });
         serde_json::from_slice(decoded.as_ref().map_or(&self.bytes[..], |text| text.as_bytes()))
+            .map_err(|error| without_value(error.to_string()))
             .map_err(|error| Problem::bad_request(format!("invalid request body: {error}")))
     }
 
@@ -49,6 +50,14 @@ impl RequestBody {
             _ => Err(Problem::bad_request("this request takes no body")),
         }
     }
+}
+
+/// Keeps only the kind of a value of the wrong type, which may be a password. The error has its position.
+fn without_value(error: String) -> String {
+    let parts = error.strip_prefix("invalid type: ").and_then(|it| it.rsplit_once(", expected "));
+    let Some((found, expected)) = parts else { return error };
+    let kind = found.split(['"', '`']).next().unwrap_or_default().trim_end();
+    format!("invalid type: {kind}, expected {expected}")
 }
 
 pub(super) async fn read<B>(body: B) -> Result<Bytes, Problem>

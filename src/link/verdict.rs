@@ -79,13 +79,17 @@ impl fmt::Display for Failure {
 }
 
 /// Judges the source's answer to where `asked`, the epoch of the mirror's last batch, ends (KIP-279).
+///
+/// An empty batch that fills a gap has the epoch of the leader that reported the gap. The source forgets such an epoch
+/// if it has no records, so `has_records` tells whether the source must know it.
 pub(crate) fn check_epoch(
     asked: LeaderEpoch,
     (epoch, epoch_end): (LeaderEpoch, Offset),
     end: Offset,
+    has_records: impl FnOnce() -> bool,
 ) -> Result<(), Failure> {
     // A source without a record of its epochs answers -1. The comparison of the last batch follows in any case.
-    let is_lost = epoch_end >= 0 && (epoch < asked || epoch_end < end);
+    let is_lost = epoch_end >= 0 && (epoch_end < end || (epoch < asked && has_records()));
     if is_lost && !regressed!(TrustTruncatedSource) {
         Err(Failure::Diverged { end })
     } else {
@@ -118,6 +122,8 @@ pub(crate) struct Local<'a> {
     pub(crate) is_compacted: bool,
     /// The producers of open transactions. Needed only if none of its records stay.
     pub(crate) open: &'a [(ProducerId, i16)],
+    /// Of the source's leader.
+    pub(crate) source_epoch: LeaderEpoch,
 }
 
 /// What to append.
@@ -148,6 +154,10 @@ pub(crate) fn plan(
         fetched.advance(first.size);
     }
     let first_base = BatchHeader::parse(&fetched).ok().map(|it| it.base_offset);
+    if first_base.is_none() && gap_end < source_start {
+        // The source's start may lie within a batch, which must arrive first.
+        return Ok(Plan::default());
+    }
     let resumes_at = first_base.unwrap_or(source_start.max(gap_end).max(end));
     let deleted_end = source_start.clamp(end, resumes_at);
     let keeps_records = local.start < end && (!local.follows_start || source_start < end);
@@ -167,12 +177,12 @@ pub(crate) fn plan(
             return Err(Failure::MissedDeletions { offset: end });
         }
         let abort = EndMarker { commits: false, coordinator_epoch: 0 };
-        plan.push(abort.batch(*producer_id, *epoch, now_ms), next);
+        plan.push(abort.batch(*producer_id, *epoch, now_ms), next, LeaderEpoch::NONE);
         next += 1;
     }
     if first_base.is_none() && resumes_at > next {
         // An empty batch makes the log end where the source's does.
-        plan.push(BatchBuilder::new(Compression::None).build(), resumes_at - 1);
+        plan.push(BatchBuilder::new(Compression::None).build(), resumes_at - 1, local.source_epoch);
     }
     plan.batches.unsplit(fetched);
     Ok(plan)
@@ -192,8 +202,8 @@ fn headers(bytes: &[u8]) -> impl Iterator<Item = BatchHeader> {
 }
 
 impl Plan {
-    fn push(&mut self, mut batch: Vec<u8>, offset: Offset) {
-        assign_offset(&mut batch, offset, LeaderEpoch::NONE);
+    fn push(&mut self, mut batch: Vec<u8>, offset: Offset, epoch: LeaderEpoch) {
+        assign_offset(&mut batch, offset, epoch);
         self.batches.extend_from_slice(&batch);
     }
 

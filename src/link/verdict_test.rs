@@ -23,6 +23,7 @@ const AT_10: Local<'static> = Local {
     follows_start: true,
     is_compacted: false,
     open: &[],
+    source_epoch: LeaderEpoch(7),
 };
 const MISSED: Result<(Vec<Offset>, i64), Failure> = Err(Failure::MissedDeletions { offset: 10 });
 
@@ -47,7 +48,10 @@ fn batches_continue_the_log_or_contradict_it() {
 fn an_empty_mirror_begins_at_the_log_start_even_within_a_batch() {
     let empty = Local { end: 0, is_late: true, ..AT_10 };
     assert_eq!(planned(empty, &[(98, 5, 0)], (100, 0)), Ok((vec![98], 0)));
-    assert_eq!(planned(empty, &[], (100, 0)), Ok((vec![99], 0)));
+    assert_eq!(planned(empty, &[], (100, 0)), Ok((vec![], 0)), "the batch at 98 is yet to come");
+    assert_eq!(planned(empty, &[], (100, 100)), Ok((vec![99], 0)));
+    let filled = plan(&empty, log(&[]), 100, 100, 0).unwrap().batches;
+    assert_eq!(BatchHeader::parse(&filled).unwrap().leader_epoch, empty.source_epoch);
 }
 
 #[test]
@@ -66,15 +70,15 @@ fn a_late_mirror_stops_at_what_compaction_removed() {
 fn an_overtaken_mirror_counts_the_offsets_and_ends_open_transactions() {
     assert_eq!(planned(AT_10, &[(30, 1, 0)], (30, 0)), Ok((vec![30], 20)));
     let open = Local { open: &[(7, 0), (8, 0)], ..AT_10 };
-    assert_eq!(planned(open, &[], (30, 0)), Ok((vec![10, 11, 29], 20)));
-    let appended = plan(&open, log(&[]), 30, 0, 0).unwrap().batches;
+    assert_eq!(planned(open, &[], (30, 30)), Ok((vec![10, 11, 29], 20)));
+    let appended = plan(&open, log(&[]), 30, 30, 0).unwrap().batches;
     assert!(!end_marker(&Batch::split_first(&appended).unwrap().0).unwrap().unwrap().commits);
     assert_eq!(planned(open, &[(11, 1, 0)], (11, 0)), MISSED);
 
     let own = Local { follows_start: false, ..AT_10 };
     assert_eq!(planned(own, &[(30, 1, 0)], (30, 0)), Ok((vec![30], 20)));
-    assert_eq!(planned(Local { open: open.open, ..own }, &[], (30, 0)), MISSED);
-    assert_eq!(planned(Local { is_compacted: true, ..own }, &[], (30, 0)), MISSED);
+    assert_eq!(planned(Local { open: open.open, ..own }, &[], (30, 30)), MISSED);
+    assert_eq!(planned(Local { is_compacted: true, ..own }, &[], (30, 30)), MISSED);
 }
 
 #[test]
@@ -94,9 +98,11 @@ fn a_source_that_lost_records_is_noticed_by_epoch_or_by_content() {
     for (answer, is_lost) in
         [((5, 10), false), ((5, 99), false), ((-1, -1), false), ((5, 9), true), ((4, 99), true)]
     {
-        let checked = check_epoch(LeaderEpoch(5), (LeaderEpoch(answer.0), answer.1), 10);
+        let checked = check_epoch(LeaderEpoch(5), (LeaderEpoch(answer.0), answer.1), 10, || true);
         assert_eq!(checked.is_err(), is_lost, "{answer:?}");
     }
+    let after_gap = |end| check_epoch(LeaderEpoch(5), (LeaderEpoch(4), end), 10, || false).is_err();
+    assert_eq!([9, 10].map(after_gap), [true, false]);
     let ours = log(&[(8, 2, 5)]);
     for (theirs, is_lost) in
         [((8, 2, 5), false), ((12, 1, 6), false), ((9, 0, 5), false), ((9, 1, 6), true)]

@@ -39,6 +39,7 @@ impl ClientCall for DescribeLinks {
         service: &BrokerService,
         context: &RequestContext,
     ) -> Result<Self::Reply, Refusal> {
+        service.broker.check_knows_links()?;
         let mut links = Vec::new();
         for name in self.0.map_or_else(|| service.broker.link_names(), |name| vec![name]) {
             let mut status = Box::pin(service.broker.link_status(&name)).await?;
@@ -165,6 +166,7 @@ impl ClientCall for AskSource {
             }
             _ => {}
         }
+        service.broker.check_knows_links()?;
         let mut trail = service.trail(context, || self.change());
         let answer = service.broker.ask_source(&self.link, &self.question).await;
         trail.finish(answer.as_ref().err().map(|it| it.code));

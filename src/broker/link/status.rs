@@ -10,6 +10,7 @@ use super::View;
 use super::sync::SyncStatus;
 use crate::broker::Broker;
 use crate::broker::envelope::calls::PeerCall;
+use crate::broker::membership::lifecycle::Phase;
 use crate::controller::Refusal;
 use crate::controller::link::unknown_link;
 use crate::metadata::link::{CutOver, LinkOptions, MirrorState, schema};
@@ -147,6 +148,17 @@ impl Broker {
             all.sync = all.sync.or(report.sync);
         }
         all
+    }
+
+    /// A broker that is starting may not know a link that exists.
+    pub(crate) fn check_knows_links(&self) -> Result<(), Refusal> {
+        match self.signals.phase() {
+            Phase::Registering { .. } | Phase::CatchingUp => {
+                let message = format!("broker {} is starting", self.node_id());
+                Err(Refusal::new(ErrorCode::CoordinatorLoadInProgress, message))
+            }
+            _ => Ok(()),
+        }
     }
 
     pub(crate) fn link_names(&self) -> Vec<String> {

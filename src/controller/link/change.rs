@@ -250,7 +250,7 @@ impl<'a> Edit<'a> {
             let found = image.topic(name).and_then(|it| Some((&**it, rows.get(&it.topic_id)?)));
             found.filter(|(_, row)| is_own(row)).ok_or_else(|| {
                 let message = format!("link {link} has no mirror topic {name:.249?}");
-                Refusal::new(ErrorCode::UnknownTopicOrPartition, message)
+                Refusal::new(ErrorCode::ResourceNotFound, message)
             })
         };
         BTreeSet::from_iter(names).into_iter().map(find).collect()

@@ -12,7 +12,7 @@ use crate::metadata::security::{
     AclBinding, AclOperation, AclPermission, PatternType, ResourceType, SecurityRecord,
 };
 use crate::metadata::test_support::{apply, uuid};
-use crate::types::LeaderEpoch;
+use crate::types::{LeaderEpoch, NodeId};
 
 const SOURCE: &str = "source";
 
@@ -147,6 +147,25 @@ fn only_the_current_leader_changes_a_row_and_only_as_the_operator_wants() {
     change(&mut world, LinkChange::Delete).unwrap();
     let topic = world.image.rows::<MirrorTopic>().get(&uuid(1)).unwrap();
     assert_eq!((topic.link, topic.intent, row(&world)), (None, Intent::Stop, stopped));
+}
+
+#[test]
+fn neither_retention_nor_compaction_changes_a_topic_that_is_rolled_back() {
+    let mut world = mirroring();
+    sync(&mut world, 1, &[50], &[("cleanup.policy", "compact"), ("retention.ms", "7")]).unwrap();
+    let settings = |world: &World| {
+        let it = world.image.topic_settings("t", NodeId(1));
+        let of_own = world.image.topic_configs("t").unwrap().len();
+        (it.cleanup_policy.compact, it.retention_ms == 7, of_own)
+    };
+    assert_eq!(settings(&world), (true, false, 2));
+    change(&mut world, stop()).unwrap();
+    assert_eq!(settings(&world), (true, true, 2));
+    let cut_over = Some(CutOver { offset: 5, aborted: Vec::new(), own_from: Some(5) });
+    let stopped = Mirror { cut_over, ..row(&world).next() };
+    assert!(update(&mut world, 0, &stopped));
+    change(&mut world, LinkChange::RollBack { topics: Vec::new() }).unwrap();
+    assert_eq!(settings(&world), (false, false, 2));
 }
 
 #[test]

@@ -162,12 +162,13 @@ impl Draft<'_> {
     }
 
     fn topic_row(&self, replaces: Vec<TopicId>) -> MirrorTopic {
+        let is_new = replaces.is_empty() && self.image.topic(&self.wanted.name).is_none();
         MirrorTopic {
             link: Some(self.name.clone()),
             source_topic_id: self.wanted.source_topic_id,
             intent: Intent::Follow,
             follows_start: self.link.options.follows_start,
-            created_ms: self.context.now_ms,
+            outdated_before_ms: if is_new { 0 } else { self.context.now_ms },
             replaces,
         }
     }

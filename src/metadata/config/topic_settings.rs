@@ -68,9 +68,9 @@ impl MetadataImage {
         let of_topic = self.topic_configs(topic);
         let of_broker = self.configs.get(&ConfigResource::Broker(node_id));
         let of_cluster = self.configs.get(&ConfigResource::Cluster);
-        let follows_start = self.following_mirror(topic).is_some_and(|it| it.follows_start);
+        let overruled = self.mirror_topic(topic).map_or(&[][..], |it| it.overruled_configs());
         if of_topic.is_none()
-            && !follows_start
+            && overruled.is_empty()
             && of_broker.is_none()
             && of_cluster.is_none()
             && !self.has_static_defaults()
@@ -94,9 +94,8 @@ impl MetadataImage {
                 settings.set(def.name, value);
             }
         }
-        if follows_start {
-            settings.set("retention.ms", "-1");
-            settings.set("retention.bytes", "-1");
+        for (name, value) in overruled {
+            settings.set(name, value);
         }
         Arc::new(settings)
     }

@@ -38,10 +38,24 @@ pub(crate) struct MirrorTopic {
     pub(crate) intent: Intent,
     /// A copy of the link's option.
     pub(crate) follows_start: bool,
-    /// The link may replace group offsets that were committed before.
-    pub(crate) created_ms: TimestampMs,
+    /// The link may replace group offsets that were committed before. 0 for a new topic, so that no clock decides.
+    pub(crate) outdated_before_ms: TimestampMs,
     /// Earlier topics of this name, whose logs brokers set aside instead of deleting them.
     pub(crate) replaces: Vec<TopicId>,
+}
+
+impl MirrorTopic {
+    /// The values that its logs have in place of the topic's configs.
+    pub(crate) fn overruled_configs(&self) -> &'static [(&'static str, &'static str)] {
+        const UNCHANGING: [(&str, &str); 3] =
+            [("retention.ms", "-1"), ("retention.bytes", "-1"), ("cleanup.policy", "delete")];
+        match self.intent {
+            // A repeated rollback finds its place at the source by counting the records here.
+            Intent::RollBack => &UNCHANGING,
+            Intent::Follow | Intent::Pause if self.follows_start => &UNCHANGING[..2],
+            _ => &[],
+        }
+    }
 }
 
 /// Keyed by the local partition.

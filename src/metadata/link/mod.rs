@@ -136,10 +136,13 @@ impl Row for LinkedAcl {
 }
 
 impl MetadataImage {
+    pub(crate) fn mirror_topic(&self, topic: &str) -> Option<MirrorTopic> {
+        self.rows::<MirrorTopic>().get(self.topic_ids.get(topic)?)
+    }
+
     /// The row of a topic that its link still writes.
     pub(crate) fn following_mirror(&self, topic: &str) -> Option<MirrorTopic> {
-        let row = self.rows::<MirrorTopic>().get(self.topic_ids.get(topic)?)?;
-        row.intent.follows().then_some(row)
+        self.mirror_topic(topic).filter(|row| row.intent.follows())
     }
 
     /// The broker that synchronises the topics, configs, ACLs and group offsets of all links.

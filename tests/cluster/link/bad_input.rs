@@ -124,7 +124,7 @@ async fn mistakes_in_flags_and_files_are_named() {
     fs::write(target.directory.join("source.properties"), properties).unwrap();
     let plan = target.ok("link create l --source-config source.properties");
     assert_names(&plan["warnings"], &["no effect: group.id"]);
-    for command in ["promote", "failover", "rollback", "verify"] {
+    for command in ["pause", "resume", "promote", "failover", "rollback", "verify"] {
         target
             .refused(&format!("link {command} l --topic absent"), &["link l has no mirror topic"]);
     }

@@ -136,9 +136,10 @@ impl Copier {
                             Ok(())
                         }
                         _ if row.error_code != 0 => check(cursor, row.error_code),
-                        Some(last) => {
-                            verdict::check_epoch(last, answer, cursor.end()).map_err(Into::into)
-                        }
+                        Some(last) => verdict::check_epoch(last, answer, cursor.end(), || {
+                            cursor.ends_with_records()
+                        })
+                        .map_err(Into::into),
                         None => Ok(()),
                     };
                     match checked {

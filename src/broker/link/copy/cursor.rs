@@ -18,7 +18,7 @@ use crate::link::source::Leader;
 use crate::link::verdict::{self, Failure, Local};
 use crate::metadata::link::{Mirror, MirrorTopic, SourceEpochs};
 use crate::protocol::kafka::{FetchPartitionResponse, Records};
-use crate::record::{FOREIGN_OFFSET_MAX, ForeignBatches};
+use crate::record::{BatchHeader, FOREIGN_OFFSET_MAX, ForeignBatches};
 use crate::types::{LeaderEpoch, Offset, TimestampMs, TopicId, time};
 
 /// After a problem that another source leader does not solve.
@@ -311,6 +311,7 @@ impl Cursor {
         let source_start = log_start_offset.min(high_watermark).max(self.resume_at);
         let is_silent = fetched.bytes.is_empty() && high_watermark > end.max(source_start);
         let gap_end = self.proven_gap(is_silent, is_starved, high_watermark);
+        let gap_end = if source_start >= high_watermark { source_start } else { gap_end };
         let size = self.append(fetched, (source_start, gap_end), sent_ms)?;
 
         let is_current = self.end() >= high_watermark;
@@ -323,6 +324,12 @@ impl Cursor {
             (!is_current).then(|| progress.behind_since_ms.unwrap_or(sent_ms));
         progress.converted = self.converted;
         Ok(size)
+    }
+
+    pub(super) fn ends_with_records(&self) -> bool {
+        let header = || BatchHeader::parse(&self.last_batch().ok()?).ok();
+        self.partition.log().start_offset() < self.end()
+            && header().is_none_or(|it| it.record_count > 0)
     }
 
     fn last_batch(&self) -> Result<Vec<u8>, Trouble> {
@@ -339,11 +346,11 @@ impl Cursor {
             self.gap = None;
             return 0;
         }
-        let (since, answers, end) = self.gap.get_or_insert((time::now(), 0, high_watermark));
+        let (since, answers, _) = self.gap.get_or_insert((time::now(), 0, high_watermark));
         *answers += u32::from(!is_starved);
         let is_proven =
             !is_starved && *answers >= GAP_PROOF.1 && time::now() >= *since + GAP_PROOF.0;
-        if is_proven { high_watermark.min(*end) } else { 0 }
+        self.gap.take_if(|_| is_proven).map_or(0, |(.., end)| high_watermark.min(end))
     }
 
     fn append(
@@ -360,7 +367,9 @@ impl Cursor {
         let open: Vec<_> = open.iter().map(|it| (it.producer_id, it.producer_epoch)).collect();
         let (follows_start, is_compacted) =
             (self.topic.follows_start, settings.cleanup_policy.compact);
-        let local = Local { start, end, is_late, follows_start, is_compacted, open: &open };
+        let source_epoch = self.route.map_or(LeaderEpoch::NONE, |(leader, _)| leader.epoch);
+        let local =
+            Local { start, end, is_late, follows_start, is_compacted, open: &open, source_epoch };
         let mut plan = verdict::plan(&local, fetched.bytes, source_start, gap_end, now_ms)?;
         if start == end || (follows_start && source_start >= end) {
             // The copy begins anew, so no earlier deletion concerns it.

@@ -264,7 +264,7 @@ fn mirror_of(
     let ids = [row.source_topic_id, pass.layout.topic(&name.topic).ok()?.topic_id];
     let is_same = ids[0] == ids[1] || ids.contains(&TopicId::ZERO);
     (is_same && takes_offsets(view, id) && is_wanted(pass, &name.topic))
-        .then_some((id, row.created_ms))
+        .then_some((id, row.outdated_before_ms))
 }
 
 impl Held {

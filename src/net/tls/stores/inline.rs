@@ -6,7 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 
-use super::{Certificates, key_entry, trusted};
+use super::{Certificates, key_entry, key_source, trust_source, trusted};
 use crate::net::tls::settings::{
     KEY_PASSWORD, KEYSTORE_CHAIN, KEYSTORE_KEY, Settings, TRUSTSTORE_CERTIFICATES,
 };
@@ -15,6 +15,15 @@ use crate::net::tls::settings::{
 pub(crate) fn inline_stores(properties: &mut BTreeMap<String, String>) -> Result<(), String> {
     let settings = Settings::of_client(properties)?;
     let (entry, trusted) = (key_entry(&settings)?, trusted(&settings)?);
+    // An empty setting counts as absent, and the system's CAs would then be trusted.
+    for (certificates, source) in [
+        (entry.as_ref().map(|it| &it.chain), key_source(&settings)),
+        (trusted.as_ref(), trust_source(&settings)),
+    ] {
+        if certificates.is_some_and(Vec::is_empty) {
+            return Err(settings.problem(source, "contains no certificate"));
+        }
+    }
     let is_store =
         |key: &str| key.starts_with("ssl.keystore.") || key.starts_with("ssl.truststore.");
     properties.retain(|key, _| !is_store(key) && key != KEY_PASSWORD);

@@ -55,6 +55,9 @@ async fn ask<C: ClientCall<Reply: Send> + Sync>(admin: &Admin, call: &C) -> Resu
         let (view, mut failure) = (admin.refresh().await?, None);
         for broker in view.brokers.values().filter(|it| !it.fenced) {
             match admin.call_enveloped_at(&broker.endpoints.client, &sealed).await {
+                Ok(Err(refusal)) if refusal.code == ErrorCode::CoordinatorLoadInProgress => {
+                    failure = Some(refusal.into())
+                }
                 Ok(answer) => return Ok(answer?),
                 Err(error) if error.is_unreachable() => failure = Some(error),
                 Err(error) => return Err(error),

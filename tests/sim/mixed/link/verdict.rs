@@ -136,15 +136,17 @@ impl Link {
         let (cluster, old) = (driver.cluster, self.rest(driver, partition).await?);
         let state = cluster.image().and_then(|image| Some(image.partition(old.id)?.isr.clone()));
         let holders = state.filter(|_| !old.served.uncommitted.is_empty()).unwrap_or_default();
+        self.has_resynced = true;
         let strays = Vec::from_iter(holders.iter().map(|it| stray_count(cluster, *it, partition)));
         eventually(async || {
             let sent = command(driver, Command::Resync(vec![partition.topic.clone()])).await;
             sent.or_else(|failed| unavailable(format!("a resync fails: {failed:?}")))
         })
         .await?;
-        eventually(async || match find_mirror(cluster, partition) {
-            Some((id, _)) if id != old.id => Ok(()),
-            other => unavailable(format!("a resync does not replace it: {other:?}")),
+        // A paused link replaces nothing, and `try_rest` resumes it.
+        eventually(async || match self.try_rest(driver, partition).await? {
+            new if new.id != old.id => Ok(()),
+            _ => unavailable("a resync does not replace it".to_owned()),
         })
         .await?;
         for (node, before) in holders.into_iter().zip(strays) {
@@ -315,7 +317,7 @@ impl Link {
         match (found.await?, local) {
             (Some(LOCAL_COMMIT), Some(_)) if commits.is_empty() => {}
             (Some(LOCAL_COMMIT), Some(_)) => mark("link: a local commit outlasts a synced one"),
-            (found, Some(true)) if self.has_true_clocks => {
+            (found, Some(true)) if self.has_true_clocks || !self.has_resynced => {
                 return Err(wrong(found, "the local commit".to_owned()));
             }
             (found, _) if found > commits.iter().max().map(|it| end.min(*it)) => {
