@@ -84,6 +84,8 @@ struct Running {
     source: Result<Arc<Source>, Refusal>,
     progress: Mutex<BTreeMap<TopicIdPartition, Weak<Mutex<Progress>>>>,
     copied_bytes: AtomicU64,
+    /// Held while a rollback writes to the source's partition.
+    writers: Mutex<BTreeMap<TopicPartition, Arc<tokio::sync::Mutex<()>>>>,
     started_ms: TimestampMs,
     sync: SyncState,
 }
@@ -127,6 +129,7 @@ impl Links {
             source: Source::new(self.make_connector, &link.access, cluster_id).map(Arc::new),
             progress: Mutex::default(),
             copied_bytes: AtomicU64::new(0),
+            writers: Mutex::default(),
             started_ms: time::wall_ms(),
             sync: SyncState::default(),
         });

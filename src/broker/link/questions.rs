@@ -100,7 +100,8 @@ impl Broker {
         question: &Question,
     ) -> Result<Answer, Refusal> {
         let view = self.links.view();
-        let source = self.links.running(&view, link)?.source.clone()?;
+        let running = self.links.running(&view, link)?;
+        let source = running.source.clone()?;
         let is_write = matches!(question, Question::Write { .. } | Question::Commit { .. });
         for topic in question.topics() {
             if mirror(&view, link, topic)?.intent != Intent::RollBack && is_write {
@@ -110,13 +111,21 @@ impl Broker {
                 ));
             }
         }
-        timeout(ANSWER_MAX, Box::pin(answer(&source, (&view, link), question)))
-            .await
-            .unwrap_or_else(|_| {
-                let message =
-                    format!("the source did not answer within {} s", ANSWER_MAX.as_secs());
-                Err(Refusal::new(ErrorCode::NetworkException, message))
-            })
+        let answer = async {
+            let _turn = match question {
+                Question::Write { partition, .. } => {
+                    let writer =
+                        running.writers.lock().entry(partition.clone()).or_default().clone();
+                    Some(writer.lock_owned().await)
+                }
+                _ => None,
+            };
+            answer(&source, (&view, link), question).await
+        };
+        timeout(ANSWER_MAX, Box::pin(answer)).await.unwrap_or_else(|_| {
+            let message = format!("the source did not answer within {} s", ANSWER_MAX.as_secs());
+            Err(Refusal::new(ErrorCode::NetworkException, message))
+        })
     }
 }
 
@@ -189,6 +198,18 @@ async fn write(
 ) -> Result<Offset, Refusal> {
     let (layout, deadline) =
         (source.layout(Some(&[id.topic.to_string()])).await?, time::now() + WRITE_MAX);
+    // A rollback that runs beside this one may have written these records. The caller then compares again.
+    for end in
+        source.offsets(&layout, std::slice::from_ref(id), Bound::HighWatermark).await.into_values()
+    {
+        let end = end?;
+        if end != offset {
+            let message = format!(
+                "{id} ends at {end} at the source instead of {offset}; is another rollback running?"
+            );
+            return Err(Refusal::new(ErrorCode::OffsetNotAvailable, message));
+        }
+    }
     for batch in batches(bytes) {
         let batch = batch
             .map_err(|refusal| Refusal::new(ErrorCode::InvalidRequest, refusal.to_string()))?;

@@ -173,7 +173,7 @@ impl Source {
         Ok(found.collect())
     }
 
-    /// For a group without members at the source. `offsets` must be in order.
+    /// For a group without members at the source. `offsets` must be in order. Later offsets there stay.
     pub(crate) async fn commit(
         &self,
         group: &str,
@@ -188,6 +188,19 @@ impl Source {
             let message = format!("the source does not list its broker {}", found.node_id);
             Refusal::new(ErrorCode::CoordinatorNotAvailable, message)
         })?;
+        let asked = SourceGroup {
+            name: group.to_owned(),
+            is_share: false,
+            coordinator: found.node_id,
+            has_members: None,
+        };
+        let known = self.committed_offsets(address, &mut vec![&asked]).await?;
+        let known = known.into_iter().find_map(|(_, offsets)| offsets.ok()).unwrap_or_default();
+        let later = |(id, offset): &(TopicPartition, Offset)| {
+            let there = known.get(id).and_then(|it| it.as_ref().ok());
+            (id.clone(), there.map_or(*offset, |it| it.offset.max(*offset)))
+        };
+        let offsets: Vec<_> = offsets.iter().map(later).collect();
         let topics = offsets.chunk_by(|a, b| a.0.topic == b.0.topic).map(|of_topic| {
             let partitions = of_topic.iter().map(|(id, offset)| OffsetCommitPartition {
                 partition_index: id.partition,

@@ -19,6 +19,8 @@ pub(crate) struct TopicSettings {
     config: Arc<TopicConfig>,
     /// Share groups may use the topic as their dead letter queue.
     pub(crate) accepts_dead_letters: bool,
+    /// The topic was cut over and can still be rolled back, which must take its tombstones to the source.
+    pub(crate) keeps_own_tombstones: bool,
     /// Stored values that this release cannot parse, as `key=value`. The built-in default applies in their place,
     /// because committed metadata must not stop a broker. The broker logs them.
     pub(crate) invalid: Vec<String>,
@@ -68,9 +70,9 @@ impl MetadataImage {
         let of_topic = self.topic_configs(topic);
         let of_broker = self.configs.get(&ConfigResource::Broker(node_id));
         let of_cluster = self.configs.get(&ConfigResource::Cluster);
-        let overruled = self.mirror_topic(topic).map_or(&[][..], |it| it.overruled_configs());
+        let mirror = self.mirror_topic(topic);
         if of_topic.is_none()
-            && overruled.is_empty()
+            && mirror.is_none()
             && of_broker.is_none()
             && of_cluster.is_none()
             && !self.has_static_defaults()
@@ -94,8 +96,9 @@ impl MetadataImage {
                 settings.set(def.name, value);
             }
         }
-        for (name, value) in overruled {
-            settings.set(name, value);
+        if let Some(mirror) = mirror {
+            mirror.overruled_configs().iter().for_each(|(name, value)| settings.set(name, value));
+            settings.keeps_own_tombstones = mirror.link.is_some() && !mirror.intent.follows();
         }
         Arc::new(settings)
     }

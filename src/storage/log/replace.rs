@@ -73,7 +73,11 @@ impl PartitionLog {
     }
 
     pub(in super::super) fn copied_end(&self) -> Offset {
-        self.copied_end.load(Ordering::Acquire)
+        let by_followers = self.copied_end.load(Ordering::Acquire);
+        match self.config.load().keeps_own_tombstones {
+            true => by_followers.min(self.mirrored_end.load(Ordering::Relaxed)),
+            false => by_followers,
+        }
     }
 
     /// From its return on, compaction removes no tombstone or marker from `offset` on.

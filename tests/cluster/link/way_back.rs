@@ -1,6 +1,10 @@
 //! `link rollback` and `link reverse`.
 
+use std::process::Stdio;
+
 use kontiki::protocol::ErrorCode;
+use kontiki::record::{BatchBuilder, Compression};
+use kontiki::types::time::wall_ms;
 use serde_json::json;
 
 use super::batches::plain;
@@ -120,6 +124,92 @@ async fn a_reversed_link_continues_the_old_source_and_can_be_promoted_back() {
     assert_eq!(source.produce("t", &plain("d")), Ok(3));
     source.ok("link reverse l");
     target.mirrors("l", "t", log(0..4, "0:a 1:b 2:c 3:d")).await;
+    source.finish();
+    target.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_revives_no_trimmed_record_and_rewinds_no_group() {
+    let (source, target) = linked(&["t"]).await;
+    source.commit("stays", "t", 1).await;
+    target.ok("link promote l");
+    source.commit("stays", "t", 2).await;
+    assert_eq!(target.produce("t", &plain("c d e")), Ok(2));
+    target.ok("topic trim t --to 4");
+
+    target.ok("link rollback l");
+    assert_eq!(source.read("t").await, log(0..3, "0:a 1:b 2:e"));
+    assert_eq!(source.committed("stays", "t").await, Some(2));
+    target.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tombstones_are_kept_for_a_rollback_until_the_link_is_deleted() {
+    let (source, target) = Server::pair(&[("log.cleaner.backoff.ms", "50")]).await;
+    let create = |topic| {
+        format!(
+            "topic create {topic} --config cleanup.policy=compact --config delete.retention.ms=1 \
+             --config segment.ms=1 --config min.cleanable.dirty.ratio=0"
+        )
+    };
+    source.ok(&create("t"));
+    target.link("l", &source.address);
+    target.ok("link failover l");
+    target.ok(&create("unlinked"));
+    let mut tombstone = BatchBuilder::new(Compression::None);
+    tombstone.push(wall_ms(), Some(b"gone"), None, &[]);
+    let tombstone = tombstone.build();
+    let has_tombstone = async |topic| {
+        target.write(topic, "filler").await;
+        let bytes = target.batches(topic);
+        bytes.windows(4).any(|it| it == b"gone")
+    };
+    for topic in ["t", "unlinked"] {
+        assert_eq!(target.produce(topic, &tombstone), Ok(0));
+    }
+    let both = async || (has_tombstone("t").await, has_tombstone("unlinked").await);
+    becomes("the tombstones", (true, false), &both).await;
+
+    target.ok("link delete l");
+    becomes("the tombstones", (false, false), &both).await;
+    target.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rollbacks_at_the_same_time_write_no_record_twice() {
+    let (source, target) = linked(&["t"]).await;
+    target.ok("link promote l");
+    (0..200).for_each(|_| _ = target.produce("t", &plain("x")).unwrap());
+
+    let rollbacks = [0, 1]
+        .map(|_| target.command("link rollback l"))
+        .map(|mut command| command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
+    for mut rollback in rollbacks {
+        rollback.wait().unwrap();
+    }
+    target.ok("link rollback l");
+    assert_eq!(source.read("t").await.end, 202);
+    target.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reversal_refuses_open_transactions_and_new_topics_and_names_revoked_acls() {
+    let (source, target) = linked(&["t", "again"]).await;
+    let mut open = source.begin("open", "t", "c").await;
+    target.mirror_has("l", "t", json!({"end_offset": 3})).await;
+    target.ok("link failover l");
+    source.ok("acl add --user alice --operation read --topic t");
+    source.ok("topic delete again");
+    source.ok("topic create again");
+    source.write("again", "x y").await;
+
+    let reasons = ["topic t has an open transaction", "topic again does not end at its cut-over"];
+    target.refused("link reverse l", &reasons);
+    open.abort().await.unwrap();
+    becomes("the end", 4, async || source.read("t").await.end).await;
+    let plan = target.ok("link reverse l --set-aside");
+    assert_names(&plan["warnings"], &["only the old source has the ACL", "User:alice"]);
+    source.mirrors("l", "again", log(0..2, "0:a 1:b")).await;
     source.finish();
     target.finish();
 }

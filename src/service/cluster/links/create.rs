@@ -170,6 +170,12 @@ async fn reversed_starts(
             .map(|it| TopicIdPartition { topic_id, partition: it.partition })
             .collect();
         let ends: Vec<_> = reader.offsets(&ids, OffsetQuery::Latest).await?.into_values().collect();
+        // Its commit would be acknowledged, though the cut-over has aborted its records.
+        if !reader.offsets(&ids, OffsetQuery::LastStable).await?.values().eq(&ends) {
+            plan.problems.push(format!(
+                "topic {name} has an open transaction or is still written; stop its producers, and abort what `kontiki txn list` shows"
+            ));
+        }
         let start = if ends == reversed.cut_over_offsets {
             Start::Adopt { topic_id, ends, since_ms: reversed.cut_over_ms }
         } else {
@@ -366,6 +372,12 @@ impl ClusterService {
             topic.cut_over_ms = topic.cut_over_ms.min(mirror.current_ms);
         }
         let topics: Vec<_> = reverses.keys().cloned().collect();
+        for (id, end) in calls.ends(&topics).await? {
+            if end.is_err_and(|it| it.code == ErrorCode::InconsistentTopicId) {
+                // It was created again, so it does not continue at any offset.
+                reverses.entry(id.topic.to_string()).and_modify(|it| it.cut_over_offsets.clear());
+            }
+        }
         let options = status.options;
         settings.configs = options.settings().into_iter().chain(settings.configs).collect();
         (settings.topics, settings.exclude_topics, settings.groups) =

@@ -324,6 +324,12 @@ impl ClusterService {
             }));
         }
         report.warnings = summarised(warnings);
+        let held = status.sync.as_ref().and_then(|it| it.offsets_held_by.as_ref());
+        report.warnings.extend(
+            held.map(|(_, reason)| {
+                format!("group offsets here are old or missing, because {reason}")
+            }),
+        );
         Ok(report)
     }
 

@@ -10,7 +10,7 @@ use super::{Calls, POLL};
 use crate::broker::link::questions::{Answer, Question};
 use crate::client::{LogRead, LogReader, OffsetQuery, unexpected};
 use crate::protocol::ErrorCode;
-use crate::record::{Batch, BatchHeader, Refusal};
+use crate::record::{Batch, BatchHeader, DECOMPRESSED_SIZE_MAX, Refusal, select};
 use crate::service::cluster::{Error, Result, refused};
 use crate::types::{LeaderEpoch, Offset, TopicIdPartition, TopicPartition};
 
@@ -76,6 +76,16 @@ pub(super) struct Held {
 impl Held {
     pub(super) fn batch(&self) -> Batch<'_> {
         Batch { header: self.header, bytes: &self.bytes }
+    }
+
+    /// A trim can end within a batch.
+    pub(super) fn without_records_below(self, start: Offset) -> Result<Self> {
+        if self.header.base_offset >= start {
+            return Ok(self);
+        }
+        let kept = select(&self.batch(), DECOMPRESSED_SIZE_MAX, |it| it.offset >= start);
+        let bytes = Bytes::from(kept.map_err(unreadable)?.encode(None));
+        Ok(Self { header: BatchHeader::parse(&bytes).map_err(unreadable)?, bytes })
     }
 }
 

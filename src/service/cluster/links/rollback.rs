@@ -441,7 +441,8 @@ impl Transfer<'_> {
         let (mut marks, mut translated) = (self.marks.clone(), BTreeMap::new());
         let mut written = theirs.next_with_records().await?;
         while let Some(held) = ours.next_with_records().await? {
-            if !self.is_committed(&held) {
+            let held = held.without_records_below(own.start)?;
+            if !self.is_committed(&held) || held.header.record_count == 0 {
                 continue;
             }
             while let Some(mark) =
