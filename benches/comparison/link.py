@@ -88,8 +88,8 @@ class Bench:
         kontiki.ask("link", "create", name, "--source", self.kafka.bootstrap(), "--topic", topic)
 
     def start_mirrormaker(self, kontiki: Kontiki) -> None:
-        factors = ("", "checkpoints.topic.", "heartbeats.topic.")
-        factors += ("offset.storage.", "status.storage.", "config.storage.")
+        factors = ["", "checkpoints.topic.", "heartbeats.topic."]
+        factors += ["offset.storage.", "status.storage.", "config.storage."]
         settings = {
             **MIRRORMAKER_SETTINGS,
             **{f"{it}replication.factor": self.args.nodes for it in factors},
