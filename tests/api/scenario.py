@@ -147,7 +147,9 @@ def schema(cluster):
         "schemathesis", "run", f"{cluster.url(1)}/v1/openapi.json", "--max-examples", "10", "--phases", "examples,fuzzing",
         "--checks", "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance",
         # These would take brokers away or fill the log, or answer 503 by design.
-        "--exclude-operation-id-regex", "(?i)^(decommission|drainBroker|removeVoter|alterLoggers|ready|safeToStop)$",
+        # A new link would connect to a random host.
+        "--exclude-operation-id-regex",
+        "(?i)^(decommission|drainBroker|removeVoter|alterLoggers|createLink|ready|safeToStop)$",
     ]
     subprocess.run(command, check=True, cwd=cluster.root)
 

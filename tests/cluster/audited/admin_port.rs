@@ -80,6 +80,9 @@ fn passed_needs(route: &str) -> &'static [(AclOperation, ResourceType, &'static 
         | "GET /v1/cluster/balancer"
         | "GET /v1/brokers/{id}/safe-to-stop"
         | "GET /v1/brokers/{id}/log-dirs"
+        | "GET /v1/links"
+        | "GET /v1/links/{name}"
+        | "GET /v1/links/{name}/verify"
         | "GET /v1/acls"
         | "GET /v1/users"
         | "GET /v1/users/{user}" => &[(Describe, Cluster, CLUSTER)],
@@ -106,6 +109,15 @@ fn passed_needs(route: &str) -> &'static [(AclOperation, ResourceType, &'static 
         | "POST /v1/brokers/{id}/log-dirs/moves"
         | "DELETE /v1/brokers/{id}/log-dirs/moves"
         | "POST /v1/elections/preferred"
+        | "POST /v1/links"
+        | "PATCH /v1/links/{name}"
+        | "DELETE /v1/links/{name}"
+        | "POST /v1/links/{name}/pause"
+        | "POST /v1/links/{name}/resume"
+        | "POST /v1/links/{name}/resync"
+        | "POST /v1/links/{name}/promote"
+        | "POST /v1/links/{name}/failover"
+        | "POST /v1/links/{name}/rollback"
         | "POST /v1/acls"
         | "DELETE /v1/acls"
         | "POST /v1/users"
@@ -150,6 +162,8 @@ fn passed_body(route: &str) -> &'static str {
             r#"{"acls": [{"resource_type": "Topic", "resource_name": "t", "pattern_type": "Literal",
                 "principal": "User:carol", "host": "*", "operation": "Read", "permission": "Allow"}]}"#
         }
+        "POST /v1/links" => r#"{"name": "l", "source": "no address"}"#,
+        "PATCH /v1/links/{name}" => "{}",
         "POST /v1/users" => r#"{"name": "carol", "credential": {"password": "p"}}"#,
         "PATCH /v1/users/{user}" => r#"{"password": "q"}"#,
         "PATCH /v1/quotas" => {
