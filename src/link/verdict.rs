@@ -14,6 +14,8 @@ use crate::types::{LeaderEpoch, Offset, ProducerId, TimestampMs};
 
 /// Changes of the source's epoch that one append may add to a mirror's row.
 const NEW_EPOCHS_MAX: usize = 64;
+/// By how much the clocks of brokers may differ, if `delete.retention.ms` is at least four times that.
+const CLOCK_SKEW_MAX_MS: i64 = 3_600_000;
 
 /// Why a mirror stops. It keeps its records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -110,12 +112,23 @@ pub(crate) fn check_last_batch(ours: &[u8], theirs: &[u8], end: Offset) -> Resul
     }
 }
 
+/// Whether tombstones and markers that the source wrote after `current_ms` may have expired. Another broker's clock may
+/// have given that time.
+pub(crate) fn is_late(
+    current_ms: TimestampMs,
+    now_ms: TimestampMs,
+    delete_retention_ms: i64,
+) -> bool {
+    let margin_ms = CLOCK_SKEW_MAX_MS.min(delete_retention_ms / 4);
+    now_ms.saturating_sub(current_ms) > delete_retention_ms - margin_ms
+}
+
 /// A mirror partition as its leader has it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Local<'a> {
     pub(crate) start: Offset,
     pub(crate) end: Offset,
-    /// It has been behind for longer than `delete.retention.ms`.
+    /// By [`is_late`].
     pub(crate) is_late: bool,
     /// What the source has deleted by retention or a trim is deleted here too.
     pub(crate) follows_start: bool,

@@ -55,6 +55,16 @@ fn an_empty_mirror_begins_at_the_log_start_even_within_a_batch() {
 }
 
 #[test]
+fn a_clock_that_is_behind_does_not_hide_expired_tombstones() {
+    const MINUTE: i64 = 60_000;
+    let day = 1440 * MINUTE;
+    assert!(is_late(0, day + 1 - 59 * MINUTE, day));
+    assert!(!is_late(0, day - 61 * MINUTE, day));
+    assert!(is_late(0, 46 * MINUTE, 60 * MINUTE));
+    assert!(!is_late(0, 44 * MINUTE, 60 * MINUTE));
+}
+
+#[test]
 fn a_late_mirror_stops_at_what_compaction_removed() {
     let late = Local { is_late: true, ..AT_10 };
     for (batches, gap_end) in

@@ -127,6 +127,8 @@ impl AskSource {
             Question::Ends { .. }
             | Question::Read { .. }
             | Question::CheckFence
+            | Question::WriteLimits { .. }
+            | Question::Commit { dry_run: true, .. }
             | Question::NewProducer => return None,
             Question::SetFence { topics, is_fenced } => {
                 ("FenceLinkSource", json!({ "topics": topics, "fenced": is_fenced }))

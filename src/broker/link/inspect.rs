@@ -10,10 +10,10 @@ use super::sync::{Note, Subject, bounded, wanted_acls};
 use crate::broker::Broker;
 use crate::controller::Refusal;
 use crate::link::copied_settings;
-use crate::link::source::{Layout, Source, SourceAcls};
+use crate::link::source::{Layout, Source};
+use crate::metadata::TopicImage;
 use crate::metadata::link::{LinkOptions, SourceAccess, Start};
-use crate::metadata::security::{AclBinding, AclOperation};
-use crate::metadata::{MetadataImage, TopicImage};
+use crate::metadata::security::AclOperation;
 use crate::protocol::ErrorCode;
 use crate::types::tasks::timeout;
 use crate::types::text::count;
@@ -135,16 +135,7 @@ impl Broker {
         }
         if options.syncs_acls {
             match wanted_acls((&source, &layout), options, &image, notes).await {
-                Ok(acls) => {
-                    found.acl_count = acls.len();
-                    let is_reversal = !asked.taken_over.is_empty();
-                    notes.extend(
-                        is_reversal
-                            .then(|| surplus_acls(&image, options, &acls))
-                            .into_iter()
-                            .flatten(),
-                    );
-                }
+                Ok(acls) => found.acl_count = acls.len(),
                 Err(refusal) => notes.push(Subject::Link.problem(refusal.message)),
             }
         }
@@ -254,7 +245,9 @@ impl Broker {
                     continue;
                 }
             };
-            let text = format!("{problem}; delete it, or pass --exclude-topic {}", topic.name);
+            let command = if taken_over.is_empty() { "" } else { " to `kontiki link alter` first" };
+            let text =
+                format!("{problem}; delete it, or pass --exclude-topic {}{command}", topic.name);
             found.notes.push(Subject::Topic(topic.name.clone()).problem(text));
         }
         let added = found
@@ -270,23 +263,4 @@ impl Broker {
             found.notes.push(Subject::Link.problem(text));
         }
     }
-}
-
-/// The ACLs here that the new source lacks, perhaps because they were revoked there. `of_source` must be in order.
-fn surplus_acls(
-    image: &MetadataImage,
-    options: &LinkOptions,
-    of_source: &[AclBinding],
-) -> Vec<Note> {
-    let here = SourceAcls { known: image.acls().keys().collect(), unknown: 0 };
-    let (here, _) = copied_settings::acls(here, options);
-    let surplus = here.iter().filter(|it| of_source.binary_search(it).is_err());
-    let notes = surplus.map(|it| {
-        let (permission, operation, kind) = (it.permission.name(), it.operation.name(), it.resource_type.name());
-        Subject::Link.remark(format!(
-            "only the old source has the ACL {permission} {} {operation} on {kind} {:?}, and it stays; remove it if it was revoked",
-            it.principal, it.resource_name
-        ))
-    });
-    notes.collect()
 }

@@ -11,12 +11,12 @@ use serde::{Deserialize, Serialize};
 use super::View;
 use crate::broker::Broker;
 use crate::controller::Refusal;
-use crate::link::source::{Bound, Source, SourceRead};
+use crate::link::source::{Bound, Source, SourceRead, WriteLimit};
 use crate::metadata::link::{Intent, MirrorTopic};
 use crate::protocol::ErrorCode;
 use crate::record::batches;
 use crate::types::tasks::timeout;
-use crate::types::{Offset, ProducerId, TopicId, TopicPartition, time};
+use crate::types::{Offset, ProducerId, TopicPartition, time};
 
 /// Shorter than a client waits for one answer.
 const ANSWER_MAX: Duration = Duration::from_secs(8);
@@ -49,6 +49,10 @@ pub(crate) enum Question {
     Commit {
         group: String,
         offsets: Vec<(TopicPartition, Offset)>,
+        dry_run: bool,
+    },
+    WriteLimits {
+        topics: Vec<String>,
     },
 }
 
@@ -61,6 +65,7 @@ pub(crate) enum Answer {
     /// The offset after the last batch that was written.
     Written(Offset),
     Done,
+    WriteLimits(BTreeMap<String, WriteLimit>),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,9 +78,9 @@ pub(crate) struct SourceEnds {
 impl Question {
     pub(crate) fn topics(&self) -> Vec<&str> {
         match self {
-            Self::Ends { topics } | Self::SetFence { topics, .. } => {
-                topics.iter().map(String::as_str).collect()
-            }
+            Self::Ends { topics }
+            | Self::WriteLimits { topics }
+            | Self::SetFence { topics, .. } => topics.iter().map(String::as_str).collect(),
             Self::Read { partition, .. } | Self::Write { partition, .. } => vec![&partition.topic],
             Self::Commit { offsets, .. } => offsets.iter().map(|(it, _)| &*it.topic).collect(),
             Self::CheckFence | Self::NewProducer => Vec::new(),
@@ -102,7 +107,8 @@ impl Broker {
         let view = self.links.view();
         let running = self.links.running(&view, link)?;
         let source = running.source.clone()?;
-        let is_write = matches!(question, Question::Write { .. } | Question::Commit { .. });
+        let is_write =
+            matches!(question, Question::Write { .. } | Question::Commit { dry_run: false, .. });
         for topic in question.topics() {
             if mirror(&view, link, topic)?.intent != Intent::RollBack && is_write {
                 return Err(Refusal::new(
@@ -142,16 +148,17 @@ async fn answer(
         Question::SetFence { topics, is_fenced } => {
             source.set_fence(topics, *is_fenced).await.map(|()| Answer::Done)?
         }
-        Question::CheckFence => source.check_fence().await.map(|()| Answer::Done)?,
+        Question::CheckFence => source.check_fence("add").await.map(|()| Answer::Done)?,
         Question::NewProducer => {
             source.new_producer().await.map(|(id, epoch)| Answer::Producer(id, epoch))?
         }
         Question::Write { partition, offset, batches } => {
             Answer::Written(write(source, partition, *offset, batches).await?)
         }
-        Question::Commit { group, offsets } => {
-            source.commit(group, offsets).await.map(|()| Answer::Done)?
+        Question::Commit { group, offsets, dry_run } => {
+            source.commit(group, offsets, *dry_run).await.map(|()| Answer::Done)?
         }
+        Question::WriteLimits { topics } => Answer::WriteLimits(source.write_limits(topics).await?),
     })
 }
 
@@ -164,11 +171,9 @@ async fn ends(
         (source.layout(Some(topics)).await?, BTreeMap::new(), Vec::new());
     for name in topics {
         let id = |partition| TopicPartition { topic: name.as_str().into(), partition };
-        let known_id = mirror(view, link, name)?.source_topic_id;
+        let mirror = mirror(view, link, name)?;
         match layout.topic(name) {
-            Ok(it)
-                if it.topic_id != known_id && ![it.topic_id, known_id].contains(&TopicId::ZERO) =>
-            {
+            Ok(it) if !mirror.has_source(it.topic_id) => {
                 let message = format!("{name} was deleted and created again at the source");
                 found.insert(id(0), Err(Refusal::new(ErrorCode::InconsistentTopicId, message)));
             }

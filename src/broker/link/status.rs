@@ -13,7 +13,8 @@ use crate::broker::envelope::calls::PeerCall;
 use crate::broker::membership::lifecycle::Phase;
 use crate::controller::Refusal;
 use crate::controller::link::unknown_link;
-use crate::metadata::link::{CutOver, LinkOptions, MirrorState, schema};
+use crate::metadata::link::{CutOver, LinkOptions, LinkedAcl, MirrorState, schema};
+use crate::metadata::security::AclBinding;
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::{NodeId, Offset, TimestampMs, TopicId, TopicIdPartition, TopicPartition};
@@ -78,6 +79,8 @@ pub(crate) struct LinkStatus {
     pub(crate) mirrors: Vec<MirrorStatus>,
     /// The topics that the caller may not describe.
     pub(crate) hidden_topics: usize,
+    /// The ACLs that were copied, and have been removed here since the cut-over.
+    pub(crate) revoked_acls: Vec<AclBinding>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -192,6 +195,9 @@ impl Broker {
         });
         let mut mirrors: Vec<_> = mirrors.collect();
         mirrors.sort_by(|a, b| a.name.cmp(&b.name));
+        let marks = view.image.rows::<LinkedAcl>();
+        let copied = marks.keys().take_while(|_| link.is_cut_over).filter(|(of, _)| of == name);
+        let revoked = copied.map(|(_, acl)| acl).filter(|acl| view.image.acls().get(acl).is_none());
         Ok(LinkStatus {
             name: name.to_owned(),
             servers: link.access.servers(),
@@ -204,6 +210,7 @@ impl Broker {
             sync,
             mirrors,
             hidden_topics: 0,
+            revoked_acls: revoked.collect(),
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Copies of a source's ACLs. A link removes only the ACLs that it created.
+//! Copies of a source's ACLs. A link removes only the ACLs that it created or adopted.
 
 use serde::{Deserialize, Serialize};
 
@@ -60,6 +60,9 @@ impl Request for SyncAcls {
             }
             records.push(record);
         }
+        let present = self.added.iter().filter(|acl| image.acls().get(acl).is_some());
+        let adopted = present.filter(|_| link.options.adopts_acls);
+        records.extend(adopted.map(|acl| MetadataRecord::put_row(&key(acl), &LinkedAcl)));
         let marks = image.rows::<LinkedAcl>();
         for acl in self.removed.iter().filter(|acl| marks.get(&key(acl)).is_some()) {
             records.push(MetadataRecord::remove_row::<LinkedAcl>(&key(acl)));

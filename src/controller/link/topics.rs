@@ -130,8 +130,7 @@ impl Draft<'_> {
                 self.adopt(&topic, ends, *since_ms)?;
             }
             (_, Some(row)) if row.link.as_ref() == Some(self.name) => {
-                let ids = [row.source_topic_id, self.wanted.source_topic_id];
-                if !row.intent.follows() || (ids[0] != ids[1] && !ids.contains(&TopicId::ZERO)) {
+                if !row.intent.follows() || !row.has_source(self.wanted.source_topic_id) {
                     return Ok(false);
                 }
             }
@@ -162,13 +161,12 @@ impl Draft<'_> {
     }
 
     fn topic_row(&self, replaces: Vec<TopicId>) -> MirrorTopic {
-        let is_new = replaces.is_empty() && self.image.topic(&self.wanted.name).is_none();
         MirrorTopic {
             link: Some(self.name.clone()),
             source_topic_id: self.wanted.source_topic_id,
             intent: Intent::Follow,
             follows_start: self.link.options.follows_start,
-            outdated_before_ms: if is_new { 0 } else { self.context.now_ms },
+            is_adopted: self.image.topic(&self.wanted.name).is_some(),
             replaces,
         }
     }

@@ -1,4 +1,4 @@
-//! Offsets that a cluster link copies from its source. They never replace a commit of a local client.
+//! Offsets that a cluster link copies from its source. They never replace what a client has committed on the mirror.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,15 +7,15 @@ use super::offsets::COPIED;
 use crate::coordinator::{Changes, Context};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic};
-use crate::types::{Offset, TimestampMs, TopicIdPartition};
+use crate::types::{Offset, TopicIdPartition};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LinkedOffset {
     pub(crate) partition: TopicIdPartition,
     pub(crate) offset: Offset,
     pub(crate) metadata: String,
-    /// When the topic became a mirror. Local commits from before count as outdated.
-    pub(crate) mirrored_since_ms: TimestampMs,
+    /// Where a local partition ended when it became a mirror. Local commits up to there count as outdated.
+    pub(crate) adopted_at: Option<Offset>,
 }
 
 /// What became of one group's offsets.
@@ -39,9 +39,12 @@ impl GroupShard {
         for it in offsets {
             let TopicIdPartition { topic_id, partition } = it.partition;
             let Some(topic) = context.image.topic_by_id(topic_id) else { continue };
-            if let Some(known) = self.offsets.find(group, &topic.name, partition) {
+            // Those of a topic that a resync has replaced may not be deleted yet.
+            let known = self.offsets.of(group).and_then(|all| all.get(&*topic.name));
+            let known = known.filter(|known| known.topic_id == topic_id);
+            if let Some(known) = known.and_then(|known| known.partitions.get(&partition)) {
                 let is_same = known.offset == it.offset && *known.metadata == it.metadata;
-                if !known.is_copied() && known.commit_ms >= it.mirrored_since_ms {
+                if !known.is_copied() && Some(known.offset) > it.adopted_at {
                     outcome = if is_same { outcome } else { Linked::InUse };
                     continue;
                 }

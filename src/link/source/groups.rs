@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 
-use super::{Layout, Result, Source, check, needing};
+use super::{Layout, Result, Source, check, is_denied, needing};
+use crate::metadata::security::AclOperation;
 use crate::protocol::kafka::{
     DescribeGroupsRequest, DescribeShareGroupOffsetsRequest, FindCoordinatorRequest,
     ListGroupsRequest, OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic,
@@ -178,6 +179,7 @@ impl Source {
         &self,
         group: &str,
         offsets: &[(TopicPartition, Offset)],
+        dry_run: bool,
     ) -> Result<()> {
         let layout = self.layout(Some(&[])).await?;
         let find =
@@ -194,17 +196,27 @@ impl Source {
             coordinator: found.node_id,
             has_members: None,
         };
-        let known = self.committed_offsets(address, &mut vec![&asked]).await?;
-        let known = known.into_iter().find_map(|(_, offsets)| offsets.ok()).unwrap_or_default();
-        let later = |(id, offset): &(TopicPartition, Offset)| {
-            let there = known.get(id).and_then(|it| it.as_ref().ok());
-            (id.clone(), there.map_or(*offset, |it| it.offset.max(*offset)))
-        };
-        let offsets: Vec<_> = offsets.iter().map(later).collect();
-        let topics = offsets.chunk_by(|a, b| a.0.topic == b.0.topic).map(|of_topic| {
+        let mut known = GroupOffsets::new();
+        for (_, read) in self.committed_offsets(address, &mut vec![&asked]).await? {
+            if !read.as_ref().is_err_and(|it| it.code == ErrorCode::GroupIdNotFound) {
+                known = read.map_err(|it| of_group(group, it))?;
+            }
+        }
+        let mut ahead = Vec::new();
+        for (id, offset) in offsets {
+            let there = known.remove(id).transpose().map_err(|it| of_group(group, it))?;
+            ahead.extend(there.is_none_or(|it| it.offset < *offset).then_some((id, offset)));
+        }
+        if ahead.is_empty() {
+            return Ok(());
+        }
+        if dry_run {
+            return self.check_commit(address, group).await;
+        }
+        let topics = ahead.chunk_by(|a, b| a.0.topic == b.0.topic).map(|of_topic| {
             let partitions = of_topic.iter().map(|(id, offset)| OffsetCommitPartition {
                 partition_index: id.partition,
-                committed_offset: *offset,
+                committed_offset: **offset,
                 committed_metadata: Some("".into()),
                 ..Default::default()
             });
@@ -215,7 +227,32 @@ impl Source {
         let request = OffsetCommitRequest { group_id, topics, ..Default::default() };
         let response = self.ask(address, |_| request.clone()).await?;
         let mut rows = response.topics.iter().flat_map(|it| &it.partitions);
-        rows.try_for_each(|it| check(it.error_code, || format!("set the offsets of group {group}")))
-            .map_err(|it| needing("Read on the group", it))
+        rows.try_for_each(|it| commit_result(it.error_code, group))
     }
+
+    /// Fails as a commit would, as far as the source tells.
+    async fn check_commit(&self, coordinator: &HostPort, group: &str) -> Result<()> {
+        let groups = vec![group.to_owned().into()];
+        let request = DescribeGroupsRequest { groups, include_authorized_operations: true };
+        for it in self.ask(coordinator, |_| request.clone()).await?.groups {
+            if is_denied(it.authorized_operations, AclOperation::Read) {
+                commit_result(ErrorCode::GroupAuthorizationFailed.code(), group)?;
+            } else if !it.members.is_empty() {
+                commit_result(ErrorCode::UnknownMemberId.code(), group)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn commit_result(code: i16, group: &str) -> Result<()> {
+    check(code, || format!("set the offsets of group {group:?}"))
+        .map_err(|it| needing("Read on the group", it))
+}
+
+fn of_group(group: &str, refusal: Refusal) -> Refusal {
+    let is_pending = refusal.code == ErrorCode::UnstableOffsetCommit;
+    let remedy = if is_pending { "; end its open transaction there" } else { "" };
+    let message = format!("group {group:?}: {}{remedy}", refusal.message);
+    needing("Read on the group", Refusal::new(refusal.code, message))
 }

@@ -34,8 +34,7 @@ pub(crate) struct SourceTopic {
     /// Zero before Kafka 2.8.
     pub(crate) topic_id: TopicId,
     pub(crate) leaders: Vec<Leader>,
-    /// A bit for each allowed operation. `None` unless asked for, and before Kafka 2.3.
-    rights: Option<i32>,
+    rights: i32,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,12 +57,12 @@ impl SourceTopic {
         let leaders = partitions
             .iter()
             .map(|it| Leader { broker: it.leader_id, epoch: LeaderEpoch(it.leader_epoch) });
-        let rights = Some(topic.topic_authorized_operations).filter(|bits| *bits > 0);
+        let rights = topic.topic_authorized_operations;
         Ok(Self { topic_id: topic.topic_id, leaders: leaders.collect(), rights })
     }
 
     pub(crate) fn is_denied(&self, operation: AclOperation) -> bool {
-        self.rights.is_some_and(|bits| bits & (1 << operation.code()) == 0)
+        super::is_denied(self.rights, operation)
     }
 
     pub(crate) fn leader(&self, partition: i32) -> Option<Leader> {

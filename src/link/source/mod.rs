@@ -19,8 +19,9 @@ use parking_lot::Mutex;
 pub(crate) use self::groups::{GroupOffsets, SourceGroup};
 pub(crate) use self::layout::{Layout, Leader, SourceTopic};
 pub(crate) use self::records::{Bound, SourceRead};
-pub(crate) use self::settings::{SourceAcls, SourceConfig, is_fence};
+pub(crate) use self::settings::{SourceAcls, SourceConfig, WriteLimit, is_fence};
 use crate::metadata::link::SourceAccess;
+use crate::metadata::security::AclOperation;
 use crate::net::BoxFuture;
 use crate::protocol::kafka::{Api, Encoded, Request, decode_response, encode_request};
 use crate::protocol::{ErrorCode, Refusal};
@@ -100,11 +101,16 @@ pub(crate) fn check(code: i16, action: impl FnOnce() -> String) -> Result<()> {
 }
 
 /// Adds the permission that a denied request needs.
-fn needing(permission: &str, mut refusal: Refusal) -> Refusal {
+pub(crate) fn needing(permission: &str, mut refusal: Refusal) -> Refusal {
     if refusal.code.name().ends_with("_AUTHORIZATION_FAILED") {
         refusal.message += &format!("; grant the link's user {permission}");
     }
     refusal
+}
+
+/// `rights` has a bit for each allowed operation. It is negative unless asked for, and before Kafka 2.3.
+fn is_denied(rights: i32, operation: AclOperation) -> bool {
+    rights > 0 && rights & (1 << operation.code()) == 0
 }
 
 impl Channel {
@@ -119,6 +125,8 @@ impl Channel {
             Api::Produce => 12,
             Api::OffsetFetch | Api::OffsetCommit => 9,
             Api::FindCoordinator => 3,
+            // Later ones do not tell the permissions on a group that does not exist.
+            Api::DescribeGroups => 5,
             _ => i16::MAX,
         };
         self.transport.highest(api).map(|version| version.min(limit)).ok_or_else(|| {

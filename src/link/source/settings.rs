@@ -1,8 +1,9 @@
 //! The source's topic configs, ACLs, users, quotas and disk usage.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
 
 use super::{Layout, Result, Source, check};
 use crate::metadata::security::{
@@ -37,6 +38,15 @@ pub(crate) struct SourceAcls {
     pub(crate) known: Vec<AclBinding>,
     /// ACLs with a resource type or an operation that Kafka itself does not have.
     pub(crate) unknown: usize,
+}
+
+/// What the link's user may write to a topic.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct WriteLimit {
+    /// `None` behind a fence, which hides the permission.
+    pub(crate) is_allowed: Option<bool>,
+    /// The topic's `max.message.bytes`.
+    pub(crate) batch_size_max: Option<u32>,
 }
 
 impl Source {
@@ -108,7 +118,8 @@ impl Source {
 
     /// Adds or removes an ACL that denies all users to write, for each topic.
     pub(crate) async fn set_fence(&self, topics: &[String], is_fenced: bool) -> Result<()> {
-        let address = &self.layout(Some(&[])).await?.asked;
+        let layout = self.layout(Some(&[])).await?;
+        let address = &layout.asked;
         let creations = topics.iter().map(|name| AclCreation {
             resource_type: ResourceType::Topic.code(),
             resource_name: name.clone().into(),
@@ -124,11 +135,8 @@ impl Source {
             return results.iter().try_for_each(|it| fence_result(it.error_code, "add"));
         }
         // Only the fences that exist are removed, so a link that never fenced needs no permission.
-        let fenced = self.acls(&self.layout(Some(&[])).await?).await;
-        let is_there = |it: &AclCreation| {
-            let is_it = |acl: &AclBinding| acl.resource_name == *it.resource_name && is_fence(acl);
-            fenced.as_ref().is_ok_and(|acls| acls.known.iter().any(is_it))
-        };
+        let fenced = self.fenced_topics(&layout).await?;
+        let is_there = |it: &AclCreation| fenced.contains(&*it.resource_name);
         let filters = creations.filter(is_there).map(|it| DescribeAclsRequest {
             resource_type_filter: it.resource_type,
             resource_name_filter: Some(it.resource_name),
@@ -139,18 +147,47 @@ impl Source {
             permission_type: it.permission_type,
         });
         let request = DeleteAclsRequest { filters: filters.collect() };
-        match fenced {
-            Err(refusal) if refusal.code != ErrorCode::ClusterAuthorizationFailed => Err(refusal),
-            _ if request.filters.is_empty() => Ok(()),
-            _ => {
-                let results = self.ask(address, |_| request.clone()).await?.filter_results;
-                results.iter().try_for_each(|it| fence_result(it.error_code, "remove"))
-            }
+        if request.filters.is_empty() {
+            return Ok(());
         }
+        let results = self.ask(address, |_| request.clone()).await?.filter_results;
+        results.iter().try_for_each(|it| fence_result(it.error_code, "remove"))
     }
 
-    /// Fails as a new fence would, and changes nothing: it deletes the ACLs of a name that no topic can have.
-    pub(crate) async fn check_fence(&self) -> Result<()> {
+    /// A user that may not list ACLs has set no fence.
+    async fn fenced_topics(&self, layout: &Layout) -> Result<BTreeSet<String>> {
+        let acls = match self.acls(layout).await {
+            Err(refusal) if refusal.code == ErrorCode::ClusterAuthorizationFailed => Vec::new(),
+            acls => acls?.known,
+        };
+        Ok(acls.into_iter().filter(is_fence).map(|it| it.resource_name).collect())
+    }
+
+    /// For each topic that the source has. Fails if one has a fence that the link's user cannot lift.
+    pub(crate) async fn write_limits(
+        &self,
+        topics: &[String],
+    ) -> Result<BTreeMap<String, WriteLimit>> {
+        let layout = self.layout_with_rights(Some(topics)).await?;
+        let fenced = self.fenced_topics(&layout).await?;
+        if topics.iter().any(|it| fenced.contains(it)) {
+            self.check_fence("remove").await?;
+        }
+        let names = Vec::from_iter(topics.iter().map(String::as_str));
+        let mut limits = BTreeMap::new();
+        for (name, configs) in self.configs(&layout, &names).await? {
+            let Ok(topic) = layout.topic(&name) else { continue };
+            let is_denied = topic.is_denied(AclOperation::Write);
+            let is_allowed = (!(is_denied && fenced.contains(&name))).then_some(!is_denied);
+            let size = configs.iter().flatten().find(|it| it.key == "max.message.bytes");
+            let batch_size_max = size.and_then(|it| it.value.parse().ok());
+            limits.insert(name, WriteLimit { is_allowed, batch_size_max });
+        }
+        Ok(limits)
+    }
+
+    /// Fails as a change of a fence would, and changes nothing: it deletes the ACLs of a name that no topic can have.
+    pub(crate) async fn check_fence(&self, verb: &str) -> Result<()> {
         let filter = DescribeAclsRequest {
             resource_type_filter: ResourceType::Topic.code(),
             resource_name_filter: Some("kontiki link dry run".into()),
@@ -162,7 +199,7 @@ impl Source {
         let (layout, request) =
             (self.layout(Some(&[])).await?, DeleteAclsRequest { filters: vec![filter] });
         let results = self.ask(&layout.asked, |_| request.clone()).await?.filter_results;
-        results.iter().try_for_each(|it| fence_result(it.error_code, "add"))
+        results.iter().try_for_each(|it| fence_result(it.error_code, verb))
     }
 
     pub(crate) async fn scram_users(&self, layout: &Layout) -> Result<Vec<String>> {

@@ -38,13 +38,18 @@ pub(crate) struct MirrorTopic {
     pub(crate) intent: Intent,
     /// A copy of the link's option.
     pub(crate) follows_start: bool,
-    /// The link may replace group offsets that were committed before. 0 for a new topic, so that no clock decides.
-    pub(crate) outdated_before_ms: TimestampMs,
+    /// It was a local topic first, so groups can have outdated offsets up to [`Mirror::began_at`].
+    pub(crate) is_adopted: bool,
     /// Earlier topics of this name, whose logs brokers set aside instead of deleting them.
     pub(crate) replaces: Vec<TopicId>,
 }
 
 impl MirrorTopic {
+    /// Whether the source's topic with this id can be the mirrored one. A source without ids reports zero.
+    pub(crate) fn has_source(&self, topic_id: TopicId) -> bool {
+        self.source_topic_id == topic_id || self.source_topic_id.is_zero() || topic_id.is_zero()
+    }
+
     /// The values that its logs have in place of the topic's configs.
     pub(crate) fn overruled_configs(&self) -> &'static [(&'static str, &'static str)] {
         const UNCHANGING: [(&str, &str); 3] =

@@ -119,7 +119,7 @@ impl Row for Link {
     }
 }
 
-/// Marks an ACL that the named link created, and may therefore remove.
+/// Marks an ACL that the named link created or adopted, and may therefore remove.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LinkedAcl;
 

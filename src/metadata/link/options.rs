@@ -11,6 +11,7 @@ use crate::types::units::parse_bytes;
 const CREATES_TOPICS: &str = "auto.create.mirror.topics.enable";
 const SYNCS_OFFSETS: &str = "consumer.offset.sync.enable";
 const SYNCS_ACLS: &str = "acl.sync.enable";
+const ADOPTS_ACLS: &str = "acl.sync.adopt";
 const OFFSET_INTERVAL: &str = "consumer.offset.sync.ms";
 const ACL_INTERVAL: &str = "acl.sync.ms";
 const CONFIG_INTERVAL: &str = "topic.config.sync.ms";
@@ -30,6 +31,8 @@ pub(crate) struct LinkOptions {
     pub(crate) creates_topics: bool,
     pub(crate) syncs_offsets: bool,
     pub(crate) syncs_acls: bool,
+    /// A local ACL that the source has too counts as copied, so it goes when the source removes it.
+    pub(crate) adopts_acls: bool,
     pub(crate) offset_interval_ms: u32,
     pub(crate) acl_interval_ms: u32,
     pub(crate) config_interval_ms: u32,
@@ -48,6 +51,7 @@ impl Default for LinkOptions {
             creates_topics: true,
             syncs_offsets: true,
             syncs_acls: true,
+            adopts_acls: false,
             offset_interval_ms: 1000,
             acl_interval_ms: 5000,
             config_interval_ms: 5000,
@@ -59,10 +63,11 @@ impl Default for LinkOptions {
 
 impl LinkOptions {
     pub(crate) const RATE: &str = RATE;
-    pub(crate) const KEYS: [&str; 8] = [
+    pub(crate) const KEYS: [&str; 9] = [
         CREATES_TOPICS,
         SYNCS_OFFSETS,
         SYNCS_ACLS,
+        ADOPTS_ACLS,
         OFFSET_INTERVAL,
         ACL_INTERVAL,
         CONFIG_INTERVAL,
@@ -97,6 +102,7 @@ impl LinkOptions {
             CREATES_TOPICS => self.creates_topics = flag()?,
             SYNCS_OFFSETS => self.syncs_offsets = flag()?,
             SYNCS_ACLS => self.syncs_acls = flag()?,
+            ADOPTS_ACLS => self.adopts_acls = flag()?,
             OFFSET_INTERVAL => self.offset_interval_ms = interval()?,
             ACL_INTERVAL => self.acl_interval_ms = interval()?,
             CONFIG_INTERVAL => self.config_interval_ms = interval()?,
@@ -127,6 +133,7 @@ impl LinkOptions {
             self.creates_topics.to_string(),
             self.syncs_offsets.to_string(),
             self.syncs_acls.to_string(),
+            self.adopts_acls.to_string(),
             self.offset_interval_ms.to_string(),
             self.acl_interval_ms.to_string(),
             self.config_interval_ms.to_string(),
@@ -174,7 +181,7 @@ mod tests {
 
     #[test]
     fn every_setting_is_read_back() {
-        let values = ["false", "false", "false", "200", "300", "400", "own", "5000"];
+        let values = ["false", "false", "false", "true", "200", "300", "400", "own", "5000"];
         let mut options = LinkOptions::default();
         for (key, value) in LinkOptions::KEYS.into_iter().zip(values) {
             let before = options.clone();

@@ -1,6 +1,7 @@
 //! One process.
 
 use std::fs::{File, OpenOptions};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
@@ -118,6 +119,13 @@ impl Node {
     #[allow(dead_code, reason = "for tests/disk, which shares this harness")]
     pub(crate) fn set_hanging(&mut self, hanging: bool) {
         self.paused = hanging;
+    }
+
+    /// Takes effect a moment later.
+    #[allow(dead_code, reason = "other test crates share this harness")]
+    pub(crate) fn shift_clock(&mut self, by_ms: i64) {
+        let pipe = self.child.as_mut().and_then(|child| child.stdin.as_mut()).expect("it was started");
+        writeln!(pipe, "{by_ms}").expect("it reads its input");
     }
 
     fn signal(&self, signal: Signal) {

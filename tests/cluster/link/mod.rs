@@ -8,6 +8,7 @@ mod site;
 
 mod bad_input;
 mod bad_sources;
+mod beside;
 mod cut_over;
 mod following;
 mod http;

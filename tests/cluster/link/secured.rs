@@ -184,6 +184,18 @@ async fn a_link_needs_rights_on_both_sides_is_audited_and_never_shows_its_passwo
         http(&target, "admin", &format!("GET {path}"), None, 200);
     }
     run(&target, "admin", "link failover l", 0);
+
+    // The rights for the way back.
+    fs::write(target.directory.join("lines"), "c\n").unwrap();
+    run(&target, "admin", "produce open --file lines", 0);
+    run(&target, "admin", "consume open --group app --count 5", 0);
+    for (lack, grant) in
+        [("Write on the topic", "write --topic open"), ("Read on the group", "read --group app")]
+    {
+        assert_names(&run(&target, "admin", "link rollback l --dry-run", 1), &[lack]);
+        run(&source, "admin", &format!("acl add --user link --operation {grant}"), 0);
+    }
+    run(&target, "admin", "link rollback l", 0);
     run(&target, "admin", "link delete l", 0);
     assert_secret("the log", target.node.stop().await.log);
 

@@ -9,9 +9,10 @@ use serde_json::json;
 
 use super::batches::plain;
 use super::site::{AUTHORIZER, Server, assert_names, becomes, log};
+use crate::harness::DEADLINE;
 
 /// Each topic has the records `a` and `b` on both sides.
-async fn linked(topics: &[&str]) -> (Server, Server) {
+pub(super) async fn linked(topics: &[&str]) -> (Server, Server) {
     let (source, target) = Server::pair(&AUTHORIZER).await;
     for topic in topics {
         source.ok(&format!("topic create {topic}"));
@@ -94,9 +95,12 @@ async fn a_source_that_has_grown_refuses_a_rollback_and_is_reversed_only_if_set_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reversed_link_continues_the_old_source_and_can_be_promoted_back() {
-    let (source, target) = linked(&["t"]).await;
-    source.commit("g", "t", 1).await;
+    let (mut source, target) = linked(&["t"]).await;
+    // This commit is outdated after the reversal, whatever its time says.
+    source.node.shift_clock(1_800_000);
     target.refused("link reverse l", &["first run `kontiki link promote l`"]);
+    source.commit("g", "t", 1).await;
+    source.node.shift_clock(0);
     target.ok("link promote l --fence-source");
     target.write("t", "c").await;
     target.ok("topic create new");
@@ -193,12 +197,11 @@ async fn rollbacks_at_the_same_time_write_no_record_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reversal_refuses_open_transactions_and_new_topics_and_names_revoked_acls() {
+async fn a_reversal_refuses_open_transactions_and_new_topics() {
     let (source, target) = linked(&["t", "again"]).await;
     let mut open = source.begin("open", "t", "c").await;
     target.mirror_has("l", "t", json!({"end_offset": 3})).await;
     target.ok("link failover l");
-    source.ok("acl add --user alice --operation read --topic t");
     source.ok("topic delete again");
     source.ok("topic create again");
     source.write("again", "x y").await;
@@ -207,9 +210,99 @@ async fn a_reversal_refuses_open_transactions_and_new_topics_and_names_revoked_a
     target.refused("link reverse l", &reasons);
     open.abort().await.unwrap();
     becomes("the end", 4, async || source.read("t").await.end).await;
-    let plan = target.ok("link reverse l --set-aside");
-    assert_names(&plan["warnings"], &["only the old source has the ACL", "User:alice"]);
+    target.ok("link reverse l --set-aside");
     source.mirrors("l", "again", log(0..2, "0:a 1:b")).await;
     source.finish();
+    target.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reversal_revives_no_revoked_acl() {
+    let (source, target) = linked(&["t"]).await;
+    let acl = |verb, user| format!("acl {verb} --user {user} --operation read --topic t");
+    let users = |server: &Server| {
+        let acls = server.ok("acl list");
+        let names = acls.as_array().unwrap().iter().map(|it| it["principal"].as_str().unwrap());
+        Vec::from_iter(names).join(" ").replace("User:", "")
+    };
+    for user in ["early", "kept", "late"] {
+        source.ok(&acl("add", user));
+    }
+    target.ok("link promote l");
+    source.ok(&acl("add", "own"));
+    target.ok(&(acl("remove", "early") + " --yes"));
+
+    let warnings = &target.ok("link reverse l --dry-run")["warnings"];
+    assert_eq!(users(&source), "early kept late own");
+    target.ok("link reverse l");
+    assert_eq!(users(&source), "kept late own");
+    assert_names(&warnings[0], &["User:early", "was revoked here"]);
+    assert_names(&warnings[1], &["User:own", "stays at the old source"]);
+    target.ok(&(acl("remove", "late") + " --yes"));
+    becomes("the users", "kept own", async || users(&source)).await;
+    source.finish();
+    target.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_leaves_a_group_alone_whose_offset_it_cannot_read() {
+    let (source, target) = linked(&["t"]).await;
+    source.commit("g", "t", 1).await;
+    target.ok("link promote l");
+    source.commit("g", "t", 2).await;
+    let client = source.client().await;
+    let member = client.member("g", "t", DEADLINE).await.unwrap();
+    let mut open = client.transactional("open", 2 * DEADLINE).await.unwrap();
+    open.commit_offsets(&member, &[(0, 2)].into()).await.unwrap();
+    member.leave().await.unwrap();
+
+    target.refused("link rollback l", &["group \"g\"", "end its open transaction there"]);
+    assert_eq!(target.view("l")["state"], "STOPPED");
+    open.abort().await.unwrap();
+    becomes("the rollback's success", true, async || {
+        target.command("link rollback l").output().unwrap().status.success()
+    })
+    .await;
+    assert_eq!(source.committed("g", "t").await, Some(2));
+    target.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_that_the_source_would_refuse_changes_nothing() {
+    let (source, target) = linked(&["t"]).await;
+    target.ok("link promote l");
+    assert_eq!(target.produce("t", &plain(&"x".repeat(2000))), Ok(2));
+    target.commit("g", "t", 3).await;
+    let is_refused = |reasons: &[&str]| {
+        target.refused("link rollback l --dry-run", reasons);
+        target.refused("link rollback l", reasons);
+        assert_eq!(target.view("l")["state"], "STOPPED");
+    };
+
+    source.ok("topic config t --set max.message.bytes=1000");
+    is_refused(&["offset 2 of t-0", "raise max.message.bytes=1000"]);
+    source.ok("topic config t --set max.message.bytes=5000");
+    let member = source.client().await.member("g", "t", DEADLINE).await.unwrap();
+    is_refused(&["group \"g\" has members at the source"]);
+    member.leave().await.unwrap();
+    target.ok("link rollback l");
+    assert_eq!((source.read("t").await.end, source.committed("g", "t").await), (3, Some(3)));
+    target.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_that_the_source_has_deleted_count_as_returned_only_in_a_repeated_rollback() {
+    let (source, target) = linked(&["foreign", "returned"]).await;
+    target.ok("link failover l");
+    source.write("foreign", "x").await;
+    target.write("foreign", "c").await;
+    target.write("returned", "c d").await;
+    target.ok("link rollback l --topic returned");
+    source.ok("topic trim foreign --to 3");
+    source.ok("topic trim returned --to 3");
+
+    target.refused("link rollback l --topic foreign", &["cannot be merged"]);
+    target.ok("link rollback l --topic returned");
+    assert_eq!(source.read("returned").await, log(3..4, "3:d"));
     target.finish();
 }

@@ -237,19 +237,15 @@ impl Copier {
 }
 
 fn check(cursor: &Cursor, code: i16) -> Result<(), Trouble> {
-    source::check(code, || format!("serve {}", cursor.partition.name())).map_err(|refusal| {
-        let is_denied = refusal.code == ErrorCode::TopicAuthorizationFailed;
-        let remedy = if is_denied { "; grant the link's user Read on the topic" } else { "" };
-        Trouble::Source(refusal.message + remedy)
-    })
+    source::check(code, || format!("serve {}", cursor.partition.name()))
+        .map_err(|it| Trouble::Source(source::needing("Read on the topic", it).message))
 }
 
 fn route(cursor: &mut Cursor, layout: &Layout) {
     let name = cursor.partition.name().clone();
     let source_id = layout.topic(&name.topic).map_or(TopicId::ZERO, |it| it.topic_id);
-    let known_id = cursor.topic.source_topic_id;
     let leader = match layout.leader(&name) {
-        _ if source_id != known_id && !source_id.is_zero() && !known_id.is_zero() => {
+        _ if !cursor.topic.has_source(source_id) => {
             return cursor.suspect(Failure::Recreated, 1);
         }
         Err(refusal) if refusal.code == ErrorCode::UnknownTopicOrPartition => {

@@ -136,6 +136,11 @@ impl Cursor {
         self.partition.log().end_offset()
     }
 
+    /// Of the source's leader.
+    pub(super) fn source_epoch(&self) -> LeaderEpoch {
+        self.route.map_or(LeaderEpoch::NONE, |(leader, _)| leader.epoch)
+    }
+
     /// The source epoch of the last batch, if it has one.
     pub(super) fn last_epoch(&self) -> Option<LeaderEpoch> {
         self.row.source_epochs.at(self.end() - 1).filter(|epoch| epoch.0 >= 0)
@@ -361,13 +366,13 @@ impl Cursor {
     ) -> Result<usize, Trouble> {
         let (log, now_ms) = (self.partition.log().clone(), time::wall_ms());
         let (settings, start, end) = (log.settings(), log.start_offset(), log.end_offset());
-        let is_late = now_ms.saturating_sub(self.current_ms) > settings.delete_retention_ms;
+        let is_late = verdict::is_late(self.current_ms, now_ms, settings.delete_retention_ms);
         let needs_open = source_start > end || (is_late && source_start.max(start) >= end);
         let open = if needs_open { self.partition.open_transactions() } else { Vec::new() };
         let open: Vec<_> = open.iter().map(|it| (it.producer_id, it.producer_epoch)).collect();
         let (follows_start, is_compacted) =
             (self.topic.follows_start, settings.cleanup_policy.compact);
-        let source_epoch = self.route.map_or(LeaderEpoch::NONE, |(leader, _)| leader.epoch);
+        let source_epoch = self.source_epoch();
         let local =
             Local { start, end, is_late, follows_start, is_compacted, open: &open, source_epoch };
         let mut plan = verdict::plan(&local, fetched.bytes, source_start, gap_end, now_ms)?;

@@ -13,7 +13,7 @@ use crate::protocol::kafka::{
     Api, FetchPartition, FetchRequest, FetchTopic, OffsetForLeaderEpochRequest,
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
-use crate::types::{LeaderEpoch, TopicId, TopicIdPartition, time};
+use crate::types::{TopicId, TopicIdPartition, time};
 
 /// Between two looks while nothing waits, and while a partition waits for its followers or the controller.
 const TICK: Duration = Duration::from_millis(100);
@@ -205,10 +205,6 @@ fn source_id(cursor: &Cursor) -> TopicId {
     cursor.route.map_or(TopicId::ZERO, |(_, id)| id)
 }
 
-fn source_epoch(cursor: &Cursor) -> LeaderEpoch {
-    cursor.route.map_or(LeaderEpoch::NONE, |(leader, _)| leader.epoch)
-}
-
 fn is_by_id(channel: &Channel, cursors: &[&Cursor]) -> bool {
     channel.version(Api::Fetch).is_ok_and(|it| it >= FETCH_BY_ID)
         && cursors.iter().all(|it| !source_id(it).is_zero())
@@ -223,7 +219,7 @@ fn ask_epochs(mut channel: Channel, cursors: &[&Cursor]) -> Sent {
     let topics = by_topic(cursors).map(|run| {
         let partitions = run.iter().map(|it| OffsetForLeaderPartition {
             partition: it.partition.id().partition,
-            current_leader_epoch: source_epoch(it).0,
+            current_leader_epoch: it.source_epoch().0,
             leader_epoch: it.last_epoch().map_or(-1, |epoch| epoch.0),
         });
         let topic = run[0].partition.name().topic.clone().into();
@@ -235,7 +231,7 @@ fn ask_epochs(mut channel: Channel, cursors: &[&Cursor]) -> Sent {
 
 fn ask_starts(mut channel: Channel, cursors: &[&Cursor]) -> Sent {
     let partitions: Vec<_> =
-        cursors.iter().map(|it| (it.partition.name(), source_epoch(it))).collect();
+        cursors.iter().map(|it| (it.partition.name(), it.source_epoch())).collect();
     let request = Bound::Start.request(&partitions);
     Box::pin(async move { channel.call(&request).await.map(|it| (channel, Answer::Starts(it))) })
 }
@@ -244,7 +240,7 @@ fn fetch(mut channel: Channel, cursors: &[&Cursor], max_bytes: i32, max_wait_ms:
     let topics = by_topic(cursors).map(|run| {
         let partitions = run.iter().map(|it| FetchPartition {
             partition: it.partition.id().partition,
-            current_leader_epoch: source_epoch(it).0,
+            current_leader_epoch: it.source_epoch().0,
             fetch_offset: it.fetch_offset(),
             partition_max_bytes: if cursors.len() > 1 { max_bytes / 2 + 1 } else { max_bytes },
             ..Default::default()

@@ -1,14 +1,15 @@
 //! Has the controller add the source's ACLs, and remove those that the source no longer has.
 
+use std::collections::BTreeSet;
+
 use super::{Note, Pass, Subject};
 use crate::controller::Refusal;
 use crate::controller::link::SyncAcls;
 use crate::link::copied_settings;
-use crate::link::source::{Layout, Source};
+use crate::link::source::{Layout, Source, needing};
 use crate::metadata::MetadataImage;
 use crate::metadata::link::{LinkOptions, LinkedAcl};
 use crate::metadata::security::AclBinding;
-use crate::protocol::ErrorCode;
 use crate::security::acl::AclSettings;
 use crate::types::text::count;
 
@@ -24,12 +25,8 @@ pub(in crate::broker::link) async fn wanted_acls(
     image: &MetadataImage,
     notes: &mut Vec<Note>,
 ) -> Result<Vec<AclBinding>, Refusal> {
-    let acls = source.acls(layout).await.map_err(|mut refusal| {
-        if refusal.code == ErrorCode::ClusterAuthorizationFailed {
-            refusal.message += "; grant the link's user Describe on the source cluster, or set acl.sync.enable=false";
-        }
-        refusal
-    })?;
+    let remedy = "Describe on the source cluster, or set acl.sync.enable=false";
+    let acls = source.acls(layout).await.map_err(|it| needing(remedy, it))?;
     let (mut acls, left_out) = copied_settings::acls(acls, options);
     notes.extend(left_out.into_iter().map(|text| Subject::Link.remark(text)));
     if !acls.is_empty() && !enforces_acls(image) {
@@ -57,8 +54,10 @@ async fn copy(pass: &Pass<'_>, notes: &mut Vec<Note>) -> Result<(), Refusal> {
         wanted_acls((pass.source, pass.layout), &pass.link.options, &image, notes).await?;
     let marked = image.rows::<LinkedAcl>().keys().collect::<Vec<_>>().into_iter();
     let own = marked.filter(|(link, _)| link == pass.name).map(|(_, acl)| acl);
-    let mut removed: Vec<_> = own.filter(|acl| added.binary_search(acl).is_err()).collect();
-    added.retain(|acl| image.acls().get(acl).is_none());
+    let (kept, mut removed): (Vec<_>, Vec<_>) =
+        own.partition(|acl| added.binary_search(acl).is_ok());
+    let (kept, adopts) = (BTreeSet::from_iter(kept), pass.link.options.adopts_acls);
+    added.retain(|acl| image.acls().get(acl).is_none() || (adopts && !kept.contains(acl)));
     let expected = added.clone();
     while !added.is_empty() || !removed.is_empty() {
         let take =

@@ -22,7 +22,7 @@ use crate::metadata::link::{MirrorState, schema};
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::tasks::sleep;
-use crate::types::{NodeId, Offset, TimestampMs, TopicId, TopicIdPartition, TopicPartition, time};
+use crate::types::{NodeId, Offset, TimestampMs, TopicIdPartition, TopicPartition, time};
 
 /// How long one pass waits for the mirrors, and between two looks.
 const WAIT_MAX: Duration = Duration::from_millis(500);
@@ -251,20 +251,19 @@ async fn read(pass: &Pass<'_>, view: &View) -> Held {
     held
 }
 
-/// The mirror of a source partition that takes offsets in this pass, and since when it is one.
+/// The mirror of a source partition that takes offsets in this pass, and where it was adopted.
 fn mirror_of(
     pass: &Pass<'_>,
     view: &View,
     name: &TopicPartition,
-) -> Option<(TopicIdPartition, TimestampMs)> {
+) -> Option<(TopicIdPartition, Option<Offset>)> {
     let topic_id = view.image.topic(&name.topic)?.topic_id;
     let id = TopicIdPartition { topic_id, partition: name.partition };
     let row =
         view.mirrors.topics.get(&topic_id).filter(|it| it.link.as_deref() == Some(pass.name))?;
-    let ids = [row.source_topic_id, pass.layout.topic(&name.topic).ok()?.topic_id];
-    let is_same = ids[0] == ids[1] || ids.contains(&TopicId::ZERO);
-    (is_same && takes_offsets(view, id) && is_wanted(pass, &name.topic))
-        .then_some((id, row.outdated_before_ms))
+    let is_same = row.has_source(pass.layout.topic(&name.topic).ok()?.topic_id);
+    let adopted_at = row.is_adopted.then_some(view.mirrors.partitions.get(&id)?.began_at);
+    (is_same && takes_offsets(view, id) && is_wanted(pass, &name.topic)).then_some((id, adopted_at))
 }
 
 impl Held {
@@ -272,7 +271,7 @@ impl Held {
         let (subject, mut offsets, mut failure) =
             (Subject::Group(group.name.clone()), Vec::new(), None);
         for (name, read) in read {
-            let Some((partition, mirrored_since_ms)) = mirror_of(pass, view, &name) else {
+            let Some((partition, adopted_at)) = mirror_of(pass, view, &name) else {
                 continue;
             };
             match read {
@@ -280,7 +279,7 @@ impl Held {
                     partition,
                     offset: it.offset,
                     metadata: it.metadata,
-                    mirrored_since_ms,
+                    adopted_at,
                 }),
                 // A transaction is changing it, so a later pass gets it.
                 Err(it) if it.code == ErrorCode::UnstableOffsetCommit && pass.wanted.is_none() => {}

@@ -6,9 +6,8 @@ use super::{Note, Pass, Subject};
 use crate::broker::link::View;
 use crate::controller::link::{SyncTopics, WantedTopic};
 use crate::link::copied_settings::{self, CopiedConfigs};
-use crate::link::source::SourceTopic;
-use crate::protocol::ErrorCode;
-use crate::types::{TopicId, random};
+use crate::link::source::{SourceTopic, needing};
+use crate::types::random;
 
 /// One request must stay within the controller's limit on records, and short.
 const TOPICS_MAX: usize = 50;
@@ -43,20 +42,11 @@ pub(super) async fn sync(
         let CopiedConfigs { configs, left_out } = match configs.remove(name) {
             Some(Ok(configs)) => copied_settings::configs(&configs, &pass.link.options),
             other => {
-                let refusal = other.and_then(Result::err);
-                let is_denied = refusal
-                    .as_ref()
-                    .is_some_and(|it| it.code == ErrorCode::TopicAuthorizationFailed);
-                let remedy = if is_denied {
-                    "; grant the link's user DescribeConfigs on the topic"
-                } else {
-                    ""
-                };
-                let cause = refusal.map_or_else(
+                let cause = other.and_then(Result::err).map_or_else(
                     || "the source does not list its configs".to_owned(),
-                    |it| it.message,
+                    |it| needing("DescribeConfigs on the topic", it).message,
                 );
-                config_notes.insert(name.to_owned(), subject.problem(cause + remedy));
+                config_notes.insert(name.to_owned(), subject.problem(cause));
                 continue;
             }
         };
@@ -114,9 +104,8 @@ fn candidates<'a>(pass: &Pass<'a>, view: &View, notes: &mut Vec<Note>) -> Vec<Ca
                 continue;
             }
         };
-        let ids = [row.map_or(TopicId::ZERO, |it| it.source_topic_id), topic.topic_id];
         // The leaders of a re-created topic's mirror report that.
-        if ids[0] == ids[1] || ids.contains(&TopicId::ZERO) {
+        if row.is_none_or(|it| it.has_source(topic.topic_id)) {
             found.push(Candidate {
                 name,
                 topic,

@@ -1,12 +1,13 @@
 //! Takes a backup: copies the bulk of the records, takes a cut, copies the short tail, and commits a generation.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use serde::Serialize;
 
 use super::super::ClusterService;
+use super::super::links::mirror_partitions;
 use super::brokers::Brokers;
 use super::copy::{PartitionCopy, Pass};
 use super::cut::Cut;
@@ -190,6 +191,7 @@ impl Job<'_> {
         self.observer.begin("copied", None);
         self.pass(None).await?;
         let cut = self.find_cut().await?;
+        warnings.extend(self.warn_of_mirrors(&cut));
         let brokers = match Brokers::read(self.admin).await {
             // With --skip broker-configs, the user need not be allowed to describe brokers.
             Err(Error::Cluster(error)) if error.is_access_denied() => Brokers::default(),
@@ -213,12 +215,18 @@ impl Job<'_> {
     async fn find_cut(&mut self) -> Result<Cut> {
         let mut reason = String::new();
         for _ in 0..CUTS_MAX {
+            let mirrors = Box::pin(mirror_partitions(self.admin)).await?;
             // Keeps the tail short, so that compaction and retention are unlikely to reach it.
             self.pass(None).await?;
             let ids: Vec<_> = self.copies.keys().copied().collect();
             let epochs = self.leader_epochs().await?;
-            let cut = Cut::take(self.admin, &self.reader, &ids).await?;
+            let mut cut = Cut::take(self.admin, &self.reader, &ids).await?;
+            cut.mirrors = mirrors;
             self.pass(Some(&cut)).await?;
+            if Box::pin(mirror_partitions(self.admin)).await? != cut.mirrors {
+                reason = "a mirror was created or cut over".to_owned();
+                continue;
+            }
             // A deposed leader or coordinator may have answered with an old state.
             let now = self.leader_epochs().await?;
             let has_moved = epochs.iter().any(|(id, old)| now.get(id).is_some_and(|it| it != old));
@@ -230,6 +238,16 @@ impl Job<'_> {
         Err(Error::Refused(format!(
             "found no consistent point in {CUTS_MAX} attempts; in the last, {reason}"
         )))
+    }
+
+    fn warn_of_mirrors(&self, cut: &Cut) -> Option<String> {
+        let ids: BTreeSet<_> = cut.mirrors.iter().map(|it| it.topic_id).collect();
+        let mirrors = self.topics.iter().filter(|(_, it)| ids.contains(&it.topic_id));
+        let names: Vec<_> = mirrors.map(|(name, _)| name).collect();
+        (!names.is_empty()).then(|| format!(
+            "these mirrors are copied as far as each partition has come, so a transaction of their source can be incomplete; back up the source for whole transactions: {}",
+            some_of(&names)
+        ))
     }
 
     /// Of the copied partitions and the transaction coordinators. Waits for the latter, which list nothing without a leader.

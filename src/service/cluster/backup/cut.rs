@@ -38,6 +38,8 @@ pub(super) struct Cut {
     /// The first high watermarks. Offset commits outside transactions count up to here.
     first: Rc<Offsets>,
     boundaries: BTreeMap<ProducerId, Boundary>,
+    /// Their transactions have no coordinator here, so every marker counts.
+    pub(super) mirrors: BTreeSet<TopicIdPartition>,
 }
 
 impl Cut {
@@ -63,7 +65,7 @@ impl Cut {
         ids.extend(list().await?);
         let mut pending = Vec::from_iter(ids);
         let after = watch.sample(&pending).await?;
-        let mut cut = Self { taken_ms, first: first.clone(), boundaries: BTreeMap::new() };
+        let mut cut = Self { taken_ms, first: first.clone(), ..Self::default() };
         pending.retain(|id| !cut.settle(before.get(id), after.get(id), &first));
 
         let (mut width, mut deadline) = (pending.len(), Instant::now() + watch.timeout());
@@ -132,6 +134,7 @@ impl Cut {
         marker: &BatchHeader,
     ) -> Result<bool, String> {
         match self.boundaries.get(&marker.producer_id) {
+            _ if self.mirrors.contains(&partition) => Ok(true),
             Some(Boundary::Epoch(epoch)) => Ok(marker.producer_epoch <= *epoch),
             Some(Boundary::Offsets(offsets)) if offsets.contains_key(&partition) => {
                 Ok(marker.base_offset < offsets[&partition])
@@ -201,5 +204,13 @@ mod tests {
         let new = TopicIdPartition { partition: 1, ..PARTITION };
         assert!(cut.holds(new, &marker(7, 0, 0)).is_err());
         assert!(cut.holds(new, &marker(8, 0, 0)).is_err());
+    }
+
+    #[test]
+    fn local_coordinators_do_not_judge_the_markers_of_a_mirror() {
+        let mut cut = settled(sample("Empty", 0, -1), sample("Ongoing", 1, 5)).unwrap();
+        cut.mirrors.insert(PARTITION);
+        assert_eq!(cut.holds(PARTITION, &marker(8, 0, 9)), Ok(true));
+        assert_eq!(cut.holds(PARTITION, &marker(7, 3, 9)), Ok(true));
     }
 }

@@ -1,4 +1,4 @@
-//! Creates, alters and reverses links, after a look at the source.
+//! Creates and alters links, after a look at the source.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::client::source::{is_security_key, shown_key};
 use crate::client::{Admin, LogReader, OffsetQuery};
 use crate::controller::DEFAULT_REPLICATION_FACTOR;
 use crate::controller::link::{LinkChange, check_link_name};
-use crate::metadata::link::{LinkOptions, MirrorState, SourceAccess, Start};
+use crate::metadata::link::{LinkOptions, SourceAccess, Start};
 use crate::metadata::security::SecretBytes;
 use crate::protocol::ErrorCode;
 use crate::service::cluster::{ClusterService, Error, Result, refused};
@@ -86,7 +86,7 @@ pub(crate) struct PlannedTopic {
     pub(crate) action: &'static str,
 }
 
-fn invalid(message: impl Into<String>) -> Error {
+pub(super) fn invalid(message: impl Into<String>) -> Error {
     refused(ErrorCode::InvalidConfig, message)
 }
 
@@ -333,74 +333,5 @@ impl ClusterService {
         warnings.extend(deselected.map(|it| format!("topic {} is no longer selected, and stays a mirror until it is cut over or deleted", it.topic)));
         view.warnings.splice(..0, warnings);
         Ok(view)
-    }
-
-    /// Makes the link's source, which `other` is connected to, a mirror of this cluster, and deletes the link here.
-    /// `settings` say how the source reaches this cluster.
-    pub(crate) async fn reverse_link(
-        &self,
-        context: &RequestContext,
-        (other, other_context): (&Self, &RequestContext),
-        NewLink { name, mut settings, sets_aside, .. }: NewLink,
-        dry_run: bool,
-    ) -> Result<LinkPlan> {
-        let calls = self.link_calls(context, AclOperation::Alter, &name).await?;
-        let status = calls.status().await?;
-        if !status.is_cut_over || status.mirrors.iter().any(|it| it.state != MirrorState::Stopped) {
-            let message = format!(
-                "first run `kontiki link promote {name}` or `kontiki link failover {name}` for all topics"
-            );
-            return Err(refused(ErrorCode::InvalidRequest, message));
-        }
-        let there = other.link_calls(other_context, AclOperation::Alter, &name).await?;
-        let id_of = |view: &crate::client::ClusterView| {
-            view.cluster_id.map(|it| it.to_string()).unwrap_or_default()
-        };
-        let (own_id, other_id) =
-            (id_of(&*calls.admin.refresh().await?), id_of(&*there.admin.refresh().await?));
-        if other_id != status.source_cluster_id {
-            return Err(invalid(format!(
-                "{} is cluster {other_id}, and the link's source is {}",
-                status.servers, status.source_cluster_id
-            )));
-        }
-        let mut reverses = BTreeMap::new();
-        for mirror in &status.mirrors {
-            let new = || Reversed { cut_over_offsets: Vec::new(), cut_over_ms: mirror.current_ms };
-            let topic = reverses.entry(mirror.name.topic.to_string()).or_insert_with(new);
-            topic.cut_over_offsets.extend(mirror.cut_over.as_ref().map(|it| it.offset));
-            topic.cut_over_ms = topic.cut_over_ms.min(mirror.current_ms);
-        }
-        let topics: Vec<_> = reverses.keys().cloned().collect();
-        for (id, end) in calls.ends(&topics).await? {
-            if end.is_err_and(|it| it.code == ErrorCode::InconsistentTopicId) {
-                // It was created again, so it does not continue at any offset.
-                reverses.entry(id.topic.to_string()).and_modify(|it| it.cut_over_offsets.clear());
-            }
-        }
-        let options = status.options;
-        settings.configs = options.settings().into_iter().chain(settings.configs).collect();
-        (settings.topics, settings.exclude_topics, settings.groups) =
-            (Some(options.topics), Some(options.excluded_topics), Some(options.groups));
-        let plan = match there.status().await {
-            // An earlier attempt came this far.
-            Ok(known) if known.source_cluster_id == own_id && !known.is_cut_over => LinkPlan {
-                name: name.clone(),
-                source: known.servers,
-                source_cluster_id: own_id,
-                dry_run,
-                ..LinkPlan::default()
-            },
-            _ => {
-                let new = NewLink { name: name.clone(), settings, reverses, sets_aside };
-                Box::pin(other.create_link(other_context, new, dry_run)).await?
-            }
-        };
-        if !dry_run {
-            // The mirrors refuse writes themselves, and a fence would outlast the next promotion.
-            calls.set_fence(&topics, false).await?;
-            self.delete_link(context, &name, false).await?;
-        }
-        Ok(plan)
     }
 }

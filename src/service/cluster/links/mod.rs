@@ -6,7 +6,9 @@
 pub(crate) mod create;
 pub(crate) mod cut_over;
 mod logs;
+mod reverse;
 pub(crate) mod rollback;
+mod transfer;
 pub(crate) mod verify;
 pub(crate) mod views;
 
@@ -24,12 +26,13 @@ use crate::client::{Admin, unexpected};
 use crate::controller::Refusal;
 use crate::controller::envelope::Request;
 use crate::controller::link::{ChangeLink, LinkChange};
+use crate::metadata::link::MirrorState;
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::Sealed;
 use crate::service::envelope::ClientCall;
 use crate::service::link_calls::{AskSource, DescribeLinks};
 use crate::service::{AclOperation, RequestContext, Resource};
-use crate::types::{TopicPartition, random};
+use crate::types::{TopicIdPartition, TopicPartition, random};
 
 const POLL: Duration = Duration::from_millis(100);
 /// How long a call is tried at one broker after the other.
@@ -69,6 +72,27 @@ async fn ask<C: ClientCall<Reply: Send> + Sync>(admin: &Admin, call: &C) -> Resu
             }));
         }
         sleep(POLL).await;
+    }
+}
+
+async fn all_links(admin: &Admin) -> Result<Vec<LinkStatus>> {
+    match Box::pin(ask(admin, &DescribeLinks(None))).await {
+        // A cluster below the format level of links has none.
+        Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => Ok(Vec::new()),
+        links => links,
+    }
+}
+
+/// The partitions to which a link may still write.
+pub(super) async fn mirror_partitions(admin: &Admin) -> Result<BTreeSet<TopicIdPartition>> {
+    let mirrors = all_links(admin).await?.into_iter().flat_map(|it| it.mirrors);
+    let open = mirrors.filter(|it| it.state.follows() || it.state == MirrorState::PendingStopped);
+    Ok(open.map(|it| it.id()).collect())
+}
+
+impl MirrorStatus {
+    fn id(&self) -> TopicIdPartition {
+        TopicIdPartition { topic_id: self.topic_id, partition: self.name.partition }
     }
 }
 
@@ -211,11 +235,7 @@ impl ClusterService {
 
     pub(crate) async fn list_links(&self, context: &RequestContext) -> Result<Vec<LinkView>> {
         let admin = self.admin_for(context, AclOperation::Describe, Resource::Cluster).await?;
-        let links = match Box::pin(ask(admin, &DescribeLinks(None))).await {
-            // A cluster below the format level of links has none.
-            Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => Vec::new(),
-            links => links?,
-        };
+        let links = all_links(admin).await?;
         Ok(links.into_iter().map(|it| LinkView::of(&self.visible_link(context, it))).collect())
     }
 

@@ -1,9 +1,8 @@
 //! Takes cut-over topics back to their source: writes the records that were committed here since, and moves the groups.
 //!
-//! The source's end says how many records an earlier attempt wrote. They are compared before anything more is written, so
-//! a source that another producer has written to is refused.
+//! All of it is first tried without a change, so that a refusal leaves the topics writable.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use futures_util::future::join_all;
@@ -12,7 +11,8 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use super::cut_over::{CutOverRequest, QUIET};
-use super::logs::{Batches, Held, SOURCE_PATIENCE, Side, is_passing, unreadable};
+use super::logs::{SOURCE_PATIENCE, Side, is_passing};
+use super::transfer::{Mode, Transfer, aborted_batches};
 use super::verify::PARTITIONS_AT_ONCE;
 use super::{Calls, Ends, POLL, refusal};
 use crate::broker::link::questions::{Answer, Question};
@@ -20,18 +20,14 @@ use crate::broker::link::status::{LinkStatus, MirrorStatus};
 use crate::client::share_groups::is_share;
 use crate::client::{LogReader, OffsetQuery, unexpected};
 use crate::controller::link::LinkChange;
+use crate::link::source::WriteLimit;
 use crate::metadata::InternalTopic;
+use crate::metadata::link::MirrorState;
 use crate::protocol::ErrorCode;
-use crate::record::{
-    DECOMPRESSED_SIZE_MAX, as_produced, batches, end_marker, records, visit_timestamps,
-};
 use crate::service::cluster::{ClusterService, Error, Result, refused};
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::text::count;
-use crate::types::{Offset, ProducerId, TopicIdPartition, TopicPartition};
-
-/// Of one call to a broker.
-const WRITE_SIZE: usize = 1 << 20;
+use crate::types::{Offset, TopicIdPartition, TopicPartition};
 
 #[derive(Debug, Default, Serialize, JsonSchema)]
 pub(crate) struct Rollback {
@@ -55,15 +51,12 @@ pub(crate) struct ReturnedPartition {
     pub(crate) same_offsets: bool,
     /// The source's offset for each group offset beyond the cut-over.
     #[serde(skip)]
-    translated: BTreeMap<Offset, Offset>,
+    pub(super) translated: BTreeMap<Offset, Offset>,
 }
 
 type GroupOffsets = BTreeMap<String, BTreeMap<TopicPartition, Offset>>;
+type Limits = BTreeMap<String, WriteLimit>;
 type Bounds = BTreeMap<TopicIdPartition, Range<Offset>>;
-
-fn id_of(mirror: &MirrorStatus) -> TopicIdPartition {
-    TopicIdPartition { topic_id: mirror.topic_id, partition: mirror.name.partition }
-}
 
 impl ClusterService {
     pub(crate) async fn roll_back_link(
@@ -111,22 +104,34 @@ impl ClusterService {
             topics: &topics,
             groups: GroupOffsets::new(),
         };
-        let bounds = returning.await_quiet(QUIET, deadline).await?;
-        report.partitions = Box::pin(returning.all(&bounds, false)).await?;
-        if !request.dry_run {
-            roll_back(false).await?;
-        }
-        returning.groups = Box::pin(read_groups(calls, &topics, &mut report.warnings)).await?;
-        report.groups = returning.groups.keys().cloned().collect();
-        let bounds = if request.dry_run {
-            bounds
-        } else {
-            returning.await_quiet(POLL, deadline + QUIET).await?
+        let mut bounds = returning.await_quiet(QUIET, deadline).await?;
+        let question = Question::WriteLimits { topics: topics.clone() };
+        let Answer::WriteLimits(limits) = calls.insist(question).await? else {
+            return Err(unexpected());
         };
+        let lasting = report.warnings.len();
+        Box::pin(returning.take_back(&bounds, Some(&limits), &mut report)).await?;
+        if request.dry_run {
+            let hidden = limits.values().filter(|it| it.is_allowed.is_none()).count();
+            report.warnings.extend((hidden > 0).then(|| format!(
+                "the fence hides whether the link's user has Write on {}, which the rollback needs",
+                count(hidden, "topic")
+            )));
+        } else {
+            report.warnings.truncate(lasting);
+            roll_back(false).await?;
+            let finish = async {
+                bounds = returning.await_quiet(POLL, deadline + QUIET).await?;
+                // The fence denies the link's own user too.
+                calls.set_fence(&chosen, false).await?;
+                Box::pin(returning.take_back(&bounds, None, &mut report)).await
+            };
+            Box::pin(finish).await.map_err(|error| incomplete(calls.link, error))?;
+        }
         for mirror in &mirrors {
             let own_from = mirror.cut_over.as_ref().and_then(|it| it.own_from).unwrap_or(0);
             if let Some(start) =
-                bounds.get(&id_of(mirror)).map(|it| it.start).filter(|start| *start > own_from)
+                bounds.get(&mirror.id()).map(|it| it.start).filter(|start| *start > own_from)
             {
                 report.warnings.push(format!(
                     "{}: offsets {own_from} to {start} were deleted here, and do not go back",
@@ -134,29 +139,20 @@ impl ClusterService {
                 ));
             }
         }
-        if request.dry_run {
-            return Ok(report);
-        }
-        // The fence denies the link's own user too.
-        calls.set_fence(&chosen, false).await?;
-        let stopped = |error: Error| {
-            let reason = match error {
-                Error::Refused(refusal) => refusal.message,
-                other => other.to_string(),
-            };
-            let remedy = format!(
-                "run this again, or `kontiki link failover {}` to write here again",
-                calls.link
-            );
-            refusal(
-                &format!("the rollback is incomplete, and the topics are read-only here; {remedy}"),
-                &[reason],
-            )
-        };
-        report.partitions = Box::pin(returning.all(&bounds, true)).await.map_err(stopped)?;
-        Box::pin(returning.commit_groups(&mut report)).await.map_err(stopped)?;
         Ok(report)
     }
+}
+
+fn incomplete(link: &str, error: Error) -> Error {
+    let reason = match error {
+        Error::Refused(refusal) => refusal.message,
+        other => other.to_string(),
+    };
+    let remedy = format!("run this again, or `kontiki link failover {link}` to write here again");
+    refusal(
+        &format!("the rollback is incomplete, and the topics are read-only here; {remedy}"),
+        &[reason],
+    )
 }
 
 /// Refuses partitions that were added here. Returns warnings.
@@ -228,7 +224,7 @@ struct Returning<'a> {
 impl Returning<'_> {
     /// The local logs, once their ends have stood still for `quiet` and no transaction is open.
     async fn await_quiet(&self, quiet: std::time::Duration, deadline: Instant) -> Result<Bounds> {
-        let ids: Vec<_> = self.mirrors.iter().map(|it| id_of(it)).collect();
+        let ids: Vec<_> = self.mirrors.iter().map(|it| it.id()).collect();
         let (mut ends, mut since) =
             (self.reader.offsets(&ids, OffsetQuery::Latest).await?, Instant::now());
         loop {
@@ -238,7 +234,7 @@ impl Returning<'_> {
             let is_busy = |id: TopicIdPartition| {
                 now.get(&id) != ends.get(&id) || now.get(&id) != stable.get(&id)
             };
-            match self.mirrors.iter().find(|it| is_busy(id_of(it))) {
+            match self.mirrors.iter().find(|it| is_busy(it.id())) {
                 Some(busy) if Instant::now() >= deadline => {
                     let message = format!(
                         "{} is still written here, or has an open transaction; stop its producers",
@@ -258,19 +254,29 @@ impl Returning<'_> {
             .collect())
     }
 
-    /// Without `writes`, it only checks the source.
-    async fn all(&self, bounds: &Bounds, writes: bool) -> Result<Vec<ReturnedPartition>> {
-        let (ends, mut returned) = (self.calls.ends(self.topics).await?, Vec::new());
+    /// With `limits`, it only checks that the source would take the records and the offsets.
+    async fn take_back(
+        &mut self,
+        bounds: &Bounds,
+        limits: Option<&Limits>,
+        report: &mut Rollback,
+    ) -> Result<()> {
+        self.groups = Box::pin(read_groups(self.calls, self.topics, &mut report.warnings)).await?;
+        report.groups = self.groups.keys().cloned().collect();
+        report.partitions.clear();
+        let ends = self.calls.ends(self.topics).await?;
         for chunk in self.mirrors.chunks(PARTITIONS_AT_ONCE) {
             let mut each = Vec::new();
             for mirror in chunk {
-                each.push(Box::pin(self.partition(mirror, bounds, &ends, writes)));
+                let mode = limits
+                    .map_or(Mode::Write, |it| Mode::Check(it.get(&*mirror.name.topic).copied()));
+                each.push(Box::pin(self.partition(mirror, bounds, &ends, mode)));
             }
             for partition in join_all(each).await {
-                returned.push(partition?);
+                report.partitions.push(partition?);
             }
         }
-        Ok(returned)
+        Box::pin(self.commit_groups(report, limits.is_some())).await
     }
 
     async fn partition(
@@ -278,9 +284,9 @@ impl Returning<'_> {
         mirror: &MirrorStatus,
         bounds: &Bounds,
         ends: &Ends,
-        writes: bool,
+        mode: Mode,
     ) -> Result<ReturnedPartition> {
-        let (name, id) = (&mirror.name, id_of(mirror));
+        let (name, id) = (&mirror.name, mirror.id());
         let (cut_over, log) =
             mirror.cut_over.as_ref().zip(bounds.get(&id)).ok_or_else(unexpected)?;
         let own = log.start.max(cut_over.own_from.unwrap_or(cut_over.offset))..log.end;
@@ -296,7 +302,8 @@ impl Returning<'_> {
             cut_over: cut_over.offset,
             aborted,
             marks: marks.collect(),
-            writes,
+            mode,
+            is_repeated: mirror.state == MirrorState::RolledBack,
             producer: None,
         };
         let (mut ends, mut deadline) = (std::borrow::Cow::Borrowed(ends), None);
@@ -306,7 +313,7 @@ impl Returning<'_> {
                     Box::pin(transfer.run(
                         Side::Here(self.reader, id),
                         own.clone(),
-                        source.high_watermark,
+                        source.start..source.high_watermark,
                     ))
                     .await
                 }
@@ -335,7 +342,7 @@ impl Returning<'_> {
         }
     }
 
-    async fn commit_groups(&self, report: &mut Rollback) -> Result<()> {
+    async fn commit_groups(&self, report: &mut Rollback, dry_run: bool) -> Result<()> {
         let by_name: BTreeMap<_, _> =
             report.partitions.iter().map(|it| ((it.topic.as_str(), it.partition), it)).collect();
         for (group, offsets) in &self.groups {
@@ -347,7 +354,8 @@ impl Returning<'_> {
             let offsets = offsets
                 .iter()
                 .map(|(name, offset)| (name.clone(), translated(name, *offset).unwrap_or(*offset)));
-            let question = Question::Commit { group: group.clone(), offsets: offsets.collect() };
+            let question =
+                Question::Commit { group: group.clone(), offsets: offsets.collect(), dry_run };
             match self.calls.insist(question).await {
                 Err(error) if error.code() == Some(ErrorCode::UnknownMemberId) && !has_moved => {
                     report.groups.retain(|it| it != group);
@@ -366,183 +374,4 @@ impl Returning<'_> {
         }
         Ok(())
     }
-}
-
-/// For each producer, the ranges of its aborted transactions.
-async fn aborted_batches(
-    side: Side<'_>,
-    offsets: Range<Offset>,
-) -> Result<BTreeMap<ProducerId, Vec<Range<Offset>>>> {
-    let (mut log, mut open, mut aborted) =
-        (Batches::new(side, offsets), BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
-    while let Some(held) = log.next().await? {
-        let (producer, offset) = (held.header.producer_id, held.header.base_offset);
-        if held.header.is_control() {
-            let aborts =
-                end_marker(&held.batch()).map_err(unreadable)?.is_some_and(|it| !it.commits);
-            if let Some(first) = open.remove(&producer).filter(|_| aborts) {
-                aborted.entry(producer).or_default().push(first..offset);
-            }
-        } else if held.header.is_transactional() {
-            open.entry(producer).or_insert(offset);
-        }
-    }
-    Ok(aborted)
-}
-
-/// The way of one partition's records to the source.
-struct Transfer<'a> {
-    calls: Calls<'a>,
-    name: &'a TopicPartition,
-    cut_over: Offset,
-    aborted: BTreeMap<ProducerId, Vec<Range<Offset>>>,
-    /// The group offsets to translate.
-    marks: BTreeSet<Offset>,
-    writes: bool,
-    /// With the source's offset of its first record. It outlives an attempt, so that a late write is a duplicate.
-    producer: Option<((ProducerId, i16), Offset)>,
-}
-
-impl Transfer<'_> {
-    fn is_committed(&self, held: &Held) -> bool {
-        let (header, offset) = (&held.header, held.header.base_offset);
-        let ranges = self.aborted.get(&header.producer_id).map_or(&[][..], Vec::as_slice);
-        let next = ranges.get(ranges.partition_point(|it| it.end <= offset));
-        !header.is_control() && !next.is_some_and(|it| it.contains(&offset))
-    }
-
-    fn grown(&self, source_end: Offset) -> Error {
-        let (name, cut_over) = (self.name, self.cut_over);
-        let message = format!(
-            "{name} was cut over at offset {cut_over} and ends at {source_end} at the source, with records that are not \
-             from here; the two logs cannot be merged"
-        );
-        refused(ErrorCode::InvalidRequest, message)
-    }
-
-    async fn run(
-        &mut self,
-        here: Side<'_>,
-        own: Range<Offset>,
-        source_end: Offset,
-    ) -> Result<ReturnedPartition> {
-        let (name, cut_over) = (self.name, self.cut_over);
-        if source_end < cut_over {
-            let message = format!(
-                "{name} was cut over at offset {cut_over}, and the source has lost the records from {source_end} on"
-            );
-            return Err(refused(ErrorCode::InvalidRequest, message));
-        }
-        let (mut ours, mut theirs) = (
-            Batches::new(here, own.clone()),
-            Batches::new(Side::Source(self.calls, name), cut_over..source_end),
-        );
-        let (mut next, mut unsent, mut unsent_from) = (cut_over, Vec::new(), source_end);
-        let (mut marks, mut translated) = (self.marks.clone(), BTreeMap::new());
-        let mut written = theirs.next_with_records().await?;
-        while let Some(held) = ours.next_with_records().await? {
-            let held = held.without_records_below(own.start)?;
-            if !self.is_committed(&held) || held.header.record_count == 0 {
-                continue;
-            }
-            while let Some(mark) =
-                marks.first().copied().filter(|it| *it < held.header.next_offset())
-            {
-                let mut below = 0;
-                visit_timestamps(&held.batch(), |offset, _| below += i64::from(offset < mark))
-                    .map_err(unreadable)?;
-                translated.insert(mark, next + below);
-                marks.pop_first();
-            }
-            let end = next + i64::from(held.header.record_count);
-            if next < source_end {
-                // The source's cleaner may have removed it.
-                if let Some(there) = written.take_if(|it| it.header.base_offset < end) {
-                    if there.header.base_offset != next
-                        || there.header.next_offset() != end
-                        || !has_records_of(&there, &held)?
-                    {
-                        return Err(self.grown(source_end));
-                    }
-                    written = theirs.next_with_records().await?;
-                }
-            } else if self.writes {
-                let (producer, first) = self.producer(next).await?;
-                let sequence = i32::try_from((next - first) & i64::from(i32::MAX)).unwrap_or(0);
-                unsent.extend(as_produced(&held.batch(), producer, sequence).map_err(unreadable)?);
-                if unsent.len() >= WRITE_SIZE {
-                    unsent_from = self.write(unsent_from, std::mem::take(&mut unsent)).await?;
-                }
-            }
-            next = end;
-        }
-        if next < source_end {
-            return Err(self.grown(source_end));
-        }
-        self.write(unsent_from, unsent).await?;
-        translated.extend(marks.into_iter().map(|mark| (mark, next)));
-        let (topic, partition, records) = (name.topic.to_string(), name.partition, next - cut_over);
-        Ok(ReturnedPartition {
-            topic,
-            partition,
-            cut_over_offset: cut_over,
-            records,
-            same_offsets: next == own.end,
-            translated,
-        })
-    }
-
-    async fn producer(&mut self, next: Offset) -> Result<((ProducerId, i16), Offset)> {
-        if let Some(known) = self.producer {
-            return Ok(known);
-        }
-        let Answer::Producer(id, epoch) = self.calls.insist(Question::NewProducer).await? else {
-            return Err(unexpected());
-        };
-        Ok(*self.producer.insert(((id, epoch), next)))
-    }
-
-    /// Returns the offset after the batches.
-    async fn write(&self, mut offset: Offset, mut unsent: Vec<u8>) -> Result<Offset> {
-        while !unsent.is_empty() {
-            let question =
-                Question::Write { partition: self.name.clone(), offset, batches: unsent.clone() };
-            let Answer::Written(end) = self.calls.source(question).await? else {
-                return Err(unexpected());
-            };
-            let mut size = 0;
-            for batch in batches(&unsent).map_while(std::result::Result::ok) {
-                if offset >= end {
-                    break;
-                }
-                (offset, size) =
-                    (offset + i64::from(batch.header.record_count), size + batch.header.size);
-            }
-            unsent.drain(..size);
-        }
-        Ok(offset)
-    }
-}
-
-/// Whether each record of `written` is the one at its position in `original`. The source may have set its timestamp.
-fn has_records_of(written: &Held, original: &Held) -> Result<bool> {
-    let open = |held| records(&Held::batch(held), DECOMPRESSED_SIZE_MAX).map_err(unreadable);
-    let (theirs, ours) = (open(written)?, open(original)?);
-    let ours: Vec<_> = ours.iter().collect::<std::result::Result<_, _>>().map_err(unreadable)?;
-    for record in theirs.iter() {
-        let record = record.map_err(unreadable)?;
-        let own = usize::try_from(record.offset - written.header.base_offset)
-            .ok()
-            .and_then(|index| ours.get(index));
-        let is_same = own.is_some_and(|it| {
-            (it.key, it.value, &it.headers) == (record.key, record.value, &record.headers)
-                && (written.header.is_log_append_time()
-                    || original.header.is_log_append_time()
-                    || it.timestamp_ms == record.timestamp_ms)
-        });
-        if !is_same || written.header.is_transactional() {
-            return Ok(false);
-        }
-    }
-    Ok(true)
 }

@@ -127,7 +127,6 @@ impl Link {
             }
             Act::Resume => _ = command(driver, Command::Resume(Vec::new())).await,
             Act::Resync if self.stopping.is_empty() && pick(&[true, false, false]) => {
-                self.has_resynced = true;
                 let _ = command(driver, Command::Resync(topic)).await;
             }
             Act::Wait => {

@@ -84,8 +84,6 @@ pub(super) struct Link {
     reached: BTreeMap<TopicIdPartition, Offset>,
     /// The partitions whose failed mirror was replaced, until the new one is judged.
     resynced: BTreeSet<Partition>,
-    /// A resync was sent. The link then tells old local commits by their time.
-    has_resynced: bool,
     /// The id of the source's last record.
     record_id: u64,
     clients: Clients,
@@ -127,7 +125,6 @@ impl Link {
             stopping: BTreeSet::new(),
             reached: BTreeMap::new(),
             resynced: BTreeSet::new(),
-            has_resynced: false,
             record_id: 0,
             clients: Clients::default(),
         };

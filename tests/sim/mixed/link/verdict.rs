@@ -136,7 +136,6 @@ impl Link {
         let (cluster, old) = (driver.cluster, self.rest(driver, partition).await?);
         let state = cluster.image().and_then(|image| Some(image.partition(old.id)?.isr.clone()));
         let holders = state.filter(|_| !old.served.uncommitted.is_empty()).unwrap_or_default();
-        self.has_resynced = true;
         let strays = Vec::from_iter(holders.iter().map(|it| stray_count(cluster, *it, partition)));
         eventually(async || {
             let sent = command(driver, Command::Resync(vec![partition.topic.clone()])).await;
@@ -317,7 +316,7 @@ impl Link {
         match (found.await?, local) {
             (Some(LOCAL_COMMIT), Some(_)) if commits.is_empty() => {}
             (Some(LOCAL_COMMIT), Some(_)) => mark("link: a local commit outlasts a synced one"),
-            (found, Some(true)) if self.has_true_clocks || !self.has_resynced => {
+            (found, Some(true)) => {
                 return Err(wrong(found, "the local commit".to_owned()));
             }
             (found, _) if found > commits.iter().max().map(|it| end.min(*it)) => {
