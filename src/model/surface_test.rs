@@ -2,8 +2,7 @@
 //!
 //! A new route or API fails this test until it has a row. "Drawn" means that the generator draws the operation behind it;
 //! a driver reaches that operation by one of its routes or APIs. Native calls have no rows: those of links (`ChangeLink`,
-//! `AwaitSync`, `AskSource`) are sent by the link's routes. No seed sends the `AskSource` questions that change the source,
-//! which belong to `--fence-source` and to a rollback.
+//! `AwaitSync`, `AskSource`) are sent by the link's routes. No seed fences a source, which needs an authorizer.
 
 use std::collections::BTreeSet;
 
@@ -70,10 +69,7 @@ const TABLE: &[(&str, Standing)] = &[
     ("POST /v1/links, PATCH /v1/links/{name}, POST /v1/links/{name}/resync", OfLink),
     ("POST /v1/links/{name}/pause, POST /v1/links/{name}/resume", OfLink),
     ("POST /v1/links/{name}/promote, POST /v1/links/{name}/failover", OfLink),
-    (
-        "POST /v1/links/{name}/rollback, DELETE /v1/links/{name}",
-        Excused("not modelled: it follows the cut-over, with which a seed ends"),
-    ),
+    ("POST /v1/links/{name}/rollback, DELETE /v1/links/{name}", OfLink),
     (
         "JoinGroup, SyncGroup, Heartbeat, LeaveGroup",
         Excused("only `kontiki chaos` has classic members; it runs them between the drawn steps"),

@@ -124,7 +124,7 @@ impl Trial {
     }
 
     /// Runs a command of this program against the cluster.
-    async fn command(&mut self, arguments: &[&str]) -> Done {
+    pub(super) async fn command(&mut self, arguments: &[&str]) -> Done {
         let brokers = self
             .site
             .sound_brokers()

@@ -15,7 +15,7 @@ use crate::model::{
 use crate::types::{Offset, time};
 
 /// Commits just before the cut-over.
-const GROUP: &str = "cut-over";
+pub(super) const GROUP: &str = "cut-over";
 /// Beyond the generator's transactional ids.
 const PRODUCER: u32 = 9;
 /// The source must not abort the transaction that the failover is to find open.
@@ -28,7 +28,8 @@ impl Link {
     pub(super) async fn cut_over(&mut self, source: &mut Trial) {
         source.setup.transaction_timeout_ms = TRANSACTION_TIMEOUT_MS;
         self.target.setup.transaction_timeout_ms = TRANSACTION_TIMEOUT_MS;
-        let model = match self.one_in(2) {
+        let is_promotion = self.one_in(2);
+        let model = match is_promotion {
             true => Box::pin(self.promote(source)).await,
             false => Box::pin(self.fail_over(source)).await,
         };
@@ -36,6 +37,12 @@ impl Link {
             && let Some(model) = model
         {
             Box::pin(self.put_to_use(source, model)).await;
+        }
+        if self.collect(source).await {
+            match is_promotion && !self.one_in(3) {
+                true => Box::pin(self.roll_back(source)).await,
+                false => Box::pin(self.reverse(source, !is_promotion)).await,
+            }
         }
         self.collect(source).await;
     }
@@ -88,9 +95,12 @@ impl Link {
             let _ = source.take(&Step::Break(Fault { kind: FaultKind::KillAll, nodes })).await;
         }
         let report = self.stop_mirrors(source, "failover").await?;
-        if is_open && !is_disaster {
-            // It comes too late for the second cluster, whatever its outcome.
-            let _ = source.take(&commit).await;
+        for fault in source.faults.clone() {
+            source.insist(&Step::Heal(fault), None).await;
+        }
+        // It comes too late for the second cluster, whatever its outcome.
+        if !is_open || is_disaster || source.take(&commit).await.is_err() {
+            source.fence(&commit).await;
         }
         for row in items(&report["partitions"]) {
             let (partition, end) =
@@ -124,7 +134,7 @@ impl Link {
     }
 
     /// Kills nodes during the command, and repeats it until it succeeds. Returns its report.
-    async fn stop_mirrors(&mut self, source: &mut Trial, verb: &str) -> Option<Value> {
+    pub(super) async fn stop_mirrors(&mut self, source: &mut Trial, verb: &str) -> Option<Value> {
         let server = self.pick(&self.target.site.sound_nodes())?;
         let kind = if self.one_in(4) { FaultKind::KillAll } else { FaultKind::Kill };
         let aim = self.one_in(2).then_some(server);
@@ -132,7 +142,7 @@ impl Link {
         let (address, path) = (self.target.site.admin_address(server), format!("{PATH}/{verb}"));
         source.remark(&format!("LINK POST {path} begins at node {server}"));
         let interrupt = Box::pin(async {
-            let _ = timeout(Duration::from_millis(after), self.await_stop()).await;
+            let _ = timeout(Duration::from_millis(after), self.await_stop(verb)).await;
             let _ = self.take(source, &kill).await;
             self.heal(source).await;
         });
@@ -157,8 +167,9 @@ impl Link {
         None
     }
 
-    async fn await_stop(&mut self) {
-        let stops = |it: &Value| it["state"] == "PENDING_STOPPED" || it["state"] == "STOPPED";
+    async fn await_stop(&mut self, verb: &str) {
+        let end = if verb == "rollback" { "ROLLED_BACK" } else { "STOPPED" };
+        let stops = |it: &Value| it["state"] == "PENDING_STOPPED" || it["state"] == end;
         while !self.describe().await.is_ok_and(|view| items(&view["mirrors"]).any(stops)) {
             sleep(RETRY / 4).await;
         }
@@ -197,7 +208,7 @@ impl Link {
     }
 
     /// Writes to each partition of the source, and commits its end.
-    async fn write_and_commit(&mut self, source: &mut Trial) {
+    pub(super) async fn write_and_commit(&mut self, source: &mut Trial) {
         for partition in source.model.partitions() {
             let write = self.write(&partition, Producer::ShortLived);
             source.insist(&write, Some(&partition)).await;
@@ -228,12 +239,17 @@ impl Trial {
     /// Returns whether the transaction ended as its last step says. Otherwise it is fenced.
     async fn transact(&mut self, steps: &[Step]) -> bool {
         let has_ended = self.take_all(steps).await.is_ok();
-        if let (false, Some(&Step::Do(Op::EndTransaction { transaction, .. }))) =
-            (has_ended, steps.last())
-        {
+        if let Some(end) = steps.last().filter(|_| !has_ended) {
+            self.fence(end).await;
+        }
+        has_ended
+    }
+
+    /// Aborts the transaction that `end` would end.
+    async fn fence(&mut self, end: &Step) {
+        if let Step::Do(Op::EndTransaction { transaction, .. }) = *end {
             let fence = Op::EndTransaction { transaction, ending: Ending::Fence };
             self.insist(&Step::Do(fence), None).await;
         }
-        has_ended
     }
 }

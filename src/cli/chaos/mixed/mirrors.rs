@@ -44,7 +44,7 @@ impl Link {
         }
         Box::pin(self.judge_copies(source)).await;
         if self.collect(source).await {
-            self.await_offsets(source).await;
+            self.await_offsets(source, source.group_partitions()).await;
             self.run_verify(source).await;
             self.collect(source).await;
         }
@@ -107,7 +107,7 @@ impl Link {
         facts.is_settled().then_some(()).ok_or_else(unsettled)
     }
 
-    async fn expect_refusal(&mut self, source: &mut Trial, partition: &Partition) {
+    pub(super) async fn expect_refusal(&mut self, source: &mut Trial, partition: &Partition) {
         let deadline = time::now() + source.options.heal_timeout;
         while let Err(miss) = self.try_to_change(source, partition).await
             && miss.code != Some(ErrorCode::PolicyViolation)
@@ -158,9 +158,9 @@ impl Link {
         served.into_iter().filter_map(|(it, mut replicas)| Some((it, replicas.pop()?.1))).collect()
     }
 
-    async fn await_offsets(&mut self, source: &mut Trial) {
+    pub(super) async fn await_offsets(&mut self, source: &mut Trial, of: Vec<(String, Partition)>) {
         let deadline = time::now() + source.options.heal_timeout;
-        for (group, partition) in source.group_partitions() {
+        for (group, partition) in of {
             while let Err(miss) = self.inspect_offset(source, &group, &partition).await {
                 if time::now() > deadline {
                     return self.report(Anomaly::WrongCommittedOffset, Some(&partition), miss.text);

@@ -22,6 +22,7 @@ mod site;
 mod trial;
 mod verify;
 mod views;
+mod way_back;
 mod wire;
 
 use std::fs;
