@@ -21,9 +21,11 @@ from brokers import JVM, cpu_seconds
 from results import Figures, Results, between, options, run_interruptibly
 
 WORKLOADS = ("copy", "lag", "cut-over", "memory")
-LINK, MIRRORMAKER = SYSTEMS = ("link", "mirrormaker")
+LINK, MIRRORMAKER = COPIERS = ("link", "mirrormaker")
+KAFKA_ALONE, KONTIKI_ALONE = ALONE = ("kafka-alone", "kontiki-alone")
+SYSTEMS = COPIERS + ALONE
 RECORD_SIZE = 1000
-LAG_WARM_UP_SECONDS = 5
+LAG_WARM_UP_SECONDS = 15
 MIRRORMAKER_SETTINGS = {
     "clusters": "kafka, kontiki",
     "kafka->kontiki.enabled": "true",
@@ -44,6 +46,7 @@ def arguments() -> argparse.Namespace:
     add, codecs = parser.add_argument, ["gzip", "snappy", "lz4", "zstd"]
     add("--systems", nargs="+", choices=SYSTEMS, default=SYSTEMS, help="what to compare")
     add("--nodes", type=int, choices=[1, 3], default=3, help="nodes and replicas of Kontiki")
+    add("--durability", choices=["fsync", "page-cache"], default="fsync", help="of Kontiki")
     add("--compression", choices=codecs, default="lz4", help="codec of the copied batches")
     add("--rate", type=between(1, 1000), default=10, help="MB/s of the lag workload")
     add("--partitions", type=between(1, 10_000), default=1000, help="partitions to cut over")
@@ -60,10 +63,11 @@ class Bench:
         self.source("create", topic=topic, partitions=partitions, replicas=1, configs=configs or {})
         until(f"{topic} exists", lambda: self.source("end", topic=topic) == 0)
 
-    def produce(self, topic: str, records: int, flags: str) -> float:
-        """Returns the MB/s that it reached."""
+    def produce(self, topic: str, records: int, flags: str, to: str = "") -> float:
+        """Writes to Kafka by default. Returns the MB/s that it reached."""
         line = f"bench produce {topic} -n {records} -s {RECORD_SIZE} {flags} --timeout 120"
-        report = run(BINARY, *line.split(), "--bootstrap", self.kafka.bootstrap(), "--output=json")
+        servers = to or self.kafka.bootstrap()
+        report = run(BINARY, *line.split(), "--bootstrap", servers, "--output=json")
         return float(json.loads(report)["produce"]["mb_per_second"])
 
     def fill(self, topic: str, megabytes: int, flags: str) -> None:
@@ -77,7 +81,7 @@ class Bench:
             TemporaryDirectory(dir=self.kafka.root) as root,
             Kontiki(Path(root), self.args.nodes) as kontiki,
         ):
-            kontiki.launch({})
+            kontiki.launch({"log.durability": self.args.durability})
             kontiki.wait_until_healthy()
             yield kontiki
 
@@ -132,21 +136,27 @@ class Bench:
         return figures | ({"mb_s_worker_core": megabytes / worker} if worker else {})
 
     def lag(self, kontiki: Kontiki, system: str) -> Figures:
+        written = (kontiki if system == KONTIKI_ALONE else self.kafka).bootstrap()
+        read = (self.kafka if system == KAFKA_ALONE else kontiki).bootstrap()
         if system == LINK:
             self.link(kontiki, "live", "live")
-        self.produce("live", 1000, "--keys 1000000")
-        self.wait_for_records(kontiki, "live", self.source("end", topic="live"))
+        elif system == KONTIKI_ALONE:
+            config = "message.timestamp.type=LogAppendTime"
+            kontiki.ask("topic", "create", "live", "--partitions=100", "--config", config)
+        self.produce("live", 1000, "--keys 1000000", written)
+        if system in COPIERS:
+            self.wait_for_records(kontiki, "live", self.source("end", topic="live"))
         rate = self.args.rate * 1_000_000 // RECORD_SIZE
         counts = (LAG_WARM_UP_SECONDS * rate, self.args.seconds * rate)
         java = ["java", *SMALL_JVM, "-cp", compiled("kafka-4.4", "benches/comparison/Lag.java")]
         java += ["-Dorg.slf4j.simpleLogger.defaultLogLevel=error"]
-        command = [*java, "Lag", kontiki.bootstrap(), "live", *map(str, counts)]
+        command = [*java, "Lag", read, "live", *map(str, counts)]
         os.sync()
         with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as reader:
             try:
                 assert reader.stdout and reader.stdout.readline() == "ready\n", "the reader failed"
                 flags = f"--rate {rate} --payload random --linger-ms 5 --keys 1000000"
-                reached = self.produce("live", sum(counts), flags)
+                reached = self.produce("live", sum(counts), flags, written)
                 assert reader.wait(DEADLINE) == 0, "the reader failed"
                 figures: Figures = json.loads(reader.stdout.read())
             finally:
@@ -190,7 +200,7 @@ def compare(bench: Bench, results: Results) -> None:
             if system == MIRRORMAKER:
                 bench.start_mirrormaker(kontiki)
             for name, measure in (("copy", bench.copy), ("lag", bench.lag)):
-                if name in args.workloads:
+                if name in args.workloads and (name == "lag" or system in COPIERS):
                     results.record(name, name, system, partial(measure, kontiki, system))
         bench.source("delete", topic="live")
         until("live is deleted", lambda: "live" not in bench.source("topics"))
