@@ -230,6 +230,11 @@ impl Producers {
         }
     }
 
+    /// A snapshot has the coordinator epoch of a producer's last marker, but not its offset.
+    pub(super) fn knows_marker_offset(&self, producer_id: ProducerId) -> bool {
+        self.by_id.get(&producer_id).is_some_and(|it| it.marker_offset >= 0)
+    }
+
     /// Forgets who has not written for `expiration_ms`, unless its transaction is open.
     pub(super) fn expire(&mut self, now_ms: TimestampMs, expiration_ms: i64) {
         if now_ms.saturating_sub(self.expired_ms) >= EXPIRATION_CHECK_MS.min(expiration_ms) {

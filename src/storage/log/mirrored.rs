@@ -2,9 +2,10 @@
 
 use std::sync::atomic::Ordering;
 
-use super::super::{AppendError, room};
+use super::super::{AppendError, TransactionMarker, room};
 use super::copied::age_ms;
-use super::{Appended, PartitionLog, Writer};
+use super::replay::Replay;
+use super::{Appended, PartitionLog, Producers, Writer};
 use crate::record::{self, BatchHeader, Refusal};
 use crate::types::probes::regressed;
 use crate::types::time::wall_ms;
@@ -60,6 +61,27 @@ impl PartitionLog {
         let end = self.mirrored_end.load(Ordering::Relaxed);
         if end > 0 && !regressed!(TrustMirroredProducers) {
             writer.producers.forget_below(producer_id, end);
+        }
+    }
+
+    /// Decides about a marker. The epoch of another cluster's coordinator does not fence it.
+    pub(super) fn check_marker(
+        &self,
+        writer: &mut Writer,
+        marker: &TransactionMarker,
+    ) -> Result<(), AppendError> {
+        self.forget_mirrored(writer, marker.producer_id);
+        let end = self.mirrored_end.load(Ordering::Relaxed);
+        match writer.producers.check_marker(marker) {
+            // Only the log tells on which side of the cut-over the last marker lies.
+            Err(AppendError::CoordinatorFenced { producer_id, .. })
+                if end > 0 && !writer.producers.knows_marker_offset(producer_id) =>
+            {
+                let mut own = Replay::at(end, Producers::default(), 0);
+                own.read(&self.segments.load())?;
+                own.producers.check_marker(marker)
+            }
+            checked => checked,
         }
     }
 }

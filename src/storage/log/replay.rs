@@ -65,7 +65,7 @@ impl Replay {
         Ok(Self { later, ..Self::at(first_base, Producers::default(), steady_ms) })
     }
 
-    fn at(until: Offset, producers: Producers, steady_ms: TimestampMs) -> Self {
+    pub(super) fn at(until: Offset, producers: Producers, steady_ms: TimestampMs) -> Self {
         let mut unstable = Unstable::default();
         unstable.first_open = producers.first_open();
         Self { producers, unstable, until, steady_ms, began_at: until, later: BTreeMap::new() }

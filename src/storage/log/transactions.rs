@@ -40,8 +40,7 @@ impl PartitionLog {
         let mut writer = self.writer.lock();
         self.check_writable(&writer)?;
         self.check_whole()?;
-        self.forget_mirrored(&mut writer, marker.producer_id);
-        writer.producers.check_marker(marker)?;
+        self.check_marker(&mut writer, marker)?;
         self.dir().room.take(&self.dir().path, bytes.len() as u64, room::Writer::Broker)?;
         let base_offset = self.end_offset();
         record::assign_offset(&mut bytes, base_offset, leader_epoch);

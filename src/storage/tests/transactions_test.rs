@@ -136,6 +136,27 @@ fn markers_are_fenced_by_both_epochs() {
 }
 
 #[test]
+fn after_a_snapshot_only_a_marker_from_beyond_the_cut_over_fences_a_coordinator() {
+    let (mut disk, mut log) = empty_log();
+    let begin = |log: &PartitionLog, sequence| {
+        let guard = log.begin_verification((7, 0), sequence, false, now());
+        append(log, data((7, 0), sequence, 1, true), guard).unwrap();
+    };
+    begin(&log, 0);
+    assert_eq!(write_marker(&log, &marker((7, 0), true, 9)), Ok(1));
+    let fenced = Err(ErrorCode::TransactionCoordinatorFenced);
+    for (sequence, coordinator_epoch, outcome) in [(1, 5, Ok(3)), (2, 4, fenced)] {
+        begin(&log, sequence);
+        log.set_high_watermark_checkpoint(log.end_offset());
+        disk.shut_down();
+        drop(log);
+        log = disk.open().remove(0);
+        log.set_mirrored_end(2);
+        assert_eq!(write_marker(&log, &marker((7, 0), true, coordinator_epoch)), outcome);
+    }
+}
+
+#[test]
 fn golden_transaction_index() {
     let (_disk, log) = empty_log();
     for producer in [0x0102, 0x0304] {

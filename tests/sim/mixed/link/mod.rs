@@ -12,6 +12,7 @@ mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use kontiki::broker::simulated_link::{Command, MirrorFacts};
 use kontiki::link::simulated::install;
@@ -82,8 +83,8 @@ pub(super) struct Link {
     stopping: BTreeSet<String>,
     /// The highest high watermark that a replica has had.
     reached: BTreeMap<TopicIdPartition, Offset>,
-    /// The partitions whose failed mirror was replaced, until the new one is judged.
-    resynced: BTreeSet<Partition>,
+    /// The partitions whose failed mirror was replaced, and when, until the new one is judged.
+    resynced: BTreeMap<Partition, Duration>,
     /// The id of the source's last record.
     record_id: u64,
     clients: Clients,
@@ -124,7 +125,7 @@ impl Link {
             steps: 0,
             stopping: BTreeSet::new(),
             reached: BTreeMap::new(),
-            resynced: BTreeSet::new(),
+            resynced: BTreeMap::new(),
             record_id: 0,
             clients: Clients::default(),
         };

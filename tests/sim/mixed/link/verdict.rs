@@ -137,6 +137,7 @@ impl Link {
         let state = cluster.image().and_then(|image| Some(image.partition(old.id)?.isr.clone()));
         let holders = state.filter(|_| !old.served.uncommitted.is_empty()).unwrap_or_default();
         let strays = Vec::from_iter(holders.iter().map(|it| stray_count(cluster, *it, partition)));
+        let began = elapsed();
         eventually(async || {
             let sent = command(driver, Command::Resync(vec![partition.topic.clone()])).await;
             sent.or_else(|failed| unavailable(format!("a resync fails: {failed:?}")))
@@ -154,7 +155,7 @@ impl Link {
             eventually(async || is_kept().then_some(()).ok_or(lost.clone())).await?;
             mark("link: a resync sets a log aside");
         }
-        self.resynced.insert(partition.clone());
+        self.resynced.insert(partition.clone(), began);
         self.judge_leader(driver, partition).await
     }
 
@@ -255,7 +256,7 @@ impl Link {
                 "link: a mirror is an exact copy after an unclean election",
             ),
             (is_exact && log.is_thinned, "link: a mirror is an exact copy of a compacted log"),
-            (is_exact && self.resynced.contains(partition), "link: a resync repairs a mirror"),
+            (is_exact && self.resynced.contains_key(partition), "link: a resync repairs a mirror"),
             (
                 is_failed && has_lost(),
                 "link: a failed mirror keeps records that the source has lost",
@@ -270,12 +271,15 @@ impl Link {
         Ok(())
     }
 
-    /// A mirror fails only for what has happened at the source, and a fresh copy does not fail at all.
+    /// A mirror fails only for what has happened at the source, and not in a first copy that was quick enough.
     fn judge_failure(&mut self, partition: &Partition, rested: &Rested) -> Result<(), Objection> {
-        let is_fresh = self.resynced.remove(partition);
+        let copied_for = self.resynced.remove(partition).map(|began| elapsed() - began);
         let Some(failure) = &rested.facts.failure else { return Ok(()) };
         let state = self.source.state();
         let (log, topic) = (&state.logs[partition], &state.topics[&partition.topic]);
+        let allowed = Duration::from_millis(topic.delete_retention_ms.unsigned_abs() * 3 / 4);
+        let is_fresh =
+            copied_for.is_some_and(|it| it <= allowed || !failure.contains("tombstones"));
         let is_justified = if failure.contains("may have removed tombstones") {
             mark("link: a mirror fails after missed deletions");
             log.start > 0 || (log.is_thinned && topic.delete_retention_ms < DAY_MS)
