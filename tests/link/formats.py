@@ -41,6 +41,9 @@ def formats(root: Path) -> None:
             stage.kontiki.kill(node)
             stage.kontiki.start(node, *stage.kontiki.flags)
             stage.kontiki.wait_until_healthy()
+        # Kafka forgets a trim in a crash before its periodic checkpoint.
+        starts = root / "kafka-1" / "log-start-offset-checkpoint"
+        until("Kafka has stored the trim", lambda: "v1-gzip 0 5" in starts.read_text())
         stage.kill_broker(1)
         stage.restart_broker(1, [*plain, "alternating"])
         alternate(stage, ALTERNATION[4:])
