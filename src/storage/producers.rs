@@ -214,6 +214,14 @@ impl Producers {
         }
     }
 
+    /// Ends the open transactions whose batches all lie below `end`, without a marker.
+    pub(super) fn end_transactions_within(&mut self, end: Offset) {
+        self.open.retain(|_, id| {
+            let is_within = |it: &&mut Producer| it.batches.last().is_some_and(|last| last.last_offset < end);
+            self.by_id.get_mut(id).filter(is_within).map(|it| it.transaction_first_offset = -1).is_none()
+        });
+    }
+
     /// Forgets what one producer wrote below `offset`, unless its transaction from there is still open.
     pub(super) fn forget_below(&mut self, producer_id: ProducerId, offset: Offset) {
         let Some(producer) = self.by_id.get_mut(&producer_id) else { return };

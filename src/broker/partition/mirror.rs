@@ -36,7 +36,7 @@ impl MirrorRole {
 impl Partition {
     /// Takes no lock, so a hung disk cannot delay it.
     pub(in crate::broker) fn set_mirror(&self, role: Option<MirrorRole>) {
-        self.log.set_mirrored_end(role.as_ref().and_then(|it| it.row.own_from()).unwrap_or(0));
+        self.log.set_mirrored_end(role.as_ref().map(|it| it.row.own_from().unwrap_or(0)));
         self.mirror.store(role.map(Arc::new));
     }
 

@@ -51,15 +51,30 @@ impl PartitionLog {
         })
     }
 
-    /// The producers of batches below `offset` belong to another cluster, which may have handed out the same ids.
-    pub(crate) fn set_mirrored_end(&self, offset: Offset) {
-        self.mirrored_end.store(offset, Ordering::Relaxed);
+    /// The producers of batches below `offset` belong to another cluster, which may have handed out the same ids. It is 0
+    /// before the cut-over, and `None` for a log that was never a mirror.
+    pub(crate) fn set_mirrored_end(&self, offset: Option<Offset>) {
+        self.mirrored_end.store(offset.unwrap_or(0), Ordering::Relaxed);
+        self.is_mirror.store(offset.is_some(), Ordering::Relaxed);
+    }
+
+    /// Ends the mirrored transactions that have no record left. A leader that was reset to the log start does not know
+    /// them, so it would write no marker for them.
+    pub(super) fn end_deleted_transactions(&self, writer: &mut Writer) {
+        if self.is_mirror.load(Ordering::Relaxed) {
+            let (start, end) = (self.start_offset(), self.mirrored_end.load(Ordering::Relaxed));
+            writer.producers.end_transactions_within(if end > 0 { start.min(end) } else { start });
+            self.unstable.lock().first_open = writer.producers.first_open();
+        }
     }
 
     /// Call it before a producer's state decides about a write.
     pub(super) fn forget_mirrored(&self, writer: &mut Writer, producer_id: ProducerId) {
         let end = self.mirrored_end.load(Ordering::Relaxed);
         if end > 0 && !regressed!(TrustMirroredProducers) {
+            if writer.producers.first_open().is_some_and(|first| first < end) {
+                self.end_deleted_transactions(writer);
+            }
             writer.producers.forget_below(producer_id, end);
         }
     }

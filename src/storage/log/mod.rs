@@ -93,6 +93,7 @@ pub struct PartitionLog {
     copied_end: AtomicI64,
     /// See [`PartitionLog::set_mirrored_end`].
     mirrored_end: AtomicI64,
+    is_mirror: AtomicBool,
     /// In order; the last one is active. Empty, without a directory, as long as nothing was written and the log
     /// ends at 0.
     segments: ArcSwap<Vec<Arc<Segment>>>,
@@ -180,6 +181,7 @@ impl PartitionLog {
             clean_end: AtomicI64::new(0),
             copied_end: AtomicI64::new(Offset::MAX),
             mirrored_end: AtomicI64::new(0),
+            is_mirror: AtomicBool::new(false),
             segments: ArcSwap::default(),
             epochs: Mutex::default(),
             writer: Mutex::default(),

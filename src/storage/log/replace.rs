@@ -55,7 +55,8 @@ impl PartitionLog {
     }
 
     pub(in super::super) fn view(&self) -> View {
-        let writer = self.writer.lock();
+        let mut writer = self.writer.lock();
+        self.end_deleted_transactions(&mut writer);
         let segments = self.segments.load_full();
         let flush = self.flush.lock();
         let recovery_point = flush.recovery_point_written();

@@ -68,6 +68,7 @@ impl PartitionLog {
         now_ms: TimestampMs,
     ) -> Option<VerificationGuard> {
         let mut writer = self.writer.lock();
+        self.forget_mirrored(&mut writer, producer.0);
         if writer.producers.has_open_transaction(producer.0, producer.1) {
             return None;
         }
@@ -77,7 +78,14 @@ impl PartitionLog {
     /// Below it, every transaction has ended, and no marker is lost any more: it is the high watermark, or where the first
     /// transaction begins of which that is not so.
     pub fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
-        let first = self.unstable.lock().first(high_watermark);
+        let mut first = self.unstable.lock().first(high_watermark);
+        // A read must not wait for a write. A later one tries again.
+        if first.is_some_and(|first| first < self.start_offset())
+            && let Some(mut writer) = self.writer.try_lock()
+        {
+            self.end_deleted_transactions(&mut writer);
+            first = self.unstable.lock().first(high_watermark);
+        }
         first.map_or(high_watermark, |first| first.max(self.start_offset()).min(high_watermark))
     }
 

@@ -151,9 +151,28 @@ fn after_a_snapshot_only_a_marker_from_beyond_the_cut_over_fences_a_coordinator(
         disk.shut_down();
         drop(log);
         log = disk.open().remove(0);
-        log.set_mirrored_end(2);
+        log.set_mirrored_end(Some(2));
         assert_eq!(write_marker(&log, &marker((7, 0), true, coordinator_epoch)), outcome);
     }
+}
+
+#[test]
+fn a_mirrored_transaction_ends_with_its_last_record() {
+    let (_disk, log) = empty_log();
+    for (producer, sequence) in [(7, 0), (8, 0), (7, 1), (8, 1)] {
+        let guard = log.begin_verification((producer, 0), sequence, false, now());
+        append(&log, data((producer, 0), sequence, 1, true), guard).unwrap();
+    }
+    append(&log, data((9, 0), 0, 1, false), None).unwrap();
+    log.set_high_watermark_checkpoint(5);
+    log.set_mirrored_end(Some(0));
+    log.raise_start_offset(3).unwrap();
+    assert_eq!(log.last_stable_offset(5), 3);
+    log.raise_start_offset(4).unwrap();
+    log.set_mirrored_end(None);
+    assert_eq!(log.last_stable_offset(5), 4, "its coordinator ends a local one");
+    log.set_mirrored_end(Some(5));
+    assert_eq!(log.last_stable_offset(5), 5);
 }
 
 #[test]
