@@ -221,15 +221,24 @@ impl Plan {
     }
 
     /// Keeps the batches whose source epochs are `noted`. Returns what must be noted before the others are appended.
-    pub(crate) fn split_at_new_epoch(&mut self, noted: &SourceEpochs) -> Option<SourceEpochs> {
-        let is_noted = |it: &BatchHeader| noted.at(it.last_offset()) == Some(it.leader_epoch);
-        let size: usize = headers(&self.batches).take_while(is_noted).map(|it| it.size).sum();
+    pub(crate) fn split_at_new_epoch(
+        &mut self,
+        noted: &SourceEpochs,
+        local: LeaderEpoch,
+    ) -> Option<SourceEpochs> {
+        let has = |epochs: &SourceEpochs, it: &BatchHeader| {
+            epochs.at(it.last_offset(), local) == Some(it.leader_epoch)
+        };
+        let size: usize =
+            headers(&self.batches).take_while(|it| has(noted, it)).map(|it| it.size).sum();
         if size == self.batches.len() {
             return None;
         }
         let mut epochs = noted.clone();
         for header in headers(&self.batches[size..]) {
-            epochs.assign(header.leader_epoch, header.base_offset);
+            if !has(&epochs, &header) {
+                epochs.push(header.leader_epoch, header.base_offset, local);
+            }
             if epochs.len() >= noted.len() + NEW_EPOCHS_MAX {
                 break;
             }

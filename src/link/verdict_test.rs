@@ -94,13 +94,23 @@ fn an_overtaken_mirror_counts_the_offsets_and_ends_open_transactions() {
 #[test]
 fn a_batch_waits_until_its_source_epoch_is_noted() {
     let fetched = log(&[(10, 1, 4), (11, 1, 6), (12, 1, -1)]);
-    let mut noted = SourceEpochs::default();
-    noted.assign(LeaderEpoch(4), 3);
+    let (mut noted, local) = (SourceEpochs::default(), LeaderEpoch(100));
+    noted.push(LeaderEpoch(4), 3, local);
     let mut first = Plan { batches: fetched.clone(), skipped: 0 };
-    let noted = first.split_at_new_epoch(&noted).unwrap();
+    let noted = first.split_at_new_epoch(&noted, local).unwrap();
     assert_eq!(headers(&first.batches).count(), 1);
-    assert_eq!([10, 11, 12].map(|at| noted.at(at).unwrap().0), [4, 6, -1]);
-    assert_eq!(Plan { batches: fetched, skipped: 0 }.split_at_new_epoch(&noted), None);
+    assert_eq!([10, 11, 12].map(|at| noted.at(at, local).unwrap().0), [4, 6, -1]);
+    assert_eq!(Plan { batches: fetched, skipped: 0 }.split_at_new_epoch(&noted, local), None);
+}
+
+#[test]
+fn a_leader_that_returns_finds_the_source_epochs_of_its_own_batches() {
+    let mut noted = SourceEpochs::default();
+    for (local, batches) in [(100, [(10, 1, 2), (11, 1, 2)]), (101, [(10, 1, 2), (11, 1, 3)])] {
+        let mut plan = Plan { batches: log(&batches), skipped: 0 };
+        noted = plan.split_at_new_epoch(&noted, LeaderEpoch(local)).unwrap();
+    }
+    assert_eq!([100, 101].map(|local| noted.at(11, LeaderEpoch(local)).unwrap().0), [2, 3]);
 }
 
 #[test]

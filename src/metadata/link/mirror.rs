@@ -173,9 +173,12 @@ impl Mirror {
     }
 }
 
-/// The source's leader epochs, each with the first offset that was copied under it. `NONE` marks offsets without one.
+/// The source's leader epochs, in the order in which they were noted. `NONE` marks offsets without one.
+///
+/// Each has the first offset that was copied under it, and the local epoch of the leader that noted it. An earlier
+/// leader can return with uncommitted batches, so a later one's notes must not replace its own.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SourceEpochs(Vec<(LeaderEpoch, Offset)>);
+pub(crate) struct SourceEpochs(Vec<(LeaderEpoch, Offset, LeaderEpoch)>);
 
 impl SourceEpochs {
     pub(crate) fn is_empty(&self) -> bool {
@@ -186,21 +189,19 @@ impl SourceEpochs {
         self.0.len()
     }
 
-    pub(crate) fn at(&self, offset: Offset) -> Option<LeaderEpoch> {
-        self.0.iter().rfind(|(_, first)| *first <= offset).map(|(epoch, _)| *epoch)
+    /// Of the batch that ends at `offset`, and was appended here under the epoch `local`.
+    pub(crate) fn at(&self, offset: Offset, local: LeaderEpoch) -> Option<LeaderEpoch> {
+        let found = self.0.iter().rfind(|(_, first, by)| *first <= offset && *by <= local);
+        found.map(|(epoch, ..)| *epoch)
     }
 
-    /// Drops what was noted from `offset` on.
-    pub(crate) fn assign(&mut self, epoch: LeaderEpoch, offset: Offset) {
-        self.0.retain(|(_, first)| *first < offset);
-        if self.0.last().is_none_or(|(last, _)| *last != epoch) {
-            self.0.push((epoch, offset));
-        }
+    pub(crate) fn push(&mut self, epoch: LeaderEpoch, first: Offset, local: LeaderEpoch) {
+        self.0.push((epoch, first, local));
     }
 
     pub(crate) fn prune(&mut self, high_watermark: Offset) {
-        let below = self.0.partition_point(|(_, first)| *first < high_watermark);
-        self.0.drain(..below.saturating_sub(EPOCHS_KEPT));
+        let last = self.0.iter().rposition(|(_, first, _)| *first < high_watermark);
+        self.0.drain(..last.map_or(0, |last| (last + 1).saturating_sub(EPOCHS_KEPT)));
     }
 }
 

@@ -143,7 +143,9 @@ impl Cursor {
 
     /// The source epoch of the last batch, if it has one.
     pub(super) fn last_epoch(&self) -> Option<LeaderEpoch> {
-        self.row.source_epochs.at(self.end() - 1).filter(|epoch| epoch.0 >= 0)
+        let last = self.end() - 1;
+        let local = self.partition.log().epoch_of(last).unwrap_or(self.leader_epoch);
+        self.row.source_epochs.at(last, local).filter(|epoch| epoch.0 >= 0)
     }
 
     /// Has the log checked against the source again.
@@ -383,7 +385,7 @@ impl Cursor {
         if follows_start || start == end {
             self.start = self.start.max(source_start);
         }
-        self.new_epochs = plan.split_at_new_epoch(&self.row.source_epochs);
+        self.new_epochs = plan.split_at_new_epoch(&self.row.source_epochs, self.leader_epoch);
         if let Some(epochs) = &mut self.new_epochs {
             epochs.prune(self.partition.high_watermark());
         }
