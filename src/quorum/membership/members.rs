@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::metrics::RaftDataMetrics;
+use openraft::type_config::TypeConfigExt as _;
 use openraft::type_config::alias::StoredMembershipOf;
 use openraft::{ChangeMembers, Instant as _, LinearizerOption, Membership, ReadPolicy};
 use tracing::{debug, info, warn};
@@ -25,7 +26,6 @@ use crate::protocol::native::{JoinReply, JoinRequest, NodeHello, WireError};
 use crate::quorum::Inner;
 use crate::quorum::controller_loop::{Answer, Answering, ControllerLoop, Unanswered};
 use crate::quorum::raft::{Member, Raft, TypeConfig};
-use crate::quorum::transport::Transport;
 use crate::types::tasks::boxed;
 use crate::types::{NodeId, RaftNodeId, tasks, time};
 
@@ -225,7 +225,7 @@ impl ControllerLoop {
         let (raft, under_way) = (self.tools.raft.clone(), self.begin_change());
         tasks::spawn(boxed(async move {
             info!(voters = node_ids(&raft, &voters), "replacing a voter that lost its disk");
-            let replaced = match may_vote.await.and(present.check_majorities(&voters).await) {
+            let replaced = match may_vote.await.and(present.check_majorities(&raft, &voters).await) {
                 Ok(()) => set_voters(&raft, voters).await,
                 Err(reason) => Err(reason),
             };
@@ -426,8 +426,8 @@ fn node_ids(raft: &Raft, disks: &BTreeSet<RaftNodeId>) -> String {
 async fn carry_out(raft: &Raft, present: &Present, change: Planned) -> Answer {
     let checked = match &change {
         Planned::Nothing => Ok(()),
-        Planned::Voters(voters) => present.check_majorities(voters).await,
-        Planned::Leader(id) => present.check_answers(*id).await,
+        Planned::Voters(voters) => present.check_majorities(raft, voters).await,
+        Planned::Leader(id) => present.check_answers(raft, *id).await,
     };
     if let Err(reason) = checked {
         return Ok(Err(Refusal::new(ErrorCode::InvalidRequest, reason)));
@@ -473,7 +473,6 @@ pub(in crate::quorum) struct Present {
     pub(in crate::quorum) voters: BTreeSet<RaftNodeId>,
     heard: BTreeSet<RaftNodeId>,
     caught_up: BTreeSet<RaftNodeId>,
-    transport: Transport,
 }
 
 impl ControllerLoop {
@@ -495,8 +494,7 @@ impl ControllerLoop {
         };
         let (heard, caught_up) = (those(&is_heard), those(&has_caught_up));
         let voters = members.voter_ids().collect();
-        let transport = self.tools.transport.clone();
-        Present { me, voters, heard, caught_up, members, transport }
+        Present { me, voters, heard, caught_up, members }
     }
 }
 
@@ -509,47 +507,57 @@ impl Present {
         self.caught_up.contains(&id)
     }
 
+    /// The disks that acknowledge a heartbeat from now on, once they are `enough` or the time is over. A probe of the
+    /// address would not do: after a wipe, a new disk answers there.
+    async fn call_roll(
+        &self,
+        raft: &Raft,
+        enough: impl Fn(&BTreeSet<RaftNodeId>) -> bool,
+    ) -> BTreeSet<RaftNodeId> {
+        let (began, mut metrics) = (TypeConfig::now(), raft.data_metrics());
+        let mut there = BTreeSet::from([self.me]);
+        let listen = async {
+            while !enough(&there) && metrics.changed().await.is_ok() {
+                let data = metrics.borrow_watched();
+                let acks = data.heartbeat.iter().flatten();
+                there.extend(acks.filter(|it| it.1.is_some_and(|at| *at >= began)).map(|it| *it.0));
+            }
+        };
+        // If Raft has stopped, the metrics end too.
+        let _ = raft.trigger().heartbeat().await;
+        let _ = tasks::timeout(PROBE_TIMEOUT, listen).await;
+        there
+    }
+
     /// Whoever is to lead has to be there: the leader that gives way decides nothing more, until somebody else is elected.
-    async fn check_answers(&self, id: RaftNodeId) -> Result<(), String> {
-        let Some(Member { node_id, peer }) = self.members.get_node(&id) else {
+    async fn check_answers(&self, raft: &Raft, id: RaftNodeId) -> Result<(), String> {
+        let Some(Member { node_id, .. }) = self.members.get_node(&id) else {
             return Err("the node is no longer a quorum member".to_owned());
         };
-        match self.transport.probe(peer, PROBE_TIMEOUT).await {
-            ProbeOutcome::Alive(_) => Ok(()),
-            ProbeOutcome::Refused | ProbeOutcome::Unknown(_) => {
-                Err(format!("node {node_id} does not answer"))
-            }
+        match self.call_roll(raft, |there| there.contains(&id)).await.contains(&id) {
+            true => Ok(()),
+            false => Err(format!("node {node_id} does not answer")),
         }
     }
 
     /// Both memberships have to agree to a change. Begun without a majority that is there now, it would stop the quorum.
-    async fn check_majorities(&self, next: &BTreeSet<RaftNodeId>) -> Result<(), String> {
-        let mut probes = Vec::new();
-        for id in self.voters.union(next).copied().filter(|id| *id != self.me) {
-            let Some(peer) = self.members.get_node(&id).map(|member| member.peer.clone()) else {
-                continue;
-            };
-            let transport = self.transport.clone();
-            probes.push(tasks::spawn(boxed(async move {
-                let outcome = transport.probe(&peer, PROBE_TIMEOUT).await;
-                matches!(outcome, ProbeOutcome::Alive(_)).then_some(id)
-            })));
-        }
-        let mut there = BTreeSet::from([self.me]);
-        for probe in probes {
-            there.extend(probe.await.ok().flatten());
-        }
-        for voters in [&self.voters, next] {
-            // An old disk answers by its successor, which is another member.
-            let count = voters.intersection(&there).filter(|id| self.is_heard(**id)).count();
-            if count <= voters.len() / 2 {
-                return Err(format!(
-                    "only {count} of {} voters answer: the change could not be agreed on",
-                    voters.len()
-                ));
-            }
-        }
-        Ok(())
+    async fn check_majorities(
+        &self,
+        raft: &Raft,
+        next: &BTreeSet<RaftNodeId>,
+    ) -> Result<(), String> {
+        let judge = |there: &BTreeSet<RaftNodeId>| {
+            [&self.voters, next].into_iter().try_for_each(|voters| {
+                let (count, all) = (voters.intersection(there).count(), voters.len());
+                match count > all / 2 {
+                    true => Ok(()),
+                    false => Err(format!(
+                        "only {count} of {all} voters answer: the change could not be agreed on"
+                    )),
+                }
+            })
+        };
+        judge(&self.call_roll(raft, |there| judge(there).is_ok()).await)
     }
 }
 

@@ -8,7 +8,7 @@ use super::*;
 use crate::net::{BoxFuture, Error, Identity, Reply};
 use crate::protocol::native::Frame;
 use crate::quorum::store::state_machine::Fault;
-use crate::quorum::transport::Router;
+use crate::quorum::transport::{Router, Transport};
 use crate::quorum::{MetaDirectory, Quorum, QuorumConfig};
 use crate::types::HostPort;
 
@@ -76,6 +76,31 @@ async fn a_change_that_was_left_half_way_is_finished() {
     one.halt().await;
 }
 
+/// It was heard a moment ago, and after a wipe a new disk answers at its address.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_disk_that_has_just_gone_counts_for_no_change() {
+    let (nodes, home) = (Arc::<Nodes>::default(), tempfile::tempdir().expect("a directory"));
+    let one = start(&nodes, home.path(), 1).await;
+    let two = start(&nodes, home.path(), 2).await;
+    let three = start(&nodes, home.path(), 3).await;
+    let (raft, me, stays, gone) = (&one.inner.raft, one.inner.me, two.inner.me, three.inner.me);
+    let voters = BTreeSet::from([me, stays, gone]);
+    set_voters(raft, voters.clone()).await.expect("three voters");
+    nodes.0.lock().remove(&address(3));
+    three.halt().await;
+
+    let members = raft.server_metrics().borrow_watched().membership_config.clone();
+    let present = Present { me, members, heard: voters.clone(), caught_up: voters.clone(), voters };
+    let refused = present.check_majorities(raft, &BTreeSet::from([me, gone])).await;
+    assert!(refused.is_err_and(|reason| reason.contains("voters answer")));
+    assert_eq!(present.check_answers(raft, gone).await, Err("node 3 does not answer".to_owned()));
+    let remaining = BTreeSet::from([me, stays]);
+    let agreed = async { while present.check_majorities(raft, &remaining).await.is_err() {} };
+    tasks::timeout(Duration::from_secs(30), agreed).await.expect("the others can agree");
+    two.halt().await;
+    one.halt().await;
+}
+
 #[test]
 fn only_a_member_that_never_answers_is_silent() {
     let begin = time::now();
@@ -120,7 +145,6 @@ fn an_operator_means_the_disk_that_a_node_runs_on() {
                 members: Arc::new(StoredMembershipOf::<TypeConfig>::new(None, members)),
                 heard: BTreeSet::from([11, 12, present]),
                 caught_up: BTreeSet::from([11, 12, present]),
-                transport: Transport::Router(Arc::<Nodes>::default()),
             }
         };
         let (add, remove) = (
