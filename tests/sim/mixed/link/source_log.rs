@@ -151,6 +151,11 @@ impl SourceLog {
         self.lost.push(self.lineage.clone());
         self.lineage.0.truncate(usize::try_from(cut).expect("an offset"));
         self.batches.retain(|it| it.header.base_offset < cut);
+        for (id, first) in self.lineage.open_transactions() {
+            let mut entries = self.lineage.0.iter().skip(first.try_into().expect("an offset"));
+            let is_thinned = entries.any(|it| it.transaction_of == Some(id) && it.is_removed);
+            assert!(!is_thinned, "the source has compacted the open transaction at {first}");
+        }
         self.elect(leader);
         Some(cut)
     }
@@ -185,7 +190,10 @@ impl SourceLog {
         let count = count.saturating_sub(random(|random| random.below(3)));
         let dirty: Vec<_> = self.batches.drain(..count).collect();
         let Some(end) = dirty.last().map(|it| it.header.next_offset()) else { return };
-        self.cleaned_end = self.cleaned_end.max(end);
+        // The round relies on the markers of all transactions that began below `end`.
+        let is_decided = |at: &Offset| self.lineage.open_before(*at).values().all(|it| *it >= end);
+        let decided_end = (end..self.end()).find(is_decided).unwrap_or(self.end());
+        self.cleaned_end = self.cleaned_end.max(decided_end);
         let committed = self.lineage.committed(Offset::MAX);
         let latest = committed.range(..end).map(|(offset, record)| (record.key, *offset));
         let latest: BTreeSet<_> = BTreeMap::from_iter(latest).into_values().collect();

@@ -56,8 +56,12 @@ impl Lineage {
 
     /// The first offset of each, by producer.
     pub(super) fn open_transactions(&self) -> BTreeMap<ProducerId, Offset> {
+        self.open_before(self.end())
+    }
+
+    pub(super) fn open_before(&self, end: Offset) -> BTreeMap<ProducerId, Offset> {
         let mut open = BTreeMap::new();
-        for (offset, entry) in (0..).zip(&self.0) {
+        for (offset, entry) in (0..end).zip(&self.0) {
             match (entry.content, entry.transaction_of) {
                 (Content::Record(_), Some(id)) => _ = open.entry(id).or_insert(offset),
                 (Content::Marker { .. }, Some(id)) => _ = open.remove(&id),
