@@ -7,7 +7,7 @@ use bytes::{Buf, BytesMut};
 use crate::metadata::link::SourceEpochs;
 use crate::record::{
     Batch, BatchBuilder, BatchHeader, Compression, EndMarker, assign_offset, batches,
-    first_conflict,
+    first_conflict, gap_batch,
 };
 use crate::types::probes::regressed;
 use crate::types::{LeaderEpoch, Offset, ProducerId, TimestampMs};
@@ -137,6 +137,8 @@ pub(crate) struct Local<'a> {
     pub(crate) open: &'a [(ProducerId, i16)],
     /// Of the source's leader.
     pub(crate) source_epoch: LeaderEpoch,
+    /// The next batch is the first one of this leader, and other replicas may have uncommitted ones from `end` on.
+    pub(crate) begins_epoch: bool,
 }
 
 /// What to append.
@@ -192,6 +194,11 @@ pub(crate) fn plan(
         let abort = EndMarker { commits: false, coordinator_epoch: 0 };
         plan.push(abort.batch(*producer_id, *epoch, now_ms), next, LeaderEpoch::NONE);
         next += 1;
+    }
+    if local.begins_epoch && next == end && resumes_at > end {
+        let epoch = BatchHeader::parse(&fetched).map_or(local.source_epoch, |it| it.leader_epoch);
+        plan.batches.extend_from_slice(&gap_batch(end..resumes_at, epoch));
+        next = headers(&plan.batches).last().map_or(end, |it| it.next_offset());
     }
     if first_base.is_none() && resumes_at > next {
         // An empty batch makes the log end where the source's does.

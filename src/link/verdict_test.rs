@@ -24,6 +24,7 @@ const AT_10: Local<'static> = Local {
     is_compacted: false,
     open: &[],
     source_epoch: LeaderEpoch(7),
+    begins_epoch: false,
 };
 const MISSED: Result<(Vec<Offset>, i64), Failure> = Err(Failure::MissedDeletions { offset: 10 });
 
@@ -52,6 +53,23 @@ fn an_empty_mirror_begins_at_the_log_start_even_within_a_batch() {
     assert_eq!(planned(empty, &[], (100, 100)), Ok((vec![99], 0)));
     let filled = plan(&empty, log(&[]), 100, 100, 0).unwrap().batches;
     assert_eq!(BatchHeader::parse(&filled).unwrap().leader_epoch, empty.source_epoch);
+}
+
+#[test]
+fn the_first_batch_of_a_leader_follows_no_gap() {
+    let spans = |batches: &[(Offset, usize, i32)], (source_start, gap_end)| {
+        let local = Local { begins_epoch: true, ..AT_10 };
+        let plan = plan(&local, log(batches), source_start, gap_end, 0).unwrap();
+        assert!(crate::record::batches(&plan.batches).all(|it| it.unwrap().check_crc().is_ok()));
+        let span = |it: BatchHeader| (it.base_offset, it.next_offset(), it.leader_epoch.0);
+        headers(&plan.batches).map(span).collect::<Vec<_>>()
+    };
+    assert_eq!(spans(&[(10, 1, 3)], (0, 0)), [(10, 11, 3)]);
+    assert_eq!(spans(&[(15, 1, 3), (20, 1, 3)], (0, 0)), [(10, 15, 3), (15, 16, 3), (20, 21, 3)]);
+    assert_eq!(spans(&[], (0, 15)), [(10, 15, 7)]);
+    assert_eq!(spans(&[], (0, 0)), []);
+    let far = 1 << 40;
+    assert_eq!(spans(&[], (far, far)), [(10, 11 + (1 << 30), 7), (far - 1, far, 7)]);
 }
 
 #[test]

@@ -36,7 +36,7 @@ pub(crate) use foreign::{FOREIGN_OFFSET_MAX, ForeignBatches, as_produced, first_
 pub use marker::{EndMarker, end_marker};
 pub use records::{Record, Records, records, visit_timestamps};
 pub use selection::{KeyedRecord, Selection, select, without_records};
-pub(crate) use selection::{has_lost_tombstone_or_marker, with_horizon_only};
+pub(crate) use selection::{gap_batch, has_lost_tombstone_or_marker, with_horizon_only};
 pub use validate::{ProduceRules, Validated, validate};
 
 #[cfg(test)]

@@ -10,8 +10,11 @@ use std::ops::Range;
 use super::batch::{CODEC_MASK, DELETE_HORIZON};
 use super::decode::decompress;
 use super::records::{next_bytes, next_head};
-use super::{Batch, BatchHeader, Compression, DECOMPRESSED_SIZE_MAX, HEADER_SIZE, Refusal, varint};
-use crate::types::{Offset, TimestampMs};
+use super::{Batch, BatchBuilder, BatchHeader, Compression, DECOMPRESSED_SIZE_MAX, HEADER_SIZE, Refusal, varint};
+use crate::types::{LeaderEpoch, Offset, TimestampMs};
+
+/// Well within the offsets that one segment can index.
+const GAP_DELTA_MAX: i32 = 1 << 30;
 
 /// What decides whether a record stays.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -143,6 +146,18 @@ pub fn without_records(header: &BatchHeader) -> Vec<u8> {
     header.attributes &= !(DELETE_HORIZON | CODEC_MASK);
     let mut batch = vec![0; HEADER_SIZE];
     header.write(&mut batch);
+    batch
+}
+
+/// An empty batch that covers the offsets `gap`, or as many of the first ones as a batch can. Replicas take the start of
+/// a leader epoch from its first batch, so that batch must not follow a gap.
+pub(crate) fn gap_batch(gap: Range<Offset>, leader_epoch: LeaderEpoch) -> Vec<u8> {
+    let mut batch = BatchBuilder::new(Compression::None).build();
+    if let Ok(header) = BatchHeader::parse(&batch) {
+        let last_offset_delta = i32::try_from(gap.end - 1 - gap.start).unwrap_or(i32::MAX).min(GAP_DELTA_MAX);
+        BatchHeader { base_offset: gap.start, last_offset_delta, leader_epoch, ..header }
+            .write(&mut batch);
+    }
     batch
 }
 

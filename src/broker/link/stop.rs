@@ -55,7 +55,7 @@ fn stopping(broker: &Broker, view: &View) -> Vec<(Arc<Partition>, LeaderEpoch)> 
     let led = ids.filter_map(|id| {
         let state = view.image.partition(id).filter(|it| it.leader == broker.node_id())?;
         let partition = broker.partition(id)?;
-        let is_done = partition.mirror()?.is_cut_over(partition.log().end_offset());
+        let is_done = partition.mirror()?.is_cut_over(partition.log());
         (!is_done).then_some((partition, state.leader_epoch))
     });
     led.collect()
@@ -67,23 +67,24 @@ fn step(partition: &Partition, epoch: LeaderEpoch) -> Option<Mirror> {
         partition.mirror().filter(|it| !it.topic.intent.follows() && !partition.is_blocked())?;
     let high_watermark = partition.committed_under(&(epoch..=epoch)).ok()??;
     let end = partition.log().end_offset();
-    if high_watermark < end || role.is_cut_over(end) {
+    if high_watermark < end || role.is_cut_over(partition.log()) {
         return None;
     }
     let mut open = partition.open_transactions();
     open.retain(|_| !regressed!(KeepMirroredTransactions));
     let own_from = open.is_empty().then_some(end);
-    let cut_over = match &role.row.cut_over {
-        Some(known) if known.offset <= end && known.own_from.is_none() && own_from.is_none() => {
+    let cut_over = match role.cut_over(partition.log()) {
+        Some(known) if known.own_from.is_none() && own_from.is_none() => {
             if let Err(error) = partition.abort_mirrored(epoch) {
                 warn!(partition = %partition.name(), error = error.message, "cannot abort a mirrored transaction");
             }
             return None;
         }
-        Some(known) if known.offset <= end => CutOver { own_from, ..known.clone() },
-        _ => {
+        Some(known) => CutOver { own_from, ..known.clone() },
+        None => {
             let aborted = open.iter().map(|it| (it.producer_id, it.transaction_first_offset));
-            CutOver { offset: end, aborted: aborted.take(LISTED_MAX).collect(), own_from }
+            let aborted = aborted.take(LISTED_MAX).collect();
+            CutOver { offset: end, aborted, own_from, leader_epoch: epoch }
         }
     };
     Some(Mirror { cut_over: Some(cut_over), current_ms: time::wall_ms(), ..role.row.next() })

@@ -9,12 +9,12 @@ use super::Partition;
 use super::produce::{ProduceOutcome, refused_batch};
 use super::state::State;
 use crate::broker::disk_watch;
-use crate::metadata::link::{Intent, Mirror, MirrorTopic};
+use crate::metadata::link::{CutOver, Intent, Mirror, MirrorTopic};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{PartitionError, Produced};
 use crate::record::{BatchHeader, EndMarker};
-use crate::storage::TransactionMarker;
 use crate::storage::inspect::ProducerEntry;
+use crate::storage::{PartitionLog, TransactionMarker};
 use crate::types::{LeaderEpoch, Offset, time};
 
 /// Followers learn the age of a producer from the leader if its batches are older than this.
@@ -27,9 +27,15 @@ pub(in crate::broker) struct MirrorRole {
 }
 
 impl MirrorRole {
-    /// An unclean election can shorten the log to below the cut-over, which must then be repeated.
-    pub(in crate::broker) fn is_cut_over(&self, end: Offset) -> bool {
-        self.row.own_from().is_some_and(|own_from| own_from <= end)
+    /// The recorded cut-over, unless it must be repeated for this log.
+    pub(in crate::broker) fn cut_over(&self, log: &PartitionLog) -> Option<&CutOver> {
+        let (cut_over, end) = (self.row.cut_over.as_ref()?, log.end_offset());
+        cut_over.fits(end, log.epoch_of(end - 1)).then_some(cut_over)
+    }
+
+    pub(in crate::broker) fn is_cut_over(&self, log: &PartitionLog) -> bool {
+        let own_from = self.cut_over(log).and_then(|it| it.own_from);
+        own_from.is_some_and(|own_from| own_from <= log.end_offset())
     }
 }
 
@@ -50,7 +56,7 @@ impl Partition {
         let Some(role) = &*role else { return Ok(()) };
         let (topic, link) = (&self.name().topic, role.topic.link.as_deref().unwrap_or_default());
         let (code, message) = match role.topic.intent {
-            Intent::Stop if role.is_cut_over(self.log.end_offset()) => return Ok(()),
+            Intent::Stop if role.is_cut_over(&self.log) => return Ok(()),
             Intent::Stop => (
                 ErrorCode::NotEnoughReplicas,
                 format!("the cut-over of {topic} is not complete yet"),
@@ -73,7 +79,7 @@ impl Partition {
 
     /// Whether no local transaction can have records here, so that its marker must not take an offset.
     pub(super) fn ignores_markers(&self) -> bool {
-        self.mirror.load().as_ref().is_some_and(|role| !role.is_cut_over(self.log.end_offset()))
+        self.mirror.load().as_ref().is_some_and(|role| !role.is_cut_over(&self.log))
     }
 
     /// As the log's answer. An epoch of the source ends with the mirrored records, so consumers that know one go on.
@@ -154,7 +160,7 @@ impl Partition {
     ) -> Result<(), PartitionError> {
         self.update(|state, context, after| {
             let has_stopped =
-                self.mirror.load().as_ref().is_some_and(|it| it.row.cut_over.is_some());
+                self.mirror.load().as_ref().is_some_and(|it| it.cut_over(&self.log).is_some());
             if state.leader(self.me)?.epoch() != epoch || !has_stopped || !self.ignores_markers() {
                 return Ok(());
             }

@@ -136,7 +136,12 @@ fn only_the_current_leader_changes_a_row_and_only_as_the_operator_wants() {
     assert!(!update(&mut world, 0, &failed.next()), "a skipped version");
     assert!(update(&mut world, 0, &failed));
 
-    let cut_over = Some(CutOver { offset: 5, aborted: Vec::new(), own_from: Some(5) });
+    let cut_over = Some(CutOver {
+        offset: 5,
+        aborted: Vec::new(),
+        own_from: Some(5),
+        leader_epoch: LeaderEpoch(0),
+    });
     let stopped = Mirror { cut_over, ..failed.next() };
     assert!(!update(&mut world, 0, &stopped), "no operator has asked for it");
     change(&mut world, stop()).unwrap();
@@ -147,6 +152,16 @@ fn only_the_current_leader_changes_a_row_and_only_as_the_operator_wants() {
     change(&mut world, LinkChange::Delete).unwrap();
     let topic = world.image.rows::<MirrorTopic>().get(&uuid(1)).unwrap();
     assert_eq!((topic.link, topic.intent, row(&world)), (None, Intent::Stop, stopped));
+}
+
+#[test]
+fn a_cut_over_is_repeated_for_another_log() {
+    let cut_over =
+        CutOver { offset: 5, aborted: Vec::new(), own_from: Some(5), leader_epoch: LeaderEpoch(3) };
+    let fits = |end, epoch| cut_over.fits(end, Some(LeaderEpoch(epoch)));
+    assert!(fits(5, 2) && fits(5, 3) && fits(9, 3) && fits(9, 4) && cut_over.fits(9, None));
+    assert!(!fits(4, 2), "an unclean election has shortened it");
+    assert!(!fits(9, 2), "an earlier leader had copied more");
 }
 
 #[test]
@@ -161,7 +176,12 @@ fn neither_retention_nor_compaction_changes_a_topic_that_is_rolled_back() {
     assert_eq!(settings(&world), (true, false, 2));
     change(&mut world, stop()).unwrap();
     assert_eq!(settings(&world), (true, true, 2));
-    let cut_over = Some(CutOver { offset: 5, aborted: Vec::new(), own_from: Some(5) });
+    let cut_over = Some(CutOver {
+        offset: 5,
+        aborted: Vec::new(),
+        own_from: Some(5),
+        leader_epoch: LeaderEpoch(0),
+    });
     let stopped = Mirror { cut_over, ..row(&world).next() };
     assert!(update(&mut world, 0, &stopped));
     change(&mut world, LinkChange::RollBack { topics: Vec::new() }).unwrap();

@@ -93,6 +93,17 @@ pub(crate) struct CutOver {
     pub(crate) aborted: Vec<(ProducerId, Offset)>,
     /// The end of their abort markers, once those are committed. Clients write from there on.
     pub(crate) own_from: Option<Offset>,
+    /// Of the leader that recorded `offset`. Every batch from there on has at least this epoch.
+    pub(crate) leader_epoch: LeaderEpoch,
+}
+
+impl CutOver {
+    /// Whether it applies to a log that ends at `end`, with a batch of `last_epoch`. A cut-over writes no batch, so a
+    /// later election can bring back an earlier leader's longer log. An unclean one can bring a shorter log.
+    pub(crate) fn fits(&self, end: Offset, last_epoch: Option<LeaderEpoch>) -> bool {
+        end == self.offset
+            || (end > self.offset && last_epoch.is_none_or(|epoch| epoch >= self.leader_epoch))
+    }
 }
 
 /// The state of a mirror partition.

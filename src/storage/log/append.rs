@@ -167,6 +167,12 @@ impl PartitionLog {
                 return Err(AppendError::OtherEnd { end, expected: expected_end });
             }
             self.dir().room.take(&self.dir().path, bytes.len() as u64, room::Writer::Client)?;
+            let begins_epoch =
+                leader_epoch > LeaderEpoch(0) && self.epoch_of(end - 1) != Some(leader_epoch);
+            if begins_epoch && base_offset > end {
+                let gap = record::gap_batch(end..base_offset, leader_epoch);
+                self.write(&mut writer, &gap, &self.config.load(), wall_ms())?;
+            }
             self.write(&mut writer, bytes, &self.config.load(), wall_ms())?;
             self.backdate_producers(&mut writer, bytes, &age_ms);
             self.end_backdating(&mut writer);

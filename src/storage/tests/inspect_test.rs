@@ -399,9 +399,27 @@ fn imported_batches_keep_their_offsets() {
             starts.into_iter().for_each(|at| bytes[at + 12..at + 16].fill(0));
             bytes
         };
+        if partition == "compacted-0" {
+            expected.splice(..0, crate::record::gap_batch(0..10, epoch));
+        }
         assert_eq!(theirs(&read), theirs(&expected), "{partition}");
         assert_eq!(imported.latest_epoch(), LeaderEpoch(4));
     }
+}
+
+/// A replica with an uncommitted record at offset 1 must hear from any later leader that epoch 0 ends there.
+#[test]
+fn a_copy_knows_where_an_epoch_began_that_an_import_began_with_a_gap() {
+    let disk = Disk::new(Durability::PageCache);
+    let (leader, copy) = (disk.create("t", &small_config()), disk.create("u", &small_config()));
+    for (end, offset, epoch) in [(0, 0, 0), (1, 7, 1), (8, 12, 1)] {
+        let mut bytes = batch(Compression::None, &[(0, 1)]);
+        crate::record::assign_offset(&mut bytes, offset, LeaderEpoch(9));
+        leader.append_imported(&mut bytes, end, LeaderEpoch(epoch)).unwrap();
+    }
+    copy.append_as_follower(&read_all(&leader, 0)).unwrap();
+    assert_eq!(copy.end_offset_for_epoch(LeaderEpoch(0)), Some((LeaderEpoch(0), 1)));
+    assert_eq!(crate::record::batches(&read_all(&copy, 0)).count(), 4);
 }
 
 /// It would stop the stream to each follower, for ever.

@@ -5,7 +5,8 @@ use std::path::Path;
 use std::process::Stdio;
 
 use kontiki::client::NewTopic;
-use kontiki::record::BatchHeader;
+use kontiki::record::{BatchBuilder, BatchHeader, Compression, assign_offset};
+use kontiki::types::LeaderEpoch;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
@@ -83,6 +84,34 @@ async fn increments_follow_deleted_trimmed_compacted_and_truncated_topics() {
     admin.delete_topic("recreated").await.unwrap();
     site.ok(&source, "restore b --generation 2 --topic recr*");
     assert_eq!(source.read("recreated", 0).await.2, records(&[(0, "a1"), (1, "b1")]));
+}
+
+/// The new leader covers the gap with an empty batch, which the backup does not have.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_resumes_after_a_leader_change_at_a_gap() {
+    let (site, source, mut target) =
+        (Site::new(), Server::start(&[]).await, Server::start(&[]).await);
+    let batch_at = |offset| {
+        let mut builder = BatchBuilder::new(Compression::None);
+        builder.push(4_000_000_000_000, Some(b"k"), Some(b"v"), &[]);
+        let mut batch = builder.build();
+        assign_offset(&mut batch, offset, LeaderEpoch(0));
+        batch
+    };
+    for server in [&source, &target] {
+        server.create(topic("t")).await;
+        server.client.admin().import("t", 0, batch_at(0).into(), 0).await.unwrap();
+    }
+    source.client.admin().import("t", 0, batch_at(5).into(), 1).await.unwrap();
+    site.ok(&source, "backup create b");
+    target.restart(|_| ()).await;
+    site.ok(&target, "restore b --resume");
+    site.ok(&target, "restore b --resume");
+    assert_eq!(target.read("t", 0).await, (0, 6, records(&[(0, "v"), (5, "v")])));
+    let size = |server, name| {
+        site.ok(server, &format!("backup create {name}"))["copied"].as_u64().unwrap()
+    };
+    assert_eq!(size(&target, "x") - size(&source, "y"), 61, "one empty batch");
 }
 
 #[tokio::test(flavor = "multi_thread")]

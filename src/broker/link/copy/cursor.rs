@@ -375,8 +375,18 @@ impl Cursor {
         let (follows_start, is_compacted) =
             (self.topic.follows_start, settings.cleanup_policy.compact);
         let source_epoch = self.source_epoch();
-        let local =
-            Local { start, end, is_late, follows_start, is_compacted, open: &open, source_epoch };
+        let begins_epoch = log.epoch_of(end - 1) != Some(self.leader_epoch)
+            && (end > 0 || self.leader_epoch > self.row.first_epoch);
+        let local = Local {
+            start,
+            end,
+            is_late,
+            follows_start,
+            is_compacted,
+            open: &open,
+            source_epoch,
+            begins_epoch,
+        };
         let mut plan = verdict::plan(&local, fetched.bytes, source_start, gap_end, now_ms)?;
         if start == end || (follows_start && source_start >= end) {
             // The copy begins anew, so no earlier deletion concerns it.

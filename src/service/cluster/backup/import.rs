@@ -129,7 +129,7 @@ impl<'a> Batches<'a> {
         if end > restored_end(self.partition) || start > self.partition.start_offset {
             return Ok(false);
         }
-        let mut position = start;
+        let (mut position, mut ahead) = (start, None::<BatchHeader>);
         while position < end {
             let LogRead::Batches(bytes) = reader.read(id, position, LeaderEpoch::NONE).await?
             else {
@@ -138,10 +138,12 @@ impl<'a> Batches<'a> {
             for found in batches(&bytes) {
                 let found = found?.header;
                 let expected = loop {
-                    match self.next_batch()? {
-                        Some((header, _)) if header.base_offset < found.base_offset => {}
-                        Some((header, _)) => break header,
-                        None => return Ok(false),
+                    match ahead.filter(|it| it.base_offset >= found.base_offset) {
+                        Some(header) => break header,
+                        None => ahead = self.next_batch()?.map(|it| it.0),
+                    }
+                    if ahead.is_none() {
+                        return Ok(false);
                     }
                 };
                 if !is_copy_of(&found, &expected) {
@@ -160,8 +162,11 @@ fn at_offset(mut batch: Vec<u8>, offset: Offset) -> Vec<u8> {
     batch
 }
 
-/// The same batch, or what compaction has left of it.
+/// The same batch, what compaction has left of it, or the empty batch with which a new leader covers the gap before it.
 fn is_copy_of(found: &BatchHeader, expected: &BatchHeader) -> bool {
+    if found.next_offset() <= expected.base_offset {
+        return found.record_count == 0 && found.producer_id < 0;
+    }
     let is_compacted = found.record_count < expected.record_count
         || (found.has_delete_horizon() && found.producer_id == expected.producer_id);
     (found.base_offset, found.last_offset()) == (expected.base_offset, expected.last_offset())
