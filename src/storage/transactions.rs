@@ -126,6 +126,8 @@ pub(super) struct Verifications {
     /// Oldest first: guards are numbers that grow.
     by_age: BTreeMap<VerificationGuard, ProducerId>,
     given: u64,
+    /// Some were begun since [`Verifications::forget_sequences`].
+    has_sequences: bool,
 }
 
 impl Verifications {
@@ -142,6 +144,7 @@ impl Verifications {
         now_ms: TimestampMs,
     ) -> VerificationGuard {
         self.make_room(now_ms);
+        self.has_sequences = true;
         let (given, by_age) = (&mut self.given, &mut self.by_age);
         let verification = self.by_id.entry(producer_id).or_insert_with(|| {
             *given += 1;
@@ -155,6 +158,13 @@ impl Verifications {
             verification.sequence_min = sequence.min(verification.sequence_min);
         }
         verification.guard
+    }
+
+    /// When another broker has led. It may have taken the awaited batches, and deleted them before they were copied here.
+    pub(super) fn forget_sequences(&mut self) {
+        if std::mem::take(&mut self.has_sequences) {
+            self.by_id.values_mut().for_each(|it| it.sequence_min = i32::MAX);
+        }
     }
 
     /// Forgets who is late, and the first of too many: a producer whose coordinator refuses it may never come back.

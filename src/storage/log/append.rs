@@ -215,6 +215,7 @@ impl PartitionLog {
 
         let mut writer = self.writer.lock();
         self.check_writable(&writer)?;
+        writer.verifications.forget_sequences();
         self.take_follower_room(bytes.len() as u64)?;
         let first = Batch::split_first(bytes)?.0.header;
         let (found, expected) = (first.base_offset, self.end_offset());

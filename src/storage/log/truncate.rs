@@ -90,6 +90,7 @@ impl PartitionLog {
     pub fn truncate_fully(&self, start: Offset) -> Result<(), AppendError> {
         let mut writer = self.writer.lock();
         self.check_writable(&writer)?;
+        writer.verifications.forget_sequences();
         self.restart_at(&mut writer, start, start)
     }
 

@@ -111,6 +111,24 @@ fn the_lowest_sequence_that_waits_for_its_coordinator_comes_first() {
     assert_eq!(append(&log, data((9, 0), 5, 1, true), any), Ok(3), "state may have expired");
 }
 
+/// Another leader took sequence 0, and deleted it before this replica copied it.
+#[test]
+fn a_replica_that_leads_again_awaits_no_sequence_of_its_earlier_term() {
+    for is_reset in [true, false] {
+        let (_disk, log) = empty_log();
+        log.begin_verification((7, 0), 0, false, now());
+        if is_reset {
+            log.truncate_fully(4).unwrap();
+        } else {
+            let mut later = data((8, 0), 0, 1, false);
+            assign_offset(&mut later, 3, LeaderEpoch(0));
+            log.append_as_follower(&later).unwrap();
+        }
+        let guard = log.begin_verification((7, 0), 3, false, now());
+        assert_eq!(append(&log, data((7, 0), 3, 1, true), guard), Ok(4));
+    }
+}
+
 #[test]
 fn markers_are_fenced_by_both_epochs() {
     let (_disk, log) = empty_log();
