@@ -190,6 +190,11 @@ ecosystem:
 link-test:
 	tests/link/run $(ARGS)
 
+# Backups into SeaweedFS and Azurite. Needs Python, openssl, npm and micromamba. BIN skips the build.
+.PHONY: bucket-test
+bucket-test:
+	tests/bucket/run
+
 # Prometheus scrapes a real cluster, and the shipped alerts must fire. Needs root and prometheus. BIN skips the build.
 .PHONY: alerts-test
 alerts-test:

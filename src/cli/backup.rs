@@ -1,20 +1,26 @@
 //! `kontiki backup`, and the options and output that it shares with `kontiki restore`.
 
-use std::cell::RefCell;
-use std::path::{Path, PathBuf};
+mod location;
+mod signals;
 
-use clap::builder::{PathBufValueParser, PossibleValuesParser, TypedValueParser};
+use std::cell::RefCell;
+
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 
+pub(super) use self::location::LocationArgs;
+pub(super) use self::signals::Signals;
 use super::connect::Connect;
 use super::error::Failure;
 use super::output::{Output, Progress, count, escape, table, warn};
 use super::session::Session;
 use super::utc::utc;
-use crate::service::cluster::backup::{self, BackupRequest, Observer, Part, Selection, Summary};
+use crate::service::cluster::backup::{
+    self, BackupRequest, Location, Observer, Part, Selection, Summary,
+};
 use crate::types::units::Size;
 
-/// Back up a running cluster to a directory, and inspect backups
+/// Back up a running cluster to a directory or a bucket, and inspect backups
 #[derive(Debug, Args)]
 pub(super) struct BackupArgs {
     #[command(subcommand)]
@@ -25,15 +31,14 @@ pub(super) struct BackupArgs {
 enum BackupCommand {
     /// Add a generation with records, configs, group offsets, ACLs and quotas; copies only new records
     #[command(
-        after_help = "Examples:\n  kontiki backup create /backups/prod --keep 14\n  kontiki backup create /backups/orders --topic 'orders-*' --skip acls,quotas"
+        after_help = "Examples:\n  kontiki backup create /backups/prod --keep 14\n  kontiki backup create /backups/orders --topic 'orders-*' --skip acls,quotas\n  kontiki backup create s3://backups/prod --bucket-credentials environment"
     )]
     Create(CreateArgs),
-    /// List the generations in a directory
+    /// List the generations of a backup
     #[command(after_help = "Example:\n  kontiki backup list /backups/prod")]
     List {
-        /// The backup directory
-        #[arg(value_parser = local_directory())]
-        dir: PathBuf,
+        #[command(flatten)]
+        location: LocationArgs,
         /// Output format
         #[arg(long, value_enum, default_value_t = Output::Table)]
         output: Output,
@@ -43,9 +48,8 @@ enum BackupCommand {
         after_help = "Example:\n  kontiki backup verify /backups/prod\n\nExit codes: 0 intact, 10 damaged or incomplete."
     )]
     Verify {
-        /// The backup directory
-        #[arg(value_parser = local_directory())]
-        dir: PathBuf,
+        #[command(flatten)]
+        location: LocationArgs,
         /// Only this generation [default: all]
         #[arg(long, value_name = "NUMBER")]
         generation: Option<u32>,
@@ -56,9 +60,8 @@ enum BackupCommand {
     /// Rebuild a lost or damaged index from the manifests; needs no cluster and removes nothing
     #[command(after_help = "Example:\n  kontiki backup repair /backups/prod --dry-run")]
     Repair {
-        /// The backup directory
-        #[arg(value_parser = local_directory())]
-        dir: PathBuf,
+        #[command(flatten)]
+        location: LocationArgs,
         /// Show the generations that are found, but write nothing
         #[arg(long)]
         dry_run: bool,
@@ -70,9 +73,8 @@ enum BackupCommand {
 
 #[derive(Debug, Args)]
 struct CreateArgs {
-    /// A new or empty directory, or one with backups of this cluster
-    #[arg(value_parser = local_directory())]
-    dir: PathBuf,
+    #[command(flatten)]
+    location: LocationArgs,
     #[command(flatten)]
     selection: SelectionArgs,
     /// Copy all records again, and reuse no file of an earlier generation
@@ -99,38 +101,6 @@ pub(super) struct SelectionArgs {
     /// Leave out these parts
     #[arg(long, value_name = "PART,...", value_delimiter = ',', value_parser = part_parser())]
     skip: Vec<Part>,
-}
-
-/// Refuses `s3://bucket/x`, `host:path` and `~/x`, which would be directories below the current one.
-pub(super) fn local_directory() -> impl TypedValueParser<Value = PathBuf> {
-    PathBufValueParser::new().try_map(|path| {
-        let problem = why_not_local(&path.to_string_lossy(), |first| Path::new(first).is_dir());
-        match problem {
-            Some(why) => Err(format!("{why}; for a directory with this name, begin it with ./")),
-            None => Ok(path),
-        }
-    })
-}
-
-/// `exists` is asked about the first component.
-fn why_not_local(path: &str, exists: impl Fn(&str) -> bool) -> Option<&'static str> {
-    let (first, rest) = path.split_once('/').unwrap_or((path, ""));
-    let is_url = first.ends_with(':') && rest.starts_with('/');
-    if !is_url && exists(first) {
-        return None;
-    }
-    if first.starts_with('~') {
-        return Some("the shell did not expand ~, so write the full path");
-    }
-    let names_host = first.split_once(':').is_some_and(|(before, after)| !is_time(before, after));
-    (is_url || names_host || first.starts_with(r"\\"))
-        .then_some("backups are in a local or mounted directory, not at a URL or on another host")
-}
-
-/// Whether a colon between these texts separates hours and minutes.
-fn is_time(before: &str, after: &str) -> bool {
-    before.ends_with(|it: char| it.is_ascii_digit())
-        && after.bytes().take_while(u8::is_ascii_digit).count() == 2
 }
 
 fn part_parser() -> impl TypedValueParser<Value = Part> {
@@ -172,16 +142,18 @@ impl Observer for Bars {
 pub(super) async fn run(args: BackupArgs) -> Result<(), Failure> {
     let problems = match args.command {
         BackupCommand::Create(args) => return create(args).await,
-        BackupCommand::Repair { dir, dry_run, output } => return repair(&dir, dry_run, output),
-        BackupCommand::List { dir, output } => {
-            let listing = backup::list(&dir)?;
+        BackupCommand::Repair { location, dry_run, output } => {
+            return repair(location, dry_run, output).await;
+        }
+        BackupCommand::List { location, output } => {
+            let listing = at(location, backup::list).await?;
             output.print(&listing, || {
                 with_problems(to_table(&listing.generations), &listing.problems)
             })?;
             listing.problems
         }
-        BackupCommand::Verify { dir, generation, output } => {
-            let found = backup::verify(&dir, generation, &Bars::default())?;
+        BackupCommand::Verify { location, generation, output } => {
+            let found = at(location, |it| backup::verify(it, generation, &Bars::default())).await?;
             output.print(&found, || {
                 let text = format!(
                     "checked {} ({})\nintact generations: {}\ndamaged generations: {}",
@@ -198,17 +170,30 @@ pub(super) async fn run(args: BackupArgs) -> Result<(), Failure> {
     if problems.is_empty() { Ok(()) } else { Err(Failure::unhealthy()) }
 }
 
+/// Runs work that needs no cluster.
+async fn at<T>(
+    location: LocationArgs,
+    work: impl FnOnce(&Location) -> Result<T, backup::Error>,
+) -> Result<T, Failure> {
+    let location = location.read()?;
+    Signals::of(&location)?.run(async { work(&location) }).await
+}
+
 async fn create(args: CreateArgs) -> Result<(), Failure> {
-    let CreateArgs { dir, selection, full, keep, prune_dropped, connect } = args;
+    let CreateArgs { location, selection, full, keep, prune_dropped, connect } = args;
+    let location = location.read()?;
     let Session { service, context, output } = &Session::open(&connect).await?;
     let request = BackupRequest {
-        dir,
+        location,
         selection: selection.into(),
         full,
         keep: keep.map(Into::into),
         prune_dropped,
     };
-    let report = service.back_up(context, &request, &Bars::default()).await?;
+    let bars = Bars::default();
+    let backup = Box::pin(service.back_up(context, &request, &bars));
+    let report = Signals::of(&request.location)?.run(backup).await?;
+    drop(bars);
     warn(&report.warnings);
     output.print(&report, || {
         let mut text =
@@ -223,8 +208,8 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
     })
 }
 
-fn repair(dir: &Path, dry_run: bool, output: Output) -> Result<(), Failure> {
-    let repair = backup::repair(dir, dry_run)?;
+async fn repair(location: LocationArgs, dry_run: bool, output: Output) -> Result<(), Failure> {
+    let repair = at(location, |it| backup::repair(it, dry_run)).await?;
     warn(&repair.warnings);
     output.print(&repair, || {
         let outcome = match (repair.needed, repair.repaired) {
@@ -271,32 +256,4 @@ fn with_problems(text: String, problems: &[String]) -> String {
 fn numbers(generations: &[u32]) -> String {
     let all: Vec<_> = generations.iter().map(ToString::to_string).collect();
     if all.is_empty() { "none".to_owned() } else { all.join(", ") }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_path_that_means_another_place_is_refused_unless_it_exists() {
-        for path in [
-            "nas:backups/prod",
-            "s3:bucket/x",
-            "nas1:2026/x",
-            "host:/x",
-            "me@host:x",
-            "~/bk",
-            "~me",
-            r"\\nas\share",
-            r"C:\bk",
-        ] {
-            assert!(why_not_local(path, |_| false).is_some(), "{path}");
-            assert_eq!(why_not_local(path, |_| true), None, "{path}");
-            assert_eq!(why_not_local(&format!("./{path}"), |_| false), None, "{path}");
-        }
-        for path in ["backup-10:30", "2026-03-14T15:09:26+01:00/x", "/mnt/a:b", "a/b:c", "bk~"] {
-            assert_eq!(why_not_local(path, |_| false), None, "{path}");
-        }
-        assert!(why_not_local("s3://bucket/x", |_| true).is_some());
-    }
 }

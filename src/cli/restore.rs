@@ -1,16 +1,13 @@
 //! `kontiki restore`.
 
-use std::path::PathBuf;
-
 use clap::Args;
 
-use super::backup::{Bars, SelectionArgs, describe, local_directory};
+use super::backup::{Bars, LocationArgs, SelectionArgs, Signals, describe};
 use super::configs::parse_config;
 use super::connect::Connect;
 use super::error::Failure;
 use super::output::{say, table, warn};
 use super::session::Session;
-use crate::node::StopSignals;
 use crate::service::cluster::backup::{RestoreReport, RestoreRequest};
 use crate::types::units::Size;
 
@@ -20,9 +17,8 @@ use crate::types::units::Size;
     after_help = "Examples:\n  kontiki restore /backups/prod --bootstrap new1:9092 --dry-run\n  kontiki restore /backups/prod --bootstrap new1:9092\n  kontiki restore /backups/prod --generation 12 --topic orders\n\nWith --topic, only topics and their group offsets are restored."
 )]
 pub(super) struct RestoreArgs {
-    /// The directory that `kontiki backup create` wrote
-    #[arg(value_parser = local_directory())]
-    dir: PathBuf,
+    #[command(flatten)]
+    location: LocationArgs,
     /// The generation to restore [default: the newest]
     #[arg(long, value_name = "NUMBER")]
     generation: Option<u32>,
@@ -45,26 +41,25 @@ pub(super) struct RestoreArgs {
 }
 
 pub(super) async fn run(args: RestoreArgs) -> Result<(), Failure> {
-    let RestoreArgs { dir, generation, selection, replication_factor, configs, resume, .. } = args;
-    let selection = selection.into();
+    let RestoreArgs {
+        location, generation, selection, replication_factor, configs, resume, ..
+    } = args;
+    let (location, selection) = (location.read()?, selection.into());
     let request =
-        RestoreRequest { dir, generation, selection, replication_factor, configs, resume };
+        RestoreRequest { location, generation, selection, replication_factor, configs, resume };
     let Session { service, context, output } = &Session::open(&args.connect).await?;
-    let plan = Box::pin(service.plan_restore(context, &request, &Bars::default())).await?;
+    let signals = Signals::of(&request.location)?;
+    let plan =
+        signals.run(Box::pin(service.plan_restore(context, &request, &Bars::default()))).await?;
     warn(&plan.report.warnings);
     let warned = plan.report.warnings.len();
     let report = if args.dry_run {
         plan.report
     } else {
         let generation = plan.report.summary.generation;
-        let mut signals = StopSignals::new()
-            .map_err(|error| Failure::refused(format!("cannot handle signals: {error}")))?;
         let bars = Bars::default();
-        let restored = tokio::select! {
-            biased; // A restore that has finished is not reported as interrupted.
-            restored = Box::pin(service.restore(context, plan, &bars)) => restored.map_err(Failure::from),
-            signal = signals.recv() => Err(Failure::interrupted(signal)),
-        };
+        let restored =
+            signals.watching()?.run(Box::pin(service.restore(context, plan, &bars))).await;
         drop(bars);
         restored.inspect_err(|_| {
             say(format_args!(

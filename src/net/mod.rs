@@ -10,6 +10,7 @@
 
 mod acceptor;
 mod admission;
+pub(crate) mod bucket;
 mod buffers;
 mod calls;
 mod connector;

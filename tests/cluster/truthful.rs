@@ -71,7 +71,7 @@ async fn a_backup_that_would_lack_selected_topics_fails() {
     bob.run(&create, 1, "has 1 topic that this user may not describe");
     bob.run(&format!("{create} --topic 'ord*'"), 1, "may not describe");
     bob.run(&format!("{create} --topic 'orders-*'"), 0, "generation 2");
-    for remote in ["s3://bucket/x", "host:/backups", "me@host:backups"] {
+    for remote in ["ftp://host/x", "host:/backups", "me@host:backups"] {
         for command in ["backup create", "backup verify", "backup list", "restore"] {
             let output =
                 kontiki().args(command.split(' ')).arg(remote).output().expect("it starts");

@@ -1,7 +1,9 @@
 //! `kontiki backup` and `kontiki restore`, between real nodes.
 
+mod bucket;
 mod defaults;
 mod directory;
+mod fake_bucket;
 mod golden;
 mod groups;
 mod increments;

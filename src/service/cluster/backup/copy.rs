@@ -16,8 +16,6 @@ use crate::client::{LogRead, LogReader, OffsetQuery};
 use crate::record::{Batch, BatchHeader, batches, end_marker};
 use crate::types::{LeaderEpoch, Offset, TopicIdPartition};
 
-/// Retention frees space in a backup by whole files.
-const FILE_SIZE_MAX: u64 = 256 << 20;
 /// How often one pass starts over before it gives up.
 const RESTARTS_MAX: usize = 10;
 
@@ -148,7 +146,7 @@ impl PartitionCopy {
 
     /// Whether the earlier generation's files are there, and its last batch is still in the log.
     async fn is_continued(&self, pass: &Pass<'_>, end: Offset) -> Result<bool> {
-        if end < self.state.end_offset || !self.state.files.iter().all(|it| pass.store.has(it)) {
+        if end < self.state.end_offset || pass.store.find_lost(&self.state.files)?.is_some() {
             return Ok(false);
         }
         let Some(last) = self.state.last_batch else { return Ok(true) };
@@ -213,7 +211,7 @@ impl PartitionCopy {
 
     fn write(&mut self, store: &Store, bytes: &[u8], oldest_ms: Option<i64>) -> Result<()> {
         let files = &mut self.state.files;
-        if self.hasher.is_none() || files.last().is_none_or(|file| file.size >= FILE_SIZE_MAX) {
+        if self.hasher.is_none() || files.last().is_none_or(|file| !store.takes_more(file)) {
             files.push(store.new_file()?);
             self.hasher = None;
         }

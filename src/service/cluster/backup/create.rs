@@ -1,7 +1,6 @@
 //! Takes a backup: copies the bulk of the records, takes a cut, copies the short tail, and commits a generation.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use serde::Serialize;
@@ -15,7 +14,7 @@ use super::defaults::{self, OFFSETS_RETENTION};
 use super::manifest::{Group, GroupOffset, Manifest, Partition, Summary, Topic};
 use super::prune::{Pruned, prune};
 use super::store::Store;
-use super::{Error, Observer, Part, Result, Selection, concurrently, settings, some_of};
+use super::{Error, Location, Observer, Part, Result, Selection, concurrently, settings, some_of};
 use crate::client::{Admin, LogReader, OffsetQuery};
 use crate::metadata::InternalTopic;
 use crate::protocol::native::TopicView;
@@ -28,7 +27,7 @@ const CUTS_MAX: usize = 50;
 
 #[derive(Debug)]
 pub(crate) struct BackupRequest {
-    pub(crate) dir: PathBuf,
+    pub(crate) location: Location,
     pub(crate) selection: Selection,
     /// Reuse no file of an earlier generation.
     pub(crate) full: bool,
@@ -42,7 +41,7 @@ pub(crate) struct BackupRequest {
 pub(crate) struct BackupReport {
     #[serde(flatten)]
     pub(crate) summary: Summary,
-    /// Bytes of records that this generation added to the directory.
+    /// Bytes of records that this generation added.
     pub(crate) copied: u64,
     /// Partitions that no longer continued the previous generation, and were copied from their start.
     pub(crate) recopied_partitions: usize,
@@ -67,7 +66,7 @@ impl ClusterService {
         self.refuse_hidden_topics(context, admin, selection).await?;
         let mut warnings = selection.check(&names, "the cluster")?;
         let cluster_id = view.cluster_id.map(|id| id.to_string()).unwrap_or_default();
-        let mut store = Store::open_to_write(&request.dir, &cluster_id)?;
+        let mut store = Store::open_to_write(&request.location, &cluster_id)?;
         let previous = match store.generations().last().map(|it| store.manifest(*it)) {
             Some(Err(Error::Damaged(_))) if request.full => None,
             Some(Err(Error::Damaged(problem))) => {

@@ -1,10 +1,10 @@
-//! Online, incremental backups to a directory, and restoring them into a cluster (`docs/backup.md`).
+//! Online, incremental backups to a directory or a bucket, and restoring them into a cluster (`docs/backup.md`).
 //!
 //! ```text
 //! create --> copy (one partition), cut (which transactions count), offsets (groups), settings --> store, manifest --> prune
 //! plan   --> verify, import (one partition), settings, defaults (inherited configs), groups, limits --> restore
 //! ```
-//! Both are ordinary clients, and use blocking file I/O: they are for a process outside the cluster.
+//! Both are ordinary clients, and use blocking I/O: they are for a process outside the cluster.
 //!
 //! Invariants: a generation is immutable once its manifest exists, and a restore writes nothing before all its checks pass.
 
@@ -17,6 +17,7 @@ mod groups;
 mod import;
 mod limits;
 mod manifest;
+mod medium;
 mod offsets;
 mod plan;
 mod prune;
@@ -33,6 +34,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 
 pub(crate) use self::create::BackupRequest;
 pub(crate) use self::manifest::Summary;
+pub(crate) use self::medium::Location;
 pub(crate) use self::plan::{RestoreReport, RestoreRequest};
 pub(crate) use self::selection::{Part, Selection};
 pub(crate) use self::store::repair;

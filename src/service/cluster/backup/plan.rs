@@ -1,7 +1,6 @@
 //! Everything that a restore checks before it writes: the backup's bytes, and that the cluster can take them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 
 use serde::Serialize;
 
@@ -11,6 +10,7 @@ use super::groups::PresentGroups;
 use super::import::{Batches, restored_end};
 use super::limits::{self, NEW_PARTITIONS_MAX, RequestLimit};
 use super::manifest::{Configs, Manifest, Settings, Summary, Topic};
+use super::medium::Location;
 use super::store::Store;
 use super::verify::check_file;
 use super::{Error, Observer, Part, Result, Selection, concurrently, settings, some_of};
@@ -23,7 +23,7 @@ use crate::types::{ConfigResource, Offset, TopicIdPartition, time};
 
 #[derive(Debug)]
 pub(crate) struct RestoreRequest {
-    pub(crate) dir: PathBuf,
+    pub(crate) location: Location,
     /// `None` for the newest.
     pub(crate) generation: Option<u32>,
     pub(crate) selection: Selection,
@@ -77,7 +77,7 @@ impl ClusterService {
         observer: &dyn Observer,
     ) -> Result<RestorePlan> {
         let admin = self.admin_for(context, AclOperation::Describe, Resource::Cluster).await?;
-        let store = Store::open(&request.dir)?;
+        let store = Store::open(&request.location)?;
         let mut manifest = store.manifest(store.choose(request.generation)?)?;
         let origin = Origin::of(&manifest);
         let mut warnings = narrow(&mut manifest, request)?;
@@ -99,7 +99,8 @@ impl ClusterService {
         observer.begin("verified", Some(manifest.summary().size));
         for topic in &manifest.topics {
             for file in topic.files() {
-                limit.check_batch(&topic.name, check_file(&store, file, observer)?)?;
+                let largest = check_file(&store, file, observer).map_err(|it| store.explain(it))?;
+                limit.check_batch(&topic.name, largest)?;
             }
         }
         observer.begin("compared", None);

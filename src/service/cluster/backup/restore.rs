@@ -48,7 +48,8 @@ impl ClusterService {
             let batches = Batches::new(&plan.store, partition, manifest.taken_ms);
             batches.import(admin, limit, (&topic.name, number), end, observer)
         }))
-        .await?;
+        .await
+        .map_err(|error| plan.store.explain(error))?;
         concurrently(topics().map(|topic| set_starts(admin, limit, topic))).await?;
 
         settings::write_broker_configs(admin, limit, &manifest.settings).await?;

@@ -1,10 +1,11 @@
-//! The backup directory: its lock, its file names, and the order of writes.
+//! The files of a backup, in a directory or a bucket: their names, and the order of writes.
 //!
 //! ```text
 //! kontiki-backup    the index; replaced last, atomically
 //! manifest-N        generation N
+//! manifest-N.new    in a bucket: the manifest may still arrive, so no other backup takes its number
 //! data/N/M.log      batches that generation N copied; later generations refer to them
-//! lock              exclusive for a backup, shared for readers
+//! lock, locks/      exclusive for a backup, shared for readers
 //! ```
 //! Every path is built from numbers, never from a name. Only files with these names are ever removed.
 //!
@@ -13,23 +14,20 @@
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
-use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
-use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
 use super::manifest::{self, DataFile, Index, Manifest};
+use super::medium::{Access, DATA, LOCK_NAMES, Location, Medium};
 use super::{Error, Result};
-use crate::types::FileLock;
 
 const INDEX: &str = "kontiki-backup";
 const NEW_INDEX: &str = "kontiki-backup.new";
 const NEW_MANIFEST: &str = "manifest.new";
-const LOCK: &str = "lock";
-const DATA: &str = "data";
 const MANIFEST_PREFIX: &str = "manifest-";
+const CLAIM_SUFFIX: &str = ".new";
 const REPAIR_ADVICE: &str = "`kontiki backup repair` rebuilds this index";
 
 #[derive(Debug, Serialize)]
@@ -43,56 +41,55 @@ pub(crate) struct Repair {
     pub(crate) warnings: Vec<String>,
 }
 
-/// A locked backup directory.
+/// A locked backup.
 #[derive(Debug)]
 pub(super) struct Store {
-    dir: PathBuf,
+    medium: Box<dyn Medium>,
     index: Index,
     /// Above every generation that the index or a manifest's name has, so that no manifest is overwritten.
     next_generation: u32,
-    /// Data files that the generation being written has started.
-    file_count: Cell<u32>,
-    _lock: Option<FileLock>,
+    /// The manifests that were there when it was opened.
+    present: BTreeSet<u32>,
+    /// Of the next data file, once the generation being written has one.
+    next_number: Cell<Option<u32>>,
 }
 
 impl Store {
     /// For reading. Works on read-only media.
-    pub(super) fn open(dir: &Path) -> Result<Self> {
-        let names = names_in(dir).map_err(Error::io("read", dir))?;
+    pub(super) fn open(location: &Location) -> Result<Self> {
+        let mut store = Self::new(location)?;
+        let (names, root) = (store.medium.names("")?, store.medium.root());
         if !names.contains(INDEX) {
             return Err(match names.iter().any(|name| manifest_number(name).is_some()) {
-                true => missing_index(dir),
-                false => Error::Refused(format!("{} is not a Kontiki backup", dir.display())),
+                true => missing_index(root),
+                false => Error::Refused(format!("{} is not a Kontiki backup", root.display())),
             });
         }
-        let lock = File::open(dir.join(LOCK)).ok();
-        if let Some(Err(TryLockError::WouldBlock)) = lock.as_ref().map(File::try_lock_shared) {
-            return Err(Error::Refused(format!(
-                "a backup is writing to {}; wait for it or stop it",
-                dir.display()
-            )));
-        }
-        let mut store = Self::new(dir, read_index(dir)?, lock);
+        store.medium.lock(Access::Read)?;
+        store.index = store.read_index()?;
         store.catch_up()?;
         Ok(store)
     }
 
-    fn new(dir: &Path, index: Index, lock: Option<File>) -> Self {
-        let file_count = Cell::new(0);
-        Self {
-            dir: dir.to_owned(),
-            index,
+    fn new(location: &Location) -> Result<Self> {
+        let (medium, next_number) = (location.open()?, Cell::new(None));
+        Ok(Self {
+            medium,
+            index: Index::default(),
             next_generation: 1,
-            file_count,
-            _lock: lock.map(FileLock),
-        }
+            present: BTreeSet::new(),
+            next_number,
+        })
     }
 
     /// Adds the generations that are newer than the index, in memory. Returns whether there were any.
     fn catch_up(&mut self) -> Result<bool> {
-        let present = manifests_in(&self.dir)?;
+        let names = self.medium.names("")?;
+        let present: BTreeSet<_> = names.iter().filter_map(|name| manifest_number(name)).collect();
+        self.present.clone_from(&present);
         let indexed = self.generations().last().copied().unwrap_or(0);
-        self.next_generation = present.last().map_or(0, |it| *it).max(indexed).saturating_add(1);
+        self.next_generation =
+            present.iter().copied().chain(claims(&names)).fold(indexed, u32::max).saturating_add(1);
         let mut newer = Vec::new();
         for generation in present.iter().copied().filter(|it| *it > indexed) {
             newer.extend(self.find_manifest(generation)?.map(|_| generation));
@@ -107,33 +104,32 @@ impl Store {
     }
 
     /// For a new generation of this cluster. Creates the directory, and removes what an interrupted backup left.
-    pub(super) fn open_to_write(dir: &Path, cluster_id: &str) -> Result<Self> {
-        create_dirs(dir)?;
-        let names = names_in(dir).map_err(Error::io("read", dir))?;
-        let is_foreign = |name: &&String| ![LOCK, NEW_INDEX, "lost+found"].contains(&name.as_str());
+    pub(super) fn open_to_write(location: &Location, cluster_id: &str) -> Result<Self> {
+        let mut store = Self::new(location)?;
+        store.medium.create_folder("")?;
+        let (names, dir) = (store.medium.names("")?, store.medium.root().to_owned());
+        let own = || LOCK_NAMES.into_iter().chain([NEW_INDEX, "lost+found"]);
         if names.contains(INDEX) {
-            read_index(dir)?;
+            store.read_index()?;
         } else if names.iter().any(|name| manifest_number(name).is_some()) {
-            return Err(missing_index(dir));
-        } else if let Some(name) = names.iter().find(is_foreign) {
+            return Err(missing_index(&dir));
+        } else if let Some(name) = names.iter().find(|name| own().all(|it| it != *name)) {
             return Err(Error::Refused(format!(
-                "{} has no backup index and is not empty (it contains {name:?}); use an empty directory",
+                "{} has no backup index and is not empty (it contains {name:?}); use an empty directory or prefix",
                 dir.display()
             )));
         }
-        let lock = lock_exclusively(dir)?;
-        let index = if dir.join(INDEX).exists() { read_index(dir)? } else { Index::default() };
-        let mut store = Self::new(dir, index, Some(lock));
+        store.medium.lock(Access::Write)?;
+        if store.medium.names("")?.contains(INDEX) {
+            store.index = store.read_index()?;
+        }
         let is_stale = store.catch_up()?;
         if store.index.generations.is_empty() {
             store.write_index(Index {
                 cluster_id: cluster_id.to_owned(),
                 generations: Vec::new(),
             })?;
-            if let Some(parent) = dir.canonicalize().ok().as_deref().and_then(Path::parent) {
-                // The parent may not be readable; then the directory is not new either.
-                let _ = sync(parent);
-            }
+            store.medium.sync_root();
         } else if store.index.cluster_id != cluster_id {
             return Err(Error::Refused(format!(
                 "{} holds backups of cluster {}, and this is cluster {cluster_id}; use another directory",
@@ -148,6 +144,25 @@ impl Store {
         Ok(store)
     }
 
+    /// Call it after damage was found. A reader in a bucket can be without its lock, while a backup prunes.
+    pub(super) fn check_not_pruned(&self) -> Result<()> {
+        if self.present.is_subset(&self.manifests()?) {
+            return Ok(());
+        }
+        let root = self.medium.root().display();
+        Err(Error::Refused(format!(
+            "generations were removed from {root} while they were read; try again"
+        )))
+    }
+
+    /// The error to report for one that a reader has met.
+    pub(super) fn explain(&self, error: Error) -> Error {
+        match error {
+            Error::Damaged(_) => self.check_not_pruned().err().unwrap_or(error),
+            other => other,
+        }
+    }
+
     pub(super) fn generations(&self) -> &[u32] {
         &self.index.generations
     }
@@ -158,7 +173,7 @@ impl Store {
 
     /// The given generation if it exists, else an error; the newest by default.
     pub(super) fn choose(&self, generation: Option<u32>) -> Result<u32> {
-        let dir = self.dir.display();
+        let dir = self.medium.root().display();
         match (generation, self.generations().last()) {
             (_, None) => Err(Error::Damaged(format!("no backup into {dir} has finished"))),
             (None, Some(newest)) => Ok(*newest),
@@ -184,87 +199,133 @@ impl Store {
     }
 
     fn read_manifest(&self, generation: u32) -> Result<Manifest> {
-        let path = self.manifest_path(generation);
-        let manifest: Manifest = read(&path)?;
+        let manifest: Manifest = self.read(&manifest_name(generation))?;
         if manifest.generation != generation {
+            let path = self.manifest_path(generation);
             return Err(Error::damaged(&path, "it belongs to another generation"));
         }
         Ok(manifest)
     }
 
-    fn manifest_path(&self, generation: u32) -> PathBuf {
-        self.dir.join(format!("{MANIFEST_PREFIX}{generation}"))
+    fn read<T: serde::de::DeserializeOwned>(&self, name: &str) -> Result<T> {
+        manifest::decode(&self.medium.root().join(name), &self.medium.read(name)?)
     }
 
-    fn data_dir(&self, generation: u32) -> PathBuf {
-        self.dir.join(DATA).join(generation.to_string())
+    fn read_index(&self) -> Result<Index> {
+        self.read(INDEX).map_err(|error| match error {
+            Error::Damaged(problem) => Error::Damaged(format!("{problem}; {REPAIR_ADVICE}")),
+            other => other,
+        })
+    }
+
+    /// The generations that have a manifest.
+    fn manifests(&self) -> Result<BTreeSet<u32>> {
+        Ok(self.medium.names("")?.iter().filter_map(|name| manifest_number(name)).collect())
+    }
+
+    fn manifest_path(&self, generation: u32) -> PathBuf {
+        self.medium.root().join(manifest_name(generation))
     }
 
     pub(super) fn path(&self, file: &DataFile) -> PathBuf {
-        self.data_dir(file.generation).join(format!("{}.log", file.number))
+        self.medium.root().join(data_name(file))
     }
 
-    /// Whether the file exists with its size. Does not read it.
-    pub(super) fn has(&self, file: &DataFile) -> bool {
-        fs::metadata(self.path(file)).is_ok_and(|found| found.len() == file.size)
+    /// The first of the files that does not exist with its size. Reads none.
+    pub(super) fn find_lost<'a>(
+        &self,
+        files: impl IntoIterator<Item = &'a DataFile>,
+    ) -> Result<Option<&'a DataFile>> {
+        for file in files {
+            if self.medium.size(&data_name(file))? != Some(file.size) {
+                return Ok(Some(file));
+            }
+        }
+        Ok(None)
+    }
+
+    /// With the size that it has now.
+    pub(super) fn open_file(&self, file: &DataFile) -> Result<(Box<dyn Read>, u64)> {
+        self.medium.open(&data_name(file))
     }
 
     /// An empty file of the next generation. The first append creates it.
     pub(super) fn new_file(&self) -> Result<DataFile> {
         let generation = self.next_generation();
-        let number = self.file_count.replace(self.file_count.get() + 1);
-        if number == 0 {
-            create_dirs(&self.data_dir(generation))?;
+        if self.next_number.get().is_none() {
+            self.medium.create_folder(&data_folder(generation))?;
         }
+        let number = self.next_number.get().unwrap_or_else(|| self.medium.first_number());
+        self.next_number.set(Some(number + 1));
         Ok(DataFile { generation, number, ..DataFile::default() })
     }
 
-    /// Holds no descriptor between appends, because there is a file for each partition.
     pub(super) fn append(&self, file: &DataFile, bytes: &[u8]) -> Result<()> {
-        let path = self.path(file);
-        let written =
-            private_file().append(true).open(&path).and_then(|mut it| it.write_all(bytes));
-        written.map_err(Error::io("write", &path))
+        self.medium.append(&data_name(file), bytes)
+    }
+
+    /// Of a file that this backup has appended to.
+    pub(super) fn takes_more(&self, file: &DataFile) -> bool {
+        self.medium.takes_more(&data_name(file), file.size)
     }
 
     /// Makes the next generation durable, then visible.
     pub(super) fn commit(&mut self, manifest: &Manifest) -> Result<()> {
         let generation = manifest.generation;
+        let own = manifest.files().filter(|it| it.generation == generation);
+        let mut own: Vec<_> = own.map(data_name).collect();
+        self.medium.end_appends(&own)?;
         self.remove_data(generation, &file_ids(manifest).collect())?;
-        if let Some(file) = manifest.files().find(|file| !self.has(file)) {
+        if let Some(file) = self.find_lost(manifest.files())? {
             return Err(Error::damaged(&self.path(file), "it changed while the backup ran"));
         }
-        let own: Vec<_> = manifest.files().filter(|it| it.generation == generation).collect();
-        own.iter().try_for_each(|file| sync(&self.path(file)))?;
         if !own.is_empty() {
-            sync(&self.data_dir(generation))?;
-            sync(&self.dir.join(DATA))?;
+            own.extend([data_folder(generation), DATA.to_owned()]);
         }
-        let (new, path) = (self.dir.join(NEW_MANIFEST), self.manifest_path(generation));
-        write(&new, &manifest::encode(manifest))?;
-        fs::rename(&new, &path).map_err(Error::io("create", &path))?;
-        sync(&self.dir)?;
+        self.medium.sync(&own)?;
+        if self.medium.has_late_writes() {
+            self.medium.replace(&claim_name(generation), NEW_MANIFEST, Vec::new())?;
+            // From here on, a failure must leave the generation's files alone.
+            self.next_generation = generation.saturating_add(1);
+        }
+        self.medium.replace(
+            &manifest_name(generation),
+            NEW_MANIFEST,
+            manifest::encode(manifest),
+        )?;
         let mut index = self.index.clone();
         index.generations.push(generation);
-        self.write_index(index)
+        self.write_index(index)?;
+        // The generation is complete, and the next backup tries this again.
+        let _ = self.remove_claims();
+        Ok(())
+    }
+
+    /// Once the index is above them, with the files of those whose manifest never came.
+    fn remove_claims(&mut self) -> Result<()> {
+        let claimed: Vec<_> = claims(&self.medium.names("")?).collect();
+        if claimed.iter().any(|it| !self.generations().contains(it)) {
+            self.prune(&[])?;
+        }
+        self.medium.remove("", &Vec::from_iter(claimed.into_iter().map(claim_name)))
     }
 
     fn write_index(&mut self, index: Index) -> Result<()> {
-        let (new, path) = (self.dir.join(NEW_INDEX), self.dir.join(INDEX));
-        write(&new, &manifest::encode(&index))?;
-        fs::rename(&new, &path).map_err(Error::io("replace", &path))?;
+        self.medium.replace(INDEX, NEW_INDEX, manifest::encode(&index))?;
         let after = index.generations.last().map_or(1, |last| last.saturating_add(1));
         self.next_generation = self.next_generation.max(after);
         self.index = index;
-        sync(&self.dir)
+        Ok(())
     }
 
     /// Removes the files of the next generation.
     pub(super) fn discard_unfinished(&self) -> Result<()> {
         let generation = self.next_generation();
-        remove(&self.dir.join(NEW_INDEX))?;
-        remove(&self.dir.join(NEW_MANIFEST))?;
-        remove(&self.manifest_path(generation))?;
+        self.medium.end_appends(&[])?;
+        let unfinished = [NEW_INDEX, NEW_MANIFEST, &manifest_name(generation)];
+        let mut names = self.medium.names("")?;
+        names.retain(|name| unfinished.contains(&name.as_str()));
+        self.medium.remove("", &Vec::from_iter(names))?;
         self.remove_data(generation, &BTreeSet::new())
     }
 
@@ -278,12 +339,9 @@ impl Store {
         }
         self.write_index(Index { generations: kept.clone(), ..self.index.clone() })?;
         // By listing, so that it also finishes a prune that was interrupted.
-        for generation in manifests_in(&self.dir)? {
-            if !kept.contains(&generation) {
-                remove(&self.manifest_path(generation))?;
-            }
-        }
-        let names = names_if_exists(&self.dir.join(DATA))?;
+        let unwanted = self.manifests()?.into_iter().filter(|it| !kept.contains(it));
+        self.medium.remove("", &Vec::from_iter(unwanted.map(manifest_name)))?;
+        let names = self.medium.names(DATA)?;
         for generation in names.iter().filter_map(|name| number(name)) {
             self.remove_data(generation, &needed)?;
         }
@@ -291,29 +349,29 @@ impl Store {
     }
 
     fn remove_data(&self, generation: u32, needed: &BTreeSet<(u32, u32)>) -> Result<()> {
-        let dir = self.data_dir(generation);
-        for name in names_if_exists(&dir)? {
+        let folder = data_folder(generation);
+        let mut names = Vec::from_iter(self.medium.names(&folder)?);
+        names.retain(|name| {
             let found = name.strip_suffix(".log").and_then(number);
-            if found.is_some_and(|number| !needed.contains(&(generation, number))) {
-                remove(&dir.join(name))?;
-            }
-        }
-        // Fails, as intended, unless it is empty.
-        let _ = fs::remove_dir(dir);
-        Ok(())
+            found.is_some_and(|number| !needed.contains(&(generation, number)))
+        });
+        self.medium.remove(&folder, &names)
     }
 }
 
 /// Writes a new index from the readable manifests, whatever the state of the old one.
-pub(crate) fn repair(dir: &Path, dry_run: bool) -> Result<Repair> {
-    if manifests_in(dir)?.is_empty() {
+pub(crate) fn repair(location: &Location, dry_run: bool) -> Result<Repair> {
+    let mut store = Store::new(location)?;
+    let dir = store.medium.root().to_owned();
+    if store.manifests()?.is_empty() {
         return Err(Error::Refused(format!("{} has no backup manifest", dir.display())));
     }
-    let lock = if dry_run { None } else { Some(lock_exclusively(dir)?) };
-    let old = undamaged(read::<Index>(&dir.join(INDEX)))?;
-    let mut store = Store::new(dir, Index::default(), lock);
+    if !dry_run {
+        store.medium.lock(Access::Write)?;
+    }
+    let old = undamaged(store.read::<Index>(INDEX))?;
     let (mut index, mut clusters, mut warnings) = (Index::default(), BTreeSet::new(), Vec::new());
-    let mut candidates = manifests_in(dir)?;
+    let mut candidates = store.manifests()?;
     candidates.extend(old.iter().flat_map(|it| &it.generations));
     for generation in candidates {
         match store.read_manifest(generation) {
@@ -346,26 +404,6 @@ pub(crate) fn repair(dir: &Path, dry_run: bool) -> Result<Repair> {
     Ok(Repair { generations, needed, repaired: needed && !dry_run, warnings })
 }
 
-fn lock_exclusively(dir: &Path) -> Result<File> {
-    let path = dir.join(LOCK);
-    let lock = private_file().write(true).open(&path).map_err(Error::io("create", &path))?;
-    lock.try_lock().map_err(|error| match error {
-        TryLockError::WouldBlock => Error::Refused(format!(
-            "{} is in use by another backup, restore or verification",
-            dir.display()
-        )),
-        TryLockError::Error(error) => Error::io("lock", &path)(error),
-    })?;
-    Ok(lock)
-}
-
-fn read_index(dir: &Path) -> Result<Index> {
-    read(&dir.join(INDEX)).map_err(|error| match error {
-        Error::Damaged(problem) => Error::Damaged(format!("{problem}; {REPAIR_ADVICE}")),
-        other => other,
-    })
-}
-
 fn missing_index(dir: &Path) -> Error {
     Error::damaged(&dir.join(INDEX), format_args!("it is missing; {REPAIR_ADVICE}"))
 }
@@ -378,9 +416,24 @@ fn undamaged<T>(result: Result<T>) -> Result<Option<T>> {
     }
 }
 
-fn manifests_in(dir: &Path) -> Result<BTreeSet<u32>> {
-    let names = names_in(dir).map_err(Error::io("read", dir))?;
-    Ok(names.iter().filter_map(|name| manifest_number(name)).collect())
+fn manifest_name(generation: u32) -> String {
+    format!("{MANIFEST_PREFIX}{generation}")
+}
+
+fn claim_name(generation: u32) -> String {
+    manifest_name(generation) + CLAIM_SUFFIX
+}
+
+fn claims(names: &BTreeSet<String>) -> impl Iterator<Item = u32> {
+    names.iter().filter_map(|name| manifest_number(name.strip_suffix(CLAIM_SUFFIX)?))
+}
+
+fn data_folder(generation: u32) -> String {
+    format!("{DATA}/{generation}")
+}
+
+fn data_name(file: &DataFile) -> String {
+    format!("{}/{}.log", data_folder(file.generation), file.number)
 }
 
 fn file_ids(manifest: &Manifest) -> impl Iterator<Item = (u32, u32)> {
@@ -396,64 +449,19 @@ fn manifest_number(name: &str) -> Option<u32> {
     name.strip_prefix(MANIFEST_PREFIX).and_then(number)
 }
 
-fn names_in(dir: &Path) -> io::Result<BTreeSet<String>> {
-    fs::read_dir(dir)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()
-}
-
-fn names_if_exists(dir: &Path) -> Result<BTreeSet<String>> {
-    match names_in(dir) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(BTreeSet::new()),
-        names => names.map_err(Error::io("read", dir)),
-    }
-}
-
-/// A missing file is damage; a file that may not be read is not.
-pub(super) fn read_error(path: &Path, error: io::Error) -> Error {
-    match error.kind() {
-        ErrorKind::NotFound => Error::damaged(path, "it is missing"),
-        ErrorKind::PermissionDenied => Error::io("read", path)(error),
-        _ => Error::damaged(path, error),
-    }
-}
-
-fn read<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T> {
-    manifest::decode(path, &fs::read(path).map_err(|error| read_error(path, error))?)
-}
-
-fn private_file() -> OpenOptions {
-    let mut options = OpenOptions::new();
-    options.create(true).mode(0o600);
-    options
-}
-
-fn create_dirs(dir: &Path) -> Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(Error::io("create", dir))
-}
-
-fn write(path: &Path, bytes: &[u8]) -> Result<()> {
-    let file = private_file().write(true).truncate(true).open(path);
-    let written = file.and_then(|mut file| file.write_all(bytes).and_then(|()| file.sync_all()));
-    written.map_err(Error::io("write", path))
-}
-
-fn sync(path: &Path) -> Result<()> {
-    File::open(path).and_then(|file| file.sync_all()).map_err(Error::io("sync", path))
-}
-
-fn remove(path: &Path) -> Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed.map_err(Error::io("remove", path)),
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
+
+    fn at(dir: &Path) -> Location {
+        Location::Directory(dir.to_owned())
+    }
 
     /// Adds a generation with one data file that holds `content`.
     fn back_up(dir: &Path, cluster_id: &str, content: &str) -> Result<u32> {
-        let mut store = Store::open_to_write(dir, cluster_id)?;
+        let mut store = Store::open_to_write(&at(dir), cluster_id)?;
         let file = DataFile { size: content.len() as u64, ..store.new_file()? };
         store.append(&file, content.as_bytes())?;
         let partitions = vec![manifest::Partition { files: vec![file], ..Default::default() }];
@@ -467,7 +475,7 @@ mod tests {
     }
 
     fn contents(dir: &Path) -> Vec<String> {
-        let store = Store::open(dir).unwrap();
+        let store = Store::open(&at(dir)).unwrap();
         let content = |generation: &u32| {
             let manifest = store.manifest(*generation).unwrap();
             fs::read_to_string(store.path(manifest.files().next().unwrap())).unwrap()
@@ -483,7 +491,7 @@ mod tests {
             for content in ["a", "b", "c"] {
                 back_up(dir, "x", content).unwrap();
             }
-            Store::open_to_write(dir, "x").unwrap().prune(&[1]).unwrap();
+            Store::open_to_write(&at(dir), "x").unwrap().prune(&[1]).unwrap();
             let stale = Index { cluster_id: "x".to_owned(), generations: (1..=indexed).collect() };
             fs::write(dir.join(INDEX), manifest::encode(&stale)).unwrap();
             assert_eq!(contents(dir), ["b", "c"]);
@@ -508,33 +516,37 @@ mod tests {
     fn a_lost_or_damaged_index_is_rebuilt() {
         let dir = tempfile::tempdir().unwrap();
         let (dir, index) = (dir.path(), dir.path().join(INDEX));
-        assert!(repair(dir, false).unwrap_err().to_string().contains("no backup manifest"));
+        assert!(repair(&at(dir), false).unwrap_err().to_string().contains("no backup manifest"));
         for content in ["a", "b", "c"] {
             back_up(dir, "x", content).unwrap();
         }
         let intact = fs::read(&index).unwrap();
-        assert!(!repair(dir, false).unwrap().needed);
+        assert!(!repair(&at(dir), false).unwrap().needed);
         for damage in [None, Some(""), Some("kontiki-backup 1 0\n{}")] {
             damage.map_or_else(|| fs::remove_file(&index), |it| fs::write(&index, it)).unwrap();
-            let plan = repair(dir, true).unwrap();
+            let plan = repair(&at(dir), true).unwrap();
             assert_eq!(
                 (plan.needed, plan.repaired, plan.generations),
                 (true, false, vec![1, 2, 3])
             );
-            for error in [Store::open(dir).unwrap_err(), back_up(dir, "x", "d").unwrap_err()] {
+            for error in [Store::open(&at(dir)).unwrap_err(), back_up(dir, "x", "d").unwrap_err()] {
                 assert!(error.to_string().contains("kontiki backup repair"), "{error}");
             }
-            assert!(repair(dir, false).unwrap().repaired);
+            assert!(repair(&at(dir), false).unwrap().repaired);
             assert_eq!(fs::read(&index).unwrap(), intact);
         }
 
         fs::write(dir.join("manifest-2"), "torn").unwrap();
-        assert!(repair(dir, false).unwrap().warnings[0].starts_with("generation 2 is left out"));
+        assert!(
+            repair(&at(dir), false).unwrap().warnings[0].starts_with("generation 2 is left out")
+        );
         assert_eq!(contents(dir), ["a", "c"]);
         let foreign = Manifest { generation: 2, cluster_id: "y".to_owned(), ..Manifest::default() };
         fs::write(dir.join("manifest-2"), manifest::encode(&foreign)).unwrap();
-        assert!(repair(dir, false).unwrap_err().to_string().contains("several clusters (x, y)"));
+        assert!(
+            repair(&at(dir), false).unwrap_err().to_string().contains("several clusters (x, y)")
+        );
         fs::write(&index, "kontiki-backup 2 0\n{}").unwrap();
-        assert!(repair(dir, false).unwrap_err().to_string().contains("backup format 2"));
+        assert!(repair(&at(dir), false).unwrap_err().to_string().contains("backup format 2"));
     }
 }

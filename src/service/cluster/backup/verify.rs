@@ -1,22 +1,22 @@
 //! Reads a backup without a cluster: lists its generations, and checks every byte of them.
 
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::io::{BufReader, Read};
-use std::path::{Path, PathBuf};
+use std::io::Read;
+use std::path::PathBuf;
 
 use serde::Serialize;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::manifest::{DataFile, Summary, format_checksum};
-use super::store::{Store, read_error};
+use super::medium::{Location, read_error};
+use super::store::Store;
 use super::{Error, Observer, Result};
 use crate::record::{Batch, BatchHeader, HEADER_SIZE, STORED_SIZE_MAX};
 
 /// Reads the batches of one data file and checks them.
 pub(super) struct FileReader {
     path: PathBuf,
-    input: BufReader<File>,
+    input: Box<dyn Read>,
     left: u64,
     hasher: Box<Xxh3>,
     checksum: String,
@@ -25,12 +25,11 @@ pub(super) struct FileReader {
 impl FileReader {
     pub(super) fn open(store: &Store, file: &DataFile) -> Result<Self> {
         let path = store.path(file);
-        let input = File::open(&path).map_err(|error| read_error(&path, error))?;
-        let size = input.metadata().map_err(|error| read_error(&path, error))?.len();
+        let (input, size) = store.open_file(file)?;
         if size != file.size {
             return Err(Error::damaged(&path, format!("it has {size} bytes, not {}", file.size)));
         }
-        let (input, checksum) = (BufReader::with_capacity(256 << 10, input), file.checksum.clone());
+        let checksum = file.checksum.clone();
         Ok(Self { path, input, left: size, hasher: Box::default(), checksum })
     }
 
@@ -96,24 +95,29 @@ fn note<T>(result: Result<T>, problems: &mut Vec<String>) -> Result<Option<T>> {
 }
 
 /// Reads only the manifests.
-pub(crate) fn list(dir: &Path) -> Result<Listing> {
+pub(crate) fn list(location: &Location) -> Result<Listing> {
     let mut listing = Listing::default();
-    let Some(store) = note(Store::open(dir), &mut listing.problems)? else { return Ok(listing) };
+    let Some(store) = note(Store::open(location), &mut listing.problems)? else {
+        return Ok(listing);
+    };
     for generation in store.generations() {
         let manifest = note(store.manifest(*generation), &mut listing.problems)?;
         listing.generations.extend(manifest.map(|manifest| manifest.summary()));
+    }
+    if !listing.problems.is_empty() {
+        store.check_not_pruned()?;
     }
     Ok(listing)
 }
 
 /// Checks one generation or all. A file that several share is read once.
 pub(crate) fn verify(
-    dir: &Path,
+    location: &Location,
     generation: Option<u32>,
     observer: &dyn Observer,
 ) -> Result<Verification> {
     let mut found = Verification::default();
-    let Some(store) = note(Store::open(dir), &mut found.problems)? else { return Ok(found) };
+    let Some(store) = note(Store::open(location), &mut found.problems)? else { return Ok(found) };
     let Some(chosen) = note(store.choose(generation), &mut found.problems)? else {
         return Ok(found);
     };
@@ -137,5 +141,8 @@ pub(crate) fn verify(
         list.push(generation);
     }
     found.files = seen.len();
+    if !found.problems.is_empty() {
+        store.check_not_pruned()?;
+    }
     Ok(found)
 }

@@ -1,0 +1,131 @@
+//! The directory or bucket that `kontiki backup` and `kontiki restore` are given.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use clap::builder::{PathBufValueParser, TypedValueParser};
+
+use crate::cli::error::Failure;
+use crate::cli::output::escape;
+use crate::config::read_properties;
+use crate::net::bucket::{BucketSettings, BucketUrl, CREDENTIALS, Interrupt};
+use crate::service::cluster::backup::Location;
+
+#[derive(Debug, Clone)]
+enum Place {
+    Directory(PathBuf),
+    /// A wrong URL is refused later, because clap would print it with any key that it has.
+    Bucket(Result<BucketUrl, &'static str>),
+}
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct LocationArgs {
+    /// The backup's directory, or s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
+    #[arg(value_name = "DIR|URL", value_parser = PathBufValueParser::new().try_map(place))]
+    place: Place,
+    /// Properties file with the bucket's endpoint, region and keys
+    #[arg(long, value_name = "FILE")]
+    bucket_config: Option<PathBuf>,
+    /// Take the bucket's credentials from the provider's environment variables, or from the cloud instance
+    #[arg(long, value_name = "SOURCE", value_parser = ["environment", "instance"])]
+    bucket_credentials: Option<String>,
+}
+
+impl LocationArgs {
+    pub(in crate::cli) fn read(self) -> Result<Location, Failure> {
+        let has_options = self.bucket_config.is_some() || self.bucket_credentials.is_some();
+        let url = match self.place {
+            Place::Bucket(Err(problem)) => {
+                return Err(Failure::usage(format!("invalid bucket URL: {problem}")));
+            }
+            Place::Bucket(Ok(url)) if has_options => url,
+            Place::Bucket(_) => {
+                return Err(Failure::usage(
+                    "a bucket needs credentials: pass --bucket-credentials environment or instance, or --bucket-config FILE with its keys",
+                ));
+            }
+            Place::Directory(_) if has_options => {
+                return Err(Failure::usage(
+                    "--bucket-config and --bucket-credentials need an s3://, gs:// or az:// URL",
+                ));
+            }
+            Place::Directory(dir) => return Ok(Location::Directory(dir)),
+        };
+        let invalid = |problem: String| Failure::usage(escape(&problem));
+        let mut properties = match &self.bucket_config {
+            Some(path) => read_properties(path).map_err(|it| invalid(it.to_string()))?,
+            None => BTreeMap::new(),
+        };
+        properties.extend(self.bucket_credentials.map(|it| (CREDENTIALS.to_owned(), it)));
+        let settings = BucketSettings::read(url, &properties).map_err(invalid)?;
+        Ok(Location::Bucket(Box::new(settings), Interrupt::default()))
+    }
+}
+
+/// Refuses other URLs, `host:path` and `~/x`, which would be directories below the current one.
+fn place(path: PathBuf) -> Result<Place, String> {
+    let text = path.to_string_lossy();
+    if let Some(url) = path.to_str().and_then(BucketUrl::parse) {
+        return Ok(Place::Bucket(url));
+    }
+    if text.starts_with("file://") {
+        let url = url::Url::parse(&text).ok().filter(|_| !text.contains(['?', '#']));
+        let dir = url.and_then(|it| it.to_file_path().ok());
+        return dir.map(Place::Directory).ok_or_else(|| "expected file:///PATH".to_owned());
+    }
+    match why_not_local(&text, |first| Path::new(first).is_dir()) {
+        Some(why) => Err(format!("{why}; for a directory with this name, begin it with ./")),
+        None => Ok(Place::Directory(path)),
+    }
+}
+
+/// `exists` is asked about the first component.
+fn why_not_local(path: &str, exists: impl Fn(&str) -> bool) -> Option<&'static str> {
+    let (first, rest) = path.split_once('/').unwrap_or((path, ""));
+    let is_url = first.ends_with(':') && rest.starts_with('/');
+    if !is_url && exists(first) {
+        return None;
+    }
+    if first.starts_with('~') {
+        return Some("the shell did not expand ~, so write the full path");
+    }
+    let names_host = first.split_once(':').is_some_and(|(before, after)| !is_time(before, after));
+    (is_url || names_host || first.starts_with(r"\\")).then_some(
+        "backups are in a local or mounted directory, or at an s3://, gs:// or az:// URL",
+    )
+}
+
+/// Whether a colon between these texts separates hours and minutes.
+fn is_time(before: &str, after: &str) -> bool {
+    before.ends_with(|it: char| it.is_ascii_digit())
+        && after.bytes().take_while(u8::is_ascii_digit).count() == 2
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_that_means_another_place_is_refused_unless_it_exists() {
+        for path in [
+            "nas:backups/prod",
+            "s3:bucket/x",
+            "nas1:2026/x",
+            "host:/x",
+            "me@host:x",
+            "~/bk",
+            "~me",
+            r"\\nas\share",
+            r"C:\bk",
+        ] {
+            assert!(why_not_local(path, |_| false).is_some(), "{path}");
+            assert_eq!(why_not_local(path, |_| true), None, "{path}");
+            assert_eq!(why_not_local(&format!("./{path}"), |_| false), None, "{path}");
+        }
+        for path in ["backup-10:30", "2026-03-14T15:09:26+01:00/x", "/mnt/a:b", "a/b:c", "bk~"] {
+            assert_eq!(why_not_local(path, |_| false), None, "{path}");
+        }
+        assert!(why_not_local("s3://bucket/x", |_| true).is_some());
+    }
+}

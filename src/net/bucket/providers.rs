@@ -1,0 +1,178 @@
+//! Configures `object_store` for each provider.
+//!
+//! Without credentials it would ask the cloud's metadata service, so each function makes sure that it has some unless the
+//! settings say `instance`. Only the listed variables are read.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use object_store::aws::AmazonS3Builder;
+use object_store::azure::MicrosoftAzureBuilder;
+use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::{BackoffConfig, ObjectStore, RetryConfig};
+
+use super::http::Http;
+use super::settings::{
+    AWS_KEY_ID, AWS_SECRET, AZURE_ACCOUNT, AZURE_KEY, AZURE_SAS, BucketSettings, CREDENTIALS,
+    Credentials, ENDPOINT, GCS_KEY, GCS_KEY_PATH, Provider, REGION, check_value,
+};
+
+const RETRY_TIME_MAX: Duration = Duration::from_mins(5);
+const GCLOUD_LOGIN: &str = ".config/gcloud/application_default_credentials.json";
+
+type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
+/// By the name of their variable, which in lower case is `object_store`'s name too.
+type Options = Vec<(&'static str, String)>;
+
+struct Variables {
+    /// The first complete set counts.
+    logins: &'static [&'static [&'static str]],
+    /// With the setting that takes precedence, if there is one. Later variables take precedence too.
+    optional: &'static [(&'static str, &'static str)],
+    /// The variable that each setting stands for.
+    settings: &'static [(&'static str, &'static str)],
+}
+
+const OF_S3: Variables = Variables {
+    logins: &[
+        &["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"],
+        &["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN"],
+        &["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"],
+        &["AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"],
+    ],
+    optional: &[
+        ("AWS_SESSION_TOKEN", ""),
+        ("AWS_ROLE_SESSION_NAME", ""),
+        ("AWS_DEFAULT_REGION", REGION),
+        ("AWS_REGION", REGION),
+        ("AWS_ENDPOINT_URL", ENDPOINT),
+        ("AWS_ENDPOINT_URL_S3", ENDPOINT),
+    ],
+    settings: &[
+        (AWS_KEY_ID, "AWS_ACCESS_KEY_ID"),
+        (AWS_SECRET, "AWS_SECRET_ACCESS_KEY"),
+        (REGION, "AWS_REGION"),
+        (ENDPOINT, "AWS_ENDPOINT_URL"),
+    ],
+};
+
+const OF_GCS: Variables = Variables {
+    logins: &[&["GOOGLE_APPLICATION_CREDENTIALS"]],
+    optional: &[],
+    settings: &[
+        (GCS_KEY, "GOOGLE_SERVICE_ACCOUNT_KEY"),
+        (GCS_KEY_PATH, "GOOGLE_SERVICE_ACCOUNT_PATH"),
+        (ENDPOINT, "GOOGLE_BASE_URL"),
+    ],
+};
+
+const OF_AZURE: Variables = Variables {
+    logins: &[
+        &["AZURE_STORAGE_ACCOUNT_KEY"],
+        &["AZURE_STORAGE_SAS_TOKEN"],
+        &["AZURE_CLIENT_ID", "AZURE_TENANT_ID", "AZURE_FEDERATED_TOKEN_FILE"],
+        &["AZURE_CLIENT_ID", "AZURE_TENANT_ID", "AZURE_CLIENT_SECRET"],
+    ],
+    optional: &[("AZURE_STORAGE_ACCOUNT_NAME", AZURE_ACCOUNT), ("AZURE_AUTHORITY_HOST", "")],
+    settings: &[
+        (AZURE_ACCOUNT, "AZURE_STORAGE_ACCOUNT_NAME"),
+        (AZURE_KEY, "AZURE_STORAGE_ACCOUNT_KEY"),
+        (AZURE_SAS, "AZURE_STORAGE_SAS_TOKEN"),
+        (ENDPOINT, "AZURE_STORAGE_ENDPOINT"),
+    ],
+};
+
+pub(super) fn options(settings: &BucketSettings, lookup: Lookup<'_>) -> Result<Options, String> {
+    let provider = settings.url.provider;
+    let variables = match provider {
+        Provider::S3 => &OF_S3,
+        Provider::Gcs => &OF_GCS,
+        Provider::Azure => &OF_AZURE,
+    };
+    let mut options = Options::new();
+    if settings.credentials == Credentials::Environment {
+        let read = |name: &&'static str| Some((*name, lookup(name).filter(|it| !it.is_empty())?));
+        let login = variables.logins.iter().find_map(|names| names.iter().map(read).collect());
+        options = login.ok_or_else(|| {
+            let sets: Vec<_> = variables.logins.iter().map(|it| it.join(" and ")).collect();
+            format!("{CREDENTIALS} is environment, but it lacks {}", sets.join(", or "))
+        })?;
+        for (name, value) in &options {
+            let is_path = name.ends_with("_FILE") || provider == Provider::Gcs;
+            if !is_path {
+                check_value(name, "", value)?;
+            }
+        }
+        for (name, setting) in variables.optional.iter().filter(|it| settings.get(it.1).is_none()) {
+            if let Some((name, value)) = read(name) {
+                check_value(name, setting, &value)?;
+                options.push((name, value));
+            }
+        }
+    }
+    let set = variables.settings.iter();
+    options.extend(set.filter_map(|(key, name)| Some((*name, settings.get(key)?.to_owned()))));
+
+    let has_account = || options.iter().any(|it| it.0 == "AZURE_STORAGE_ACCOUNT_NAME");
+    let has_login = || lookup("HOME").is_some_and(|it| Path::new(&it).join(GCLOUD_LOGIN).exists());
+    match (provider, settings.credentials) {
+        (Provider::Azure, _) if !has_account() => Err(format!("az:// URLs need {AZURE_ACCOUNT}")),
+        (Provider::Gcs, Credentials::Instance) if has_login() => Err(format!(
+            "{CREDENTIALS} is instance, but ~/{GCLOUD_LOGIN} would take precedence; remove that file, or use environment \
+             with GOOGLE_APPLICATION_CREDENTIALS"
+        )),
+        _ => Ok(options),
+    }
+}
+
+pub(super) fn connect(
+    settings: &BucketSettings,
+    lookup: Lookup<'_>,
+) -> Result<Arc<dyn ObjectStore>, String> {
+    let options = options(settings, lookup)?;
+    if let Some(path) = settings.get(GCS_KEY_PATH) {
+        std::fs::File::open(path).map_err(|error| format!("{GCS_KEY_PATH}={path}: {error}"))?;
+    }
+    let http = Http::new(settings)?;
+    // The library's message can quote a part of the key.
+    build(settings, options, http)
+        .map_err(|_| format!("cannot read a valid key from {}", settings.credentials_source()))
+}
+
+fn build(
+    settings: &BucketSettings,
+    options: Options,
+    http: Http,
+) -> object_store::Result<Arc<dyn ObjectStore>> {
+    let retry = RetryConfig {
+        backoff: BackoffConfig { base: 4.0, ..BackoffConfig::default() },
+        max_retries: settings.retries,
+        retry_timeout: RETRY_TIME_MAX,
+    };
+    let name = &settings.url.name;
+    let options = options.into_iter().map(|(name, value)| (name.to_ascii_lowercase(), value));
+    Ok(match settings.url.provider {
+        Provider::S3 => {
+            let mut builder = AmazonS3Builder::new().with_bucket_name(name);
+            for (key, value) in options {
+                builder = builder.with_config(key.parse()?, value);
+            }
+            Arc::new(builder.with_retry(retry).with_http_connector(http).build()?)
+        }
+        Provider::Gcs => {
+            let mut builder = GoogleCloudStorageBuilder::new().with_bucket_name(name);
+            for (key, value) in options {
+                builder = builder.with_config(key.parse()?, value);
+            }
+            Arc::new(builder.with_retry(retry).with_http_connector(http).build()?)
+        }
+        Provider::Azure => {
+            let mut builder = MicrosoftAzureBuilder::new().with_container_name(name);
+            for (key, value) in options {
+                builder = builder.with_config(key.parse()?, value);
+            }
+            Arc::new(builder.with_retry(retry).with_http_connector(http).build()?)
+        }
+    })
+}

@@ -1,0 +1,193 @@
+//! The lock of a backup in a bucket. It needs consistent listings, but no conditional writes and no agreeing clocks.
+//!
+//! A command writes an object of its own into `locks/`, and then lists them: of two that compete, at least one sees the
+//! other. It writes the object again while it runs. Others ignore it once the store's clock shows it to be [`STALE`].
+//! The object is empty; a command that cannot delete it releases it by giving it content.
+//!
+//! Invariant: a holder gives up for good before that, after [`VALID`] without a renewal.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::time::{sleep, timeout};
+
+use super::{Access, in_use};
+use crate::net::bucket::{Bucket, Entry, Error, Objects, Pending};
+use crate::types::{TimestampMs, random, time};
+
+pub(super) const FOLDER: &str = "locks";
+const READER: &str = "read-";
+const WRITER: &str = "write-";
+
+const RENEWAL: Duration = Duration::from_secs(10);
+const VALID: Duration = Duration::from_secs(90);
+const STALE: Duration = Duration::from_mins(2);
+/// For removing the object. It expires in any case.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
+/// A lock that is younger may be that of a command which started at the same moment.
+const TIE: Duration = Duration::from_secs(2);
+const ATTEMPTS: usize = 4;
+const PAUSE_MAX_MS: u64 = 500;
+
+/// When the last successful write began. Only the wall clock counts the time in which a machine was suspended.
+#[derive(Debug, Clone, Copy)]
+struct Renewed(Instant, TimestampMs);
+
+impl Renewed {
+    fn now() -> Self {
+        Self(time::now(), time::wall_ms())
+    }
+
+    fn left_at(self, now: Self) -> Option<Duration> {
+        let by_wall = Duration::from_millis((now.1 - self.1).try_into().unwrap_or(0));
+        VALID.checked_sub(by_wall.max(now.0.saturating_duration_since(self.0)))
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Lease {
+    bucket: Arc<Bucket>,
+    name: String,
+    renewed: Arc<Mutex<Renewed>>,
+    renewals: Option<Pending<()>>,
+}
+
+impl Lease {
+    /// `None` for a reader that may not write.
+    pub(super) fn take(
+        bucket: &Arc<Bucket>,
+        root: &Path,
+        access: Access,
+    ) -> Result<Option<Self>, String> {
+        for attempt in 1..=ATTEMPTS {
+            match Self::try_take(bucket, access) {
+                Ok(Ok(lease)) => return Ok(lease),
+                // Both may have given way.
+                Ok(Err(age)) if age < TIE && attempt < ATTEMPTS => {
+                    std::thread::sleep(Duration::from_millis(random::seed() % PAUSE_MAX_MS));
+                }
+                Ok(Err(_)) => break,
+                Err(error) => return Err(format!("cannot lock {}: {error}", root.display())),
+            }
+        }
+        Err(format!(
+            "{} (the lock of a killed command expires in two minutes)",
+            in_use(root, access)
+        ))
+    }
+
+    /// Or the age of a lock that is in the way.
+    fn try_take(
+        bucket: &Arc<Bucket>,
+        access: Access,
+    ) -> Result<Result<Option<Self>, Duration>, Error> {
+        let kind = if access == Access::Read { READER } else { WRITER };
+        let own = format!("{kind}{:016x}", random::seed());
+        let (name, renewed) = (format!("{FOLDER}/{own}"), Arc::new(Mutex::new(Renewed::now())));
+        let renewals = Some(bucket.start(|it| renew(it, name.clone(), renewed.clone())));
+        let lease = Self { bucket: bucket.clone(), name: name.clone(), renewed, renewals };
+        let lease = match bucket.start(async move |it| it.put(&name, Bytes::new()).await).wait() {
+            Err(_) if access == Access::Read => None,
+            written => written.map(|()| Some(lease))?,
+        };
+
+        let mut locks = bucket.start(async |it| it.list(FOLDER).await).wait()?;
+        let now_ms = match locks.iter().find(|it| it.name == own) {
+            Some(own) => own.modified_ms,
+            None if access == Access::Read => time::wall_ms(),
+            None => {
+                return Err(Error::Failed(
+                    "the store does not list what was just written".to_owned(),
+                ));
+            }
+        };
+        locks.retain(|it| {
+            it.name != own && [READER, WRITER].iter().any(|kind| it.name.starts_with(kind))
+        });
+        let conflicts =
+            |it: &&Entry| it.size == 0 && (access == Access::Write || it.name.starts_with(WRITER));
+        let age =
+            |it: &Entry| Duration::from_millis((now_ms - it.modified_ms).try_into().unwrap_or(0));
+        if let Some(age) = locks.iter().filter(conflicts).map(age).filter(|it| *it <= STALE).max() {
+            return Ok(Err(age));
+        }
+        if access == Access::Write && !locks.is_empty() {
+            let stale: Vec<_> = locks.iter().map(|it| format!("{FOLDER}/{}", it.name)).collect();
+            let _ = bucket
+                .start(async move |it| {
+                    timeout(RELEASE_TIMEOUT, it.delete(&stale)).await.unwrap_or(Ok(()))
+                })
+                .wait();
+        }
+        Ok(Ok(lease))
+    }
+
+    /// Runs requests that could harm a later holder, only as long as there can be none.
+    pub(super) fn guard<F>(&self, requests: impl FnOnce(Objects) -> F) -> Result<(), Error>
+    where
+        F: Future<Output = Result<(), Error>> + Send + 'static,
+    {
+        let lost = || {
+            Error::Failed(
+                "the lock could not be renewed for 90 s, so another command may have it".to_owned(),
+            )
+        };
+        let left = self.renewed.lock().left_at(Renewed::now()).ok_or_else(lost)?;
+        let within = |objects| {
+            let requests = requests(objects);
+            async move {
+                let late =
+                    |_| Err(Error::Failed("no answer while the lock was certain".to_owned()));
+                timeout(left, requests).await.unwrap_or_else(late)
+            }
+        };
+        self.bucket.start(within).wait()
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        drop(self.renewals.take());
+        let names = [std::mem::take(&mut self.name)];
+        let release = async move |it: Objects| {
+            if !matches!(timeout(RELEASE_TIMEOUT, it.delete(&names)).await, Ok(Ok(()))) {
+                let _ =
+                    timeout(RELEASE_TIMEOUT, it.put(&names[0], Bytes::from_static(b"released")))
+                        .await;
+            }
+            Ok(())
+        };
+        let _ = self.bucket.clean_up(release);
+    }
+}
+
+async fn renew(objects: Objects, name: String, renewed: Arc<Mutex<Renewed>>) -> Result<(), Error> {
+    loop {
+        sleep(RENEWAL).await;
+        let (last, began) = (*renewed.lock(), Renewed::now());
+        let Some(left) = last.left_at(began) else { return Ok(()) };
+        let written = timeout(left.min(2 * RENEWAL), objects.put(&name, Bytes::new())).await;
+        if matches!(written, Ok(Ok(()))) && last.left_at(Renewed::now()).is_some() {
+            *renewed.lock() = began;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lease_ends_by_either_clock_before_others_ignore_it() {
+        let renewed = Renewed::now();
+        let left = |steady_s, wall_s: i64| {
+            let now = Renewed(renewed.0 + Duration::from_secs(steady_s), renewed.1 + wall_s * 1000);
+            renewed.left_at(now).map(|it| it.as_secs())
+        };
+        assert_eq!([left(10, 10), left(10, -500), left(0, 80)], [Some(80), Some(80), Some(10)]);
+        assert_eq!([left(91, 0), left(0, 91), left(STALE.as_secs() - 20, 0)], [None; 3]);
+    }
+}
