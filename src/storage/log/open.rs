@@ -423,6 +423,11 @@ impl<'a> Opening<'a> {
             before.as_mut().map_or(aborted, |before| before.on_batch(header, marker))
         });
         let bad = recovered?;
+        if !is_suspect {
+            // No flush comes back to it. Without a manifest, a lost `.txnindex` would mean that nothing was aborted.
+            let synced = self.log.sync_derived(&segment).and_then(|()| fs::sync_dir(&self.log.path()));
+            synced.or_else(|error| if error.is_full() { Ok(()) } else { Err(error) })?;
+        }
         let (position, from) = (segment.size(), segment.next_offset());
         let Some(error) = bad else {
             if position < size && from >= recovery_point {

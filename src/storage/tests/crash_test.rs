@@ -461,6 +461,26 @@ fn a_deleted_segment_that_a_power_loss_brings_back_in_part_is_no_damage() {
     }
 }
 
+/// Without a manifest, the next start would trust whatever is left of them.
+#[test]
+fn indexes_that_a_start_rebuilds_survive_a_power_loss() {
+    let mut run = Run::new(Durability::Fsync);
+    run.take(&Step::Append { records: 3 });
+    while run.disk.files("t").iter().filter(|it| it.ends_with(".log")).count() < 2 {
+        run.take(&Step::Append { records: 3 });
+    }
+    run.disk.shut_down();
+    let index = |disk: &Disk| disk.partition_path("t").join("00000000000000000000.timeindex");
+    let whole = std::fs::read(index(&run.disk)).unwrap();
+    std::fs::remove_file(index(&run.disk)).unwrap();
+    drop(run.tape);
+    let (tape, temp) = (Tape::record(run.disk.path()), memory_dir());
+    let _logs = run.disk.open();
+    tape.restore(tape.len(), Crash::PowerLost, temp.path());
+    let disk = Disk::new_in_unopened(temp, Durability::Fsync);
+    assert_eq!(std::fs::read(index(&disk)).ok(), Some(whole));
+}
+
 /// Flushes end and recovery points are written while the files go.
 #[test]
 fn a_log_that_begins_anew_counts_nothing_as_stored_until_its_files_are_gone() {
