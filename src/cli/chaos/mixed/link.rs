@@ -152,7 +152,9 @@ impl Link {
         partition: &Partition,
     ) -> Done {
         let write = self.write(partition, Producer::ShortLived);
+        self.target.expects_read_only = true;
         let written = self.take(source, &write).await;
+        self.target.expects_read_only = false;
         let trim = Step::Do(Op::Trim { partition: partition.clone(), keep: 0 });
         let trimmed = self.take(source, &trim).await;
         for (done, what) in [(&written, "write"), (&trimmed, "trim")] {

@@ -125,7 +125,7 @@ impl Trial {
                 Ok(response) => return Ok(row(&response).map_or(-1, |row| row.base_offset)),
                 Err(miss) => miss,
             };
-            if miss.code == Some(ErrorCode::PolicyViolation) {
+            if miss.code == Some(ErrorCode::PolicyViolation) && !self.expects_read_only {
                 self.findings.extend(self.model.judge_producer_refusal(&write.partition));
             }
             if miss.outcome == Outcome::Unknown {

@@ -50,6 +50,8 @@ pub(super) struct Trial {
     pub(super) site: Site,
     pub(super) model: Model,
     pub(super) findings: Vec<Finding>,
+    /// The step writes to a mirror, whose refusal has the same code as the limit on producers.
+    pub(super) expects_read_only: bool,
     pub(super) metadata: Metadata,
     pub(super) connections: BTreeMap<NodeId, KafkaConnection>,
     pub(super) producers: Producers,
@@ -108,6 +110,7 @@ impl Trial {
             options,
             model: Model::new(setup),
             findings: Vec::new(),
+            expects_read_only: false,
             metadata: Metadata::default(),
             connections: BTreeMap::new(),
             producers: Producers::default(),

@@ -92,7 +92,6 @@ impl Link {
             }
         }
         std::mem::swap(&mut self.target, source);
-        // The first cluster's own model would take a mirror's refusal for that of its limit on producers.
         let own = std::mem::replace(&mut self.target.model, Model::new(&source.setup));
         self.write_and_commit(source).await;
         if self.catch_up(source).await {
