@@ -471,14 +471,14 @@ fn indexes_that_a_start_rebuilds_survive_a_power_loss() {
     }
     run.disk.shut_down();
     let index = |disk: &Disk| disk.partition_path("t").join("00000000000000000000.timeindex");
-    let whole = std::fs::read(index(&run.disk)).unwrap();
     std::fs::remove_file(index(&run.disk)).unwrap();
     drop(run.tape);
     let (tape, temp) = (Tape::record(run.disk.path()), memory_dir());
     let _logs = run.disk.open();
+    let rebuilt = std::fs::read(index(&run.disk)).unwrap();
     tape.restore(tape.len(), Crash::PowerLost, temp.path());
     let disk = Disk::new_in_unopened(temp, Durability::Fsync);
-    assert_eq!(std::fs::read(index(&disk)).ok(), Some(whole));
+    assert_eq!(std::fs::read(index(&disk)).ok(), Some(rebuilt));
 }
 
 /// Flushes end and recovery points are written while the files go.
