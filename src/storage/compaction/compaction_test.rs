@@ -454,7 +454,8 @@ fn busy_disk() -> Disk {
 #[test]
 fn the_thread_compacts_what_is_dirty_and_sleeps_then() {
     let disk = busy_disk();
-    let log = disk.create("t", &compacted(400));
+    // A pass can come before the last complete segment is on disk, and that one alone is below the default ratio.
+    let log = disk.create("t", &TopicConfig { min_cleanable_dirty_ppm: 0, ..compacted(400) });
     for n in 0..60 {
         put(&log, n, &format!("k{}", n % 4), Some(&n.to_string()));
     }
