@@ -81,6 +81,7 @@ SUITES = [
     with_libraries("compat", "tests/compat/run", [VENV, *JAVA], '"$BIN"'),
     with_libraries("link", "tests/link/run", [*JAVA, *debian("openssl")]),
     with_libraries("bucket", "tests/bucket/run", [NODE, Need("micromamba"), *debian("openssl")]),
+    with_libraries("tier", "tests/tier/run", [NODE, Need("micromamba"), *JAVA, *debian("openssl")]),
     with_libraries("ecosystem", "examples/integrations/run", [*JAVA, *debian("curl", "jq", "ss:iproute2")]),
     Suite(
         "snippets",
