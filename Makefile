@@ -195,6 +195,12 @@ link-test:
 bucket-test:
 	tests/bucket/run
 
+# Tiered storage in SeaweedFS, Azurite and a directory, and beside Apache Kafka. ARGS=azurite runs one case. Needs the tools of
+# bucket-test and link-test. BIN skips the build.
+.PHONY: tier-test
+tier-test:
+	tests/tier/run $(ARGS)
+
 # Prometheus scrapes a real cluster, and the shipped alerts must fire. Needs root and prometheus. BIN skips the build.
 .PHONY: alerts-test
 alerts-test:
@@ -281,6 +287,12 @@ bench-delay:
 bench-link:
 	$(if $(BIN),,cargo build --release --locked)
 	$(subst tests/launcher,tests/launcher:tests/link,$(COMPARISON)) benches/comparison/link.py $(ARGS)
+
+# Tiered storage beside Apache Kafka: a new replica, produce latency, cold reads and memory. Needs Python, Java and Maven. BIN skips the build.
+.PHONY: bench-tier
+bench-tier:
+	$(if $(BIN),,cargo build --release --locked)
+	$(subst tests/launcher,tests/launcher:tests/link:.,$(COMPARISON)) benches/comparison/tier.py $(ARGS)
 
 # Kafka's share-consumer-perf against Kontiki and Apache Kafka. Needs Java and Maven. ARGS=kontiki runs one system.
 .PHONY: bench-share-groups
