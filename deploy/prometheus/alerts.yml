@@ -112,6 +112,47 @@ groups:
           summary: "Groups in {{ $labels.job }} keep rebalancing: {{ $labels.cause }}"
           description: The brokers' "group rebalance" log lines name the groups and members.
 
+  # docs/tiered-storage.md#when-the-bucket-fails has the causes and remedies.
+  - name: kontiki-tiered-storage
+    rules:
+      # Removes `instance`, so that the series survives a change of leader.
+      - record: job:kontiki_tier_copy_lag_bytes:sum
+        expr: sum by (job) (kontiki_tier_copy_lag_bytes)
+      - alert: KontikiTierBucketUnusable
+        expr: kontiki_tier_store_up == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the bucket of tiered storage"
+          description: Its disks fill, and records that are only in the bucket may be unreadable. `kontiki tier describe` gives the error.
+      - alert: KontikiTierReadsFailing
+        # `for` exceeds the range, so that one failed request does not fire.
+        expr: rate(kontiki_tier_read_errors_total[3m]) > 0 unless kontiki_tier_store_up == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} keeps failing to read tiered records"
+          description: Objects may be missing or corrupt, and consumers stop at them. Run `kontiki tier check --read`.
+      - alert: KontikiTierStalled
+        expr: sum by (job) (kontiki_tier_stalled_partitions unless kontiki_tier_store_up == 0) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has {{ $value }} tiered partitions whose last upload, deletion or read failed"
+          description: "`kontiki tier describe` names them and gives the errors."
+      - alert: KontikiTierCopyLagging
+        # Above 1 GiB and not falling. The ranges bridge the dip at a change of leader, and `for` outlasts them, so that
+        # the first upload of a large topic does not fire.
+        expr: >-
+          avg_over_time(job:kontiki_tier_copy_lag_bytes:sum[10m]) > 2 ^ 30
+          and max_over_time(job:kontiki_tier_copy_lag_bytes:sum[10m]) >= min_over_time(job:kontiki_tier_copy_lag_bytes:sum[10m] offset 15m)
+          unless on (job) kontiki_tier_store_up == 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has {{ $value | humanize1024 }}B to upload, and is not catching up"
+          description: Look for open transactions, and check remote.log.manager.copy.max.bytes.per.second and the network.
+
   # docs/links.md#problems has the causes and remedies.
   - name: kontiki-links
     rules:

@@ -61,10 +61,13 @@ def scenario(nodes, source):
         cluster.run(cluster.BINARY, *line.split(), "--bootstrap", on.client[1], input=stdin)
 
     root = nodes.root
+    # Only brokers with a bucket have the metrics of the dashboard's row for tiered storage.
+    (root / "bucket").mkdir()
+    tiered = ("--set", f"remote.storage.url=file://{root}/bucket")
     for node in NODES:
         (root / str(node)).mkdir()
         subprocess.run(["mount", "-t", "tmpfs", "-o", "size=128m", "tmpfs", root / str(node)], check=True)
-        nodes.start(node)
+        nodes.start(node, *tiered)
     wait("the nodes are ready", lambda: all(get(nodes.admin[node], "/readyz") for node in NODES))
     kontiki("topic create orders --partitions 3")
     kontiki("topic create strict --partitions 1")
@@ -105,7 +108,7 @@ def scenario(nodes, source):
     wait("KontikiNodeDown fires", lambda: alerts("KontikiNodeDown"))
 
     for node in (2, 3):
-        nodes.start(node)
+        nodes.start(node, *tiered)
     wait("the alerts resolve", lambda: not alerts("KontikiQuorumLost|KontikiUnderMinIsr|KontikiNodeDown", "firing|pending"))
     rules = [rule for group in json.loads(get(PROMETHEUS, "/api/v1/rules"))["data"]["groups"] for rule in group["rules"]]
     assert all(rule["health"] == "ok" for rule in rules), rules
