@@ -20,6 +20,10 @@ from sandbox import Container, create_network, host_port, ip
 CHART = ["deploy/helm/kontiki", "--set", "image.repository=example.test/kontiki,allowUnauthenticatedListeners=true"]
 ALL_OPTIONS = ["--values", "tests/deploy/values.yaml"]
 SECURE = [*ALL_OPTIONS, "--values", "tests/deploy/values-secure.yaml", "--set", "allowUnauthenticatedListeners=false"]
+TIERED = [
+    "--set", "tieredStorage.url=s3://logs/prod,tieredStorage.region=eu-west-1,tieredStorage.endpoint=http://127.0.0.1:1",
+    "--set", "tieredStorage.credentialsSecret=bucket,serviceAccountName=brokers", "--set-string", "podLabels.identity=true",
+]
 # The last instruction of each kind.
 IMAGE = dict(re.findall(r"^([A-Z]+) (.*)", Path("deploy/Containerfile").read_text(), re.M))
 IMAGE_USER = tuple(map(int, IMAGE["USER"].split(":")))
@@ -66,12 +70,12 @@ class Lint(unittest.TestCase):
         self.assertEqual(run("dockerfile-utils", "lint", "deploy/Containerfile").strip(), "")
 
     def test_chart(self):
-        for values in ([], ALL_OPTIONS, SECURE):
+        for values in ([], ALL_OPTIONS, SECURE, TIERED):
             run("helm", "lint", "--strict", *CHART, *values)
 
     @unittest.skipUnless(shutil.which("kubernetes-validate"), "kubernetes-validate is not installed")
     def test_chart_matches_the_kubernetes_schemas(self):
-        for values in ([], ALL_OPTIONS, SECURE):
+        for values in ([], ALL_OPTIONS, SECURE, TIERED):
             with tempfile.NamedTemporaryFile(suffix=".yaml") as file:
                 Path(file.name).write_text(run("helm", "template", *CHART, *values))
                 run("kubernetes-validate", "--strict", file.name)
@@ -106,6 +110,68 @@ class Lint(unittest.TestCase):
         }.items():
             with self.subTest(value), self.assertRaisesRegex(AssertionError, message):
                 run("helm", "template", *CHART, *SECURE, "--set", value)
+
+    def test_chart_refuses_bad_tiered_storage(self):
+        for value, message in {
+            "tieredStorage.url=": "no effect without tieredStorage.url",
+            "tieredStorage.url=logs": "url must be",
+            "tieredStorage.url=s3://id:key@logs": "without keys",
+            "tieredStorage.url=file://host/bucket": "url must be",
+            "tieredStorage.url=file:///bucket": "does not apply to file://",
+            "tieredStorage.url=gs://logs": "only to s3://",
+            "tieredStorage.endpoint=127.0.0.1:1": "endpoint must be",
+            "tieredStorage.endpoint=http://127.0.0.1:1/?sig=key": "without keys",
+            "tieredStorage.credentialsSecret=": "needs credentials",
+            "tieredStorage.credentials=instance": "uses no keys",
+            "tieredStorage.credentials=role": "must be one of",
+            "tieredStorage.secretKey=key": "not allowed",
+            "config.remote.storage.url=s3://other": "managed by the chart",
+            "config.rsm.config.storage.aws.secret.access.key=key": "readable in the ConfigMap",
+            r"config.rsm\.config\.storage\.azure\.sas\.token=key": "readable in the ConfigMap",
+            "config.remote.storage.ssl.keystore.password=1234": "readable in the ConfigMap",
+            r"podLabels.app\.kubernetes\.io/name=other": "managed by the chart",
+        }.items():
+            with self.subTest(value), self.assertRaisesRegex(AssertionError, message):
+                run("helm", "template", *CHART, *TIERED, "--set", value)
+
+    def render(self, *values):
+        """Returns the first pod's settings and the template of the pods."""
+        kinds = {item["kind"]: item for item in yaml.safe_load_all(run("helm", "template", "kontiki", *CHART, *values))}
+        return kinds["ConfigMap"]["data"]["kontiki-0.properties"], kinds["StatefulSet"]["spec"]["template"]
+
+    def test_chart_gives_the_pods_their_bucket_and_restarts_them_when_it_changes(self):
+        settings, pod = self.render(*TIERED)
+        self.assertIn("remote.storage.region=eu-west-1\n", settings)
+        self.assertEqual(pod["spec"]["containers"][0]["envFrom"], [{"secretRef": {"name": "bucket"}}])
+        self.assertEqual((pod["spec"]["serviceAccountName"], pod["metadata"]["labels"]["identity"]), ("brokers", "true"))
+        self.assertNotEqual(self.render(*TIERED, "--set", "tieredStorage.region=eu-west-2")[1], pod)
+        # `--reuse-values` from an older chart has none of these values.
+        self.assertEqual(self.render("--set", "tieredStorage=null,podLabels=null,serviceAccountName=null"), self.render())
+
+    def test_chart_s_bucket_settings_are_valid(self):
+        gcs_key = {"private_key": "", "private_key_id": "", "client_email": "", "disable_oauth": True}
+        aws_keys = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "key"}
+        azure_keys = {"AZURE_STORAGE_ACCOUNT_NAME": "account", "AZURE_STORAGE_ACCOUNT_KEY": "a2V5"}
+        providers = {
+            "config.providers": "env",
+            "config.providers.env.class": "org.apache.kafka.common.config.provider.EnvVarConfigProvider",
+            "rsm.config.storage.aws.access.key.id": "id",
+            "rsm.config.storage.aws.secret.access.key": "${env:KEY}",
+        }
+        bucket = {"endpoint": "http://127.0.0.1:1", "credentialsSecret": "bucket"}
+        for tier, config, secret in [
+            ({**bucket, "url": "s3://logs/prod", "region": "eu-west-1"}, {}, aws_keys),
+            ({**bucket, "url": "s3://logs", "credentials": "static"}, providers, {"KEY": "key"}),
+            ({**bucket, "url": "az://logs"}, {}, azure_keys),
+            ({**bucket, "url": "gs://logs"}, {}, {"KONTIKI_RSM_CONFIG_STORAGE_GCS_CREDENTIALS_JSON": json.dumps(gcs_key)}),
+            ({"url": f"file://{tempfile.gettempdir()}"}, {}, {}),
+        ]:
+            with self.subTest(tier["url"]), tempfile.TemporaryDirectory() as directory:
+                file = Path(directory, "server.properties")
+                settings, _ = self.render("--set-json", f"tieredStorage={json.dumps(tier)},config={json.dumps(config)}")
+                self.assertIn(f"remote.storage.url={tier['url']}\n", settings)
+                file.write_text(settings)
+                run(BINARY, "config", "check", file, "--data", f"{directory}/data", env=secret)
 
 
 class Start(unittest.TestCase):

@@ -42,6 +42,21 @@ storage:
   # Default: the cluster's default class.
   className: ""
 
+# The bucket for topics with remote.storage.enable=true.
+tieredStorage:
+  # s3://BUCKET/PREFIX, az://CONTAINER/PREFIX, gs://BUCKET/PREFIX or file:///PATH. For file://, mount a volume that all
+  # pods share with extraVolumes and extraVolumeMounts; the chart neither creates nor checks it.
+  url: ""
+  # For S3. Default: us-east-1.
+  region: ""
+  # Default: the provider's.
+  endpoint: ""
+  # environment, instance or static. Default with credentialsSecret: environment, but static for gs://.
+  credentials: ""
+  # An existing Secret whose keys become environment variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  # Pods read it only at their start.
+  credentialsSecret: ""
+
 # A listener for clients outside Kubernetes, with one Service per pod.
 external:
   enabled: false
@@ -79,6 +94,9 @@ podSecurityContext:
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile:
     type: RuntimeDefault
+# An existing ServiceAccount for the brokers' pods, e.g. one with a cloud identity. Default: that of the namespace.
+serviceAccountName: ""
+podLabels: {}
 podAnnotations: {}
 nodeSelector: {}
 tolerations: []

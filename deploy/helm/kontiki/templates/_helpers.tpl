@@ -38,6 +38,7 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- define "kontiki.properties" }}
 {{- range $key, $value := .settings }}
 {{- $name := print $.prefix $key }}
+{{- include "kontiki.checkBucketSecret" (list $name $value) }}
 {{- if kindIs "map" $value }}
 {{- include "kontiki.properties" (dict "prefix" (print $name ".") "settings" $value "reserved" $.reserved) }}
 {{- else if has $name $.reserved }}

@@ -17,6 +17,7 @@
 {{- if gt $controllers $replicas }}
 {{- fail "replicas must be at least controllers; for a new one-node cluster set both to 1" }}
 {{- end }}
+{{- $tier := include "kontiki.tierSettings" (.Values.tieredStorage | default dict) | fromYaml }}
 {{- $voters := list }}
 {{- range until $controllers }}
 {{- $voters = append $voters (printf "%d@%s-%d.%s:9192" . $name . $domain) }}
@@ -66,6 +67,7 @@ data:
   {{- if $security.enabled }}
   {{- $own = mergeOverwrite $own (include "kontiki.securitySettings" $security | fromYaml) }}
   {{- end }}
+  {{- $own = merge $own $tier }}
   {{- /* Other directories would put the data outside the persistent volume. */}}
   {{- $reserved := concat (keys $own) (list "broker.id" "log.dir" "log.dirs" "metadata.log.dir") }}
   {{- if $security.enabled }}

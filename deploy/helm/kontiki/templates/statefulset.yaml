@@ -6,6 +6,15 @@
 {{- $settings = merge $settings (pick .Values "security" "allowUnauthenticatedListeners") }}
 {{- $scheme = "HTTPS" }}
 {{- end }}
+{{- $tier := .Values.tieredStorage | default dict }}
+{{- if $tier.url }}
+{{- $settings = merge $settings (pick .Values "tieredStorage") }}
+{{- end }}
+{{- range $label, $_ := include "kontiki.labels" . | fromYaml }}
+{{- if hasKey ($.Values.podLabels | default dict) $label }}
+{{- fail (printf "podLabels: %s is managed by the chart; remove it" $label) }}
+{{- end }}
+{{- end }}
 {{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- include "kontiki.checkScaleDown" (dict "root" . "installed" $installed) }}
 {{- range $strategy := include "kontiki.updateStrategies" $installed | fromYamlArray }}
@@ -31,11 +40,15 @@ spec:
   template:
     metadata:
       labels: {{- include "kontiki.labels" . | nindent 8 }}
+        {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
       annotations:
         # Restarts the pods when their settings change, but not when only `replicas` does.
         checksum/config: {{ list .Chart.Version $settings | toJson | sha256sum | quote }}
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
+      {{- with .Values.serviceAccountName }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       automountServiceAccountToken: false
       enableServiceLinks: false
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
@@ -67,6 +80,10 @@ spec:
             - { name: KONTIKI_COMMAND_CONFIG, value: /etc/kontiki/admin.properties }
             {{- end }}
             {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
+          {{- with $tier.credentialsSecret }}
+          envFrom:
+            - secretRef: { name: {{ quote . }} }
+          {{- end }}
           ports:
             - { name: kafka, containerPort: 9092 }
             - { name: controller, containerPort: 9192 }
