@@ -131,6 +131,9 @@ class Stage:
             "remote.log.cache.bytes": CACHE_BYTES,
             "remote.log.delete.delay.ms": 2000,
         }
+        if self.store.settings:
+            # Each attempt waits 30 s for a frozen store.
+            tiering["remote.storage.retries"] = 0
         cluster.launch({**tiering, **QUICK, **self.store.settings, **(settings or {})})
         cluster.wait_until_healthy()
         return TierClient(self.driver, cluster.bootstrap())
