@@ -147,6 +147,8 @@ routes! {
     GET "/v1/transactions/{transactional_id}" Transaction groups::transaction, "The state and partitions of a transaction";
     POST "/v1/transactions/{transactional_id}/abort" AbortTransaction groups::abort, "Aborts the open transaction and fences its producer";
 
+    GET "/v1/tiered-storage" TieredStorage topics::tiered_storage, "Each broker's bucket, and the offsets and sizes of tiered partitions";
+
     GET "/v1/links" Links links::list, "Lists cluster links with their lag";
     POST "/v1/links" CreateLink links::create, "Starts mirroring another cluster; a dry run reports what would not carry over";
     GET "/v1/links/{name}" Link links::describe, "One link with its mirror partitions";

@@ -16,6 +16,7 @@ use crate::metadata::InternalTopic;
 use crate::service::cluster::compare::Comparison;
 use crate::service::cluster::configs::plain_configs;
 use crate::service::cluster::explain::Diagnosis;
+use crate::service::cluster::tiers::TieredStorage;
 use crate::service::cluster::topics::PartitionIncrease;
 use crate::service::cluster::trim::{Trim, TrimRequest};
 use crate::service::inventory::{CreatedView, PartitionView, TopicSummary, TopicView};
@@ -23,6 +24,16 @@ use crate::service::slips;
 use crate::types::{NodeId, TopicId};
 
 listing!(TopicList { topics: TopicSummary });
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct TieredTopic {
+    /// Only this topic.
+    topic: Option<String>,
+}
+
+pub(super) async fn tiered_storage(call: Call, Query(query): Query<TieredTopic>) -> Reply<TieredStorage> {
+    Ok(Json(call.cluster.describe_tiers(&call.context, query.topic.as_deref()).await?))
+}
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct TopicFilter {

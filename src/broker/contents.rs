@@ -34,6 +34,8 @@ pub(crate) struct LedPartition {
     pub(crate) start_offset: Offset,
     pub(crate) high_watermark: Offset,
     pub(crate) size: u64,
+    /// `None` unless it is tiered.
+    pub(crate) remote_size: Option<u64>,
 }
 
 /// Of the online log directories.
@@ -64,7 +66,7 @@ impl Broker {
 
     fn report_partition(&self, held: &Partition, report: &mut TopicReport) {
         let (id, log) = (held.id(), held.log());
-        let start_offset = log.start_offset();
+        let start_offset = log.first_offset();
         // Refused by a leader that is cut off, has a hung disk, or does not know its high watermark yet.
         let Ok(end) = self.list_offset(id, OffsetQuery::Latest, LeaderEpoch::NONE, false) else {
             return;
@@ -75,11 +77,13 @@ impl Broker {
                 report.has_transactions = report.has_transactions || log.knows_transactions();
             }
             let (partition, high_watermark) = (id.partition, end.offset);
+            let tier = log.tier().filter(|it| it.is_enabled);
             report.led.push(LedPartition {
                 partition,
                 start_offset,
                 high_watermark,
                 size: log.size(),
+                remote_size: tier.map(|it| it.row.live_root().map_or(0, |root| root.size)),
             });
         });
     }

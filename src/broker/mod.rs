@@ -51,6 +51,7 @@ mod streams;
 #[cfg(test)]
 pub(crate) mod testing;
 mod ticks;
+pub(crate) mod tier;
 mod transactions;
 mod wiring;
 
@@ -75,7 +76,11 @@ pub(crate) use metrics::traffic::{TrafficCounters, TrafficReader};
 pub use partition::*;
 pub use purgatory::{FetchWaiter, ProduceResult, ProduceWaiter};
 pub(crate) use quotas::Quotas;
+pub(crate) use settings::tier::read_bucket;
 pub(crate) use settings::{BrokerSettings, BrokerSetup};
+#[cfg(feature = "simulation")]
+pub use tier::simulated as simulated_tier;
+pub(crate) use serving::Search;
 pub use start::Error;
 pub use streams::outbox::Outbox;
 pub use transactions::{Enlisting, TransactionProtocol};
@@ -119,6 +124,7 @@ pub struct Broker {
     logs: LogDirs,
     coordinators: Arc<Coordinators>,
     links: Arc<link::Links>,
+    tiering: Arc<tier::Tiering>,
     marker_demands: Demands,
     completions: Completions,
     internal_topics: InternalTopicsConfig,

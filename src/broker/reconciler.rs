@@ -33,6 +33,7 @@ use super::salvage::{self, Salvages};
 use super::settings::live::SettingsFollower;
 use super::streams::stream_follower::{FollowerStreams, Target};
 use super::ticks::Ticks;
+use super::tier::{self, Tiering};
 use crate::metadata::config::{Durability, TopicSettings};
 use crate::metadata::link::Mirrors;
 use crate::metadata::{
@@ -68,6 +69,7 @@ pub(super) struct Reconciler {
     pub(super) departures: Arc<Departures>,
     pub(super) coordinators: Arc<Coordinators>,
     pub(super) links: Arc<Links>,
+    pub(super) tiering: Arc<Tiering>,
     /// The link tables of the image that is being followed.
     pub(super) mirrors: Mirrors,
     /// What the partitions follow.
@@ -120,6 +122,7 @@ impl Reconciler {
         self.settings.follow(&image);
         self.settings.report_overruled(&image, &self.publication.statics);
         self.follow_mirrors(&image);
+        self.tiering.follow((&self.followed, &image), &delta, &self.registry);
         self.follow_brokers(&delta.brokers);
         self.remove(&delta.partitions);
         self.part_with_strays(&image);
@@ -254,8 +257,10 @@ impl Reconciler {
                 _ => self.config(image, &topic.name),
             };
             last = Some((id.topic_id, config.clone()));
+            let tier = tier::state_of(image, *id);
             let log = match self.recovered.remove(id) {
                 Some(log) => {
+                    log.set_tier(tier);
                     log.update_settings(config);
                     Ok(log)
                 }
@@ -277,7 +282,11 @@ impl Reconciler {
                         deleted.push(name);
                     }
                     let (timing, events) = (self.timing, self.events.clone());
+                    log.set_tier(tier);
                     let partition = Partition::new(self.me(), log, timing, events);
+                    if tier.is_some() {
+                        self.tiering.attach(&partition);
+                    }
                     partition.set_mirror(role_of(&self.mirrors, *id));
                     created.push((*id, partition));
                 }
@@ -330,6 +339,11 @@ impl Reconciler {
             };
             if !log.is_damaged() {
                 self.logs.deleted().forget(log.id());
+                // What the bucket has is not lost, so it is read from there.
+                let tiered_end = tier::state_of(image, log.id()).map(|it| it.row.end());
+                if let Some(Err(error)) = tiered_end.map(|end| log.raise_start_offset(end)) {
+                    warn!(partition = %log.name(), %error, "cannot evict salvaged records");
+                }
             }
             let held: Held<'_> = (log.id(), state);
             self.recovered.insert(log.id(), log);

@@ -9,8 +9,9 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, timeout_at};
 
 use super::metrics::topic_metrics::BatchSize;
-use super::partition::{FetchLimits, FetchedSlice, Partition, ProduceOutcome, TrimResult};
+use super::partition::{FetchLimits, FetchedSlice, Partition, ProduceOutcome, TierQuery, TrimResult};
 use super::purgatory::FetchWaiter;
+use super::tier::Waiting;
 use super::{Broker, Enlisting, FetchQuery, cold_read, disk_watch, producer_limit};
 use crate::coordinator::InternalTopic;
 use crate::metadata::BrokerImage;
@@ -119,6 +120,25 @@ impl Broker {
         disk_watch::on_log(partition.log(), || partition.read_replica(from, upper, bytes_max))
     }
 
+    /// As [`Broker::read_replica`], also from the bucket. Fails while those records are loaded.
+    pub(super) fn read_records(
+        &self,
+        id: TopicIdPartition,
+        from: Offset,
+        bytes_max: usize,
+    ) -> Result<FetchedSlice, PartitionError> {
+        let partition = self.find_partition(id)?;
+        let log = partition.log();
+        let local = self.read_replica(id, from, Offset::MAX, bytes_max)?;
+        let log_start_offset = log.first_offset();
+        if !(log_start_offset..log.local_offset()).contains(&from) {
+            return Ok(FetchedSlice { log_start_offset, ..local });
+        }
+        let limits = FetchLimits { bytes_max, at_least_one: true, committed_only: false, from_followers: false };
+        let read = partition.fetch_read(from, LeaderEpoch::NONE, LeaderEpoch::NONE, limits)?;
+        if read.slice.is_empty() { Err(super::tier::Miss::Loading.into()) } else { Ok(read) }
+    }
+
     fn append(
         &self,
         id: TopicIdPartition,
@@ -167,14 +187,17 @@ impl Broker {
         query: &FetchQuery,
         is_reachable: IsReachable<'_>,
     ) -> Vec<Result<FetchedSlice, PartitionError>> {
-        let wait = query.wait.min(FETCH_WAIT_MAX);
-        let deadline = Instant::now() + wait;
+        let began = Instant::now();
         let partitions: Vec<_> =
             query.entries.iter().map(|entry| self.find_partition(entry.partition)).collect();
         loop {
             let read_all = || self.read_all(query, &partitions, is_reachable);
-            let read = cold_read::run(searches_files(query, &partitions), read_all).await;
-            let may_wait = read.size < query.bytes_min && !read.is_final && !wait.is_zero();
+            let mut read = cold_read::run(searches_files(query, &partitions), read_all).await;
+            let is_loading = read.size == 0 && read.waiting.count > 0;
+            let wait_min = if is_loading { self.tiering.settings().fetch_wait } else { Duration::ZERO };
+            let wait = query.wait.max(wait_min).min(FETCH_WAIT_MAX);
+            let deadline = began + wait;
+            let may_wait = (read.size < query.bytes_min || is_loading) && !read.is_final && !wait.is_zero();
             if !may_wait || Instant::now() >= deadline {
                 self.metrics.fetched_bytes.inc_by(read.size as u64);
                 for pair in partitions.iter().zip(&read.results) {
@@ -187,7 +210,7 @@ impl Broker {
                 return read.results;
             }
             // A new one each time: the partitions that did not wake the last one forget it once it is gone.
-            let waiter = Arc::<FetchWaiter>::default();
+            let waiter = read.waiting.waiter.take().unwrap_or_default();
             let is_registered = read.register(&partitions, &waiter, query.from_followers);
             drop(read);
             if is_registered {
@@ -210,10 +233,12 @@ impl Broker {
             results: Vec::with_capacity(partitions.len()),
             size: 0,
             is_final: partitions.is_empty(),
+            waiting: Waiting::default(),
         };
         let (mut has_more, mut aborted) = (false, 0);
         let mut slices_left = slices_per_fetch_max();
         for (entry, partition) in query.entries.iter().zip(partitions) {
+            let (loads, waiting) = (read.waiting.count, &mut read.waiting);
             let result = partition.as_ref().map_err(Clone::clone).and_then(|partition| {
                 check_disk(partition)?;
                 let (offset, epoch) = (entry.fetch_offset, entry.leader_epoch);
@@ -230,7 +255,7 @@ impl Broker {
                     (limits.bytes_max, limits.at_least_one) = (0, false);
                 }
                 let read = disk_watch::on_log(partition.log(), || {
-                    partition.fetch_read(offset, epoch, entry.last_fetched_epoch, limits)
+                    partition.fetch_waiting(offset, [epoch, entry.last_fetched_epoch], limits, waiting)
                 });
                 let nearest = |read: &FetchedSlice| nearest.filter(|_| read.diverging.is_none());
                 read.map(|read| FetchedSlice { nearest_replica: nearest(&read), ..read })
@@ -248,7 +273,7 @@ impl Broker {
                     read.is_final |=
                         fetched.diverging.is_some() || fetched.nearest_replica.is_some();
                 }
-                Err(_) => read.is_final = true,
+                Err(_) => read.is_final |= read.waiting.count == loads,
             }
             read.results.push(result);
         }
@@ -290,6 +315,31 @@ impl Broker {
         })
     }
 
+    /// As [`Broker::list_offset`], and waits for the bucket if it has the records (KIP-1075). The search has begun
+    /// when this returns, so that those of several partitions overlap.
+    pub(crate) fn find_offset(
+        &self,
+        id: TopicIdPartition,
+        query: OffsetQuery,
+        leader_epoch: LeaderEpoch,
+        committed_only: bool,
+    ) -> Search {
+        let asked = (query, leader_epoch, committed_only);
+        let deadline = Instant::now() + self.tiering.settings().list_timeout;
+        let mut search = Search { partition: self.find_partition(id), asked, deadline, state: Err(Arc::default()) };
+        search.look();
+        search
+    }
+
+    pub(crate) fn tier_offset(
+        &self,
+        id: TopicIdPartition,
+        query: TierQuery,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<ListedOffset, PartitionError> {
+        self.find_partition(id)?.tier_offset(query, leader_epoch)
+    }
+
     /// Deletes the records before the offset of each partition (-1: all that is committed). Answers with low watermarks,
     /// in the order of the entries, once every live replica has the new log starts, or when `timeout` has passed.
     pub async fn delete_records(
@@ -299,16 +349,13 @@ impl Broker {
     ) -> Vec<TrimResult> {
         let deadline = time::now() + timeout;
         let trim = |(id, offset): (TopicIdPartition, Offset)| {
-            self.find_partition(id)?.trim(Some(offset).filter(|offset| *offset != -1), deadline)
+            self.find_partition(id)?.delete_records(Some(offset).filter(|offset| *offset != -1), deadline)
         };
         let waiters: Vec<_> = entries.into_iter().map(trim).collect();
         let mut results = Vec::with_capacity(waiters.len());
         for waiter in waiters {
             results.push(match waiter {
-                Ok(waiter) => waiter.await.unwrap_or_else(|_| {
-                    let message = "the partition was removed from this broker".to_owned();
-                    Err(PartitionError::new(ErrorCode::NotLeaderOrFollower, message))
-                }),
+                Ok(waiter) => waiter.await,
                 Err(error) => Err(error),
             });
         }
@@ -385,12 +432,50 @@ pub(super) fn unresponsive(partition: &Partition) -> PartitionError {
     PartitionError::new(ErrorCode::KafkaStorageError, message)
 }
 
+/// A look-up of an offset that may need the bucket.
+pub(crate) struct Search {
+    partition: Result<Arc<Partition>, PartitionError>,
+    asked: (OffsetQuery, LeaderEpoch, bool),
+    deadline: Instant,
+    /// The answer, or what the next load wakes.
+    state: Result<Result<ListedOffset, PartitionError>, Arc<FetchWaiter>>,
+}
+
+impl Search {
+    fn look(&mut self) {
+        let ((query, epoch, committed_only), mut waiting) = (self.asked, Waiting::default());
+        let answer = self.partition.as_ref().map_err(Clone::clone).and_then(|partition| {
+            disk_watch::on_log(partition.log(), || partition.list_waiting(query, epoch, committed_only, &mut waiting))
+        });
+        self.state = waiting.waiter.filter(|_| Instant::now() < self.deadline).map_or(Ok(answer), Err);
+    }
+
+    /// Gives itself back if it has to wait.
+    pub(crate) fn into_answer(self) -> Result<Result<ListedOffset, PartitionError>, Box<Self>> {
+        match self.state {
+            Ok(answer) => Ok(answer),
+            Err(_) => Err(Box::new(self)),
+        }
+    }
+
+    pub(crate) async fn answer(mut self) -> Result<ListedOffset, PartitionError> {
+        loop {
+            match self.state {
+                Ok(answer) => return answer,
+                Err(ref waiter) => _ = timeout_at(self.deadline, waiter.woken()).await,
+            }
+            self.look();
+        }
+    }
+}
+
 /// One look at all partitions of a fetch.
 struct Read {
     results: Vec<Result<FetchedSlice, PartitionError>>,
     size: usize,
     /// Somebody has to be told something, however little was read.
     is_final: bool,
+    waiting: Waiting,
 }
 
 impl Read {

@@ -66,6 +66,7 @@ impl Broker {
         let broker = Arc::new(wiring.broker(thread, live_settings));
         let control = &setup.config.control;
         broker.metrics.workload.start(&broker);
+        broker.tiering.start();
         spawn_on(control, boxed(wiring.lifecycle().run()));
         spawn_on(control, boxed(wiring.offline_reporter().run()));
         spawn_on(control, boxed(keep_producer_ids(Arc::downgrade(&broker))));
@@ -90,6 +91,7 @@ impl Broker {
         self.signals.wait_for(|phase| *phase == Phase::Stopped).await;
         let thread = self.partitions_thread.lock().take();
         let Some(thread) = thread else { return };
+        self.tiering.stop();
         let (registry, logs, links) = (self.registry.clone(), self.logs.clone(), self.links.clone());
         // A broker that stops before it has registered has changed nothing since its last shutdown.
         let broker_epoch = match self.identity.broker_epoch() {
@@ -120,6 +122,7 @@ impl Broker {
             thread.stop();
         }
         self.links.stop();
+        self.tiering.stop();
     }
 }
 

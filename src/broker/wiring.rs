@@ -27,6 +27,7 @@ use super::streams::stream_follower::FollowerStreams;
 use super::streams::stream_leader::LeaderStreams;
 use super::streams::throttle::Throttle;
 use super::ticks::Ticks;
+use super::tier::Tiering;
 use super::transactions::{Completions, Demands, Markers};
 use super::{Broker, BrokerSetup, ControlPlane, Coordinators, Error};
 use crate::net::{Identity, Peers};
@@ -57,6 +58,7 @@ pub(super) struct Wiring<'a> {
     recent_writes: Arc<RecentWrites>,
     coordinators: Arc<Coordinators>,
     links: Arc<Links>,
+    tiering: Arc<Tiering>,
     pub(super) markers: Arc<Markers>,
 }
 
@@ -96,6 +98,7 @@ impl<'a> Wiring<'a> {
             recent_writes: Arc::default(),
             coordinators: Arc::new(coordinators),
             links: Arc::new(Links::new(setup.make_connector)),
+            tiering: Tiering::new(setup, &identity, control.clone(), publication.clone())?,
             setup,
             identity,
             control,
@@ -122,6 +125,7 @@ impl<'a> Wiring<'a> {
             rack: config.rack.clone(),
             accepts_lost_dirs: config.accepts_lost_dirs,
             partitions_max: self.setup.quotas.as_ref().map(|quotas| quotas.partitions_max),
+            has_bucket: self.tiering.has_bucket(),
             previous_broker_epoch: self.previous_broker_epoch,
             lives: self.lives.clone(),
             heartbeat_interval: config.heartbeat_interval,
@@ -185,6 +189,7 @@ impl<'a> Wiring<'a> {
         Reconciler {
             coordinators: self.coordinators.clone(),
             links: self.links.clone(),
+            tiering: self.tiering.clone(),
             mirrors: Default::default(),
             departures: self.departures.clone(),
             identity: self.identity.clone(),
@@ -210,7 +215,12 @@ impl<'a> Wiring<'a> {
                 self.logs.clone(),
                 (config.log_dirs.len() > 1).then(|| config.data.clone()),
             ),
-            settings: SettingsFollower::new(self.identity.node_id, config, self.logs.clone()),
+            settings: SettingsFollower::new(
+                self.identity.node_id,
+                config,
+                self.logs.clone(),
+                self.tiering.clone(),
+            ),
         }
     }
 
@@ -239,6 +249,7 @@ impl<'a> Wiring<'a> {
             logs: self.logs.clone(),
             coordinators: self.coordinators.clone(),
             links: self.links.clone(),
+            tiering: self.tiering.clone(),
             marker_demands: Demands::default(),
             completions: Completions::default(),
             internal_topics: config.internal_topics.clone(),

@@ -46,6 +46,7 @@ mod restore;
 mod schemas;
 mod server;
 mod session;
+mod tier;
 mod topic;
 mod trim;
 mod txn;
@@ -95,6 +96,7 @@ enum Command {
     Partition(partition::PartitionArgs),
     Group(group::GroupArgs),
     Txn(txn::TxnArgs),
+    Tier(tier::TierArgs),
     Quota(quota::QuotaArgs),
     User(user::UserArgs),
     Broker(broker::BrokerArgs),
@@ -134,6 +136,7 @@ pub fn run() -> ExitCode {
         Command::Partition(args) => block_on(partition::run(args)),
         Command::Group(args) => block_on(group::run(args)),
         Command::Txn(args) => block_on(txn::run(args)),
+        Command::Tier(args) => block_on(tier::run(args)),
         Command::Quota(args) => block_on(quota::run(args)),
         Command::User(args) => block_on(user::run(args)),
         Command::Broker(args) => block_on(broker::run(args)),

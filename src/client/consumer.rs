@@ -98,6 +98,8 @@ struct Position {
     retry_at: Option<Instant>,
     backoff: Backoff,
     failing_since: Option<Instant>,
+    /// Of the last failure.
+    cause: String,
 }
 
 #[derive(Debug)]
@@ -334,6 +336,12 @@ impl Consumer {
         self.latest_fetches.extend(serial.map(|address| (address, task.id())));
     }
 
+    /// The partitions whose fetches are being retried, and why.
+    pub(crate) fn failures(&self) -> impl Iterator<Item = (i32, &str)> {
+        let failing = self.assigned.iter().filter(|(_, it)| it.failing_since.is_some());
+        failing.map(|(key, position)| (key.1, position.cause.as_str()))
+    }
+
     fn refresh(&mut self) {
         if !std::mem::replace(&mut self.refreshing, true) {
             let cluster = self.cluster.clone();
@@ -457,6 +465,7 @@ impl Position {
             retry_at: None,
             backoff: BACKOFF,
             failing_since: None,
+            cause: String::new(),
         }
     }
 
@@ -469,6 +478,7 @@ impl Position {
 
     /// What the caller is told when it has failed for too long. It is tried again anyway.
     fn failed(&mut self, now: Instant, within: Duration, cause: String) -> Option<Error> {
+        self.cause.clone_from(&cause);
         self.retry_at = Some(now + jittered(self.backoff.next_pause()));
         let since = *self.failing_since.get_or_insert(now);
         if now - since <= within {

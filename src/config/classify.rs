@@ -1,6 +1,6 @@
 //! Decides for one key and value whether it is honoured, has no effect, or stops the start.
 
-use super::keys::{CONSUMER_ASSIGNORS, CONSUMER_MIGRATION, DATA_DIR, KEYS, Key};
+use super::keys::{CONSUMER_ASSIGNORS, CONSUMER_MIGRATION, DATA_DIR, KEYS, Key, TIER_SWITCH};
 use crate::metadata::config::{cluster_def, list_items, topic_def, validate_cluster};
 use crate::types::nearest;
 use crate::types::settings::{self, Kind, Verdict};
@@ -85,7 +85,7 @@ pub(super) fn classify(key: &str, value: &str) -> Result<Accepted, String> {
 fn spell(key: &Key, value: &str) -> String {
     let kind = match (key.name, key.default) {
         (DATA_DIR, _) => return value.to_owned(),
-        (CONSUMER_MIGRATION, _) => return value.trim().to_lowercase(),
+        (CONSUMER_MIGRATION | TIER_SWITCH, _) => return value.trim().to_lowercase(),
         (CONSUMER_ASSIGNORS, _) => {
             let names = list_items(value).map(|name| match name {
                 "org.apache.kafka.coordinator.group.assignor.UniformAssignor" => "uniform",

@@ -9,7 +9,7 @@ use super::classify::{classify, is_known, suggestion};
 use super::directories::names_directory;
 use super::keys::{
     ADVERTISED_LISTENERS, DATA_DIR, LISTENERS, LOG_DIRS, LOGIN_CONFIG, LOGIN_TIMEOUT, METADATA_DIR,
-    NODE_ID, VOTERS,
+    NODE_ID, TIER_SWITCH, TIER_URL, VOTERS,
 };
 use super::providers::Providers;
 use super::sources::{self, Entry, Origin, Sources};
@@ -145,6 +145,11 @@ impl Review {
         if loaded.as_ref().is_ok_and(|config| !config.uses_sasl()) {
             self.mark_unused_sasl();
         }
+        if set.get(TIER_URL).is_none_or(String::is_empty)
+            && set.get(TIER_SWITCH).is_none_or(|it| it != "true")
+        {
+            self.mark_unused_tiering();
+        }
         let mut others = loaded.as_ref().err().map(|found| found.0.clone()).unwrap_or_default();
         others.retain(|problem| !self.attribute(problem, &set));
         let refused = self.rows.iter().filter(|row| row.status == Status::Refused);
@@ -279,6 +284,17 @@ impl Review {
             if is_own || find_for_key(&row.key).is_some_and(|setting| setting.is_sasl()) {
                 row.mark(Status::NoEffect, "no listener uses SASL");
             }
+        }
+    }
+
+    fn mark_unused_tiering(&mut self) {
+        let is_tiering =
+            |key: &str| ["rsm.config.", "remote."].iter().any(|it| key.starts_with(it));
+        let rows = self.rows.iter_mut().filter(|row| row.status == Status::Honoured);
+        for row in
+            rows.filter(|row| is_tiering(&row.key) && !row.key.starts_with("remote.storage."))
+        {
+            row.mark(Status::NoEffect, format!("applies only with {TIER_URL}"));
         }
     }
 

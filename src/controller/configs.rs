@@ -46,6 +46,7 @@ pub(super) fn alter(
         ));
     }
     super::config_limit::check(image, &records)?;
+    records.extend(super::tier::follow_configs(image, &records));
     records.extend(follow_elections(image, &after));
     let records = if validate_only { Vec::new() } else { records };
     Ok(Decision {
@@ -82,6 +83,10 @@ fn alter_resource(
         |key| wanted.contains_key(key),
         |key| wanted.get(key).map_or(current.get(key), Option::as_ref),
     )?;
+    if let ConfigResource::Topic(topic) = resource {
+        let own = |key: &str| wanted.get(key).map_or(current.get(key), Option::as_ref);
+        super::tier::check_configs(image, topic, &|key| wanted.contains_key(key), &own)?;
+    }
     if matches!(resource, ConfigResource::Group(_)) {
         check_group(image, &wanted, current)?;
     }
@@ -218,7 +223,7 @@ fn altered(
 }
 
 /// The brokers' default of a list. Starting from the built-in one would add `delete` to an inherited `compact`.
-fn inherited<'a>(image: &'a MetadataImage, def: &ConfigDef) -> Option<&'a str> {
+pub(super) fn inherited<'a>(image: &'a MetadataImage, def: &ConfigDef) -> Option<&'a str> {
     let name = def.cluster_name?;
     let dynamic = image.configs.get(&ConfigResource::Cluster).and_then(|configs| configs.get(name));
     let of_file = || image.brokers.keys().find_map(|node| image.static_default(name, *node));

@@ -39,6 +39,7 @@ mod sweep;
 #[cfg(test)]
 mod test_support;
 mod throttles;
+pub(crate) mod tier;
 mod topics;
 mod turn;
 

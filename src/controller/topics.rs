@@ -116,6 +116,7 @@ impl<'a> Creation<'a> {
             return refuse(ErrorCode::InvalidRequest, "the request carries no new topic id");
         }
         let configs = check_configs(&topic.configs)?;
+        super::tier::check_configs(self.image, &topic.name, &|_| true, &|key| configs.get(key))?;
         let assignments = if topic.assignments.is_empty() {
             self.place(topic, configs.len(), seed)?
         } else {
@@ -347,6 +348,7 @@ pub(super) fn delete(image: &MetadataImage, selectors: &[TopicSelector]) -> Deci
                 );
             }
             records.extend(super::link::deletion(image, topic)?);
+            records.extend(super::tier::deletion(image, topic, true));
             records.push(MetadataRecord::RemoveTopic { topic_id: topic.topic_id });
             Ok(DeletedTopic { name: topic.name.clone(), topic_id: topic.topic_id })
         }));

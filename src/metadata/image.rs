@@ -141,6 +141,11 @@ impl fmt::Debug for MetadataImage {
 }
 
 impl TopicImage {
+    pub(crate) fn partition_ids(&self) -> impl Iterator<Item = TopicIdPartition> + use<> {
+        let (topic_id, numbers) = (self.topic_id, (0..).take(self.partitions.len()));
+        numbers.map(move |partition| TopicIdPartition { topic_id, partition })
+    }
+
     pub fn partition(&self, partition: i32) -> Option<&Arc<PartitionImage>> {
         self.partitions.get(usize::try_from(partition).ok()?)
     }

@@ -30,6 +30,7 @@ mod stop_impact;
 mod tables;
 #[cfg(test)]
 pub(crate) mod test_support;
+pub(crate) mod tier;
 mod well_formed;
 
 pub use config::{Durability, TimestampType, TopicConfig};

@@ -27,6 +27,7 @@ mod setup;
 mod step;
 #[cfg(test)]
 mod surface_test;
+mod tier;
 
 pub use coverage::Coverage;
 pub(crate) use facts::{Contents, StoredTransaction};
@@ -39,3 +40,4 @@ pub use step::{
     Ending, Fault, FaultKind, ID_HEADER, OLD_AGE_MS, Op, OpKind, Outcome, Partition, Policy,
     Producer, Record, Retention, Step, TopicSpec, Transaction, Write,
 };
+pub use tier::{TierChange, Tiers};

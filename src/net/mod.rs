@@ -10,6 +10,9 @@
 
 mod acceptor;
 mod admission;
+#[cfg(feature = "simulation")]
+pub mod bucket;
+#[cfg(not(feature = "simulation"))]
 pub(crate) mod bucket;
 mod buffers;
 mod calls;

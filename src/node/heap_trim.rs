@@ -1,4 +1,4 @@
-//! Returns freed heap memory to the operating system after metadata changes in a large cluster.
+//! Returns freed heap memory to the operating system after metadata changes in a large cluster, and after uploads.
 //!
 //! A failover of 100,000 partitions uses tens of megabytes for a few seconds, on several threads. glibc keeps freed pages in
 //! the arena of each thread, where no other thread can reuse them.
@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::metadata::MetadataImage;
+use crate::metadata::tier::Tier;
 
 /// Smaller clusters have too little to return.
 const PARTITIONS_MIN: usize = 10_000;
@@ -26,12 +27,17 @@ pub(super) async fn run(mut images: watch::Receiver<Arc<MetadataImage>>) {
     }
 }
 
-/// Waits for the end of a burst of changes in a large cluster. False when there will be no more.
+/// Waits for the end of a burst of changes in a large or tiered cluster. False when there will be no more.
 async fn is_due(images: &mut watch::Receiver<Arc<MetadataImage>>, quiet: Duration) -> bool {
     while images.changed().await.is_ok() {
-        if images.borrow().user_partition_count() < PARTITIONS_MIN {
-            continue;
-        }
+        let image = images.borrow().clone();
+        let quiet = match image.user_partition_count() >= PARTITIONS_MIN {
+            true => quiet,
+            false if image.rows::<Tier>().is_empty() => continue,
+            // Each upload is a change, and the next one reuses its memory.
+            false => quiet.saturating_mul(10),
+        };
+        drop(image);
         for _ in 0..BURST_MAX {
             if !matches!(timeout(quiet, images.changed()).await, Ok(Ok(()))) {
                 break;

@@ -86,7 +86,8 @@ pub(super) fn broker_setup(
     };
     let quotas = Some(settings.sizing.quotas.clone());
     let make_connector = crate::client::source::connector;
-    BrokerSetup { config, settings: settings.broker.clone(), quotas, make_connector }
+    let bucket = settings.bucket.clone();
+    BrokerSetup { config, settings: settings.broker.clone(), quotas, make_connector, bucket }
 }
 
 pub(super) fn server_config(

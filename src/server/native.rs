@@ -297,12 +297,12 @@ impl Service {
             }
             Kind::ClientListOffsets => {
                 let request: ListOffsetsRequest = body(&frame)?;
-                let mut results = Vec::with_capacity(request.entries.len());
+                let mut searches = Vec::with_capacity(request.entries.len());
                 for (topic_id, partition, query) in request.entries {
                     let partition = TopicIdPartition { topic_id, partition };
                     let committed_only = query == OffsetQuery::LastStable;
                     let epoch = LeaderEpoch::NONE;
-                    results.push(operations.list_offset(
+                    searches.push(operations.list_offset(
                         context,
                         partition,
                         query,
@@ -313,6 +313,10 @@ impl Service {
                     if query.reads_batches() {
                         yield_now().await;
                     }
+                }
+                let mut results = Vec::with_capacity(searches.len());
+                for search in searches {
+                    results.push(async { search?.answer().await }.await);
                 }
                 Ok(Reply::new(&ListOffsetsReply { results }))
             }

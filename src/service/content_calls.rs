@@ -34,7 +34,7 @@ pub(super) struct BrokerAnswer<T> {
 }
 
 impl<T> BrokerAnswer<T> {
-    fn new(service: &BrokerService, report: T) -> Self {
+    pub(super) fn new(service: &BrokerService, report: T) -> Self {
         let status = service.node.quorum_status();
         Self { cluster_id: status.cluster_id, node_id: status.node_id, report }
     }

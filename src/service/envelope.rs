@@ -15,6 +15,7 @@ use super::hidden_topics::CountHiddenTopics;
 use super::link_calls::{AskSource, DescribeLinks};
 use super::share_lag::MeasureShareLag;
 use super::streams_readiness::ExplainStreamsGroup;
+use super::tier_calls::{CheckTier, RepairTier, ReportTiers};
 use super::{BrokerService, RequestContext, Resource, Service};
 use crate::broker::link::inspect::InspectSource;
 use crate::broker::link::sync::AwaitSync;
@@ -44,6 +45,9 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<DescribeLinks>(),
     call::<InspectSource>(),
     call::<AskSource>(),
+    call::<ReportTiers>(),
+    call::<CheckTier>(),
+    call::<RepairTier>(),
     #[cfg(test)]
     call::<testing::CountPartitions>(),
 ]);

@@ -54,6 +54,7 @@ mod status;
 mod streams_groups;
 mod streams_readiness;
 mod throttling;
+mod tier_calls;
 mod tls_stores;
 mod tokens;
 mod transactions;

@@ -13,7 +13,7 @@ use super::AclOperation::{self, ClusterAction, Delete, Describe, Read, Write};
 use super::denied::Denied;
 use super::metadata_view::broker_address;
 use super::{BrokerService, RequestContext, Resource};
-use crate::broker::{FetchQuery, FetchedSlice, TransactionProtocol, TrimResult};
+use crate::broker::{FetchQuery, FetchedSlice, Search, TierQuery, TransactionProtocol, TrimResult};
 use crate::metadata::{BrokerImage, InternalTopic};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{ListedOffset, OffsetQuery, PartitionError, Produced};
@@ -164,9 +164,20 @@ impl BrokerService {
         query: OffsetQuery,
         leader_epoch: LeaderEpoch,
         committed_only: bool,
+    ) -> Result<Search, PartitionError> {
+        self.authorize_partition(context, Describe, id)?;
+        Ok(self.broker.find_offset(id, query, leader_epoch, committed_only))
+    }
+
+    pub(crate) fn tier_offset(
+        &self,
+        context: &RequestContext,
+        id: TopicIdPartition,
+        query: TierQuery,
+        leader_epoch: LeaderEpoch,
     ) -> Result<ListedOffset, PartitionError> {
         self.authorize_partition(context, Describe, id)?;
-        self.broker.list_offset(id, query, leader_epoch, committed_only)
+        self.broker.tier_offset(id, query, leader_epoch)
     }
 
     /// The end offset of the last leader epoch up to `asked`; `None` if the log has no such epoch.

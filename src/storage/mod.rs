@@ -42,6 +42,7 @@ mod producers;
 mod progress;
 mod recovery_progress;
 mod release;
+pub(crate) mod remote;
 pub mod repair;
 mod room;
 mod scan;
@@ -65,7 +66,8 @@ pub use error::{AppendError, Error, ReadError};
 #[doc(hidden)]
 pub use fs::tape;
 pub use identity::Owner;
-pub(crate) use log::{ProducerAges, check_batch};
+pub(crate) use compaction::RemotePass;
+pub(crate) use log::{ProducerAges, Span, TierState, check_batch};
 pub use log::{Appended, PartitionLog, TimestampedOffset, ValidBatch};
 pub(crate) use log_dir::LIFE_FILE;
 pub use log_dir::{Damages, OfflineLog};

@@ -35,6 +35,8 @@ pub(super) struct Room {
     /// Bytes that may be written without a look.
     credit: AtomicU64,
     is_full: AtomicBool,
+    /// Less than twice the floor was free at the last look.
+    is_short: AtomicBool,
     /// The last copy that asked had no room.
     stops_copies: AtomicBool,
 }
@@ -84,13 +86,23 @@ impl Space {
 
 impl Room {
     pub(super) fn new(min_free: Option<u64>) -> Self {
-        let [is_full, stops_copies] = [false; 2].map(AtomicBool::new);
-        Self { min_free, credit: AtomicU64::new(0), is_full, stops_copies }
+        let [is_full, is_short, stops_copies] = [false; 3].map(AtomicBool::new);
+        Self { min_free, credit: AtomicU64::new(0), is_full, is_short, stops_copies }
     }
 
     /// Clients are refused, by the last look.
     pub(super) fn is_full(&self) -> bool {
         self.is_full.load(Ordering::Relaxed)
+    }
+
+    /// Whether less than twice the floor is free. Asks the disk only if a write has found that.
+    pub(super) fn is_short(&self, dir: &Path) -> bool {
+        let is_short = |Space { free, total }| free / 2 < self.floor(total);
+        self.is_short.load(Ordering::Relaxed) && {
+            let is_short = Space::of(dir).is_some_and(is_short);
+            self.is_short.store(is_short, Ordering::Relaxed);
+            is_short
+        }
     }
 
     fn floor(&self, total: u64) -> u64 {
@@ -147,6 +159,7 @@ impl Room {
         let floor = self.floor(total);
         let spare = free.saturating_sub(floor);
         let is_full = spare <= size;
+        self.is_short.store(spare < floor, Ordering::Relaxed);
         self.credit.store((spare / 8).min(CREDIT_MAX), Ordering::Relaxed);
         if self.is_full.swap(is_full, Ordering::Relaxed) != is_full {
             let dir = dir.display();

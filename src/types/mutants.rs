@@ -97,6 +97,22 @@ pub enum Regression {
     TrustMirroredProducers,
     /// A failover leaves the source's transactions open.
     KeepMirroredTransactions,
+    /// A replica evicts records that are not in the bucket.
+    EvictBeforeUpload,
+    /// The controller accepts the upload of any leader, on top of any root.
+    CommitWithoutFencing,
+    /// A sweep deletes objects that a later commit can still refer to.
+    SweepUnsettledObjects,
+    /// An upload is not read back.
+    TrustUploads,
+    /// An object lacks the aborted transactions of its batches.
+    UploadWithoutAborts,
+    /// The local cleaner removes a tombstone whose older records are in the bucket.
+    CleanTieredTombstones,
+    /// The first uploads of a compacted log may come from several replicas.
+    MixCompactedCopies,
+    /// A replica leads although its log does not continue the tier.
+    LeadBehindTier,
 }
 
 impl Regression {
@@ -119,6 +135,14 @@ impl Regression {
             Self::IgnoreMissedTombstones,
             Self::TrustMirroredProducers,
             Self::KeepMirroredTransactions,
+            Self::EvictBeforeUpload,
+            Self::CommitWithoutFencing,
+            Self::SweepUnsettledObjects,
+            Self::TrustUploads,
+            Self::UploadWithoutAborts,
+            Self::CleanTieredTombstones,
+            Self::MixCompactedCopies,
+            Self::LeadBehindTier,
         ]
         .into_iter()
     }

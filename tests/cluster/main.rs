@@ -61,6 +61,7 @@ mod search;
 mod security_mistakes;
 mod settings;
 mod stale_disk;
+mod tier;
 mod tls;
 mod tools;
 mod topics;

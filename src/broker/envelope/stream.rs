@@ -11,7 +11,7 @@
 
 use tracing::warn;
 
-use crate::broker::partition::{LiveProducers, LogStart, NextStep, Partition};
+use crate::broker::partition::{LiveProducers, LogStart, NextStep, Partition, Tiered};
 use crate::broker::streams::outbox::Outbox;
 use crate::controller::Refusal;
 use crate::controller::formats::require_level;
@@ -26,6 +26,7 @@ use crate::types::NodeId;
 const PUSHES: Registry<PushHandler> = Registry::new(&[
     push::<LogStart>(),
     push::<LiveProducers>(),
+    push::<Tiered>(),
     #[cfg(test)]
     push::<super::envelope_test::AskLogEnd>(),
 ]);

@@ -193,7 +193,10 @@ impl Broker {
                 Ok(configs) => {
                     let left_out =
                         copied_settings::configs(&configs.unwrap_or_default(), options).left_out;
-                    let text = format!("configs not copied: {}", left_out.join(", "));
+                    let mut text = format!("configs not copied: {}", left_out.join(", "));
+                    if left_out.iter().any(|it| it == "remote.storage.enable=true") {
+                        text += "; its size lacks the source's bucket, and the mirror keeps all on disks until it is tiered";
+                    }
                     found
                         .notes
                         .extend((!left_out.is_empty()).then(|| subject.clone().remark(text)));

@@ -109,7 +109,7 @@ impl Broker {
             let high_watermark = partition.committed_under(&(epoch..=epoch)).ok()??;
             let progress = running.progress.lock().get(&id).and_then(std::sync::Weak::upgrade);
             let report = LeaderReport {
-                start: partition.log().start_offset(),
+                start: partition.log().first_offset(),
                 last_stable: partition.log().last_stable_offset(high_watermark),
                 high_watermark,
                 progress: progress.map(|it| it.lock().clone()).unwrap_or_default(),

@@ -56,6 +56,7 @@ impl Fixture {
             endpoints: Endpoints { client: here.clone(), peer: here.clone(), admin: here },
             rack: None,
             accepts_lost_dirs: false,
+            has_bucket: false,
             partitions_max: None,
             previous_broker_epoch: BrokerEpoch::NONE,
             lives: Arc::new(Lives::new(Vec::new(), Durability::Fsync)),

@@ -57,6 +57,8 @@ impl Collector for WorkloadMetrics {
         self.clients.encode(&mut encoder)?;
         self.lag.encode(&mut encoder)?;
         self.links.encode(&mut encoder)?;
+        let broker = self.links.0.get().and_then(std::sync::Weak::upgrade);
+        crate::broker::tier::metrics::encode(broker.as_deref(), &mut encoder)?;
         self.shares.encode(&mut encoder)?;
         self.rebalances.encode(&mut encoder)
     }

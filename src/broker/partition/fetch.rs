@@ -5,9 +5,10 @@ use std::sync::Arc;
 use super::Partition;
 use super::state::Served;
 use crate::broker::purgatory::FetchWaiter;
+use crate::broker::tier::Waiting;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{ListedOffset, OffsetQuery, PartitionError};
-use crate::replication::{FetchRefusal, Role, check_fetch, check_leader_epoch};
+use crate::replication::{FetchRefusal, LogEnds, Role, check_fetch, check_leader_epoch};
 use crate::storage::{Aborted, ReadError, Slice, TimestampedOffset};
 use crate::types::{LeaderEpoch, NodeId, Offset};
 
@@ -45,10 +46,10 @@ impl FetchLimits {
 }
 
 /// The offset of no record.
-const NO_OFFSET: ListedOffset =
+pub(super) const NO_OFFSET: ListedOffset =
     ListedOffset { offset: -1, timestamp: -1, leader_epoch: LeaderEpoch::NONE };
 
-fn unreadable(error: &ReadError) -> PartitionError {
+pub(super) fn unreadable(error: &ReadError) -> PartitionError {
     PartitionError::new(error.code(), error.to_string())
 }
 
@@ -63,9 +64,20 @@ impl Partition {
         last_fetched_epoch: LeaderEpoch,
         limits: FetchLimits,
     ) -> Result<FetchedSlice, PartitionError> {
+        self.fetch_waiting(offset, [leader_epoch, last_fetched_epoch], limits, &mut Waiting::default())
+    }
+
+    /// As [`Partition::fetch_read`]. `waiting` is woken by the load from the bucket that the read needs.
+    pub(in crate::broker) fn fetch_waiting(
+        &self,
+        offset: Offset,
+        [leader_epoch, last_fetched_epoch]: [LeaderEpoch; 2],
+        limits: FetchLimits,
+        waiting: &mut Waiting,
+    ) -> Result<FetchedSlice, PartitionError> {
         let served = self.served(leader_epoch, limits.from_followers)?;
         let high_watermark = served.high_watermark;
-        let ends = self.log_ends();
+        let ends = LogEnds { start: self.log.first_offset(), ..self.log_ends() };
         let last_stable_offset = self.log.last_stable_offset(high_watermark);
         let mut fetched = FetchedSlice {
             high_watermark,
@@ -96,15 +108,7 @@ impl Partition {
         }
         let upper = if limits.committed_only { last_stable_offset } else { high_watermark };
         if offset < upper {
-            let FetchLimits { bytes_max, at_least_one, .. } = limits;
-            let read = if limits.committed_only {
-                let aborted_max = FetchLimits::ABORTED_MAX;
-                self.log.read_committed_bounded(offset..upper, bytes_max, at_least_one, aborted_max)
-            } else {
-                let slice = self.log.read(offset, upper, bytes_max, at_least_one);
-                slice.map(|slice| (slice, Vec::new()))
-            };
-            (fetched.slice, fetched.aborted) = read.map_err(|error| unreadable(&error))?;
+            (fetched.slice, fetched.aborted) = self.read_batches(offset..upper, limits, waiting)?;
         }
         Ok(fetched)
     }
@@ -182,6 +186,17 @@ impl Partition {
         leader_epoch: LeaderEpoch,
         committed_only: bool,
     ) -> Result<ListedOffset, PartitionError> {
+        self.list_waiting(query, leader_epoch, committed_only, &mut Waiting::default())
+    }
+
+    /// As [`Partition::list_offset`], which fails while it needs a load from the bucket. That load wakes `waiting`.
+    pub(in crate::broker) fn list_waiting(
+        &self,
+        query: OffsetQuery,
+        leader_epoch: LeaderEpoch,
+        committed_only: bool,
+        waiting: &mut Waiting,
+    ) -> Result<ListedOffset, PartitionError> {
         let served = self.served(leader_epoch, false)?;
         let stable = |end| if committed_only { self.log.last_stable_offset(end) } else { end };
         let upper = stable(served.high_watermark);
@@ -189,9 +204,8 @@ impl Partition {
             let message = "the new leader's high watermark has not caught up yet";
             PartitionError::new(ErrorCode::OffsetNotAvailable, message)
         };
-        let found = |found: Result<Option<TimestampedOffset>, ReadError>| {
-            let found = found.map_err(|error| unreadable(&error))?;
-            match found {
+        let mut search = |from_ms| {
+            match self.search(from_ms, upper, waiting)? {
                 Some(TimestampedOffset { timestamp_ms: timestamp, offset, leader_epoch }) => {
                     Ok(ListedOffset { offset, timestamp, leader_epoch })
                 }
@@ -200,11 +214,7 @@ impl Partition {
             }
         };
         match query {
-            OffsetQuery::Earliest => {
-                let offset = self.log.start_offset();
-                let leader_epoch = self.log.epoch_of(offset).unwrap_or(LeaderEpoch::NONE);
-                Ok(ListedOffset { offset, leader_epoch, ..NO_OFFSET })
-            }
+            OffsetQuery::Earliest => Ok(self.earliest()),
             OffsetQuery::Latest | OffsetQuery::LastStable if !served.settled => {
                 Err(not_available())
             }
@@ -213,10 +223,10 @@ impl Partition {
                 Ok(ListedOffset { offset, leader_epoch, ..NO_OFFSET })
             }
             OffsetQuery::Timestamp(timestamp) => {
-                found(self.log.find_by_timestamp(timestamp, upper))
+                search(Some(timestamp))
             }
             OffsetQuery::MaxTimestamp if !served.settled => Err(not_available()),
-            OffsetQuery::MaxTimestamp => found(self.log.max_timestamp(upper)),
+            OffsetQuery::MaxTimestamp => search(None),
         }
     }
 
@@ -231,7 +241,7 @@ impl Partition {
     }
 
     /// That this broker serves readers, under the epoch that the client knows.
-    fn served(&self, asked: LeaderEpoch, from_followers: bool) -> Result<Served, PartitionError> {
+    pub(super) fn served(&self, asked: LeaderEpoch, from_followers: bool) -> Result<Served, PartitionError> {
         let served = self.state.lock().served(self.me, from_followers)?;
         check_leader_epoch(asked, served.epoch).map_err(|code| {
             let mut error =

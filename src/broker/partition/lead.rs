@@ -10,6 +10,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::native::{AckedPartition, PushEvent, Subscription};
 use crate::replication::{FollowerFetch, LogEnds, Role, Session, SubscribeRefusal};
 use crate::storage::Slice;
+use crate::types::probes::mark;
 use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, Offset, time};
 
 /// What to push to a follower; with an empty slice only the offsets have moved.
@@ -58,8 +59,15 @@ impl Partition {
             let Some(leader) = state.replica.leader_mut() else {
                 return Err(refused(ErrorCode::NotLeaderOrFollower));
             };
+            if subscription.leader_epoch == leader.epoch()
+                && let Some(log_start_offset) = self.restart_point(follower, subscription)
+            {
+                mark!("a follower skips the records in the bucket");
+                let code = ErrorCode::OffsetOutOfRange;
+                return Err(PushEvent::Refused { code, log_start_offset, end_offset: ends.end });
+            }
             // It may not have heard of the log start yet, and nobody joins with records that could not be compared.
-            let news = leader.on_log(ends, context);
+            let news = leader.on_log(self.leader_ends(), context);
             let subscribed = leader.on_subscribe(&fetch, |_| epoch_end, context);
             self.take_effects(state, news, after);
             let effects = match subscribed {
@@ -137,7 +145,7 @@ impl Partition {
             (stream.marked, stream.is_being_read) = (Marked::No, true);
             (stream.next_offset, stream.told, high_watermark)
         };
-        let ends = self.log_ends();
+        let (ends, first) = (self.log_ends(), self.log.first_offset());
         let read = || self.log.read(from, ends.end, size_max, true);
         let slice = cold_read::run_now(!self.log.is_recent(from), read).map_err(|error| {
             self.unsubscribe(follower, slot);
@@ -151,10 +159,10 @@ impl Partition {
         // If the subscription is over, so is this leadership perhaps: what was read may be of the next one.
         let Some(stream) = state.stream_mut(follower, slot) else { return Ok(None) };
         stream.is_being_read = false;
-        if slice.is_empty() && told == (high_watermark, ends.start) {
+        if slice.is_empty() && told == (high_watermark, first) {
             return Ok(None);
         }
-        stream.told = (high_watermark, ends.start);
+        stream.told = (high_watermark, first);
         if !slice.is_empty() {
             stream.next_offset = slice.next_offset;
             if slice.next_offset < ends.end {
@@ -162,6 +170,7 @@ impl Partition {
             }
         }
         if told == (-1, -1) {
+            self.tell_tiered_to(stream);
             self.tell_log_start(&state, follower, from, ends.start);
         }
         if from < high_watermark
@@ -174,7 +183,7 @@ impl Partition {
             fetch_offset: from,
             slice,
             high_watermark,
-            log_start_offset: ends.start,
+            log_start_offset: first,
         }))
     }
 

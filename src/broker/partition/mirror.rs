@@ -137,7 +137,9 @@ impl Partition {
         self.update(|state, context, after| {
             self.check_following(state, epoch)?;
             let start = start.min(state.replica.high_watermark());
-            if start > self.log.start_offset() {
+            if let Some(tier) = self.tier.get().filter(|_| self.log.tier().is_some()) {
+                tier.want_start(start);
+            } else if start > self.log.start_offset() {
                 self.log.raise_start_offset(start).map_err(refused_batch)?;
                 let effects = state.leader(self.me)?.on_log(self.log_ends(), context);
                 self.take_effects(state, effects, after);
@@ -190,7 +192,7 @@ impl Partition {
         Ok(ProduceOutcome::Done(Ok(Produced {
             base_offset: self.log.end_offset(),
             log_append_time_ms: -1,
-            log_start_offset: self.log.start_offset(),
+            log_start_offset: self.log.first_offset(),
         })))
     }
 }

@@ -24,12 +24,13 @@ mod produce;
 mod producer_state;
 mod stage;
 mod state;
+mod tiered;
 mod transactions;
 mod trim;
 
 use std::fmt;
 use std::slice;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
@@ -43,6 +44,8 @@ pub use lead::FollowerRead;
 pub(super) use mirror::MirrorRole;
 pub use produce::ProduceOutcome;
 pub(super) use producer_state::{LiveProducers, LogStart};
+pub(crate) use tiered::TierQuery;
+pub(super) use tiered::Tiered;
 pub use trim::TrimResult;
 
 use self::blocked::StateLock;
@@ -67,6 +70,11 @@ pub struct Partition {
     mirror: ArcSwapOption<MirrorRole>,
     /// The counters of its topic, from its first traffic on.
     pub(super) traffic: OnceLock<Arc<Traffic>>,
+    /// Set before the log has a tier.
+    pub(super) tier: OnceLock<Arc<super::tier::Replica>>,
+    /// Follows the role, for readers that take no lock. It is reset before a former leader's log is cut.
+    led_epoch: AtomicI32,
+    is_closed: AtomicBool,
 }
 
 /// A partition as this broker sees it, for display and metrics.
@@ -101,8 +109,9 @@ impl Partition {
             log.high_watermark_checkpoint().min(log.end_offset()).max(log.start_offset());
         let replica = Replica::new(me, id, high_watermark, Settings { topic, timing });
         let state = StateLock::new(State::new(replica));
-        let (ticking, mirror, traffic) = Default::default();
-        Arc::new(Self { id, me, log, events, ticking, state, mirror, traffic })
+        let (ticking, mirror, traffic, tier, is_closed) = Default::default();
+        let led_epoch = AtomicI32::new(LeaderEpoch::NONE.0);
+        Arc::new(Self { id, me, log, events, ticking, state, mirror, traffic, tier, led_epoch, is_closed })
     }
 
     pub fn id(&self) -> TopicIdPartition {
@@ -122,10 +131,13 @@ impl Partition {
     pub fn apply_image(&self, image: &PartitionImage) -> RoleChange {
         self.log.set_incoming(image.adding.contains(&self.me) && !image.isr.contains(&self.me));
         self.update(|state, context, after| {
-            let ends = self.log_ends();
             let declined = self.decline_outdated_epoch(image);
+            let declined = declined.or_else(|| self.yield_to_tier(state, image, after));
+            let ends = self.log_ends();
             let image = declined.as_ref().unwrap_or(image);
             let applied = state.replica.apply_image(image, ends, context);
+            let led = state.replica.leader_mut().map_or(LeaderEpoch::NONE, |it| it.epoch());
+            self.led_epoch.store(led.0, Ordering::Release);
             let heard = if image.leader == self.me {
                 &image.isr[..]
             } else {
@@ -184,7 +196,9 @@ impl Partition {
 
     /// Stops serving, before the log is deleted or closed. Whoever waits is told that the leader is elsewhere.
     pub fn close(&self) {
+        self.is_closed.store(true, Ordering::Release);
         self.update(|state, _, after| {
+            self.led_epoch.store(LeaderEpoch::NONE.0, Ordering::Release);
             state.replica.resign();
             state.forget_streams();
             state.fail_waiters(self.me, after);
@@ -194,7 +208,7 @@ impl Partition {
     /// More of the log is on disk, or a later log start: called on the threads of the log directory.
     pub fn on_durable(&self) {
         self.update(|state, context, after| {
-            let ends = self.log_ends();
+            let ends = self.leader_ends();
             match state.replica.role_mut() {
                 Role::Leader(leader) => {
                     let effects = leader.on_log(ends, context);

@@ -95,7 +95,7 @@ impl Partition {
         may_append(state.leader(self.me), acks)?;
         let leader = state.leader(self.me)?;
         let (appended, written) = append(leader.epoch()).map_err(refused_batch)?;
-        let ends = self.log_ends();
+        let ends = self.leader_ends();
         if !appended.duplicate {
             let effects = leader.on_log(ends, context);
             if let Role::Leader(leader) = state.replica.role() {

@@ -122,7 +122,7 @@ impl Partition {
         }
     }
 
-    fn tell<P: Push>(&self, stream: &FollowerStream, push: &P) {
+    pub(super) fn tell<P: Push>(&self, stream: &FollowerStream, push: &P) {
         if self.events.format_level() >= P::SCHEMA.level
             && let Err(error) = post(&stream.outbox, stream.slot, &Sealed::new(push))
         {
@@ -142,6 +142,7 @@ mod tests {
         Golden::new("replica-stream")
             .with::<LogStart>("LogStart")
             .with::<LiveProducers>("LiveProducers")
+            .with::<crate::broker::partition::Tiered>("Tiered")
             .check();
     }
 }

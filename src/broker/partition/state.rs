@@ -287,7 +287,7 @@ impl Partition {
         }
         after.fetches.append(&mut fetches.take());
         for stream in streams {
-            stream.tell(high_watermark, self.log().start_offset());
+            stream.tell(high_watermark, self.log().first_offset());
         }
     }
 }

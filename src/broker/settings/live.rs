@@ -7,6 +7,8 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 
 use super::BrokerSettings;
+use super::tier::TierSettings;
+use crate::broker::tier::Tiering;
 use crate::broker::{Broker, BrokerConfig};
 use crate::metadata::MetadataImage;
 use crate::metadata::config::{
@@ -50,19 +52,28 @@ pub(in crate::broker) struct SettingsFollower {
     live: watch::Sender<LiveSettings>,
     static_compaction: CompactionConfig,
     static_producer_expiration_ms: i64,
+    tiering: Arc<Tiering>,
+    static_tier: TierSettings,
     /// The election settings of this node that other nodes overrule, as last logged.
     overruled: Vec<&'static str>,
 }
 
 impl SettingsFollower {
     /// Starts with the stored metadata, so that limits hold before the quorum is reached.
-    pub(in crate::broker) fn new(node_id: NodeId, config: &BrokerConfig, logs: LogDirs) -> Self {
+    pub(in crate::broker) fn new(
+        node_id: NodeId,
+        config: &BrokerConfig,
+        logs: LogDirs,
+        tiering: Arc<Tiering>,
+    ) -> Self {
         let follower = Self {
             node_id,
             logs,
             live: watch::Sender::default(),
             static_compaction: config.compaction.clone(),
             static_producer_expiration_ms: config.producer_expiration_ms,
+            static_tier: tiering.settings(),
+            tiering,
             overruled: Vec::new(),
         };
         follower.follow(&config.metadata_at_start);
@@ -87,6 +98,7 @@ impl SettingsFollower {
         );
         let expiration = dynamic(&settings, PRODUCER_EXPIRATION, |it| it.parse().ok());
         self.logs.set_producer_expiration(expiration.unwrap_or(self.static_producer_expiration_ms));
+        self.tiering.set_settings(self.static_tier.with_dynamic(&settings));
         let shown: BTreeMap<_, _> = settings.iter().filter(|(key, _)| !is_secret(key)).collect();
         info!(settings = ?shown, "dynamic broker settings changed");
         self.live.send_replace(Arc::new(settings));
@@ -114,7 +126,7 @@ impl SettingsFollower {
 }
 
 /// The controller has validated the value. Committed metadata must not stop a broker, so an invalid one is only logged.
-fn dynamic<T>(
+pub(super) fn dynamic<T>(
     settings: &BTreeMap<String, String>,
     key: &str,
     parse: fn(&str) -> Option<T>,

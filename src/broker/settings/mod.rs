@@ -5,12 +5,15 @@
 
 pub(super) mod live;
 pub(super) mod rates;
+pub(super) mod tier;
 
 use std::time::Duration;
 
+use self::tier::{TierSettings, read_bucket};
 use super::{BrokerConfig, Quotas};
 use crate::link::source::MakeConnector;
 use crate::metadata::config::{StaticConfig, cluster_def, validate_cluster};
+use crate::net::bucket::Location;
 use crate::storage::journal;
 use crate::types::settings::keys::*;
 use crate::types::settings::{self, INT_MAX, Reader, Support};
@@ -24,14 +27,17 @@ pub(crate) struct BrokerSetup {
     pub(crate) quotas: Option<Quotas>,
     /// How links reach their sources.
     pub(crate) make_connector: MakeConnector,
+    /// Of tiered storage.
+    pub(crate) bucket: Option<Location>,
 }
 
 impl BrokerSetup {
     /// Converts the released type. The error lists every invalid entry of `static_configs`.
     pub(super) fn parse(config: BrokerConfig) -> Result<Self, Vec<String>> {
-        let settings = Reader::read(&config.static_configs, BrokerSettings::read)?;
+        let read = |reader: &mut Reader<'_>| (BrokerSettings::read(reader), read_bucket(reader));
+        let (settings, bucket) = Reader::read(&config.static_configs, read)?;
         let make_connector = |_: &_| Err("a broker runs links only as part of a node".to_owned());
-        Ok(Self { config, settings, quotas: None, make_connector })
+        Ok(Self { config, settings, quotas: None, make_connector, bucket })
     }
 
     /// The static configuration as text, with the defaults that depend on other settings filled in.
@@ -41,6 +47,7 @@ impl BrokerSetup {
         let dirs = log_dirs.iter().map(|dir| std::path::absolute(dir).unwrap_or(dir.clone()));
         let dirs: Vec<String> = dirs.map(|dir| dir.display().to_string()).collect();
         statics.derive(LOG_DIRS, dirs.join(","));
+        statics.derive(TIER_SWITCH, self.bucket.is_some().to_string());
         statics.derive("log.dir", dirs.join(","));
         statics.derive(ADVERTISED_LISTENERS, format!("PLAINTEXT://{}", endpoints.client));
         statics.derive(ADVERTISED_PEER_LISTENER, endpoints.peer.to_string());
@@ -68,6 +75,7 @@ pub(crate) struct BrokerSettings {
     pub(crate) partition_count: Option<i32>,
     /// Of an auto-created topic. `None`: the controller's default.
     pub(crate) replication_factor: Option<i16>,
+    pub(crate) tier: TierSettings,
 }
 
 impl BrokerSettings {
@@ -84,6 +92,7 @@ impl BrokerSettings {
             replication_factor: reader
                 .optional(REPLICATION_FACTOR, 0..=i64::from(i16::MAX))
                 .filter(|factor| *factor > 0),
+            tier: TierSettings::read(reader),
         };
         check_kafka_settings(reader);
         settings
@@ -145,6 +154,7 @@ mod tests {
             telemetry_bytes_max: 1 << 20,
             partition_count: Some(1),
             replication_factor: None,
+            tier: TierSettings::read(&mut Reader::new(&Default::default())),
         };
         assert_eq!(*nodes.broker(NodeId(1)).settings(), expected);
     }

@@ -217,7 +217,7 @@ impl Broker {
             Trouble::Retry(format!("cannot read the source: {error}"))
         };
         let (from, end) = (due[0].offsets.start, due[due.len() - 1].offsets.end);
-        let read = self.read_replica(shared.partition.id(), from, Offset::MAX, BATCH_SIZE);
+        let read = self.read_records(shared.partition.id(), from, BATCH_SIZE);
         let read = read.map_err(|error| unreadable(&error.message))?;
         if from < read.log_start_offset {
             // The record is gone, but the headers can still name it.

@@ -9,6 +9,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::partition::{Receipt, SharePartition};
 use super::{ShareConfig, ShareMember};
+use crate::broker::tier::Waiting;
 use crate::broker::{Broker, FetchLimits, FetchWaiter, FetchedSlice, cold_read, disk_watch};
 use crate::coordinator::group::share::window::{Acquired, BatchSpan, Demand, Limits};
 use crate::protocol::ErrorCode;
@@ -196,13 +197,19 @@ impl Pass<'_> {
             from_followers: false,
         };
         let none = LeaderEpoch::NONE;
-        let read = || disk_watch::on_log(log, || partition.fetch_read(from, none, none, limits));
+        let mut waiting = Waiting { waiter: Some(self.waiter.clone()), count: 0 };
+        let read = || {
+            disk_watch::on_log(log, || {
+                partition.fetch_waiting(from, [none; 2], limits, &mut waiting)
+            })
+        };
         let fetched = match cold_read::run(!log.is_recent(from), read).await {
             // Retention has just moved the start of the log.
             Err(error) if error.code == ErrorCode::OffsetOutOfRange => {
                 self.waiter.wake();
                 return Ok(None);
             }
+            Err(_) if waiting.count > 0 && !self.is_last => return Ok(None),
             fetched => fetched?,
         };
         if !partition.register_fetch_waiter(&self.waiter, fetched.high_watermark, false) {

@@ -178,19 +178,12 @@ impl Task<'_> {
         committed_only: bool,
     ) -> Result<Offset, ErrorCode> {
         let query = broker.reset_query(&self.shared.group);
-        let list = |query| {
-            let listed = broker.list_offset(
-                self.shared.partition.id(),
-                query,
-                LeaderEpoch::NONE,
-                committed_only,
-            );
-            listed.map(|it| it.offset).map_err(|error| error.code)
-        };
+        let id = self.shared.partition.id();
+        let find = |query| broker.find_offset(id, query, LeaderEpoch::NONE, committed_only);
         // The end first: records that arrive during the search are not skipped.
-        let end = list(OffsetQuery::Latest)?;
-        let found =
-            cold_read::run(matches!(query, OffsetQuery::Timestamp(_)), || list(query)).await?;
+        let end = find(OffsetQuery::Latest).answer().await.map_err(|error| error.code)?.offset;
+        let search = cold_read::run(matches!(query, OffsetQuery::Timestamp(_)), || find(query));
+        let found = search.await.answer().await.map_err(|error| error.code)?.offset;
         Ok(if found < 0 { end } else { found.min(end) })
     }
 

@@ -70,9 +70,9 @@ fn place(path: PathBuf) -> Result<Place, String> {
         return Ok(Place::Bucket(url));
     }
     if text.starts_with("file://") {
-        let url = url::Url::parse(&text).ok().filter(|_| !text.contains(['?', '#']));
-        let dir = url.and_then(|it| it.to_file_path().ok());
-        return dir.map(Place::Directory).ok_or_else(|| "expected file:///PATH".to_owned());
+        return crate::net::bucket::file_path(&text)
+            .map(Place::Directory)
+            .ok_or_else(|| "expected file:///PATH".to_owned());
     }
     match why_not_local(&text, |first| Path::new(first).is_dir()) {
         Some(why) => Err(format!("{why}; for a directory with this name, begin it with ./")),

@@ -119,6 +119,9 @@ pub(super) struct ChaosArgs {
     /// With --workload mixed: mirror each cluster into a second one through a cluster link, and cut over at the end
     #[arg(long)]
     link: bool,
+    /// With --workload mixed: tier topics into a directory that is away at times
+    #[arg(long)]
+    tiered: bool,
     /// Partitions of each topic
     #[arg(long, default_value_t = LOAD_DEFAULTS[0], value_parser = clap::value_parser!(u32).range(1..=1000))]
     partitions: u32,
@@ -153,8 +156,8 @@ pub(super) async fn run(args: ChaosArgs) -> Result<(), Failure> {
     if workloads.contains(&Workload::Mixed) {
         return Box::pin(mixed::run(&args, seed, &out)).await;
     }
-    if args.link {
-        return Err(Failure::usage("--link needs --workload mixed"));
+    if args.link || args.tiered {
+        return Err(Failure::usage("--link and --tiered need --workload mixed"));
     }
     let cannot = |error| Failure::refused(format!("cannot write to {}: {error}", out.display()));
     fs::create_dir_all(&out).map_err(cannot)?;

@@ -21,6 +21,7 @@ const EPHEMERAL_PREFIX: &str = "kontiki-dev-";
 const MEMORY_FILE: &str = "dev.json";
 const LOCK_FILE: &str = "dev.lock";
 const SECURE_FILE: &str = "dev.secure";
+const BUCKET: &str = "bucket";
 
 /// What differs from a server's defaults: mistakes are cheap here, and waiting is not.
 const CONFIGS: [(&str, &str); 5] = [
@@ -43,6 +44,7 @@ pub(super) struct Layout {
     /// Nodes reach each other by addresses of their own, and come from such, so that somebody can stand between.
     pub(super) peers_apart: bool,
     pub(super) is_secure: bool,
+    pub(super) is_tiered: bool,
     /// Held for as long as the cluster runs; the operating system releases it however that ends.
     lock: Option<FileLock>,
 }
@@ -101,6 +103,7 @@ impl Layout {
         let base_port = base_port.unwrap_or(BASE_PORT_DEFAULT);
         Ok(Self {
             is_secure: was_secure(&data),
+            is_tiered: data.join(BUCKET).exists(),
             data,
             is_ephemeral: false,
             nodes,
@@ -131,6 +134,7 @@ impl Layout {
             set,
             peers_apart: false,
             is_secure: false,
+            is_tiered: false,
             lock: None,
         }
     }
@@ -227,6 +231,9 @@ impl Layout {
     }
 
     fn remember(&self) -> io::Result<()> {
+        if self.is_tiered {
+            fs::create_dir_all(self.data.join(BUCKET))?;
+        }
         let memory = Memory { nodes: self.nodes, base_port: self.base_port };
         fs::write(self.data.join(MEMORY_FILE), serde_json::to_vec(&memory)?)
     }
@@ -282,7 +289,10 @@ impl Layout {
     /// Configs of one node, the weakest first.
     pub(super) fn configs(&self, id: u16) -> Vec<(String, String)> {
         let defaults = CONFIGS.map(|(key, value)| (key, value.to_owned()));
-        let all = defaults.into_iter().chain(self.own_configs(id));
+        let bucket = std::path::absolute(self.data.join(BUCKET)).ok().filter(|_| self.is_tiered);
+        let bucket = bucket.and_then(|path| url::Url::from_file_path(path).ok());
+        let bucket = bucket.map(|url| ("remote.storage.url", url.into()));
+        let all = defaults.into_iter().chain(bucket).chain(self.own_configs(id));
         let all = all.map(|(key, value)| (key.to_owned(), value));
         let mut all = all.chain(self.set.iter().cloned()).collect();
         if let Some(secrets) = self.secrets() {
@@ -387,6 +397,7 @@ mod tests {
             nodes: 3,
             base_port: 9091,
             is_secure: false,
+            is_tiered: false,
             set,
             peers_apart: false,
             lock: None,

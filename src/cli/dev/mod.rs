@@ -52,6 +52,9 @@ pub(super) struct DevArgs {
     /// The directory stays secure at later starts
     #[arg(long)]
     secure: bool,
+    /// Enable tiered storage, with DIR/bucket as the bucket. The directory keeps it at later starts
+    #[arg(long)]
+    tiered: bool,
     /// Node N listens for clients on this + N, for peers on + 100 + N, for admin HTTP on + 200 + N;
     /// the web console is on this port
     /// [default: as last time, else 9091]
@@ -114,6 +117,7 @@ pub(super) fn run(args: DevArgs) -> Result<(), Failure> {
         };
         layout.peers_apart = args.peers_apart;
         layout.is_secure |= args.secure;
+        layout.is_tiered |= args.tiered;
         if args.exit_with_parent {
             lifeline::hold();
         }

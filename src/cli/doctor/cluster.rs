@@ -17,6 +17,7 @@ use crate::client::{self, Admin, Client, ClusterView};
 use crate::metadata::config::{MIN_ISR, MinIsr};
 use crate::protocol::native::{BrokerView, PartitionView, TopicView};
 use crate::service::cluster::health::Health;
+use crate::service::cluster::tiers::TieredStorage;
 use crate::types::{ConfigResource, NodeId};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -72,6 +73,7 @@ async fn examine(
     let unreadable = unreadable_topics(&admin, &view).await?;
     let omitted = Box::pin(service.omitted_topics(&context)).await;
     findings.extend(layout(&view, default_min_isr, &unreadable, omitted.as_deref()));
+    findings.extend(tiered_storage(&Box::pin(service.describe_tiers(&context, None)).await?));
     if found.healthy && all_answer {
         let upgrade = service.upgrade_status(&context).await?;
         let (level, newest) = (upgrade.level, upgrade.newest_level);
@@ -85,6 +87,19 @@ async fn examine(
 
 fn unknown(check: &'static str, why: &str) -> Finding {
     Finding::new(check, Status::Skipped, format!("unknown: {why}"))
+}
+
+/// Nothing for a cluster that does not use it.
+fn tiered_storage(found: &TieredStorage) -> Option<Finding> {
+    if found.partitions.is_empty() && found.brokers.iter().all(|it| it.url.is_none()) {
+        return None;
+    }
+    let problems = Vec::from_iter(found.problems());
+    Some(match problems.is_empty() {
+        true => Finding::ok("tiering", count(found.partitions.len(), "tiered partition")),
+        false => Finding::ok("tiering", listed(&problems))
+            .advising(Status::Problem, "`kontiki tier describe` shows every broker and partition"),
+    })
 }
 
 fn is_lost_quorum(problem: &str) -> bool {

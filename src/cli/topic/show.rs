@@ -84,8 +84,12 @@ fn topic_text(topic: &TopicDescription) -> String {
         format!("configs  {}", configs_text(topic)),
         format!("records  {}{basis}", records(contents.record_count, contents)),
         format!(
-            "size     {}",
-            or_unknown(contents.size_bytes.map(|it| format!("{} per copy", Size(it))))
+            "size     {}{}",
+            or_unknown(contents.size_bytes.map(|it| format!("{} per copy", Size(it)))),
+            contents
+                .remote_bytes
+                .map(|it| format!(", {} in the bucket", Size(it)))
+                .unwrap_or_default()
         ),
         format!(
             "in       {}{}",

@@ -24,9 +24,10 @@ use self::sizing::Sizing;
 use super::environment::Environment;
 use super::initial_users::{Hasher, SKIP_HASHING};
 use super::{Config, INT_MAX, Problems, Reader};
-use crate::broker::BrokerSettings;
+use crate::broker::{BrokerSettings, read_bucket};
 use crate::metadata::config::MIN_ISR;
 use crate::metadata::security::ScramMechanism;
+use crate::net::bucket::Location;
 use crate::schema::RegistrySettings;
 
 #[derive(Debug)]
@@ -35,6 +36,8 @@ pub(crate) struct Settings {
     pub(crate) requests: RequestSettings,
     pub(crate) logins: LoginSettings,
     pub(crate) broker: BrokerSettings,
+    /// Of tiered storage.
+    pub(crate) bucket: Option<Location>,
     pub(crate) listeners: ListenerSettings,
     pub(crate) access: AccessSettings,
     pub(crate) schemas: Option<RegistrySettings>,
@@ -65,6 +68,7 @@ impl Settings {
         let sizing = Sizing::read(reader);
         let min_isr = reader.optional(MIN_ISR, 1..=INT_MAX);
         let broker = BrokerSettings::read(reader);
+        let bucket = read_bucket(reader);
         let schemas = schemas::read(reader);
         // A few settings are read here as well as for a field, whose message may be worded otherwise.
         let subject = |problem: &String| problem.split(": ").next().map(str::to_owned);
@@ -78,7 +82,7 @@ impl Settings {
         let topology = config.topology()?;
         let access = AccessSettings::read(config, &topology);
         let (listeners, access) = both(ListenerSettings::read(config, topology), access)?;
-        Ok(Self { sizing, requests, logins, broker, listeners, access, schemas, min_isr })
+        Ok(Self { sizing, requests, logins, broker, bucket, listeners, access, schemas, min_isr })
     }
 }
 

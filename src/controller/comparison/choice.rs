@@ -72,6 +72,10 @@ struct Field<'a> {
 }
 
 impl<'a> Field<'a> {
+    fn is_tiered(&self) -> bool {
+        self.image.rows::<crate::metadata::tier::Tier>().get(&self.id).is_some()
+    }
+
     /// The choice if an eligible leader replica has reported, and how long to wait for absent replicas.
     fn among_eligible(&self) -> Option<(Choice<'a>, Duration)> {
         let eligible = self.select(|node, _| self.state.elr.contains(&node));
@@ -94,7 +98,7 @@ impl<'a> Field<'a> {
         } else {
             self.image.recovery_timeout()
         };
-        Some((self.choice(best, !is_stale || best.1.extends(candidate.1)), wait))
+        Some((self.choice(best, !is_stale || best.1.extends(candidate.1, self.is_tiered())), wait))
     }
 
     /// The choice if no eligible leader replica is left: each may have lost its unsynced tail, or its disk.
@@ -194,7 +198,9 @@ impl<'a> Field<'a> {
     /// The longest continuation of a log. A replica outside the ELR may have a higher last epoch and still lack
     /// committed records (figure 8 of the Raft paper), so rank alone never elects it.
     fn longest_from(&self, first: Report<'a>) -> Report<'a> {
-        let longer = self.select(|_, log| log.extends(first.1) && !self.is_overruled(log, first.1));
+        let longer = self.select(|_, log| {
+            log.extends(first.1, self.is_tiered()) && !self.is_overruled(log, first.1)
+        });
         self.best(&longer).unwrap_or(first)
     }
 }

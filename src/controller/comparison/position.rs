@@ -73,11 +73,12 @@ impl LogPosition {
             || self.epoch_at(other.end_offset - 1) == Some(other.last_epoch())
     }
 
-    /// Whether `other` is a proper prefix of this log, so that electing this one instead loses nothing.
-    pub(super) fn extends(&self, other: &Self) -> bool {
+    /// Whether `other` is a proper prefix of this log, so that electing this one instead loses nothing. The start of a
+    /// tiered log says only what was evicted: its trims are in the metadata.
+    pub(super) fn extends(&self, other: &Self, is_tiered: bool) -> bool {
         self.covers(other)
             && self.end_offset > other.end_offset
-            && self.start_offset >= other.start_offset
+            && (is_tiered || self.start_offset >= other.start_offset)
     }
 
     /// Whether this log has a committed record that `other` lacks.

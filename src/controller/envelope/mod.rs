@@ -19,6 +19,7 @@ use serde::de::DeserializeOwned;
 
 use super::link::{ChangeLink, SyncAcls, SyncTopics, UpdateMirrors};
 use super::request::refuse;
+use super::tier::ChangeTiers;
 use super::{
     ControllerReply, ControllerRequest, Decision, DecisionContext, OperationReply, RECORDS_MAX,
     Refusal, ReportOfflineRequest, StopCheck,
@@ -35,6 +36,7 @@ const REQUESTS: Registry<Handler> = Registry::new(&[
     request::<UpdateMirrors>(),
     request::<SyncTopics>(),
     request::<SyncAcls>(),
+    request::<ChangeTiers>(),
     #[cfg(test)]
     request::<testing::PutNote>(),
 ]);

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::partition_ids;
 use crate::codec;
 use crate::controller::envelope::{Access, Request};
 use crate::controller::request::{invalid, refuse};
@@ -270,7 +269,7 @@ impl<'a> Edit<'a> {
     fn stopped(&self, names: &[String]) -> Result<Chosen<'a>, Refusal> {
         let (chosen, mirrors) = (self.choose(names)?, self.image.rows::<Mirror>());
         let is_running = |id| mirrors.get(&id).is_some_and(|it| it.own_from().is_none());
-        match chosen.iter().find(|(topic, _)| partition_ids(topic).any(is_running)) {
+        match chosen.iter().find(|(topic, _)| topic.partition_ids().any(is_running)) {
             Some((topic, _)) => invalid(format!(
                 "{} is still a mirror; first run `kontiki link promote {1}` or `kontiki link failover {1}`",
                 topic.name, self.name
@@ -296,7 +295,7 @@ impl<'a> Edit<'a> {
         let mirrors = self.image.rows::<Mirror>();
         for (topic, row) in self.following(names)? {
             self.put(topic, MirrorTopic { intent: Intent::Follow, ..row });
-            for id in partition_ids(topic) {
+            for id in topic.partition_ids() {
                 if let Some(mirror) = mirrors.get(&id).filter(|it| it.failure.is_some()) {
                     let retried = Mirror { failure: None, ..mirror.next() };
                     self.records.push(MetadataRecord::put_row(&id, &retried));

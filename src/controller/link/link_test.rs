@@ -12,7 +12,7 @@ use crate::metadata::security::{
     AclBinding, AclOperation, AclPermission, PatternType, ResourceType, SecurityRecord,
 };
 use crate::metadata::test_support::{apply, uuid};
-use crate::types::{LeaderEpoch, NodeId};
+use crate::types::{LeaderEpoch, NodeId, TopicIdPartition};
 
 const SOURCE: &str = "source";
 

@@ -19,13 +19,6 @@ use super::request::refuse;
 use crate::metadata::link::{Link, LinkOptions, Mirror, MirrorTopic};
 use crate::metadata::{MetadataImage, MetadataRecord, TopicImage};
 use crate::protocol::ErrorCode;
-use crate::types::TopicIdPartition;
-
-fn partition_ids(topic: &TopicImage) -> impl Iterator<Item = TopicIdPartition> + use<> {
-    let topic_id = topic.topic_id;
-    let numbers = (0..).take(topic.partitions.len());
-    numbers.map(move |partition| TopicIdPartition { topic_id, partition })
-}
 
 /// Refuses new partitions of a mirror topic.
 pub(super) fn check_growth(image: &MetadataImage, topic: &str) -> Result<(), Refusal> {
@@ -57,7 +50,7 @@ pub(super) fn deletion(
     let has_failed = |id| mirrors.get(&id).is_some_and(|it| it.failure.is_some());
     if let Some(link) = row.link.filter(|_| row.intent.follows())
         && image.rows::<Link>().get(&link).is_some_and(|it| it.wants(name))
-        && !partition_ids(topic).any(has_failed)
+        && !topic.partition_ids().any(has_failed)
     {
         let message = format!(
             "{name} is a mirror of link {link}, which would create it again; first run `kontiki link failover \
@@ -70,7 +63,7 @@ pub(super) fn deletion(
 
 fn removed_rows(image: &MetadataImage, topic: &TopicImage) -> Vec<MetadataRecord> {
     let mirrors = image.rows::<Mirror>();
-    let ids = partition_ids(topic).filter(|id| mirrors.get(id).is_some());
+    let ids = topic.partition_ids().filter(|id| mirrors.get(id).is_some());
     let mut records: Vec<_> = ids.map(|id| MetadataRecord::remove_row::<Mirror>(&id)).collect();
     records.push(MetadataRecord::remove_row::<MirrorTopic>(&topic.topic_id));
     records

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{partition_ids, removed_rows, unknown_link};
+use super::{removed_rows, unknown_link};
 use crate::controller::envelope::{Access, Request};
 use crate::controller::request::{invalid, refuse};
 use crate::controller::{
@@ -183,6 +183,8 @@ impl Draft<'_> {
             let earlier = row.map(|it| it.replaces).unwrap_or_default();
             replaces = [old.topic_id].into_iter().chain(earlier).take(REPLACED_MAX).collect();
             let mut records = removed_rows(&self.image, old);
+            // Its objects stay, as its logs do.
+            records.extend(crate::controller::tier::deletion(&self.image, old, false));
             records.push(MetadataRecord::RemoveTopic { topic_id: old.topic_id });
             self.add(records)?;
         }
@@ -229,7 +231,7 @@ impl Draft<'_> {
         }
         let mut records =
             vec![MetadataRecord::put_row(&topic.topic_id, &self.topic_row(Vec::new()))];
-        for ((id, old), end) in partition_ids(topic).zip(&topic.partitions).zip(ends) {
+        for ((id, old), end) in topic.partition_ids().zip(&topic.partitions).zip(ends) {
             if old.leader == NodeId::NONE {
                 let message = format!("partition {} has no leader here", id.partition);
                 return refuse(ErrorCode::LeaderNotAvailable, message);

@@ -192,11 +192,9 @@ const TOPIC_DEFS: &[ConfigDef] = &[
     ),
     config("local.retention.bytes", Long { min: -2 }, "-2")
         .on_brokers("log.local.retention.bytes")
-        .not_implemented()
         .doc("Size of the local part of a tiered partition; -2 is `retention.bytes`."),
     config("local.retention.ms", Long { min: -2 }, "-2")
         .on_brokers("log.local.retention.ms")
-        .not_implemented()
         .doc("Age of the local part of a tiered partition; -2 is `retention.ms`."),
     config("log.durability", Choice(&["fsync", "page-cache"]), "fsync")
         .on_brokers("log.durability")
@@ -239,20 +237,15 @@ const TOPIC_DEFS: &[ConfigDef] = &[
         .doc("Whether to preallocate the file of a new segment."),
     config("remote.copy.lag.bytes", Long { min: -1 }, "-1")
         .on_brokers("log.remote.copy.lag.bytes")
-        .not_implemented()
-        .doc("Bytes that a tiered partition keeps before it copies a segment away."),
+        .doc("Bytes after a closed segment at which it is uploaded; -1 is the local retention."),
     config("remote.copy.lag.ms", Long { min: -1 }, "0")
         .on_brokers("log.remote.copy.lag.ms")
-        .not_implemented()
-        .doc("Time that a tiered partition waits before it copies a segment away."),
+        .doc("Age at which a closed segment is uploaded; 0 is at once, -1 the local retention."),
     config("remote.log.copy.disable", Boolean, "false")
-        .not_implemented()
-        .doc("Whether a tiered topic stops copying, and is read only."),
+        .doc("Whether a tiered topic stops uploading. The records in the bucket stay readable."),
     config("remote.log.delete.on.disable", Boolean, "false")
-        .not_implemented()
         .doc("Whether tiered data is deleted when tiering is switched off."),
     config("remote.storage.enable", Boolean, "false")
-        .not_implemented()
         .doc("Whether old segments move to remote storage."),
     config("retention.bytes", Long { min: i64::MIN }, "-1")
         .on_brokers("log.retention.bytes")

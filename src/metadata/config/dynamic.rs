@@ -18,12 +18,13 @@ pub(crate) const IO_THREADS: &str = "num.io.threads";
 pub(crate) const IO_THREADS_MAX: usize = 1024;
 
 /// The settings that a running broker follows, besides those of [`cluster_def`].
-const LIVE: [&str; 12] = [
+const LIVE: [&str; 17] = [
     CLEANER_MEMORY,
     CLEANER_RATE,
     PRODUCER_EXPIRATION,
     "errors.deadletterqueue.auto.create.topics.enable",
     "errors.deadletterqueue.topic.name.prefix",
+    "follower.fetch.last.tiered.offset.enable",
     "group.consumer.assignment.interval.ms",
     "group.share.assignment.interval.ms",
     "group.streams.assignment.interval.ms",
@@ -31,6 +32,10 @@ const LIVE: [&str; 12] = [
     "max.connections",
     "max.connections.per.ip",
     "max.connections.per.ip.overrides",
+    "remote.fetch.max.wait.ms",
+    "remote.list.offsets.request.timeout.ms",
+    "remote.log.manager.copy.max.bytes.per.second",
+    "remote.log.manager.fetch.max.bytes.per.second",
 ];
 
 /// Whether the key times the renewal of the node's Kerberos ticket or OAuth token. A dynamic value is used from the

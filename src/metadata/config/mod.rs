@@ -1,7 +1,7 @@
 //! Dynamic configs: what exists, what a value may be, and what holds for a topic.
 //!
-//! All of Kafka's topic configs are known. Those of unsupported features are stored without effect, as in Kafka
-//! with the feature turned off. A topic config's default for the cluster has the name that Kafka gives it on
+//! All of Kafka's topic configs are known.
+//! A topic config's default for the cluster has the name that Kafka gives it on
 //! brokers (`log.segment.bytes`); it is set on [`ConfigResource::Cluster`], or on [`ConfigResource::Broker`] for what one
 //! broker holds.
 //!

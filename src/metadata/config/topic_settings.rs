@@ -9,6 +9,7 @@ use super::defs::topic_defs;
 use super::static_defaults::is_inherited;
 use super::topic::{TopicConfig, assign};
 use crate::metadata::MetadataImage;
+use crate::metadata::tier::{self, TopicTiering};
 use crate::types::{ConfigResource, NodeId};
 
 pub(crate) const ACCEPTS_DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
@@ -21,6 +22,7 @@ pub(crate) struct TopicSettings {
     pub(crate) accepts_dead_letters: bool,
     /// The topic was cut over and can still be rolled back, which must take its tombstones to the source.
     pub(crate) keeps_own_tombstones: bool,
+    pub(crate) tier: TopicTiering,
     /// Stored values that this release cannot parse, as `key=value`. The built-in default applies in their place,
     /// because committed metadata must not stop a broker. The broker logs them.
     pub(crate) invalid: Vec<String>,
@@ -40,6 +42,12 @@ impl TopicSettings {
     fn set(&mut self, key: &str, value: &str) {
         let is_valid = match key {
             ACCEPTS_DEAD_LETTERS => assign(&mut self.accepts_dead_letters, value),
+            tier::ENABLE => assign(&mut self.tier.is_enabled, value),
+            tier::COPY_DISABLE => assign(&mut self.tier.is_copy_disabled, value),
+            tier::LOCAL_MS => assign(&mut self.tier.local.ms, value),
+            tier::LOCAL_BYTES => assign(&mut self.tier.local.bytes, value),
+            tier::COPY_LAG_MS => assign(&mut self.tier.lag.ms, value),
+            tier::COPY_LAG_BYTES => assign(&mut self.tier.lag.bytes, value),
             _ => Arc::make_mut(&mut self.config).set(key, value),
         };
         if !is_valid {
@@ -95,6 +103,11 @@ impl MetadataImage {
             if let Some(value) = own.or_else(default).map(String::as_str).or_else(of_file) {
                 settings.set(def.name, value);
             }
+        }
+        if settings.tier.is_enabled && of_topic.is_some_and(|it| !it.contains_key("segment.bytes"))
+        {
+            let size = settings.segment_bytes.min(tier::SEGMENT_BYTES_MAX);
+            Arc::make_mut(&mut settings.config).segment_bytes = size;
         }
         if let Some(mirror) = mirror {
             mirror.overruled_configs().iter().for_each(|(name, value)| settings.set(name, value));
@@ -157,9 +170,15 @@ mod tests {
             ("leader.replication.throttled.replicas", "0:1"),
             ("follower.replication.throttled.replicas", "*"),
             (ACCEPTS_DEAD_LETTERS, "true"),
+            (tier::ENABLE, "true"),
+            (tier::COPY_DISABLE, "true"),
+            (tier::LOCAL_MS, "5"),
+            (tier::LOCAL_BYTES, "5"),
+            (tier::COPY_LAG_MS, "5"),
+            (tier::COPY_LAG_BYTES, "5"),
         ];
         // What only the controller reads.
-        let elsewhere = ["unclean.leader.election.enable"];
+        let elsewhere = ["unclean.leader.election.enable", tier::DELETE_ON_DISABLE];
         for (key, value) in other_values {
             assert_eq!(validate_topic(key, value), Ok(value.to_owned()));
             let mut config = TopicSettings::default();
@@ -174,8 +193,9 @@ mod tests {
 
     #[test]
     fn every_config_parses_its_default_and_reports_an_invalid_value() {
-        // Only the controller reads the first; the second is a list whose unknown items are skipped.
-        let unparsed = ["unclean.leader.election.enable", "cleanup.policy"];
+        // Only the controller reads the first two; the third is a list whose unknown items are skipped.
+        let unparsed =
+            ["unclean.leader.election.enable", tier::DELETE_ON_DISABLE, "cleanup.policy"];
         for def in topic_defs().iter().filter(|it| it.implemented && !unparsed.contains(&it.name)) {
             let mut settings = TopicSettings::default();
             settings.set(def.name, def.default);

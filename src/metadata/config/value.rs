@@ -66,7 +66,6 @@ pub(super) fn validate(def: &ConfigDef, key: &str, value: &str) -> Result<String
     }
     let reason = match (def.name, canonical.as_str()) {
         ("compression.gzip.level", "0") => "it takes a whole number from 1 to 9, or -1",
-        ("remote.storage.enable", "true") => "tiered storage is not implemented",
         _ => return Ok(canonical),
     };
     Err(InvalidConfig(format!("{value:?} is not valid for {key}: {reason}")))
@@ -157,16 +156,6 @@ mod tests {
             assert!(refused(key, value).contains("it takes"), "{key}={value}");
         }
         assert!(refused("segment.bytes", "7").contains("1048576 to 2147483647"));
-    }
-
-    #[test]
-    fn configs_of_unsupported_features_are_stored_but_cannot_turn_them_on() {
-        assert!(refused("remote.storage.enable", "true").contains("not implemented"));
-        let inert = topic_defs().iter().filter(|def| !def.implemented);
-        for def in inert.filter(|def| def.name != "remote.storage.enable") {
-            let value = if def.kind == ConfigKind::Boolean { "true" } else { "3600000" };
-            assert_eq!(validate_topic(def.name, value), Ok(value.to_owned()));
-        }
     }
 
     #[test]

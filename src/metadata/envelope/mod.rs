@@ -16,6 +16,7 @@ use serde::de::DeserializeOwned;
 
 use super::link::{Link, LinkedAcl, Mirror, MirrorTopic};
 use super::tables::{self, Configs, Table};
+use super::tier::{BucketMark, Purge, Tier};
 use super::{FORMAT_LEVEL_MAX, MetadataImage, MetadataRecord};
 use crate::protocol::envelope::{Error, Message, Registry, Schema, Sealed, malformed};
 use crate::types::ConfigResource;
@@ -26,6 +27,9 @@ const TABLES: Registry<Handler> = Registry::new(&[
     table::<MirrorTopic>(),
     table::<Mirror>(),
     table::<LinkedAcl>(),
+    table::<Tier>(),
+    table::<Purge>(),
+    table::<BucketMark>(),
     #[cfg(test)]
     table::<testing::NoteV1>(),
     #[cfg(test)]

@@ -43,6 +43,8 @@ pub struct Model {
     /// Brokers that a decommission has named.
     leaving: BTreeSet<NodeId>,
     drained: BTreeSet<NodeId>,
+    /// The topics whose tiering a late request may turn off at any time.
+    may_lose_tier: BTreeSet<String>,
     active: Vec<Fault>,
     last_op: Option<OpKind>,
     /// Older metadata was put back.
@@ -121,6 +123,7 @@ impl Model {
             default_retentions: vec![setup.default_retention],
             leaving: BTreeSet::new(),
             drained: BTreeSet::new(),
+            may_lose_tier: BTreeSet::new(),
             active: Vec::new(),
             last_op: None,
             is_rolled_back: false,

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::Model;
 use crate::model::step::{Op, Outcome, Partition, Policy, Retention, TopicSpec};
+use crate::model::tier::TierChange;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Presence {
@@ -94,6 +95,9 @@ impl Model {
     }
 
     pub(super) fn may_expire(&self, topic: &str, is_old: bool) -> bool {
+        if self.may_lose_tier.contains(topic) {
+            return true;
+        }
         let Some(topic) = self.topics.get(topic) else { return false };
         let expires = |retention: &Retention| match retention {
             Retention::Inherited | Retention::Forever => false,
@@ -104,6 +108,19 @@ impl Model {
         topic.policies.iter().any(|it| *it != Policy::Compact)
             && (topic.retentions.iter().any(expires)
                 || inherits && self.default_retentions.iter().any(expires))
+    }
+
+    /// Turning tiering off is a trim that goes no further than the records that exist.
+    pub fn end_tier_change(&mut self, change: &TierChange, outcome: Outcome) {
+        self.note(None, &format!("{}: {:?}: {outcome:?}", change.topic, change.configs));
+        if change.turns_off && outcome == Outcome::Unknown {
+            self.may_lose_tier.insert(change.topic.clone());
+        }
+        let logs = self.logs.iter_mut().filter(|(it, _)| it.topic == change.topic);
+        for (_, log) in logs.filter(|_| change.turns_off && outcome == Outcome::Ok) {
+            let end = log.owners.last_key_value().map_or(0, |(offset, _)| offset + 1);
+            log.trimmed_max = log.trimmed_max.max(end);
+        }
     }
 
     pub(super) fn on_metadata_copied(&mut self) {

@@ -2,14 +2,22 @@
 //!
 //! ```text
 //! settings --> providers (object_store: signatures, retries) --> http (connections, TLS, failures)
+//! node: the settings of a broker --> store: a bucket or a directory, for tiered storage
 //! ```
 //! Invariants: every request is idempotent, credentials come only from where the settings say, and no error has a key.
 
+#![cfg_attr(not(feature = "simulation"), allow(unreachable_pub))]
+
+mod directory;
 mod http;
+mod node;
 mod providers;
 mod settings;
 #[cfg(test)]
 mod settings_test;
+#[cfg(feature = "simulation")]
+pub mod simulated;
+mod store;
 
 use std::fmt;
 use std::ops::Range;
@@ -26,7 +34,12 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinHandle;
 
 use self::http::Problem;
+pub(crate) use self::node::file_path;
 pub(crate) use self::settings::{BucketSettings, BucketUrl, CREDENTIALS};
+#[cfg(feature = "simulation")]
+pub use self::store::Answer;
+pub(crate) use self::store::Location;
+pub use self::store::Store;
 use super::BoxFuture;
 use crate::types::TimestampMs;
 use crate::types::tasks::boxed;
@@ -35,7 +48,7 @@ use crate::types::tasks::boxed;
 const INTERRUPT_POLL: Duration = Duration::from_millis(50);
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Error {
+pub enum Error {
     #[error("the object does not exist")]
     Missing,
     /// Says nothing about the objects.
@@ -60,12 +73,12 @@ impl From<object_store::Error> for Error {
 }
 
 #[derive(Debug)]
-pub(crate) struct Entry {
+pub struct Entry {
     /// Relative to the listed folder.
-    pub(crate) name: String,
-    pub(crate) size: u64,
+    pub name: String,
+    pub size: u64,
     /// By the store's clock.
-    pub(crate) modified_ms: TimestampMs,
+    pub modified_ms: TimestampMs,
 }
 
 /// The requests. Names are relative to the prefix, with `/` between folders.
@@ -76,6 +89,12 @@ pub(crate) struct Objects {
 }
 
 impl Objects {
+    /// Reads key files and trust stores, and sends nothing.
+    fn open(settings: &BucketSettings) -> std::result::Result<Self, String> {
+        let store = providers::connect(settings, &|name| std::env::var(name).ok())?;
+        Ok(Self { store, prefix: settings.url.prefix.clone() })
+    }
+
     fn path(&self, name: &str) -> Path {
         self.prefix.parts().chain(Path::from(name).parts()).collect()
     }
@@ -161,14 +180,13 @@ impl Bucket {
         settings: &BucketSettings,
         interrupt: Interrupt,
     ) -> std::result::Result<Self, String> {
-        let store = providers::connect(settings, &|name| std::env::var(name).ok())?;
+        let objects = Objects::open(settings)?;
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
             .thread_name("bucket")
             .enable_all()
             .build();
         let runtime = runtime.map_err(|error| format!("cannot start a thread: {error}"))?;
-        let objects = Objects { store, prefix: settings.url.prefix.clone() };
         Ok(Self { objects, interrupt, handle: runtime.handle().clone(), runtime: Some(runtime) })
     }
 

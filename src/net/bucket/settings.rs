@@ -12,7 +12,7 @@ use crate::types::nearest;
 pub(crate) const CREDENTIALS: &str = "remote.storage.credentials";
 pub(super) const ENDPOINT: &str = "remote.storage.endpoint";
 pub(super) const REGION: &str = "remote.storage.region";
-const RETRIES: &str = "remote.storage.retries";
+pub(super) const RETRIES: &str = "remote.storage.retries";
 pub(super) const AWS_KEY_ID: &str = "rsm.config.storage.aws.access.key.id";
 pub(super) const AWS_SECRET: &str = "rsm.config.storage.aws.secret.access.key";
 pub(super) const GCS_KEY: &str = "rsm.config.storage.gcs.credentials.json";
@@ -174,6 +174,12 @@ impl fmt::Debug for BucketSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("BucketSettings").field("url", &self.url).finish_non_exhaustive()
     }
+}
+
+/// Whether [`BucketSettings::read`] takes this key.
+pub(super) fn is_bucket_key(key: &str) -> bool {
+    NAMES.iter().any(|it| it.0 == key)
+        || key.strip_prefix(PREFIX).is_some_and(|it| it.starts_with("ssl."))
 }
 
 fn setting_of(key: &str, provider: Provider) -> Result<&'static str, String> {

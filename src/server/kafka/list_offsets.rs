@@ -7,13 +7,14 @@ use tokio::task::yield_now;
 use super::dispatch::{Call, Reply};
 use super::fetch::READ_COMMITTED;
 use super::view;
+use crate::broker::{Search, TierQuery};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
     ListOffsetsTopic, ListOffsetsTopicResponse, TIMESTAMP_EARLIEST, TIMESTAMP_EARLIEST_LOCAL,
     TIMESTAMP_EARLIEST_PENDING_UPLOAD, TIMESTAMP_LATEST, TIMESTAMP_LATEST_TIERED, TIMESTAMP_MAX,
 };
-use crate::protocol::native::OffsetQuery;
+use crate::protocol::native::{ListedOffset, OffsetQuery};
 use crate::service::AclOperation::Describe;
 use crate::types::{LeaderEpoch, TopicIdPartition, Uuid};
 
@@ -25,6 +26,7 @@ pub(super) async fn handle(call: Call, request: ListOffsetsRequest) -> Reply<Lis
     let committed_only = request.isolation_level == READ_COMMITTED;
     let repeated = repeated(&request.topics);
     let mut topics = Vec::with_capacity(request.topics.len());
+    let mut searches = Vec::new();
     for topic in &request.topics {
         let found = image.topic(Describe, &topic.name);
         let mut partitions = Vec::with_capacity(topic.partitions.len());
@@ -39,17 +41,25 @@ pub(super) async fn handle(call: Call, request: ListOffsetsRequest) -> Reply<Lis
                 Ok(topic) => look_up(&call, topic.topic_id, partition, asked, committed_only),
                 Err(code) => Err(*code),
             };
-            partitions.push(answer.unwrap_or_else(|code| ListOffsetsPartitionResponse {
-                partition_index,
-                error_code: code.code(),
-                ..Default::default()
-            }));
+            let answer = match answer {
+                Ok(Begun::Search(search)) => {
+                    searches.push((topics.len(), partitions.len(), search));
+                    Err(ErrorCode::RequestTimedOut)
+                }
+                Ok(Begun::Done(listed)) => Ok(listed),
+                Err(code) => Err(code),
+            };
+            partitions.push(row(call.version, partition_index, answer));
             // A look-up by time reads a batch, and others have work too.
-            if asked.is_ok_and(|asked| asked.is_some_and(OffsetQuery::reads_batches)) {
+            if matches!(asked, Ok(Query::Log(query)) if query.reads_batches()) {
                 yield_now().await;
             }
         }
         topics.push(ListOffsetsTopicResponse { partitions, name: topic.name.clone() });
+    }
+    for (topic, partition, search) in searches {
+        let (slot, answer) = (&mut topics[topic].partitions[partition], search.answer().await);
+        *slot = row(call.version, slot.partition_index, answer.map_err(|error| error.code));
     }
     ListOffsetsResponse { topics, ..Default::default() }.into()
 }
@@ -63,25 +73,45 @@ fn repeated(topics: &[ListOffsetsTopic]) -> HashSet<(&str, i32)> {
     named.filter(|partition| !seen.insert(*partition)).collect()
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Query {
+    Log(OffsetQuery),
+    Tier(TierQuery),
+}
+
+enum Begun {
+    Done(ListedOffset),
+    /// It waits for the bucket, beside those of the other partitions.
+    Search(Box<Search>),
+}
+
 fn look_up(
     call: &Call,
     topic_id: Uuid,
     partition: &ListOffsetsPartition,
-    asked: Result<Option<OffsetQuery>, ErrorCode>,
+    asked: Result<Query, ErrorCode>,
     committed_only: bool,
-) -> Result<ListOffsetsPartitionResponse, ErrorCode> {
-    let partition_index = partition.partition_index;
-    let mut response = ListOffsetsPartitionResponse { partition_index, ..Default::default() };
-    if let Some(query) = asked? {
-        let id = TopicIdPartition { topic_id, partition: partition_index };
-        let epoch = LeaderEpoch(partition.current_leader_epoch);
-        let listed = call.service().list_offset(&call.context, id, query, epoch, committed_only);
-        let listed = listed.map_err(|error| known_to(call.version, error.code))?;
-        response.offset = listed.offset;
-        response.timestamp = listed.timestamp;
-        response.leader_epoch = listed.leader_epoch.0;
+) -> Result<Begun, ErrorCode> {
+    let id = TopicIdPartition { topic_id, partition: partition.partition_index };
+    let (service, epoch) = (call.service(), LeaderEpoch(partition.current_leader_epoch));
+    let begun = match asked? {
+        Query::Tier(query) => service.tier_offset(&call.context, id, query, epoch).map(Begun::Done),
+        Query::Log(query) => {
+            let search = service.list_offset(&call.context, id, query, epoch, committed_only);
+            search.and_then(|it| it.into_answer().map_or_else(|it| Ok(Begun::Search(it)), |it| it.map(Begun::Done)))
+        }
+    };
+    begun.map_err(|error| error.code)
+}
+
+fn row(version: i16, partition_index: i32, answer: Result<ListedOffset, ErrorCode>) -> ListOffsetsPartitionResponse {
+    let row = ListOffsetsPartitionResponse { partition_index, ..Default::default() };
+    match answer {
+        Ok(ListedOffset { offset, timestamp, leader_epoch }) => {
+            ListOffsetsPartitionResponse { offset, timestamp, leader_epoch: leader_epoch.0, ..row }
+        }
+        Err(code) => ListOffsetsPartitionResponse { error_code: known_to(version, code).code(), ..row },
     }
-    Ok(response)
 }
 
 /// An error in the words of a version.
@@ -94,17 +124,16 @@ fn known_to(version: i16, code: ErrorCode) -> ErrorCode {
     }
 }
 
-/// What is asked for; `None` where the answer is "nowhere", because nothing is in remote storage.
-fn query(version: i16, timestamp: i64) -> Result<Option<OffsetQuery>, ErrorCode> {
+fn query(version: i16, timestamp: i64) -> Result<Query, ErrorCode> {
     let (since, query) = match timestamp {
-        0.. => (1, Some(OffsetQuery::Timestamp(timestamp))),
-        TIMESTAMP_LATEST => (1, Some(OffsetQuery::Latest)),
-        TIMESTAMP_EARLIEST => (1, Some(OffsetQuery::Earliest)),
-        TIMESTAMP_MAX => (7, Some(OffsetQuery::MaxTimestamp)),
-        TIMESTAMP_EARLIEST_LOCAL => (8, Some(OffsetQuery::Earliest)),
-        TIMESTAMP_LATEST_TIERED => (9, None),
-        TIMESTAMP_EARLIEST_PENDING_UPLOAD => (11, None),
-        _ => (i16::MAX, None),
+        0.. => (1, Query::Log(OffsetQuery::Timestamp(timestamp))),
+        TIMESTAMP_LATEST => (1, Query::Log(OffsetQuery::Latest)),
+        TIMESTAMP_EARLIEST => (1, Query::Log(OffsetQuery::Earliest)),
+        TIMESTAMP_MAX => (7, Query::Log(OffsetQuery::MaxTimestamp)),
+        TIMESTAMP_EARLIEST_LOCAL => (8, Query::Tier(TierQuery::EarliestLocal)),
+        TIMESTAMP_LATEST_TIERED => (9, Query::Tier(TierQuery::LatestTiered)),
+        TIMESTAMP_EARLIEST_PENDING_UPLOAD => (11, Query::Tier(TierQuery::EarliestPendingUpload)),
+        _ => return Err(ErrorCode::UnsupportedVersion),
     };
     if version < since { Err(ErrorCode::UnsupportedVersion) } else { Ok(query) }
 }
@@ -115,11 +144,11 @@ mod tests {
 
     #[test]
     fn special_times_need_their_version() {
-        assert_eq!(query(1, 5), Ok(Some(OffsetQuery::Timestamp(5))));
+        assert_eq!(query(1, 5), Ok(Query::Log(OffsetQuery::Timestamp(5))));
         assert_eq!(query(6, -3), Err(ErrorCode::UnsupportedVersion));
-        assert_eq!(query(7, -3), Ok(Some(OffsetQuery::MaxTimestamp)));
-        assert_eq!(query(8, -4), Ok(Some(OffsetQuery::Earliest)));
-        assert_eq!(query(9, -5), Ok(None));
+        assert_eq!(query(7, -3), Ok(Query::Log(OffsetQuery::MaxTimestamp)));
+        assert_eq!(query(8, -4), Ok(Query::Tier(TierQuery::EarliestLocal)));
+        assert_eq!(query(9, -5), Ok(Query::Tier(TierQuery::LatestTiered)));
         assert_eq!(query(10, -6), Err(ErrorCode::UnsupportedVersion));
         assert_eq!(query(11, -7), Err(ErrorCode::UnsupportedVersion));
     }

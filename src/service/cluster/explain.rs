@@ -48,6 +48,10 @@ impl ClusterService {
                 }
             }
         }
+        if warning.is_none() {
+            let tier = Box::pin(self.explain_tier(context, topic, partition));
+            explanation.advice.extend(timeout(ANSWER_TIMEOUT, tier).await.unwrap_or_default());
+        }
         Ok(Diagnosis { explanation, warning })
     }
 

@@ -37,6 +37,7 @@ pub(crate) mod records;
 pub(crate) mod recovery;
 mod source;
 mod space;
+pub(crate) mod tiers;
 pub(crate) mod topics;
 pub(crate) mod traffic;
 pub(crate) mod transactions;

@@ -109,13 +109,14 @@ impl ClusterService {
         let omitted = self.source.hidden_topics(context).await.map(|it| it.moving);
         let mut moving = Vec::new();
         let mut shortages = Box::pin(self.shortages(&cluster)).await;
+        let tails = self.tier_tails(&cluster).await;
         for topic in cluster.topics.into_values() {
             for view in &topic.partitions {
                 if view.adding.is_empty() && view.removing.is_empty() {
                     continue;
                 }
                 let id = TopicIdPartition { topic_id: topic.topic_id, partition: view.partition };
-                let bytes_left = bytes_left(admin, id, view).await;
+                let bytes_left = bytes_left(admin, id, view, tails.get(&id).copied()).await;
                 moving.push(MovingPartition {
                     topic: topic.name.clone(),
                     partition: view.partition,
@@ -145,14 +146,19 @@ fn per_second(bytes: u64, elapsed: Duration) -> u64 {
     u64::try_from(rate).unwrap_or(u64::MAX)
 }
 
-/// How far the target replicas are behind the leader, in bytes.
-async fn bytes_left(admin: &Admin, id: TopicIdPartition, view: &PartitionView) -> Option<u64> {
+/// How far the target replicas are behind the leader, in bytes. Of a tiered partition, they copy only its `tail`.
+async fn bytes_left(
+    admin: &Admin,
+    id: TopicIdPartition,
+    view: &PartitionView,
+    tail: Option<u64>,
+) -> Option<u64> {
     let leader = admin.replica_state(view.leader, id).await.ok()?;
     let mut left = 0;
     for node in waits_for(view) {
         // A replica that has not begun yet has nothing.
         let size = admin.replica_state(node, id).await.map_or(0, |state| state.size);
-        left += leader.size.saturating_sub(size);
+        left += tail.unwrap_or(leader.size).saturating_sub(size);
     }
     Some(left)
 }

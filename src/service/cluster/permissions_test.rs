@@ -41,6 +41,7 @@ async fn reads_need_their_permission() {
     denied("CLUSTER", service.list_brokers(context)).await;
     denied("CLUSTER", service.describe_quorum(context)).await;
     denied("CLUSTER", service.upgrade_status(context)).await;
+    denied("CLUSTER", service.describe_tiers(context, None)).await;
     denied("CLUSTER", service.move_progress(context, false, |_, _| ())).await;
     let request = RecoveryRequest { topic: "t".into(), partition: 0, leader: None, dry_run: true };
     denied("CLUSTER", service.plan_recovery(context, request)).await;
@@ -56,6 +57,9 @@ async fn reads_need_their_permission() {
 #[tokio::test]
 async fn changes_need_their_permission_even_in_a_dry_run() {
     let (service, context) = (without(AclOperation::Alter), &RequestContext::for_test());
+    denied("CLUSTER", service.check_tiers(context, None, false)).await;
+    denied("CLUSTER", service.repair_tiers(context, "t", false)).await;
+    denied("CLUSTER", service.forget_bucket(context)).await;
     let (dry_run, to) = (true, StartAt::Latest);
     let scope = MoveScope::Broker { from: NodeId(1), to: NodeId(2), topic: None };
     let request = MoveRequest { scope, throttle: None, dry_run };

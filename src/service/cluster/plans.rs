@@ -164,7 +164,7 @@ impl ClusterService {
             }
         };
         let throttle = throttle.map(NonZeroU64::get);
-        let usage = usage(&cluster, &dirs);
+        let usage = usage(&cluster, &dirs, &self.tier_tails(&cluster).await);
         check_placements(&dirs, &usage, &placements)?;
         let new = NewOperation { goal, assignments, usage, throttle, validate_only: dry_run };
         if !dry_run && !placements.is_empty() {

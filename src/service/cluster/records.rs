@@ -159,6 +159,11 @@ async fn fill(
             consumer.unassign(scan.topic, partition);
         }
     }
+    if let Some((partition, cause)) =
+        consumer.failures().next().filter(|_| !page.is_complete(scan) || page.records.is_empty())
+    {
+        page.warnings.push(format!("partition {partition} cannot be read now: {cause}"));
+    }
     Ok(page)
 }
 

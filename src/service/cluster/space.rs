@@ -17,7 +17,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::kafka::DescribeLogDirsResult;
 use crate::storage::Space;
 use crate::types::settings::keys::LOG_DIRS_MIN_FREE;
-use crate::types::{ConfigResource, NodeId};
+use crate::types::{ConfigResource, NodeId, TopicIdPartition};
 
 /// A single move must be possible while some broker does not answer.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
@@ -74,13 +74,19 @@ impl BrokerDirs {
     }
 }
 
-/// The sizes of partitions, and the room that each broker has for further moves.
-pub(super) fn usage(cluster: &ClusterView, brokers: &BTreeMap<NodeId, BrokerDirs>) -> DiskUsage {
+/// What a new replica of each partition copies, and the room that each broker has for further moves.
+pub(super) fn usage(
+    cluster: &ClusterView,
+    brokers: &BTreeMap<NodeId, BrokerDirs>,
+    tails: &BTreeMap<TopicIdPartition, u64>,
+) -> DiskUsage {
     let mut usage = DiskUsage::default();
     for log in brokers.values().flat_map(|broker| broker.logs()).filter(|it| it.size > 0) {
         let sizes = usage.sizes.entry(log.topic.to_owned()).or_default();
         let size = sizes.entry(log.partition).or_default();
-        *size = log.size.max(*size);
+        let id = |topic_id| TopicIdPartition { topic_id, partition: log.partition };
+        let tail = cluster.topics.get(log.topic).and_then(|topic| tails.get(&id(topic.topic_id)));
+        *size = tail.copied().unwrap_or(log.size.max(*size));
     }
     for (node, broker) in brokers {
         let incoming = incoming(cluster, *node);
@@ -126,7 +132,7 @@ impl ClusterService {
         else {
             return Ok(Some(UNCHECKED.to_owned()));
         };
-        let usage = usage(cluster, &dirs);
+        let usage = usage(cluster, &dirs, &self.tier_tails(cluster).await);
         let mut gains = BTreeMap::<NodeId, u64>::new();
         for (planned, new) in copies {
             for node in new {
@@ -144,7 +150,7 @@ impl ClusterService {
     pub(super) async fn total_room(&self, cluster: &ClusterView) -> Option<u64> {
         let (dirs, failures) =
             timeout(CHECK_TIMEOUT, self.all_log_dirs(cluster)).await.ok()?.ok()?;
-        let free = usage(cluster, &dirs).free;
+        let free = usage(cluster, &dirs, &self.tier_tails(cluster).await).free;
         (failures.is_empty() && free.len() == dirs.len()).then(|| free.values().sum())
     }
 

@@ -17,6 +17,7 @@ mod cleaner;
 mod offset_map;
 mod pace;
 mod pass;
+mod remote;
 mod rewrite;
 mod rules;
 mod transactions;
@@ -40,6 +41,7 @@ use parking_lot::Mutex;
 pub(super) use cleaner::run;
 #[cfg(feature = "simulation")]
 pub(super) use cleaner::turns;
+pub(crate) use remote::RemotePass;
 pub(super) use rules::LastBatches;
 
 use super::PartitionLog;

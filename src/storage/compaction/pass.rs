@@ -73,6 +73,7 @@ pub(super) fn clean(
     let mut rules = pass.map_keys(dirt, now_ms, map_bytes_max)?;
     rules.delete_retention_ms = pass.config.delete_retention_ms;
     rules.copied_end = view.copied_end;
+    rules.sets_horizons = !log.keeps_tombstones();
     rules.last_batches = log.last_batches_of_producers();
     // The log start, and with it the clean point, may lie in a segment that is written to, or not on disk yet.
     let complete = view.segments.split_last().map_or(&[][..], |(_active, complete)| complete);
@@ -206,7 +207,7 @@ fn is_data_of_transaction(header: &BatchHeader) -> bool {
 
 /// Of the records from `start` on, which may be inside of the batch. False when the map is full. Keys that it took by
 /// then do no harm: it knows nothing that is not so.
-fn add_keys(batch: &Batch<'_>, start: Offset, rules: &mut Rules) -> Result<bool, Refusal> {
+pub(super) fn add_keys(batch: &Batch<'_>, start: Offset, rules: &mut Rules) -> Result<bool, Refusal> {
     let header = &batch.header;
     let is_void = is_data_of_transaction(header)
         && rules.outcomes.is_aborted(header.producer_id, header.base_offset);

@@ -34,6 +34,8 @@ pub(super) struct Rules {
     pub(super) last_batches: LastBatches,
     /// Tombstones and markers from here on stay, whatever their horizon: a follower has not copied them.
     pub(super) copied_end: Offset,
+    /// False for the local part of a tiered log: the time of a tombstone runs once the bucket is clean.
+    pub(super) sets_horizons: bool,
     /// Of the batch before.
     leader_epoch: LeaderEpoch,
     /// Producers whose transaction, the one under way in the order of the log, has batches.
@@ -73,6 +75,7 @@ impl Rules {
             delete_retention_ms: 0,
             last_batches: LastBatches::new(),
             copied_end: Offset::MAX,
+            sets_horizons: true,
             leader_epoch: LeaderEpoch::NONE,
             with_batches: BTreeSet::new(),
             needed_aborts: BTreeSet::new(),
@@ -122,6 +125,8 @@ impl Rules {
                 self.needed_aborts.insert(header.base_offset);
             }
             Fate::Keep
+        } else if !header.has_delete_horizon() && !self.sets_horizons {
+            Fate::Keep
         } else if !header.has_delete_horizon() {
             Fate::Replace(self.with_horizon(&select(batch, DECOMPRESSED_SIZE_MAX, |_| true)?))
         } else if self.is_past_horizon(header) {
@@ -162,6 +167,7 @@ impl Rules {
             return Ok(if is_trace { trace_of(header) } else { Fate::Drop });
         }
         match (tombstones > 0, header.has_delete_horizon()) {
+            (true, false) if !self.sets_horizons => {}
             (true, false) => return Ok(Fate::Replace(self.with_horizon(&selection))),
             (true, true) => self.wait_for_horizon(header),
             // Later records replace its tombstones.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::record::{Batch, Refusal, end_marker};
+use crate::storage::Aborted;
 use crate::types::{Offset, ProducerId};
 
 /// Of a part of the log that was given batch by batch.
@@ -15,6 +16,15 @@ pub(super) struct Outcomes {
 }
 
 impl Outcomes {
+    /// `aborted` is in the order of each producer's markers. All other transactions count as committed.
+    pub(super) fn of_aborted(aborted: &[Aborted]) -> Self {
+        let mut outcomes = Self::default();
+        for it in aborted {
+            outcomes.aborted.entry(it.producer_id).or_default().push((it.first_offset, it.last_offset));
+        }
+        outcomes
+    }
+
     pub(super) fn add(&mut self, batch: &Batch<'_>) -> Result<(), Refusal> {
         let header = &batch.header;
         if header.is_control() {

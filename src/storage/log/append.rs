@@ -122,7 +122,7 @@ impl PartitionLog {
             base_offset,
             last_offset,
             log_append_time_ms: if header.is_log_append_time() { timestamp_ms } else { -1 },
-            log_start_offset: self.start_offset(),
+            log_start_offset: self.first_offset(),
             duplicate: copy.is_some(),
         };
         Ok((appended, rewritten.map_or(Cow::Borrowed(&*received), Cow::Owned)))
@@ -182,7 +182,7 @@ impl PartitionLog {
             base_offset,
             last_offset: next - 1,
             log_append_time_ms: -1,
-            log_start_offset: self.start_offset(),
+            log_start_offset: self.first_offset(),
             duplicate,
         })
     }

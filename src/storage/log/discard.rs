@@ -38,7 +38,8 @@ impl PartitionLog {
         }
         let delay_ms = self.config.load().file_delete_delay_ms.max(0).cast_unsigned();
         // A full disk cannot wait for the space.
-        let delay_ms = if self.dir().room.is_full() { 0 } else { delay_ms };
+        let is_short = self.dir().room.is_full() || (self.is_tiered() && self.is_short_of_space());
+        let delay_ms = if is_short { 0 } else { delay_ms };
         let due = now() + Duration::from_millis(delay_ms);
         self.dir().chores.add(|chores| chores.doom(due, discarded));
         Ok(())

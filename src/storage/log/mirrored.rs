@@ -46,7 +46,7 @@ impl PartitionLog {
             base_offset,
             last_offset: next - 1,
             log_append_time_ms: -1,
-            log_start_offset: self.start_offset(),
+            log_start_offset: self.first_offset(),
             duplicate: false,
         })
     }

@@ -26,6 +26,7 @@ mod replay;
 mod retention;
 mod salvage;
 mod tail;
+mod tiered;
 mod transactions;
 mod truncate;
 mod usage;
@@ -34,7 +35,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::Mutex;
 
 pub(crate) use append::check_batch;
@@ -48,6 +49,7 @@ pub(super) use open::open_log;
 pub use read::TimestampedOffset;
 pub(super) use relocate::{MOVE_MARK, Move};
 pub(super) use replace::View;
+pub(crate) use tiered::{Span, TierState};
 
 use super::checkpoint::format_epochs;
 use super::epochs::EpochCache;
@@ -94,6 +96,9 @@ pub struct PartitionLog {
     /// See [`PartitionLog::set_mirrored_end`].
     mirrored_end: AtomicI64,
     is_mirror: AtomicBool,
+    /// See `tiered`.
+    tier: ArcSwapOption<TierState>,
+    is_leader_tiered: AtomicBool,
     /// In order; the last one is active. Empty, without a directory, as long as nothing was written and the log
     /// ends at 0.
     segments: ArcSwap<Vec<Arc<Segment>>>,
@@ -182,6 +187,8 @@ impl PartitionLog {
             copied_end: AtomicI64::new(Offset::MAX),
             mirrored_end: AtomicI64::new(0),
             is_mirror: AtomicBool::new(false),
+            tier: ArcSwapOption::empty(),
+            is_leader_tiered: AtomicBool::new(false),
             segments: ArcSwap::default(),
             epochs: Mutex::default(),
             writer: Mutex::default(),

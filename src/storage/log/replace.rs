@@ -75,9 +75,14 @@ impl PartitionLog {
 
     pub(in super::super) fn copied_end(&self) -> Offset {
         let by_followers = self.copied_end.load(Ordering::Acquire);
+        if self.keeps_tombstones() { 0 } else { by_followers.min(self.end_of_removable_tombstones()) }
+    }
+
+    /// A rollback of a link needs the later ones.
+    pub(in super::super) fn end_of_removable_tombstones(&self) -> Offset {
         match self.config.load().keeps_own_tombstones {
-            true => by_followers.min(self.mirrored_end.load(Ordering::Relaxed)),
-            false => by_followers,
+            true => self.mirrored_end.load(Ordering::Relaxed),
+            false => Offset::MAX,
         }
     }
 

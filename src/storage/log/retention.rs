@@ -100,7 +100,8 @@ impl PartitionLog {
         self.check_writable(&writer)?;
         writer.retention_slack = u64::MAX;
         let config = self.config.load_full();
-        if !config.cleanup_policy.delete {
+        // The leader of a tiered partition decides for all its replicas.
+        if !config.cleanup_policy.delete || self.is_tiered() {
             return Ok(None);
         }
         let look = self.look(&config, now_ms)?;

@@ -50,7 +50,7 @@ impl PartitionLog {
             base_offset,
             last_offset: base_offset,
             log_append_time_ms: if is_log_append_time { now_ms } else { -1 },
-            log_start_offset: self.start_offset(),
+            log_start_offset: self.first_offset(),
             duplicate: false,
         };
         Ok((appended, Cow::Owned(bytes)))

@@ -206,6 +206,11 @@ impl Segment {
         self.state.lock().size
     }
 
+    /// When this process created or opened it.
+    pub(super) fn created_ms(&self) -> TimestampMs {
+        self.state.lock().created_ms
+    }
+
     pub(super) fn next_offset(&self) -> Offset {
         self.state.lock().next_offset
     }

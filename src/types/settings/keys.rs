@@ -135,6 +135,82 @@ keys! {
         "As ssl.cipher.suites, for the schema registry.";
     "schema.registry.ssl.endpoint.identification.algorithm" = "https",
         "As ssl.endpoint.identification.algorithm, for the schema registry.";
+    TIER_URL "remote.storage.url" = "",
+        "Bucket of tiered storage: `s3://BUCKET[/PREFIX]`, `gs://`, `az://`, or `file:///PATH` of a directory that all brokers share.";
+    TIER_SWITCH "remote.log.storage.system.enable" = "",
+        "true takes the bucket from the rsm.config settings if remote.storage.url is unset. Default: true with remote.storage.url.";
+    TIER_CACHE "remote.log.cache.bytes" = "",
+        "Memory for records that are read from the bucket. Default: node.memory.bytes / 8, at most 268435456.";
+    TIER_DELETE_DELAY "remote.log.delete.delay.ms" = "300000",
+        "How long an object stays in the bucket, at least, after it is no longer needed.";
+    TIER_INTERVAL "remote.log.manager.task.interval.ms" = "1000",
+        "Interval between checks of a tiered replica for uploads, eviction and retention.";
+    SKIP_TIERED "follower.fetch.last.tiered.offset.enable" = "true",
+        "A new replica of a partition that this broker leads copies only the records that are not in the bucket.";
+    "remote.storage.credentials" = "",
+        "Where the bucket's keys come from: static, environment or instance. Default: static if keys are set.";
+    "remote.storage.endpoint" = "",
+        "Address of the store, as `http[s]://HOST[:PORT][/PATH]`. Default: that of the cloud.";
+    "remote.storage.region" = "",
+        "Region of an S3 bucket.";
+    "remote.storage.retries" = "",
+        "Retries of one request to the bucket; default: 2. A step that fails is repeated later.";
+    "remote.storage.ssl.truststore.location" = "",
+        "As ssl.truststore.location, for the bucket.";
+    "remote.storage.ssl.truststore.password" = "",
+        "As ssl.truststore.password, for the bucket.";
+    "remote.storage.ssl.truststore.type" = "",
+        "As ssl.truststore.type, for the bucket.";
+    "remote.storage.ssl.truststore.certificates" = "",
+        "As ssl.truststore.certificates, for the bucket.";
+    "remote.storage.ssl.keystore.location" = "",
+        "As ssl.keystore.location, for the bucket.";
+    "remote.storage.ssl.keystore.password" = "",
+        "As ssl.keystore.password, for the bucket.";
+    "remote.storage.ssl.keystore.type" = "",
+        "As ssl.keystore.type, for the bucket.";
+    "remote.storage.ssl.keystore.key" = "",
+        "As ssl.keystore.key, for the bucket.";
+    "remote.storage.ssl.keystore.certificate.chain" = "",
+        "As ssl.keystore.certificate.chain, for the bucket.";
+    "remote.storage.ssl.key.password" = "",
+        "As ssl.key.password, for the bucket.";
+    "remote.storage.ssl.enabled.protocols" = "",
+        "As ssl.enabled.protocols, for the bucket.";
+    "remote.storage.ssl.cipher.suites" = "",
+        "As ssl.cipher.suites, for the bucket.";
+    "remote.storage.ssl.endpoint.identification.algorithm" = "",
+        "As ssl.endpoint.identification.algorithm, for the bucket.";
+    "rsm.config.storage.aws.access.key.id" = "",
+        "Id of the static key for S3.";
+    "rsm.config.storage.aws.secret.access.key" = "",
+        "Secret of the static key for S3.";
+    "rsm.config.storage.gcs.credentials.path" = "",
+        "File with the key of a GCS service account.";
+    "rsm.config.storage.gcs.credentials.json" = "",
+        "Key of a GCS service account.";
+    "rsm.config.storage.azure.account.name" = "",
+        "Azure storage account.";
+    "rsm.config.storage.azure.account.key" = "",
+        "Key of the Azure storage account.";
+    "rsm.config.storage.azure.sas.token" = "",
+        "SAS token for the Azure container.";
+    "rsm.config.storage.s3.bucket.name" = "",
+        "Bucket in the default of remote.storage.url.";
+    "rsm.config.storage.gcs.bucket.name" = "",
+        "Bucket in the default of remote.storage.url.";
+    "rsm.config.storage.azure.container.name" = "",
+        "Container in the default of remote.storage.url.";
+    "rsm.config.key.prefix" = "",
+        "Prefix in the default of remote.storage.url.";
+    "rsm.config.storage.s3.region" = "",
+        "As remote.storage.region.";
+    "rsm.config.storage.s3.endpoint.url" = "",
+        "As remote.storage.endpoint.";
+    "rsm.config.storage.gcs.endpoint.url" = "",
+        "As remote.storage.endpoint.";
+    "rsm.config.storage.azure.endpoint.url" = "",
+        "As remote.storage.endpoint.";
     NUM_PARTITIONS "num.partitions" = "1", "Default number of partitions of a new topic.";
     REPLICATION_FACTOR "default.replication.factor" = "0",
         "Default replication factor of a new topic; 0 means 3, or the number of brokers if that is lower.";

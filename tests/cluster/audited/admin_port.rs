@@ -39,6 +39,7 @@ fn rule(route: &str) -> (Needs, &'static str) {
         | "GET /v1/cluster"
         | "GET /v1/cluster/traffic"
         | "GET /v1/quorum"
+        | "GET /v1/tiered-storage"
         | "GET /v1/brokers"
         | "GET /v1/brokers/{id}" => (Acl(Describe, Cluster, CLUSTER), ""),
         "PATCH /v1/brokers" | "PATCH /v1/brokers/{id}" => {

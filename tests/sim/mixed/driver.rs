@@ -18,6 +18,7 @@ use super::nodes::Cluster;
 use super::operator::alter_configs;
 use super::producers::Producers;
 use super::requests::{Failed, retry};
+use super::tier::Tiering;
 use super::{elapsed, note};
 use crate::nemesis::pick;
 
@@ -38,12 +39,17 @@ pub(super) struct Driver<'a> {
     pub(super) producers: Producers,
     pub(super) findings: Vec<Finding>,
     pub(super) facts: Facts,
+    pub(super) tiering: Option<Tiering>,
     /// The image that `facts` are from.
     pub(super) image: Arc<MetadataImage>,
 }
 
 impl<'a> Driver<'a> {
-    pub(super) fn new(cluster: &'a Cluster, model: &'a mut Model) -> Self {
+    pub(super) fn new(
+        cluster: &'a Cluster,
+        model: &'a mut Model,
+        tiering: Option<Tiering>,
+    ) -> Self {
         Self {
             cluster,
             model,
@@ -51,6 +57,7 @@ impl<'a> Driver<'a> {
             producers: Producers::default(),
             findings: Vec::new(),
             facts: Facts::default(),
+            tiering,
             image: Arc::default(),
         }
     }
@@ -64,6 +71,7 @@ impl<'a> Driver<'a> {
             self.disturb(&mut generator, &mut link).await;
             self.wind_down(&mut generator).await;
             self.judge(&mut generator, &mut link, round == ROUNDS).await;
+            self.judge_bucket().await;
             if self.has_failed() || self.model.is_rolled_back() {
                 break;
             }
@@ -135,7 +143,11 @@ impl<'a> Driver<'a> {
             if let Some(link) = link.as_mut().filter(|_| !is_burst && !generator.is_urgent()) {
                 link.act(self).await;
             }
+            if !is_burst && !generator.is_urgent() {
+                self.change_tiers(&link.as_ref().map(Link::topics).unwrap_or_default()).await;
+            }
         }
+        self.tiering.iter().for_each(|it| it.bucket.heal());
         self.cluster.links.lock().is_calm = true;
     }
 

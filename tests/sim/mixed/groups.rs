@@ -186,7 +186,7 @@ impl Driver<'_> {
     ) -> Result<Offset, Failed> {
         let cluster = self.cluster;
         let from = cluster.fetch_offset(group, partition).await?.unwrap_or(0);
-        let fetch = move |broker: Arc<Broker>| async move { read(&broker, id, from, true) };
+        let fetch = move |broker: Arc<Broker>| async move { read(&broker, id, from, true).await };
         let fetched = retry(async || cluster.at(cluster.leader(id)?, fetch).await).await?;
         if self.id(partition).is_ok_and(|known| known == id) {
             let findings = self.model.judge_delivery(partition, "a consumer", &fetched.records);

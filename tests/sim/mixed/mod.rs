@@ -13,6 +13,7 @@ mod operator;
 mod producers;
 mod reads;
 mod requests;
+mod tier;
 mod verdict;
 
 use std::collections::BTreeMap;
@@ -24,8 +25,9 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
 use kontiki::model::{
-    Anomaly, Capabilities, Coverage, FaultKind, Finding, Model, OpKind, Setup, Shape,
+    Anomaly, Capabilities, Coverage, FaultKind, Finding, Model, OpKind, Setup, Shape, Tiers,
 };
+use kontiki::net::bucket;
 use kontiki::net::simulated::install;
 use kontiki::quorum::database;
 use kontiki::types::mutants::Regression;
@@ -36,6 +38,7 @@ use tracing_subscriber::fmt::format::Writer;
 
 use self::driver::Driver;
 use self::nodes::Cluster;
+use self::tier::{Bucket, Tiering};
 use crate::run::{STEPS_AT_ONCE_MAX, new_root, panic_text, quiet_panics};
 use crate::{exit_with, spread, text};
 
@@ -55,37 +58,60 @@ const OF_LINKS: [Regression; 4] = [
     Regression::KeepMirroredTransactions,
 ];
 
-/// So many seeds with a link must reach all of [`link::PATHS`].
-const LINKED_FULL_RUN: u64 = 200;
+/// The regressions that need tiered storage.
+const OF_TIERS: [Regression; 8] = [
+    Regression::EvictBeforeUpload,
+    Regression::CommitWithoutFencing,
+    Regression::SweepUnsettledObjects,
+    Regression::TrustUploads,
+    Regression::UploadWithoutAborts,
+    Regression::CleanTieredTombstones,
+    Regression::MixCompactedCopies,
+    Regression::LeadBehindTier,
+];
+/// So many seeds with a link must reach all of [`link::PATHS`], and so many tiered ones all of [`tier::PATHS`].
+const FULL_RUN: u64 = 200;
 
-/// Which seeds have a cluster link.
+/// Which seeds have a feature that runs beside the generator.
 #[derive(Clone, Copy)]
-enum Linked {
+enum Share {
     None,
-    /// A quarter of those without older metadata.
+    /// A part of those without older metadata.
     Some,
     All,
 }
 
-impl Linked {
-    fn from_environment() -> Self {
-        match text("LINKS").as_deref() {
+impl Share {
+    fn from_environment(name: &str) -> Self {
+        match text(name).as_deref() {
             None => Self::Some,
             Some("all") => Self::All,
             Some("none") => Self::None,
-            Some(other) => exit_with(&format!("LINKS={other}: expected all or none")),
+            Some(other) => exit_with(&format!("{name}={other}: expected all or none")),
         }
     }
 
-    /// Whether the seed has a link. If so, it gets no older metadata, which would forget source epochs and cut-overs.
-    fn apply(self, setup: &mut Setup) -> bool {
-        let has_link = match self {
+    /// Whether the seed has it. If so, it gets no older metadata, which would forget source epochs, cut-overs and objects.
+    fn apply(self, setup: &mut Setup, is_its_turn: bool) -> bool {
+        let has_it = match self {
             Self::None => false,
-            Self::Some => setup.seed % 4 == 2 && !setup.faults.contains(&FaultKind::OldMetadata),
+            Self::Some => is_its_turn && !setup.faults.contains(&FaultKind::OldMetadata),
             Self::All => true,
         };
-        setup.faults.retain(|it| !has_link || *it != FaultKind::OldMetadata);
-        has_link
+        setup.faults.retain(|it| !has_it || *it != FaultKind::OldMetadata);
+        has_it
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Extras {
+    links: Share,
+    tiers: Share,
+}
+
+impl Extras {
+    fn from_environment() -> Self {
+        Self { links: Share::from_environment("LINKS"), tiers: Share::from_environment("TIERS") }
     }
 }
 
@@ -119,6 +145,7 @@ struct Run {
     model: Model,
     subject: &'static str,
     has_link: bool,
+    is_tiered: bool,
     trace: u64,
     steps: u64,
     history: Vec<String>,
@@ -132,26 +159,34 @@ impl Run {
     }
 }
 
-fn run(seed: u64, linked: Linked, regression: Option<Regression>, tell: bool) -> Run {
+fn run(seed: u64, extras: Extras, regression: Option<Regression>, tell: bool) -> Run {
     if !tell {
         quiet_panics();
     }
     Regression::put_back(regression);
     World::begin(seed, tell);
     let (mut setup, root) = (Setup::draw(seed, &capabilities()), new_root());
-    let has_link = linked.apply(&mut setup);
+    let has_link = extras.links.apply(&mut setup, seed % 4 == 2);
+    let is_tiered = extras.tiers.apply(&mut setup, seed % 5 == 1);
+    let mut tiering =
+        is_tiered.then(|| Tiering { bucket: Bucket::default(), tiers: Tiers::new(seed) });
+    let settings =
+        tiering.as_mut().map(|it| it.tiers.settings("file:///simulated")).unwrap_or_default();
+    bucket::simulated::install(tiering.as_ref().map(|it| Arc::new(it.bucket.clone()) as _));
     let idle = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
-    let cluster = Cluster::new(setup.clone(), root.clone(), idle.handle().clone());
+    let cluster = Cluster::new(setup.clone(), settings, root.clone(), idle.handle().clone());
     install(Some(Arc::new(cluster.clone())));
     let (mut model, mut steps) = (Model::new(&setup), 0);
     let outcome = catch_unwind(AssertUnwindSafe(|| {
-        let findings = block_on(Driver::new(&cluster, &mut model).run(has_link), &mut steps);
+        let findings =
+            block_on(Driver::new(&cluster, &mut model, tiering).run(has_link), &mut steps);
         let stray = idle.metrics().num_alive_tasks();
         assert_eq!(stray, 0, "a broker spawned a task past the simulator; use tasks::spawn_on");
         findings
     }));
     cluster.end();
     install(None);
+    bucket::simulated::install(None);
     kontiki::link::simulated::install(None);
     let (trace, history) = catch_unwind(World::end).unwrap_or_default();
     database::forget_all();
@@ -160,7 +195,7 @@ fn run(seed: u64, linked: Linked, regression: Option<Regression>, tell: bool) ->
     let findings = outcome.unwrap_or_else(|panic| {
         vec![Finding::new(Anomaly::NodeDown, None, format!("panic: {}", panic_text(&*panic)))]
     });
-    Run { findings, model, subject: setup.subject, has_link, trace, steps, history }
+    Run { findings, model, subject: setup.subject, has_link, is_tiered, trace, steps, history }
 }
 
 struct Woken(AtomicBool);
@@ -217,10 +252,10 @@ pub(crate) fn tell(seed: u64) {
     if logs {
         init_logging();
     }
-    let linked = Linked::from_environment();
-    let first = run(seed, linked, None, true);
+    let extras = Extras::from_environment();
+    let first = run(seed, extras, None, true);
     if first.findings.is_empty() {
-        let again = run(seed, linked, None, true);
+        let again = run(seed, extras, None, true);
         crate::check_replay(seed, (first.trace, &first.history), (again.trace, &again.history));
         return println!("mixed seed {seed} holds");
     }
@@ -236,6 +271,7 @@ struct Total {
     steps: u64,
     coverage: Coverage,
     linked_seeds: u64,
+    tiered_seeds: u64,
     paths: BTreeMap<&'static str, u64>,
     failed: BTreeMap<u64, String>,
 }
@@ -243,13 +279,13 @@ struct Total {
 /// Runs `count` seeds, and exits if one fails.
 pub(crate) fn seeds(first: u64, count: u64) {
     let (started, total) = (Instant::now(), Mutex::new(Total::default()));
-    let linked = Linked::from_environment();
+    let extras = Extras::from_environment();
     spread(count, |number| {
         let seed = first + number;
         take_marks();
-        let mut done = run(seed, linked, None, false);
+        let mut done = run(seed, extras, None, false);
         let marks = take_marks();
-        if seed.is_multiple_of(REPLAYED) && run(seed, linked, None, false).trace != done.trace {
+        if seed.is_multiple_of(REPLAYED) && run(seed, extras, None, false).trace != done.trace {
             let text = "the seed does not replay".to_owned();
             done.findings.insert(0, Finding::new(Anomaly::Phantom, None, text));
         }
@@ -257,17 +293,20 @@ pub(crate) fn seeds(first: u64, count: u64) {
         total.steps += done.steps;
         total.coverage.merge(done.model.coverage());
         total.linked_seeds += u64::from(done.has_link);
+        total.tiered_seeds += u64::from(done.is_tiered);
         marks.into_keys().for_each(|path| *total.paths.entry(path).or_default() += 1);
         if let Some(failure) = done.failure() {
             println!("mixed seed {seed} fails: {failure}");
             total.failed.insert(seed, done.model.explain(&done.findings));
         }
     });
-    let Total { steps, coverage, linked_seeds, paths, failed } = total.into_inner();
+    let Total { steps, coverage, linked_seeds, tiered_seeds, paths, failed } = total.into_inner();
     println!("{}", coverage.report(&capabilities()));
-    println!("{linked_seeds} seeds had a link, and so many of them reached these situations:");
-    for path in link::PATHS {
-        println!("{:>10}  {path}", paths.get(path).unwrap_or(&0));
+    let features =
+        [("a link", linked_seeds, link::PATHS), ("tiered storage", tiered_seeds, tier::PATHS)];
+    for (feature, seeds, due) in features {
+        println!("{seeds} seeds had {feature}, and so many of them reached these situations:");
+        due.iter().for_each(|path| println!("{:>10}  {path}", paths.get(path).unwrap_or(&0)));
     }
     let (violations, took) = (failed.len(), started.elapsed());
     println!(
@@ -275,12 +314,15 @@ pub(crate) fn seeds(first: u64, count: u64) {
     );
     if let Some((seed, explanation)) = failed.first_key_value() {
         println!("{explanation}");
-        let links = text("LINKS").map(|it| format!(" LINKS={it}")).unwrap_or_default();
-        println!("again, with all that happened: make sim WORKLOAD=mixed{links} SEED={seed}");
+        let given = ["LINKS", "TIERS"].map(|name| text(name).map(|it| format!(" {name}={it}")));
+        let given = String::from_iter(given.into_iter().flatten());
+        println!("again, with all that happened: make sim WORKLOAD=mixed{given} SEED={seed}");
         std::process::exit(1);
     }
-    if linked_seeds >= LINKED_FULL_RUN && link::PATHS.iter().any(|it| !paths.contains_key(it)) {
-        exit_with("a situation of links was never reached");
+    for (feature, seeds, due) in features {
+        if seeds >= FULL_RUN && due.iter().any(|it| !paths.contains_key(it)) {
+            exit_with(&format!("a situation with {feature} was never reached"));
+        }
     }
 }
 
@@ -292,10 +334,11 @@ pub(crate) fn regressions() -> impl Iterator<Item = Regression> {
 /// Whether one of `count` seeds fails with the regression and holds without it.
 pub(crate) fn finds(regression: Regression, count: u64) -> bool {
     let started = Instant::now();
-    let linked = if OF_LINKS.contains(&regression) { Linked::All } else { Linked::None };
+    let share = |of: &[Regression]| if of.contains(&regression) { Share::All } else { Share::None };
+    let extras = Extras { links: share(&OF_LINKS), tiers: share(&OF_TIERS) };
     for seed in 1..=count {
-        let Some(failure) = run(seed, linked, Some(regression), false).failure() else { continue };
-        if let Some(other) = run(seed, linked, None, false).failure() {
+        let Some(failure) = run(seed, extras, Some(regression), false).failure() else { continue };
+        if let Some(other) = run(seed, extras, None, false).failure() {
             println!("{regression:?}: mixed seed {seed} fails without it too: {other}");
             continue;
         }

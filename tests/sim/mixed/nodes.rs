@@ -99,8 +99,13 @@ pub(super) struct Host {
 }
 
 impl Cluster {
-    pub(super) fn new(setup: Setup, root: PathBuf, idle: Handle) -> Self {
-        let mut settings = setup.settings();
+    pub(super) fn new(
+        setup: Setup,
+        extra: Vec<(&'static str, String)>,
+        root: PathBuf,
+        idle: Handle,
+    ) -> Self {
+        let mut settings = [setup.settings(), extra].concat();
         let own = [
             ("node.memory.bytes", "1073741824"),
             ("num.io.threads", "2"),

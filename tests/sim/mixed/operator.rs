@@ -195,7 +195,8 @@ impl Driver<'_> {
     }
 
     async fn create_topic(&mut self, spec: &TopicSpec) -> Result<(), Failed> {
-        let configs = spec.configs().into_iter();
+        let tiered = self.tiering.iter_mut().flat_map(|it| it.tiers.creation_configs());
+        let configs = spec.configs().into_iter().chain(tiered);
         let topic = CreatableTopic {
             name: spec.name.clone(),
             topic_id: random::uuid(),

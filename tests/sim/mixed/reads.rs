@@ -1,46 +1,113 @@
 //! Reads a partition from its leader, and drops aborted records as Kafka's consumer does.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
+use kontiki::broker::simulated_tier::position;
 use kontiki::broker::{Broker, FetchLimits};
 use kontiki::model::{ID_HEADER, Seen, Served};
 use kontiki::protocol::ErrorCode;
 use kontiki::protocol::native::OffsetQuery;
 use kontiki::record::{DECOMPRESSED_SIZE_MAX, batches, end_marker, records};
 use kontiki::storage::Aborted;
+use kontiki::types::tasks::sleep;
 use kontiki::types::{LeaderEpoch, Offset, TopicIdPartition};
 
+use super::elapsed;
 use crate::nemesis::pick;
+
+/// What a read answers while records are loaded from the bucket.
+const LOADING: ErrorCode = ErrorCode::KafkaStorageError;
+const LOADED_WITHIN: Duration = Duration::from_millis(600);
 
 pub(super) struct Fetched {
     pub(super) records: Vec<Seen>,
     pub(super) last_stable_offset: Offset,
 }
 
+struct Reader<'a> {
+    broker: &'a Broker,
+    id: TopicIdPartition,
+    limits: FetchLimits,
+    next: Offset,
+    seen: Vec<Seen>,
+}
+
+fn is_tiered(broker: &Broker, id: TopicIdPartition) -> bool {
+    position(&broker.image(), id).is_some()
+}
+
+fn list(broker: &Broker, id: TopicIdPartition, query: OffsetQuery) -> Result<Offset, ErrorCode> {
+    let listed = broker.list_offset(id, query, LeaderEpoch::NONE, false);
+    listed.map(|listed| listed.offset).map_err(|error| error.code)
+}
+
+impl<'a> Reader<'a> {
+    fn new(
+        broker: &'a Broker,
+        id: TopicIdPartition,
+        from: Offset,
+        committed_only: bool,
+    ) -> Result<Self, ErrorCode> {
+        let partition = broker.partition(id).ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let range = list(broker, id, OffsetQuery::Earliest)?..=partition.high_watermark();
+        let next = if range.contains(&from) { from } else { *range.start() };
+        let bytes_max = pick(&[300, 1 << 20]);
+        let limits =
+            FetchLimits { bytes_max, at_least_one: true, committed_only, from_followers: false };
+        Ok(Self { broker, id, limits, next, seen: Vec::new() })
+    }
+
+    /// Goes on to the end, or to the first records that are not loaded.
+    fn advance(&mut self) -> Result<Fetched, ErrorCode> {
+        let partition = self.broker.partition(self.id).ok_or(ErrorCode::NotLeaderOrFollower)?;
+        loop {
+            let (next, none) = (self.next, LeaderEpoch::NONE);
+            let fetched =
+                partition.fetch_read(next, none, none, self.limits).map_err(|error| error.code)?;
+            let mut bytes = Vec::new();
+            fetched.slice.read_into(&mut bytes).map_err(|error| error.code())?;
+            let last_stable_offset = fetched.last_stable_offset;
+            let upper = if self.limits.committed_only {
+                last_stable_offset
+            } else {
+                fetched.high_watermark
+            };
+            self.next = match decode(&bytes, fetched.aborted, next, &mut self.seen) {
+                Some(end) => end,
+                None if next < upper && is_tiered(self.broker, self.id) => return Err(LOADING),
+                None => {
+                    return Ok(Fetched {
+                        records: std::mem::take(&mut self.seen),
+                        last_stable_offset,
+                    });
+                }
+            };
+            assert!(
+                self.next > next,
+                "a fetch at {next} returns batches that end at {}",
+                self.next
+            );
+        }
+    }
+}
+
 /// From `from`, or from the log start if `from` is out of range, to the end of what the isolation level allows.
-pub(super) fn read(
+pub(super) async fn read(
     broker: &Broker,
     id: TopicIdPartition,
     from: Offset,
     committed_only: bool,
 ) -> Result<Fetched, ErrorCode> {
-    let partition = broker.partition(id).ok_or(ErrorCode::NotLeaderOrFollower)?;
-    let range = partition.log().start_offset()..=partition.high_watermark();
-    let mut next = if range.contains(&from) { from } else { *range.start() };
-    let bytes_max = pick(&[300, 1 << 20]);
-    let limits =
-        FetchLimits { bytes_max, at_least_one: true, committed_only, from_followers: false };
-    let mut seen = Vec::new();
+    let (mut reader, deadline) =
+        (Reader::new(broker, id, from, committed_only)?, elapsed() + LOADED_WITHIN);
     loop {
-        let fetched = partition.fetch_read(next, LeaderEpoch::NONE, LeaderEpoch::NONE, limits);
-        let fetched = fetched.map_err(|error| error.code)?;
-        let mut bytes = Vec::new();
-        fetched.slice.read_into(&mut bytes).map_err(|error| error.code())?;
-        let Some(end) = decode(&bytes, fetched.aborted, next, &mut seen) else {
-            return Ok(Fetched { records: seen, last_stable_offset: fetched.last_stable_offset });
-        };
-        assert!(end > next, "a fetch at {next} returns batches that end at {end}");
-        next = end;
+        match reader.advance() {
+            Err(LOADING) if is_tiered(broker, id) && elapsed() < deadline => {
+                sleep(Duration::from_millis(2)).await
+            }
+            read => return read,
+        }
     }
 }
 
@@ -85,14 +152,21 @@ fn decode(
 }
 
 /// All that the leader serves at one moment. Fails until its high watermark has caught up.
-pub(super) fn served(broker: &Broker, id: TopicIdPartition) -> Result<Served, ErrorCode> {
-    let offset = |query| {
-        let listed = broker.list_offset(id, query, LeaderEpoch::NONE, false);
-        listed.map(|listed| listed.offset).map_err(|error| error.code)
+pub(super) async fn served(broker: &Broker, id: TopicIdPartition) -> Result<Served, ErrorCode> {
+    let at_once = || {
+        let (log_start, high_watermark) =
+            (list(broker, id, OffsetQuery::Earliest)?, list(broker, id, OffsetQuery::Latest)?);
+        let Fetched { records: committed, last_stable_offset } =
+            Reader::new(broker, id, 0, true)?.advance()?;
+        let uncommitted = Reader::new(broker, id, 0, false)?.advance()?.records;
+        Ok(Served { log_start, last_stable_offset, high_watermark, uncommitted, committed })
     };
-    let (log_start, high_watermark) =
-        (offset(OffsetQuery::Earliest)?, offset(OffsetQuery::Latest)?);
-    let Fetched { records: committed, last_stable_offset } = read(broker, id, 0, true)?;
-    let uncommitted = read(broker, id, 0, false)?.records;
-    Ok(Served { log_start, last_stable_offset, high_watermark, uncommitted, committed })
+    loop {
+        match at_once() {
+            // It fills the cache.
+            Err(LOADING) if is_tiered(broker, id) => _ = read(broker, id, 0, false).await?,
+            served => return served,
+        }
+        sleep(Duration::from_millis(1)).await;
+    }
 }

@@ -176,7 +176,7 @@ impl Driver<'_> {
         let cluster = self.cluster;
         for partition in self.model.partitions() {
             let Some((id, leader)) = self.find_leader(&partition) else { continue };
-            let read = move |broker: Arc<Broker>| async move { served(&broker, id) };
+            let read = move |broker: Arc<Broker>| async move { served(&broker, id).await };
             let deadline = elapsed() + MARKERS_WITHIN;
             let answer = loop {
                 let answer = cluster.at(leader, read).await;

@@ -18,6 +18,12 @@ import { isInternal, recordCount, topicHealth } from "./topics.js";
 /** @import {Topic} from "../views.js" */
 
 /**
+ * @param {number | null | undefined} size Null unless the topic is tiered.
+ * @returns {[string, string][]}
+ */
+const inBucket = (size) => (typeof size === "number" ? [["In the bucket", bytes(size)]] : []);
+
+/**
  * The list has the summary without the partitions, which can be megabytes.
  * @param {string} name
  * @param {AbortSignal} signal
@@ -145,6 +151,7 @@ export function topicFrame(signal, name) {
           ["Replication factor", number(topic.replication_factor)],
           ["Records", recordCount(more.value)],
           ["Size of one copy", bytes(more.value?.size_bytes)],
+          ...inBucket(more.value?.remote_bytes),
           ["Produced", byteRate(more.value?.produced_bytes_per_second)],
           ["Fetched", byteRate(more.value?.fetched_bytes_per_second)],
         ]),

@@ -241,7 +241,7 @@ impl Cursor {
             self.on_trouble(Failure::OwnRecords { end, expected: self.row.began_at }.into());
             return false;
         }
-        if self.start.min(high_watermark) > log.start_offset()
+        if self.start.min(high_watermark) > log.first_offset()
             && let Err(error) = self.partition.follow_start(epoch, self.start)
         {
             self.on_trouble(Trouble::Local(error.message));
@@ -367,7 +367,7 @@ impl Cursor {
         sent_ms: TimestampMs,
     ) -> Result<usize, Trouble> {
         let (log, now_ms) = (self.partition.log().clone(), time::wall_ms());
-        let (settings, start, end) = (log.settings(), log.start_offset(), log.end_offset());
+        let (settings, start, end) = (log.settings(), log.first_offset(), log.end_offset());
         let is_late = verdict::is_late(self.current_ms, now_ms, settings.delete_retention_ms);
         let needs_open = source_start > end || (is_late && source_start.max(start) >= end);
         let open = if needs_open { self.partition.open_transactions() } else { Vec::new() };

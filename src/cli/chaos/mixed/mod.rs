@@ -19,6 +19,7 @@ mod producers;
 mod read;
 mod search;
 mod site;
+mod tier;
 mod trial;
 mod verify;
 mod views;
@@ -33,6 +34,7 @@ use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::link::Link;
+use self::tier::Tiering;
 use self::trial::{Options, Trial};
 use super::ChaosArgs;
 use super::act::name_of;
@@ -67,12 +69,15 @@ pub(super) async fn run(args: &ChaosArgs, first_seed: u64, out: &Path) -> Result
             )));
         }
         let (setup, began) = (Setup::draw(seed, &capabilities), time::now());
+        let tiering = args.tiered.then(|| Tiering::create(seed, &directory)).transpose();
+        let (tiering, set) = tiering.map_err(cannot)?.unzip();
         let options = Options {
             base_port: args.base_port,
-            set: args.set.clone(),
+            set: [set.unwrap_or_default(), args.set.clone()].concat(),
             heal_timeout: args.heal_timeout,
         };
         let mut trial = Box::pin(Trial::start(&setup, &directory, options)).await?;
+        trial.tiering = tiering;
         let mut link = match args.link {
             true => Some(Box::pin(Link::start(&mut trial)).await?),
             false => None,
@@ -179,8 +184,9 @@ fn capabilities(args: &ChaosArgs) -> Result<Capabilities, Failure> {
             ))
         })?);
     }
-    // After older metadata the model no longer says what the source has, so it could not judge a mirror.
-    faults.retain(|it| !args.link || *it != FaultKind::OldMetadata);
+    // After older metadata the model no longer says what the source has, so it could not judge a mirror. Tiering
+    // waits for `kontiki tier repair` then.
+    faults.retain(|it| !(args.link || args.tiered) || *it != FaultKind::OldMetadata);
     faults.sort();
     faults.dedup();
     if faults.iter().any(|it| faults::needs_volume(*it))

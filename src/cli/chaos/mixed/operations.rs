@@ -121,11 +121,13 @@ impl Trial {
     }
 
     pub(super) async fn create_topic(&mut self, spec: &TopicSpec) -> Done {
+        let tiered = self.tiering.iter_mut().flat_map(|it| it.tiers.creation_configs());
+        let configs = BTreeMap::from_iter(spec.configs().into_iter().chain(tiered));
         let body = json!({
             "name": spec.name,
             "partition_count": spec.partitions,
             "replication_factor": spec.factor,
-            "configs": BTreeMap::from_iter(spec.configs()),
+            "configs": configs,
         });
         or_already(self.change("POST", "/v1/topics", body).await, "TOPIC_ALREADY_EXISTS")?;
         while self.topic_id(&spec.name).is_err() {

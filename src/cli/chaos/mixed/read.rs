@@ -125,8 +125,13 @@ impl Trial {
             pass.records.extend(records.iter().map(seen));
             let has_advanced = std::mem::replace(&mut pass.next_offset, next_offset) < next_offset;
             let end = if is_committed { pass.last_stable_offset } else { pass.high_watermark };
-            if !has_advanced || next_offset >= end {
+            // A broker answers at once with what it has, which is nothing while it loads from the bucket.
+            let is_loading = !has_advanced && self.options.has_bucket();
+            if next_offset >= end || !(has_advanced || is_loading) {
                 return Ok(pass);
+            }
+            if is_loading && !self.may_retry().await {
+                return Err(Miss::unknown(format!("a fetch at {next_offset} brings no records")));
             }
         }
     }

@@ -11,6 +11,7 @@ use super::faults::Squeeze;
 use super::link::Link;
 use super::producers::Producers;
 use super::site::Site;
+use super::tier::Tiering;
 use crate::cli::error::Failure;
 use crate::client::KafkaConnection;
 use crate::model::{
@@ -43,6 +44,12 @@ pub(super) struct Options {
     pub(super) heal_timeout: Duration,
 }
 
+impl Options {
+    pub(super) fn has_bucket(&self) -> bool {
+        self.set.iter().any(|(key, _)| key == crate::types::settings::keys::TIER_URL)
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Trial {
     pub(super) setup: Setup,
@@ -55,6 +62,7 @@ pub(super) struct Trial {
     pub(super) metadata: Metadata,
     pub(super) connections: BTreeMap<NodeId, KafkaConnection>,
     pub(super) producers: Producers,
+    pub(super) tiering: Option<Tiering>,
     /// The faults that last.
     pub(super) faults: Vec<Fault>,
     pub(super) squeezes: BTreeMap<NodeId, Squeeze>,
@@ -114,6 +122,7 @@ impl Trial {
             metadata: Metadata::default(),
             connections: BTreeMap::new(),
             producers: Producers::default(),
+            tiering: None,
             faults: Vec::new(),
             squeezes: BTreeMap::new(),
             backed_up: None,
@@ -194,7 +203,11 @@ impl Trial {
                     Box::pin(link.interleave(self)).await;
                     end += began.elapsed();
                 }
+                if !is_burst && !generator.is_urgent() {
+                    Box::pin(self.change_tiers(link.as_mut().map(|it| &mut it.target))).await;
+                }
             }
+            self.heal_bucket();
             if !self.findings.is_empty() {
                 return;
             }
@@ -202,6 +215,7 @@ impl Trial {
                 self.insist(&step, None).await;
             }
             Box::pin(self.verify()).await;
+            Box::pin(self.judge_bucket()).await;
             for partition in self.led_partitions() {
                 if self.findings.is_empty() {
                     let step = Step::Do(Op::Write(generator.last_write(&partition)));

@@ -16,6 +16,7 @@ use super::verify::check_file;
 use super::{Error, Observer, Part, Result, Selection, concurrently, settings, some_of};
 use crate::client::{Admin, ClusterView, LogReader, NewTopic, OffsetQuery};
 use crate::metadata::config::group_def;
+use crate::metadata::tier;
 use crate::protocol::native::TopicView;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::text::count;
@@ -358,7 +359,16 @@ async fn validate(admin: &Admin, topic: &Topic, view: &ClusterView) -> Result<()
         let resource = ConfigResource::Topic(topic.name.as_str().into());
         admin.alter_configs(resource, settings::to_operations(&configs), true).await?;
     } else {
-        admin.check_topic(new_topic(topic, configs)).await?;
+        admin.check_topic(new_topic(topic, configs)).await.map_err(|error| {
+            match error.to_string().contains(tier::ENABLE) {
+                true => Error::Refused(format!(
+                    "topic {}: {error}; to restore without tiering, pass --config {}=false",
+                    topic.name,
+                    tier::ENABLE
+                )),
+                false => error.into(),
+            }
+        })?;
     }
     Ok(())
 }

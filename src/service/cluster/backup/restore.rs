@@ -84,6 +84,8 @@ async fn prepare(
 ) -> Result<()> {
     let mut configs = topic.configs.clone();
     configs.extend(KEEP_ALL.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    // It needs the topic's own retention.
+    configs.remove(crate::metadata::tier::COPY_DISABLE);
     let wanted = topic.partitions.len();
     let mut count = if let Some(ranges) = existing {
         let mut pairs = ranges.iter().zip(&topic.partitions);

@@ -10,4 +10,5 @@ mod topics;
 
 pub(crate) use self::consumers::TopicConsumers;
 pub(crate) use self::disks::DiskUse;
+pub(super) use self::survey::Survey;
 pub(crate) use self::topics::{PartitionContents, TopicContents};

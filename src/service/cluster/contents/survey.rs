@@ -8,6 +8,8 @@ use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 use crate::client::{Admin, Error};
+use crate::controller::Refusal;
+use crate::protocol::ErrorCode;
 use crate::protocol::envelope::Sealed;
 use crate::service::cluster::ClusterService;
 use crate::service::content_calls::BrokerAnswer;
@@ -18,15 +20,16 @@ use crate::types::{ClusterId, HostPort, NodeId};
 /// A frozen broker delays a survey once by this much, until it is fenced.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(super) struct Survey {
+pub(in crate::service::cluster) struct Survey {
     /// `Err` says why no broker can be asked.
     client: Result<(Admin, Option<ClusterId>), String>,
     /// Each broker's address, or why it is not asked again.
     brokers: BTreeMap<NodeId, Result<HostPort, String>>,
+    denial: Option<Refusal>,
 }
 
 impl Survey {
-    pub(super) async fn start(service: &ClusterService) -> Self {
+    pub(in crate::service::cluster) async fn start(service: &ClusterService) -> Self {
         let connect = Box::pin(async {
             let admin = service.source.admin().await?;
             Ok::<_, Error>((admin.clone(), admin.refresh().await?))
@@ -39,14 +42,14 @@ impl Survey {
             }
             (admin, view.cluster_id)
         });
-        Self { client, brokers }
+        Self { client, brokers, denial: None }
     }
 
     pub(super) fn limit_to(&mut self, brokers: &[NodeId]) {
         self.brokers.retain(|id, _| brokers.contains(id));
     }
 
-    pub(super) async fn ask<T: DeserializeOwned>(
+    pub(in crate::service::cluster) async fn ask<T: DeserializeOwned>(
         &mut self,
         call: impl ClientCall<Reply = BrokerAnswer<T>>,
     ) -> BTreeMap<NodeId, T> {
@@ -66,6 +69,9 @@ impl Survey {
                     continue;
                 }
                 Ok(Ok(_)) => "the advertised address leads to another broker".to_owned(),
+                Ok(Err(refusal)) if refusal.code == ErrorCode::ClusterAuthorizationFailed => {
+                    self.denial.insert(refusal).message.clone()
+                }
                 Ok(Err(refusal)) => refusal.message,
                 Err(problem) => problem,
             };
@@ -74,8 +80,13 @@ impl Survey {
         reports
     }
 
+    /// A broker's refusal of the caller.
+    pub(in crate::service::cluster) fn denial(&self) -> Option<&Refusal> {
+        self.denial.as_ref()
+    }
+
     /// Why this broker gave no answer.
-    pub(super) fn problem_of(&self, broker: NodeId) -> String {
+    pub(in crate::service::cluster) fn problem_of(&self, broker: NodeId) -> String {
         match (&self.client, self.brokers.get(&broker)) {
             (Err(problem), _) | (_, Some(Err(problem))) => problem.clone(),
             _ => "no address is known".to_owned(),

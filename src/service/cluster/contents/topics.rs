@@ -22,6 +22,8 @@ const NO_RATES: &str = "rates are not measured for topics beyond metrics.max.ser
 pub(crate) struct TopicContents {
     /// Of one copy: the leaders' segments, as compressed.
     pub(crate) size_bytes: Option<u64>,
+    /// In the bucket of tiered storage. Null unless the topic is tiered.
+    pub(crate) remote_bytes: Option<u64>,
     /// End offsets minus start offsets. Consumers get at most this many records.
     pub(crate) record_count: Option<i64>,
     /// The known reasons why consumers may get fewer: `compaction` while the topic is compacted, and `transactions`
@@ -44,6 +46,7 @@ pub(crate) struct PartitionContents {
     /// An upper bound, like that of the topic.
     pub(crate) record_count: Option<i64>,
     pub(crate) size_bytes: Option<u64>,
+    pub(crate) remote_bytes: Option<u64>,
 }
 
 struct Reports {
@@ -121,6 +124,7 @@ fn by_partition(reports: &[&TopicReport], count: usize) -> Vec<PartitionContents
                 end_offset: Some(led.high_watermark),
                 record_count: Some(led.high_watermark.saturating_sub(led.start_offset).max(0)),
                 size_bytes: Some(led.size),
+                remote_bytes: led.remote_size,
             };
         }
     }
@@ -140,6 +144,7 @@ fn total(reports: &[&TopicReport], partitions: &[PartitionContents]) -> Option<T
         .map(|at: usize| reports.iter().map(|it| Some(it.milli_rates?[at])).sum::<Option<u64>>());
     Some(TopicContents {
         size_bytes: partitions.iter().map(|it| it.size_bytes).sum(),
+        remote_bytes: partitions.iter().map(|it| it.remote_bytes).sum(),
         record_count: Some(records),
         produced_bytes_per_second: bytes_in.map(|rate| rate / 1000),
         produced_records_per_second: records_in.map(|rate| rate as f64 / 1000.0),
@@ -157,7 +162,13 @@ mod tests {
     #[test]
     fn a_total_counts_every_partition_once_or_is_unknown() {
         let report = |partition, high_watermark| TopicReport {
-            led: vec![LedPartition { partition, start_offset: 2, high_watermark, size: 100 }],
+            led: vec![LedPartition {
+                partition,
+                start_offset: 2,
+                high_watermark,
+                size: 100,
+                remote_size: None,
+            }],
             milli_rates: Some([3000, 500, 0]),
             ..TopicReport::default()
         };

@@ -98,7 +98,7 @@ impl Link {
         let cluster = driver.cluster;
         let Some((id, _)) = find_mirror(cluster, partition) else { return };
         let Ok(leader) = cluster.leader(id) else { return };
-        let read = move |broker: Arc<Broker>| async move { served(&broker, id) };
+        let read = move |broker: Arc<Broker>| async move { served(&broker, id).await };
         let Ok(served) = cluster.at(leader, read).await else { return };
         if let Err((anomaly, text)) = self.source.state().logs[partition].judge_delivery(&served) {
             driver.report(anomaly, Some(partition), format!("a consumer of {leader}: {text}"));

@@ -145,6 +145,10 @@ impl Link {
         link
     }
 
+    pub(super) fn topics(&self) -> Vec<String> {
+        self.due.keys().cloned().collect()
+    }
+
     fn is_compacted(&self, partition: &Partition) -> bool {
         self.source.state().topics[&partition.topic].policy.contains("compact")
     }

@@ -190,7 +190,7 @@ impl Link {
         else {
             return unavailable(format!("it stays {facts:?}, with the leader {leader:?}"));
         };
-        let read = move |broker: Arc<Broker>| async move { served(&broker, id) };
+        let read = move |broker: Arc<Broker>| async move { served(&broker, id).await };
         let served = cluster.at(leader, read).await;
         let served = served.or_else(|code| unavailable(format!("{leader} answers {code:?}")))?;
         let Served { log_start, last_stable_offset, high_watermark, .. } = served;

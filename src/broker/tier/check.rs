@@ -1,0 +1,182 @@
+//! `kontiki tier check` and `kontiki tier repair`, on the leader of a partition.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
+
+use super::bucket::Listed;
+use super::lead::Lead;
+use super::{Error, Replica, Result};
+use crate::broker::Broker;
+use crate::broker::partition::Partition;
+use crate::controller::Refusal;
+use crate::metadata::tier::{Kind, Part};
+use crate::net::BoxFuture;
+use crate::protocol::ErrorCode;
+use crate::storage::remote::{Folder, object_name};
+use crate::types::tasks::boxed;
+use crate::types::{Offset, TopicIdPartition, time};
+
+/// A call reads no further object after this, so that it is answered in time.
+const READ_FOR: Duration = Duration::from_secs(2);
+
+/// Frozen with its call.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Checked {
+    /// Of data, that the root lists.
+    pub(crate) objects: u64,
+    pub(crate) missing: Vec<Damage>,
+    pub(crate) corrupt: Vec<Damage>,
+    pub(crate) unreferenced: u64,
+    /// Where reading goes on.
+    pub(crate) next: Option<Offset>,
+}
+
+/// An object, and the offsets that cannot be read without it.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Damage {
+    pub(crate) start_offset: Offset,
+    pub(crate) end_offset: Offset,
+    pub(crate) name: String,
+}
+
+/// The own ones of `parts` that are not listed, or not with their size.
+pub(super) fn lacking(folder: Folder, parts: &[Part], listed: &[Listed]) -> Vec<(Part, Error)> {
+    let mut sizes =
+        Vec::from_iter(listed.iter().filter(|it| it.is_whole).map(|it| (it.id, it.size)));
+    sizes.sort_unstable();
+    let problem = |part: &Part| {
+        let name = || object_name(&part.id, folder.partition);
+        let expected =
+            u64::from(part.index_size) + if part.id.kind == Kind::Data { part.size } else { 0 };
+        match sizes.binary_search_by_key(&part.id, |it| it.0).map(|at| sizes[at].1) {
+            Ok(size) if size == expected => None,
+            Ok(size) => Some(Error::Corrupt {
+                name: name(),
+                reason: format!("{size} bytes instead of {expected}"),
+            }),
+            Err(_) => Some(Error::Missing(name())),
+        }
+    };
+    parts
+        .iter()
+        .filter(|part| folder.owns(&part.id))
+        .filter_map(|it| Some((*it, problem(it)?)))
+        .collect()
+}
+
+impl Checked {
+    /// Gives back an error that says nothing about an object.
+    fn note(&mut self, part: &Part, error: Error) -> Result<()> {
+        let damage = |name| Damage { start_offset: part.base, end_offset: part.end, name };
+        match error {
+            Error::Missing(name) => self.missing.push(damage(name)),
+            Error::Corrupt { name, .. } => self.corrupt.push(damage(name)),
+            other => return Err(other),
+        }
+        Ok(())
+    }
+}
+
+/// Without `reads_from`, compares the lists with a listing. With it, reads objects from that offset on.
+async fn check(
+    partition: &Partition,
+    replica: &Replica,
+    reads_from: Option<Offset>,
+) -> Result<Checked> {
+    let (tiering, folder, mut checked) = (&replica.tiering, replica.folder, Checked::default());
+    let (bucket, row) = (tiering.bucket()?, partition.log().tier().ok_or(Error::Superseded)?.row);
+    if tiering.mark().is_some() {
+        tiering.confirm_bucket().await?;
+    }
+    let deadline = time::now() + READ_FOR;
+    let (mut open, mut parts) = (Vec::from_iter(row.root), Vec::new());
+    while let Some(part) = open.pop() {
+        let is_wanted = reads_from.is_none_or(|from| part.end > from.max(row.start));
+        let read = match part.id.kind {
+            _ if !is_wanted => continue,
+            Kind::Data if reads_from.is_some() && time::now() >= deadline => {
+                checked.next = Some(part.base);
+                break;
+            }
+            Kind::Data if reads_from.is_some() => {
+                bucket.read_object(&part, folder.partition).await.map(drop)
+            }
+            // A listing of the own folder does not show it.
+            Kind::Data if !folder.owns(&part.id) => {
+                bucket.read_index(&part, folder.partition).await.map(drop)
+            }
+            Kind::Data => Ok(()),
+            _ => bucket
+                .read_list(&part, folder.partition)
+                .await
+                .map(|it| open.extend(it.parts.iter().rev())),
+        };
+        read.map(|()| parts.push(part)).or_else(|error| checked.note(&part, error))?;
+    }
+    checked.objects = row.root.map_or(0, |root| root.count);
+    if reads_from.is_none() {
+        let listed = bucket.list_objects(folder, None).await?;
+        lacking(folder, &parts, &listed)
+            .into_iter()
+            .try_for_each(|(part, error)| checked.note(&part, error))?;
+        let own = parts.iter().filter(|part| folder.owns(&part.id)).count();
+        checked.unreferenced = (listed.len() + checked.missing.len()).saturating_sub(own) as u64;
+    }
+    Ok(checked)
+}
+
+impl Broker {
+    pub(crate) async fn check_tier(
+        &self,
+        id: TopicIdPartition,
+        reads_from: Option<Offset>,
+    ) -> std::result::Result<Checked, Refusal> {
+        let (partition, replica) = self.led_tier(id)?;
+        self.on_tier(boxed(async move { check(&partition, &replica, reads_from).await })).await
+    }
+
+    /// Returns whether the row changed.
+    pub(crate) async fn repair_tier(
+        &self,
+        id: TopicIdPartition,
+        discards: bool,
+    ) -> std::result::Result<bool, Refusal> {
+        let (partition, replica) = self.led_tier(id)?;
+        self.on_tier(boxed(async move {
+            let slot = replica.lead.upgrade().ok_or(Error::Superseded)?;
+            let mut slot = slot.lock().await;
+            let lead = Lead::current(&mut slot, &partition, &replica).await?;
+            let is_changed = lead.ok_or(Error::Superseded)?.repair(discards).await?;
+            *replica.problems.lock() = super::Problems::default();
+            Ok(is_changed)
+        }))
+        .await
+    }
+
+    fn led_tier(
+        &self,
+        id: TopicIdPartition,
+    ) -> std::result::Result<(Arc<Partition>, Arc<Replica>), Refusal> {
+        let partition = self.partition(id).filter(|it| it.led_epoch().is_some());
+        let replica = partition.as_ref().and_then(|it| it.tier.get().cloned());
+        partition.zip(replica).ok_or_else(|| {
+            let message =
+                format!("broker {} does not lead it as a tiered partition", self.node_id());
+            Refusal::new(ErrorCode::NotLeaderOrFollower, message)
+        })
+    }
+
+    /// The work goes on if the caller leaves.
+    async fn on_tier<T: Send + 'static>(
+        &self,
+        work: BoxFuture<'static, Result<T>>,
+    ) -> std::result::Result<T, Refusal> {
+        let (sender, answer) = oneshot::channel();
+        self.tiering.spawn(boxed(async move { _ = sender.send(work.await) }));
+        let answer = answer.await.unwrap_or(Err(Error::Superseded));
+        answer.map_err(|error| Refusal::new(ErrorCode::KafkaStorageError, error.to_string()))
+    }
+}

@@ -1,0 +1,167 @@
+//! Compacts the objects of a partition, a group of neighbours per commit, so that uploads go on in between.
+//!
+//! Invariant: lower groups come first, so a tombstone never goes before what it deletes. Each commit raises `cleaned`
+//! over its group, so no replica serves an older record from its own disk afterwards.
+
+use std::sync::Arc;
+
+use tokio::sync::OwnedSemaphorePermit;
+use tracing::debug;
+
+use super::lead::Lead;
+use super::{Error, Result, off_worker};
+use crate::metadata::tier::{Kind, Part, Tier};
+use crate::storage::RemotePass;
+use crate::storage::remote::{List, OBJECT_SIZE, ObjectBuilder};
+use crate::types::probes::mark;
+use crate::types::{Offset, time};
+
+/// Between two looks at a list that has not changed, in task intervals.
+const LOOK_EVERY: u32 = 15;
+
+pub(super) struct Pass {
+    rules: RemotePass,
+    /// The end of the dirty objects, until their keys are mapped.
+    unmapped_end: Option<Offset>,
+    /// Of the next object to map or to rewrite.
+    next: Offset,
+    _turn: OwnedSemaphorePermit,
+}
+
+impl Lead {
+    /// Returns whether a pass is under way. A failure ends the pass.
+    pub(super) async fn compact(&mut self) -> Result<bool> {
+        let (row, pass, settings) = (self.row()?, self.pass.take(), self.log().settings());
+        if !settings.cleanup_policy.compact || row.live_root().is_none() || !self.staged.is_empty()
+        {
+            return Ok(false);
+        }
+        self.pass = match pass {
+            None => self.begin_pass(&row).await?,
+            Some(pass) if pass.unmapped_end.is_some() => Some(self.map_next(&row, pass).await?),
+            Some(pass) => self.rewrite_next(&row, pass).await?,
+        };
+        Ok(self.pass.is_some())
+    }
+
+    async fn begin_pass(&mut self, row: &Tier) -> Result<Option<Box<Pass>>> {
+        let (now, now_ms, settings) = (time::now(), time::wall_ms(), self.log().settings());
+        let is_ripe = self.progress.horizon_ms.is_some_and(|horizon_ms| horizon_ms <= now_ms);
+        let is_known = self.clean_until.is_some_and(|it| it.0 == self.generation && now < it.1);
+        let from = self.progress.compacted_end.max(row.start);
+        if !is_ripe && (is_known || from >= row.end()) {
+            return Ok(None);
+        }
+        let Ok(turn) = self.tiering.cleaner.clone().try_acquire_owned() else { return Ok(None) };
+        let mut list = self.draft(row).await?;
+        let first = self.open_page(&mut list, from).await?;
+        let age_ms = |part: &Part| now_ms.saturating_sub(part.age_base_ms);
+        let lag_ms = settings.min_compaction_lag_ms;
+        let count =
+            list.parts[first..].iter().take_while(|it| lag_ms == 0 || age_ms(it) >= lag_ms).count();
+        let size = |parts: &[Part]| parts.iter().map(|it| u128::from(it.size)).sum::<u128>();
+        let (dirty, all) = (&list.parts[first..first + count], size(&list.parts[..first + count]));
+        let is_dirty = size(dirty) * 1_000_000 > all * u128::from(settings.min_cleanable_dirty_ppm)
+            || dirty.first().is_some_and(|it| age_ms(it) >= settings.max_compaction_lag_ms);
+        let until = dirty.last().map_or(from, |last| last.end);
+        let rules = (is_dirty || is_ripe).then(|| RemotePass::new(self.log(), from..until, now_ms));
+        self.clean_until =
+            Some((self.generation, now + self.tiering.settings().interval * LOOK_EVERY));
+        let pass =
+            |rules| Box::new(Pass { rules, unmapped_end: Some(until), next: from, _turn: turn });
+        Ok(rules.flatten().map(pass))
+    }
+
+    async fn map_next(&mut self, row: &Tier, mut pass: Box<Pass>) -> Result<Box<Pass>> {
+        let from = pass.next.max(row.start);
+        let mut has_room = pass.unmapped_end.is_some_and(|end| from < end);
+        if has_room {
+            let (_, part) = self.group_at(row, from).await?;
+            let object =
+                self.tiering.bucket()?.read_object(&part[0], self.folder.partition).await?;
+            pass.next = part[0].end;
+            (has_room, pass) =
+                off_worker(move || Ok((pass.rules.map(&object).map_err(refused)?, pass))).await?;
+        }
+        if !has_room {
+            (pass.unmapped_end, pass.next) = (None, row.start);
+        }
+        Ok(pass)
+    }
+
+    /// The list, and its data objects from the one with `offset` on that fit into one.
+    async fn group_at(&self, row: &Tier, offset: Offset) -> Result<(List, Vec<Part>)> {
+        let mut list = self.draft(row).await?;
+        let (first, mut size) = (self.open_page(&mut list, offset).await?, 0);
+        let group = list.parts[first..].iter().take_while(|part| {
+            let before = std::mem::replace(&mut size, 0);
+            size = before + part.size;
+            part.id.kind == Kind::Data && (before == 0 || size <= OBJECT_SIZE as u64)
+        });
+        let group = Vec::from_iter(group.copied());
+        if group.is_empty() { Err(Error::Superseded) } else { Ok((list, group)) }
+    }
+
+    /// `None` when the pass has ended.
+    async fn rewrite_next(&mut self, row: &Tier, mut pass: Box<Pass>) -> Result<Option<Box<Pass>>> {
+        let (from, clean_end) = (pass.next.max(row.start), pass.rules.clean_end());
+        let mut list = None;
+        if from < clean_end {
+            let (mut draft, mut group) = self.group_at(row, from).await?;
+            group.retain(|part| part.base < clean_end);
+            let replacement;
+            (replacement, pass) = self.rewrite(&group, pass).await?;
+            if let Some(part) = replacement {
+                mark!("a leader compacts objects");
+                let first = draft.position(from);
+                draft.parts.splice(first..first + group.len(), [part]);
+                draft.progress.cleaned = draft.progress.cleaned.max(part.end.min(clean_end));
+                list = Some(draft);
+            }
+        }
+        let has_ended = pass.next.max(row.start) >= clean_end;
+        if has_ended {
+            let mut last = match list {
+                Some(list) => list,
+                None => self.draft(row).await?,
+            };
+            (last.progress.compacted_end, last.progress.horizon_ms) =
+                (clean_end, pass.rules.horizon_ms());
+            debug!(partition = %self.partition.name(), clean_end, "tiered records compacted");
+            list = Some(last);
+        }
+        if let Some(list) = list {
+            self.publish(list).await?;
+        }
+        Ok(Some(pass).filter(|_| !has_ended))
+    }
+
+    /// Uploads what stays of the group, unless that is its only object as it is.
+    async fn rewrite(
+        &mut self,
+        group: &[Part],
+        mut pass: Box<Pass>,
+    ) -> Result<(Option<Part>, Box<Pass>)> {
+        let (tiering, end) = (Arc::clone(&self.tiering), group[group.len() - 1].end);
+        let (mut output, mut is_changed) = (ObjectBuilder::new(group[0].base, 0), group.len() > 1);
+        for part in group {
+            let object = tiering.bucket()?.read_object(part, self.folder.partition).await?;
+            let rewritten = off_worker(move || {
+                let is_changed = pass.rules.rewrite(&object, end, &mut output).map_err(refused)?;
+                Ok((is_changed, pass, output))
+            });
+            let was_changed = is_changed;
+            (is_changed, pass, output) = rewritten.await?;
+            is_changed |= was_changed;
+        }
+        pass.next = end;
+        let age_base_ms = group.iter().map(|part| part.age_base_ms).max().unwrap_or_default();
+        let finished = is_changed.then(|| output.finish(self.next_id(Kind::Data), age_base_ms));
+        let Some((part, bytes)) = finished.flatten() else { return Ok((None, pass)) };
+        self.put_data(&part.id, bytes).await.map(|()| (Some(part), pass))
+    }
+}
+
+fn refused(refusal: crate::record::Refusal) -> Error {
+    Error::Failed(format!("cannot compact: {refusal}"))
+}

@@ -1,0 +1,131 @@
+//! The next root of a partition: read, changed, written and committed.
+//!
+//! Invariant: objects are in the bucket before a list names them, and lists before the row does.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::lead::Lead;
+use super::{Error, Result};
+use crate::metadata::tier::{Kind, ObjectId, Part, Tier};
+use crate::record::batches;
+use crate::storage::remote::{List, PAGE_PARTS, object_name};
+use crate::types::probes::mark;
+use crate::types::{LeaderEpoch, Offset, random};
+
+impl Lead {
+    /// A new name in the next generation.
+    pub(super) fn next_id(&self, kind: Kind) -> ObjectId {
+        self.folder.id(self.generation + 1, random::seed(), kind)
+    }
+
+    /// The current list, without the deleted objects.
+    pub(super) async fn draft(&self, row: &Tier) -> Result<List> {
+        let start = if row.live_root().is_some() { row.start } else { self.log().first_offset() };
+        let mut list =
+            List { topic: self.partition.name().topic.to_string(), start, ..List::default() };
+        if let Some(root) = row.live_root() {
+            list.parts.clone_from(&self.tiering.list(root, self.folder.partition).await?.parts);
+            list.progress = self.progress.clone();
+            if list.find(start).is_some_and(|first| first.base < start) {
+                self.open_page(&mut list, start).await?;
+            }
+            list.parts.drain(..list.position(start));
+        }
+        Ok(list)
+    }
+
+    /// If a page has `offset`, puts its objects in its place. Returns the position of the object with `offset`.
+    pub(super) async fn open_page(&self, list: &mut List, offset: Offset) -> Result<usize> {
+        let at = list.position(offset);
+        if let Some(page) = list.parts.get(at).filter(|it| it.id.kind == Kind::Page) {
+            let page = self.tiering.list(page, self.folder.partition).await?;
+            list.parts.splice(at..=at, page.parts.iter().copied());
+        }
+        Ok(list.position(offset))
+    }
+
+    /// Uploads a data object.
+    pub(super) async fn put_data(&mut self, id: &ObjectId, bytes: Bytes) -> Result<()> {
+        let (tiering, name) = (self.tiering.clone(), object_name(id, self.folder.partition));
+        let bucket = tiering.bucket()?;
+        bucket.copy_pace.admit(bytes.len(), || tiering.settings().copy_rate).await;
+        // It may never be committed.
+        self.plan_sweep_at = crate::types::time::now();
+        bucket.put(&name, bytes).await
+    }
+
+    async fn put_list(&self, list: List, id: ObjectId) -> Result<Option<Part>> {
+        let bytes = list.encode();
+        let Some(part) = list.summary(id, &bytes) else { return Ok(None) };
+        self.tiering.bucket()?.put(&object_name(&id, self.folder.partition), bytes.into()).await?;
+        self.tiering.remember(&part, Arc::new(list));
+        Ok(Some(part))
+    }
+
+    pub(super) async fn publish(&mut self, list: List) -> Result<()> {
+        self.publish_as(list, self.generation + 1).await
+    }
+
+    pub(super) async fn publish_as(&mut self, mut list: List, generation: u64) -> Result<()> {
+        if !list.is_contiguous() {
+            return Err(Error::failed("INV-33: the next list of objects has a gap or an overlap"));
+        }
+        let start_epoch = self.start_epoch(&list).await;
+        // A later leader may adopt the root, so what was read must be of this leadership.
+        self.row()?;
+        self.plan_sweep_at = crate::types::time::now();
+        let id = |kind| self.folder.id(generation, random::seed(), kind);
+        while let Some(run) = list.next_page(PAGE_PARTS) {
+            mark!("a leader writes a page of objects");
+            let parts = list.parts[run.clone()].to_vec();
+            let page =
+                List { topic: list.topic.clone(), start: parts[0].base, parts, ..List::default() };
+            list.parts.splice(run, self.put_list(page, id(Kind::Page)).await?);
+        }
+        let (start, progress) = (list.start, list.progress.clone());
+        let root = self.put_list(list, id(Kind::Root)).await?;
+        if root.is_some() {
+            self.tiering.confirm_bucket().await?;
+        }
+        let cleaned = progress.cleaned;
+        self.commit(Tier { generation, start, start_epoch, cleaned, root, ..Tier::default() })
+            .await?;
+        self.progress = progress;
+        Ok(())
+    }
+
+    /// NONE if an object that would tell cannot be read.
+    async fn start_epoch(&self, list: &List) -> LeaderEpoch {
+        let row = self
+            .row()
+            .ok()
+            .filter(|it| it.start == list.start && it.start_epoch != LeaderEpoch::NONE);
+        if let Some(known) =
+            row.map(|it| it.start_epoch).or_else(|| self.log().epoch_of(list.start))
+        {
+            return known;
+        }
+        let Some(first) = list.parts.first() else { return LeaderEpoch::NONE };
+        if first.base == list.start || first.epochs[0] == first.epochs[1] {
+            return first.epochs[0];
+        }
+        let read = async {
+            let object =
+                self.tiering.bucket().ok()?.read_object(first, self.folder.partition).await.ok()?;
+            let mut all = object.blocks().flat_map(|(bytes, _)| batches(bytes)).flatten();
+            all.find(|it| it.header.next_offset() > list.start).map(|it| it.header.leader_epoch)
+        };
+        read.await.unwrap_or(LeaderEpoch::NONE)
+    }
+
+    /// Has the root follow the log start offset, so that the sweep finds the deleted objects.
+    pub(super) async fn prune(&mut self) -> Result<bool> {
+        let row = self.row()?;
+        if self.staged.is_empty() && row.root.is_some_and(|root| root.base < row.start) {
+            self.publish(self.draft(&row).await?).await?;
+        }
+        Ok(false)
+    }
+}

@@ -1,0 +1,150 @@
+//! Makes sure that this broker reaches the same bucket as the others, and may use it.
+//!
+//! The first broker that uploads writes `CLUSTER_ID/identity/MARK`, and the metadata keeps the mark. A broker that does
+//! not find that object has another prefix, an unshared directory or a lost mount, and commits and evicts nothing.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tracing::{error, info};
+
+use super::{Error, Result, Tiering};
+use crate::controller::tier::ChangeTiers;
+use crate::metadata::tier::BucketMark;
+use crate::types::tasks::{sleep, timeout};
+use crate::types::{Uuid, random, time};
+
+/// Between two checks of a bucket that works, in task intervals.
+const CHECK_EVERY: u32 = 30;
+const SILENCE_MAX: Duration = Duration::from_secs(10);
+const RETRY_MIN: Duration = Duration::from_millis(50);
+
+#[derive(Debug, Default)]
+pub(super) struct BucketState {
+    /// The mark that was last found.
+    found: Mutex<Option<Uuid>>,
+    /// `None` until the first check ends.
+    health: Mutex<Option<Result<()>>>,
+    /// Held while this broker proposes the mark in it.
+    proposal: tokio::sync::Mutex<Option<Uuid>>,
+}
+
+/// Reports a wrong setting at the start, and an outage while no partition has work.
+pub(super) async fn watch(tiering: Arc<Tiering>) {
+    let (mut has_probed, mut due) = (false, time::now());
+    while !tiering.is_stopped() {
+        let (mark, interval) = (tiering.mark(), tiering.settings().interval.max(RETRY_MIN));
+        let is_well = matches!(*tiering.bucket_state.health.lock(), Some(Ok(())));
+        if !is_well || time::now() >= due || (mark.is_some() && !tiering.knows_bucket()) {
+            let mut check = pin!(tiering.check(mark, !has_probed || mark.is_none()));
+            let checked = loop {
+                // The store's own time limits are minutes.
+                match timeout(SILENCE_MAX, &mut check).await {
+                    Ok(checked) => break checked,
+                    Err(_) => tiering.set_health(Err(Error::failed("the bucket does not answer"))),
+                }
+            };
+            has_probed |= checked.is_ok();
+            tiering.set_health(checked);
+            due = time::now() + interval * CHECK_EVERY;
+        }
+        sleep(interval).await;
+    }
+}
+
+impl Tiering {
+    pub(super) fn mark(&self) -> Option<Uuid> {
+        self.publication
+            .with_image(|it| it.rows::<BucketMark>().get(&self.cluster_id))
+            .map(|it| it.0)
+    }
+
+    /// Whether this process has found the cluster's mark, and not missed it since. An outage changes nothing.
+    pub(super) fn knows_bucket(&self) -> bool {
+        let found = *self.bucket_state.found.lock();
+        found.is_some() && found == self.mark()
+    }
+
+    /// `None` without a bucket, and until it was tried.
+    pub(super) fn bucket_health(&self) -> Option<Result<()>> {
+        self.bucket_state.health.lock().clone()
+    }
+
+    fn set_health(&self, health: Result<()>) {
+        let before = self.bucket_state.health.lock().replace(health.clone());
+        let url = self.bucket.as_ref().map(|it| it.url.as_str());
+        match (before.map(|it| it.is_ok()), health) {
+            (None | Some(false), Ok(())) => info!(url, "the bucket of tiered storage is ready"),
+            (None | Some(true), Err(error)) => {
+                error!(url, %error, "cannot use the bucket of tiered storage")
+            }
+            _ => {}
+        }
+    }
+
+    fn identity_name(&self, name: impl std::fmt::Display) -> String {
+        format!("{}/identity/{name}", self.cluster_id)
+    }
+
+    async fn check(&self, mark: Option<Uuid>, probes: bool) -> Result<()> {
+        if let Some(mark) = mark {
+            self.find_mark(mark).await?;
+        }
+        if probes { self.probe().await } else { Ok(()) }
+    }
+
+    /// Tries each permission that tiered storage needs.
+    async fn probe(&self) -> Result<()> {
+        let (bucket, name) =
+            (self.bucket()?, self.identity_name(format!("probe-{}", self.node_id)));
+        bucket.put(&name, Bytes::from_static(b"probe\n")).await?;
+        bucket.list(&format!("{}/identity", self.cluster_id)).await?;
+        bucket.delete(&[name]).await
+    }
+
+    async fn find_mark(&self, mark: Uuid) -> Result<()> {
+        let bucket = self.bucket()?;
+        match bucket.get(&self.identity_name(mark), None).await {
+            Ok(_) => *self.bucket_state.found.lock() = Some(mark),
+            Err(Error::Missing(name)) => {
+                *self.bucket_state.found.lock() = None;
+                return Err(Error::Failed(format!(
+                    "{} lacks {name}, so it is not the bucket that this cluster uses; give every broker the same \
+                     remote.storage.url, and share a directory between them",
+                    bucket.url
+                )));
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Before a commit or a deletion. Marks the bucket if the cluster has none yet.
+    pub(super) async fn confirm_bucket(&self) -> Result<()> {
+        let mark = match self.mark() {
+            Some(mark) => mark,
+            None => self.propose_mark().await?,
+        };
+        self.find_mark(mark).await.inspect_err(|error| self.set_health(Err(error.clone())))
+    }
+
+    async fn propose_mark(&self) -> Result<Uuid> {
+        let mut proposal = self.bucket_state.proposal.lock().await;
+        if let Some(mark) = self.mark() {
+            return Ok(mark);
+        }
+        let (bucket, own) = (self.bucket()?, *proposal.get_or_insert_with(random::uuid));
+        let name = self.identity_name(own);
+        bucket.put(&name, format!("Kontiki cluster {}\n", self.cluster_id).into()).await?;
+        self.ask(ChangeTiers::MarkBucket(own)).await?;
+        let mark = self.mark().ok_or(Error::Superseded)?;
+        *proposal = None;
+        if mark != own {
+            bucket.delete(&[name]).await?;
+        }
+        Ok(mark)
+    }
+}

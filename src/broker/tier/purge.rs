@@ -1,0 +1,72 @@
+//! Removes the objects of deleted topics. One broker does it for the cluster.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Instant;
+
+use tracing::{info, warn};
+
+use super::{Result, Tiering};
+use crate::controller::tier::ChangeTiers;
+use crate::metadata::tier::Purge;
+use crate::storage::remote::Folder;
+use crate::types::tasks::sleep;
+use crate::types::{TopicId, time};
+
+/// The folder must stay empty for so many delete delays, because an upload may have been in flight.
+const QUIET_DELAYS: u32 = 12;
+
+struct Progress {
+    due: Instant,
+    was_empty: bool,
+}
+
+pub(super) async fn run(tiering: Arc<Tiering>) {
+    let mut topics = BTreeMap::<TopicId, Progress>::new();
+    while !tiering.is_stopped() {
+        let settings = tiering.settings();
+        sleep(settings.interval).await;
+        let image = tiering.publication.image();
+        let rows = image.rows::<Purge>();
+        if rows.is_empty() || image.purger() != Some(tiering.node_id) {
+            topics.clear();
+            continue;
+        }
+        drop(image);
+        topics.retain(|id, _| rows.get(id).is_some());
+        for id in Vec::from_iter(rows.keys()) {
+            let first = Progress { due: time::now() + settings.delete_delay, was_empty: false };
+            let progress = topics.entry(id).or_insert(first);
+            if time::now() < progress.due {
+                continue;
+            }
+            let emptied = tiering.purge(id, progress.was_empty).await;
+            if let Err(error) = &emptied {
+                warn!(topic_id = %id, %error, "cannot remove the objects of a deleted topic; retrying");
+            }
+            progress.was_empty = emptied == Ok(true);
+            let delays = if progress.was_empty { QUIET_DELAYS } else { 1 };
+            progress.due = time::now() + settings.delete_delay.max(settings.interval) * delays;
+        }
+    }
+}
+
+impl Tiering {
+    /// Returns whether the folder was empty.
+    async fn purge(&self, topic_id: TopicId, was_empty: bool) -> Result<bool> {
+        let (bucket, folder) = (self.bucket()?, format!("{}/{topic_id}", self.cluster_id));
+        if self.mark().is_some() {
+            self.confirm_bucket().await?;
+        }
+        let listed = bucket.list(&folder).await?.into_iter();
+        let own = listed.filter(|it| Folder::is_of_topic(self.cluster_id, topic_id, &it.name));
+        let names = Vec::from_iter(own.map(|it| format!("{folder}/{}", it.name)));
+        if !names.is_empty() {
+            bucket.delete(&names).await?;
+            info!(%topic_id, count = names.len(), "objects of a deleted topic removed");
+        } else if was_empty {
+            self.ask(ChangeTiers::EndPurge(topic_id)).await?;
+        }
+        Ok(names.is_empty())
+    }
+}

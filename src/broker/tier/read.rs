@@ -1,0 +1,317 @@
+//! Reads from the bucket, through the cache. A read never waits: it starts the loads that it needs, and is repeated.
+//!
+//! Invariant: an offset that should be in the bucket and cannot be read is an error that clients retry, never out of range.
+
+use std::ops::Range;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use tracing::warn;
+
+use super::bucket::corrupt;
+use super::cache::{Found, Key, Value, Waiting, block_charge};
+use super::{Error, Replica, Result, Tiering};
+use crate::broker::partition::FetchLimits;
+use crate::metadata::tier::{Kind, Part, Tier};
+use crate::protocol::ErrorCode;
+use crate::protocol::native::PartitionError;
+use crate::storage::remote::{Block, Index, List, object_name};
+use crate::storage::{Aborted, Slice};
+use crate::types::tasks::{boxed, sleep};
+use crate::types::{Offset, TopicIdPartition, time};
+
+/// After this, readers are told that the bucket does not answer. The load goes on.
+const SLOW_AFTER: Duration = Duration::from_secs(10);
+/// How long readers get a failure before the load is tried again.
+const FAILED_FOR: Duration = Duration::from_millis(250);
+const ROOM_POLL: Duration = Duration::from_millis(5);
+/// Blocks that one request reads ahead.
+const RUN: usize = 4;
+
+/// Why the bucket gives nothing now.
+#[derive(Debug)]
+pub(in crate::broker) enum Miss {
+    /// The waiter is woken when the load ends.
+    Loading,
+    Failed(String),
+}
+
+impl From<Miss> for PartitionError {
+    fn from(miss: Miss) -> Self {
+        let message = match miss {
+            Miss::Loading => "the records are still being loaded from the bucket".to_owned(),
+            Miss::Failed(reason) => reason,
+        };
+        Self::new(ErrorCode::KafkaStorageError, message)
+    }
+}
+
+pub(super) type Looked<T> = std::result::Result<T, Miss>;
+
+/// One look at the objects of a partition.
+pub(super) struct Look<'a> {
+    tiering: &'a Arc<Tiering>,
+    partition: i32,
+    /// `None` for read-ahead and retention.
+    waiting: Option<&'a mut Waiting>,
+}
+
+impl Replica {
+    pub(super) fn look<'a>(&'a self, waiting: Option<&'a mut Waiting>) -> Look<'a> {
+        Look { tiering: &self.tiering, partition: self.folder.partition, waiting }
+    }
+
+    /// Batches of one block, with their aborted transactions. Reads ahead up to `local_offset`.
+    pub(in crate::broker) fn read(
+        &self,
+        (row, local_offset): (&Tier, Offset),
+        offsets: Range<Offset>,
+        limits: FetchLimits,
+        waiting: &mut Waiting,
+    ) -> Looked<(Slice, Vec<Aborted>)> {
+        if limits.bytes_max == 0 && !limits.at_least_one {
+            return Ok((Slice::empty(offsets.start), Vec::new()));
+        }
+        let mut look = self.look(Some(waiting));
+        let read = look.locate(row, offsets.start).and_then(|(part, index, number)| {
+            let block = look.block(&part, &index, number);
+            self.read_ahead(row, (part, index.clone(), number + 1), local_offset);
+            let entry = &index.blocks[number];
+            let slice = block?.slice(offsets.clone(), limits.bytes_max, limits.at_least_one);
+            if slice.next_offset >= entry.end {
+                self.tiering.cache.lock().keep((part.id, Some(number)), time::now());
+            }
+            let is_wanted = limits.committed_only && !slice.is_empty();
+            let aborted = is_wanted.then(|| entry.aborted.within(offsets.start..slice.next_offset));
+            Ok((slice, aborted.unwrap_or_default()))
+        });
+        self.note_read(read)
+    }
+
+    /// Keeps a failure for `kontiki tier describe`, and logs it once.
+    pub(super) fn note_read<T>(&self, read: Looked<T>) -> Looked<T> {
+        let problem = match &read {
+            Ok(_) => None,
+            Err(Miss::Failed(reason)) => Some(reason),
+            Err(Miss::Loading) => return read,
+        };
+        let known = &mut self.problems.lock().read;
+        if let Some(error) = problem.filter(|_| known.is_none()) {
+            warn!(folder = %self.folder, error, "cannot read tiered records");
+        }
+        *known = problem.map(|it| (it.clone(), time::now()));
+        read
+    }
+
+    fn read_ahead(&self, row: &Tier, mut next: (Part, Arc<Index>, usize), local_offset: Offset) {
+        let id =
+            TopicIdPartition { topic_id: self.folder.topic_id, partition: self.folder.partition };
+        let mut left = self.tiering.cache.lock().window(id, time::now());
+        let run_min = RUN.min(left / 2).max(1);
+        while left > 0 {
+            let (part, index, from) = &next;
+            let wanted = index.blocks.len().min(index.position(local_offset - 1) + 1);
+            let end = wanted.min(from + left).max(*from);
+            // A short run waits until the window has moved on, unless the object ends.
+            let run_min = if end == wanted { 1 } else { run_min };
+            self.tiering.load_ahead(self.folder.partition, part, index, *from..end, run_min);
+            left -= end - from;
+            if left == 0 || part.end >= local_offset.min(row.end()) {
+                return;
+            }
+            let Ok(found) = self.look(None).locate(row, part.end) else { return };
+            next = found;
+        }
+    }
+}
+
+impl Look<'_> {
+    /// The block that holds `offset`, or the next batch.
+    fn locate(&mut self, row: &Tier, offset: Offset) -> Looked<(Part, Arc<Index>, usize)> {
+        let absent = || {
+            Miss::Failed(format!(
+                "offset {offset} is neither on this broker nor in the bucket; see `kontiki tier describe`"
+            ))
+        };
+        let mut part = *row.root.as_ref().filter(|root| offset < root.end).ok_or_else(absent)?;
+        while part.id.kind != Kind::Data {
+            part = *self
+                .list(&part)?
+                .find(offset)
+                .filter(|it| it.base <= offset)
+                .ok_or_else(absent)?;
+        }
+        let index = self.index(&part)?;
+        let number = Some(index.position(offset)).filter(|it| *it < index.blocks.len());
+        Ok((part, index, number.ok_or_else(absent)?))
+    }
+
+    /// `Ok(None)`: the caller must start the load.
+    fn find(&mut self, key: Key) -> Looked<Option<Value>> {
+        let now = time::now();
+        self.tiering.bucket().map_err(|error| Miss::Failed(error.to_string()))?;
+        match self.tiering.cache.lock().find(key, self.waiting.as_deref_mut(), now) {
+            Found::Ready(value) => Ok(Some(value)),
+            Found::Absent => Ok(None),
+            Found::Failed(error) => Err(Miss::Failed(error.to_string())),
+            Found::Loading(since) if now < since + SLOW_AFTER => Err(Miss::Loading),
+            Found::Loading(_) => Err(Miss::Failed(format!(
+                "the bucket has not delivered {} within {} s",
+                object_name(&key.0, self.partition),
+                SLOW_AFTER.as_secs()
+            ))),
+        }
+    }
+
+    fn head(&mut self, part: &Part) -> Looked<Value> {
+        self.find((part.id, None))?.ok_or_else(|| {
+            self.tiering.spawn(boxed(self.tiering.clone().load_head(self.partition, *part)));
+            Miss::Loading
+        })
+    }
+
+    pub(super) fn list(&mut self, part: &Part) -> Looked<Arc<List>> {
+        let Value::List(list) = self.head(part)? else { unreachable!("the key has the kind") };
+        Ok(list)
+    }
+
+    pub(super) fn index(&mut self, part: &Part) -> Looked<Arc<Index>> {
+        let Value::Index(index) = self.head(part)? else { unreachable!("the key has the kind") };
+        Ok(index)
+    }
+
+    pub(super) fn block(
+        &mut self,
+        part: &Part,
+        index: &Arc<Index>,
+        number: usize,
+    ) -> Looked<Arc<Block>> {
+        if let Some(Value::Block(block)) = self.find((part.id, Some(number)))? {
+            return Ok(block);
+        }
+        let (tiering, partition, part, index) =
+            (self.tiering.clone(), self.partition, *part, index.clone());
+        let charge = block_charge(index.blocks[number].size);
+        // Before the read-ahead of the same reader takes the room.
+        let mut has_room = tiering.cache.lock().reserve(charge, false, time::now());
+        self.tiering.spawn(boxed(async move {
+            while !has_room {
+                sleep(ROOM_POLL).await;
+                has_room = tiering.cache.lock().reserve(charge, false, time::now());
+            }
+            tiering.load_blocks(partition, part, index, number..number + 1).await;
+        }));
+        Err(Miss::Loading)
+    }
+}
+
+impl Tiering {
+    /// Loads the absent ones of `blocks`, as far as there is room.
+    fn load_ahead(
+        self: &Arc<Self>,
+        partition: i32,
+        part: &Part,
+        index: &Arc<Index>,
+        mut blocks: Range<usize>,
+        run_min: usize,
+    ) {
+        let now = time::now();
+        loop {
+            let mut cache = self.cache.lock();
+            let is_absent = |number: &usize| !cache.contains(&(part.id, Some(*number)));
+            let Some(first) = blocks.clone().find(is_absent) else { return };
+            let run = first..first + (first..blocks.end).take(RUN).take_while(is_absent).count();
+            let charge = index.blocks[run.clone()].iter().map(|it| block_charge(it.size)).sum();
+            if (run.len() < run_min && run.end == blocks.end) || !cache.reserve(charge, true, now) {
+                return;
+            }
+            run.clone().for_each(|number| _ = cache.find((part.id, Some(number)), None, now));
+            drop(cache);
+            blocks.start = run.end;
+            self.spawn(boxed(self.clone().load_blocks(partition, *part, index.clone(), run)));
+        }
+    }
+
+    async fn load_head(self: Arc<Self>, partition: i32, part: Part) {
+        let load = async {
+            Ok(match part.id.kind {
+                Kind::Data => {
+                    Value::Index(self.bucket()?.read_index(&part, partition).await?.into())
+                }
+                _ => Value::List(self.bucket()?.read_list(&part, partition).await?.into()),
+            })
+        };
+        let loaded = load.await.map(|value| (value, head_charge(&part)));
+        self.finish(vec![(((part.id, None), 0), loaded)]).await;
+    }
+
+    /// Their room is reserved.
+    async fn load_blocks(
+        self: Arc<Self>,
+        partition: i32,
+        part: Part,
+        index: Arc<Index>,
+        blocks: Range<usize>,
+    ) {
+        let (name, entries) = (object_name(&part.id, partition), &index.blocks[blocks.clone()]);
+        let range = entries[0].range().start..entries[entries.len() - 1].range().end;
+        let get = async {
+            let bucket = self.bucket()?;
+            bucket.fetch_pace.admit(range.len(), || self.settings().fetch_rate).await;
+            bucket.get(&name, Some(range.start as u64..range.end as u64)).await
+        };
+        let bytes = get.await;
+        let results = blocks.zip(entries).map(|(number, entry)| {
+            let (charge, at) = (block_charge(entry.size), entry.range());
+            let loaded = bytes.as_ref().map_err(Error::clone).and_then(|bytes| {
+                let bytes = bytes.get(at.start - range.start..at.end - range.start);
+                let block = Block::of(entry, bytes.unwrap_or_default())
+                    .map_err(|error| Error::Failed(format!("cannot cache {name}: {error}")))?
+                    .map_err(corrupt(&name))?;
+                let charge = charge + block.overhead();
+                Ok((Value::Block(block.into()), charge))
+            });
+            (((part.id, Some(number)), charge), loaded)
+        });
+        let results = results.collect();
+        drop(bytes);
+        self.finish(results).await;
+    }
+
+    async fn finish(&self, results: Vec<Loaded>) {
+        let failed = Vec::from_iter(results.iter().filter(|it| it.1.is_err()).map(|it| it.0.0));
+        for (load, result) in results {
+            let waiters = self.cache.lock().finish(load, result, time::now());
+            waiters.iter().filter_map(Weak::upgrade).for_each(|waiter| waiter.wake());
+        }
+        if !failed.is_empty() {
+            sleep(FAILED_FOR).await;
+            failed.iter().for_each(|key| self.cache.lock().forget_failure(key));
+        }
+    }
+
+    /// For the leader's own work, which may wait.
+    pub(super) async fn list(&self, part: &Part, partition: i32) -> Result<Arc<List>> {
+        let cached = self.cache.lock().peek(&(part.id, None));
+        if let Some(Value::List(list)) = cached {
+            return Ok(list);
+        }
+        let list = Arc::new(self.bucket()?.read_list(part, partition).await?);
+        self.remember(part, list.clone());
+        Ok(list)
+    }
+
+    pub(super) fn remember(&self, part: &Part, list: Arc<List>) {
+        let loaded = Ok((Value::List(list), head_charge(part)));
+        let waiters = self.cache.lock().finish(((part.id, None), 0), loaded, time::now());
+        waiters.iter().filter_map(Weak::upgrade).for_each(|waiter| waiter.wake());
+    }
+}
+
+/// A key with its reservation, and the value with its charge.
+type Loaded = ((Key, usize), Result<(Value, usize)>);
+
+/// Decoded, with its entry in the cache.
+fn head_charge(part: &Part) -> usize {
+    2 * part.index_size as usize + 1024
+}

@@ -1,0 +1,244 @@
+//! Compares the row with the roots in the bucket, before a leader writes or deletes anything.
+//!
+//! A root one generation ahead was written by an earlier leader, which may or may not have committed it. A root further
+//! ahead means that older metadata was restored, or that a copy of this cluster uses the same prefix.
+
+use std::cmp::Reverse;
+use std::sync::atomic::Ordering;
+
+use tracing::warn;
+
+use super::bucket::Listed;
+use super::check::lacking;
+use super::lead::Lead;
+use super::{Error, Result, off_worker};
+use crate::controller::tier::TierChange;
+use crate::metadata::tier::{Kind, Part, Tier};
+use crate::record::{Batch, batches, gap_batch};
+use crate::storage::remote::{AbortedRanges, List, ObjectBuilder, Progress, ROOTS};
+use crate::types::probes::mark;
+use crate::types::{LeaderEpoch, random};
+
+/// The roots after `generation`, newest first.
+fn newer_roots(listed: &[Listed], generation: u64) -> Vec<&Listed> {
+    let is_newer =
+        |it: &&Listed| it.id.kind == Kind::Root && it.is_whole && it.id.generation > generation;
+    let mut roots = Vec::from_iter(listed.iter().filter(is_newer));
+    roots.sort_unstable_by_key(|it| Reverse(it.id));
+    roots
+}
+
+impl Lead {
+    pub(super) async fn verify(&mut self) -> Result<()> {
+        let tiering = self.tiering.clone();
+        let _turn = tiering.listings.acquire().await;
+        tiering.confirm_bucket().await?;
+        let listed = tiering.bucket()?.list_objects(self.folder, Some(ROOTS)).await?;
+        self.check_not_behind(&listed).await?;
+        let row = self.row()?;
+        let is_gone =
+            |root: &Part| self.folder.owns(&root.id) && listed.iter().all(|it| it.id != root.id);
+        let is_gone = row.live_root().is_some_and(is_gone);
+        let mut end_min = row.end() + i64::from(!is_gone);
+        let mut adopted = None;
+        for candidate in
+            newer_roots(&listed, row.generation).into_iter().filter(|_| self.is_enabled)
+        {
+            if let Some((root, list)) = self.read_root(candidate).await?
+                && root.end >= end_min
+                && self.fits(&root, &list).await?
+            {
+                (end_min, adopted) = (root.end + 1, Some((root, list)));
+            }
+        }
+        if let Some((root, list)) = adopted {
+            mark!("a leader adopts the root of an earlier one");
+            let (generation, cleaned) = (root.id.generation, list.progress.cleaned);
+            self.commit(Tier {
+                generation,
+                start: list.start,
+                cleaned,
+                root: Some(root),
+                ..Tier::default()
+            })
+            .await?;
+        } else if is_gone && !newer_roots(&listed, row.generation).is_empty() {
+            return self.hold(row.generation + 1).await;
+        }
+        self.progress = Progress::default();
+        if let Some(root) = self.row()?.live_root() {
+            self.progress = tiering.list(root, self.folder.partition).await?.progress.clone();
+            if !self.folder.owns(&root.id) {
+                self.progress.borrowed = root.base..root.end;
+            }
+        }
+        self.is_verified = true;
+        self.replica.is_held.store(false, Ordering::Relaxed);
+        Ok(())
+    }
+
+    pub(super) async fn check_not_behind(&mut self, listed: &[Listed]) -> Result<()> {
+        match newer_roots(listed, self.generation + 1).first() {
+            Some(newest) => self.hold(newest.id.generation).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Always fails.
+    async fn hold(&mut self, newest: u64) -> Result<()> {
+        self.is_verified = false;
+        // A leader that was replaced without noticing sees the roots of its successor.
+        self.replica.submit(self.epoch, TierChange::RaiseStart(0, LeaderEpoch::NONE)).await?;
+        self.row()?;
+        self.replica.is_held.store(true, Ordering::Relaxed);
+        Err(Error::Failed(format!(
+            "the bucket is at generation {newest} and the metadata at {}, so nothing is uploaded or deleted; if older \
+             metadata was restored, run `kontiki tier repair {}`; if a copy of this cluster runs, stop it",
+            self.generation,
+            self.partition.name().topic,
+        )))
+    }
+
+    /// `None` if it is gone or corrupt.
+    async fn read_root(&self, listed: &Listed) -> Result<Option<(Part, List)>> {
+        let bytes = match self.tiering.bucket()?.get(&listed.name, None).await {
+            Err(Error::Missing(_)) => return Ok(None),
+            bytes => bytes?,
+        };
+        let list = List::decode(&bytes).ok();
+        Ok(list.and_then(|list| Some((list.summary(listed.id, &bytes)?, list))))
+    }
+
+    /// Whether its records are those of this log. Epochs do not tell, because restored metadata gives them out again.
+    async fn fits(&self, root: &Part, list: &List) -> Result<bool> {
+        let (log, known_end) = (self.log().clone(), self.row()?.end());
+        if root.end > log.end_offset() || self.partition.contradicts(root) {
+            return Ok(false);
+        }
+        // It has nothing new, or this replica has evicted on the strength of a later root.
+        if root.end <= known_end
+            || self.row()?.live_root().is_some_and(|it| it.end < log.start_offset())
+            || root.end <= log.start_offset()
+        {
+            return Ok(true);
+        }
+        let (bucket, number) = (self.tiering.bucket()?, self.folder.partition);
+        let read = async {
+            let mut last = *list.parts.last().ok_or(Error::Superseded)?;
+            if last.id.kind == Kind::Page {
+                last = *bucket
+                    .read_list(&last, number)
+                    .await?
+                    .parts
+                    .last()
+                    .ok_or(Error::Superseded)?;
+            }
+            bucket.read_object(&last, number).await
+        };
+        let (object, end) = match read.await {
+            Err(Error::Missing(_) | Error::Corrupt { .. }) => return Ok(false),
+            object => (object?, root.end),
+        };
+        off_worker(move || {
+            let mut local = Vec::new();
+            let slice = log.read(end - 1, end, 0, true).map_err(Error::failed)?;
+            slice.read_into(&mut local).map_err(Error::failed)?;
+            Ok(!local.is_empty()
+                && object.blocks().last().is_some_and(|(bytes, _)| bytes.ends_with(&local)))
+        })
+        .await
+    }
+
+    /// Removes the records from the end of `row` on. Compaction may have merged them into one object with earlier ones.
+    async fn cut(&mut self, list: &mut List, row: &Tier, generation: u64) -> Result<()> {
+        let end = row.end();
+        let at = self.open_page(list, end).await?;
+        let across = list.parts.get(at).copied().filter(|it| it.base < end && list.start < end);
+        list.parts.truncate(at);
+        if let Some(part) = across {
+            let object = self.tiering.bucket()?.read_object(&part, self.folder.partition).await?;
+            let mut kept = ObjectBuilder::new(part.base, 0);
+            for (bytes, aborted) in object.blocks() {
+                let earlier = batches(bytes).flatten().filter(|it| it.header.next_offset() <= end);
+                earlier.for_each(|batch| kept.push(&batch, aborted));
+            }
+            while kept.end() < end {
+                let gap = gap_batch(
+                    kept.end()..end,
+                    row.root.map_or(LeaderEpoch::NONE, |it| it.epochs[1]),
+                );
+                kept.push(
+                    &Batch::split_first(&gap).map_err(Error::failed)?.0,
+                    &AbortedRanges::default(),
+                );
+            }
+            let id = self.folder.id(generation, random::seed(), Kind::Data);
+            let (part, bytes) = kept.finish(id, part.age_base_ms).ok_or(Error::Superseded)?;
+            self.put_data(&id, bytes).await?;
+            list.parts.push(part);
+        }
+        list.start = list.start.min(end);
+        list.progress.cleaned = list.progress.cleaned.min(end);
+        list.progress.compacted_end = list.progress.compacted_end.min(end);
+        Ok(())
+    }
+
+    /// Adopts the newest root whose objects all exist. With `discards`, gives up its records that this log contradicts
+    /// or has not reached. Returns whether the row changed.
+    pub(super) async fn repair(&mut self, discards: bool) -> Result<bool> {
+        let (tiering, row) = (self.tiering.clone(), self.row()?);
+        tiering.confirm_bucket().await?;
+        let listed = tiering.bucket()?.list_objects(self.folder, None).await?;
+        let roots = newer_roots(&listed, row.generation);
+        if roots.first().is_none_or(|it| it.id.generation == row.generation + 1) {
+            let verified = self.verify().await;
+            if verified.is_ok() || !self.replica.is_held.load(Ordering::Relaxed) {
+                return verified.map(|()| self.generation != row.generation);
+            }
+        }
+        let generation = listed.iter().map(|it| it.id.generation).max().unwrap_or_default() + 1;
+        for candidate in roots {
+            let Some((root, mut list)) = self.read_root(candidate).await? else { continue };
+            let parts = match tiering.bucket()?.read_closure(&root, self.folder.partition).await {
+                Err(Error::Missing(_) | Error::Corrupt { .. }) => continue,
+                parts => parts?,
+            };
+            if !lacking(self.folder, &parts, &listed).is_empty() {
+                continue;
+            }
+            if !self.is_enabled {
+                return self.give_up(generation, discards, "the topic is not tiered").await;
+            }
+            if !self.fits(&root, &list).await? {
+                if !discards {
+                    let keys = match list.progress.cleaned > row.cleaned {
+                        true => {
+                            "; keys that only those records have written again lose their value"
+                        }
+                        false => "",
+                    };
+                    return Err(Error::Failed(format!(
+                        "the bucket has offsets {} to {}, which the leader's log lacks or contradicts; \
+                         --discard deletes them from the bucket{keys}",
+                        row.end(),
+                        root.end - 1
+                    )));
+                }
+                self.cut(&mut list, &row, generation).await?;
+            }
+            self.publish_as(list, generation).await?;
+            warn!(partition = %self.partition.name(), root = candidate.name, "tier repaired from a newer root");
+            return self.verify().await.map(|()| true);
+        }
+        self.give_up(generation, discards, "no newer root has all its objects").await
+    }
+
+    /// Keeps the row's root, and lets the sweep delete the newer objects.
+    async fn give_up(&mut self, generation: u64, discards: bool, reason: &str) -> Result<bool> {
+        if !discards {
+            return Err(Error::Failed(format!("{reason}; --discard deletes the newer objects")));
+        }
+        self.commit(Tier { generation, ..self.row()? }).await?;
+        self.verify().await.map(|()| true)
+    }
+}

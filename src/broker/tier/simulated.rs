@@ -1,0 +1,50 @@
+//! What the simulator sees of tiered storage.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use crate::metadata::MetadataImage;
+use crate::metadata::tier::{Kind, Purge, Tier};
+use crate::storage::remote::{List, Object, object_name};
+use crate::types::{Offset, TopicIdPartition};
+
+/// The generation, log start offset and end of a partition's tier. `None` if it was never tiered.
+pub fn position(image: &MetadataImage, id: TopicIdPartition) -> Option<(u64, Offset, Offset)> {
+    super::state_of(image, id).map(|it| (it.row.generation, it.row.start, it.row.end()))
+}
+
+/// Whether objects of a deleted topic are still to be removed.
+pub fn is_purging(image: &MetadataImage) -> bool {
+    !image.rows::<Purge>().is_empty()
+}
+
+/// The names of all objects that the rows refer to.
+///
+/// # Errors
+/// If one of them is missing or corrupt, or a list has a gap.
+pub fn referenced(
+    image: &MetadataImage,
+    get: &dyn Fn(&str) -> Option<Bytes>,
+) -> Result<BTreeSet<String>, String> {
+    let mut names = BTreeSet::new();
+    for (id, row) in image.rows::<Tier>().iter() {
+        let mut open = Vec::from_iter(row.root);
+        while let Some(part) = open.pop() {
+            let name = object_name(&part.id, id.partition);
+            let bytes = get(&name).ok_or_else(|| format!("{name} is missing"))?;
+            let corrupt = |reason| format!("{name} is corrupt: {reason}");
+            if part.id.kind == Kind::Data {
+                Object::of(&part, bytes).map_err(corrupt)?;
+            } else {
+                let list = List::of(&part, &bytes).map_err(corrupt)?;
+                if !list.is_contiguous() {
+                    return Err(format!("{name} has a gap or an overlap"));
+                }
+                open.extend(list.parts);
+            }
+            names.insert(name);
+        }
+    }
+    Ok(names)
+}

@@ -1,0 +1,71 @@
+//! Deletes the objects of a partition that no root needs. It is the only deletion, whatever has left them.
+//!
+//! Invariant (INV-34): an object is deleted only if a committed row has reached its generation and does not refer to it.
+//! No later row can then, so even a deposed leader sweeps safely. That row is older than `remote.log.delete.delay.ms`,
+//! so readers of earlier rows have finished.
+
+use std::time::Duration;
+
+use tracing::debug;
+
+use super::Result;
+use super::lead::Lead;
+use crate::metadata::tier::{Kind, Tier};
+use crate::types::probes::{mark, regressed};
+use crate::types::time;
+
+/// A sweep lists every object, so a large partition waits longer for it.
+const WAIT_PER_OBJECT_MS: u64 = if cfg!(feature = "simulation") { 1 } else { 100 };
+const WAIT_MAX: Duration = Duration::from_hours(1);
+/// Without a commit, a sweep for late uploads comes after so many delete delays: a day by default.
+const IDLE_DELAYS: u32 = 288;
+const IDLE_MIN: Duration = Duration::from_secs(20);
+
+impl Lead {
+    pub(super) async fn sweep(&mut self) -> Result<bool> {
+        let (row, now, delay) = (self.row()?, time::now(), self.tiering.settings().delete_delay);
+        if self.sweep.is_none() && now >= self.plan_sweep_at {
+            let count = row.root.map_or(0, |root| root.count);
+            let wait =
+                Duration::from_millis(count.saturating_mul(WAIT_PER_OBJECT_MS)).min(WAIT_MAX);
+            self.sweep = Some((row, now + wait.max(delay)));
+            self.plan_sweep_at = now + (delay * IDLE_DELAYS).max(IDLE_MIN);
+        }
+        if let Some((row, _)) = self.sweep.take_if(|(_, due)| now >= *due) {
+            self.sweep_against(&row).await.inspect_err(|_| self.plan_sweep_at = now)?;
+        }
+        Ok(false)
+    }
+
+    async fn sweep_against(&mut self, row: &Tier) -> Result<()> {
+        let tiering = self.tiering.clone();
+        let (_turn, bucket) = (tiering.listings.acquire().await, tiering.bucket()?);
+        tiering.confirm_bucket().await?;
+        let listed = bucket.list_objects(self.folder, None).await?;
+        self.check_not_behind(&listed).await?;
+        let mut needed = Vec::new();
+        if let Some(root) = &row.root {
+            needed.extend(
+                bucket.read_closure(root, self.folder.partition).await?.iter().map(|it| it.id),
+            );
+        }
+        needed.sort_unstable();
+        let settled = if regressed!(SweepUnsettledObjects) { u64::MAX } else { row.generation };
+        let dead = listed.iter().filter(|it| it.id.generation <= settled);
+        let dead = dead.filter(|it| !it.is_whole || needed.binary_search(&it.id).is_err());
+        // Roots go first, so that no root in the bucket names a missing object.
+        let (roots, others): (Vec<_>, Vec<_>) = dead.partition(|it| it.id.kind == Kind::Root);
+        for objects in [roots, others].into_iter().filter(|it| !it.is_empty()) {
+            bucket.delete(&Vec::from_iter(objects.iter().map(|it| it.name.clone()))).await?;
+            mark!("a leader deletes objects");
+            debug!(partition = %self.partition.name(), count = objects.len(), "objects deleted");
+        }
+        // What an interrupted upload has left is settled by the next generation, and an idle partition has none.
+        let generation = self.generation + 1;
+        if self.staged.is_empty() && listed.iter().any(|it| it.id.generation == generation) {
+            mark!("a leader gives up abandoned uploads");
+            self.commit(Tier { generation, ..self.row()? }).await?;
+        }
+        Ok(())
+    }
+}

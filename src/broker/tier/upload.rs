@@ -1,0 +1,136 @@
+//! Uploads closed segments whose transactions have ended, and copies the objects that a clone has borrowed.
+//!
+//! Replicas roll at different offsets, so an upload begins at the end of the tier, wherever that is in a segment.
+
+use tracing::{debug, error};
+
+use super::lead::Lead;
+use super::{Error, Result, off_worker};
+use crate::metadata::tier::{Kind, Part};
+use crate::record::{Batch, gap_batch};
+use crate::storage::Span;
+use crate::storage::remote::{AbortedRanges, ObjectBuilder};
+use crate::types::probes::{mark, regressed};
+use crate::types::{LeaderEpoch, Offset, time};
+
+/// Of one commit, so that a backlog is evicted as it is uploaded.
+const OBJECTS_MAX: usize = 8;
+
+impl Lead {
+    /// Returns whether more is due.
+    pub(super) async fn upload(&mut self) -> Result<bool> {
+        let (row, log) = (self.row()?, self.log().clone());
+        let from = row.live_root().map_or_else(|| log.first_offset(), |root| root.end);
+        self.staged.retain(|part| part.end > from);
+        if !self.is_enabled {
+            return Ok(false);
+        }
+        if from < log.start_offset() {
+            return self.skip_gap(from).await.map(|()| true);
+        }
+        let spans = log.spans(from).map_err(Error::failed)?;
+        let stable = log.last_stable_offset(log.high_watermark_checkpoint());
+        let mut until = self.due_end(&spans, stable);
+        // Below, replicas may have removed different tombstones. So one replica uploads all of it, for one commit, and
+        // from then on only that copy is read.
+        let is_whole =
+            row.live_root().is_none() && log.may_be_compacted() && !regressed!(MixCompactedCopies);
+        let whole_end = if is_whole { self.told_at } else { 0 };
+        if until <= from || whole_end > stable {
+            return Ok(false);
+        }
+        until = until.max(whole_end);
+        let mut next = self.staged.last().map_or(from, |last| last.end);
+        while next < until && (next < whole_end || self.staged.len() < OBJECTS_MAX) {
+            let segment_end = spans.iter().map(|it| it.offsets.end).find(|end| *end > next);
+            let part =
+                self.upload_object(next, segment_end.unwrap_or(until).min(until), until).await?;
+            self.staged.push(part);
+            next = part.end;
+        }
+        let mut list = self.draft(&self.row()?).await?;
+        list.parts.extend(self.staged.iter().filter(|part| part.end > list.start));
+        list.progress.cleaned = list.progress.cleaned.max(whole_end);
+        self.publish(list).await?;
+        mark!("a leader commits uploads");
+        debug!(partition = %log.name(), from, to = next, "records uploaded");
+        Ok(next < until)
+    }
+
+    /// The end of the last segment that is to be uploaded.
+    fn due_end(&self, spans: &[Span], stable: Offset) -> Offset {
+        let (settings, now_ms) = (self.log().settings(), time::wall_ms());
+        let mut after: u64 = spans.iter().map(|span| span.size).sum();
+        let due = spans.iter().take_while(|span| {
+            after -= span.size;
+            let is_ready =
+                !span.is_active && span.offsets.end <= stable && !settings.tier.is_copy_disabled;
+            is_ready
+                && (settings.tier.is_due(&settings, span.local_age_ms(now_ms), after)
+                    || self.log().is_short_of_space())
+        });
+        due.last().map_or(0, |span| span.offsets.end)
+    }
+
+    /// An object ends with its segment, so retention is as exact as on a local log.
+    async fn upload_object(&mut self, from: Offset, end: Offset, until: Offset) -> Result<Part> {
+        let tiering = self.tiering.clone();
+        let _memory = tiering.uploads.acquire().await;
+        self.row()?;
+        let (log, id) = (self.log().clone(), self.next_id(Kind::Data));
+        let read = off_worker(move || {
+            let read = |end| log.read_object(from..end).map(|it| it.finish(id, time::wall_ms()));
+            // Compaction by Kafka leaves gaps at the ends of segments.
+            let object = read(end).and_then(|it| it.map_or_else(|| read(until), |it| Ok(Some(it))));
+            object.map_err(|error| Error::Failed(format!("cannot read offset {from}: {error}")))
+        });
+        let (part, bytes) =
+            read.await?.ok_or_else(|| Error::Failed(format!("no batch follows offset {from}")))?;
+        self.put_data(&id, bytes).await.map(|()| part)
+    }
+
+    /// Neither this log nor a root in the bucket has the records from `from` on. An operator has accepted their loss, or a
+    /// replica has deleted them by retention before it knew of tiering. Consumers skip them.
+    async fn skip_gap(&mut self, from: Offset) -> Result<()> {
+        self.verify().await?;
+        let (row, to) = (self.row()?, self.log().start_offset());
+        if row.live_root().is_none_or(|root| root.end != from) {
+            return Ok(());
+        }
+        let (bytes, mut object) =
+            (gap_batch(from..to, LeaderEpoch::NONE), ObjectBuilder::new(from, 0));
+        object
+            .push(&Batch::split_first(&bytes).map_err(Error::failed)?.0, &AbortedRanges::default());
+        let age_base_ms = row.root.map_or(0, |root| root.age_base_ms);
+        let (part, bytes) =
+            object.finish(self.next_id(Kind::Data), age_base_ms).ok_or(Error::Superseded)?;
+        self.put_data(&part.id, bytes).await?;
+        let mut list = self.draft(&row).await?;
+        list.parts.push(part);
+        self.publish(list).await?;
+        mark!("a leader skips offsets that no tier has");
+        error!(partition = %self.partition.name(), from, to, "offsets that neither the leader nor the bucket has are skipped");
+        Ok(())
+    }
+
+    /// Copies the next object of another cluster into the own folder. Returns whether there was one.
+    pub(super) async fn copy_borrowed(&mut self) -> Result<bool> {
+        let row = self.row()?;
+        let from = self.progress.borrowed.start.max(row.start);
+        if from >= self.progress.borrowed.end.min(row.end()) || !self.staged.is_empty() {
+            return Ok(false);
+        }
+        let mut list = self.draft(&row).await?;
+        let at = self.open_page(&mut list, from).await?;
+        let part = list.parts.get_mut(at).ok_or(Error::Superseded)?;
+        if !self.folder.owns(&part.id) {
+            let tiering = self.tiering.clone();
+            let _memory = tiering.uploads.acquire().await;
+            let object = tiering.bucket()?.read_object(part, self.folder.partition).await?;
+            part.id = self.next_id(Kind::Data);
+            self.put_data(&part.id, object.bytes).await?;
+        }
+        list.progress.borrowed.start = part.end;
+        self.publish(list).await.map(|()| true)
+    }
+}

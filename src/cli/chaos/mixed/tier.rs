@@ -1,0 +1,86 @@
+//! `--tiered`: a directory as the bucket, which is away at times, and changes of tiering between the steps.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use serde_json::json;
+use tokio::time::sleep;
+
+use super::trial::{RETRY, Trial};
+use crate::model::{Anomaly, Finding, Outcome, TierChange, Tiers};
+use crate::types::random::Seeded;
+use crate::types::time;
+
+#[derive(Debug)]
+pub(super) struct Tiering {
+    pub(super) tiers: Tiers,
+    random: Seeded,
+    bucket: PathBuf,
+    is_away: bool,
+}
+
+impl Tiering {
+    /// Also returns the settings of the brokers.
+    pub(super) fn create(seed: u64, directory: &Path) -> io::Result<(Self, Vec<(String, String)>)> {
+        let bucket = std::path::absolute(directory.join("bucket"))?;
+        fs::create_dir_all(&bucket)?;
+        let url = url::Url::from_file_path(&bucket).map_err(|()| io::ErrorKind::InvalidFilename)?;
+        let mut tiers = Tiers::new(seed);
+        let settings = tiers.settings(url.as_str()).into_iter();
+        let settings = settings.map(|(key, value)| (key.to_owned(), value)).collect();
+        Ok((Self { tiers, random: Seeded(seed), bucket, is_away: false }, settings))
+    }
+}
+
+impl Trial {
+    fn set_bucket_away(&mut self, is_away: bool) {
+        let Some(tiering) = self.tiering.as_mut().filter(|it| it.is_away != is_away) else {
+            return;
+        };
+        let (here, away) = (&tiering.bucket, &tiering.bucket.with_extension("away"));
+        let moved = if is_away { fs::rename(here, away) } else { fs::rename(away, here) };
+        tiering.is_away ^= moved.is_ok();
+        self.remark(&format!("BUCKET {}: {moved:?}", if is_away { "away" } else { "back" }));
+    }
+
+    pub(super) fn heal_bucket(&mut self) {
+        self.set_bucket_away(false);
+    }
+
+    async fn configure(&mut self, change: &TierChange) -> Outcome {
+        let body = json!({ "configs": BTreeMap::from_iter(change.configs.clone()) });
+        let done = self.change("PATCH", &format!("/v1/topics/{}", change.topic), body).await;
+        done.map_or_else(|miss| miss.outcome, |_| Outcome::Ok)
+    }
+
+    /// Between two steps. A mirror is tiered like its source, but stays so.
+    pub(super) async fn change_tiers(&mut self, mirror: Option<&mut Self>) {
+        let Some(tiering) = &mut self.tiering else { return };
+        let (change, is_away) = (tiering.tiers.draw(&self.model, &[]), tiering.is_away);
+        if tiering.random.below(if is_away { 4 } else { 25 }) == 0 {
+            self.set_bucket_away(!is_away);
+        }
+        let Some(change) = change else { return };
+        let outcome = self.configure(&change).await;
+        self.model.end_tier_change(&change, outcome);
+        if let Some(mirror) = mirror.filter(|_| !change.turns_off) {
+            let outcome = mirror.configure(&change).await;
+            self.remark(&format!("MIRROR the same: {outcome:?}"));
+        }
+    }
+
+    /// Every object that the metadata refers to must be whole.
+    pub(super) async fn judge_bucket(&mut self) {
+        let deadline = time::now() + self.options.heal_timeout;
+        while self.tiering.is_some() && self.findings.is_empty() {
+            match self.command(&["tier", "check", "--read"]).await {
+                Ok(()) => return,
+                Err(miss) if time::now() > deadline => {
+                    self.findings.push(Finding::new(Anomaly::Lost, None, miss.text))
+                }
+                Err(_) => sleep(5 * RETRY).await,
+            }
+        }
+    }
+}

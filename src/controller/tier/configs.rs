@@ -1,0 +1,115 @@
+//! Which topic configs of tiered storage go together, and what turning it off does (KIP-950).
+
+use crate::controller::Refusal;
+use crate::controller::formats::require_level;
+use crate::controller::request::refuse;
+use crate::metadata::config::topic_def;
+use crate::metadata::tier::{
+    COPY_DISABLE, COPY_LAG_BYTES, COPY_LAG_MS, DELETE_ON_DISABLE, ENABLE, LOCAL_BYTES, LOCAL_MS,
+    TIER_LEVEL, Tier,
+};
+use crate::metadata::{InternalTopic, MetadataImage, MetadataRecord};
+use crate::protocol::ErrorCode;
+use crate::types::{ConfigResource, NodeId, text};
+
+/// The retention, the local retention and the copy lag, by time and by size.
+const LIMITS: [[&str; 3]; 2] =
+    [["retention.ms", LOCAL_MS, COPY_LAG_MS], ["retention.bytes", LOCAL_BYTES, COPY_LAG_BYTES]];
+
+/// `own` gives the configs that the topic is to have. Limits are compared only if one of them `is_changed`.
+pub(in crate::controller) fn check_configs<'a>(
+    image: &MetadataImage,
+    topic: &str,
+    is_changed: &dyn Fn(&str) -> bool,
+    own: &dyn Fn(&str) -> Option<&'a String>,
+) -> Result<(), Refusal> {
+    let is_on = |key| own(key).is_some_and(|it| it == "true");
+    match (image.is_tiered(topic), is_on(ENABLE)) {
+        (true, false) if !is_on(DELETE_ON_DISABLE) => {
+            return invalid(format!(
+                "turning off {ENABLE} deletes the records in the bucket, and replicas may have no copy; confirm that with \
+                 {DELETE_ON_DISABLE}=true, or keep them and stop uploads with {COPY_DISABLE}=true"
+            ));
+        }
+        (_, false) => return Ok(()),
+        (false, true) => check_cluster(image, topic)?,
+        (true, true) => {}
+    }
+    for keys in LIMITS {
+        if keys.into_iter().chain([ENABLE, COPY_DISABLE]).any(is_changed) {
+            let values = keys.map(|key| {
+                let text = own(key).map(String::as_str).or_else(|| default(image, key));
+                (key, text.and_then(|it| it.parse().ok()).unwrap_or(-1))
+            });
+            check_limits(values, is_on(COPY_DISABLE))?;
+        }
+    }
+    Ok(())
+}
+
+fn invalid(message: String) -> Result<(), Refusal> {
+    refuse(ErrorCode::InvalidConfig, message)
+}
+
+fn check_cluster(image: &MetadataImage, topic: &str) -> Result<(), Refusal> {
+    if InternalTopic::of_name(topic).is_some() {
+        return invalid(format!("{ENABLE}: internal topics cannot be tiered"));
+    }
+    let live = || image.brokers.iter().filter(|(_, it)| !it.fenced);
+    let lacking = live().filter(|(_, it)| !it.registration.has_bucket());
+    let lacking: Vec<NodeId> = lacking.map(|(id, _)| *id).collect();
+    if !lacking.is_empty() || live().next().is_none() {
+        let brokers = if lacking.is_empty() { "ID".to_owned() } else { text::nodes(&lacking) };
+        return invalid(format!(
+            "{ENABLE}: tiered storage is disabled on broker {brokers}; set remote.storage.url on every broker"
+        ));
+    }
+    require_level(image, TIER_LEVEL)
+        .or_else(|refusal| invalid(format!("{ENABLE}: {}", refusal.message)))
+}
+
+fn default<'a>(image: &'a MetadataImage, key: &str) -> Option<&'a str> {
+    let def = topic_def(key)?;
+    crate::controller::configs::inherited(image, def).or(Some(def.default))
+}
+
+fn check_limits(limits: [(&str, i64); 3], is_copy_disabled: bool) -> Result<(), Refusal> {
+    let [(total_key, total), (local_key, local), (lag_key, lag)] = limits;
+    let local = if local == -2 { total } else { local };
+    if total >= 0 && !(0..=total).contains(&local) {
+        return invalid(format!("{local_key} ({local}) must be from 0 to {total_key} ({total})"));
+    }
+    if is_copy_disabled && local != total {
+        return invalid(format!(
+            "with {COPY_DISABLE}=true, {local_key} ({local}) must be -2 or equal {total_key} ({total})"
+        ));
+    }
+    if local >= 0 && lag > local {
+        return invalid(format!("{lag_key} ({lag}) must not exceed the local retention ({local})"));
+    }
+    Ok(())
+}
+
+/// Empties the rows of topics whose tiering the records that are `made` turn off. The leaders then delete the objects.
+///
+/// Every partition gets a new generation, so that no upload from before is committed after tiering is on again.
+pub(in crate::controller) fn follow_configs(
+    image: &MetadataImage,
+    made: &[MetadataRecord],
+) -> Vec<MetadataRecord> {
+    let (rows, mut records) = (image.rows::<Tier>(), Vec::new());
+    for record in made {
+        if let MetadataRecord::Config { resource: ConfigResource::Topic(name), key, .. } = record
+            && key == ENABLE
+            && image.is_tiered(name)
+        {
+            for id in image.topic(name).into_iter().flat_map(|topic| topic.partition_ids()) {
+                let Tier { generation, start, start_epoch, .. } = rows.get(&id).unwrap_or_default();
+                let row =
+                    Tier { generation: generation + 1, start, start_epoch, ..Tier::default() };
+                records.push(MetadataRecord::put_row(&id, &row));
+            }
+        }
+    }
+    records
+}

@@ -1,0 +1,181 @@
+//! Rows of tiered storage, through the controller's turn.
+
+use super::*;
+use crate::codec::testing::Golden;
+use crate::controller::test_support::{World, register_request};
+use crate::controller::{
+    ConfigChange, ConfigOperation, ControllerReply, ControllerRequest, TopicSelector,
+};
+use crate::metadata::envelope::testing::level_record;
+use crate::metadata::test_support::{apply, uuid};
+use crate::metadata::tier::{
+    COPY_DISABLE, COPY_LAG_MS, DELETE_ON_DISABLE, ENABLE, Kind, LOCAL_MS, ObjectId, Part,
+    TIER_LEVEL, advertise_bucket,
+};
+use crate::types::ConfigResource;
+
+const ID: TopicIdPartition = TopicIdPartition { topic_id: Uuid([1; 16]), partition: 0 };
+
+/// Two brokers with the topic `t`. So many of them have a bucket.
+fn world(level: i16, with_bucket: i32) -> World {
+    let mut world = World::new(0);
+    for node_id in 1..=2 {
+        let mut request = register_request(node_id, 0);
+        if node_id <= with_bucket {
+            advertise_bucket(&mut request.registration.features);
+        }
+        world.call(ControllerRequest::RegisterBroker(request)).unwrap();
+        world.unfence(node_id).unwrap();
+    }
+    apply(&mut world.image, vec![level_record(level)]);
+    world.create("t", 1, &[&[1, 2]]);
+    world
+}
+
+fn configure(world: &mut World, configs: &[(&str, &str)]) -> Result<(), String> {
+    let set = |(key, value): &(&str, &str)| {
+        ((*key).to_owned(), ConfigOperation::Set((*value).to_owned()))
+    };
+    let change = ConfigChange {
+        resource: ConfigResource::Topic("t".into()),
+        operations: configs.iter().map(set).collect(),
+    };
+    match world
+        .call(ControllerRequest::AlterConfigs { changes: vec![change], validate_only: false })
+    {
+        Ok(ControllerReply::AlterConfigs { mut results, .. }) => {
+            results.remove(0).map_err(|it| it.message)
+        }
+        other => panic!("{other:?}"),
+    }
+}
+
+fn tiered() -> World {
+    let mut world = world(TIER_LEVEL, 2);
+    configure(&mut world, &[(ENABLE, "true")]).unwrap();
+    world
+}
+
+fn send(world: &mut World, request: &ChangeTiers) -> Result<(), Refusal> {
+    ChangeTiers::read_reply(&world.call(request.to_request())?)
+}
+
+/// Returns the row afterwards.
+fn change(world: &mut World, epoch_lag: i32, change: TierChange) -> Tier {
+    let leader_epoch = LeaderEpoch(world.partition(1, 0).leader_epoch.0 - epoch_lag);
+    send(world, &ChangeTiers::Partitions(vec![TierUpdate { partition: ID, leader_epoch, change }]))
+        .unwrap();
+    world.image.rows::<Tier>().get(&ID).unwrap_or_default()
+}
+
+fn commit(previous: u64, end: Offset) -> TierChange {
+    let generation = previous + 1;
+    let root = Part {
+        id: ObjectId {
+            generation,
+            random: 0,
+            kind: Kind::Root,
+            cluster_id: uuid(2),
+            topic_id: ID.topic_id,
+        },
+        base: 0,
+        end,
+        epochs: [LeaderEpoch(0); 2],
+        size: 1,
+        count: 1,
+        max_timestamp_ms: 0,
+        age_base_ms: 0,
+        index_size: 0,
+        index_crc: 0,
+    };
+    TierChange::Commit { previous, row: Tier { generation, root: Some(root), ..Tier::default() } }
+}
+
+#[test]
+fn only_the_leader_commits_and_only_on_top_of_the_row() {
+    let mut world = tiered();
+    assert_eq!(change(&mut world, 0, commit(0, 10)).end(), 10);
+    assert_eq!(change(&mut world, 0, commit(0, 20)).end(), 10);
+    world.fence(1);
+    assert_eq!(change(&mut world, 1, commit(1, 20)).end(), 10);
+    assert_eq!(change(&mut world, 1, TierChange::RaiseStart(5, LeaderEpoch::NONE)).start, 0);
+    assert_eq!(change(&mut world, 0, commit(1, 20)).end(), 20);
+}
+
+#[test]
+fn a_commit_never_undoes_a_trim() {
+    let mut world = tiered();
+    change(&mut world, 0, TierChange::RaiseStart(7, LeaderEpoch(0)));
+    let row = change(&mut world, 0, commit(0, 10));
+    assert_eq!((row.start, row.start_epoch, row.end()), (7, LeaderEpoch(0), 10));
+}
+
+#[test]
+fn an_upload_from_before_tiering_was_turned_off_is_never_committed() {
+    let mut world = tiered();
+    change(&mut world, 0, commit(0, 10));
+    assert!(configure(&mut world, &[(ENABLE, "false")]).unwrap_err().contains(DELETE_ON_DISABLE));
+    configure(&mut world, &[(ENABLE, "false"), (DELETE_ON_DISABLE, "true")]).unwrap();
+    assert_eq!(change(&mut world, 0, commit(2, 20)).root, None);
+    configure(&mut world, &[(ENABLE, "true")]).unwrap();
+    assert_eq!(change(&mut world, 0, commit(1, 20)).root, None);
+    assert_eq!(change(&mut world, 0, commit(2, 20)).end(), 20);
+}
+
+#[test]
+fn tiering_needs_its_format_level_and_a_bucket_on_every_live_broker() {
+    let enable = |world: &mut World| configure(world, &[(ENABLE, "true")]);
+    assert!(enable(&mut world(TIER_LEVEL - 1, 2)).unwrap_err().contains("level"));
+    let mut partly = world(TIER_LEVEL, 1);
+    assert!(enable(&mut partly).unwrap_err().contains("disabled on broker 2"));
+    partly.fence(2);
+    assert_eq!(enable(&mut partly), Ok(()));
+}
+
+#[test]
+fn local_retention_fits_into_retention_and_the_copy_lag_into_both() {
+    let mut world = tiered();
+    configure(&mut world, &[("retention.ms", "100"), (LOCAL_MS, "50")]).unwrap();
+    for wrong in [
+        (LOCAL_MS, "101"),
+        (LOCAL_MS, "-1"),
+        ("retention.ms", "49"),
+        (COPY_LAG_MS, "51"),
+        (COPY_DISABLE, "true"),
+    ] {
+        assert!(configure(&mut world, &[wrong]).is_err(), "{wrong:?}");
+    }
+    assert_eq!(configure(&mut world, &[(COPY_DISABLE, "true"), (LOCAL_MS, "-2")]), Ok(()));
+}
+
+#[test]
+fn a_deleted_topic_leaves_a_purge_and_frees_the_bucket() {
+    let mut world = tiered();
+    change(&mut world, 0, commit(0, 10));
+    for mark in [5, 6] {
+        send(&mut world, &ChangeTiers::MarkBucket(uuid(mark))).unwrap();
+    }
+    let marks =
+        |world: &World| Vec::from_iter(world.image.rows::<BucketMark>().iter().map(|it| it.1.0));
+    assert_eq!(marks(&world), [uuid(5)]);
+    assert_eq!(
+        send(&mut world, &ChangeTiers::ForgetBucket).unwrap_err().code,
+        ErrorCode::PolicyViolation
+    );
+    world
+        .call(ControllerRequest::DeleteTopics { topics: vec![TopicSelector::Id(ID.topic_id)] })
+        .unwrap();
+    assert!(world.image.rows::<Tier>().is_empty());
+    assert_eq!(world.image.rows::<Purge>().get(&ID.topic_id), Some(Purge));
+    send(&mut world, &ChangeTiers::EndPurge(ID.topic_id)).unwrap();
+    send(&mut world, &ChangeTiers::ForgetBucket).unwrap();
+    assert!(world.image.rows::<Purge>().is_empty() && marks(&world).is_empty());
+}
+
+#[test]
+fn the_request_matches_its_golden_bytes() {
+    Golden::new("tier-requests")
+        .with::<ChangeTiers>("ChangeTiers")
+        .with::<TierChange>("TierChange")
+        .check();
+}

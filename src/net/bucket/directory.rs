@@ -1,0 +1,138 @@
+//! A directory as a bucket. An unfinished write is listed, as `NAME#RANDOM`.
+//!
+//! Invariant: the directory itself is never created, and without it no object counts as missing. It may be a mount.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
+use std::ops::Range;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::store::{Answer, Store};
+use super::{Entry, Error};
+use crate::types::random;
+use crate::types::settings::keys::TIER_URL;
+
+/// An object is synced in pieces, so that a log on the same disk never waits behind all of it.
+const SYNC_SIZE: usize = 1 << 20;
+
+pub(super) struct Directory(Arc<PathBuf>);
+
+type Work<T> = Box<dyn FnOnce(&Path) -> io::Result<T> + Send>;
+
+impl Directory {
+    pub(super) fn new(root: &Path) -> Self {
+        Self(Arc::new(root.to_owned()))
+    }
+
+    fn run<T: Send + 'static>(&self, work: Work<T>) -> Answer<'static, T> {
+        let root = self.0.clone();
+        Box::pin(async move {
+            let done = tokio::task::spawn_blocking(move || {
+                let done = work(&root);
+                let failed = |error: io::Error| {
+                    Error::Failed(format!("{}: {error}; check {TIER_URL}", root.display()))
+                };
+                fs::read_dir(&*root).map_err(failed)?;
+                done.map_err(|it| if is_missing(&it) { Error::Missing } else { failed(it) })
+            });
+            done.await.unwrap_or_else(|error| Err(Error::Failed(error.to_string())))
+        })
+    }
+}
+
+fn is_missing(error: &io::Error) -> bool {
+    error.kind() == ErrorKind::NotFound
+}
+
+fn put(root: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
+    let (path, mut folders) = (root.join(name), vec![root.to_owned()]);
+    for part in Path::new(name).parent().into_iter().flatten() {
+        let folder = folders[folders.len() - 1].join(part);
+        fs::create_dir(&folder)
+            .or_else(|it| if it.kind() == ErrorKind::AlreadyExists { Ok(()) } else { Err(it) })?;
+        folders.push(folder);
+    }
+    let unfinished = root.join(format!("{name}#{:x}", random::seed()));
+    let write = || {
+        let mut file = File::create_new(&unfinished)?;
+        for piece in bytes.chunks(SYNC_SIZE) {
+            file.write_all(piece)?;
+            file.sync_data()?;
+        }
+        fs::rename(&unfinished, &path)
+    };
+    write().inspect_err(|_| _ = fs::remove_file(&unfinished))?;
+    folders.iter().rev().try_for_each(|folder| File::open(folder)?.sync_all())
+}
+
+fn get(path: &Path, range: Option<Range<u64>>) -> io::Result<Bytes> {
+    let mut file = File::open(path)?;
+    let size = file.metadata()?.len();
+    let range = range.unwrap_or(0..size);
+    let size = range.end.min(size).saturating_sub(range.start);
+    let mut bytes = Vec::with_capacity(usize::try_from(size).unwrap_or(0));
+    file.seek(SeekFrom::Start(range.start))?;
+    file.take(size).read_to_end(&mut bytes)?;
+    Ok(bytes.into())
+}
+
+/// Files and folders may go meanwhile.
+fn list(folder: &Path, prefix: &str, found: &mut Vec<Entry>) -> io::Result<()> {
+    let entries = match fs::read_dir(folder) {
+        Err(error) if is_missing(&error) => return Ok(()),
+        entries => entries?,
+    };
+    for entry in entries {
+        let entry = entry?;
+        let name = format!("{prefix}{}", entry.file_name().to_string_lossy());
+        match entry.metadata() {
+            Ok(it) if it.is_dir() => list(&entry.path(), &format!("{name}/"), found)?,
+            Ok(it) => found.push(Entry { name, size: it.len(), modified_ms: it.mtime() * 1000 }),
+            Err(error) if is_missing(&error) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+fn delete(root: &Path, name: &str) -> io::Result<()> {
+    fs::remove_file(root.join(name))
+        .or_else(|it| if is_missing(&it) { Ok(()) } else { Err(it) })?;
+    let mut folders = Path::new(name).ancestors().skip(1).filter(|it| *it != Path::new(""));
+    // It fails at the first folder that is not empty.
+    let _ = folders.try_for_each(|folder| fs::remove_dir(root.join(folder)));
+    Ok(())
+}
+
+impl Store for Directory {
+    fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> Answer<'a, ()> {
+        let name = name.to_owned();
+        self.run(Box::new(move |root| {
+            // A deletion may have removed an empty folder on the way.
+            put(root, &name, &bytes)
+                .or_else(|it| if is_missing(&it) { put(root, &name, &bytes) } else { Err(it) })
+        }))
+    }
+
+    fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> Answer<'a, Bytes> {
+        let name = name.to_owned();
+        self.run(Box::new(move |root| get(&root.join(name), range)))
+    }
+
+    fn list<'a>(&'a self, folder: &'a str) -> Answer<'a, Vec<Entry>> {
+        let folder = folder.to_owned();
+        self.run(Box::new(move |root| {
+            let mut found = Vec::new();
+            list(&root.join(folder), "", &mut found).map(|()| found)
+        }))
+    }
+
+    fn delete<'a>(&'a self, names: &'a [String]) -> Answer<'a, ()> {
+        let names = names.to_vec();
+        self.run(Box::new(move |root| names.iter().try_for_each(|name| delete(root, name))))
+    }
+}

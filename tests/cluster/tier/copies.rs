@@ -1,0 +1,134 @@
+//! Older metadata and clones of a cluster, which share its bucket.
+
+use std::fs;
+use std::path::Path;
+
+use super::{Site, files};
+use crate::harness::eventually;
+
+fn copy_tree(from: &Path, to: &Path) {
+    for file in files(from) {
+        let copy = to.join(file.strip_prefix(from).unwrap());
+        fs::create_dir_all(copy.parent().unwrap()).unwrap();
+        fs::copy(file, copy).unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn older_metadata_deletes_nothing_and_is_repaired_from_the_bucket() {
+    let mut site = Site::start("").await;
+    site.write(0..10).await;
+    site.stop_all().await;
+    let places =
+        [1, 2, 3].map(|id| (site.data(id).join("meta"), site.data(id).with_extension("old")));
+    places.iter().for_each(|(meta, old)| copy_tree(meta, old));
+    site.start_all().await;
+    for from in [10, 20, 30] {
+        site.write(from..from + 10).await;
+    }
+    site.stop_all().await;
+    for (meta, old) in places {
+        fs::remove_dir_all(&meta).unwrap();
+        fs::rename(old, meta).unwrap();
+    }
+    let before = site.objects("data");
+    site.start_all().await;
+    site.until("it is held", |it| {
+        it["problem"].as_str().is_some_and(|it| it.contains("tier repair"))
+    })
+    .await;
+    assert_eq!(site.objects("data"), before);
+    assert!(site.run("tier repair t").contains("repaired"));
+    site.write(40..50).await;
+    site.assert_has(0..50);
+    site.run("tier check --read");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clone_copies_the_objects_of_its_original_and_deletes_only_its_own() {
+    let mut site = Site::start("").await;
+    site.write(0..10).await;
+    site.write(10..20).await;
+    site.stop_all().await;
+    let original = files(&site.bucket);
+    let peers = site.cluster.node(1).setting("controller.quorum.voters").to_owned();
+    let directories = [1, 2, 3].map(|id| site.data(id).display().to_string()).join(" ");
+    site.run(&format!("cluster clone {directories} --peers {peers}"));
+    let borrowed = site.objects("data").len();
+    site.start_all().await;
+    site.assert_has(0..20);
+    let until_objects = async |count: usize| {
+        eventually("the clone has its objects", || async {
+            let found = site.objects("data");
+            if found.len() == count { Ok(()) } else { Err(format!("{found:?}")) }
+        })
+        .await;
+    };
+    until_objects(2 * borrowed).await;
+    site.assert_has(0..20);
+    site.run("topic delete t");
+    until_objects(borrowed).await;
+    assert!(files(&site.bucket).is_superset(&original));
+    site.cluster.finish();
+}
+
+/// Runs `later`, and puts the directories of all nodes back as they were before, once the old root is deleted.
+async fn roll_back(site: &mut Site, later: impl AsyncFnOnce(&Site)) {
+    site.stop_all().await;
+    let (root, places) = (site.objects("root").pop().unwrap(), [1, 2, 3].map(|id| site.data(id)));
+    places.iter().for_each(|data| copy_tree(data, &data.with_extension("old")));
+    site.start_all().await;
+    later(site).await;
+    eventually("the old root is deleted", || async {
+        if root.exists() { Err(String::new()) } else { Ok(()) }
+    })
+    .await;
+    site.stop_all().await;
+    for data in places {
+        fs::remove_dir_all(&data).unwrap();
+        fs::rename(data.with_extension("old"), data).unwrap();
+    }
+    site.start_all().await;
+    site.until("it is held", |it| {
+        it["problem"].as_str().is_some_and(|it| it.contains("tier repair"))
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repair_never_replaces_records_that_were_written_after_a_restore() {
+    let mut site = Site::start("").await;
+    site.write(0..10).await;
+    roll_back(&mut site, async |site| {
+        site.produce(77..78);
+        site.until_evicted(11).await;
+    })
+    .await;
+    site.produce(10..20);
+    let (code, text) = site.attempt("tier repair t", "");
+    assert!(code == 10 && text.contains("offsets 10 to 10"), "{text}");
+    site.run("tier repair t --discard");
+    site.until_evicted(20).await;
+    site.assert_has(0..20);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_discard_keeps_the_older_part_of_a_compacted_object() {
+    let mut site =
+        Site::start("--config cleanup.policy=compact --config min.cleanable.dirty.ratio=0").await;
+    let write =
+        |site: &Site, text| assert_eq!(site.attempt("produce t --key-separator =", text).0, 0);
+    write(&site, "a=1\nb=1\n");
+    site.until_evicted(2).await;
+    roll_back(&mut site, async |site| {
+        write(site, "c=1\n");
+        site.until("one object has all", |it| it["tiered_end_offset"] == 3 && it["objects"] == 1)
+            .await;
+    })
+    .await;
+    assert_eq!(site.attempt("tier repair t", "").0, 10);
+    site.run("tier repair t --discard");
+    write(&site, "d=1\n");
+    assert_eq!(site.run("consume t --until-end --key-separator ="), "a=1\nb=1\nd=1\n");
+    site.run("tier check --read");
+}

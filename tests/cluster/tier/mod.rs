@@ -1,0 +1,172 @@
+//! Tiered storage, with a directory as the bucket.
+
+mod copies;
+mod failures;
+mod readers;
+mod upstream_bugs;
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+
+use crate::harness::{Cluster, eventually, kontiki};
+
+const URL: &str = "remote.storage.url";
+const SETTINGS: [(&str, &str); 4] = [
+    ("remote.log.manager.task.interval.ms", "50"),
+    ("remote.log.delete.delay.ms", "100"),
+    ("offsets.topic.num.partitions", "1"),
+    ("transaction.state.log.num.partitions", "1"),
+];
+
+/// A cluster with the topic `t`, which keeps nothing locally.
+struct Site {
+    cluster: Cluster,
+    bucket: PathBuf,
+}
+
+fn lines(numbers: Range<u32>) -> String {
+    numbers.fold(String::new(), |text, number| text + &number.to_string() + "\n")
+}
+
+fn files(directory: &Path) -> BTreeSet<PathBuf> {
+    let paths = fs::read_dir(directory).into_iter().flatten().flatten().map(|it| it.path());
+    paths.flat_map(|it| if it.is_dir() { files(&it) } else { BTreeSet::from([it]) }).collect()
+}
+
+impl Site {
+    async fn start(configs: &str) -> Self {
+        let mut cluster = Cluster::prepare(&SETTINGS, |_| Vec::new()).await;
+        let bucket = cluster.directory().join("bucket");
+        fs::create_dir(&bucket).unwrap();
+        for id in cluster.ids() {
+            cluster.node(id).set(URL, &format!("file://{}", bucket.display()));
+        }
+        let mut site = Self { cluster, bucket };
+        site.start_all().await;
+        let tiered = "--config remote.storage.enable=true --config local.retention.ms=0";
+        site.run(format!("topic create t --partitions 1 {tiered} {configs}").trim_end());
+        site
+    }
+
+    async fn start_all(&mut self) {
+        self.cluster.ids().into_iter().for_each(|id| self.cluster.launch(id));
+        self.cluster.ready().await;
+    }
+
+    async fn stop_all(&mut self) {
+        for id in self.cluster.ids() {
+            self.cluster.stop(id).await;
+        }
+    }
+
+    fn data(&self, id: i32) -> PathBuf {
+        self.cluster.directory().join(format!("node-{id}"))
+    }
+
+    /// Arguments are separated by spaces. Returns the exit code, and standard output or else standard error.
+    fn attempt(&self, line: &str, input: &str) -> (i32, String) {
+        let path = self.cluster.directory().join("input");
+        fs::write(&path, input).unwrap();
+        let mut command = kontiki();
+        command.args(line.split(' ')).env("KONTIKI_BOOTSTRAP", self.cluster.bootstrap().join(","));
+        let output = command.stdin(fs::File::open(path).unwrap()).output().unwrap();
+        let text = if output.stdout.is_empty() { output.stderr } else { output.stdout };
+        (output.status.code().unwrap(), String::from_utf8(text).unwrap())
+    }
+
+    fn run(&self, line: &str) -> String {
+        let (code, text) = self.attempt(line, "");
+        assert_eq!(code, 0, "{line}: {text}");
+        text
+    }
+
+    fn produce(&self, numbers: Range<u32>) {
+        let (code, text) = self.attempt("produce t", &lines(numbers));
+        assert_eq!(code, 0, "{text}");
+    }
+
+    fn assert_has(&self, numbers: Range<u32>) {
+        assert_eq!(self.run("consume t --until-end"), lines(numbers));
+    }
+
+    /// Waits for a row of `tier describe`.
+    async fn until(&self, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
+        eventually(what, || async {
+            let text = self.attempt("tier describe t --output json", "").1;
+            let row = serde_json::from_str::<Value>(&text).map(|it| it["partitions"][0].clone());
+            row.ok().filter(&holds).ok_or(text)
+        })
+        .await
+    }
+
+    async fn until_evicted(&self, end: u32) -> Value {
+        self.until("the leader has no records", |it| it["local_start_offset"] == end).await
+    }
+
+    async fn write(&self, numbers: Range<u32>) {
+        self.produce(numbers.clone());
+        self.until_evicted(numbers.end).await;
+    }
+
+    fn objects(&self, extension: &str) -> Vec<PathBuf> {
+        let is_wanted = |it: &PathBuf| it.extension().is_some_and(|it| it == extension);
+        files(&self.bucket).into_iter().filter(is_wanted).collect()
+    }
+
+    async fn until_no_objects(&self) {
+        eventually("the objects are deleted", || async {
+            let left = [self.objects("data"), self.objects("root")].concat();
+            if left.is_empty() { Ok(()) } else { Err(format!("{left:?}")) }
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_outlive_every_local_copy_and_go_with_a_trim() {
+    let mut site = Site::start("").await;
+    site.write(0..100).await;
+    site.write(100..200).await;
+    for id in site.cluster.ids() {
+        site.cluster.stop(id).await;
+        fs::remove_dir_all(site.data(id)).unwrap();
+        site.cluster.restart(id).await;
+        site.cluster.in_sync().await;
+    }
+    site.assert_has(0..200);
+    site.run("topic trim t --to 150");
+    site.stop_all().await;
+    site.start_all().await;
+    site.assert_has(150..200);
+    site.run("topic trim t --to end");
+    site.until_no_objects().await;
+    site.write(200..210).await;
+    site.assert_has(200..210);
+    site.run("topic delete t");
+    site.until_no_objects().await;
+    site.cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn turning_tiering_off_needs_a_confirmation_and_deletes_the_objects() {
+    let site = Site::start("").await;
+    site.write(0..10).await;
+    site.run("topic config t --set remote.log.copy.disable=true --unset local.retention.ms");
+    site.produce(10..20);
+    let (code, text) = site.attempt("topic config t --set remote.storage.enable=false", "");
+    assert!(code == 1 && text.contains("remote.log.delete.on.disable=true"), "{text}");
+    assert_eq!(site.attempt("tier reset", "").0, 1);
+    site.assert_has(0..20);
+    site.run(
+        "topic config t --set remote.storage.enable=false --set remote.log.delete.on.disable=true",
+    );
+    site.until_no_objects().await;
+    site.assert_has(10..20);
+    assert!(site.attempt("tier describe t", "").1.contains("is not tiered"));
+    site.run("tier reset");
+    site.cluster.finish();
+}

@@ -1,0 +1,213 @@
+//! Tiered storage beside the mixed workload: a bucket that fails, changes of tiering, and the verdict on the bucket.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kontiki::broker::simulated_tier::{is_purging, referenced};
+use kontiki::model::{Anomaly, Outcome, Tiers};
+use kontiki::net::bucket::{Answer, Entry, Error, Store};
+use kontiki::types::ConfigResource;
+use kontiki::types::simulation::{random, with_world};
+use kontiki::types::tasks::sleep;
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use super::driver::{Driver, HEALED_WITHIN, LOOK_EVERY};
+use super::operator::alter_configs;
+use super::{elapsed, note};
+use crate::cluster::pause_up_to;
+use crate::nemesis::pick;
+
+/// Situations that a long run must have reached.
+pub(super) const PATHS: &[&str] = &[
+    "a fetch reads the bucket",
+    "a leader adopts the root of an earlier one",
+    "a leader commits uploads",
+    "a leader compacts objects",
+    "a leader deletes objects",
+    "a leader gives up abandoned uploads",
+    "a leader writes a page of objects",
+    "a replica evicts records",
+    "retention deletes tiered records",
+];
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Condition {
+    #[default]
+    Well,
+    Away,
+    Slow,
+    /// A third of the requests fail, and may take effect later.
+    Flaky,
+    /// A third of the objects are stored or delivered with a flipped bit.
+    Corrupting,
+}
+
+#[derive(Default)]
+struct Objects {
+    condition: Condition,
+    stored: BTreeMap<String, Bytes>,
+    /// What was first sent under each name.
+    sent: BTreeMap<String, Bytes>,
+    rewritten: Option<String>,
+}
+
+/// Cheap to clone.
+#[derive(Clone, Default)]
+pub(super) struct Bucket(Arc<Mutex<Objects>>);
+
+impl Objects {
+    fn transfer(&self, name: &str, bytes: Bytes) -> Bytes {
+        let is_hit = self.condition == Condition::Corrupting && pick(&[true, false, false]);
+        if !is_hit || bytes.is_empty() || name.contains("/identity/") {
+            return bytes;
+        }
+        let mut flipped = bytes.to_vec();
+        flipped[random(|random| random.below(bytes.len()))] ^= 4;
+        flipped.into()
+    }
+}
+
+impl Bucket {
+    /// The request outlives its sender.
+    fn request<T: Send + 'static>(
+        &self,
+        effect: impl FnOnce(&mut Objects) -> Result<T, Error> + Send + 'static,
+    ) -> Answer<'static, T> {
+        let (objects, (sender, answer)) = (self.0.clone(), oneshot::channel());
+        let condition = objects.lock().condition;
+        let fails = condition == Condition::Flaky && pick(&[true, false, false]);
+        let serving = async move {
+            let delay_ms = if condition == Condition::Slow { 400 } else { 2 };
+            pause_up_to(delay_ms).await;
+            if condition == Condition::Away || (fails && pick(&[true, false])) {
+                return;
+            }
+            if fails {
+                drop(sender);
+                pause_up_to(pick(&[1, 400])).await;
+                return drop(effect(&mut objects.lock()));
+            }
+            let result = effect(&mut objects.lock());
+            pause_up_to(delay_ms).await;
+            let _ = sender.send(result);
+        };
+        with_world(|world| world.spawn_in(0, serving));
+        Box::pin(async {
+            answer.await.unwrap_or_else(|_| Err(Error::Failed("no answer".to_owned())))
+        })
+    }
+
+    pub(super) fn heal(&self) {
+        self.0.lock().condition = Condition::Well;
+    }
+}
+
+impl Store for Bucket {
+    fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> Answer<'a, ()> {
+        let name = name.to_owned();
+        self.request(move |objects| {
+            if *objects.sent.entry(name.clone()).or_insert_with(|| bytes.clone()) != bytes {
+                objects.rewritten = Some(name.clone());
+            }
+            let bytes = objects.transfer(&name, bytes);
+            objects.stored.insert(name, bytes);
+            Ok(())
+        })
+    }
+
+    fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> Answer<'a, Bytes> {
+        let name = name.to_owned();
+        self.request(move |objects| {
+            let bytes = objects.stored.get(&name).ok_or(Error::Missing)?;
+            let at = |position: u64| usize::try_from(position).unwrap().min(bytes.len());
+            let bytes =
+                range.map_or_else(|| bytes.clone(), |it| bytes.slice(at(it.start)..at(it.end)));
+            Ok(objects.transfer(&name, bytes))
+        })
+    }
+
+    fn list<'a>(&'a self, folder: &'a str) -> Answer<'a, Vec<Entry>> {
+        let prefix = format!("{folder}/");
+        self.request(move |objects| {
+            let entries = objects.stored.iter().filter_map(|(name, bytes)| {
+                let name = name.strip_prefix(&prefix)?.to_owned();
+                Some(Entry { name, size: bytes.len() as u64, modified_ms: 0 })
+            });
+            Ok(entries.collect())
+        })
+    }
+
+    fn delete<'a>(&'a self, names: &'a [String]) -> Answer<'a, ()> {
+        let names = names.to_vec();
+        self.request(move |objects| {
+            objects.stored.retain(|name, _| !names.contains(name));
+            Ok(())
+        })
+    }
+}
+
+/// The tiered side of one run.
+pub(super) struct Tiering {
+    pub(super) bucket: Bucket,
+    pub(super) tiers: Tiers,
+}
+
+impl Driver<'_> {
+    /// Between two steps of the generator.
+    pub(super) async fn change_tiers(&mut self, mirrors: &[String]) {
+        use Condition::{Away, Corrupting, Flaky, Slow, Well};
+        let Some(Tiering { bucket, tiers }) = &mut self.tiering else { return };
+        if random(|random| random.below(10)) == 0 {
+            let condition =
+                pick(&[Well, Well, Well, Well, Away, Slow, Slow, Flaky, Flaky, Corrupting]);
+            bucket.0.lock().condition = condition;
+            note(format!("the bucket is {condition:?}"));
+        }
+        let Some(change) = tiers.draw(self.model, mirrors) else { return };
+        let configs = change.configs.iter().map(|(key, value)| (*key, Some(value.clone())));
+        let request = alter_configs(ConfigResource::Topic(change.topic.as_str().into()), configs);
+        note(format!("> {change:?}"));
+        let outcome =
+            self.cluster.administer(request).await.map_or_else(|it| it.outcome, |()| Outcome::Ok);
+        self.model.end_tier_change(&change, outcome);
+    }
+
+    /// The bucket has all that the metadata refers to, and soon nothing else.
+    pub(super) async fn judge_bucket(&mut self) {
+        let Some(bucket) = self.tiering.as_ref().map(|it| it.bucket.clone()) else { return };
+        let deadline = elapsed() + HEALED_WITHIN;
+        let mut broken_since = None;
+        while !self.has_failed() {
+            self.look();
+            let (anomaly, text) = {
+                let objects = bucket.0.lock();
+                let needed = referenced(&self.image, &|name| objects.stored.get(name).cloned());
+                let mut names = objects.stored.keys().filter(|name| !name.contains("/identity/"));
+                match (&objects.rewritten, needed) {
+                    (Some(name), _) => {
+                        (Anomaly::Phantom, format!("{name} was written with two contents"))
+                    }
+                    (None, Err(problem)) => (Anomaly::Lost, problem),
+                    (None, Ok(needed)) => match names.find(|name| !needed.contains(*name)) {
+                        Some(name) => (Anomaly::Blocked, format!("{name} is never deleted")),
+                        None if is_purging(&self.image) => {
+                            (Anomaly::Blocked, "a purge never ends".to_owned())
+                        }
+                        None => return,
+                    },
+                }
+            };
+            // The image of a controller that has just been replaced can be old.
+            broken_since = broken_since.or(Some(elapsed())).filter(|_| anomaly != Anomaly::Blocked);
+            if elapsed() > broken_since.map_or(deadline, |since| since + Duration::from_millis(500))
+            {
+                self.report(anomaly, None, text);
+            }
+            sleep(LOOK_EVERY).await;
+        }
+    }
+}
