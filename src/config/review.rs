@@ -145,13 +145,13 @@ impl Review {
         if loaded.as_ref().is_ok_and(|config| !config.uses_sasl()) {
             self.mark_unused_sasl();
         }
+        let mut others = loaded.as_ref().err().map(|found| found.0.clone()).unwrap_or_default();
+        others.retain(|problem| !self.attribute(problem, &set));
         if set.get(TIER_URL).is_none_or(String::is_empty)
             && set.get(TIER_SWITCH).is_none_or(|it| it != "true")
         {
             self.mark_unused_tiering();
         }
-        let mut others = loaded.as_ref().err().map(|found| found.0.clone()).unwrap_or_default();
-        others.retain(|problem| !self.attribute(problem, &set));
         let refused = self.rows.iter().filter(|row| row.status == Status::Refused);
         let problems: Vec<String> = refused.map(Row::problem).chain(others.clone()).collect();
         // A sentence that starts with a key is printed as it is, and shown in that row too.

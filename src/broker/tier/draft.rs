@@ -51,8 +51,7 @@ impl Lead {
         let (tiering, name) = (self.tiering.clone(), object_name(id, self.folder.partition));
         let bucket = tiering.bucket()?;
         bucket.copy_pace.admit(bytes.len(), || tiering.settings().copy_rate).await;
-        // It may never be committed.
-        self.plan_sweep_at = crate::types::time::now();
+        self.before_upload().await?;
         bucket.put(&name, bytes).await
     }
 
@@ -74,8 +73,7 @@ impl Lead {
         }
         let start_epoch = self.start_epoch(&list).await;
         // A later leader may adopt the root, so what was read must be of this leadership.
-        self.row()?;
-        self.plan_sweep_at = crate::types::time::now();
+        self.before_upload().await?;
         let id = |kind| self.folder.id(generation, random::seed(), kind);
         while let Some(run) = list.next_page(PAGE_PARTS) {
             mark!("a leader writes a page of objects");

@@ -4,7 +4,7 @@
 //! Any other change of the row starts it afresh.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::compaction::Pass;
 use super::{Error, Replica, Result, Tiering, off_worker};
@@ -14,6 +14,8 @@ use crate::metadata::tier::{Part, Tier};
 use crate::storage::PartitionLog;
 use crate::storage::remote::{Folder, Progress};
 use crate::types::{LeaderEpoch, Offset, time};
+
+const CONFIRMED_FOR: Duration = Duration::from_secs(5);
 
 pub(super) struct Lead {
     pub(super) partition: Arc<Partition>,
@@ -38,6 +40,8 @@ pub(super) struct Lead {
     pub(super) sweep: Option<(Tier, Instant)>,
     /// When the next sweep is planned.
     pub(super) plan_sweep_at: Instant,
+    /// Until when the controller's last answer allows uploads.
+    confirmed_until: Instant,
 }
 
 impl Lead {
@@ -67,6 +71,7 @@ impl Lead {
                 clean_until: None,
                 sweep: None,
                 plan_sweep_at: time::now(),
+                confirmed_until: time::now(),
             });
         }
         Ok(slot.as_mut().filter(|_| partition.is_usable()))
@@ -83,6 +88,24 @@ impl Lead {
                 && self.partition.led_epoch() == Some(self.epoch)
         };
         self.log().tier().filter(is_own).map(|it| it.row).ok_or(Error::Superseded)
+    }
+
+    /// Fails unless the active controller has this broker as the leader.
+    pub(super) async fn confirm(&mut self) -> Result<()> {
+        let asked = time::now();
+        self.replica.submit(self.epoch, TierChange::RaiseStart(0, LeaderEpoch::NONE)).await?;
+        self.confirmed_until = asked + CONFIRMED_FOR;
+        self.row().map(drop)
+    }
+
+    /// A broker that is cut off must not go on writing objects of a topic that may be deleted: its purge would miss them.
+    pub(super) async fn before_upload(&mut self) -> Result<()> {
+        if time::now() >= self.confirmed_until {
+            self.confirm().await?;
+        }
+        // It may never be committed.
+        self.plan_sweep_at = time::now();
+        self.row().map(drop)
     }
 
     /// Returns whether there is more to do at once. A step that fails does not hold up the others.
@@ -114,13 +137,14 @@ impl Lead {
     pub(super) async fn commit(&mut self, next: Tier) -> Result<()> {
         self.row()?;
         self.plan_sweep_at = time::now();
+        let confirmed_until = time::now() + CONFIRMED_FOR;
         let change = TierChange::Commit { previous: self.generation, row: next };
         self.replica.submit(self.epoch, change).await?;
         let row = self.log().tier().map(|it| it.row);
         if !row.is_some_and(|it| (it.generation, it.root) == (next.generation, next.root)) {
             return Err(Error::Superseded);
         }
-        self.generation = next.generation;
+        (self.generation, self.confirmed_until) = (next.generation, confirmed_until);
         self.staged.clear();
         self.replica.wake.notify_one();
         Ok(())

@@ -135,6 +135,7 @@ struct Problems {
     lead: Option<String>,
     /// With its last time, because readers may give up.
     read: Option<(String, Instant)>,
+    read_logged_at: Option<Instant>,
 }
 
 impl Replica {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tracing::{info, warn};
 
@@ -15,6 +15,7 @@ use crate::types::{TopicId, time};
 
 /// The folder must stay empty for so many delete delays, because an upload may have been in flight.
 const QUIET_DELAYS: u32 = 12;
+const QUIET_MIN: Duration = Duration::from_secs(20);
 
 struct Progress {
     due: Instant,
@@ -45,8 +46,9 @@ pub(super) async fn run(tiering: Arc<Tiering>) {
                 warn!(topic_id = %id, %error, "cannot remove the objects of a deleted topic; retrying");
             }
             progress.was_empty = emptied == Ok(true);
-            let delays = if progress.was_empty { QUIET_DELAYS } else { 1 };
-            progress.due = time::now() + settings.delete_delay.max(settings.interval) * delays;
+            let delay = settings.delete_delay.max(settings.interval);
+            let quiet = (delay * QUIET_DELAYS).max(QUIET_MIN);
+            progress.due = time::now() + if progress.was_empty { quiet } else { delay };
         }
     }
 }

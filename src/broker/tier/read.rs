@@ -24,6 +24,7 @@ use crate::types::{Offset, TopicIdPartition, time};
 const SLOW_AFTER: Duration = Duration::from_secs(10);
 /// How long readers get a failure before the load is tried again.
 const FAILED_FOR: Duration = Duration::from_millis(250);
+const LOG_EVERY: Duration = Duration::from_mins(1);
 const ROOM_POLL: Duration = Duration::from_millis(5);
 /// Blocks that one request reads ahead.
 const RUN: usize = 4;
@@ -88,18 +89,21 @@ impl Replica {
         self.note_read(read)
     }
 
-    /// Keeps a failure for `kontiki tier describe`, and logs it once.
+    /// Keeps a failure for `kontiki tier describe`, and logs it.
     pub(super) fn note_read<T>(&self, read: Looked<T>) -> Looked<T> {
         let problem = match &read {
             Ok(_) => None,
             Err(Miss::Failed(reason)) => Some(reason),
             Err(Miss::Loading) => return read,
         };
-        let known = &mut self.problems.lock().read;
-        if let Some(error) = problem.filter(|_| known.is_none()) {
+        let (mut known, now) = (self.problems.lock(), time::now());
+        if let Some(error) =
+            problem.filter(|_| known.read_logged_at.is_none_or(|at| now >= at + LOG_EVERY))
+        {
             warn!(folder = %self.folder, error, "cannot read tiered records");
+            known.read_logged_at = Some(now);
         }
-        *known = problem.map(|it| (it.clone(), time::now()));
+        known.read = problem.map(|it| (it.clone(), now));
         read
     }
 

@@ -12,7 +12,6 @@ use super::bucket::Listed;
 use super::check::lacking;
 use super::lead::Lead;
 use super::{Error, Result, off_worker};
-use crate::controller::tier::TierChange;
 use crate::metadata::tier::{Kind, Part, Tier};
 use crate::record::{Batch, batches, gap_batch};
 use crate::storage::remote::{AbortedRanges, List, ObjectBuilder, Progress, ROOTS};
@@ -88,8 +87,7 @@ impl Lead {
     async fn hold(&mut self, newest: u64) -> Result<()> {
         self.is_verified = false;
         // A leader that was replaced without noticing sees the roots of its successor.
-        self.replica.submit(self.epoch, TierChange::RaiseStart(0, LeaderEpoch::NONE)).await?;
-        self.row()?;
+        self.confirm().await?;
         self.replica.is_held.store(true, Ordering::Relaxed);
         Err(Error::Failed(format!(
             "the bucket is at generation {newest} and the metadata at {}, so nothing is uploaded or deleted; if older \

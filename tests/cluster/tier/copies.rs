@@ -8,9 +8,9 @@ use crate::harness::eventually;
 
 fn copy_tree(from: &Path, to: &Path) {
     for file in files(from) {
-        let copy = to.join(file.strip_prefix(from).unwrap());
-        fs::create_dir_all(copy.parent().unwrap()).unwrap();
-        fs::copy(file, copy).unwrap();
+        let copy = to.join(file.strip_prefix(from).expect("below"));
+        fs::create_dir_all(copy.parent().expect("a folder")).expect("created");
+        fs::copy(file, copy).expect("copied");
     }
 }
 
@@ -75,7 +75,8 @@ async fn a_clone_copies_the_objects_of_its_original_and_deletes_only_its_own() {
 /// Runs `later`, and puts the directories of all nodes back as they were before, once the old root is deleted.
 async fn roll_back(site: &mut Site, later: impl AsyncFnOnce(&Site)) {
     site.stop_all().await;
-    let (root, places) = (site.objects("root").pop().unwrap(), [1, 2, 3].map(|id| site.data(id)));
+    let (root, places) =
+        (site.objects("root").pop().expect("a root"), [1, 2, 3].map(|id| site.data(id)));
     places.iter().for_each(|data| copy_tree(data, &data.with_extension("old")));
     site.start_all().await;
     later(site).await;
@@ -85,8 +86,8 @@ async fn roll_back(site: &mut Site, later: impl AsyncFnOnce(&Site)) {
     .await;
     site.stop_all().await;
     for data in places {
-        fs::remove_dir_all(&data).unwrap();
-        fs::rename(data.with_extension("old"), data).unwrap();
+        fs::remove_dir_all(&data).expect("removed");
+        fs::rename(data.with_extension("old"), data).expect("renamed");
     }
     site.start_all().await;
     site.until("it is held", |it| {

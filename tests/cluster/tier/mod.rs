@@ -41,7 +41,7 @@ impl Site {
     async fn start(configs: &str) -> Self {
         let mut cluster = Cluster::prepare(&SETTINGS, |_| Vec::new()).await;
         let bucket = cluster.directory().join("bucket");
-        fs::create_dir(&bucket).unwrap();
+        fs::create_dir(&bucket).expect("created");
         for id in cluster.ids() {
             cluster.node(id).set(URL, &format!("file://{}", bucket.display()));
         }
@@ -70,12 +70,13 @@ impl Site {
     /// Arguments are separated by spaces. Returns the exit code, and standard output or else standard error.
     fn attempt(&self, line: &str, input: &str) -> (i32, String) {
         let path = self.cluster.directory().join("input");
-        fs::write(&path, input).unwrap();
+        fs::write(&path, input).expect("written");
         let mut command = kontiki();
         command.args(line.split(' ')).env("KONTIKI_BOOTSTRAP", self.cluster.bootstrap().join(","));
-        let output = command.stdin(fs::File::open(path).unwrap()).output().unwrap();
+        let output =
+            command.stdin(fs::File::open(path).expect("opened")).output().expect("started");
         let text = if output.stdout.is_empty() { output.stderr } else { output.stdout };
-        (output.status.code().unwrap(), String::from_utf8(text).unwrap())
+        (output.status.code().expect("it exits"), String::from_utf8(text).expect("text"))
     }
 
     fn run(&self, line: &str) -> String {

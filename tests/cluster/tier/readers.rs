@@ -22,7 +22,7 @@ async fn groups_searches_and_backups_read_the_bucket() {
     let backup = site.cluster.directory().join("backup").display().to_string();
     site.run(&format!("backup create {backup}"));
     site.run("topic delete t");
-    site.run(&format!("restore {backup} --skip groups"));
+    site.run(&format!("restore {backup} --topic t --skip groups"));
     site.until_evicted(100).await;
     site.assert_has(0..100);
     site.cluster.finish();

@@ -283,6 +283,7 @@ impl<'a> Driver<'a> {
             health: None,
             is_stale: false,
         };
+        self.tiering.iter_mut().for_each(|it| it.observe(&image));
         note_changes(&std::mem::replace(&mut self.image, image.clone()), &image);
     }
 }

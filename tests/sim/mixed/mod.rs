@@ -16,7 +16,7 @@ mod requests;
 mod tier;
 mod verdict;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
 use std::sync::Arc;
@@ -168,8 +168,11 @@ fn run(seed: u64, extras: Extras, regression: Option<Regression>, tell: bool) ->
     let (mut setup, root) = (Setup::draw(seed, &capabilities()), new_root());
     let has_link = extras.links.apply(&mut setup, seed % 4 == 2);
     let is_tiered = extras.tiers.apply(&mut setup, seed % 5 == 1);
-    let mut tiering =
-        is_tiered.then(|| Tiering { bucket: Bucket::default(), tiers: Tiers::new(seed) });
+    let mut tiering = is_tiered.then(|| Tiering {
+        bucket: Bucket::default(),
+        tiers: Tiers::new(seed),
+        mirrors: BTreeSet::new(),
+    });
     let settings =
         tiering.as_mut().map(|it| it.tiers.settings("file:///simulated")).unwrap_or_default();
     bucket::simulated::install(tiering.as_ref().map(|it| Arc::new(it.bucket.clone()) as _));

@@ -73,9 +73,10 @@ impl<'a> Reader<'a> {
             } else {
                 fetched.high_watermark
             };
+            let tiered_end = position(&self.broker.image(), self.id).map_or(0, |it| it.2);
             self.next = match decode(&bytes, fetched.aborted, next, &mut self.seen) {
                 Some(end) => end,
-                None if next < upper && is_tiered(self.broker, self.id) => return Err(LOADING),
+                None if next < upper.min(tiered_end) => return Err(LOADING),
                 None => {
                     return Ok(Fetched {
                         records: std::mem::take(&mut self.seen),

@@ -1,17 +1,19 @@
 //! Tiered storage beside the mixed workload: a bucket that fails, changes of tiering, and the verdict on the bucket.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki::broker::simulated_link::MirrorFacts;
 use kontiki::broker::simulated_tier::{is_purging, referenced};
+use kontiki::metadata::MetadataImage;
 use kontiki::model::{Anomaly, Outcome, Tiers};
 use kontiki::net::bucket::{Answer, Entry, Error, Store};
-use kontiki::types::ConfigResource;
 use kontiki::types::simulation::{random, with_world};
 use kontiki::types::tasks::sleep;
+use kontiki::types::{ConfigResource, TopicId, TopicIdPartition};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -60,13 +62,14 @@ struct Objects {
 pub(super) struct Bucket(Arc<Mutex<Objects>>);
 
 impl Objects {
-    fn transfer(&self, name: &str, bytes: Bytes) -> Bytes {
+    /// Writes and reads flip different bits, so that two faults never cancel.
+    fn transfer(&self, name: &str, bytes: Bytes, bit: u8) -> Bytes {
         let is_hit = self.condition == Condition::Corrupting && pick(&[true, false, false]);
         if !is_hit || bytes.is_empty() || name.contains("/identity/") {
             return bytes;
         }
         let mut flipped = bytes.to_vec();
-        flipped[random(|random| random.below(bytes.len()))] ^= 4;
+        flipped[random(|random| random.below(bytes.len()))] ^= bit;
         flipped.into()
     }
 }
@@ -113,7 +116,7 @@ impl Store for Bucket {
             if *objects.sent.entry(name.clone()).or_insert_with(|| bytes.clone()) != bytes {
                 objects.rewritten = Some(name.clone());
             }
-            let bytes = objects.transfer(&name, bytes);
+            let bytes = objects.transfer(&name, bytes, 4);
             objects.stored.insert(name, bytes);
             Ok(())
         })
@@ -123,10 +126,10 @@ impl Store for Bucket {
         let name = name.to_owned();
         self.request(move |objects| {
             let bytes = objects.stored.get(&name).ok_or(Error::Missing)?;
-            let at = |position: u64| usize::try_from(position).unwrap().min(bytes.len());
+            let at = |position: u64| usize::try_from(position).expect("small").min(bytes.len());
             let bytes =
                 range.map_or_else(|| bytes.clone(), |it| bytes.slice(at(it.start)..at(it.end)));
-            Ok(objects.transfer(&name, bytes))
+            Ok(objects.transfer(&name, bytes, 8))
         })
     }
 
@@ -154,13 +157,30 @@ impl Store for Bucket {
 pub(super) struct Tiering {
     pub(super) bucket: Bucket,
     pub(super) tiers: Tiers,
+    /// The ids that mirror topics have had. A resync keeps the objects of the old one.
+    pub(super) mirrors: BTreeSet<TopicId>,
+}
+
+impl Tiering {
+    pub(super) fn observe(&mut self, image: &MetadataImage) {
+        let is_mirror = |topic_id: &TopicId| {
+            MirrorFacts::find(image, TopicIdPartition { topic_id: *topic_id, partition: 0 })
+                .is_some()
+        };
+        self.mirrors.extend(image.topics.keys().copied().filter(is_mirror));
+    }
+
+    fn set_aside(&self, image: &MetadataImage) -> Vec<String> {
+        let replaced = self.mirrors.iter().filter(|id| image.topic_by_id(**id).is_none());
+        replaced.map(|id| format!("/{id}/")).collect()
+    }
 }
 
 impl Driver<'_> {
     /// Between two steps of the generator.
     pub(super) async fn change_tiers(&mut self, mirrors: &[String]) {
         use Condition::{Away, Corrupting, Flaky, Slow, Well};
-        let Some(Tiering { bucket, tiers }) = &mut self.tiering else { return };
+        let Some(Tiering { bucket, tiers, .. }) = &mut self.tiering else { return };
         if random(|random| random.below(10)) == 0 {
             let condition =
                 pick(&[Well, Well, Well, Well, Away, Slow, Slow, Flaky, Flaky, Corrupting]);
@@ -183,10 +203,14 @@ impl Driver<'_> {
         let mut broken_since = None;
         while !self.has_failed() {
             self.look();
+            let mut kept =
+                Vec::from_iter(self.tiering.iter().flat_map(|it| it.set_aside(&self.image)));
+            kept.push("/identity/".to_owned());
             let (anomaly, text) = {
                 let objects = bucket.0.lock();
                 let needed = referenced(&self.image, &|name| objects.stored.get(name).cloned());
-                let mut names = objects.stored.keys().filter(|name| !name.contains("/identity/"));
+                let mut names =
+                    objects.stored.keys().filter(|name| !kept.iter().any(|it| name.contains(it)));
                 match (&objects.rewritten, needed) {
                     (Some(name), _) => {
                         (Anomaly::Phantom, format!("{name} was written with two contents"))
