@@ -61,7 +61,7 @@ async fn contents_are_counted_and_become_unknown_with_their_broker() {
     let consumers = json!({ "groups": [group], "unknown": null });
     let topic = served(&cluster, TOPIC, |it| it["consumers"] == consumers).await;
     // A batch with one such record has 69 bytes.
-    let first = json!({ "start_offset": 1, "end_offset": 5, "record_count": 4, "size_bytes": 345 });
+    let first = json!({ "start_offset": 1, "end_offset": 5, "record_count": 4, "size_bytes": 345, "remote_bytes": null });
     assert_eq!(topic["partitions"][0]["contents"], first);
     let printed =
         wait_for(&cluster, "topic describe t", |it| it[0]["consumers"] == consumers).await;

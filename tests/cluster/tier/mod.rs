@@ -132,12 +132,13 @@ async fn records_outlive_every_local_copy_and_go_with_a_trim() {
     let mut site = Site::start("").await;
     site.write(0..100).await;
     site.write(100..200).await;
-    for id in site.cluster.ids() {
-        site.cluster.stop(id).await;
-        fs::remove_dir_all(site.data(id)).unwrap();
-        site.cluster.restart(id).await;
-        site.cluster.in_sync().await;
-    }
+    // The only replica is one that has never had the records.
+    site.cluster.stop(1).await;
+    fs::remove_dir_all(site.data(1)).unwrap();
+    site.cluster.restart(1).await;
+    site.cluster.in_sync().await;
+    site.run("partition move t 0 --to 1");
+    site.run("partition status --wait");
     site.assert_has(0..200);
     site.run("topic trim t --to 150");
     site.stop_all().await;
