@@ -17,6 +17,7 @@ mod acl_guard;
 #[cfg(test)]
 mod admin_test;
 mod authorizer;
+mod backups;
 mod balancer;
 mod certificates;
 mod control_thread;

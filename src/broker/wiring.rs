@@ -126,6 +126,7 @@ impl<'a> Wiring<'a> {
             accepts_lost_dirs: config.accepts_lost_dirs,
             partitions_max: self.setup.quotas.as_ref().map(|quotas| quotas.partitions_max),
             has_bucket: self.tiering.has_bucket(),
+            takes_backups: self.tiering.schedule().is_some(),
             previous_broker_epoch: self.previous_broker_epoch,
             lives: self.lives.clone(),
             heartbeat_interval: config.heartbeat_interval,

@@ -8,7 +8,7 @@ use std::cell::RefCell;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 
-pub(super) use self::location::LocationArgs;
+pub(super) use self::location::{BucketArgs, LocationArgs, Place, place};
 pub(super) use self::signals::Signals;
 use super::connect::Connect;
 use super::error::Failure;
@@ -189,6 +189,7 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
         full,
         keep: keep.map(Into::into),
         prune_dropped,
+        scheduler: None,
     };
     let bars = Bars::default();
     let backup = Box::pin(service.back_up(context, &request, &bars));

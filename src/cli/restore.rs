@@ -14,7 +14,7 @@ use crate::types::units::Size;
 /// Restore a backup into a new cluster, with every record at its offset
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  kontiki restore /backups/prod --bootstrap new1:9092 --dry-run\n  kontiki restore /backups/prod --bootstrap new1:9092\n  kontiki restore /backups/prod --generation 12 --topic orders\n\nWith --topic, only topics and their group offsets are restored."
+    after_help = "Examples:\n  kontiki restore /backups/prod --bootstrap new1:9092 --dry-run\n  kontiki restore /backups/prod --bootstrap new1:9092\n  kontiki restore /backups/prod --generation 12 --topic orders\n  kontiki restore s3://logs/prod --bucket-credentials environment   # remote.storage.url, with scheduled backups\n\nWith --topic, only topics and their group offsets are restored."
 )]
 pub(super) struct RestoreArgs {
     #[command(flatten)]

@@ -1,19 +1,26 @@
 //! `kontiki tier`.
 
+use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
+use super::backup::{BucketArgs, Place, place};
 use super::connect::Connect;
 use super::error::Failure;
-use super::output::{escape, or_unknown, table};
+use super::output::{count, escape, or_unknown, table};
 use super::session::Session;
+use super::topic::confirm;
+use super::utc::utc;
 use crate::broker::tier::check::Damage;
+use crate::controller::tier::ChangeTiers;
+use crate::service::cluster::backup;
 use crate::service::cluster::tiers::{TierCheck, TierRepair, TieredStorage};
+use crate::types::TopicId;
 use crate::types::units::Size;
 
 const NO_TOPIC: &str = "no topic is tiered";
 
-/// Describe, check and repair tiered storage
+/// Describe, check, repair and purge tiered storage
 #[derive(Debug, Args)]
 pub(super) struct TierArgs {
     #[command(flatten)]
@@ -44,24 +51,86 @@ enum TierCommand {
     Repair {
         /// Topic name
         topic: String,
-        /// Delete the newer objects that the leader's log lacks or contradicts
+        /// Instead, delete the newer objects whose records the leader's log does not have
         #[arg(long)]
         discard: bool,
     },
     /// Forget the bucket, so that brokers accept another one; refused while a topic is tiered
     #[command(after_help = "Example:\n  kontiki tier reset")]
     Reset,
+    /// Delete the objects and backups of a cluster that no longer runs, or the objects of a topic that is gone
+    #[command(
+        after_help = "Examples:\n  kontiki tier purge s3://logs/prod/4L6g3nShT-eMCtK--X86sw --bucket-credentials environment --dry-run\n  kontiki tier purge --topic-id 5UQ1kN0mR0Kc3tWqzXy7aA"
+    )]
+    Purge(PurgeArgs),
+}
+
+#[derive(Debug, Args)]
+struct PurgeArgs {
+    /// remote.storage.url followed by the id of the cluster; needs no running cluster
+    #[arg(value_name = "DIR|URL", required_unless_present = "topic_id", value_parser = PathBufValueParser::new().try_map(place))]
+    place: Option<Place>,
+    #[command(flatten)]
+    bucket: BucketArgs,
+    /// A former topic of this cluster, such as a mirror from before a resync
+    #[arg(long, value_name = "ID", allow_hyphen_values = true, conflicts_with_all = ["place", "bucket_config", "bucket_credentials", "dry_run"])]
+    topic_id: Option<TopicId>,
+    /// Check and count the objects, but delete nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask on a terminal
+    #[arg(long)]
+    yes: bool,
+}
+
+async fn purge(args: PurgeArgs, connect: &Connect) -> Result<(), Failure> {
+    let ask = |what: String| match args.yes {
+        true => Ok(()),
+        false => {
+            confirm(&format!("This deletes {what}. Type yes to go on: "), "nothing was deleted")
+        }
+    };
+    if let Some(id) = args.topic_id {
+        let Session { service, context, output } = &Session::open(connect).await?;
+        ask(format!("the objects of the topic with id {id}"))?;
+        service.change_tiers(context, ChangeTiers::BeginPurge(id)).await?;
+        let text = || {
+            format!(
+                "any objects of topic {id} go after remote.log.delete.delay.ms, once no backup refers to them"
+            )
+        };
+        return output.print(&json!({ "topic_id": id.to_string() }), text);
+    }
+    let location =
+        args.bucket.read(args.place.ok_or_else(|| Failure::usage("pass a URL or --topic-id"))?)?;
+    let mut purged = backup::purge(&location, true)?;
+    let what = format!(
+        "{} ({}) of cluster {}",
+        count(purged.objects, "object"),
+        Size(purged.size),
+        purged.cluster_id
+    );
+    if !args.dry_run {
+        ask(format!("{what}, with its backups"))?;
+        purged = backup::purge(&location, false)?;
+    }
+    connect.output.print(&purged, || {
+        format!("{} {what}", if purged.deleted { "deleted" } else { "would delete" })
+    })
 }
 
 pub(super) async fn run(args: TierArgs) -> Result<(), Failure> {
-    let Session { service, context, output } = &Session::open(&args.connect).await?;
+    let open = async || Session::open(&args.connect).await;
     let is_well = match args.command {
+        TierCommand::Purge(purge_args) => return purge(purge_args, &args.connect).await,
         TierCommand::Describe { topic } => {
+            let Session { service, context, output } = &open().await?;
             let found = service.describe_tiers(context, topic.as_deref()).await?;
             output.print(&found, || described(&found))?;
             found.problems().next().is_none()
         }
         TierCommand::Check { topic, read } => {
+            let Session { service, context, output } = &open().await?;
             let checks = service.check_tiers(context, topic.as_deref(), read).await?;
             output.print(&json!({ "partitions": checks }), || checked(&checks))?;
             checks
@@ -69,12 +138,14 @@ pub(super) async fn run(args: TierArgs) -> Result<(), Failure> {
                 .all(|it| it.problem.is_none() && it.missing.is_empty() && it.corrupt.is_empty())
         }
         TierCommand::Repair { topic, discard } => {
+            let Session { service, context, output } = &open().await?;
             let repairs = service.repair_tiers(context, &topic, discard).await?;
             output.print(&json!({ "partitions": repairs }), || repaired(&repairs))?;
             repairs.iter().all(|it| it.problem.is_none())
         }
         TierCommand::Reset => {
-            service.forget_bucket(context).await?;
+            let Session { service, context, output } = &open().await?;
+            service.change_tiers(context, ChangeTiers::ForgetBucket).await?;
             let text = || "the next upload marks the bucket that the brokers then have".to_owned();
             return output.print(&json!({ "reset": true }), text);
         }
@@ -124,7 +195,25 @@ fn described(found: &TieredStorage) -> String {
     let partitions =
         if found.partitions.is_empty() { NO_TOPIC.to_owned() } else { table(heading, rows) };
     let text = format!("{}\n\n{partitions}", table(["broker", "bucket"], brokers));
-    with_lines(text, found.problems().map(|it| format!("problem: {it}")))
+    let backups = found.backups.iter().map(|it| match it.generation.zip(it.taken_ms) {
+        Some((generation, taken_ms)) => format!(
+            "scheduled backups: generation {generation} of {}, by broker {}",
+            utc(taken_ms),
+            it.node_id
+        ),
+        None => format!("scheduled backups: none yet, by broker {}", it.node_id),
+    });
+    let borrowing = found.partitions.iter().filter(|it| it.borrows == Some(true)).count();
+    let borrowing = (borrowing > 0).then(|| {
+        format!(
+            "still copying the objects of a restore or clone: {}",
+            count(borrowing, "partition")
+        )
+    });
+    with_lines(
+        text,
+        backups.chain(borrowing).chain(found.problems().map(|it| format!("problem: {it}"))),
+    )
 }
 
 fn checked(checks: &[TierCheck]) -> String {

@@ -222,7 +222,7 @@ fn deletion_warning(topic: &str) -> Option<String> {
 }
 
 /// Asks only on a terminal. A script has the warning.
-fn confirm(prompt: &str, if_declined: &str) -> Result<(), Failure> {
+pub(super) fn confirm(prompt: &str, if_declined: &str) -> Result<(), Failure> {
     if !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
         return Ok(());
     }

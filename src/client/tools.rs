@@ -1,8 +1,10 @@
 //! What the tools for operators need: importing batches with their offsets, and reading one replica.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
+use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout_at};
 
 use super::admin::{only, unexpected};
@@ -11,7 +13,9 @@ use super::exchange::Exchange;
 use super::groups::fetch_offsets;
 use super::retry::{Retry, is_retriable};
 use super::{Admin, Error};
-use crate::controller::{ControllerReply, ControllerRequest};
+use crate::controller::{ControllerReply, ControllerRequest, Refusal};
+use crate::protocol::ErrorCode;
+use crate::protocol::envelope::Sealed;
 use crate::protocol::native::{
     DescribeReplicaRequest, ImportReply, ImportRequest, Kind, PartitionError, Produced,
     ReadReplicaReply, ReadReplicaRequest, ReplicaRange, ReplicaState,
@@ -87,6 +91,36 @@ impl Admin {
                 return Err(Error::Deadline { what: "importing", within, cause });
             }
             // If nobody can be asked, the pause has been all that could be done.
+            let _ = timeout_at(deadline, self.cluster.refresh(&view)).await;
+        }
+    }
+
+    /// Sends a call that can be repeated to the partition's leader. It waits for one for `patience`, or else until the
+    /// client's deadline.
+    pub(crate) async fn call_leader<R: DeserializeOwned>(
+        &self,
+        (topic, partition): (&str, i32),
+        call: &Sealed,
+        patience: Option<Duration>,
+    ) -> Result<R, Error> {
+        self.cluster.topic_with(topic, partition).await?;
+        let deadline = Instant::now() + patience.unwrap_or(self.cluster.deadline);
+        let mut retry = Retry::until(deadline);
+        loop {
+            let view = self.cluster.view();
+            let answer = match view.leader(topic, partition) {
+                Some(leader) => self.call_enveloped_at(&leader.address, call).await,
+                None => Ok(Err(Refusal::new(ErrorCode::NotLeaderOrFollower, "it has no leader"))),
+            };
+            let error = match answer {
+                Ok(Ok(reply)) => return Ok(reply),
+                Ok(Err(refusal)) => refusal.into(),
+                Err(error) => error,
+            };
+            let is_moving = matches!(error.code(), Some(ErrorCode::NotLeaderOrFollower | ErrorCode::UnknownTopicId));
+            if !(is_moving || error.is_unreachable()) || !retry.pause().await {
+                return Err(error);
+            }
             let _ = timeout_at(deadline, self.cluster.refresh(&view)).await;
         }
     }

@@ -5,9 +5,9 @@
 //! that leave it from then on still have everything that was ever acknowledged, and may lead.
 
 use crate::metadata::config::MinIsr;
-use crate::metadata::{LeaderRecovery, PartitionImage};
-use crate::types::NodeId;
+use crate::metadata::{LeaderRecovery, MetadataRecord, PartitionChangeRecord, PartitionImage};
 use crate::types::probes::{mark, mutated};
+use crate::types::{LeaderEpoch, NodeId, TopicIdPartition};
 
 /// What a change depends on beside the partition.
 pub(super) struct Rules<'a> {
@@ -93,6 +93,22 @@ pub(super) fn verified_change(
     unverified.retain(|node| next.isr.len() < min_isr && !next.isr.contains(node));
     next.last_known_elr = unverified;
     with_epochs(old, next)
+}
+
+/// Gives the leader a later epoch. Only an election may skip epochs, so it steps down and is elected again in one batch.
+pub(super) fn reelection(id: TopicIdPartition, old: &PartitionImage, leader_epoch: LeaderEpoch) -> [MetadataRecord; 2] {
+    let leaderless = PartitionImage {
+        leader: NodeId::NONE,
+        leader_epoch: old.leader_epoch.next(),
+        partition_epoch: old.partition_epoch.next(),
+        ..old.clone()
+    };
+    let partition_epoch = leaderless.partition_epoch.next();
+    let elected = PartitionImage { leader_epoch, partition_epoch, ..old.clone() };
+    [leaderless, elected].map(|state| {
+        let (topic_id, partition, state) = (id.topic_id, id.partition, state.into());
+        MetadataRecord::PartitionChange(PartitionChangeRecord { topic_id, partition, state })
+    })
 }
 
 fn with_epochs(old: &PartitionImage, mut next: PartitionImage) -> Option<PartitionImage> {

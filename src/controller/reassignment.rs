@@ -41,6 +41,7 @@ pub(super) fn reassign_one(
         Some(target) => start(image, old, target)?,
         None => cancel(old)?,
     };
+    super::tier::check_new_replicas(image, &topic.name, &without(&wanted.replicas, &old.replicas))?;
     let min_isr = image.min_isr(&topic.name);
     let wanted = keep_copies(old, wanted, min_isr.of(old.settled_count()))?;
     let acceptable = |node| image.is_active(node);
@@ -67,6 +68,7 @@ pub(super) fn take_over(
         adding.drain(..old.settled_count());
         let mut wanted =
             start(image, &PartitionImage { adding, ..PartitionImage::clone(old) }, target)?;
+        super::tier::check_new_replicas(image, &topic.name, &without(target, &old.replicas))?;
         wanted.isr.retain(|node| wanted.replicas.contains(node));
         let acceptable = |node| image.is_active(node);
         Ok(Sweep::new(image, &acceptable).change(id, old, wanted, image.min_isr(&topic.name)))

@@ -319,10 +319,7 @@ impl Start<'_> {
             self.clients.register_metrics(&mut registry);
             parts.clone()
         };
-        let inter_broker = self.topology.inter_broker.0.clone();
-        let connector =
-            Connector::of_client().with_routes(Arc::new(listeners.peers.to_brokers.clone()));
-        let brokers = BrokerAccess::new(connector, inter_broker);
+        let brokers = self.broker_access();
         let unrestricted = Service::new(
             node.clone(),
             Policy { audit: self.policy.audit.clone(), ..Policy::default() },
@@ -389,9 +386,17 @@ impl Start<'_> {
         Ok(broker)
     }
 
+    fn broker_access(&self) -> Arc<BrokerAccess> {
+        let routes = Arc::new(self.settings.listeners.peers.to_brokers.clone());
+        BrokerAccess::new(
+            Connector::of_client().with_routes(routes),
+            self.topology.inter_broker.0.clone(),
+        )
+    }
+
     fn serve_clients(
         &self,
-        parts: &Parts,
+        parts: &Arc<Parts>,
         broker: &Arc<Broker>,
         ports: Ports,
         peer_server: &PeerServer,
@@ -412,6 +417,12 @@ impl Start<'_> {
         }
         // Only now: `/readyz` sends clients here from then on.
         parts.broker.set(broker.clone()).expect("set once, here");
+        if let Some(schedule) = broker.backup_schedule() {
+            let service = Service::new(parts.clone(), Policy::default());
+            let backups =
+                super::backups::run(schedule, broker.clone(), service, self.broker_access());
+            self.control.admin_api().spawn(boxed(backups));
+        }
         Ok(())
     }
 

@@ -15,7 +15,7 @@ use super::hidden_topics::CountHiddenTopics;
 use super::link_calls::{AskSource, DescribeLinks};
 use super::share_lag::MeasureShareLag;
 use super::streams_readiness::ExplainStreamsGroup;
-use super::tier_calls::{CheckTier, RepairTier, ReportTiers};
+use super::tier_calls::{CheckTier, FindRoot, RepairTier, ReportTiers, RestoreTier};
 use super::{BrokerService, RequestContext, Resource, Service};
 use crate::broker::link::inspect::InspectSource;
 use crate::broker::link::sync::AwaitSync;
@@ -48,6 +48,8 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<ReportTiers>(),
     call::<CheckTier>(),
     call::<RepairTier>(),
+    call::<FindRoot>(),
+    call::<RestoreTier>(),
     #[cfg(test)]
     call::<testing::CountPartitions>(),
 ]);

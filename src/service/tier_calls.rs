@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::AclOperation::{Alter, Delete, Describe};
+use super::AclOperation::{Alter, Delete, Describe, Write};
 use super::content_calls::BrokerAnswer;
 use super::envelope::ClientCall;
 use super::{BrokerService, RequestContext, Resource};
@@ -11,7 +11,7 @@ use crate::broker::tier::check::Checked;
 use crate::broker::tier::status::TierReport;
 use crate::controller::Refusal;
 use crate::controller::envelope::Access;
-use crate::metadata::tier::schema;
+use crate::metadata::tier::{Part, schema};
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
 use crate::security::audit::Change;
@@ -123,6 +123,61 @@ impl ClientCall for RepairTier {
     }
 }
 
+/// To any broker. The reply says whether its bucket has the root of a partition with this number.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct FindRoot(pub(super) Part, pub(super) i32);
+
+impl Message for FindRoot {
+    const SCHEMA: Schema = schema("FindRoot", 53);
+}
+
+impl ClientCall for FindRoot {
+    type Reply = bool;
+
+    fn access(&self) -> Access {
+        Access::Cluster(Alter)
+    }
+
+    async fn serve(self, service: &BrokerService, _: &RequestContext) -> Result<bool, Refusal> {
+        service.broker.has_root(self.0, self.1).await
+    }
+}
+
+/// To the leader of an empty partition, which then has the root's records from `start` on.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct RestoreTier {
+    pub(super) partition: TopicIdPartition,
+    pub(super) root: Part,
+    pub(super) start: Offset,
+}
+
+impl Message for RestoreTier {
+    const SCHEMA: Schema = schema("RestoreTier", 54);
+}
+
+impl ClientCall for RestoreTier {
+    type Reply = ();
+
+    fn access(&self) -> Access {
+        // The root can be that of any topic.
+        Access::Cluster(Alter)
+    }
+
+    async fn serve(self, service: &BrokerService, context: &RequestContext) -> Result<(), Refusal> {
+        let topic = topic_name(service, self.partition)?;
+        for operation in [Write, Alter] {
+            service.authorize(context, operation, Resource::Topic(&topic))?;
+        }
+        let from = crate::storage::remote::object_name(&self.root.id, self.partition.partition);
+        let details = json!({ "partition": self.partition.partition, "root": from });
+        let mut trail =
+            service.trail(context, || [Change::new("RestoreTier", "Topic", &topic).with(details)]);
+        let restored = service.broker.restore_tier(self.partition, self.root, self.start).await;
+        trail.finish(restored.as_ref().err().map(|it| it.code));
+        restored
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -136,6 +191,8 @@ mod tests {
             .with::<CheckTier>("CheckTier")
             .with::<Checked>("Checked")
             .with::<RepairTier>("RepairTier")
+            .with::<FindRoot>("FindRoot")
+            .with::<RestoreTier>("RestoreTier")
             .check();
     }
 }

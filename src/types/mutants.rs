@@ -105,6 +105,8 @@ pub enum Regression {
     SweepUnsettledObjects,
     /// An upload is not read back.
     TrustUploads,
+    /// Deletions do not look for the pins of backups.
+    IgnorePins,
     /// An object lacks the aborted transactions of its batches.
     UploadWithoutAborts,
     /// The local cleaner removes a tombstone whose older records are in the bucket.
@@ -139,6 +141,7 @@ impl Regression {
             Self::CommitWithoutFencing,
             Self::SweepUnsettledObjects,
             Self::TrustUploads,
+            Self::IgnorePins,
             Self::UploadWithoutAborts,
             Self::CleanTieredTombstones,
             Self::MixCompactedCopies,

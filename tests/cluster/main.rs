@@ -4,6 +4,7 @@
 //! and checks what can be read back. A scenario disturbs the one while the other runs, and waits for conditions with
 //! generous deadlines, never for time to pass. Logs of a failed scenario are kept, and their place is printed.
 
+mod fake_bucket;
 mod harness;
 #[path = "../schemas/mock_registry.rs"]
 mod mock_registry;

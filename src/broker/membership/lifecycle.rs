@@ -79,6 +79,7 @@ pub(in crate::broker) struct Lifecycle {
     pub(in crate::broker) rack: Option<String>,
     pub(in crate::broker) accepts_lost_dirs: bool,
     pub(in crate::broker) has_bucket: bool,
+    pub(in crate::broker) takes_backups: bool,
     /// `max.partitions`, which the active controller enforces.
     pub(in crate::broker) partitions_max: Option<u32>,
     /// The registration before, if nothing that counted under it can be lost.
@@ -257,6 +258,9 @@ impl Lifecycle {
         self.publication.statics.advertise(&mut registration.features);
         if self.has_bucket {
             crate::metadata::tier::advertise_bucket(&mut registration.features);
+        }
+        if self.takes_backups {
+            crate::metadata::tier::advertise_backups(&mut registration.features);
         }
         if let Some(partitions_max) = self.partitions_max {
             partition_limit::advertise(&mut registration.features, partitions_max);

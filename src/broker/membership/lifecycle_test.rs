@@ -57,6 +57,7 @@ impl Fixture {
             rack: None,
             accepts_lost_dirs: false,
             has_bucket: false,
+            takes_backups: false,
             partitions_max: None,
             previous_broker_epoch: BrokerEpoch::NONE,
             lives: Arc::new(Lives::new(Vec::new(), Durability::Fsync)),

@@ -93,6 +93,10 @@ impl Partition {
         after: &mut AfterUnlock,
     ) -> Result<ProduceOutcome, PartitionError> {
         may_append(state.leader(self.me), acks)?;
+        if state.sealed_epoch.is_some_and(|epoch| epoch == state.replica.leader_epoch()) {
+            let message = "the partition restarts at the end of its tiered records";
+            return Err(PartitionError::new(ErrorCode::NotLeaderOrFollower, message));
+        }
         let leader = state.leader(self.me)?;
         let (appended, written) = append(leader.epoch()).map_err(refused_batch)?;
         let ends = self.leader_ends();

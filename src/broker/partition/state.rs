@@ -43,6 +43,8 @@ pub(super) struct State {
     pub(super) was_compared: bool,
     /// The last leader epoch in which this process led.
     pub(super) led_epoch: Option<LeaderEpoch>,
+    /// The leader epoch in which nothing more is appended, because the log restarts at the end of its tier.
+    pub(super) sealed_epoch: Option<LeaderEpoch>,
     /// In the ISR or the ELR, by the last image.
     pub(super) is_complete: bool,
     pub(super) fresh_copy: Option<FreshCopy>,
@@ -134,6 +136,7 @@ impl State {
             contests: Vec::new(),
             was_compared: false,
             led_epoch: None,
+            sealed_epoch: None,
             is_complete: false,
             fresh_copy: None,
             written_at: None,

@@ -85,6 +85,17 @@ impl Partition {
         })
     }
 
+    /// Refuses appends for the rest of the leader epoch. Returns false unless it leads in that, and ends at `end`.
+    pub(in crate::broker) fn seal(&self, epoch: LeaderEpoch, end: Offset) -> bool {
+        self.update(|state, _, _| {
+            let is_unchanged = self.led_epoch() == Some(epoch) && self.log.end_offset() == end;
+            if is_unchanged {
+                state.sealed_epoch = Some(epoch);
+            }
+            is_unchanged
+        })
+    }
+
     /// As leader. Returns the offset from which on every follower gets this before the records.
     pub(in crate::broker) fn tell_tiered(&self) -> Offset {
         self.update(|state, _, _| {
@@ -157,7 +168,9 @@ impl Partition {
         mark!("a leader restarts at the end of the tier");
         let from = state.replica.high_watermark().min(row.end() - 1);
         let saved = differs.then(|| self.log.save_tail(from)).transpose()?;
-        warn!(partition = %self.name(), end, tiered_end = row.end(), ?saved, "the elected log does not continue the tiered records");
+        if end > 0 || !row.is_borrowing() {
+            warn!(partition = %self.name(), end, tiered_end = row.end(), ?saved, "the elected log does not continue the tiered records");
+        }
         self.led_epoch.store(LeaderEpoch::NONE.0, Ordering::Release);
         state.replica.resign();
         state.forget_streams();

@@ -96,10 +96,17 @@ impl Partition {
             Ok::<_, PartitionError>((self.check_trim(state, offset)?, state.replica.leader_epoch()))
         })?;
         let epoch = self.log.epoch_of(target).unwrap_or(LeaderEpoch::NONE);
+        let row = self.log.tier().map(|it| it.row).filter(|it| epoch == LeaderEpoch::NONE && it.start < target);
+        let root = row.and_then(|it| it.root).filter(|it| target < it.end);
+        let completed = root.map(|root| tier.clone().complete_start(leader_epoch, root, target));
         let committed = tier.submit(leader_epoch, TierChange::RaiseStart(target, epoch));
         Ok(Box::pin(async move {
             committed.await.map_err(|it| PartitionError::new(ErrorCode::RequestTimedOut, it.to_string()))?;
-            answer(self.trim(Some(target), deadline)?).await
+            let trimmed = answer(self.trim(Some(target), deadline)?).await;
+            if let Some(completed) = completed {
+                completed.await;
+            }
+            trimmed
         }))
     }
 

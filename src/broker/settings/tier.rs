@@ -6,7 +6,8 @@ use std::time::Duration;
 use super::live::dynamic;
 use crate::net::bucket::Location;
 use crate::types::settings::keys::{
-    SKIP_TIERED, TIER_CACHE, TIER_DELETE_DELAY, TIER_INTERVAL, TIER_SWITCH,
+    BACKUP_INTERVAL, BACKUP_KEEP, SKIP_TIERED, TIER_CACHE, TIER_DELETE_DELAY, TIER_INTERVAL,
+    TIER_SWITCH,
 };
 use crate::types::settings::{INT_MAX, Reader};
 
@@ -17,6 +18,8 @@ const FETCH_RATE: &str = "remote.log.manager.fetch.max.bytes.per.second";
 const CACHE_DEFAULT: usize = 256 << 20;
 /// Of a request that waits for the bucket.
 const WAIT_MAX_MS: i64 = 60_000;
+/// Each sweep reads the lists of every kept backup.
+const BACKUPS_KEPT_MAX: i64 = 100;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct TierSettings {
@@ -32,6 +35,9 @@ pub(crate) struct TierSettings {
     pub(crate) fetch_rate: u64,
     /// A new replica begins at the end of the tier (KIP-1023).
     pub(crate) skips_tiered: bool,
+    /// Zero for no scheduled backups.
+    pub(crate) backup_interval: Duration,
+    pub(crate) backups_kept: usize,
 }
 
 impl TierSettings {
@@ -56,6 +62,8 @@ impl TierSettings {
             copy_rate: reader.clamped(COPY_RATE, i64::MIN, 1..=i64::MAX),
             fetch_rate: reader.clamped(FETCH_RATE, i64::MIN, 1..=i64::MAX),
             skips_tiered: reader.boolean(SKIP_TIERED),
+            backup_interval: Duration::from_millis(reader.number(BACKUP_INTERVAL, 0..=INT_MAX)),
+            backups_kept: reader.number(BACKUP_KEEP, 1..=BACKUPS_KEPT_MAX),
         }
     }
 

@@ -9,11 +9,12 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::{Error, Result};
-use crate::metadata::tier::{ObjectId, Part};
+use crate::metadata::tier::{Kind, ObjectId, Part};
 use crate::net::bucket::{self, Entry, Location, Store};
+use crate::record::batches;
 use crate::storage::remote::{Corrupt, Folder, Index, List, Object, object_name};
 use crate::types::probes::regressed;
-use crate::types::{tasks, time};
+use crate::types::{Offset, tasks, time};
 
 /// An upload is read back in pieces of this size.
 const READ_BACK_SIZE: usize = 8 << 20;
@@ -21,9 +22,9 @@ const READ_BACK_SIZE: usize = 8 << 20;
 const DELETIONS_MAX: usize = 1000;
 pub(super) const OPERATIONS: [&str; 4] = ["put", "get", "list", "delete"];
 
-pub(super) struct Bucket {
+pub(crate) struct Bucket {
     store: Arc<dyn Store>,
-    pub(super) url: String,
+    pub(super) location: Location,
     /// By [`OPERATIONS`].
     pub(super) requests: [AtomicU64; 4],
     pub(super) failures: [AtomicU64; 4],
@@ -76,10 +77,10 @@ pub(super) fn corrupt(name: &str) -> impl FnOnce(Corrupt) -> Error {
 }
 
 impl Bucket {
-    pub(super) fn open(location: &Location) -> std::result::Result<Self, String> {
+    pub(crate) fn open(location: &Location) -> std::result::Result<Self, String> {
         Ok(Self {
             store: location.open()?,
-            url: location.to_string(),
+            location: location.clone(),
             requests: Default::default(),
             failures: Default::default(),
             uploaded_bytes: AtomicU64::new(0),
@@ -99,7 +100,7 @@ impl Bucket {
             bucket::Error::Failed(reason) => Error::Failed(format!(
                 "a {} request to {} failed: {reason}",
                 OPERATIONS[operation].to_uppercase(),
-                self.url
+                self.location
             )),
         })
     }
@@ -120,7 +121,7 @@ impl Bucket {
         Ok(())
     }
 
-    pub(super) async fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes> {
+    pub(crate) async fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes> {
         let answer = self.store.get(name, range).await;
         self.note(1, name, answer.as_ref().err())?;
         let bytes = answer.unwrap_or_default();
@@ -128,12 +129,12 @@ impl Bucket {
         Ok(bytes)
     }
 
-    pub(super) async fn list(&self, folder: &str) -> Result<Vec<Entry>> {
+    pub(crate) async fn list(&self, folder: &str) -> Result<Vec<Entry>> {
         let answer = self.store.list(folder).await;
         self.note(2, folder, answer.as_ref().err()).map(|()| answer.unwrap_or_default())
     }
 
-    pub(super) async fn delete(&self, names: &[String]) -> Result<()> {
+    pub(crate) async fn delete(&self, names: &[String]) -> Result<()> {
         for names in names.chunks(DELETIONS_MAX) {
             self.note(3, &names[0], self.store.delete(names).await.as_ref().err())?;
             self.deleted_objects.fetch_add(names.len() as u64, Ordering::Relaxed);
@@ -166,16 +167,39 @@ impl Bucket {
         Index::of(part, &self.get(&name, Some(Index::range(part))).await?).map_err(corrupt(&name))
     }
 
-    pub(super) async fn read_object(&self, part: &Part, partition: i32) -> Result<Object> {
+    pub(crate) async fn read_object(&self, part: &Part, partition: i32) -> Result<Object> {
         let name = object_name(&part.id, partition);
         Object::of(part, self.get(&name, None).await?).map_err(corrupt(&name))
     }
 
+    /// The batch below `part` that holds `offset`, or else the next one.
+    pub(super) async fn read_batch(
+        &self,
+        mut part: Part,
+        partition: i32,
+        offset: Offset,
+    ) -> Result<Option<Vec<u8>>> {
+        while part.id.kind != Kind::Data {
+            match self.read_list(&part, partition).await?.find(offset) {
+                Some(child) => part = *child,
+                None => return Ok(None),
+            }
+        }
+        let (index, name) =
+            (self.read_index(&part, partition).await?, object_name(&part.id, partition));
+        let Some(block) = index.blocks.get(index.position(offset)) else { return Ok(None) };
+        let bytes =
+            self.get(&name, Some(block.range().start as u64..block.range().end as u64)).await?;
+        let bytes = block.open(&bytes).map_err(corrupt(&name))?;
+        let found = batches(&bytes).flatten().find(|it| it.header.next_offset() > offset);
+        Ok(found.map(|it| it.bytes.to_vec()))
+    }
+
     /// The root, its pages, and the data objects of both.
-    pub(super) async fn read_closure(&self, root: &Part, partition: i32) -> Result<Vec<Part>> {
+    pub(crate) async fn read_closure(&self, root: &Part, partition: i32) -> Result<Vec<Part>> {
         let (mut parts, mut next) = (vec![*root], 0);
         while let Some(part) = parts.get(next).copied() {
-            if part.id.kind != crate::metadata::tier::Kind::Data {
+            if part.id.kind != Kind::Data {
                 parts.extend(self.read_list(&part, partition).await?.parts);
             }
             next += 1;

@@ -228,7 +228,14 @@ mod tests {
     fn key(number: usize) -> Key {
         let (cluster_id, topic_id) = (Uuid([1; 16]), Uuid([2; 16]));
         (
-            ObjectId { generation: 1, random: 1, kind: Kind::Data, cluster_id, topic_id },
+            ObjectId {
+                generation: 1,
+                random: 1,
+                kind: Kind::Data,
+                cluster_id,
+                topic_id,
+                is_restored: false,
+            },
             Some(number),
         )
     }

@@ -1,18 +1,19 @@
 //! `kontiki tier check` and `kontiki tier repair`, on the leader of a partition.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
-use super::bucket::Listed;
+use super::bucket::{Bucket, Listed};
 use super::lead::Lead;
 use super::{Error, Replica, Result};
 use crate::broker::Broker;
 use crate::broker::partition::Partition;
 use crate::controller::Refusal;
-use crate::metadata::tier::{Kind, Part};
+use crate::metadata::tier::{Kind, ObjectId, Part};
 use crate::net::BoxFuture;
 use crate::protocol::ErrorCode;
 use crate::storage::remote::{Folder, object_name};
@@ -51,7 +52,10 @@ pub(super) fn lacking(folder: Folder, parts: &[Part], listed: &[Listed]) -> Vec<
         let name = || object_name(&part.id, folder.partition);
         let expected =
             u64::from(part.index_size) + if part.id.kind == Kind::Data { part.size } else { 0 };
-        match sizes.binary_search_by_key(&part.id, |it| it.0).map(|at| sizes[at].1) {
+        match sizes
+            .binary_search_by_key(&ObjectId { is_restored: false, ..part.id }, |it| it.0)
+            .map(|at| sizes[at].1)
+        {
             Ok(size) if size == expected => None,
             Ok(size) => Some(Error::Corrupt {
                 name: name(),
@@ -65,6 +69,22 @@ pub(super) fn lacking(folder: Folder, parts: &[Part], listed: &[Listed]) -> Vec<
         .filter(|part| folder.owns(&part.id))
         .filter_map(|it| Some((*it, problem(it)?)))
         .collect()
+}
+
+impl Bucket {
+    /// The data objects of a root, in order. Fails unless the bucket lists each with its size.
+    pub(crate) async fn find_objects(&self, root: &Part, partition: i32) -> Result<Vec<Part>> {
+        let mut parts = self.read_closure(root, partition).await?;
+        parts.retain(|it| it.id.kind == Kind::Data);
+        parts.sort_unstable_by_key(|it| it.base);
+        let folder =
+            |it: &Part| ((it.id.cluster_id, it.id.topic_id), Folder::of(&it.id, partition));
+        for folder in BTreeMap::from_iter(parts.iter().map(folder)).into_values() {
+            let listed = self.list_objects(folder, None).await?;
+            lacking(folder, &parts, &listed).into_iter().try_for_each(|(_, error)| Err(error))?;
+        }
+        Ok(parts)
+    }
 }
 
 impl Checked {
@@ -156,7 +176,7 @@ impl Broker {
         .await
     }
 
-    fn led_tier(
+    pub(super) fn led_tier(
         &self,
         id: TopicIdPartition,
     ) -> std::result::Result<(Arc<Partition>, Arc<Replica>), Refusal> {
@@ -170,13 +190,16 @@ impl Broker {
     }
 
     /// The work goes on if the caller leaves.
-    async fn on_tier<T: Send + 'static>(
+    pub(super) async fn on_tier<T: Send + 'static>(
         &self,
         work: BoxFuture<'static, Result<T>>,
     ) -> std::result::Result<T, Refusal> {
         let (sender, answer) = oneshot::channel();
         self.tiering.spawn(boxed(async move { _ = sender.send(work.await) }));
         let answer = answer.await.unwrap_or(Err(Error::Superseded));
-        answer.map_err(|error| Refusal::new(ErrorCode::KafkaStorageError, error.to_string()))
+        answer.map_err(|error| match error {
+            Error::Superseded => Refusal::new(ErrorCode::NotLeaderOrFollower, error.to_string()),
+            _ => Refusal::new(ErrorCode::KafkaStorageError, error.to_string()),
+        })
     }
 }

@@ -3,16 +3,23 @@
 //! Invariant: objects are in the bucket before a list names them, and lists before the row does.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::sync::oneshot;
 
 use super::lead::Lead;
-use super::{Error, Result};
+use super::{Error, Replica, Result, Tiering};
+use crate::controller::tier::TierChange;
 use crate::metadata::tier::{Kind, ObjectId, Part, Tier};
-use crate::record::batches;
+use crate::record::BatchHeader;
 use crate::storage::remote::{List, PAGE_PARTS, object_name};
 use crate::types::probes::mark;
+use crate::types::tasks::{boxed, timeout};
 use crate::types::{LeaderEpoch, Offset, random};
+
+/// How long a trim waits for the bucket.
+const EPOCH_WAIT_MAX: Duration = Duration::from_secs(1);
 
 impl Lead {
     /// A new name in the next generation.
@@ -67,7 +74,16 @@ impl Lead {
         self.publish_as(list, self.generation + 1).await
     }
 
-    pub(super) async fn publish_as(&mut self, mut list: List, generation: u64) -> Result<()> {
+    pub(super) async fn publish_as(&mut self, list: List, generation: u64) -> Result<()> {
+        let progress = list.progress.clone();
+        let next = self.write_root(list, generation).await?;
+        self.commit(next).await?;
+        self.progress = progress;
+        Ok(())
+    }
+
+    /// Returns the row that would commit it.
+    pub(super) async fn write_root(&mut self, mut list: List, generation: u64) -> Result<Tier> {
         if !list.is_contiguous() {
             return Err(Error::failed("INV-33: the next list of objects has a gap or an overlap"));
         }
@@ -82,16 +98,13 @@ impl Lead {
                 List { topic: list.topic.clone(), start: parts[0].base, parts, ..List::default() };
             list.parts.splice(run, self.put_list(page, id(Kind::Page)).await?);
         }
-        let (start, progress) = (list.start, list.progress.clone());
+        let (start, cleaned, borrowed_end) =
+            (list.start, list.progress.cleaned, list.progress.borrowed_end());
         let root = self.put_list(list, id(Kind::Root)).await?;
         if root.is_some() {
             self.tiering.confirm_bucket().await?;
         }
-        let cleaned = progress.cleaned;
-        self.commit(Tier { generation, start, start_epoch, cleaned, root, ..Tier::default() })
-            .await?;
-        self.progress = progress;
-        Ok(())
+        Ok(Tier { generation, start, start_epoch, cleaned, root, borrowed_end, ..Tier::default() })
     }
 
     /// NONE if an object that would tell cannot be read.
@@ -109,13 +122,10 @@ impl Lead {
         if first.base == list.start || first.epochs[0] == first.epochs[1] {
             return first.epochs[0];
         }
-        let read = async {
-            let object =
-                self.tiering.bucket().ok()?.read_object(first, self.folder.partition).await.ok()?;
-            let mut all = object.blocks().flat_map(|(bytes, _)| batches(bytes)).flatten();
-            all.find(|it| it.header.next_offset() > list.start).map(|it| it.header.leader_epoch)
-        };
-        read.await.unwrap_or(LeaderEpoch::NONE)
+        self.tiering
+            .epoch_at(*first, self.folder.partition, list.start)
+            .await
+            .unwrap_or(LeaderEpoch::NONE)
     }
 
     /// Has the root follow the log start offset, so that the sweep finds the deleted objects.
@@ -125,5 +135,33 @@ impl Lead {
             self.publish(self.draft(&row).await?).await?;
         }
         Ok(false)
+    }
+}
+
+impl Tiering {
+    /// The leader epoch of the batch below `part` that holds `offset`, or of the next one.
+    async fn epoch_at(&self, part: Part, partition: i32, offset: Offset) -> Option<LeaderEpoch> {
+        let batch = self.bucket().ok()?.read_batch(part, partition, offset).await.ok()??;
+        BatchHeader::parse(&batch).ok().map(|it| it.leader_epoch)
+    }
+}
+
+impl Replica {
+    /// After a trim to `start`, which is below the end of `root`: gives the row the leader epoch of that offset.
+    /// If the bucket is slow, the next root does.
+    pub(in crate::broker) async fn complete_start(
+        self: Arc<Self>,
+        leader_epoch: LeaderEpoch,
+        root: Part,
+        start: Offset,
+    ) {
+        let (sender, done) = oneshot::channel();
+        self.tiering.clone().spawn(boxed(async move {
+            if let Some(epoch) = self.tiering.epoch_at(root, self.folder.partition, start).await {
+                let _ = sender
+                    .send(self.submit(leader_epoch, TierChange::RaiseStart(start, epoch)).await);
+            }
+        }));
+        let _ = timeout(EPOCH_WAIT_MAX, done).await;
     }
 }

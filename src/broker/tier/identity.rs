@@ -13,12 +13,16 @@ use tracing::{error, info};
 
 use super::{Error, Result, Tiering};
 use crate::controller::tier::ChangeTiers;
+use crate::metadata::MetadataImage;
 use crate::metadata::tier::BucketMark;
+use crate::storage::remote::IDENTITY;
 use crate::types::tasks::{sleep, timeout};
 use crate::types::{Uuid, random, time};
 
 /// Between two checks of a bucket that works, in task intervals.
 const CHECK_EVERY: u32 = 30;
+/// `kontiki tier purge` tells by these checks whether a cluster runs.
+const CHECK_PAUSE_MAX: Duration = Duration::from_mins(1);
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 const RETRY_MIN: Duration = Duration::from_millis(50);
 
@@ -49,9 +53,9 @@ pub(super) async fn watch(tiering: Arc<Tiering>) {
             };
             has_probed |= checked.is_ok();
             tiering.set_health(checked);
-            due = time::now() + interval * CHECK_EVERY;
+            due = time::now() + (interval * CHECK_EVERY).min(CHECK_PAUSE_MAX);
         }
-        sleep(interval).await;
+        sleep(interval.min(CHECK_PAUSE_MAX)).await;
     }
 }
 
@@ -75,7 +79,7 @@ impl Tiering {
 
     fn set_health(&self, health: Result<()>) {
         let before = self.bucket_state.health.lock().replace(health.clone());
-        let url = self.bucket.as_ref().map(|it| it.url.as_str());
+        let url = self.bucket.as_ref().map(|it| it.location.to_string());
         match (before.map(|it| it.is_ok()), health) {
             (None | Some(false), Ok(())) => info!(url, "the bucket of tiered storage is ready"),
             (None | Some(true), Err(error)) => {
@@ -86,12 +90,17 @@ impl Tiering {
     }
 
     fn identity_name(&self, name: impl std::fmt::Display) -> String {
-        format!("{}/identity/{name}", self.cluster_id)
+        format!("{}/{IDENTITY}/{name}", self.cluster_id)
     }
 
     async fn check(&self, mark: Option<Uuid>, probes: bool) -> Result<()> {
         if let Some(mark) = mark {
             self.find_mark(mark).await?;
+            if self.publication.with_image(MetadataImage::purger) == Some(self.node_id) {
+                self.bucket()?
+                    .put(&self.identity_name("alive"), Bytes::from_static(b"alive\n"))
+                    .await?;
+            }
         }
         if probes { self.probe().await } else { Ok(()) }
     }
@@ -101,7 +110,7 @@ impl Tiering {
         let (bucket, name) =
             (self.bucket()?, self.identity_name(format!("probe-{}", self.node_id)));
         bucket.put(&name, Bytes::from_static(b"probe\n")).await?;
-        bucket.list(&format!("{}/identity", self.cluster_id)).await?;
+        bucket.list(&format!("{}/{IDENTITY}", self.cluster_id)).await?;
         bucket.delete(&[name]).await
     }
 
@@ -114,7 +123,7 @@ impl Tiering {
                 return Err(Error::Failed(format!(
                     "{} lacks {name}, so it is not the bucket that this cluster uses; give every broker the same \
                      remote.storage.url, and share a directory between them",
-                    bucket.url
+                    bucket.location
                 )));
             }
             Err(error) => return Err(error),

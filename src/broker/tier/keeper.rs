@@ -1,7 +1,9 @@
 //! The task of one tiered replica. Eviction and retention run beside the work on the bucket, which may hang.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use futures_util::future::join;
 use tokio::sync::Mutex;
@@ -18,6 +20,7 @@ use crate::types::{Offset, time};
 
 /// The longest pause after failures, in task intervals.
 const BACKOFF_MAX: u32 = 8;
+const LEADER_CHECK: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(
     partition: Arc<Partition>,
@@ -61,7 +64,16 @@ async fn step(
 ) -> Result<bool> {
     let mut slot = lead.lock().await;
     match Lead::current(&mut slot, partition, replica).await? {
-        Some(lead) => lead.step().await,
+        Some(lead) => {
+            // A request that hangs must not hold up a later leadership.
+            let (epoch, mut stepped) = (lead.epoch, pin!(lead.step()));
+            while partition.led_epoch() == Some(epoch) {
+                if let Ok(stepped) = timeout(LEADER_CHECK, &mut stepped).await {
+                    return stepped;
+                }
+            }
+            Err(Error::Superseded)
+        }
         None => {
             replica.is_held.store(false, Ordering::Relaxed);
             Ok(false)

@@ -24,7 +24,18 @@ pub(in crate::broker) fn encode(
     });
     let sum = |of: fn(&LedTier) -> u64| tiering.map(|_| led.iter().map(of).sum::<u64>());
     let is_up = tiering.and_then(|it| it.bucket_health()).map(|it| u64::from(it.is_ok()));
+    let backup = tiering.and_then(|it| it.backups.status.lock().clone());
     for (name, help, value) in [
+        (
+            "kontiki_tier_backup_age_seconds",
+            "Time since the cut of the newest scheduled backup",
+            backup.as_ref().map(|it| it.age_ms() / 1000),
+        ),
+        (
+            "kontiki_tier_backup_interval_seconds",
+            "remote.backup.interval.ms",
+            backup.as_ref().map(|it| it.interval_ms / 1000),
+        ),
         ("kontiki_tier_store_up", "1 if the bucket answers and is the cluster's", is_up),
         (
             "kontiki_tier_copy_lag_bytes",

@@ -5,12 +5,13 @@
 //!                  leader too  --> retention --------------------------------> commits --> controller
 //!                              --> lead: recovery, upload, compaction, sweep --> bucket
 //! fetch, ListOffsets:   read, search --> cache --> bucket
-//! the broker:           identity, purge --> bucket
+//! the broker:           identity, purge, backups --> bucket
 //! ```
 //! Invariants: produce, replication, start and elections never wait for anything here. A local record is evicted only
 //! after a committed root lists it (INV-32). Without `remote.storage.url` and a tiered topic there is no thread or task.
 
-mod bucket;
+pub(crate) mod backups;
+pub(crate) mod bucket;
 mod cache;
 pub(crate) mod check;
 mod commits;
@@ -23,6 +24,7 @@ pub(super) mod metrics;
 mod purge;
 mod read;
 mod recovery;
+mod restore;
 mod retention;
 mod search;
 #[cfg(feature = "simulation")]
@@ -41,6 +43,7 @@ use parking_lot::Mutex;
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::{Notify, Semaphore};
 
+use self::backups::Backups;
 use self::bucket::Bucket;
 use self::cache::Cache;
 pub(super) use self::cache::Waiting;
@@ -68,7 +71,7 @@ const LISTINGS_MAX: usize = 8;
 
 /// Why a step failed. It is tried again.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Error {
+pub(crate) enum Error {
     #[error("object {0} is missing from the bucket; see `kontiki tier check`")]
     Missing(String),
     #[error("object {name} is corrupt: {reason}; see `kontiki tier check --read`")]
@@ -85,7 +88,7 @@ impl Error {
     }
 }
 
-type Result<T> = std::result::Result<T, Error>;
+pub(crate) type Result<T> = std::result::Result<T, Error>;
 
 /// What all tiered partitions of a broker share.
 pub(super) struct Tiering {
@@ -97,6 +100,7 @@ pub(super) struct Tiering {
     /// `None` without `remote.storage.url`.
     bucket: Option<Bucket>,
     bucket_state: BucketState,
+    backups: Backups,
     cache: Mutex<Cache>,
     commits: Mutex<Commits>,
     uploads: Semaphore,
@@ -183,6 +187,7 @@ impl Tiering {
             settings: ArcSwap::from_pointee(settings),
             bucket,
             bucket_state: BucketState::default(),
+            backups: Backups::default(),
             cache: Mutex::new(Cache::new(settings.cache_bytes)),
             commits: Mutex::default(),
             uploads: Semaphore::new(UPLOADS_MAX),

@@ -10,6 +10,7 @@ use super::{Result, Tiering};
 use crate::controller::tier::ChangeTiers;
 use crate::metadata::tier::Purge;
 use crate::storage::remote::Folder;
+use crate::types::probes::mark;
 use crate::types::tasks::sleep;
 use crate::types::{TopicId, time};
 
@@ -54,15 +55,31 @@ pub(super) async fn run(tiering: Arc<Tiering>) {
 }
 
 impl Tiering {
+    /// Whether a backup or a restored topic may refer to its objects. Either can take over from the other meanwhile.
+    async fn is_needed(&self, topic_id: TopicId) -> Result<bool> {
+        Ok(self.is_pinned(topic_id).await?
+            || self.current_rows().await?.may_need(topic_id)
+            || self.is_pinned(topic_id).await?)
+    }
+
+    async fn is_pinned(&self, topic_id: TopicId) -> Result<bool> {
+        Ok(self.pins().await?.is_none_or(|all| all.iter().any(|it| it.may_need(topic_id))))
+    }
+
     /// Returns whether the folder was empty.
     async fn purge(&self, topic_id: TopicId, was_empty: bool) -> Result<bool> {
         let (bucket, folder) = (self.bucket()?, format!("{}/{topic_id}", self.cluster_id));
         if self.mark().is_some() {
             self.confirm_bucket().await?;
         }
-        let listed = bucket.list(&folder).await?.into_iter();
-        let own = listed.filter(|it| Folder::is_of_topic(self.cluster_id, topic_id, &it.name));
-        let names = Vec::from_iter(own.map(|it| format!("{folder}/{}", it.name)));
+        let listed =
+            bucket.list(&folder).await?.into_iter().map(|it| format!("{topic_id}/{}", it.name));
+        let own = listed.filter(|name| Folder::find(self.cluster_id, name).is_some());
+        let names = Vec::from_iter(own.map(|name| format!("{}/{name}", self.cluster_id)));
+        if !names.is_empty() && self.is_needed(topic_id).await? {
+            mark!("a backup keeps a deleted topic");
+            return Ok(false);
+        }
         if !names.is_empty() {
             bucket.delete(&names).await?;
             info!(%topic_id, count = names.len(), "objects of a deleted topic removed");

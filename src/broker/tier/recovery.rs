@@ -13,10 +13,9 @@ use super::check::lacking;
 use super::lead::Lead;
 use super::{Error, Result, off_worker};
 use crate::metadata::tier::{Kind, Part, Tier};
-use crate::record::{Batch, batches, gap_batch};
-use crate::storage::remote::{AbortedRanges, List, ObjectBuilder, Progress, ROOTS};
+use crate::storage::remote::{List, Progress, ROOTS};
 use crate::types::probes::mark;
-use crate::types::{LeaderEpoch, random};
+use crate::types::{LeaderEpoch, Offset, random};
 
 /// The roots after `generation`, newest first.
 fn newer_roots(listed: &[Listed], generation: u64) -> Vec<&Listed> {
@@ -45,7 +44,7 @@ impl Lead {
         {
             if let Some((root, list)) = self.read_root(candidate).await?
                 && root.end >= end_min
-                && self.fits(&root, &list).await?
+                && self.fits(&root).await?
             {
                 (end_min, adopted) = (root.end + 1, Some((root, list)));
             }
@@ -58,6 +57,7 @@ impl Lead {
                 start: list.start,
                 cleaned,
                 root: Some(root),
+                borrowed_end: list.progress.borrowed_end(),
                 ..Tier::default()
             })
             .await?;
@@ -108,7 +108,7 @@ impl Lead {
     }
 
     /// Whether its records are those of this log. Epochs do not tell, because restored metadata gives them out again.
-    async fn fits(&self, root: &Part, list: &List) -> Result<bool> {
+    async fn fits(&self, root: &Part) -> Result<bool> {
         let (log, known_end) = (self.log().clone(), self.row()?.end());
         if root.end > log.end_offset() || self.partition.contradicts(root) {
             return Ok(false);
@@ -120,31 +120,30 @@ impl Lead {
         {
             return Ok(true);
         }
-        let (bucket, number) = (self.tiering.bucket()?, self.folder.partition);
-        let read = async {
-            let mut last = *list.parts.last().ok_or(Error::Superseded)?;
-            if last.id.kind == Kind::Page {
-                last = *bucket
-                    .read_list(&last, number)
-                    .await?
-                    .parts
-                    .last()
-                    .ok_or(Error::Superseded)?;
-            }
-            bucket.read_object(&last, number).await
-        };
-        let (object, end) = match read.await {
-            Err(Error::Missing(_) | Error::Corrupt { .. }) => return Ok(false),
-            object => (object?, root.end),
-        };
+        self.shares_batch(root, root.end).await
+    }
+
+    /// Whether this log and the root have the same batch before `end`.
+    async fn shares_batch(&self, root: &Part, end: Offset) -> Result<bool> {
+        let remote =
+            match self.tiering.bucket()?.read_batch(*root, self.folder.partition, end - 1).await {
+                Err(Error::Missing(_) | Error::Corrupt { .. }) => return Ok(false),
+                remote => remote?,
+            };
+        let log = self.log().clone();
         off_worker(move || {
             let mut local = Vec::new();
             let slice = log.read(end - 1, end, 0, true).map_err(Error::failed)?;
             slice.read_into(&mut local).map_err(Error::failed)?;
-            Ok(!local.is_empty()
-                && object.blocks().last().is_some_and(|(bytes, _)| bytes.ends_with(&local)))
+            Ok(remote == Some(local))
         })
         .await
+    }
+
+    /// Whether a log that ends at `end` has nothing but a beginning of the root's records.
+    async fn is_continued_by(&self, root: &Part, end: Offset) -> Result<bool> {
+        let is_uploaded = end <= self.row()?.end() || end == self.log().start_offset();
+        Ok(end < root.end && (is_uploaded || self.shares_batch(root, end).await?))
     }
 
     /// Removes the records from the end of `row` on. Compaction may have merged them into one object with earlier ones.
@@ -155,21 +154,8 @@ impl Lead {
         list.parts.truncate(at);
         if let Some(part) = across {
             let object = self.tiering.bucket()?.read_object(&part, self.folder.partition).await?;
-            let mut kept = ObjectBuilder::new(part.base, 0);
-            for (bytes, aborted) in object.blocks() {
-                let earlier = batches(bytes).flatten().filter(|it| it.header.next_offset() <= end);
-                earlier.for_each(|batch| kept.push(&batch, aborted));
-            }
-            while kept.end() < end {
-                let gap = gap_batch(
-                    kept.end()..end,
-                    row.root.map_or(LeaderEpoch::NONE, |it| it.epochs[1]),
-                );
-                kept.push(
-                    &Batch::split_first(&gap).map_err(Error::failed)?.0,
-                    &AbortedRanges::default(),
-                );
-            }
+            let mut kept = object.copy(part.base, end);
+            kept.skip_to(end, row.root.map_or(LeaderEpoch::NONE, |it| it.epochs[1]));
             let id = self.folder.id(generation, random::seed(), Kind::Data);
             let (part, bytes) = kept.finish(id, part.age_base_ms).ok_or(Error::Superseded)?;
             self.put_data(&id, bytes).await?;
@@ -207,7 +193,12 @@ impl Lead {
             if !self.is_enabled {
                 return self.give_up(generation, discards, "the topic is not tiered").await;
             }
-            if !self.fits(&root, &list).await? {
+            if !self.fits(&root).await? {
+                let end = self.log().end_offset();
+                if !discards && self.is_continued_by(&root, end).await? {
+                    warn!(partition = %self.partition.name(), root = candidate.name, "the log restarts at the end of a newer root");
+                    return self.restart(list, generation, end).await.map(|()| true);
+                }
                 if !discards {
                     let keys = match list.progress.cleaned > row.cleaned {
                         true => {
@@ -216,7 +207,7 @@ impl Lead {
                         false => "",
                     };
                     return Err(Error::Failed(format!(
-                        "the bucket has offsets {} to {}, which the leader's log lacks or contradicts; \
+                        "the bucket has offsets {} to {}, which the leader's log contradicts; \
                          --discard deletes them from the bucket{keys}",
                         row.end(),
                         root.end - 1

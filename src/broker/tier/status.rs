@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::Replica;
+use super::backups::BackupStatus;
 use crate::broker::partition::Partition;
 use crate::broker::{Broker, disk_watch};
 use crate::types::{Offset, TopicId, TopicIdPartition, time};
@@ -16,6 +17,8 @@ pub(crate) struct TierReport {
     pub(crate) url: Option<String>,
     pub(crate) problem: Option<String>,
     pub(crate) led: Vec<LedTier>,
+    /// Of the broker that takes the scheduled backups.
+    pub(crate) backup: Option<BackupStatus>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -32,6 +35,7 @@ pub(crate) struct LedTier {
     /// Above the end of the tier: what a new replica copies.
     pub(crate) tail_bytes: u64,
     pub(crate) objects: u64,
+    pub(crate) is_borrowing: bool,
     pub(crate) problem: Option<String>,
 }
 
@@ -69,6 +73,8 @@ impl LedTier {
             lag_bytes,
             tail_bytes: if skips { spans.iter().map(|it| it.size).sum() } else { log.size() },
             objects: root.map_or(0, |root| root.count),
+            is_borrowing: state.row.is_borrowing()
+                || root.is_some_and(|it| !replica.folder.owns(&it.id)),
             problem: replica.problem().or_else(|| outage().map(|it| it.to_string())),
         })
     }
@@ -81,9 +87,10 @@ impl Broker {
         let wanted = wanted.filter(|it| is_wanted(it.id().topic_id));
         let of = |it: &std::sync::Arc<Partition>| disk_watch::on_log(it.log(), || LedTier::of(it));
         TierReport {
-            url: self.tiering.bucket.as_ref().map(|it| it.url.clone()),
+            url: self.tiering.bucket.as_ref().map(|it| it.location.to_string()),
             problem: self.tiering.bucket_health().and_then(Result::err).map(|it| it.to_string()),
             led: wanted.filter_map(of).collect(),
+            backup: self.tiering.backups.status.lock().clone(),
         }
     }
 }

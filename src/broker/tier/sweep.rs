@@ -2,15 +2,16 @@
 //!
 //! Invariant (INV-34): an object is deleted only if a committed row has reached its generation and does not refer to it.
 //! No later row can then, so even a deposed leader sweeps safely. That row is older than `remote.log.delete.delay.ms`,
-//! so readers of earlier rows have finished.
+//! so readers of earlier rows have finished. The roots that backups have pinned stay too, with their objects.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tracing::debug;
 
-use super::Result;
 use super::lead::Lead;
-use crate::metadata::tier::{Kind, Tier};
+use super::{Error, Result};
+use crate::metadata::tier::{Kind, ObjectId, Tier};
 use crate::types::probes::{mark, regressed};
 use crate::types::time;
 
@@ -19,6 +20,8 @@ const WAIT_PER_OBJECT_MS: u64 = if cfg!(feature = "simulation") { 1 } else { 100
 const WAIT_MAX: Duration = Duration::from_hours(1);
 /// Without a commit, a sweep for late uploads comes after so many delete delays: a day by default.
 const IDLE_DELAYS: u32 = 288;
+/// Likewise while a backup keeps objects: an hour.
+const PINNED_DELAYS: u32 = 12;
 const IDLE_MIN: Duration = Duration::from_secs(20);
 
 impl Lead {
@@ -37,24 +40,56 @@ impl Lead {
         Ok(false)
     }
 
+    /// The objects of the pinned roots other than the row's. `None` while a pin is being written.
+    async fn pinned(&self, row: &Tier) -> Result<Option<BTreeSet<ObjectId>>> {
+        let Some(pins) = self.tiering.pins().await? else { return Ok(None) };
+        let (id, mut pinned) = (self.partition.id(), BTreeSet::new());
+        for root in pins.iter().filter_map(|it| it.rows.get(&id)?.root) {
+            if Some(root) != row.root && !pinned.contains(&root.id) {
+                let parts = match self.tiering.bucket()?.read_closure(&root, id.partition).await {
+                    Err(Error::Missing(name) | Error::Corrupt { name, .. }) => {
+                        Err(Error::Failed(format!(
+                            "a backup refers to {name}, which is missing or corrupt; see `kontiki backup verify`"
+                        )))
+                    }
+                    parts => parts,
+                };
+                pinned.extend(parts?.iter().map(|it| it.id));
+            }
+        }
+        Ok(Some(pinned))
+    }
+
     async fn sweep_against(&mut self, row: &Tier) -> Result<()> {
         let tiering = self.tiering.clone();
         let (_turn, bucket) = (tiering.listings.acquire().await, tiering.bucket()?);
         tiering.confirm_bucket().await?;
         let listed = bucket.list_objects(self.folder, None).await?;
         self.check_not_behind(&listed).await?;
-        let mut needed = Vec::new();
+        let mut needed = BTreeSet::new();
         if let Some(root) = &row.root {
             needed.extend(
                 bucket.read_closure(root, self.folder.partition).await?.iter().map(|it| it.id),
             );
         }
-        needed.sort_unstable();
         let settled = if regressed!(SweepUnsettledObjects) { u64::MAX } else { row.generation };
         let dead = listed.iter().filter(|it| it.id.generation <= settled);
-        let dead = dead.filter(|it| !it.is_whole || needed.binary_search(&it.id).is_err());
+        let mut dead = Vec::from_iter(dead.filter(|it| !it.is_whole || !needed.contains(&it.id)));
+        if !dead.is_empty() {
+            let Some(pinned) = self.pinned(row).await? else {
+                self.plan_sweep_at = time::now();
+                return Ok(());
+            };
+            if dead.extract_if(.., |it| it.is_whole && pinned.contains(&it.id)).count() > 0 {
+                mark!("a backup keeps objects");
+                let wait = tiering.settings().delete_delay.max(tiering.settings().interval)
+                    * PINNED_DELAYS;
+                self.plan_sweep_at = self.plan_sweep_at.min(time::now() + wait);
+            }
+        }
         // Roots go first, so that no root in the bucket names a missing object.
-        let (roots, others): (Vec<_>, Vec<_>) = dead.partition(|it| it.id.kind == Kind::Root);
+        let (roots, others): (Vec<_>, Vec<_>) =
+            dead.into_iter().partition(|it| it.id.kind == Kind::Root);
         for objects in [roots, others].into_iter().filter(|it| !it.is_empty()) {
             bucket.delete(&Vec::from_iter(objects.iter().map(|it| it.name.clone()))).await?;
             mark!("a leader deletes objects");

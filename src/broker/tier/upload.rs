@@ -1,4 +1,4 @@
-//! Uploads closed segments whose transactions have ended, and copies the objects that a clone has borrowed.
+//! Uploads closed segments whose transactions have ended, and copies the objects that a clone or a restore has borrowed.
 //!
 //! Replicas roll at different offsets, so an upload begins at the end of the tier, wherever that is in a segment.
 
@@ -7,9 +7,8 @@ use tracing::{debug, error};
 use super::lead::Lead;
 use super::{Error, Result, off_worker};
 use crate::metadata::tier::{Kind, Part};
-use crate::record::{Batch, gap_batch};
 use crate::storage::Span;
-use crate::storage::remote::{AbortedRanges, ObjectBuilder};
+use crate::storage::remote::ObjectBuilder;
 use crate::types::probes::{mark, regressed};
 use crate::types::{LeaderEpoch, Offset, time};
 
@@ -97,10 +96,8 @@ impl Lead {
         if row.live_root().is_none_or(|root| root.end != from) {
             return Ok(());
         }
-        let (bytes, mut object) =
-            (gap_batch(from..to, LeaderEpoch::NONE), ObjectBuilder::new(from, 0));
-        object
-            .push(&Batch::split_first(&bytes).map_err(Error::failed)?.0, &AbortedRanges::default());
+        let mut object = ObjectBuilder::new(from, 0);
+        object.skip_to(to, LeaderEpoch::NONE);
         let age_base_ms = row.root.map_or(0, |root| root.age_base_ms);
         let (part, bytes) =
             object.finish(self.next_id(Kind::Data), age_base_ms).ok_or(Error::Superseded)?;
@@ -113,7 +110,7 @@ impl Lead {
         Ok(())
     }
 
-    /// Copies the next object of another cluster into the own folder. Returns whether there was one.
+    /// Copies the next object of another cluster or topic into the own folder. Returns whether there was one.
     pub(super) async fn copy_borrowed(&mut self) -> Result<bool> {
         let row = self.row()?;
         let from = self.progress.borrowed.start.max(row.start);
@@ -127,8 +124,13 @@ impl Lead {
             let tiering = self.tiering.clone();
             let _memory = tiering.uploads.acquire().await;
             let object = tiering.bucket()?.read_object(part, self.folder.partition).await?;
-            part.id = self.next_id(Kind::Data);
-            self.put_data(&part.id, object.bytes).await?;
+            let (id, Part { base, end, age_base_ms, .. }) = (self.next_id(Kind::Data), *part);
+            let copy = off_worker(move || {
+                object.copy(base, end).finish(id, age_base_ms).ok_or(Error::Superseded)
+            });
+            let bytes;
+            (*part, bytes) = copy.await?;
+            self.put_data(&id, bytes).await?;
         }
         list.progress.borrowed.start = part.end;
         self.publish(list).await.map(|()| true)

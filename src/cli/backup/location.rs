@@ -13,7 +13,7 @@ use crate::net::bucket::{BucketSettings, BucketUrl, CREDENTIALS, Interrupt};
 use crate::service::cluster::backup::Location;
 
 #[derive(Debug, Clone)]
-enum Place {
+pub(in crate::cli) enum Place {
     Directory(PathBuf),
     /// A wrong URL is refused later, because clap would print it with any key that it has.
     Bucket(Result<BucketUrl, &'static str>),
@@ -24,6 +24,12 @@ pub(in crate::cli) struct LocationArgs {
     /// The backup's directory, or s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
     #[arg(value_name = "DIR|URL", value_parser = PathBufValueParser::new().try_map(place))]
     place: Place,
+    #[command(flatten)]
+    bucket: BucketArgs,
+}
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct BucketArgs {
     /// Properties file with the bucket's endpoint, region and keys
     #[arg(long, value_name = "FILE")]
     bucket_config: Option<PathBuf>,
@@ -34,8 +40,18 @@ pub(in crate::cli) struct LocationArgs {
 
 impl LocationArgs {
     pub(in crate::cli) fn read(self) -> Result<Location, Failure> {
-        let has_options = self.bucket_config.is_some() || self.bucket_credentials.is_some();
-        let url = match self.place {
+        self.bucket.read(self.place)
+    }
+}
+
+impl BucketArgs {
+    pub(in crate::cli) fn is_given(&self) -> bool {
+        self.bucket_config.is_some() || self.bucket_credentials.is_some()
+    }
+
+    pub(in crate::cli) fn read(&self, place: Place) -> Result<Location, Failure> {
+        let has_options = self.is_given();
+        let url = match place {
             Place::Bucket(Err(problem)) => {
                 return Err(Failure::usage(format!("invalid bucket URL: {problem}")));
             }
@@ -57,14 +73,14 @@ impl LocationArgs {
             Some(path) => read_properties(path).map_err(|it| invalid(it.to_string()))?,
             None => BTreeMap::new(),
         };
-        properties.extend(self.bucket_credentials.map(|it| (CREDENTIALS.to_owned(), it)));
+        properties.extend(self.bucket_credentials.clone().map(|it| (CREDENTIALS.to_owned(), it)));
         let settings = BucketSettings::read(url, &properties).map_err(invalid)?;
         Ok(Location::Bucket(Box::new(settings), Interrupt::default()))
     }
 }
 
 /// Refuses other URLs, `host:path` and `~/x`, which would be directories below the current one.
-fn place(path: PathBuf) -> Result<Place, String> {
+pub(in crate::cli) fn place(path: PathBuf) -> Result<Place, String> {
     let text = path.to_string_lossy();
     if let Some(url) = path.to_str().and_then(BucketUrl::parse) {
         return Ok(Place::Bucket(url));

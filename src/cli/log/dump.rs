@@ -8,9 +8,11 @@ use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use serde_json::{Map, Value, json};
 
+use super::super::backup::BucketArgs;
 use super::super::error::Failure;
 use super::super::escape::escape_json;
 use super::super::output::Output;
+use super::object;
 use crate::record::{
     Batch, BatchHeader, Compression, DECOMPRESSED_SIZE_MAX, Record, batches, records,
 };
@@ -23,17 +25,24 @@ use crate::types::{Offset, TopicPartition};
 
 #[derive(Debug, Args)]
 pub(super) struct DumpArgs {
-    /// Files, or directories whose files are all printed
-    #[arg(required = true, value_name = "FILE|DIR")]
+    /// Files, directories whose files are all printed, or URLs of objects of tiered storage
+    #[arg(required = true, value_name = "FILE|DIR|URL")]
     paths: Vec<PathBuf>,
     /// Also print the records of each batch
     #[arg(long, short)]
     records: bool,
+    #[command(flatten)]
+    bucket: BucketArgs,
 }
 
 pub(super) fn run(output: Output, args: &DumpArgs) -> Result<(), Failure> {
     let mut files = Vec::new();
+    object::check_options(&args.bucket, &args.paths)?;
     for path in &args.paths {
+        if object::is_url(path) {
+            files.push(path.clone());
+            continue;
+        }
         super::require_existing(path)?;
         if !path.is_dir() {
             if !is_known(path) {
@@ -59,27 +68,27 @@ pub(super) fn run(output: Output, args: &DumpArgs) -> Result<(), Failure> {
         Printer { out: BufWriter::new(io::stdout().lock()), output, records: args.records };
     let mut is_whole = true;
     for file in &files {
-        is_whole &= printer.file(file)?;
+        is_whole &= printer.file(file, &args.bucket)?;
     }
     printer.out.flush()?;
     if is_whole { Ok(()) } else { Err(Failure::unhealthy()) }
 }
 
 fn is_known(path: &Path) -> bool {
-    FileKind::of(path).is_some() || is_journal(path)
+    FileKind::of(path).is_some() || is_journal(path) || object::is_object(path)
 }
 
-struct Printer<W: Write> {
-    out: W,
-    output: Output,
-    records: bool,
-}
+pub(super) struct Printer<W: Write> { out: W, output: Output, pub(super) records: bool, }
 
 impl<W: Write> Printer<W> {
     /// False when the file is damaged.
-    fn file(&mut self, path: &Path) -> Result<bool, Failure> {
+    fn file(&mut self, path: &Path, bucket: &BucketArgs) -> Result<bool, Failure> {
+        let stored = (object::is_url(path) || object::is_object(path)).then(|| object::read(path, bucket)).transpose()?;
         if self.output == Output::Table {
             writeln!(self.out, "{}", path.display())?;
+        }
+        if let Some(bytes) = stored {
+            return self.object(path, &bytes);
         }
         if FileKind::of(path) == Some(FileKind::Log) {
             return self.log(path);
@@ -145,7 +154,7 @@ impl<W: Write> Printer<W> {
         Ok(is_whole)
     }
 
-    fn records(&mut self, path: &Path, batch: &Batch<'_>) -> Result<bool, Failure> {
+    pub(super) fn records(&mut self, path: &Path, batch: &Batch<'_>) -> Result<bool, Failure> {
         let records = match records(batch, DECOMPRESSED_SIZE_MAX) {
             Ok(records) => records,
             Err(refusal) => {
@@ -167,7 +176,7 @@ impl<W: Write> Printer<W> {
     }
 
     /// One thing: an object on a line of its own, or its fields as words.
-    fn line(&mut self, path: &Path, shown: Fields, indent: &str) -> io::Result<()> {
+    pub(super) fn line(&mut self, path: &Path, shown: Fields, indent: &str) -> io::Result<()> {
         match self.output {
             Output::Json => {
                 let file = ("file", json!(path));
@@ -191,9 +200,9 @@ impl<W: Write> Printer<W> {
 }
 
 /// In the order in which people read them.
-type Fields = Vec<(&'static str, Value)>;
+pub(super) type Fields = Vec<(&'static str, Value)>;
 
-fn damage(reason: &str) -> Fields {
+pub(super) fn damage(reason: &str) -> Fields {
     vec![("damage", json!(reason))]
 }
 
@@ -214,7 +223,7 @@ fn entry_fields(entry: &Entry<'_>) -> Fields {
     }
 }
 
-fn batch_fields(position: u64, batch: &Batch<'_>) -> Fields {
+pub(super) fn batch_fields(position: u64, batch: &Batch<'_>) -> Fields {
     let header = &batch.header;
     let codec = Compression::from_codec(header.codec());
     let has_producer = header.producer_id >= 0;

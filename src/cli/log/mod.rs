@@ -5,6 +5,7 @@
 mod dump;
 mod import;
 mod journal;
+mod object;
 mod stats;
 mod verify;
 
@@ -29,7 +30,7 @@ pub(super) struct LogArgs {
 
 #[derive(Debug, Subcommand)]
 enum LogCommand {
-    /// Print batches, index entries, snapshots, checkpoints and journal entries
+    /// Print batches, index entries, snapshots, checkpoints, journal entries and tiered objects
     #[command(
         after_help = "Examples:\n  kontiki log dump kontiki-data/node-1/logs/orders-0\n  kontiki log dump kontiki-data/node-1/logs/orders-0/00000000000000000000.log --records --output json"
     )]

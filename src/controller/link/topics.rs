@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{removed_rows, unknown_link};
 use crate::controller::envelope::{Access, Request};
+use crate::controller::partition_change::reelection;
 use crate::controller::request::{invalid, refuse};
 use crate::controller::{
     ControllerReply, CreatableTopic, Decision, DecisionContext, MorePartitions, Refusal,
@@ -14,9 +15,7 @@ use crate::controller::{
 };
 use crate::metadata::config::validate_topic;
 use crate::metadata::link::{Intent, Link, LinkOptions, Mirror, MirrorTopic, Start, schema};
-use crate::metadata::{
-    MetadataImage, MetadataRecord, PartitionChangeRecord, PartitionImage, TopicImage,
-};
+use crate::metadata::{MetadataImage, MetadataRecord, TopicImage};
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::random::Seeded;
@@ -236,24 +235,8 @@ impl Draft<'_> {
                 let message = format!("partition {} has no leader here", id.partition);
                 return refuse(ErrorCode::LeaderNotAvailable, message);
             }
-            // Only an election may skip epochs, so the leader steps down and is elected again in one batch.
-            let leaderless = PartitionImage {
-                leader: NodeId::NONE,
-                leader_epoch: old.leader_epoch.next(),
-                partition_epoch: old.partition_epoch.next(),
-                ..(**old).clone()
-            };
             let leader_epoch = self.first_epoch(id.partition, old.leader_epoch);
-            let partition_epoch = leaderless.partition_epoch.next();
-            let elected = PartitionImage { leader_epoch, partition_epoch, ..(**old).clone() };
-            records.extend([leaderless, elected].map(|state| {
-                let (topic_id, partition, state) = (id.topic_id, id.partition, Arc::new(state));
-                MetadataRecord::PartitionChange(PartitionChangeRecord {
-                    topic_id,
-                    partition,
-                    state,
-                })
-            }));
+            records.extend(reelection(id, old, leader_epoch));
             records.push(MetadataRecord::put_row(&id, &Mirror::new(leader_epoch, *end, since_ms)));
         }
         self.add(records)

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 pub(super) use self::configs::{check_configs, follow_configs};
 use super::envelope::{Access, Request};
+use super::partition_change::reelection;
 use super::request::refuse;
 use super::{DecisionContext, Refusal};
 use crate::metadata::security::AclOperation;
@@ -22,7 +23,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
 use crate::types::probes::regressed;
 use crate::types::text::count;
-use crate::types::{LeaderEpoch, Offset, TopicId, TopicIdPartition, Uuid};
+use crate::types::{LeaderEpoch, NodeId, Offset, TopicId, TopicIdPartition, Uuid};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum ChangeTiers {
@@ -33,6 +34,8 @@ pub(crate) enum ChangeTiers {
     /// Lets the cluster use another bucket.
     ForgetBucket,
     EndPurge(TopicId),
+    /// Of a topic that is gone, and whose objects were kept.
+    BeginPurge(TopicId),
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -47,6 +50,12 @@ pub(crate) enum TierChange {
     /// With the leader epoch of the record there.
     RaiseStart(Offset, LeaderEpoch),
     Commit {
+        previous: u64,
+        row: Tier,
+    },
+    /// A commit of records that the leader's log lacks. Whether or not it applies, a new leader epoch begins, in which
+    /// the log continues the tier.
+    Restart {
         previous: u64,
         row: Tier,
     },
@@ -66,7 +75,7 @@ impl Request for ChangeTiers {
 
     fn access(&self) -> Access {
         match self {
-            Self::ForgetBucket => Access::Cluster(AclOperation::Alter),
+            Self::ForgetBucket | Self::BeginPurge(_) => Access::Cluster(AclOperation::Alter),
             _ => Access::NodesOnly,
         }
     }
@@ -80,6 +89,7 @@ impl Request for ChangeTiers {
             Self::Partitions(all) => format!("update {}", count(all.len(), "tiered partition")),
             Self::MarkBucket(_) => "mark the bucket of tiered storage".to_owned(),
             Self::ForgetBucket => "forget the bucket of tiered storage".to_owned(),
+            Self::BeginPurge(id) => format!("purge the objects of the topic with id {id}"),
             Self::EndPurge(id) => format!("end the purge of the topic with id {id}"),
         }
     }
@@ -104,6 +114,16 @@ impl Request for ChangeTiers {
             Self::EndPurge(id) if image.rows::<Purge>().get(id).is_some() => {
                 vec![MetadataRecord::remove_row::<Purge>(id)]
             }
+            Self::BeginPurge(id) => {
+                if let Some(topic) = image.topic_by_id(*id) {
+                    let message = format!(
+                        "{id} is the id of topic {}, which exists; deleting the topic removes its objects",
+                        topic.name
+                    );
+                    return refuse(ErrorCode::PolicyViolation, message);
+                }
+                vec![MetadataRecord::put_row(id, &Purge)]
+            }
             Self::MarkBucket(_) | Self::ForgetBucket | Self::EndPurge(_) => Vec::new(),
         };
         Ok((records, ()))
@@ -112,6 +132,7 @@ impl Request for ChangeTiers {
 
 fn update(image: &MetadataImage, updates: &[TierUpdate]) -> Vec<MetadataRecord> {
     let (rows, mut changed) = (image.rows::<Tier>(), BTreeMap::new());
+    let mut elections = BTreeMap::new();
     for TierUpdate { partition: id, leader_epoch, change } in updates {
         let Some((topic, partition)) = image.topic_and_partition(*id) else { continue };
         let stored = changed.get(id).copied().or_else(|| rows.get(id));
@@ -126,21 +147,45 @@ fn update(image: &MetadataImage, updates: &[TierUpdate]) -> Vec<MetadataRecord> 
         let mut next = stored;
         match *change {
             TierChange::RaiseStart(start, epoch) => next.raise_start(start, epoch),
-            TierChange::Commit { previous, row } => {
+            TierChange::Commit { previous, row } | TierChange::Restart { previous, row } => {
                 let follows = stored.generation == previous && row.generation > previous;
                 if (follows || !is_fenced) && (is_tiered || row.root.is_none()) {
                     (next.generation, next.root) = (row.generation, row.root);
                     next.uploaded_end = row.root.map_or(stored.uploaded_end, |root| root.end);
+                    next.borrowed_end = row.borrowed_end;
                     next.cleaned = row.cleaned.max(stored.cleaned);
                     next.raise_start(row.start, row.start_epoch);
                 }
             }
         }
+        if matches!(change, TierChange::Restart { .. }) && partition.leader != NodeId::NONE {
+            let passed = next.root.map_or(LeaderEpoch::NONE, |root| root.epochs[1]);
+            let epoch = partition.leader_epoch.next().max(passed).next();
+            elections.insert(*id, reelection(*id, partition, epoch));
+        }
         if next != stored {
             changed.insert(*id, next);
         }
     }
-    changed.iter().map(|(id, row)| MetadataRecord::put_row(id, row)).collect()
+    let rows = changed.iter().map(|(id, row)| MetadataRecord::put_row(id, row));
+    rows.chain(elections.into_values().flatten()).collect()
+}
+
+/// A new replica starts at the end of the tier, so it could not serve the partition without the bucket.
+pub(super) fn check_new_replicas(
+    image: &MetadataImage,
+    topic: &str,
+    adding: &[NodeId],
+) -> Result<(), Refusal> {
+    let lacks_bucket =
+        |node: &&NodeId| image.broker(**node).is_some_and(|it| !it.registration.has_bucket());
+    match adding.iter().find(lacks_bucket).filter(|_| image.is_tiered(topic)) {
+        None => Ok(()),
+        Some(node) => refuse(
+            ErrorCode::InvalidReplicaAssignment,
+            format!("topic {topic} is tiered, and broker {node} has no remote.storage.url"),
+        ),
+    }
 }
 
 fn check_unused(image: &MetadataImage) -> Result<(), Refusal> {

@@ -77,6 +77,7 @@ fn commit(previous: u64, end: Offset) -> TierChange {
             kind: Kind::Root,
             cluster_id: uuid(2),
             topic_id: ID.topic_id,
+            is_restored: false,
         },
         base: 0,
         end,
@@ -100,6 +101,39 @@ fn only_the_leader_commits_and_only_on_top_of_the_row() {
     assert_eq!(change(&mut world, 1, commit(1, 20)).end(), 10);
     assert_eq!(change(&mut world, 1, TierChange::RaiseStart(5, LeaderEpoch::NONE)).start, 0);
     assert_eq!(change(&mut world, 0, commit(1, 20)).end(), 20);
+}
+
+#[test]
+fn a_restart_begins_an_epoch_above_those_of_its_records_even_if_it_does_not_apply() {
+    let mut world = tiered();
+    let TierChange::Commit { mut row, .. } = commit(0, 10) else { unreachable!() };
+    row.root.as_mut().unwrap().epochs[1] = LeaderEpoch(7);
+    let leader = world.partition(1, 0).leader;
+    for (previous, end, epoch) in [(5, 0, 2), (0, 10, 8)] {
+        assert_eq!(change(&mut world, 0, TierChange::Restart { previous, row }).end(), end);
+        let partition = world.partition(1, 0);
+        assert_eq!((partition.leader, partition.leader_epoch), (leader, LeaderEpoch(epoch)));
+    }
+    change(&mut world, 1, TierChange::Restart { previous: 1, row });
+    assert_eq!(world.partition(1, 0).leader_epoch, LeaderEpoch(8));
+}
+
+#[test]
+fn a_tiered_partition_does_not_move_to_a_broker_without_the_bucket() {
+    let mut world = tiered();
+    world.call(ControllerRequest::RegisterBroker(register_request(3, 0))).unwrap();
+    world.unfence(3).unwrap();
+    let to = |nodes: [i32; 2]| {
+        let asked = crate::controller::Reassignment {
+            partition: ID,
+            replicas: Some(nodes.map(NodeId).into()),
+        };
+        crate::controller::reassignment::reassign_one(&world.image, &asked)
+            .map(drop)
+            .map_err(|it| it.message)
+    };
+    assert_eq!(to([2, 1]), Ok(()));
+    assert!(to([1, 3]).unwrap_err().contains("broker 3 has no remote.storage.url"));
 }
 
 #[test]

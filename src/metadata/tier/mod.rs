@@ -24,6 +24,10 @@ use crate::types::{
 pub(crate) const TIER_LEVEL: i16 = 6;
 /// In the feature map of a broker that has a bucket. It is never finalised as a feature.
 const HAS_BUCKET: &str = "remote.storage";
+/// Likewise, of a broker that has `remote.backup.interval.ms`.
+const TAKES_BACKUPS: &str = "remote.backup";
+/// Of every batch that a restore has left in its object. It is a new partition's first epoch.
+pub(crate) const RESTORED_EPOCH: LeaderEpoch = LeaderEpoch(0);
 
 /// The first version of a message or row of tiered storage.
 pub(crate) const fn schema(name: &'static str, number: u16) -> Schema {
@@ -50,6 +54,8 @@ pub(crate) struct ObjectId {
     /// In a clone, that of the original.
     pub(crate) cluster_id: ClusterId,
     pub(crate) topic_id: TopicId,
+    /// A restored partition refers to it, and reads its batches as a restore would have imported them.
+    pub(crate) is_restored: bool,
 }
 
 /// An object, with a summary of the records that it holds or lists.
@@ -74,6 +80,13 @@ pub(crate) struct Part {
     pub(crate) index_crc: u32,
 }
 
+impl Part {
+    /// As a restored partition refers to it.
+    pub(crate) fn restored(self) -> Self {
+        Self { id: ObjectId { is_restored: true, ..self.id }, epochs: [RESTORED_EPOCH; 2], ..self }
+    }
+}
+
 /// Keyed by the partition. A missing row means the default.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Tier {
@@ -88,6 +101,8 @@ pub(crate) struct Tier {
     pub(crate) root: Option<Part>,
     /// The end of the last root, also when its records are deleted. The controller sets it.
     pub(crate) uploaded_end: Offset,
+    /// Below, objects may be those of another cluster or topic, and are yet to be copied.
+    pub(crate) borrowed_end: Offset,
 }
 
 impl Default for Tier {
@@ -99,6 +114,7 @@ impl Default for Tier {
             cleaned: 0,
             root: None,
             uploaded_end: 0,
+            borrowed_end: 0,
         }
     }
 }
@@ -112,6 +128,10 @@ impl Tier {
     /// Every offset below is deleted or in the bucket.
     pub(crate) fn end(&self) -> Offset {
         self.live_root().map_or(self.start, |root| root.end)
+    }
+
+    pub(crate) fn is_borrowing(&self) -> bool {
+        self.borrowed_end > self.start
     }
 
     /// Never lowers it. The epoch of the same start may become known.
@@ -173,6 +193,10 @@ pub(crate) fn advertise_bucket(features: &mut BTreeMap<String, (i16, i16)>) {
     features.insert(HAS_BUCKET.to_owned(), (0, 0));
 }
 
+pub(crate) fn advertise_backups(features: &mut BTreeMap<String, (i16, i16)>) {
+    features.insert(TAKES_BACKUPS.to_owned(), (0, 0));
+}
+
 impl RegisterBrokerRecord {
     pub(crate) fn has_bucket(&self) -> bool {
         self.features.contains_key(HAS_BUCKET)
@@ -186,8 +210,17 @@ impl MetadataImage {
 
     /// The broker that removes the objects of deleted topics.
     pub(crate) fn purger(&self) -> Option<NodeId> {
+        self.first_live_with(HAS_BUCKET)
+    }
+
+    /// The broker that takes the scheduled backups.
+    pub(crate) fn backup_broker(&self) -> Option<NodeId> {
+        self.first_live_with(TAKES_BACKUPS)
+    }
+
+    fn first_live_with(&self, feature: &str) -> Option<NodeId> {
         let mut live = self.brokers.iter().filter(|(_, it)| !it.fenced);
-        live.find(|(_, it)| it.registration.has_bucket()).map(|(id, _)| *id)
+        live.find(|(_, it)| it.registration.features.contains_key(feature)).map(|(id, _)| *id)
     }
 }
 
@@ -217,6 +250,7 @@ mod tests {
                     kind: Kind::Root,
                     cluster_id,
                     topic_id,
+                    is_restored: false,
                 },
                 base: 0,
                 end: 1 << 50,

@@ -8,6 +8,7 @@
 
 #![cfg_attr(not(feature = "simulation"), allow(unreachable_pub))]
 
+mod blocking;
 mod directory;
 mod http;
 mod node;
@@ -19,20 +20,15 @@ mod settings_test;
 pub mod simulated;
 mod store;
 
-use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{self, RecvTimeoutError};
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::path::Path;
 use object_store::{GetOptions, ObjectMeta, ObjectStore, PutOptions};
-use tokio::runtime::{Builder, Handle, Runtime};
-use tokio::task::JoinHandle;
 
+pub(crate) use self::blocking::{Bucket, Interrupt, Pending, Runner};
 use self::http::Problem;
 pub(crate) use self::node::file_path;
 pub(crate) use self::settings::{BucketSettings, BucketUrl, CREDENTIALS};
@@ -40,12 +36,7 @@ pub(crate) use self::settings::{BucketSettings, BucketUrl, CREDENTIALS};
 pub use self::store::Answer;
 pub(crate) use self::store::Location;
 pub use self::store::Store;
-use super::BoxFuture;
 use crate::types::TimestampMs;
-use crate::types::tasks::boxed;
-
-/// Between two looks at an [`Interrupt`].
-const INTERRUPT_POLL: Duration = Duration::from_millis(50);
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -147,119 +138,4 @@ impl Objects {
 fn relative(path: &Path, folder: &Path) -> Option<String> {
     let rest: Path = path.prefix_match(folder)?.collect();
     Some(String::from(rest)).filter(|it| !it.is_empty())
-}
-
-/// Once it is raised, requests are no longer sent or waited for.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Interrupt(Arc<AtomicBool>);
-
-impl Interrupt {
-    pub(crate) fn raise(&self) {
-        self.0.store(true, Ordering::SeqCst);
-    }
-
-    fn check(&self) -> Result<()> {
-        match self.0.load(Ordering::SeqCst) {
-            true => Err(Error::Failed("interrupted".to_owned())),
-            false => Ok(()),
-        }
-    }
-}
-
-/// Runs requests on a thread of its own, for callers that block.
-pub(crate) struct Bucket {
-    objects: Objects,
-    interrupt: Interrupt,
-    handle: Handle,
-    runtime: Option<Runtime>,
-}
-
-impl Bucket {
-    /// Reads key files and trust stores, and sends nothing.
-    pub(crate) fn open(
-        settings: &BucketSettings,
-        interrupt: Interrupt,
-    ) -> std::result::Result<Self, String> {
-        let objects = Objects::open(settings)?;
-        let runtime = Builder::new_multi_thread()
-            .worker_threads(1)
-            .thread_name("bucket")
-            .enable_all()
-            .build();
-        let runtime = runtime.map_err(|error| format!("cannot start a thread: {error}"))?;
-        Ok(Self { objects, interrupt, handle: runtime.handle().clone(), runtime: Some(runtime) })
-    }
-
-    pub(crate) fn start<T, F>(&self, requests: impl FnOnce(Objects) -> F) -> Pending<T>
-    where
-        T: Send + 'static,
-        F: Future<Output = Result<T>> + Send + 'static,
-    {
-        self.spawn(Box::pin(requests(self.objects.clone())), self.interrupt.clone())
-    }
-
-    /// Runs requests to their end, even after an interrupt. Blocks.
-    pub(crate) fn clean_up<F>(&self, requests: impl FnOnce(Objects) -> F) -> Result<()>
-    where
-        F: Future<Output = Result<()>> + Send + 'static,
-    {
-        self.spawn(Box::pin(requests(self.objects.clone())), Interrupt::default()).wait()
-    }
-
-    fn spawn<T: Send + 'static>(
-        &self,
-        requests: BoxFuture<'static, Result<T>>,
-        interrupt: Interrupt,
-    ) -> Pending<T> {
-        let ((sender, result), may_begin) = (mpsc::sync_channel(1), interrupt.check());
-        let task = self.handle.spawn(boxed(async move {
-            let _ = sender.send(match may_begin {
-                Ok(()) => requests.await,
-                Err(error) => Err(error),
-            });
-        }));
-        Pending { result, task, interrupt }
-    }
-}
-
-impl Drop for Bucket {
-    fn drop(&mut self) {
-        // The caller may be a task of another runtime, which must not wait for this one.
-        self.runtime.take().into_iter().for_each(Runtime::shutdown_background);
-    }
-}
-
-impl fmt::Debug for Bucket {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Bucket").field("prefix", &self.objects.prefix).finish_non_exhaustive()
-    }
-}
-
-/// Requests in flight. Dropping it abandons them.
-#[derive(Debug)]
-pub(crate) struct Pending<T> {
-    result: mpsc::Receiver<Result<T>>,
-    task: JoinHandle<()>,
-    interrupt: Interrupt,
-}
-
-impl<T> Pending<T> {
-    /// Blocks.
-    pub(crate) fn wait(self) -> Result<T> {
-        loop {
-            match self.result.recv_timeout(INTERRUPT_POLL) {
-                Ok(result) => return result,
-                Err(RecvTimeoutError::Timeout) => self.interrupt.check()?,
-                Err(RecvTimeoutError::Disconnected) => {
-                    return Err(Error::Failed("the bucket is closed".to_owned()));
-                }
-            }
-        }
-    }
-}
-
-impl<T> Drop for Pending<T> {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
 }

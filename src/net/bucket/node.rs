@@ -30,7 +30,10 @@ impl Location {
         let mut urls = Vec::from_iter(settings.get(TIER_URL).map(|url| (TIER_URL, url.clone())));
         match (urls.is_empty(), is_on) {
             (true, None | Some(false)) => {
-                let own = settings.keys().find(|key| key.starts_with("remote.storage."));
+                let is_own = |key: &&String| {
+                    key.starts_with("remote.storage.") || key.starts_with("remote.backup.")
+                };
+                let own = settings.keys().find(is_own);
                 return own.map_or(Ok(None), |key| {
                     Err(format!("{key} has no effect without {TIER_URL}"))
                 });

@@ -103,6 +103,19 @@ impl BucketUrl {
     }
 }
 
+impl BucketUrl {
+    pub(crate) fn child(&self, name: &str) -> Self {
+        Self { prefix: self.prefix.parts().chain([name.into()]).collect(), ..self.clone() }
+    }
+
+    /// With the last part of the prefix. `None` without a prefix.
+    pub(crate) fn parent(&self) -> Option<(Self, String)> {
+        let mut parts = Vec::from_iter(self.prefix.parts());
+        let name = parts.pop()?.as_ref().to_owned();
+        Some((Self { prefix: parts.into_iter().collect(), ..self.clone() }, name))
+    }
+}
+
 impl fmt::Display for BucketUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let separator = if self.prefix.as_ref().is_empty() { "" } else { "/" };

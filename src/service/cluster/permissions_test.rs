@@ -59,7 +59,11 @@ async fn changes_need_their_permission_even_in_a_dry_run() {
     let (service, context) = (without(AclOperation::Alter), &RequestContext::for_test());
     denied("CLUSTER", service.check_tiers(context, None, false)).await;
     denied("CLUSTER", service.repair_tiers(context, "t", false)).await;
-    denied("CLUSTER", service.forget_bucket(context)).await;
+    denied(
+        "CLUSTER",
+        service.change_tiers(context, crate::controller::tier::ChangeTiers::ForgetBucket),
+    )
+    .await;
     let (dry_run, to) = (true, StartAt::Latest);
     let scope = MoveScope::Broker { from: NodeId(1), to: NodeId(2), topic: None };
     let request = MoveRequest { scope, throttle: None, dry_run };

@@ -78,6 +78,11 @@ impl BrokerAccess {
 
     async fn connect(&self, service: &Service) -> Result<Connection> {
         let slot = self.slots.clone().acquire_owned().await.map_err(|_| Error::Closed)?;
+        Ok(Connection { admin: self.client(service, BROKER_TIMEOUT).await?, _slot: slot })
+    }
+
+    /// A client that retries each call until `deadline`, and does not count towards the limit of connections.
+    pub(crate) async fn client(&self, service: &Service, deadline: Duration) -> Result<Admin> {
         let bootstrap: Vec<_> = (service.node.image().brokers.values())
             .filter(|broker| !broker.fenced)
             .map(|broker| &broker.registration)
@@ -92,8 +97,7 @@ impl BrokerAccess {
         if bootstrap.is_empty() {
             return Err(unavailable("no broker is available; see /v1/health"));
         }
-        let config =
-            ClientConfig { bootstrap, deadline: BROKER_TIMEOUT, protocol: Protocol::Native };
+        let config = ClientConfig { bootstrap, deadline, protocol: Protocol::Native };
         // Below that level there are no ACLs, and brokers may not know the preamble.
         let is_understood = service.node.image().format_level() >= SECURITY_LEVEL;
         let connector =
@@ -104,7 +108,7 @@ impl BrokerAccess {
                 "a broker's advertised address leads to another cluster; check advertised.listeners",
             ));
         }
-        Ok(Connection { admin, _slot: slot })
+        Ok(admin)
     }
 }
 

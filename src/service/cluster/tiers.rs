@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::Serialize;
-use tokio::time::{Instant, sleep};
 
 use super::contents::Survey;
-use super::{ClusterService, Error, Result, refused};
+use super::{ClusterService, Result, refused};
 use crate::broker::tier::check::Damage;
 use crate::broker::tier::status::{LedTier, TierReport};
 use crate::client::{Admin, ClusterView};
@@ -22,16 +21,29 @@ use crate::protocol::native::TopicView;
 use crate::service::envelope::ClientCall;
 use crate::service::tier_calls::{CheckTier, RepairTier, ReportTiers};
 use crate::service::{AclOperation, RequestContext, Resource};
-use crate::types::{NodeId, Offset, TopicId, TopicIdPartition};
+use crate::types::{NodeId, Offset, TimestampMs, TopicId, TopicIdPartition};
 
 /// How long a partition may change its leader before a check gives up on it.
 const ELECTION_MAX: Duration = Duration::from_secs(5);
-const RETRY: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct TieredStorage {
     pub(crate) brokers: Vec<BrokerBucket>,
     pub(crate) partitions: Vec<TieredPartition>,
+    /// Null unless a broker that answers takes scheduled backups.
+    pub(crate) backups: Option<ScheduledBackups>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct ScheduledBackups {
+    /// The broker that takes them.
+    pub(crate) node_id: NodeId,
+    pub(crate) interval_ms: u64,
+    /// The newest one. Null before the first.
+    pub(crate) generation: Option<u32>,
+    pub(crate) taken_ms: Option<TimestampMs>,
+    /// Why the last attempt failed.
+    pub(crate) problem: Option<String>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -60,6 +72,8 @@ pub(crate) struct TieredPartition {
     /// Of closed segments that are not uploaded.
     pub(crate) lag_bytes: Option<u64>,
     pub(crate) objects: Option<u64>,
+    /// It was restored or cloned, and has not copied all objects of its original yet.
+    pub(crate) borrows: Option<bool>,
     pub(crate) problem: Option<String>,
 }
 
@@ -93,7 +107,11 @@ impl TieredStorage {
         let of = |it: &TieredPartition| {
             Some(format!("{}-{}: {}", it.topic, it.partition, it.problem.as_ref()?))
         };
-        brokers.chain(self.partitions.iter().filter_map(of))
+        let backups = self
+            .backups
+            .as_ref()
+            .and_then(|it| Some(format!("the scheduled backup failed: {}", it.problem.as_ref()?)));
+        brokers.chain(backups).chain(self.partitions.iter().filter_map(of))
     }
 }
 
@@ -160,6 +178,7 @@ impl Reports {
                     local_bytes: led.map(|it| it.local_bytes),
                     lag_bytes: led.map(|it| it.lag_bytes),
                     objects: led.map(|it| it.objects),
+                    borrows: led.map(|it| it.is_borrowing),
                     problem,
                 });
             }
@@ -174,23 +193,7 @@ async fn ask_leader<C: ClientCall<Reply: Send>>(
     partition: i32,
     call: &C,
 ) -> Result<C::Reply> {
-    let (deadline, call) = (Instant::now() + ELECTION_MAX, Sealed::new(call));
-    loop {
-        let view = admin.describe_topic(topic).await?;
-        let leader = super::find_partition(&view, partition)?.leader;
-        let answer = match admin.refresh().await?.brokers.get(&leader) {
-            Some(broker) => {
-                admin.call_enveloped_at(&broker.endpoints.client, &call).await?.map_err(Error::from)
-            }
-            None => Err(refused(ErrorCode::NotLeaderOrFollower, "it has no leader")),
-        };
-        let is_moving =
-            answer.as_ref().is_err_and(|it| it.code() == Some(ErrorCode::NotLeaderOrFollower));
-        if !is_moving || Instant::now() >= deadline {
-            return answer;
-        }
-        sleep(RETRY).await;
-    }
+    Box::pin(admin.call_leader((topic, partition), &Sealed::new(call), Some(ELECTION_MAX))).await
 }
 
 impl TierCheck {
@@ -267,6 +270,18 @@ impl ClusterService {
         Ok(TieredStorage {
             brokers: cluster.brokers.keys().copied().map(broker).collect(),
             partitions: reports.partitions(&topics),
+            backups: reports.by_broker.iter().find_map(|(node_id, report)| {
+                let status = report.backup.as_ref()?;
+                let (generation, taken_ms) = status.newest.unzip();
+                let (interval_ms, problem) = (status.interval_ms, status.problem.clone());
+                Some(ScheduledBackups {
+                    node_id: *node_id,
+                    interval_ms,
+                    generation,
+                    taken_ms,
+                    problem,
+                })
+            }),
         })
     }
 
@@ -320,9 +335,13 @@ impl ClusterService {
         Ok(repairs)
     }
 
-    pub(crate) async fn forget_bucket(&self, context: &RequestContext) -> Result<()> {
+    pub(crate) async fn change_tiers(
+        &self,
+        context: &RequestContext,
+        change: ChangeTiers,
+    ) -> Result<()> {
         self.policy.authorize(context, AclOperation::Alter, Resource::Cluster)?;
-        let reply = self.source.submit(context, ChangeTiers::ForgetBucket.to_request());
+        let reply = self.source.submit(context, change.to_request());
         Ok(ChangeTiers::read_reply(&Box::pin(reply).await?)?)
     }
 

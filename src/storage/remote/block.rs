@@ -22,21 +22,21 @@ impl Block {
     /// The outer error is this machine's.
     pub(crate) fn of(entry: &BlockEntry, bytes: &[u8]) -> io::Result<Result<Self, Corrupt>> {
         let find_ends = || {
-            entry.verify(bytes)?;
+            let bytes = entry.open(bytes)?;
             let (mut ends, mut position) = (Vec::new(), 0);
-            for batch in batches(bytes) {
+            for batch in batches(&bytes) {
                 let header = batch.map_err(Corrupt::because)?.header;
                 position += header.size;
                 ends.push((header.next_offset(), position));
             }
-            Ok(ends)
+            Ok((bytes, ends))
         };
-        let ends = match find_ends() {
-            Ok(ends) => ends,
+        let (bytes, ends) = match find_ends() {
+            Ok(found) => found,
             Err(corrupt) => return Ok(Err(corrupt)),
         };
         let mut file = anonymous_file()?;
-        file.write_all(bytes)?;
+        file.write_all(&bytes)?;
         Ok(Ok(Self { file: Arc::new(file), ends }))
     }
 

@@ -41,6 +41,13 @@ pub(crate) struct Progress {
     pub(crate) borrowed: Range<Offset>,
 }
 
+impl Progress {
+    /// As in the row.
+    pub(crate) fn borrowed_end(&self) -> Offset {
+        if self.borrowed.is_empty() { 0 } else { self.borrowed.end }
+    }
+}
+
 impl List {
     pub(crate) fn encode(&self) -> Vec<u8> {
         ENVELOPE.seal(self)
@@ -49,7 +56,11 @@ impl List {
     /// Reads the list that `part` names.
     pub(crate) fn of(part: &Part, bytes: &[u8]) -> Result<Self, Corrupt> {
         verify(bytes, part.index_size, part.index_crc)?;
-        Self::decode(bytes)
+        let mut list = Self::decode(bytes)?;
+        if part.id.is_restored {
+            list.parts.iter_mut().for_each(|child| *child = child.restored());
+        }
+        Ok(list)
     }
 
     /// Reads a list that nothing names.

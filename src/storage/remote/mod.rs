@@ -9,15 +9,17 @@ mod block;
 mod list;
 mod names;
 mod object;
+mod pins;
 #[cfg(test)]
 mod remote_test;
 
 pub(crate) use self::block::Block;
 pub(crate) use self::list::{List, PAGE_PARTS, Progress};
-pub(crate) use self::names::{Folder, ROOTS, object_name};
+pub(crate) use self::names::{BACKUPS, Folder, IDENTITY, ROOTS, object_name};
 pub(crate) use self::object::{
     AbortedRanges, BLOCK_SIZE, Index, OBJECT_SIZE, Object, ObjectBuilder,
 };
+pub(crate) use self::pins::{NOTING_MAX, PINS, PinName, Pins};
 
 /// An object is not what was written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

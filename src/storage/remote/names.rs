@@ -7,6 +7,9 @@ use crate::types::{ClusterId, TopicId};
 
 /// Roots have their own folder, so that a new leader lists them with one request.
 pub(crate) const ROOTS: &str = "roots";
+/// Folders of a cluster, beside those of its topics.
+pub(crate) const IDENTITY: &str = "identity";
+pub(crate) const BACKUPS: &str = "backups";
 
 fn place(kind: Kind) -> (&'static str, &'static str) {
     match kind {
@@ -22,8 +25,7 @@ fn relative_name(id: &ObjectId) -> String {
 }
 
 pub(crate) fn object_name(id: &ObjectId, partition: i32) -> String {
-    let folder = Folder { cluster_id: id.cluster_id, topic_id: id.topic_id, partition };
-    format!("{folder}/{}", relative_name(id))
+    format!("{}/{}", Folder::of(id, partition), relative_name(id))
 }
 
 /// Where a cluster writes the objects of a partition.
@@ -35,8 +37,13 @@ pub(crate) struct Folder {
 }
 
 impl Folder {
+    pub(crate) fn of(id: &ObjectId, partition: i32) -> Self {
+        Self { cluster_id: id.cluster_id, topic_id: id.topic_id, partition }
+    }
+
     pub(crate) fn id(&self, generation: u64, random: u64, kind: Kind) -> ObjectId {
-        ObjectId { generation, random, kind, cluster_id: self.cluster_id, topic_id: self.topic_id }
+        let Self { cluster_id, topic_id, .. } = *self;
+        ObjectId { generation, random, kind, cluster_id, topic_id, is_restored: false }
     }
 
     pub(crate) fn owns(&self, id: &ObjectId) -> bool {
@@ -54,12 +61,13 @@ impl Folder {
         ids.into_iter().find(|id| relative_name(id) == name).map(|id| (id, is_whole))
     }
 
-    /// Whether tiered storage could have written this name below the folder of a topic.
-    pub(crate) fn is_of_topic(cluster_id: ClusterId, topic_id: TopicId, name: &str) -> bool {
-        name.split_once('/').is_some_and(|(number, rest)| {
-            let folder = number.parse().map(|partition| Self { cluster_id, topic_id, partition });
-            folder.is_ok_and(|it| it.identify(rest).is_some())
-        })
+    /// Reads a name below the folder of a cluster: the partition, and the rest as [`Folder::identify`].
+    pub(crate) fn find(cluster_id: ClusterId, name: &str) -> Option<(i32, ObjectId, bool)> {
+        let (topic, rest) = name.split_once('/')?;
+        let (number, rest) = rest.split_once('/')?;
+        let folder =
+            Self { cluster_id, topic_id: topic.parse().ok()?, partition: number.parse().ok()? };
+        folder.identify(rest).map(|(id, is_whole)| (folder.partition, id, is_whole))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Data objects: unchanged batches, then an index of their blocks, then the size of that index in four bytes.
 
+use std::borrow::Cow;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -7,10 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{Corrupt, size_of_bytes, verify};
 use crate::codec::Envelope;
-use crate::metadata::tier::{ObjectId, Part};
-use crate::record::{Batch, BatchHeader};
+use crate::metadata::tier::{ObjectId, Part, RESTORED_EPOCH};
+use crate::record::{Batch, BatchHeader, assign_offset, batches, gap_batch, set_producer_id};
 use crate::storage::Aborted;
-use crate::types::{LeaderEpoch, Offset, ProducerId, TimestampMs};
+use crate::types::{LeaderEpoch, Offset, ProducerId, RESTORED_PRODUCER, TimestampMs};
 
 /// Bytes of batches in an object and in a block, unless one batch is larger.
 pub(crate) const OBJECT_SIZE: usize = if cfg!(feature = "simulation") { 1200 } else { 32 << 20 };
@@ -71,6 +72,9 @@ pub(crate) struct BlockEntry {
     pub(crate) max_timestamp_ms: TimestampMs,
     /// Of its batches, wherever their markers are.
     pub(crate) aborted: AbortedRanges,
+    /// As in the id by which the index was read.
+    #[serde(skip)]
+    is_restored: bool,
 }
 
 impl BlockEntry {
@@ -79,8 +83,23 @@ impl BlockEntry {
         self.position as usize..self.position as usize + self.size as usize
     }
 
-    pub(super) fn verify(&self, bytes: &[u8]) -> Result<(), Corrupt> {
-        verify(bytes, self.size, self.crc)
+    /// Verifies its bytes, and returns the batches as readers get them.
+    pub(crate) fn open<'a>(&self, bytes: &'a [u8]) -> Result<Cow<'a, [u8]>, Corrupt> {
+        verify(bytes, self.size, self.crc)?;
+        if !self.is_restored {
+            return Ok(bytes.into());
+        }
+        let (mut restored, mut position) = (bytes.to_vec(), 0);
+        for batch in batches(bytes) {
+            let header = batch.map_err(Corrupt::because)?.header;
+            let batch = &mut restored[position..position + header.size];
+            assign_offset(batch, header.base_offset, RESTORED_EPOCH);
+            if header.producer_id >= 0 {
+                set_producer_id(batch, header.producer_id | RESTORED_PRODUCER);
+            }
+            position += header.size;
+        }
+        Ok(restored.into())
     }
 }
 
@@ -97,7 +116,22 @@ impl Index {
 
     pub(crate) fn of(part: &Part, bytes: &[u8]) -> Result<Self, Corrupt> {
         verify(bytes, part.index_size, part.index_crc)?;
-        ENVELOPE.open(&bytes[..bytes.len().saturating_sub(FOOTER_SIZE)]).map_err(Corrupt::because)
+        let sealed = &bytes[..bytes.len().saturating_sub(FOOTER_SIZE)];
+        let mut index: Self = ENVELOPE.open(sealed).map_err(Corrupt::because)?;
+        for block in index.blocks.iter_mut().filter(|_| part.id.is_restored) {
+            block.is_restored = true;
+            block.aborted.0.iter_mut().for_each(|range| range.0 |= RESTORED_PRODUCER);
+            block.aborted.0.sort_unstable();
+        }
+        Ok(index)
+    }
+
+    /// Reads the index at the end of an object that nothing names.
+    pub(crate) fn decode(object: &[u8]) -> Result<Self, Corrupt> {
+        let sealed = object.split_last_chunk().and_then(|(rest, size)| {
+            rest.get(rest.len().checked_sub(u32::from_be_bytes(*size) as usize)?..)
+        });
+        ENVELOPE.open(sealed.unwrap_or_default()).map_err(Corrupt::because)
     }
 
     /// The number of the first block that ends after `offset`.
@@ -109,7 +143,7 @@ impl Index {
 /// A whole data object that was verified.
 #[derive(Debug)]
 pub(crate) struct Object {
-    pub(crate) bytes: Bytes,
+    bytes: Bytes,
     index: Index,
 }
 
@@ -117,10 +151,28 @@ impl Object {
     pub(crate) fn of(part: &Part, bytes: Bytes) -> Result<Self, Corrupt> {
         let tail = usize::try_from(part.size).ok().and_then(|size| bytes.get(size..));
         let index = Index::of(part, tail.unwrap_or_default())?;
+        let mut restored = Vec::with_capacity(if part.id.is_restored { bytes.len() } else { 0 });
         for block in &index.blocks {
-            block.verify(bytes.get(block.range()).unwrap_or_default())?;
+            if let Cow::Owned(batches) = block.open(bytes.get(block.range()).unwrap_or_default())? {
+                restored.extend(batches);
+            }
         }
-        Ok(Self { bytes, index })
+        Ok(Self { bytes: if part.id.is_restored { restored.into() } else { bytes }, index })
+    }
+
+    /// All of them.
+    pub(crate) fn batches(&self) -> Bytes {
+        self.bytes.slice(..self.index.blocks.last().map_or(0, |last| last.range().end))
+    }
+
+    /// Begins a new object at `base` with its batches that end up to `end`.
+    pub(crate) fn copy(&self, base: Offset, end: Offset) -> ObjectBuilder {
+        let mut copy = ObjectBuilder::new(base, self.bytes.len());
+        for (bytes, aborted) in self.blocks() {
+            let earlier = batches(bytes).flatten().filter(|it| it.header.next_offset() <= end);
+            earlier.for_each(|batch| copy.push(&batch, aborted));
+        }
+        copy
     }
 
     /// The batches and the aborted transactions of each block.
@@ -168,6 +220,7 @@ impl ObjectBuilder {
             crc: 0,
             max_timestamp_ms: -1,
             aborted: AbortedRanges::default(),
+            is_restored: false,
         });
         (block.end, block.size) = (header.next_offset(), block.size + size);
         if header.record_count > 0 {
@@ -176,6 +229,15 @@ impl ObjectBuilder {
         aborted.find(header).into_iter().for_each(|range| block.aborted.add(range));
         blocks.push(block);
         self.bytes.extend_from_slice(batch.bytes);
+    }
+
+    /// Covers the offsets up to `end` with empty batches.
+    pub(crate) fn skip_to(&mut self, end: Offset, leader_epoch: LeaderEpoch) {
+        while self.end() < end {
+            let gap = gap_batch(self.end()..end, leader_epoch);
+            let (gap, _) = Batch::split_first(&gap).expect("it was just built");
+            self.push(&gap, &AbortedRanges::default());
+        }
     }
 
     /// `None` without a batch. Retention goes by `written_ms` if no record has a timestamp.

@@ -66,6 +66,24 @@ fn a_block_has_the_aborted_transactions_of_its_batches_wherever_their_markers_ar
 }
 
 #[test]
+fn a_restored_object_has_restored_producers_and_the_first_epoch() {
+    let aborted =
+        Aborted { producer_id: 7, first_offset: 1, last_offset: 9, last_stable_offset: 1 };
+    let (part, bytes) = object(0..2, 3, &[aborted]);
+    let restored = Object::of(&part.restored(), bytes).unwrap();
+    let (copy, bytes) = restored.copy(0, 2).finish(FOLDER.id(2, 9, Kind::Data), 0).unwrap();
+    for object in [restored, Object::of(&copy, bytes).unwrap()] {
+        let (bytes, aborted) = object.blocks().next().unwrap();
+        let of = |it: Batch<'_>| {
+            (it.header.producer_id, it.header.leader_epoch.0, it.check_crc().is_ok())
+        };
+        let found = Vec::from_iter(crate::record::batches(bytes).flatten().map(of));
+        assert_eq!(found, [(7 | 1 << 62, 0, true); 2]);
+        assert_eq!(aborted.within(0..2)[0].producer_id, 7 | 1 << 62);
+    }
+}
+
+#[test]
 fn a_slice_of_a_block_has_whole_batches_within_its_limits() {
     let (part, bytes) = object(10..14, 3, &[]);
     let size = usize::try_from(part.size).unwrap();
@@ -99,5 +117,9 @@ fn only_names_that_tiered_storage_writes_are_its_own() {
 
 #[test]
 fn lists_and_indexes_match_their_golden_bytes() {
-    Golden::new("tier-objects").with::<List>("List").with::<Index>("Index").check();
+    Golden::new("tier-objects")
+        .with::<List>("List")
+        .with::<Index>("Index")
+        .with::<Pins>("Pins")
+        .check();
 }

@@ -145,6 +145,10 @@ keys! {
         "How long an object stays in the bucket, at least, after it is no longer needed.";
     TIER_INTERVAL "remote.log.manager.task.interval.ms" = "1000",
         "Interval between checks of a tiered replica for uploads, eviction and retention.";
+    BACKUP_INTERVAL "remote.backup.interval.ms" = "0",
+        "Interval between backups of the cluster to the bucket of tiered storage. 0 takes none.";
+    BACKUP_KEEP "remote.backup.keep" = "3",
+        "How many of those backups are kept, with the objects that they refer to.";
     SKIP_TIERED "follower.fetch.last.tiered.offset.enable" = "true",
         "A new replica of a partition that this broker leads copies only the records that are not in the bucket.";
     "remote.storage.credentials" = "",

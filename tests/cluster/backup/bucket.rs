@@ -7,8 +7,8 @@ use kontiki::client::NewTopic;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
-use super::fake_bucket::{FakeBucket, Fault, KEY_ID};
 use super::site::{Server, Site};
+use crate::fake_bucket::{FakeBucket, Fault, KEY_ID};
 use crate::harness::{Ports, eventually, kontiki};
 
 const AT: &str = "s3://b/prod --bucket-config s3";

@@ -91,6 +91,6 @@ async fn a_failed_backup_leaves_the_previous_one_and_a_damaged_one_is_refused() 
     assert_eq!(site.run("", "backup list b", 0).0["generations"][0]["generation"], 4);
 
     let index = fs::read_to_string(site.path("b/kontiki-backup")).unwrap();
-    fs::write(site.path("b/kontiki-backup"), index.replacen(" 1 ", " 2 ", 1)).unwrap();
-    site.refused(&source, "backup create b", "backup format 2");
+    fs::write(site.path("b/kontiki-backup"), index.replacen(" 1 ", " 3 ", 1)).unwrap();
+    site.refused(&source, "backup create b", "backup format 3");
 }

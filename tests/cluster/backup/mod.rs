@@ -3,7 +3,6 @@
 mod bucket;
 mod defaults;
 mod directory;
-mod fake_bucket;
 mod golden;
 mod groups;
 mod increments;

@@ -6,7 +6,7 @@ use std::path::Path;
 use super::{Site, files};
 use crate::harness::eventually;
 
-fn copy_tree(from: &Path, to: &Path) {
+pub(super) fn copy_tree(from: &Path, to: &Path) {
     for file in files(from) {
         let copy = to.join(file.strip_prefix(from).expect("below"));
         fs::create_dir_all(copy.parent().expect("a folder")).expect("created");
@@ -114,6 +114,27 @@ async fn a_repair_never_replaces_records_that_were_written_after_a_restore() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_repair_brings_back_uploaded_records_that_the_restored_logs_lack() {
+    let mut site = Site::start("").await;
+    site.write(0..10).await;
+    site.run("topic config t --set local.retention.ms=1h");
+    site.produce(10..20);
+    roll_back(&mut site, async |site| {
+        site.run("topic config t --set local.retention.ms=0");
+        for order in ["2,3,1", "3,1,2", "1,2,3"] {
+            site.lead_by(order);
+        }
+        site.write(20..30).await;
+    })
+    .await;
+    assert!(site.run("tier repair t").contains("repaired"));
+    site.produce(30..40);
+    site.assert_has(0..40);
+    site.cluster.in_sync().await;
+    site.run("tier check --read");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_discard_keeps_the_older_part_of_a_compacted_object() {
     let mut site =
         Site::start("--config cleanup.policy=compact --config min.cleanable.dirty.ratio=0").await;
@@ -127,9 +148,9 @@ async fn a_discard_keeps_the_older_part_of_a_compacted_object() {
             .await;
     })
     .await;
+    write(&site, "d=1\n");
     assert_eq!(site.attempt("tier repair t", "").0, 10);
     site.run("tier repair t --discard");
-    write(&site, "d=1\n");
     assert_eq!(site.run("consume t --until-end --key-separator ="), "a=1\nb=1\nd=1\n");
     site.run("tier check --read");
 }

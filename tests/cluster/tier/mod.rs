@@ -1,8 +1,10 @@
 //! Tiered storage, with a directory as the bucket.
 
+mod backups;
 mod copies;
 mod failures;
 mod readers;
+mod store_faults;
 mod upstream_bugs;
 
 use std::collections::BTreeSet;
@@ -39,17 +41,56 @@ fn files(directory: &Path) -> BTreeSet<PathBuf> {
 
 impl Site {
     async fn start(configs: &str) -> Self {
+        let site = Self::without_topic(&[]).await;
+        site.create(configs);
+        site
+    }
+
+    /// The settings may replace the URL.
+    async fn without_topic(settings: &[(&str, &str)]) -> Self {
         let mut cluster = Cluster::prepare(&SETTINGS, |_| Vec::new()).await;
         let bucket = cluster.directory().join("bucket");
         fs::create_dir(&bucket).expect("created");
         for id in cluster.ids() {
             cluster.node(id).set(URL, &format!("file://{}", bucket.display()));
+            settings.iter().for_each(|(key, value)| cluster.node(id).set(key, value));
         }
         let mut site = Self { cluster, bucket };
         site.start_all().await;
-        let tiered = "--config remote.storage.enable=true --config local.retention.ms=0";
-        site.run(format!("topic create t --partitions 1 {tiered} {configs}").trim_end());
         site
+    }
+
+    fn create(&self, configs: &str) {
+        let partitions = if configs.contains("--partitions") { "" } else { "--partitions 1 " };
+        let tiered = "--config remote.storage.enable=true --config local.retention.ms=0";
+        self.run(format!("topic create t {partitions}{tiered} {configs}").trim_end());
+    }
+
+    fn json(&self, line: &str) -> Value {
+        serde_json::from_str(&self.attempt(&format!("{line} --output json"), "").1)
+            .unwrap_or_default()
+    }
+
+    /// Waits until the command prints JSON that `holds`.
+    async fn until_printed(&self, line: &str, holds: impl Fn(&Value) -> bool) -> Value {
+        eventually(line, || async {
+            let printed = self.json(line);
+            if holds(&printed) { Ok(printed) } else { Err(printed.to_string()) }
+        })
+        .await
+    }
+
+    async fn until_swept(&self) {
+        self.until_printed("tier check t", |it| {
+            it["partitions"][0]["unreferenced"] == 0 && it["partitions"][0]["problem"].is_null()
+        })
+        .await;
+    }
+
+    fn lead_by(&self, order: &str) {
+        self.run(&format!("partition move t 0 --to {order}"));
+        self.run("partition status --wait");
+        self.run("partition elect t");
     }
 
     async fn start_all(&mut self) {

@@ -5,7 +5,7 @@ use std::fs;
 use kontiki::client::{ProducerConfig, Record};
 use kontiki::types::time;
 
-use super::{Site, URL};
+use super::{Site, URL, lines};
 
 /// KAFKA-20732.
 #[tokio::test(flavor = "multi_thread")]
@@ -121,4 +121,115 @@ async fn a_broker_without_the_bucket_evicts_nothing() {
     let row = site.until("it leads", |it| it["leader"] == other && it["end_offset"] == 20).await;
     assert_eq!(row["local_start_offset"], 0);
     site.assert_has(0..20);
+}
+
+/// KAFKA-15168 and KAFKA-16511.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_with_other_segments_uploads_each_batch_once() {
+    let mut site = Site::start("").await;
+    site.lead_by("1,2,3");
+    site.run("topic config t --unset local.retention.ms");
+    site.produce(0..10);
+    site.cluster.stop(2).await;
+    site.run("topic config t --set segment.ms=1");
+    site.produce(10..20);
+    site.produce(20..30);
+    site.until("two segments are uploaded", |it| it["tiered_end_offset"] == 20).await;
+    // Broker 2 has all in one segment.
+    site.run("topic config t --unset segment.ms");
+    site.cluster.restart(2).await;
+    site.cluster.in_sync().await;
+    site.lead_by("2,3,1");
+    let row = site.until("it leads", |it| it["leader"] == 2 && it["end_offset"] == 30).await;
+    site.run("topic config t --set local.retention.ms=0");
+    assert_eq!(site.until_evicted(30).await["remote_bytes"], row["local_bytes"]);
+    site.assert_has(0..30);
+    site.until_swept().await;
+    site.run("topic trim t --to end");
+    site.until_no_objects().await;
+}
+
+/// KAFKA-15388.
+#[tokio::test(flavor = "multi_thread")]
+async fn reads_and_retention_cross_the_gaps_of_a_once_compacted_log() {
+    let site = Site::without_topic(&[("log.cleaner.backoff.ms", "50")]).await;
+    let configs = ["cleanup.policy=compact", "min.cleanable.dirty.ratio=0", "segment.ms=1"]
+        .map(|it| format!("--config {it}"));
+    site.run(&format!(
+        "topic create t --partitions 1 --replication-factor 1 {}",
+        configs.join(" ")
+    ));
+    for text in ["a=1\nb=1\n", "b=2\n", "b=3\nc=1\n", "c=2\n", "d=1\n"] {
+        assert_eq!(site.attempt("produce t --key-separator =", text).0, 0);
+    }
+    let (read, kept) = (
+        |from| site.run(&format!("consume t --until-end --key-separator = --from {from}")),
+        "a=1\nb=3\nc=2\nd=1\n",
+    );
+    crate::harness::eventually("it is compacted", || async {
+        Some(read(0)).filter(|it| it == kept).ok_or_else(|| read(0))
+    })
+    .await;
+    site.run("topic config t --set cleanup.policy=delete --set remote.storage.enable=true --set local.retention.ms=0");
+    site.until_evicted(7).await;
+    assert_eq!([read(0), read(1), read(4)], [kept, &kept[4..], &kept[8..]]);
+    site.run("topic config t --set retention.bytes=1 --set local.retention.bytes=1");
+    site.until("the older objects expire", |it| it["start_offset"] == 6).await;
+    assert_eq!(read(6), "d=1\n");
+}
+
+/// KAFKA-14915, KAFKA-19462, KAFKA-19763 and KAFKA-19795.
+#[tokio::test(flavor = "multi_thread")]
+async fn one_consumer_reads_a_hundred_partitions_through_a_cache_of_two_blocks() {
+    let site = Site::without_topic(&[("remote.log.cache.bytes", "1200000")]).await;
+    site.create("--partitions 100 --replication-factor 1");
+    let producer = site.cluster.client().await.producer(ProducerConfig::default());
+    let mut sent = Vec::new();
+    for partition in 0..100 {
+        sent.push(
+            producer
+                .send(Record::to("t").partition(partition).value(partition.to_string()))
+                .await
+                .unwrap(),
+        );
+    }
+    futures_util::future::try_join_all(sent).await.unwrap();
+    let is_evicted = |it: &serde_json::Value| it["local_start_offset"] == 1;
+    site.until_printed("tier describe t", |it| {
+        it["partitions"].as_array().is_some_and(|all| all.iter().all(is_evicted))
+    })
+    .await;
+    let mut read = Vec::from_iter(
+        site.run("consume t --until-end").lines().map(|it| it.parse::<i32>().unwrap()),
+    );
+    read.sort_unstable();
+    assert_eq!(read, Vec::from_iter(0..100));
+    for id in site.cluster.ids() {
+        let metrics = site.cluster.get(id, "/metrics").unwrap().body;
+        let used =
+            metrics.lines().find_map(|it| it.strip_prefix("kontiki_tier_cache_bytes ")).unwrap();
+        assert!((1..=1_200_000).contains(&used.parse::<u32>().unwrap()), "{used}");
+    }
+}
+
+/// KAFKA-16780, and AutoMQ's issue 754.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_aborted_record_is_hidden_without_the_object_of_its_marker() {
+    let site = Site::start("").await;
+    let client = site.cluster.client().await;
+    let mut aborted =
+        client.transactional("aborted", std::time::Duration::from_secs(600)).await.unwrap();
+    aborted.send("t", 0, &[(None, Some(b"aborted"))]).await.unwrap();
+    site.produce(0..5);
+    site.until("their segments are closed", |it| {
+        it["end_offset"] == 6 && it["lag_bytes"] == it["local_bytes"]
+    })
+    .await;
+    aborted.abort().await.unwrap();
+    site.until_evicted(7).await;
+    let is_marker = |it: &std::path::PathBuf| {
+        site.run(&format!("log dump {}", it.display())).contains("is_control")
+    };
+    fs::remove_file(site.objects("data").into_iter().find(is_marker).unwrap()).unwrap();
+    assert_eq!(site.run("consume t --count 5 --isolation-level read_committed"), lines(0..5));
 }

@@ -64,6 +64,7 @@ const OF_TIERS: [Regression; 8] = [
     Regression::CommitWithoutFencing,
     Regression::SweepUnsettledObjects,
     Regression::TrustUploads,
+    Regression::IgnorePins,
     Regression::UploadWithoutAborts,
     Regression::CleanTieredTombstones,
     Regression::MixCompactedCopies,
@@ -172,6 +173,7 @@ fn run(seed: u64, extras: Extras, regression: Option<Regression>, tell: bool) ->
         bucket: Bucket::default(),
         tiers: Tiers::new(seed),
         mirrors: BTreeSet::new(),
+        pins: Vec::new(),
     });
     let settings =
         tiering.as_mut().map(|it| it.tiers.settings("file:///simulated")).unwrap_or_default();

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki::broker::simulated_link::MirrorFacts;
-use kontiki::broker::simulated_tier::{is_purging, referenced};
+use kontiki::broker::simulated_tier::{is_purging, note_rows, pin_names, pinned, referenced};
 use kontiki::metadata::MetadataImage;
 use kontiki::model::{Anomaly, Outcome, Tiers};
 use kontiki::net::bucket::{Answer, Entry, Error, Store};
@@ -25,6 +25,8 @@ use crate::nemesis::pick;
 
 /// Situations that a long run must have reached.
 pub(super) const PATHS: &[&str] = &[
+    "a backup keeps a deleted topic",
+    "a backup keeps objects",
     "a fetch reads the bucket",
     "a leader adopts the root of an earlier one",
     "a leader commits uploads",
@@ -159,6 +161,8 @@ pub(super) struct Tiering {
     pub(super) tiers: Tiers,
     /// The ids that mirror topics have had. A resync keeps the objects of the old one.
     pub(super) mirrors: BTreeSet<TopicId>,
+    /// The files of each pin, oldest first. The simulator has no backups, so it writes their pins itself.
+    pub(super) pins: Vec<[String; 2]>,
 }
 
 impl Tiering {
@@ -180,6 +184,10 @@ impl Driver<'_> {
     /// Between two steps of the generator.
     pub(super) async fn change_tiers(&mut self, mirrors: &[String]) {
         use Condition::{Away, Corrupting, Flaky, Slow, Well};
+        if self.tiering.is_some() && random(|random| random.below(12)) == 0 {
+            self.release_pins(1);
+            self.pin().await;
+        }
         let Some(Tiering { bucket, tiers, .. }) = &mut self.tiering else { return };
         if random(|random| random.below(10)) == 0 {
             let condition =
@@ -196,9 +204,48 @@ impl Driver<'_> {
         self.model.end_tier_change(&change, outcome);
     }
 
+    /// As a scheduled backup does.
+    async fn pin(&mut self) {
+        let node = self.cluster.any_broker().ok();
+        let cluster_id = self.cluster.controller().map(|it| it.quorum().status().cluster_id);
+        let (Some(tiering), Some(node), Some(cluster_id)) = (&mut self.tiering, node, cluster_id)
+        else {
+            return;
+        };
+        let (bucket, names) =
+            (tiering.bucket.clone(), pin_names(cluster_id, kontiki::types::random::seed()));
+        bucket.0.lock().stored.insert(names[0].clone(), Bytes::new());
+        let rows =
+            self.cluster.at(node, |broker| async move { Ok(note_rows(&broker).await) }).await;
+        pause_up_to(pick(&[1, 1, 600])).await;
+        if let Ok(Some(rows)) = rows {
+            note(format!("pinned as {}", names[1]));
+            bucket.0.lock().stored.insert(names[1].clone(), rows);
+            tiering.pins.push(names);
+        } else {
+            bucket.0.lock().stored.remove(&names[0]);
+        }
+    }
+
+    /// Removes all but the newest `kept`. Each must have all its objects until then.
+    fn release_pins(&mut self, kept: usize) {
+        let Some(Tiering { bucket, pins, .. }) = &mut self.tiering else { return };
+        let (mut objects, mut problems) = (bucket.0.lock(), Vec::new());
+        for [begun, rows] in pins.drain(..pins.len().saturating_sub(kept)) {
+            objects.stored.remove(&begun);
+            let pin = objects.stored.remove(&rows).unwrap_or_default();
+            problems.extend(pinned(&pin, &|name| objects.stored.get(name).cloned()).err());
+        }
+        drop(objects);
+        if let Some(problem) = problems.pop() {
+            self.report(Anomaly::Lost, None, format!("of a pinned root, {problem}"));
+        }
+    }
+
     /// The bucket has all that the metadata refers to, and soon nothing else.
     pub(super) async fn judge_bucket(&mut self) {
         let Some(bucket) = self.tiering.as_ref().map(|it| it.bucket.clone()) else { return };
+        self.release_pins(0);
         let deadline = elapsed() + HEALED_WITHIN;
         let mut broken_since = None;
         while !self.has_failed() {

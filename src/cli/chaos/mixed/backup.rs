@@ -8,9 +8,11 @@ use std::time::Duration;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
+use super::tier::Tiering;
 use super::trial::{Done, Miss, Options, Trial};
 use crate::model::{
-    Anomaly, Finding, Generator, Op, Outcome, Partition, Policy, Retention, Shape, Step, TopicSpec,
+    Anomaly, Finding, Generator, Model, Op, Outcome, Partition, Policy, Retention, Shape, Step,
+    TopicSpec,
 };
 use crate::types::NodeId;
 
@@ -35,8 +37,20 @@ impl Trial {
     }
 
     pub(super) async fn restore(&mut self, used: Option<Retention>) -> Done {
+        if self.tiering.as_mut().is_some_and(Tiering::draws_schedule) {
+            return Box::pin(self.restore_scheduled(used)).await;
+        }
         let backed_up =
             self.backed_up.clone().ok_or_else(|| Miss::refused("the last backup failed"))?;
+        Box::pin(self.restore_from(&self.backup_directory(), backed_up, used)).await
+    }
+
+    pub(super) async fn restore_from(
+        &mut self,
+        backup: &str,
+        backed_up: Model,
+        used: Option<Retention>,
+    ) -> Done {
         let mut setup = self.setup.clone();
         setup.shape = Shape { brokers: 1, dedicated_controllers: 0 };
         setup.faults.clear();
@@ -51,8 +65,7 @@ impl Trial {
         if let Some(retention) = used {
             target.put_to_use(retention).await?;
         }
-        let backup = self.backup_directory();
-        let restored = target.command(&["restore", &backup, "--replication-factor", "1"]).await;
+        let restored = target.command(&["restore", backup, "--replication-factor", "1"]).await;
         if used.is_some() {
             sleep(RETENTION_CHECKS).await;
             target.judge_only_replicas().await;

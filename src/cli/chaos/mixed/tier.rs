@@ -1,16 +1,21 @@
-//! `--tiered`: a directory as the bucket, which is away at times, and changes of tiering between the steps.
+//! `--tiered`: a directory as the bucket, which is away at times, changes of tiering between the steps, and scheduled backups.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use std::{fs, io};
 
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::trial::{RETRY, Trial};
-use crate::model::{Anomaly, Finding, Outcome, TierChange, Tiers};
+use super::trial::{Done, Miss, RETRY, Trial};
+use crate::model::{Anomaly, Finding, Outcome, Retention, TierChange, Tiers};
 use crate::types::random::Seeded;
-use crate::types::time;
+use crate::types::settings::keys::{BACKUP_INTERVAL, BACKUP_KEEP};
+use crate::types::{FileLock, time};
+
+/// Beyond the time of a step.
+const BACKUP_WAIT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(super) struct Tiering {
@@ -28,8 +33,15 @@ impl Tiering {
         let url = url::Url::from_file_path(&bucket).map_err(|()| io::ErrorKind::InvalidFilename)?;
         let mut tiers = Tiers::new(seed);
         let settings = tiers.settings(url.as_str()).into_iter();
+        let settings =
+            settings.chain([(BACKUP_INTERVAL, "1000".to_owned()), (BACKUP_KEEP, "2".to_owned())]);
         let settings = settings.map(|(key, value)| (key.to_owned(), value)).collect();
         Ok((Self { tiers, random: Seeded(seed), bucket, is_away: false }, settings))
+    }
+
+    /// Whether a restore takes a scheduled backup.
+    pub(super) fn draws_schedule(&mut self) -> bool {
+        !self.is_away && self.random.below(2) == 0
     }
 }
 
@@ -67,6 +79,47 @@ impl Trial {
         if let Some(mirror) = mirror.filter(|_| !change.turns_off) {
             let outcome = mirror.configure(&change).await;
             self.remark(&format!("MIRROR the same: {outcome:?}"));
+        }
+    }
+
+    /// Waits for a scheduled backup. No other step runs meanwhile, so it must hold what the model has now.
+    pub(super) async fn restore_scheduled(&mut self, used: Option<Retention>) -> Done {
+        let (began_ms, deadline) = (time::wall_ms(), self.deadline + BACKUP_WAIT);
+        let cluster = self.change("GET", "/v1/cluster", Value::Null).await?;
+        let bucket = self.tiering.as_ref().map(|it| it.bucket.clone()).unwrap_or_default();
+        let folder = bucket.join(cluster["cluster_id"].as_str().unwrap_or_default());
+        let mut backups = Value::Null;
+        while time::now() < deadline {
+            if let Ok(mut found) = self.change("GET", "/v1/tiered-storage", Value::Null).await {
+                backups = found["backups"].take();
+            }
+            // It keeps this generation the newest, and its objects there, while the restored cluster is read.
+            let lock = fs::File::open(folder.join("backups/lock"))
+                .ok()
+                .filter(|it| it.try_lock_shared().is_ok());
+            if let Some(_lock) =
+                lock.map(FileLock).filter(|_| backups["taken_ms"].as_i64() > Some(began_ms))
+            {
+                return Box::pin(self.restore_from(
+                    &folder.display().to_string(),
+                    self.model.clone(),
+                    used,
+                ))
+                .await;
+            }
+            sleep(5 * RETRY).await;
+        }
+        Err(Miss::refused(format!("no scheduled backup was taken: {backups}")))
+    }
+
+    /// A healed cluster can be restored from its bucket.
+    pub(super) async fn judge_schedule(&mut self) {
+        if self.tiering.is_some() && self.findings.is_empty() {
+            self.allow(self.options.heal_timeout);
+            let restored = Box::pin(self.restore_scheduled(None)).await;
+            let missed = restored.err().filter(|_| self.findings.is_empty());
+            self.findings
+                .extend(missed.map(|miss| Finding::new(Anomaly::Blocked, None, miss.text)));
         }
     }
 

@@ -216,6 +216,7 @@ impl Trial {
             }
             Box::pin(self.verify()).await;
             Box::pin(self.judge_bucket()).await;
+            Box::pin(self.judge_schedule()).await;
             for partition in self.led_partitions() {
                 if self.findings.is_empty() {
                     let step = Step::Do(Op::Write(generator.last_write(&partition)));

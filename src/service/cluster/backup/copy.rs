@@ -13,6 +13,7 @@ use super::offsets::{Key, OffsetsLog};
 use super::store::Store;
 use super::{Error, Observer, Result};
 use crate::client::{LogRead, LogReader, OffsetQuery};
+use crate::metadata::tier::Part;
 use crate::record::{Batch, BatchHeader, batches, end_marker};
 use crate::types::{LeaderEpoch, Offset, TopicIdPartition};
 
@@ -59,12 +60,25 @@ pub(super) struct PartitionCopy {
 }
 
 impl PartitionCopy {
-    pub(super) fn new(id: TopicIdPartition, name: String, earlier: Option<Partition>) -> Self {
+    /// The records of `root` are not copied.
+    pub(super) fn new(
+        id: TopicIdPartition,
+        name: String,
+        earlier: Option<Partition>,
+        root: Option<Part>,
+    ) -> Self {
+        let (base, end) = root.map_or((0, 0), |it| (it.base, it.end));
+        let earlier =
+            earlier.filter(|it| it.tiered_end() <= end && (root.is_none() || end < it.end_offset));
+        let is_inherited = earlier.is_some();
+        let mut state = earlier.unwrap_or(Partition { end_offset: end, ..Partition::default() });
+        (state.root, state.start_offset) = (root, state.start_offset.max(base));
+        state.files.retain(|file| file.end_offset > end);
         Self {
             id,
             name,
-            is_inherited: earlier.is_some(),
-            state: earlier.unwrap_or_default(),
+            is_inherited,
+            state,
             offsets: None,
             hasher: None,
             is_recopied: false,
@@ -73,7 +87,7 @@ impl PartitionCopy {
     }
 
     pub(super) fn of_group_offsets(id: TopicIdPartition, name: String) -> Self {
-        Self { offsets: Some(OffsetsLog::default()), ..Self::new(id, name, None) }
+        Self { offsets: Some(OffsetsLog::default()), ..Self::new(id, name, None, None) }
     }
 
     /// As of the last pass and its cut.
@@ -140,6 +154,7 @@ impl PartitionCopy {
             self.reset(start);
         } else if start > self.state.start_offset {
             self.state.start_offset = start;
+            self.state.root.take_if(|root| root.end <= start);
             self.state.files.retain(|file| file.end_offset > start);
         }
     }
@@ -165,7 +180,10 @@ impl PartitionCopy {
     }
 
     fn reset(&mut self, start: Offset) {
-        self.state = Partition { start_offset: start, end_offset: start, ..Partition::default() };
+        let root = self.state.root.filter(|root| root.end > start);
+        let (start_offset, end_offset) =
+            root.map_or((start, start), |it| (start.max(it.base), it.end));
+        self.state = Partition { start_offset, end_offset, root, ..Partition::default() };
         self.offsets = self.offsets.as_ref().map(|_| OffsetsLog::default());
         self.hasher = None;
     }

@@ -14,11 +14,15 @@ use super::defaults::{self, OFFSETS_RETENTION};
 use super::manifest::{Group, GroupOffset, Manifest, Partition, Summary, Topic};
 use super::prune::{Pruned, prune};
 use super::store::Store;
-use super::{Error, Location, Observer, Part, Result, Selection, concurrently, settings, some_of};
+use super::{
+    Error, Location, Observer, Part, Result, Selection, concurrently, scheduled, settings, some_of,
+};
+use crate::broker::Broker;
 use crate::client::{Admin, LogReader, OffsetQuery};
 use crate::metadata::InternalTopic;
 use crate::protocol::native::TopicView;
 use crate::service::{AclOperation, RequestContext, Resource};
+use crate::storage::remote::Pins;
 use crate::types::text::count;
 use crate::types::{LeaderEpoch, TopicIdPartition};
 
@@ -35,6 +39,8 @@ pub(crate) struct BackupRequest {
     pub(crate) keep: Option<usize>,
     /// `keep` also removes the last generation of a topic that later ones lack.
     pub(crate) prune_dropped: bool,
+    /// The broker that takes a scheduled backup.
+    pub(crate) scheduler: Option<Arc<Broker>>,
 }
 
 #[derive(Debug, Serialize)]
@@ -69,7 +75,7 @@ impl ClusterService {
         let mut store = Store::open_to_write(&request.location, &cluster_id)?;
         let previous = match store.generations().last().map(|it| store.manifest(*it)) {
             Some(Err(Error::Damaged(_))) if request.full => None,
-            Some(Err(Error::Damaged(problem))) => {
+            Some(Err(Error::Damaged(problem))) if request.scheduler.is_none() => {
                 return Err(Error::Damaged(format!(
                     "{problem}; pass --full to copy everything again"
                 )));
@@ -77,7 +83,20 @@ impl ClusterService {
             previous => previous.transpose()?,
         };
 
+        let pins = match &request.scheduler {
+            Some(broker) => {
+                scheduled::pin(&store, broker).await.inspect_err(|_| _ = store.release_pins())?
+            }
+            None if store.is_scheduled()? => {
+                return Err(Error::Refused(
+                    "this is the folder of the scheduled backups; use another directory or prefix"
+                        .to_owned(),
+                ));
+            }
+            None => Pins::default(),
+        };
         let mut job = Job {
+            pins,
             admin,
             reader,
             store: &store,
@@ -94,16 +113,34 @@ impl ClusterService {
         // The next backup removes what this cannot.
         let manifest = committed.inspect_err(|_| _ = store.discard_unfinished())?;
 
+        let is_scheduled = request.scheduler.is_some();
+        if is_scheduled {
+            scheduled::check_objects(&store, &manifest)?;
+        }
         let pruned = match request.keep {
-            Some(keep) => prune(&mut store, &manifest, keep, !request.prune_dropped, observer)
-                .map_err(|error| {
-                    let generation = manifest.generation;
-                    Error::Refused(format!(
-                        "generation {generation} was written, but --keep failed: {error}"
-                    ))
-                })?,
+            Some(keep) => {
+                // On a schedule, reading all files each time would cost as much as a full backup.
+                let checked = Some(&manifest).filter(|_| !is_scheduled);
+                prune(&mut store, checked, keep, !request.prune_dropped, observer).map_err(
+                    |error| match error {
+                        Error::Damaged(_) if is_scheduled => error,
+                        _ => {
+                            let (generation, what) = (
+                                manifest.generation,
+                                if is_scheduled { "removing older ones" } else { "--keep" },
+                            );
+                            Error::Refused(format!(
+                                "generation {generation} was written, but {what} failed: {error}"
+                            ))
+                        }
+                    },
+                )?
+            }
             None => Pruned::default(),
         };
+        if is_scheduled {
+            store.release_pins()?;
+        }
         let spared_generations: Vec<_> = pruned.spared.iter().map(|it| it.0).collect();
         let is_reported = |it| pruned.removed.contains(&it) || spared_generations.contains(&it);
         let previous = previous.filter(|it| !is_reported(it.generation));
@@ -178,6 +215,8 @@ struct Job<'a> {
     observer: &'a dyn Observer,
     selection: &'a Selection,
     earlier: BTreeMap<(String, i32), Partition>,
+    /// Their records are not copied.
+    pins: Pins,
     /// The selected topics, by name.
     topics: BTreeMap<String, Arc<TopicView>>,
     copies: BTreeMap<TopicIdPartition, PartitionCopy>,
@@ -303,7 +342,12 @@ impl Job<'_> {
                         return PartitionCopy::of_group_offsets(id, name);
                     }
                     let earlier = self.earlier.remove(&(id.topic_id.to_string(), partition));
-                    PartitionCopy::new(id, name, earlier)
+                    PartitionCopy::new(
+                        id,
+                        name,
+                        earlier,
+                        self.pins.rows.get(&id).and_then(|it| it.root),
+                    )
                 });
                 self.copies.insert(id, copy);
             }

@@ -1,8 +1,10 @@
-//! Restores one partition: turns its data files into the batches to import, and finds where an earlier restore stopped.
+//! Restores one partition: turns its objects and data files into the batches to import, and finds where an earlier restore stopped.
 //!
 //! The batches are a function of the generation alone, so a restore can resume without keeping any state.
 
-use std::slice;
+use std::{slice, vec};
+
+use bytes::Bytes;
 
 use super::limits::RequestLimit;
 use super::manifest::{DataFile, Partition};
@@ -10,6 +12,7 @@ use super::store::Store;
 use super::verify::FileReader;
 use super::{Observer, Result};
 use crate::client::{Admin, LogRead, LogReader};
+use crate::metadata::tier::Part;
 use crate::record::{
     Batch, BatchBuilder, BatchHeader, Compression, EndMarker, assign_offset, batches, end_marker,
     set_producer_id,
@@ -26,21 +29,57 @@ pub(super) struct Batches<'a> {
     store: &'a Store,
     partition: &'a Partition,
     taken_ms: TimestampMs,
+    number: i32,
+    /// Objects that end up to here are left out.
+    from: Offset,
+    /// `None` until the root is read.
+    objects: Option<vec::IntoIter<Part>>,
+    /// The rest of the current object.
+    object: Bytes,
     files: slice::Iter<'a, DataFile>,
     file: Option<FileReader>,
     next_offset: Offset,
 }
 
 impl<'a> Batches<'a> {
-    pub(super) fn new(store: &'a Store, partition: &'a Partition, taken_ms: TimestampMs) -> Self {
+    /// It may leave out batches below `from`.
+    pub(super) fn new(
+        store: &'a Store,
+        (number, partition): (i32, &'a Partition),
+        taken_ms: TimestampMs,
+        from: Offset,
+    ) -> Self {
         Self {
             store,
             partition,
             taken_ms,
+            number,
+            from,
+            objects: None,
+            object: Bytes::new(),
             files: partition.files.iter(),
             file: None,
-            next_offset: 0,
+            next_offset: partition.tiered_end(),
         }
+    }
+
+    fn next_tiered(&mut self) -> Result<Option<Vec<u8>>> {
+        let Some(root) = self.partition.root.filter(|root| root.end > self.from) else {
+            return Ok(None);
+        };
+        if self.objects.is_none() {
+            let mut parts = self.store.objects()?.find(vec![(self.number, root)])?.remove(0)?;
+            parts.retain(|part| part.end > self.from.max(self.partition.start_offset));
+            self.objects = Some(parts.into_iter());
+        }
+        if self.object.is_empty() {
+            let Some(part) = self.objects.as_mut().and_then(Iterator::next) else {
+                return Ok(None);
+            };
+            self.object = self.store.objects()?.read(part, self.number)?;
+        }
+        let size = Batch::split_first(&self.object)?.0.bytes.len();
+        Ok(Some(self.object.split_to(size).to_vec()))
     }
 
     fn next_batch(&mut self) -> Result<Option<(BatchHeader, Vec<u8>)>> {
@@ -56,11 +95,17 @@ impl<'a> Batches<'a> {
     }
 
     fn next_stored(&mut self) -> Result<Option<Vec<u8>>> {
+        if let Some(bytes) = self.next_tiered()? {
+            return Ok(Some(bytes));
+        }
         let (header, bytes) = loop {
             if let Some(file) = &mut self.file
                 && let Some(batch) = file.next_batch()?
             {
-                break batch;
+                if batch.0.next_offset() > self.partition.tiered_end() {
+                    break batch;
+                }
+                continue;
             }
             self.file = self.files.next().map(|it| FileReader::open(self.store, it)).transpose()?;
             if self.file.is_none() {
@@ -118,6 +163,7 @@ impl<'a> Batches<'a> {
     }
 
     /// Whether a partition with the offsets `start` to `end` holds nothing but a beginning of these batches.
+    /// It compares none that this leaves out.
     pub(super) async fn begin_with(
         mut self,
         reader: &LogReader,
@@ -129,7 +175,7 @@ impl<'a> Batches<'a> {
         if end > restored_end(self.partition) || start > self.partition.start_offset {
             return Ok(false);
         }
-        let (mut position, mut ahead) = (start, None::<BatchHeader>);
+        let (mut position, mut ahead) = (start.max(self.from), None::<BatchHeader>);
         while position < end {
             let LogRead::Batches(bytes) = reader.read(id, position, LeaderEpoch::NONE).await?
             else {

@@ -1,6 +1,7 @@
 //! The stored format of a backup's index and manifests: a header line with version and checksum, then JSON.
 //!
-//! Version 1 is frozen by `tests/golden/backup-1`. Any change that an older reader must not ignore raises the version.
+//! Versions are frozen by `tests/golden/backup-N`. Only a manifest that refers to objects of tiered storage has version 2.
+//! Any change that an older reader must not ignore raises the version.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,11 +12,12 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Error, Part, Result};
 use crate::metadata::security::AclBinding;
+use crate::metadata::tier;
 use crate::record::BatchHeader;
 use crate::types::{Offset, ProducerId, TimestampMs};
 
 const MAGIC: &str = "kontiki-backup";
-const VERSION: u32 = 1;
+const VERSION_MAX: u32 = 2;
 
 pub(super) type Configs = BTreeMap<String, String>;
 
@@ -67,7 +69,10 @@ pub(super) struct Topic {
 pub(super) struct Partition {
     pub(super) start_offset: Offset,
     pub(super) end_offset: Offset,
-    /// In offset order. The first may begin below the start offset.
+    /// The objects of tiered storage that have the first records. It ends after the start offset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) root: Option<tier::Part>,
+    /// In offset order. The first may begin below the start offset, or below the end of the root.
     pub(super) files: Vec<DataFile>,
     /// The next backup continues only if the log still has this batch.
     pub(super) last_batch: Option<BatchId>,
@@ -158,13 +163,39 @@ pub(crate) struct Summary {
     pub(crate) partitions: usize,
     /// Bytes of records, including files shared with other generations.
     pub(crate) size: u64,
+    /// Of those, the bytes in objects of tiered storage.
+    pub(crate) tiered_size: u64,
     pub(crate) groups: usize,
     pub(crate) broker_configs: usize,
     pub(crate) acls: usize,
     pub(crate) quotas: usize,
 }
 
+impl Partition {
+    /// Where its files take over from its objects.
+    pub(super) fn tiered_end(&self) -> Offset {
+        self.root.map_or(0, |root| root.end)
+    }
+}
+
 impl Topic {
+    /// With their partition numbers.
+    pub(super) fn roots(&self) -> impl Iterator<Item = (i32, tier::Part)> {
+        (0..).zip(&self.partitions).filter_map(|(number, it)| Some((number, it.root?)))
+    }
+
+    pub(super) fn tiered_size(&self) -> u64 {
+        self.roots().map(|it| it.1.size).sum()
+    }
+
+    pub(super) fn size(&self) -> u64 {
+        self.files().map(|file| file.size).sum::<u64>() + self.tiered_size()
+    }
+
+    pub(super) fn is_tiered(&self) -> bool {
+        self.configs.get(tier::ENABLE).is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
+    }
+
     pub(super) fn files(&self) -> impl Iterator<Item = &DataFile> {
         self.partitions.iter().flat_map(|partition| &partition.files)
     }
@@ -181,6 +212,14 @@ impl Manifest {
         self.topics.iter().flat_map(Topic::files)
     }
 
+    pub(super) fn roots(&self) -> impl Iterator<Item = (i32, tier::Part)> {
+        self.topics.iter().flat_map(Topic::roots)
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        encode(if self.roots().next().is_some() { 2 } else { 1 }, self)
+    }
+
     pub(super) fn summary(&self) -> Summary {
         let settings = &self.settings;
         let configs = settings.broker_configs.values().chain([&settings.cluster_configs]);
@@ -190,7 +229,8 @@ impl Manifest {
             taken_ms: self.taken_ms,
             topics: self.topics.len(),
             partitions: self.topics.iter().map(|topic| topic.partitions.len()).sum(),
-            size: self.files().map(|file| file.size).sum(),
+            size: self.topics.iter().map(Topic::size).sum(),
+            tiered_size: self.topics.iter().map(Topic::tiered_size).sum(),
             groups: self.groups.len(),
             broker_configs: configs.map(BTreeMap::len).sum(),
             acls: settings.acls.len(),
@@ -203,9 +243,15 @@ pub(super) fn format_checksum(hash: u64) -> String {
     format!("{hash:016x}")
 }
 
-pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
+impl Index {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        encode(1, self)
+    }
+}
+
+fn encode(version: u32, value: &impl Serialize) -> Vec<u8> {
     let json = serde_json::to_string(value).expect("keys are strings or numbers") + "\n";
-    format!("{MAGIC} {VERSION} {}\n{json}", format_checksum(xxh3_64(json.as_bytes()))).into_bytes()
+    format!("{MAGIC} {version} {}\n{json}", format_checksum(xxh3_64(json.as_bytes()))).into_bytes()
 }
 
 pub(super) fn decode<T: DeserializeOwned>(path: &Path, bytes: &[u8]) -> Result<T> {
@@ -217,9 +263,9 @@ pub(super) fn decode<T: DeserializeOwned>(path: &Path, bytes: &[u8]) -> Result<T
         (Some(MAGIC), Some(Ok(version))) => version,
         _ => return Err(no_header()),
     };
-    if version != VERSION {
+    if !(1..=VERSION_MAX).contains(&version) {
         return Err(Error::Refused(format!(
-            "{} has backup format {version}, and this release reads format {VERSION}; use the release that wrote it",
+            "{} has backup format {version}, and this release reads formats 1 to {VERSION_MAX}; use the release that wrote it",
             path.display()
         )));
     }
@@ -242,9 +288,9 @@ mod tests {
     fn golden_files_are_written_as_they_are_read() {
         let path = Path::new("golden");
         let index = golden("kontiki-backup");
-        assert_eq!(encode(&decode::<Index>(path, &index).unwrap()), index);
+        assert_eq!(decode::<Index>(path, &index).unwrap().encode(), index);
         for manifest in [golden("manifest-1"), golden("manifest-2")] {
-            assert_eq!(encode(&decode::<Manifest>(path, &manifest).unwrap()), manifest);
+            assert_eq!(decode::<Manifest>(path, &manifest).unwrap().encode(), manifest);
         }
     }
 

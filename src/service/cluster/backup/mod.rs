@@ -3,11 +3,13 @@
 //! ```text
 //! create --> copy (one partition), cut (which transactions count), offsets (groups), settings --> store, manifest --> prune
 //! plan   --> verify, import (one partition), settings, defaults (inherited configs), groups, limits --> restore
+//! scheduled --> create;  plan, restore --> borrow --> objects (of tiered storage) <-- verify, import, purge
 //! ```
-//! Both are ordinary clients, and use blocking I/O: they are for a process outside the cluster.
+//! Both are ordinary clients, and use blocking I/O: they are for a process outside the cluster, or a thread of their own.
 //!
 //! Invariants: a generation is immutable once its manifest exists, and a restore writes nothing before all its checks pass.
 
+mod borrow;
 mod brokers;
 mod copy;
 mod create;
@@ -18,10 +20,13 @@ mod import;
 mod limits;
 mod manifest;
 mod medium;
+mod objects;
 mod offsets;
 mod plan;
 mod prune;
+mod purge;
 mod restore;
+mod scheduled;
 mod selection;
 mod settings;
 mod store;
@@ -35,7 +40,10 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 pub(crate) use self::create::BackupRequest;
 pub(crate) use self::manifest::Summary;
 pub(crate) use self::medium::Location;
+pub(crate) use self::objects::read_object;
 pub(crate) use self::plan::{RestoreReport, RestoreRequest};
+pub(crate) use self::purge::purge;
+pub(crate) use self::scheduled::{Attempt, Outcome};
 pub(crate) use self::selection::{Part, Selection};
 pub(crate) use self::store::repair;
 pub(crate) use self::verify::{list, verify};

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 
 use super::super::ClusterService;
+use super::borrow::Borrowing;
 use super::defaults::{Origin, Target};
 use super::groups::PresentGroups;
 use super::import::{Batches, restored_end};
@@ -66,6 +67,7 @@ pub(crate) struct RestorePlan {
     /// Start and end offsets of the partitions of topics that exist.
     pub(super) existing: BTreeMap<String, Vec<(Offset, Offset)>>,
     pub(super) limit: RequestLimit,
+    pub(super) borrowing: Borrowing,
     pub(crate) report: RestoreReport,
 }
 
@@ -78,7 +80,11 @@ impl ClusterService {
         observer: &dyn Observer,
     ) -> Result<RestorePlan> {
         let admin = self.admin_for(context, AclOperation::Describe, Resource::Cluster).await?;
-        let store = Store::open(&request.location)?;
+        // Single topics may be those of the target itself.
+        let target_id =
+            admin.refresh().await?.cluster_id.filter(|_| request.selection.topics.is_empty());
+        let store =
+            Store::open_for(&request.location, target_id.map(|id| id.to_string()).as_deref())?;
         let mut manifest = store.manifest(store.choose(request.generation)?)?;
         let origin = Origin::of(&manifest);
         let mut warnings = narrow(&mut manifest, request)?;
@@ -97,7 +103,11 @@ impl ClusterService {
         let validated = manifest.topics.iter().map(|topic| validate(admin, topic, &view));
         concurrently(validated).await?;
 
-        observer.begin("verified", Some(manifest.summary().size));
+        let mut borrowing = Box::pin(Borrowing::decide(admin, &manifest)).await?;
+        warnings.extend(borrowing.warning(&manifest));
+        observer
+            .begin("verified", Some(manifest.topics.iter().map(|it| borrowing.size_of(it)).sum()));
+        borrowing.check(&store, &manifest, limit, observer).map_err(|it| store.explain(it))?;
         for topic in &manifest.topics {
             for file in topic.files() {
                 let largest = check_file(&store, file, observer).map_err(|it| store.explain(it))?;
@@ -145,7 +155,7 @@ impl ClusterService {
             (&origin, &manifest),
             request.replication_factor.is_some(),
         ));
-        warnings.extend(warn_of_expiry(&manifest));
+        warnings.extend(warn_of_expiry(&manifest, &borrowing));
         let details = manifest.topics.iter().map(|topic| RestoredTopic {
             name: topic.name.clone(),
             partitions: topic.partitions.len(),
@@ -156,7 +166,7 @@ impl ClusterService {
                     i16::try_from(replicas).unwrap_or(i16::MAX)
                 },
             ),
-            size: topic.files().map(|file| file.size).sum(),
+            size: topic.size(),
             existed: existing.contains_key(&topic.name),
             aborted_transactions: (topic.partitions.iter())
                 .map(|it| it.open.len() + it.rolled_back.len())
@@ -168,7 +178,7 @@ impl ClusterService {
             topic_details: details.collect(),
             warnings,
         };
-        Ok(RestorePlan { store, manifest, existing, limit, report })
+        Ok(RestorePlan { store, manifest, existing, limit, borrowing, report })
     }
 }
 
@@ -242,7 +252,7 @@ fn narrow(manifest: &mut Manifest, request: &RestoreRequest) -> Result<Vec<Strin
 fn warn_of_space(manifest: &Manifest, view: &ClusterView, room: Option<u64>) -> Option<String> {
     let size = |topic: &Topic| {
         let replicas = u64::from(topic.replication_factor.unsigned_abs());
-        replicas * topic.files().map(|file| file.size).sum::<u64>()
+        replicas * (topic.size() - if topic.is_tiered() { topic.tiered_size() } else { 0 })
     };
     let new = manifest.topics.iter().filter(|topic| !view.topics.contains_key(&topic.name));
     let needed: u64 = new.map(size).sum();
@@ -395,7 +405,9 @@ async fn compare(
     let ranges =
         ranges.ok_or_else(|| Error::Refused(format!("topic {} was just deleted", topic.name)))?;
     let compared = ids.iter().zip(&ranges).zip(&topic.partitions).map(|((id, range), partition)| async move {
-        let batches = Batches::new(store, partition, manifest.taken_ms);
+        // Of objects that are all restored, the last stands for the others.
+            let from = if range.1 >= partition.tiered_end() { partition.tiered_end() - 1 } else { 0 };
+            let batches = Batches::new(store, (id.partition, partition), manifest.taken_ms, from);
         if batches.begin_with(reader, *id, *range, observer).await? {
             return Ok(());
         }
@@ -443,12 +455,13 @@ fn warn_of_own_configs(topic: &Topic, found: &TopicView) -> Option<String> {
         .then(|| format!("topic {} exists with other configs: {}", topic.name, fates.join(", ")))
 }
 
-fn warn_of_expiry(manifest: &Manifest) -> Option<String> {
+fn warn_of_expiry(manifest: &Manifest, borrowing: &Borrowing) -> Option<String> {
     let now_ms = time::wall_ms();
     let expires = |topic: &&Topic| {
         let value = |key: &str| topic.configs.get(key).or_else(|| topic.retention.get(key));
         let retention_ms = value("retention.ms").and_then(|it| it.parse::<i64>().ok());
-        let oldest_ms = topic.files().filter_map(|file| file.oldest_ms).min();
+        let tiered_ms = borrowing.oldest_ms.get(&topic.name).copied();
+        let oldest_ms = topic.files().filter_map(|file| file.oldest_ms).chain(tiered_ms).min();
         value("cleanup.policy").is_some_and(|policy| policy.contains("delete"))
             && retention_ms
                 .zip(oldest_ms)

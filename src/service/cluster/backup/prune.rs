@@ -15,9 +15,10 @@ pub(super) struct Pruned {
 }
 
 /// Keeps the `keep` newest generations and, if `spares_dropped`, the last one with the records of each dropped topic.
+/// With `newest`, it first reads the files that the remaining generations have inherited.
 pub(super) fn prune(
     store: &mut Store,
-    newest: &Manifest,
+    newest: Option<&Manifest>,
     keep: usize,
     spares_dropped: bool,
     observer: &dyn Observer,
@@ -46,7 +47,7 @@ pub(super) fn prune(
     pruned.spared.reverse();
 
     // The generations that go may be the only intact ones.
-    if !pruned.removed.is_empty() {
+    if let Some(newest) = newest.filter(|_| !pruned.removed.is_empty()) {
         observer.begin("verified", None);
         let inherited = newest.files().filter(|file| file.generation != newest.generation);
         let replacing = spared_topics.iter().filter(|it| removed_topics.contains(&it.id));

@@ -1,7 +1,7 @@
 //! Carries a restore plan out. Every step can be repeated, so an interrupted restore resumes.
 //!
 //! ```text
-//! topics without retention --> records --> log start offsets --> broker configs --> topic configs --> groups --> quotas, ACLs
+//! topics without retention --> objects --> records --> log start offsets --> broker configs --> topic configs --> groups --> quotas, ACLs
 //! ```
 
 use std::collections::BTreeMap;
@@ -36,16 +36,19 @@ impl ClusterService {
             .await?;
         admin.follow_all_topics().await?;
 
-        observer.begin("restored", Some(plan.report.summary.size));
+        let borrowing = &plan.borrowing;
+        observer.begin("restored", Some(topics().map(|it| borrowing.size_of(it)).sum()));
+        Box::pin(borrowing.apply(admin, manifest, &|topic, index| range(topic, index).1 == 0))
+            .await?;
         let mut imports = Vec::new();
         for topic in topics() {
             let numbered = (0..).zip(topic.partitions.iter().enumerate());
-            imports.extend(
-                numbered.map(|(number, (index, it))| (topic, number, it, range(topic, index).1)),
-            );
+            imports.extend(numbered.map(|(number, (index, it))| {
+                (topic, number, it, borrowing.end_of(topic, index, range(topic, index).1))
+            }));
         }
         concurrently(imports.into_iter().map(|(topic, number, partition, end)| {
-            let batches = Batches::new(&plan.store, partition, manifest.taken_ms);
+            let batches = Batches::new(&plan.store, (number, partition), manifest.taken_ms, end);
             batches.import(admin, limit, (&topic.name, number), end, observer)
         }))
         .await

@@ -5,6 +5,7 @@
 //! manifest-N        generation N
 //! manifest-N.new    in a bucket: the manifest may still arrive, so no other backup takes its number
 //! data/N/M.log      batches that generation N copied; later generations refer to them
+//! pins/             of scheduled backups: what keeps the objects of tiered storage that they refer to
 //! lock, locks/      exclusive for a backup, shared for readers
 //! ```
 //! Every path is built from numbers, never from a name. Only files with these names are ever removed.
@@ -12,7 +13,7 @@
 //! A manifest appears atomically, after its data is durable. So one that is newer than the index is a complete generation,
 //! whether a backup died before it replaced the index or an old index was put back.
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::collections::BTreeSet;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -21,9 +22,11 @@ use serde::Serialize;
 
 use super::manifest::{self, DataFile, Index, Manifest};
 use super::medium::{Access, DATA, LOCK_NAMES, Location, Medium};
-use super::{Error, Result};
+use super::objects::Objects;
+use super::{Error, Result, scheduled};
+use crate::storage::remote::{PINS, PinName};
 
-const INDEX: &str = "kontiki-backup";
+pub(super) const INDEX: &str = "kontiki-backup";
 const NEW_INDEX: &str = "kontiki-backup.new";
 const NEW_MANIFEST: &str = "manifest.new";
 const MANIFEST_PREFIX: &str = "manifest-";
@@ -44,7 +47,9 @@ pub(crate) struct Repair {
 /// A locked backup.
 #[derive(Debug)]
 pub(super) struct Store {
+    location: Location,
     medium: Box<dyn Medium>,
+    objects: OnceCell<Objects>,
     index: Index,
     /// Above every generation that the index or a manifest's name has, so that no manifest is overwritten.
     next_generation: u32,
@@ -57,13 +62,21 @@ pub(super) struct Store {
 impl Store {
     /// For reading. Works on read-only media.
     pub(super) fn open(location: &Location) -> Result<Self> {
+        Self::open_for(location, None)
+    }
+
+    /// In the bucket of tiered storage, it finds the scheduled backups, and prefers those of a cluster other than `target`.
+    pub(super) fn open_for(location: &Location, target: Option<&str>) -> Result<Self> {
         let mut store = Self::new(location)?;
         let (names, root) = (store.medium.names("")?, store.medium.root());
         if !names.contains(INDEX) {
-            return Err(match names.iter().any(|name| manifest_number(name).is_some()) {
-                true => missing_index(root),
-                false => Error::Refused(format!("{} is not a Kontiki backup", root.display())),
-            });
+            if names.iter().any(|name| manifest_number(name).is_some()) {
+                return Err(missing_index(root));
+            }
+            return match scheduled::find(location, &*store.medium, &names, target)? {
+                Some(found) => Self::open(&found),
+                None => Err(Error::Refused(format!("{} is not a Kontiki backup", root.display()))),
+            };
         }
         store.medium.lock(Access::Read)?;
         store.index = store.read_index()?;
@@ -74,7 +87,9 @@ impl Store {
     fn new(location: &Location) -> Result<Self> {
         let (medium, next_number) = (location.open()?, Cell::new(None));
         Ok(Self {
+            location: location.clone(),
             medium,
+            objects: OnceCell::new(),
             index: Index::default(),
             next_generation: 1,
             present: BTreeSet::new(),
@@ -161,6 +176,43 @@ impl Store {
             Error::Damaged(_) => self.check_not_pruned().err().unwrap_or(error),
             other => other,
         }
+    }
+
+    /// The bucket of tiered storage around a scheduled backup.
+    pub(super) fn objects(&self) -> Result<&Objects> {
+        if let Some(objects) = self.objects.get() {
+            return Ok(objects);
+        }
+        let Some((bucket, _)) = self.location.parent().and_then(|(cluster, _)| cluster.parent())
+        else {
+            return Err(Error::damaged(
+                self.medium.root(),
+                "it refers to objects of tiered storage, and is not in their bucket",
+            ));
+        };
+        let objects = Objects::open(&bucket)?;
+        Ok(self.objects.get_or_init(|| objects))
+    }
+
+    pub(super) fn is_scheduled(&self) -> Result<bool> {
+        Ok(self.medium.names("")?.contains(PINS))
+    }
+
+    /// One of the two files of a pin.
+    pub(super) fn write_pin(&self, name: &str, bytes: Vec<u8>) -> Result<()> {
+        self.medium.create_folder(PINS)?;
+        self.medium.replace(&format!("{PINS}/{name}"), NEW_MANIFEST, bytes)?;
+        self.medium.sync(&[PINS.to_owned()])
+    }
+
+    /// Removes the pins of the generations that are gone, or will never be.
+    pub(super) fn release_pins(&self) -> Result<()> {
+        let mut kept = BTreeSet::from_iter(claims(&self.medium.names("")?));
+        kept.extend(self.manifests()?);
+        // In order of name, so that a pin never looks as if it were still being written.
+        let mut names = Vec::from_iter(self.medium.names(PINS)?);
+        names.retain(|name| PinName::of(name).is_some_and(|it| !kept.contains(&it.generation)));
+        self.medium.remove(PINS, &names)
     }
 
     pub(super) fn generations(&self) -> &[u32] {
@@ -288,11 +340,7 @@ impl Store {
             // From here on, a failure must leave the generation's files alone.
             self.next_generation = generation.saturating_add(1);
         }
-        self.medium.replace(
-            &manifest_name(generation),
-            NEW_MANIFEST,
-            manifest::encode(manifest),
-        )?;
+        self.medium.replace(&manifest_name(generation), NEW_MANIFEST, manifest.encode())?;
         let mut index = self.index.clone();
         index.generations.push(generation);
         self.write_index(index)?;
@@ -311,7 +359,7 @@ impl Store {
     }
 
     fn write_index(&mut self, index: Index) -> Result<()> {
-        self.medium.replace(INDEX, NEW_INDEX, manifest::encode(&index))?;
+        self.medium.replace(INDEX, NEW_INDEX, index.encode())?;
         let after = index.generations.last().map_or(1, |last| last.saturating_add(1));
         self.next_generation = self.next_generation.max(after);
         self.index = index;
@@ -450,103 +498,5 @@ fn manifest_number(name: &str) -> Option<u32> {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::fs;
-
-    use super::*;
-
-    fn at(dir: &Path) -> Location {
-        Location::Directory(dir.to_owned())
-    }
-
-    /// Adds a generation with one data file that holds `content`.
-    fn back_up(dir: &Path, cluster_id: &str, content: &str) -> Result<u32> {
-        let mut store = Store::open_to_write(&at(dir), cluster_id)?;
-        let file = DataFile { size: content.len() as u64, ..store.new_file()? };
-        store.append(&file, content.as_bytes())?;
-        let partitions = vec![manifest::Partition { files: vec![file], ..Default::default() }];
-        let manifest = Manifest {
-            generation: store.next_generation(),
-            cluster_id: cluster_id.to_owned(),
-            topics: vec![manifest::Topic { partitions, ..Default::default() }],
-            ..Manifest::default()
-        };
-        store.commit(&manifest).map(|()| manifest.generation)
-    }
-
-    fn contents(dir: &Path) -> Vec<String> {
-        let store = Store::open(&at(dir)).unwrap();
-        let content = |generation: &u32| {
-            let manifest = store.manifest(*generation).unwrap();
-            fs::read_to_string(store.path(manifest.files().next().unwrap())).unwrap()
-        };
-        store.generations().iter().map(content).collect()
-    }
-
-    #[test]
-    fn generations_newer_than_the_index_are_kept() {
-        for indexed in 0..3 {
-            let dir = tempfile::tempdir().unwrap();
-            let dir = dir.path();
-            for content in ["a", "b", "c"] {
-                back_up(dir, "x", content).unwrap();
-            }
-            Store::open_to_write(&at(dir), "x").unwrap().prune(&[1]).unwrap();
-            let stale = Index { cluster_id: "x".to_owned(), generations: (1..=indexed).collect() };
-            fs::write(dir.join(INDEX), manifest::encode(&stale)).unwrap();
-            assert_eq!(contents(dir), ["b", "c"]);
-            assert!(back_up(dir, "y", "foreign").is_err());
-            assert_eq!(back_up(dir, "x", "d").unwrap(), 4);
-            assert_eq!(contents(dir), ["b", "c", "d"]);
-        }
-    }
-
-    #[test]
-    fn an_unreadable_manifest_is_not_overwritten() {
-        let dir = tempfile::tempdir().unwrap();
-        let dir = dir.path();
-        back_up(dir, "x", "a").unwrap();
-        fs::write(dir.join("manifest-2"), "torn").unwrap();
-        assert_eq!(back_up(dir, "x", "c").unwrap(), 3);
-        assert_eq!(fs::read_to_string(dir.join("manifest-2")).unwrap(), "torn");
-        assert_eq!(contents(dir), ["a", "c"]);
-    }
-
-    #[test]
-    fn a_lost_or_damaged_index_is_rebuilt() {
-        let dir = tempfile::tempdir().unwrap();
-        let (dir, index) = (dir.path(), dir.path().join(INDEX));
-        assert!(repair(&at(dir), false).unwrap_err().to_string().contains("no backup manifest"));
-        for content in ["a", "b", "c"] {
-            back_up(dir, "x", content).unwrap();
-        }
-        let intact = fs::read(&index).unwrap();
-        assert!(!repair(&at(dir), false).unwrap().needed);
-        for damage in [None, Some(""), Some("kontiki-backup 1 0\n{}")] {
-            damage.map_or_else(|| fs::remove_file(&index), |it| fs::write(&index, it)).unwrap();
-            let plan = repair(&at(dir), true).unwrap();
-            assert_eq!(
-                (plan.needed, plan.repaired, plan.generations),
-                (true, false, vec![1, 2, 3])
-            );
-            for error in [Store::open(&at(dir)).unwrap_err(), back_up(dir, "x", "d").unwrap_err()] {
-                assert!(error.to_string().contains("kontiki backup repair"), "{error}");
-            }
-            assert!(repair(&at(dir), false).unwrap().repaired);
-            assert_eq!(fs::read(&index).unwrap(), intact);
-        }
-
-        fs::write(dir.join("manifest-2"), "torn").unwrap();
-        assert!(
-            repair(&at(dir), false).unwrap().warnings[0].starts_with("generation 2 is left out")
-        );
-        assert_eq!(contents(dir), ["a", "c"]);
-        let foreign = Manifest { generation: 2, cluster_id: "y".to_owned(), ..Manifest::default() };
-        fs::write(dir.join("manifest-2"), manifest::encode(&foreign)).unwrap();
-        assert!(
-            repair(&at(dir), false).unwrap_err().to_string().contains("several clusters (x, y)")
-        );
-        fs::write(&index, "kontiki-backup 2 0\n{}").unwrap();
-        assert!(repair(&at(dir), false).unwrap_err().to_string().contains("backup format 2"));
-    }
-}
+#[path = "store_test.rs"]
+mod tests;

@@ -1,12 +1,14 @@
 //! Reads a backup without a cluster: lists its generations, and checks every byte of them.
 
-use std::collections::BTreeSet;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::path::PathBuf;
 
 use serde::Serialize;
 use xxhash_rust::xxh3::Xxh3;
 
+use super::borrow::check_object;
 use super::manifest::{DataFile, Summary, format_checksum};
 use super::medium::{Location, read_error};
 use super::store::Store;
@@ -123,6 +125,8 @@ pub(crate) fn verify(
     };
     let wanted = store.generations().iter().filter(|it| generation.is_none() || **it == chosen);
     let (mut seen, mut bad) = (BTreeSet::new(), BTreeSet::new());
+    // Whether each is intact.
+    let mut objects = BTreeMap::new();
     observer.begin("verified", None);
     for &generation in wanted {
         let manifest = note(store.manifest(generation), &mut found.problems)?;
@@ -137,10 +141,30 @@ pub(crate) fn verify(
             }
             is_intact &= !bad.contains(&id);
         }
+        let roots = Vec::from_iter(manifest.iter().flat_map(|manifest| manifest.roots()));
+        if !roots.is_empty() {
+            for ((number, _), parts) in roots.iter().zip(store.objects()?.find(roots.clone())?) {
+                let parts = note(parts, &mut found.problems)?;
+                is_intact &= parts.is_some();
+                for part in parts.into_iter().flatten() {
+                    if let Entry::Vacant(entry) = objects.entry(part.id) {
+                        found.size += part.size;
+                        entry.insert(
+                            note(
+                                check_object(&store, part, *number, observer),
+                                &mut found.problems,
+                            )?
+                            .is_some(),
+                        );
+                    }
+                    is_intact &= objects[&part.id];
+                }
+            }
+        }
         let list = if is_intact { &mut found.intact } else { &mut found.damaged };
         list.push(generation);
     }
-    found.files = seen.len();
+    found.files = seen.len() + objects.len();
     if !found.problems.is_empty() {
         store.check_not_pruned()?;
     }

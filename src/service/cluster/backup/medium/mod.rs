@@ -19,13 +19,43 @@ pub(super) const DATA: &str = "data";
 /// What locks leave at the top.
 pub(super) const LOCK_NAMES: [&str; 2] = [directory::LOCK, lease::FOLDER];
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) enum Location {
     Directory(PathBuf),
     Bucket(Box<BucketSettings>, Interrupt),
 }
 
 impl Location {
+    pub(super) fn child(&self, name: &str) -> Self {
+        match self {
+            Self::Directory(path) => Self::Directory(path.join(name)),
+            Self::Bucket(settings, interrupt) => {
+                let mut settings = settings.clone();
+                settings.url = settings.url.child(name);
+                Self::Bucket(settings, interrupt.clone())
+            }
+        }
+    }
+
+    /// With its own name there.
+    pub(super) fn parent(&self) -> Option<(Self, String)> {
+        match self {
+            Self::Directory(path) => {
+                let path = path.canonicalize().unwrap_or_else(|_| path.clone());
+                Some((
+                    Self::Directory(path.parent()?.to_owned()),
+                    path.file_name()?.to_str()?.to_owned(),
+                ))
+            }
+            Self::Bucket(settings, interrupt) => {
+                let mut settings = settings.clone();
+                let (url, name) = settings.url.parent()?;
+                settings.url = url;
+                Some((Self::Bucket(settings, interrupt.clone()), name))
+            }
+        }
+    }
+
     pub(super) fn open(&self) -> Result<Box<dyn Medium>> {
         Ok(match self {
             Self::Directory(path) => Box::new(Directory::new(path)),

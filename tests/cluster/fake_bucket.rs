@@ -1,4 +1,4 @@
-//! The bucket `b` on loopback, with as much of S3's and GCS's API as a backup uses, a clock to set, and faults.
+//! The bucket `b` on loopback, with as much of S3's and GCS's API as Kontiki uses, a clock to set, and faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -6,28 +6,31 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::thread;
+use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
-pub(super) const KEY_ID: &str = "made-up-id";
+pub(crate) const KEY_ID: &str = "made-up-id";
 /// Short, so that listings have several pages.
 const PAGE: usize = 3;
 
-pub(super) struct Request {
-    pub(super) method: String,
-    pub(super) bucket: String,
-    pub(super) key: String,
+pub(crate) struct Request {
+    pub(crate) method: String,
+    pub(crate) bucket: String,
+    pub(crate) key: String,
     query: BTreeMap<String, String>,
     headers: BTreeMap<String, String>,
     body: Vec<u8>,
 }
 
 #[derive(Clone, Copy)]
-pub(super) enum Fault {
+pub(crate) enum Fault {
     Refuse(u16, &'static str),
     /// The request takes effect, and the connection ends.
     LoseAnswer,
     CutAnswer,
+    /// The answer takes so long.
+    Delay(Duration),
     /// No answer comes, and the request takes effect only with [`State::deliver_held`].
     Hold,
 }
@@ -36,23 +39,23 @@ type Objects = BTreeMap<String, (Vec<u8>, u32)>;
 type Script = Box<dyn FnMut(&Request) -> Option<Fault> + Send>;
 
 #[derive(Default)]
-pub(super) struct State {
+pub(crate) struct State {
     /// With the second in which each was written.
-    pub(super) objects: Objects,
+    pub(crate) objects: Objects,
     /// They replace all objects at the next request for a data file.
-    pub(super) change_at_data: Option<Objects>,
-    pub(super) now_s: u32,
-    pub(super) held: Vec<Request>,
+    pub(crate) change_at_data: Option<Objects>,
+    pub(crate) now_s: u32,
+    pub(crate) held: Vec<Request>,
     script: Option<Script>,
 }
 
-pub(super) struct FakeBucket {
-    pub(super) endpoint: String,
+pub(crate) struct FakeBucket {
+    pub(crate) endpoint: String,
     state: Arc<Mutex<State>>,
 }
 
 impl FakeBucket {
-    pub(super) fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let endpoint = format!("http://{}", listener.local_addr().expect("an address"));
         let state = Arc::<Mutex<State>>::default();
@@ -66,21 +69,21 @@ impl FakeBucket {
         Self { endpoint, state }
     }
 
-    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }
 
-    pub(super) fn script(&self, script: impl FnMut(&Request) -> Option<Fault> + Send + 'static) {
+    pub(crate) fn script(&self, script: impl FnMut(&Request) -> Option<Fault> + Send + 'static) {
         self.state().script = Some(Box::new(script));
     }
 
-    pub(super) fn put(&self, key: &str, bytes: &[u8]) {
+    pub(crate) fn put(&self, key: &str, bytes: &[u8]) {
         let mut state = self.state();
         let now_s = state.now_s;
         state.objects.insert(key.to_owned(), (bytes.to_vec(), now_s));
     }
 
-    pub(super) fn keys(&self, prefix: &str) -> Vec<String> {
+    pub(crate) fn keys(&self, prefix: &str) -> Vec<String> {
         self.state().objects.keys().filter(|it| it.starts_with(prefix)).cloned().collect()
     }
 }
@@ -99,6 +102,9 @@ fn serve(mut socket: &TcpStream, state: &Mutex<State>) -> io::Result<()> {
             _ => state.answer(request),
         };
         drop(state);
+        if let Some(Fault::Delay(delay)) = fault {
+            thread::sleep(delay);
+        }
         match fault {
             Some(Fault::LoseAnswer) => return Ok(()),
             Some(Fault::CutAnswer) => return socket.write_all(&answer[..answer.len() - 1]),
@@ -141,7 +147,7 @@ fn error(status: u16, code: &str) -> Vec<u8> {
 }
 
 impl State {
-    pub(super) fn deliver_held(&mut self) {
+    pub(crate) fn deliver_held(&mut self) {
         for request in std::mem::take(&mut self.held) {
             self.answer(request);
         }

@@ -1,0 +1,117 @@
+//! Scheduled backups to the bucket. Every broker with `remote.backup.interval.ms` runs this task, and one acts at a time.
+//!
+//! A backup blocks, so each attempt has a thread and a runtime of its own. The backup's lock keeps two brokers apart.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::runtime::Builder;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep};
+use tracing::{info, warn};
+
+use crate::broker::Broker;
+use crate::broker::tier::backups::{BackupStatus, Schedule};
+use crate::net::bucket::Interrupt;
+use crate::service::Service;
+use crate::service::cluster::BrokerAccess;
+use crate::service::cluster::backup::{Attempt, Outcome};
+use crate::types::time;
+
+const POLL: Duration = Duration::from_millis(250);
+/// After a failure, unless the interval is shorter.
+const RETRY: Duration = Duration::from_secs(30);
+const STACK_SIZE: usize = 8 << 20;
+
+/// Ends the attempt when the node stops.
+struct Running(Interrupt);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.0.raise();
+    }
+}
+
+pub(super) async fn run(
+    schedule: Schedule,
+    broker: Arc<Broker>,
+    service: Service,
+    access: Arc<BrokerAccess>,
+) {
+    let (mut state, mut is_damaged) = (None::<(BackupStatus, Instant)>, false);
+    loop {
+        broker.set_backup_status(state.as_ref().map(|it| it.0.clone()));
+        sleep(POLL).await;
+        if broker.image().backup_broker() != Some(schedule.node_id) {
+            state = None;
+            continue;
+        }
+        let Some((status, due)) = &mut state else {
+            let interval_ms = schedule.interval.as_millis().try_into().unwrap_or(u64::MAX);
+            let status = BackupStatus {
+                interval_ms,
+                since_ms: time::wall_ms(),
+                newest: None,
+                problem: None,
+            };
+            state = Some((status, Instant::now()));
+            continue;
+        };
+        if Instant::now() < *due {
+            continue;
+        }
+        let running = Running(Interrupt::default());
+        let outcome = on_thread(Attempt {
+            schedule: schedule.clone(),
+            broker: broker.clone(),
+            service: service.clone(),
+            access: access.clone(),
+            interrupt: running.0.clone(),
+            is_damaged,
+        });
+        let outcome = outcome.await;
+        (status.newest, is_damaged) = (outcome.newest.or(status.newest), outcome.is_damaged);
+        *due = Instant::now() + outcome.due_in.unwrap_or(RETRY.min(schedule.interval));
+        match outcome.taken {
+            None => {}
+            Some(Ok(copied)) => {
+                info!(
+                    generation = outcome.newest.map(|it| it.0),
+                    copied, "scheduled backup written"
+                );
+                status.problem = None;
+            }
+            Some(Err(error)) => {
+                if status.problem.as_ref() != Some(&error) {
+                    warn!(error, "the scheduled backup failed");
+                }
+                status.problem = Some(error);
+            }
+        }
+    }
+}
+
+async fn on_thread(attempt: Attempt) -> Outcome {
+    let (mut sender, outcome) = oneshot::channel();
+    let work = move || {
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(1)
+            .thread_name("backup")
+            .enable_all()
+            .build();
+        let Ok(runtime) = runtime else { return };
+        let done = runtime.block_on(async {
+            tokio::select! {
+                outcome = Box::pin(attempt.run()) => Some(outcome),
+                () = sender.closed() => None,
+            }
+        });
+        runtime.shutdown_background();
+        let _ = done.map(|outcome| sender.send(outcome));
+    };
+    let _ =
+        std::thread::Builder::new().name("backup".to_owned()).stack_size(STACK_SIZE).spawn(work);
+    let failed =
+        |_| Outcome { taken: Some(Err("cannot start a thread".to_owned())), ..Outcome::default() };
+    outcome.await.unwrap_or_else(failed)
+}

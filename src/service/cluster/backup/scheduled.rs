@@ -1,0 +1,175 @@
+//! Backups that a broker takes into `CLUSTER_ID/backups` in the bucket of tiered storage.
+//!
+//! They refer to the uploaded records, and copy only the rest. The roots are noted before the cut, and hold only
+//! transactions that have ended. So the cut has all of those too.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::super::{BrokerAccess, ClusterService};
+use super::manifest::Manifest;
+use super::medium::{Location, Medium};
+use super::store::{INDEX, Store};
+use super::{BackupRequest, Error, Observer, Result, Selection, repair};
+use crate::broker::Broker;
+use crate::broker::tier::backups::Schedule;
+use crate::net::bucket::{self, Interrupt};
+use crate::service::Service;
+use crate::storage::remote::{BACKUPS, NOTING_MAX, PINS, PinName, Pins};
+use crate::types::{ClusterId, TimestampMs, random, time};
+
+/// How long a partition may be without a leader.
+const DEADLINE: Duration = Duration::from_secs(30);
+
+/// Takes a backup if one is due. It blocks.
+pub(crate) struct Attempt {
+    pub(crate) schedule: Schedule,
+    pub(crate) broker: Arc<Broker>,
+    pub(crate) service: Service,
+    pub(crate) access: Arc<BrokerAccess>,
+    pub(crate) interrupt: Interrupt,
+    /// As in the last outcome.
+    pub(crate) is_damaged: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Outcome {
+    /// The newest generation, and the time of its cut.
+    pub(crate) newest: Option<(u32, TimestampMs)>,
+    /// The bytes that were copied. `None` if no backup was due.
+    pub(crate) taken: Option<std::result::Result<u64, String>>,
+    /// `None` after a failure.
+    pub(crate) due_in: Option<Duration>,
+    /// The next backup must not build on the earlier ones.
+    pub(crate) is_damaged: bool,
+}
+
+struct Silent;
+
+impl Observer for Silent {
+    fn begin(&self, _: &'static str, _: Option<u64>) {}
+
+    fn advance(&self, _: u64) {}
+}
+
+impl Attempt {
+    pub(crate) async fn run(self) -> Outcome {
+        let bucket = match self.schedule.bucket.clone() {
+            bucket::Location::Directory(path) => Location::Directory(path),
+            bucket::Location::Bucket(settings) => {
+                Location::Bucket(settings, self.interrupt.clone())
+            }
+        };
+        let location = bucket.child(&self.schedule.cluster_id.to_string()).child(BACKUPS);
+        let newest = || {
+            let store = Store::open(&location).ok()?;
+            let manifest = store.manifest(*store.generations().last()?).ok()?;
+            Some((manifest.generation, manifest.taken_ms))
+        };
+        let mut outcome =
+            Outcome { newest: newest(), is_damaged: self.is_damaged, ..Outcome::default() };
+        if self.due_in(outcome.newest).is_zero() {
+            let taken = Box::pin(self.take(location.clone())).await;
+            outcome.newest = newest();
+            outcome.is_damaged =
+                matches!(taken, Err(Error::Damaged(_))) || (self.is_damaged && taken.is_err());
+            outcome.taken = Some(taken.map_err(|error| error.to_string()));
+        }
+        if !matches!(outcome.taken, Some(Err(_))) {
+            outcome.due_in = Some(self.due_in(outcome.newest));
+        }
+        outcome
+    }
+
+    /// A backup from the future is one of a clock that was wrong.
+    fn due_in(&self, newest: Option<(u32, TimestampMs)>) -> Duration {
+        let age_ms = newest.map_or(u64::MAX, |it| time::wall_ms().abs_diff(it.1));
+        self.schedule.interval.saturating_sub(Duration::from_millis(age_ms))
+    }
+
+    async fn take(&self, location: Location) -> Result<u64> {
+        // Nothing is written to another bucket, or where a mount is missing.
+        rows(&self.broker).await?;
+        if self.is_damaged {
+            // The backup reports what this leaves.
+            let _ = repair(&location, false);
+        }
+        let (service, context) =
+            ClusterService::remote(self.access.client(&self.service, DEADLINE).await?);
+        let request = BackupRequest {
+            location,
+            selection: Selection::default(),
+            full: self.is_damaged,
+            keep: Some(self.schedule.keep),
+            prune_dropped: true,
+            scheduler: Some(self.broker.clone()),
+        };
+        Ok(Box::pin(service.back_up(&context, &request, &Silent)).await?.copied)
+    }
+}
+
+async fn rows(broker: &Broker) -> Result<Pins> {
+    broker.rows_to_pin().await.map_err(|refusal| Error::Refused(refusal.message))
+}
+
+/// Keeps the current objects of tiered storage for the next generation.
+pub(super) async fn pin(store: &Store, broker: &Broker) -> Result<Pins> {
+    store.release_pins()?;
+    let (name, began) =
+        (PinName { generation: store.next_generation(), random: random::seed() }, time::now());
+    store.write_pin(&name.begun(), b"begun\n".to_vec())?;
+    let pins = rows(broker).await?;
+    store.write_pin(&name.rows(), pins.encode())?;
+    if time::now() > began + NOTING_MAX {
+        return Err(Error::Refused(format!(
+            "the bucket took more than {NOTING_MAX:?} to store a pin"
+        )));
+    }
+    Ok(pins)
+}
+
+/// Older generations stay while the newest lacks an object.
+pub(super) fn check_objects(store: &Store, manifest: &Manifest) -> Result<()> {
+    let found = store.objects()?.find(manifest.roots().collect())?;
+    found.into_iter().try_for_each(|it| it.map(drop)).map_err(|error| {
+        let generation = manifest.generation;
+        Error::Refused(format!(
+            "generation {generation} was written, but {error}; see `kontiki tier check`"
+        ))
+    })
+}
+
+/// The scheduled backups below `remote.storage.url`, or below the folder of a cluster in it. `names` are those at the top.
+pub(super) fn find(
+    location: &Location,
+    medium: &dyn Medium,
+    names: &BTreeSet<String>,
+    target: Option<&str>,
+) -> Result<Option<Location>> {
+    let has_backups =
+        |folder: &str| medium.names(folder).is_ok_and(|it| it.contains(INDEX) && it.contains(PINS));
+    if names.contains(BACKUPS) && has_backups(BACKUPS) {
+        return Ok(Some(location.child(BACKUPS)));
+    }
+    let clusters = Vec::from_iter(
+        names.iter().map(String::as_str).filter(|it| it.parse::<ClusterId>().is_ok()),
+    );
+    let mut found = clusters.clone();
+    found.retain(|id| has_backups(&format!("{id}/{BACKUPS}")));
+    if found.len() > 1 {
+        found.retain(|id| Some(*id) != target);
+    }
+    let root = medium.root().display();
+    match found[..] {
+        [] if clusters.is_empty() => Ok(None),
+        [] => Err(Error::Refused(format!(
+            "{root} is not a Kontiki backup, and no cluster in it has scheduled backups; see remote.backup.interval.ms"
+        ))),
+        [id] => Ok(Some(location.child(id).child(BACKUPS))),
+        _ => Err(Error::Refused(format!(
+            "{root} has the backups of several clusters; add the id of one to it: {}",
+            found.join(", ")
+        ))),
+    }
+}

@@ -1,0 +1,144 @@
+//! Bugs that other brokers have had with a store that is slow, late or overloaded.
+
+use std::fs;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::{Site, URL};
+use crate::fake_bucket::{FakeBucket, Fault, KEY_ID, Request};
+use crate::harness::eventually;
+
+const OVERLOADED: Fault = Fault::Refuse(503, "SlowDown");
+
+fn keys(bucket: &FakeBucket) -> [(&str, &str); 3] {
+    [
+        ("remote.storage.endpoint", &bucket.endpoint),
+        ("rsm.config.storage.aws.access.key.id", KEY_ID),
+        ("rsm.config.storage.aws.secret.access.key", "made-up-secret"),
+    ]
+}
+
+async fn start(bucket: &FakeBucket) -> Site {
+    let site = Site::without_topic(
+        &[&keys(bucket)[..], &[(URL, "s3://b/p"), ("remote.fetch.max.wait.ms", "50")]].concat(),
+    )
+    .await;
+    site.create("");
+    site
+}
+
+fn is_of_data(request: &Request, method: &str) -> bool {
+    request.method == method && request.key.rsplit('.').next() == Some("data")
+}
+
+/// KAFKA-15776.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_advances_although_each_read_outlasts_its_fetch() {
+    let bucket = FakeBucket::start();
+    let site = start(&bucket).await;
+    site.write(0..10).await;
+    site.write(10..20).await;
+    bucket.script(|it| is_of_data(it, "GET").then_some(Fault::Delay(Duration::from_millis(700))));
+    site.assert_has(0..20);
+}
+
+/// Redpanda's issue 3272.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upload_from_an_earlier_leadership_replaces_nothing() {
+    let bucket = FakeBucket::start();
+    let site = start(&bucket).await;
+    site.lead_by("1,2,3");
+    let mut is_first = true;
+    bucket.script(move |it| {
+        (is_of_data(it, "PUT") && std::mem::take(&mut is_first)).then_some(Fault::Hold)
+    });
+    site.produce(0..10);
+    let late = eventually("the upload is in flight", || async {
+        bucket.state().held.first().map(|it| it.key.clone()).ok_or_else(String::new)
+    })
+    .await;
+    site.lead_by("2,3,1");
+    site.write(10..20).await;
+    site.lead_by("1,2,3");
+    site.write(20..30).await;
+    assert!(bucket.keys(&late).is_empty());
+    bucket.state().deliver_held();
+    site.write(30..40).await;
+    site.until_swept().await;
+    assert!(bucket.keys(&late).is_empty());
+    site.assert_has(0..40);
+}
+
+/// Redpanda's issue 10099.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_kill_between_the_steps_of_a_deletion_leaves_no_root_without_its_objects() {
+    let bucket = FakeBucket::start();
+    let mut site = start(&bucket).await;
+    let config = site.cluster.directory().join("bucket.properties");
+    fs::write(&config, keys(&bucket).map(|(key, value)| format!("{key}={value}\n")).concat())
+        .unwrap();
+    for (allowed, from) in [(0, 0), (1, 20)] {
+        site.write(from..from + 10).await;
+        site.write(from + 10..from + 20).await;
+        site.until_swept().await;
+        let mut deletions = 0;
+        bucket.script(move |it| {
+            let is_deletion = ["POST", "DELETE"].contains(&it.method.as_str());
+            deletions += usize::from(is_deletion);
+            (is_deletion && deletions > allowed).then_some(Fault::Hold)
+        });
+        site.run(&format!("topic trim t --to {}", from + 10));
+        eventually("a deletion is in flight", || async {
+            bucket.state().held.pop().ok_or_else(String::new)
+        })
+        .await;
+        let leader = site.cluster.leader("t", 0).await;
+        site.cluster.kill(leader);
+        for root in bucket.keys("p/").iter().filter(|it| it.contains("/roots/")) {
+            let dumped = site.run(&format!(
+                "log dump s3://b/{root} --bucket-config {} --output json",
+                config.display()
+            ));
+            for line in dumped.lines().skip(1) {
+                let name = format!(
+                    "p/{}",
+                    serde_json::from_str::<Value>(line).unwrap()["object"].as_str().unwrap()
+                );
+                assert_eq!(bucket.keys(&name), [name], "{root}");
+            }
+        }
+        // Requests that are held now stay unanswered.
+        site.cluster
+            .ids()
+            .into_iter()
+            .filter(|id| *id != leader)
+            .for_each(|id| site.cluster.kill(id));
+        bucket.state().held.clear();
+        bucket.script(|_| None);
+        site.start_all().await;
+        site.cluster.in_sync().await;
+        site.until_swept().await;
+        site.assert_has(from + 10..from + 20);
+    }
+}
+
+/// AutoMQ's issues 3177 and 501.
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_start_and_take_writes_while_the_store_answers_503() {
+    let bucket = FakeBucket::start();
+    bucket.script(|_| Some(OVERLOADED));
+    let site = start(&bucket).await;
+    site.produce(0..10);
+    let row = site
+        .until("it is stalled", |it| it["problem"].as_str().is_some_and(|it| it.contains("503")))
+        .await;
+    assert_eq!(row["local_start_offset"], 0);
+    let mut requests = 0;
+    bucket.script(move |_| {
+        requests += 1;
+        (requests % 3 == 0).then_some(OVERLOADED)
+    });
+    site.write(10..20).await;
+    site.assert_has(0..20);
+}
