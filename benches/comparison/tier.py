@@ -50,6 +50,9 @@ COLUMNS.update(
     idle_mb="Idle MB",
     upload_peak_mb="Peak MB of the upload",
     cache_mb="Cache MB",
+    backup_seconds="Backup s",
+    restore_seconds="Restore s",
+    readable_seconds="All partitions read s",
 )
 
 
@@ -65,6 +68,8 @@ def arguments() -> argparse.Namespace:
     add("--partitions", type=between(1, 10_000), default=100, help="partitions of `cold`")
     add("--get-ms", type=between(0, 10_000), default=50, help="delay of a GET in `slow-store`")
     add("--cache-mib", type=between(1, 4096), default=256, help="remote.log.cache.bytes")
+    add("--restore-partitions", type=between(1, 10_000), default=1000, help="of `restore`")
+    add("--restore-tail-mib", type=between(1, 1 << 16), default=512, help="all tails of `restore`")
     add("--durability", choices=["fsync", "page-cache"], default="fsync", help="of Kontiki")
     return parser.parse_args()
 
@@ -85,9 +90,9 @@ class Bench:
         assert not report["errors"], f"{line}: {report['first_error']}"
         return report[report["mode"]]
 
-    def write(self, topic: str, size: int) -> int:
+    def write(self, topic: str, size: int, flags: str = "") -> int:
         records = size // RECORD_SIZE
-        self.run(f"produce {topic} -n {records} -s {RECORD_SIZE} --payload random")
+        self.run(f"produce {topic} -n {records} -s {RECORD_SIZE} --payload random {flags}")
         return records
 
     def read(self, topic: str, records: int) -> Figures:
@@ -99,6 +104,10 @@ class Bench:
         """Writes a topic to the store, and leaves none of it on the broker. Returns its records."""
         self.client.create(topic, [[1]] * partitions, {**TIERED, "segment.bytes": SEGMENT_BYTES})
         records = self.write(topic, size)
+        self.evict(topic, partitions)
+        return records
+
+    def evict(self, topic: str, partitions: int) -> None:
         self.client("configure", topic=topic, configs={"local.retention.ms": 1})
         local = set(range(partitions))
 
@@ -111,7 +120,6 @@ class Bench:
 
         patiently(f"{topic} is evicted", is_evicted)
         os.sync()
-        return records
 
     @contextmanager
     def outage(self) -> Iterator[None]:
@@ -244,6 +252,73 @@ def memory(args: argparse.Namespace, name: str) -> Figures:
     return figures
 
 
+def restore(args: argparse.Namespace, name: str) -> Figures:
+    topic, count = "restore", args.restore_partitions
+    replicas = [[1 + (it + rank) % 3 for rank in range(3)] for it in range(count)]
+
+    def end_offsets(client: TierClient) -> list[int]:
+        return [client.offset(topic, LATEST, it) for it in range(count)]
+
+    with started(args, name, 3) as bench:
+        old = bench.system
+        assert isinstance(old, TieredKontiki)
+
+        def spread(size: int) -> None:
+            """Batches rotate over the partitions, so each gets several."""
+            batch = max(RECORD_SIZE, min(256 << 10, size // count // 4))
+            bench.write(topic, size, f"--batch-size {batch}")
+
+        bench.client.create(topic, replicas, {**TIERED, "segment.bytes": SEGMENT_BYTES})
+        spread(args.megabytes * 1_000_000)
+        bench.evict(topic, count)
+        uploaded = end_offsets(bench.client)
+        assert all(uploaded), "a partition has no object; raise --megabytes"
+        bench.client("configure", topic=topic, configs={"local.retention.ms": None})
+        spread(args.restore_tail_mib * MIB)
+        ends = end_offsets(bench.client)
+        tails = [ends[it["partition"]] - it["tiered_end_offset"] for it in old.tiers(topic)]
+        assert all(tails), "a partition has no tail; raise --restore-tail-mib"
+        # This warms up the consumer's JVM.
+        bench.client("first-records", topic=topic)
+        os.sync()
+
+        flags = list(old.flags)
+        backup_seconds = back_up_once(old)
+        for node in old.voters:
+            old.kill(node)
+        os.sync()
+
+        with TieredKontiki(old.root / "new") as new:
+            for node in new.voters:
+                new.start(node, *flags)
+            new.wait_until_healthy()
+            client = TierClient(bench.client.driver, new.bootstrap())
+            start = time.monotonic()
+            report = new.ask("restore", bench.store.as_uri())
+            restored = time.monotonic()
+            firsts = client("first-records", topic=topic)
+            read = time.monotonic()
+            assert report["tiered_size"] > 0, "the backup refers to no object"
+            assert firsts == [0] * count, "a partition does not begin at offset 0"
+            assert end_offsets(client) == ends, "the end offsets differ"
+    return {
+        "backup_seconds": backup_seconds,
+        "restore_seconds": restored - start,
+        "readable_seconds": read - start,
+    }
+
+
+def back_up_once(system: TieredKontiki) -> float:
+    """Restarts node 1 with a schedule whose first backup is due at once. Times it from its cut."""
+    system.flags += ["--set", "remote.backup.interval.ms=86400000"]
+    system.restart(1)
+    log = system.log_files[1]
+    patiently("it is backed up", lambda: "scheduled backup written" in log.read_text(), pause=0.05)
+    written = time.time()
+    taken_ms = until("it is reported", lambda: (system.describe()["backups"] or {}).get("taken_ms"))
+    return written - float(taken_ms) / 1000
+
+
 def megabytes(pid: int) -> float:
     """Resident memory and memfd files. Those that are mapped count once."""
     status = Path(f"/proc/{pid}/status").read_text()
@@ -284,6 +359,7 @@ WORKLOADS: dict[str, tuple[Callable[[argparse.Namespace, str], Figures], tuple[s
     "cold": (cold, SYSTEMS),
     "slow-store": (slow_store, (KONTIKI,)),
     "memory": (memory, (KONTIKI,)),
+    "restore": (restore, (KONTIKI,)),
 }
 
 

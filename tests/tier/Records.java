@@ -101,6 +101,25 @@ final class Records {
     }
   }
 
+  /** Reads until every partition has given a record, and returns their offsets in the order of the partitions. */
+  static Object firstRecords(Map<String, Object> client, String topic) throws Exception {
+    try (var consumer = consumer(client, topic)) {
+      var waiting = new HashSet<>(consumer.assignment());
+      var offsets = new TreeMap<Integer, Long>();
+      for (long last = System.nanoTime(); !waiting.isEmpty(); ) {
+        if (System.nanoTime() - last > READ_WITHIN.toNanos()) throw new TimeoutException(waiting.size() + " partitions give no record");
+        var polled = consumer.poll(POLL);
+        polled.partitions().forEach(it -> offsets.putIfAbsent(it.partition(), polled.records(it).get(0).offset()));
+        if (waiting.removeAll(polled.partitions())) {
+          // Pausing them would keep their fetched records in memory.
+          consumer.assign(waiting);
+          last = System.nanoTime();
+        }
+      }
+      return offsets.values();
+    }
+  }
+
   private static KafkaConsumer<byte[], byte[]> consumer(Map<String, Object> client, String topic) {
     client.put("auto.offset.reset", "none");
     var consumer = new KafkaConsumer<>(client, new ByteArrayDeserializer(), new ByteArrayDeserializer());

@@ -43,6 +43,7 @@ public class TierDriver {
       case "start-reading" -> readers.put(name, new Records.Reader(client, topic));
       case "finish-reading" -> readers.remove(name).finish();
       case "drain" -> Records.drain(client, topic, request.get("records").asLong());
+      case "first-records" -> Records.firstRecords(client, topic);
       default -> administer(admins.computeIfAbsent(request.get("client"), it -> Admin.create(client)), topic, request);
     };
   }

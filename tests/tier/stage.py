@@ -8,7 +8,7 @@ from itertools import zip_longest
 from pathlib import Path
 from typing import Any
 
-from cluster import Processes
+from cluster import Processes, write_properties
 from stores import SECRET, WRONG, Store
 from systems import Settings, until
 from tiered import EARLIEST, LATEST, MIB, QUICK, TIERED, TierClient, TierDriver, TieredKontiki
@@ -149,6 +149,14 @@ class Stage:
         client = TierClient(self.driver, cluster.bootstrap())
         client.create(name, replicas, {**TIERED, "segment.bytes": MIB, **configs})
         return Topic(cluster, client, name)
+
+    def location(self, path: str) -> list[str]:
+        """The arguments that name a place in the store to a command."""
+        at = [f"{self.store.url}/{path}"]
+        if self.store.settings:
+            file = write_properties(self.root / "bucket", self.store.settings)
+            at += ["--bucket-config", str(file)]
+        return at
 
     def objects(self) -> set[str]:
         """Those of the three nodes, by their names below the cluster's id."""

@@ -1,14 +1,18 @@
 """What must hold on every store. Each step has its own topics."""
 
+import subprocess
+import time
 from collections.abc import Callable
 from dataclasses import replace
 
-from cluster import write_properties
-from stage import CACHE_BYTES, EVERYWHERE, EVICT, Stage, expect_no_crash_or_secret
+from cluster import BINARY, DEADLINE, run
+from stage import CACHE_BYTES, EVERYWHERE, EVICT, PREFIX, Stage, expect_no_crash_or_secret
 from stores import WRONG
 from systems import until
-from tiered import EARLIEST, MIB, TieredKontiki
+from tiered import EARLIEST, LATEST, MIB, TieredKontiki
 from wire import KAFKA_STORAGE_ERROR, NONE, fetch
+
+COPY_RATE = "remote.log.manager.copy.max.bytes.per.second"
 
 
 def reads(stage: Stage) -> None:
@@ -125,12 +129,7 @@ def backup(stage: Stage) -> None:
     topic = stage.create("backup", EVERYWHERE, EVICT)
     topic.write(6)
     topic.wait_until_evicted()
-    at = [f"{stage.store.url}/backup"]
-    if stage.store.settings:
-        at += [
-            "--bucket-config",
-            str(write_properties(stage.root / "bucket", stage.store.settings)),
-        ]
+    at = stage.location("backup")
     stage.cluster.ask("backup", "create", *at, "--topic", topic.name)
 
     with TieredKontiki(stage.root / "restored", 1) as cluster:
@@ -142,6 +141,68 @@ def backup(stage: Stage) -> None:
         expect_no_crash_or_secret(cluster)
     # The two clusters share a prefix.
     topic.check("--read")
+
+
+def disaster(stage: Stage) -> None:
+    """Its two clusters share the prefix with that of the other steps, which takes no backups."""
+    schedule, at = {"remote.backup.interval.ms": 2000}, stage.location(PREFIX)
+    with TieredKontiki(stage.root / "lost") as lost:
+        stage.launch(lost, schedule)
+        lost_id = lost.ask("cluster", "status")["cluster_id"]
+        tiered = stage.create("disaster", EVERYWHERE, EVICT, lost)
+        untiered = stage.create("untiered", EVERYWHERE, {"remote.storage.enable": "false"}, lost)
+        tiered.write(9)
+        tiered.wait_until_evicted()
+        # From here on the active segments stay open, so the backup has tails to copy.
+        tiered.client("configure", topic=tiered.name, configs=dict.fromkeys(EVICT))
+        tiered.write(3)
+        untiered.write(3)
+        written_ms = time.time() * 1000
+
+        def is_backed_up() -> bool:
+            return bool(((lost.describe()["backups"] or {}).get("taken_ms") or 0) > written_ms)
+
+        until("a backup has all records", is_backed_up)
+        for it in tiered.tiers():
+            end = tiered.client.offset(tiered.name, LATEST, it["partition"])
+            assert 0 < it["tiered_end_offset"] < end, it
+        expect_no_crash_or_secret(lost)
+        for node in lost.voters:
+            lost.kill(node)
+
+    run(BINARY, "backup", "verify", *at)
+    with TieredKontiki(stage.root / "successor") as cluster:
+        client = stage.launch(cluster, schedule)
+        tiered = replace(tiered, cluster=cluster, client=client)
+        untiered = replace(untiered, cluster=cluster, client=client)
+
+        def borrows() -> list[bool | None]:
+            return [it["borrows"] for it in tiered.tiers()]
+
+        cluster.ask("broker", "config", "--set", f"{COPY_RATE}=1")
+        report = cluster.ask("restore", *at)
+        assert report["restored"] and report["tiered_size"] > 0, report
+        until("every partition borrows its objects", lambda: borrows() == [True] * 3)
+        tiered.verify()
+        untiered.verify()
+        assert borrows() == [True] * 3, tiered.tiers()
+
+        cluster.ask("broker", "config", "--unset", COPY_RATE)
+        until("the objects are copied", lambda: borrows() == [False] * 3)
+        # The caches still have the blocks of the borrowed objects.
+        for node in cluster.voters:
+            cluster.restart(node)
+            cluster.wait_until_healthy()
+        tiered.verify()
+        untiered.verify()
+        tiered.check("--read")
+        expect_no_crash_or_secret(cluster)
+
+    folder = stage.location(f"{PREFIX}/{lost_id}")
+    run(BINARY, "backup", "verify", *folder)
+    purge = [BINARY, "tier", "purge", *folder, "--dry-run"]
+    done = subprocess.run(purge, capture_output=True, text=True, timeout=DEADLINE, check=False)
+    assert done.returncode != 0 and "may be running" in done.stderr, done
 
 
 def wrong_key(stage: Stage) -> None:
@@ -192,6 +253,7 @@ STEPS: dict[str, Callable[[Stage], None]] = {
     "move": move,
     "outage": outage,
     "backup": backup,
+    "disaster": disaster,
     "wrong-key": wrong_key,
     "deletion": deletion,
 }
