@@ -152,6 +152,13 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has {{ $value | humanize1024 }}B to upload, and is not catching up"
           description: Look for open transactions, and check remote.log.manager.copy.max.bytes.per.second and the network.
+      - alert: KontikiTierBackupOverdue
+        # Only the broker that takes the scheduled backups has these gauges.
+        expr: kontiki_tier_backup_age_seconds > 2 * kontiki_tier_backup_interval_seconds + 600
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has had no scheduled backup for {{ $value | humanizeDuration }}"
+          description: A restore from the bucket would lack all that was written since. `kontiki tier describe` gives the error.
 
   # docs/links.md#problems has the causes and remedies.
   - name: kontiki-links

@@ -61,9 +61,9 @@ def scenario(nodes, source):
         cluster.run(cluster.BINARY, *line.split(), "--bootstrap", on.client[1], input=stdin)
 
     root = nodes.root
-    # Only brokers with a bucket have the metrics of the dashboard's row for tiered storage.
+    # Only brokers with a bucket and scheduled backups have the metrics of the dashboard's row for tiered storage.
     (root / "bucket").mkdir()
-    tiered = ("--set", f"remote.storage.url=file://{root}/bucket")
+    tiered = ("--set", f"remote.storage.url=file://{root}/bucket", "--set", "remote.backup.interval.ms=3600000")
     for node in NODES:
         (root / str(node)).mkdir()
         subprocess.run(["mount", "-t", "tmpfs", "-o", "size=128m", "tmpfs", root / str(node)], check=True)

@@ -64,3 +64,25 @@ tests:
     promql_expr_test:
       - {expr: *firing, eval_time: 50m, exp_samples: [{labels: '{alertname="KontikiTierCopyLagging",severity="warning"}', value: 2}]}
       - {expr: *firing, eval_time: 85m, exp_samples: []}
+
+  - name: backups are silent on time, after one that failed, and when another broker takes over
+    interval: 1m
+    input_series:
+      - {series: 'kontiki_tier_backup_age_seconds{job="k",instance="1"}', values: 0+60x14 0+60x34 stale}
+      - {series: 'kontiki_tier_backup_interval_seconds{job="k",instance="1"}', values: 900x49 stale}
+      - {series: 'kontiki_tier_backup_age_seconds{job="k",instance="2"}', values: _x50 0+60x14 0+60x14 0+60x14}
+      - {series: 'kontiki_tier_backup_interval_seconds{job="k",instance="2"}', values: _x50 900x44}
+    promql_expr_test:
+      - {expr: *fired, eval_time: 90m, exp_samples: []}
+
+  - name: a backup is overdue after twice its cluster's interval and ten minutes, until the next one
+    interval: 1m
+    input_series:
+      - {series: 'kontiki_tier_backup_age_seconds{job="often",instance="1"}', values: 0+60x50 0+60x10}
+      - {series: 'kontiki_tier_backup_interval_seconds{job="often",instance="1"}', values: 900x61}
+      - {series: 'kontiki_tier_backup_age_seconds{job="daily",instance="2"}', values: 80000+60x61}
+      - {series: 'kontiki_tier_backup_interval_seconds{job="daily",instance="2"}', values: 86400x61}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 40m, exp_samples: []}
+      - {expr: *firing, eval_time: 41m, exp_samples: [{labels: '{alertname="KontikiTierBackupOverdue",severity="warning"}', value: 1}]}
+      - {expr: *firing, eval_time: 51m, exp_samples: []}

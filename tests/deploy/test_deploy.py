@@ -124,6 +124,11 @@ class Lint(unittest.TestCase):
             "tieredStorage.credentialsSecret=": "needs credentials",
             "tieredStorage.credentials=instance": "uses no keys",
             "tieredStorage.credentials=role": "must be one of",
+            "tieredStorage.backupIntervalMs=-1": "backupIntervalMs",
+            "tieredStorage.backupIntervalMs=1h": "backupIntervalMs",
+            "tieredStorage.backupKeep=0": "backupKeep",
+            "tieredStorage.backupKeep=101": "backupKeep",
+            "tieredStorage.backupIntervalMs=1,config.remote.backup.interval.ms=2": "managed by the chart",
             "tieredStorage.secretKey=key": "not allowed",
             "config.remote.storage.url=s3://other": "managed by the chart",
             "config.rsm.config.storage.aws.secret.access.key=key": "readable in the ConfigMap",
@@ -148,6 +153,16 @@ class Lint(unittest.TestCase):
         # `--reuse-values` from an older chart has none of these values.
         self.assertEqual(self.render("--set", "tieredStorage=null,podLabels=null,serviceAccountName=null"), self.render())
 
+    def test_chart_schedules_backups(self) -> None:
+        schedule = ["--set-json", "tieredStorage.backupIntervalMs=86400000,tieredStorage.backupKeep=7"]
+        settings, pod = self.render(*TIERED, *schedule)
+        self.assertIn("remote.backup.interval.ms=86400000\nremote.backup.keep=7\n", settings)
+        settings_without, pod_without = self.render(*TIERED)
+        self.assertNotIn("remote.backup", settings_without)
+        self.assertNotEqual(pod, pod_without)
+        with self.assertRaisesRegex(AssertionError, "no effect without tieredStorage.url"):
+            self.render(*schedule)
+
     def test_chart_s_bucket_settings_are_valid(self):
         gcs_key = {"private_key": "", "private_key_id": "", "client_email": "", "disable_oauth": True}
         aws_keys = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "key"}
@@ -164,7 +179,7 @@ class Lint(unittest.TestCase):
             ({**bucket, "url": "s3://logs", "credentials": "static"}, providers, {"KEY": "key"}),
             ({**bucket, "url": "az://logs"}, {}, azure_keys),
             ({**bucket, "url": "gs://logs"}, {}, {"KONTIKI_RSM_CONFIG_STORAGE_GCS_CREDENTIALS_JSON": json.dumps(gcs_key)}),
-            ({"url": f"file://{tempfile.gettempdir()}"}, {}, {}),
+            ({"url": f"file://{tempfile.gettempdir()}", "backupIntervalMs": 3600000, "backupKeep": 7}, {}, {}),
         ]:
             with self.subTest(tier["url"]), tempfile.TemporaryDirectory() as directory:
                 file = Path(directory, "server.properties")

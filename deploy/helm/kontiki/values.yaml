@@ -56,6 +56,10 @@ tieredStorage:
   # An existing Secret whose keys become environment variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
   # Pods read it only at their start.
   credentialsSecret: ""
+  # Milliseconds between backups of the cluster to this bucket. 0 takes none.
+  backupIntervalMs: 0
+  # How many of those backups are kept, from 1 to 100. Default: 3.
+  backupKeep: null
 
 # A listener for clients outside Kubernetes, with one Service per pod.
 external:

@@ -5,7 +5,7 @@
 {{- $credentials := .credentials }}
 {{- if or (not $url) (regexMatch "^file:///[^?#]*$" $url) }}
 {{- range $name, $value := omit . "url" }}
-{{- if $value }}
+{{- if and $value (not (and $url (hasPrefix "backup" $name))) }}
 {{- fail (printf "tieredStorage.%s %s" $name (ternary "has no effect without tieredStorage.url" "does not apply to file:// URLs" (not $url))) }}
 {{- end }}
 {{- end }}
@@ -26,6 +26,12 @@
 {{- range $name, $value := dict "url" $url "region" .region "endpoint" .endpoint "credentials" $credentials }}
 {{- if $value }}
 remote.storage.{{ $name }}: {{ quote $value }}
+{{- end }}
+{{- end }}
+{{- /* A number from a values file is a float, which would be printed with an exponent. */}}
+{{- range $name, $value := dict "interval.ms" .backupIntervalMs "keep" .backupKeep }}
+{{- if $value }}
+remote.backup.{{ $name }}: {{ int64 $value | quote }}
 {{- end }}
 {{- end }}
 {{- end }}
