@@ -9,7 +9,7 @@ import { confirmChange } from "../ui/dialog.js";
 import { h, patch } from "../ui/dom.js";
 import { input, optionalNumber, select, toggle } from "../ui/fields.js";
 import { listing, numberColumn } from "../ui/table.js";
-import { badge, button, heading, link, stats } from "../ui/widgets.js";
+import { badge, button, heading, link, muted, stats } from "../ui/widgets.js";
 
 /** @import {Values} from "../ui/dialog.js" */
 /** @import {Column} from "../ui/table.js" */
@@ -34,6 +34,21 @@ export function recordCount(contents) {
   return h("data", { value, title }, title && "≤ ", number(value));
 }
 
+/** @param {TopicContents} [contents] */
+function sizes(contents) {
+  const remote = contents?.remote_bytes;
+  return [
+    bytes(contents?.size_bytes),
+    typeof remote === "number" && h("div", {}, muted(`${bytes(remote)} in the bucket`)),
+  ];
+}
+
+/**
+ * Records can be both local and in the bucket, so the two sizes do not add up.
+ * @param {TopicContents} [contents]
+ */
+const largestSize = (contents) => Math.max(contents?.size_bytes ?? -1, contents?.remote_bytes ?? -1);
+
 /** @type {(contentsOf: ContentsOf) => Column<Topic>[]} */
 const columns = (contentsOf) => [
   {
@@ -50,7 +65,10 @@ const columns = (contentsOf) => [
   numberColumn("Partitions", (it) => it.partition_count),
   numberColumn("Replication factor", (it) => it.replication_factor),
   { ...numberColumn("Records", (it) => contentsOf(it)?.record_count), cell: (it) => recordCount(contentsOf(it)) },
-  numberColumn("Size", (it) => contentsOf(it)?.size_bytes, bytes),
+  {
+    ...numberColumn("Size", (it) => largestSize(contentsOf(it))),
+    cell: (it) => sizes(contentsOf(it)),
+  },
   numberColumn("Produced", (it) => contentsOf(it)?.produced_bytes_per_second, byteRate),
   numberColumn("Fetched", (it) => contentsOf(it)?.fetched_bytes_per_second, byteRate),
   {
