@@ -75,7 +75,7 @@ struct PurgeArgs {
     /// A former topic of this cluster, such as a mirror from before a resync
     #[arg(long, value_name = "ID", allow_hyphen_values = true, conflicts_with_all = ["place", "bucket_config", "bucket_credentials", "dry_run"])]
     topic_id: Option<TopicId>,
-    /// Check and count the objects, but delete nothing
+    /// Check and count the objects of the cluster, but delete nothing
     #[arg(long)]
     dry_run: bool,
     /// Do not ask on a terminal

@@ -171,7 +171,10 @@ impl Review {
         for entry in entries {
             let Entry { key, value, origin } = entry;
             let stray_secret = misplaced::in_value(key, value).filter(|_| !is_secret(key));
-            let is_hidden = is_secret(key) || !is_known(key) || stray_secret.is_some();
+            let is_hidden = is_secret(key)
+                || !is_known(key)
+                || stray_secret.is_some()
+                || may_have_login(key, value);
             let mut row = Row {
                 key: key.clone(),
                 value: if is_hidden { HIDDEN } else { value }.to_owned(),
@@ -343,4 +346,10 @@ fn find_doubt(value: &str) -> Option<&'static str> {
     } else {
         None
     }
+}
+
+/// A URL of a bucket with a user or a query, where keys and tokens go.
+fn may_have_login(key: &str, value: &str) -> bool {
+    let is_of_bucket = key.starts_with("remote.storage.") || key.starts_with("rsm.config.");
+    is_of_bucket && value.contains("://") && value.contains(['@', '?'])
 }

@@ -2,6 +2,7 @@
 //!
 //! It follows the TLS handshake and precedes either protocol: [`OnBehalf::MAGIC`], a 32-bit length, and the text
 //! `ADDRESS User:NAME`. It is only a claim until the connection has authenticated as a node. Sent from format level 3.
+//! From level 6, `ADDRESS Backup` stands for the scheduled backup of the node itself.
 
 use std::io;
 use std::net::IpAddr;
@@ -12,8 +13,8 @@ const SIZE_MAX: u32 = 16 << 10;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct OnBehalf {
-    /// Without `User:`.
-    pub(crate) user: String,
+    /// Without `User:`. `None` for a scheduled backup.
+    pub(crate) user: Option<String>,
     pub(crate) address: IpAddr,
 }
 
@@ -22,7 +23,10 @@ impl OnBehalf {
     pub(crate) const MAGIC: [u8; 4] = *b"\xffFWD";
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        let text = format!("{} User:{}", self.address, self.user);
+        let text = match &self.user {
+            Some(user) => format!("{} User:{user}", self.address),
+            None => format!("{} Backup", self.address),
+        };
         let size = u32::try_from(text.len()).unwrap_or(u32::MAX);
         [&Self::MAGIC, &size.to_be_bytes(), text.as_bytes()].concat()
     }
@@ -37,8 +41,10 @@ impl OnBehalf {
     }
 
     fn parse(text: &[u8]) -> Option<Self> {
-        let (address, user) = str::from_utf8(text).ok()?.split_once(" User:")?;
-        Some(Self { user: user.to_owned(), address: address.parse().ok()? })
+        let (address, caller) = str::from_utf8(text).ok()?.split_once(' ')?;
+        let user =
+            if caller == "Backup" { None } else { Some(caller.strip_prefix("User:")?.to_owned()) };
+        Some(Self { user, address: address.parse().ok()? })
     }
 }
 
@@ -56,11 +62,17 @@ mod tests {
 
     #[tokio::test]
     async fn the_preamble_has_a_fixed_form_and_a_limit() {
-        let caller = OnBehalf { user: "a User:b".to_owned(), address: "::1".parse().unwrap() };
+        let caller =
+            OnBehalf { user: Some("a User:b".to_owned()), address: "::1".parse().unwrap() };
         let bytes = caller.encode();
         assert_eq!(bytes, b"\xffFWD\0\0\0\x11::1 User:a User:b");
         assert_eq!(OnBehalf::read(&mut &bytes[4..]).await.unwrap(), caller);
         fuzz(&bytes[8..]);
+        let user = |text: &str| OnBehalf::parse(text.as_bytes()).map(|it| it.user);
+        assert_eq!(
+            [user("::1 Backup"), user("::1 User:Backup")],
+            [Some(None), Some(Some("Backup".to_owned()))]
+        );
         for mut invalid in [&b"\x7f\0\0\0"[..], b"\0\0\0\x08a User:b", b"\0\0\0\0"] {
             assert_eq!(
                 OnBehalf::read(&mut invalid).await.unwrap_err().kind(),

@@ -46,17 +46,19 @@ pub(super) async fn run(
             state = None;
             continue;
         }
-        let Some((status, due)) = &mut state else {
+        let is_first = state.is_none();
+        let (status, due) = state.get_or_insert_with(|| {
             let interval_ms = schedule.interval.as_millis().try_into().unwrap_or(u64::MAX);
-            let status = BackupStatus {
-                interval_ms,
-                since_ms: time::wall_ms(),
-                newest: None,
-                problem: None,
-            };
-            state = Some((status, Instant::now()));
-            continue;
-        };
+            (
+                BackupStatus {
+                    interval_ms,
+                    since_ms: time::wall_ms(),
+                    newest: None,
+                    problem: None,
+                },
+                Instant::now(),
+            )
+        });
         if Instant::now() < *due {
             continue;
         }
@@ -67,6 +69,7 @@ pub(super) async fn run(
             service: service.clone(),
             access: access.clone(),
             interrupt: running.0.clone(),
+            is_first,
             is_damaged,
         });
         let outcome = outcome.await;

@@ -419,8 +419,12 @@ impl Start<'_> {
         parts.broker.set(broker.clone()).expect("set once, here");
         if let Some(schedule) = broker.backup_schedule() {
             let service = Service::new(parts.clone(), Policy::default());
-            let backups =
-                super::backups::run(schedule, broker.clone(), service, self.broker_access());
+            let backups = super::backups::run(
+                schedule,
+                broker.clone(),
+                service,
+                self.broker_access().for_backups(),
+            );
             self.control.admin_api().spawn(boxed(backups));
         }
         Ok(())

@@ -20,6 +20,9 @@ impl Principal {
         Self::user("ANONYMOUS")
     }
 
+    /// The task of scheduled backups, which may read everything.
+    pub(super) const BACKUP: &str = "backup";
+
     /// For a task of the node itself. Every user's principal has a prefix, so none can be taken for it.
     pub(crate) fn own(task: &str) -> Self {
         Self(task.into())

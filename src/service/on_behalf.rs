@@ -43,7 +43,10 @@ impl Service {
             }
             _ => false,
         };
-        let principal = Principal::user(&caller.user);
+        let principal = caller
+            .user
+            .as_deref()
+            .map_or_else(|| Principal::own(Principal::BACKUP), Principal::user);
         let actor = Actor { principal: principal.as_str(), client_id: Some(sender), ..own.actor() };
         let result =
             if is_node { Ok(()) } else { Err("the sender is not a node; see peer.principals") };

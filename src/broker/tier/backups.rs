@@ -19,7 +19,7 @@ use crate::net::bucket::Location;
 use crate::storage::remote::{BACKUPS, NOTING_MAX, PINS, PinName, Pins};
 use crate::types::probes::regressed;
 use crate::types::tasks::boxed;
-use crate::types::{ClusterId, NodeId, TimestampMs, time};
+use crate::types::{ClusterId, NodeId, TimestampMs, Uuid, time};
 
 #[derive(Debug, Default)]
 pub(super) struct Backups {
@@ -125,12 +125,12 @@ impl Broker {
         *self.tiering.backups.status.lock() = status;
     }
 
-    /// What a backup pins. Fails unless this broker's bucket is the cluster's.
-    pub(crate) async fn rows_to_pin(&self) -> std::result::Result<Pins, Refusal> {
+    /// What a backup pins, and the mark of the bucket. Fails unless this broker's bucket is the cluster's.
+    pub(crate) async fn rows_to_pin(&self) -> std::result::Result<(Pins, Uuid), Refusal> {
         let tiering = self.tiering.clone();
         self.on_tier(boxed(async move {
             tiering.confirm_bucket().await?;
-            tiering.current_rows().await
+            Ok((tiering.current_rows().await?, tiering.mark().ok_or(Error::Superseded)?))
         }))
         .await
     }

@@ -39,7 +39,7 @@ pub fn pin_names(cluster_id: ClusterId, random: u64) -> [String; 2] {
 
 /// The content of the second file, unless the broker cannot tell.
 pub async fn note_rows(broker: &Broker) -> Option<Bytes> {
-    broker.rows_to_pin().await.ok().map(|it| it.encode().into())
+    broker.rows_to_pin().await.ok().map(|(pins, _)| pins.encode().into())
 }
 
 /// As [`referenced`], for the rows of a pin.

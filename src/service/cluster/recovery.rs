@@ -82,6 +82,11 @@ impl ClusterService {
             };
             losses.insert(0, format!("node {node}: {reason}; {outcome}"));
         }
+        if super::tiers::is_tiered(&described) {
+            losses.push(
+                "the topic is tiered: of these records, the uploaded ones are not lost".to_owned(),
+            );
+        }
         let leader = leader.0;
         let survivors =
             survivors.into_iter().map(|(node, state)| SurvivingReplica { node, state }).collect();

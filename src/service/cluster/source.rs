@@ -3,6 +3,7 @@
 //! The CLI asks brokers for everything. A node reads metadata and the quorum itself, and connects to brokers only when
 //! an operation needs their partitions or coordinators.
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -72,7 +73,13 @@ impl BrokerAccess {
     pub(crate) fn on_behalf_of(&self, context: &RequestContext) -> Arc<Self> {
         let user = context.principal().as_str().strip_prefix("User:");
         let caller =
-            user.map(|user| OnBehalf { user: user.to_owned(), address: context.address() });
+            user.map(|user| OnBehalf { user: Some(user.to_owned()), address: context.address() });
+        Arc::new(Self { caller, ..self.clone() })
+    }
+
+    /// Has brokers allow every read, if they know the sender as a node.
+    pub(crate) fn for_backups(&self) -> Arc<Self> {
+        let caller = Some(OnBehalf { user: None, address: Ipv4Addr::LOCALHOST.into() });
         Arc::new(Self { caller, ..self.clone() })
     }
 

@@ -115,7 +115,7 @@ impl TieredStorage {
     }
 }
 
-fn is_tiered(topic: &TopicView) -> bool {
+pub(super) fn is_tiered(topic: &TopicView) -> bool {
     topic.configs.get(ENABLE).is_some_and(|it| it == "true")
 }
 

@@ -53,3 +53,20 @@ async fn the_golden_backup_restores() {
         assert_eq!(new.pointer(part).unwrap(), old.pointer(part).unwrap(), "{part}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_user_that_may_not_create_the_acls_is_refused_before_any_write() {
+    let target = Server::start(&[AUTHORIZER[0], ("allow.everyone.if.no.acl.found", "true")]).await;
+    let site = Site::new();
+    symlink(
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/backup-1"),
+        site.path("golden"),
+    )
+    .unwrap();
+    site.ok(
+        &target,
+        "acl add --user ANONYMOUS --operation describe,describe-configs,alter-configs --cluster",
+    );
+    site.refused(&target, "restore golden", "pass --skip acls");
+    assert!(target.topics().await.is_empty());
+}

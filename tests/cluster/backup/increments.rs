@@ -230,6 +230,7 @@ async fn keep_spares_the_last_generation_of_a_dropped_topic() {
         assert!(report["warnings"][0].as_str().unwrap().contains(": dropped; --keep"), "{report}");
     }
     assert_eq!(site.run("", "backup verify b", 0).0["intact"], json!([2, 5]));
+    site.refused(&source, "restore b --topic dropped", "pass --generation 2");
     let report = site.ok(&source, "backup create b --keep 1 --prune-dropped");
     assert_eq!((&report["removed_generations"], &report["warnings"]), (&json!([2, 5]), &json!([])));
 }

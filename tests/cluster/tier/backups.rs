@@ -28,10 +28,15 @@ impl Site {
         self.bucket.join(cluster["cluster_id"].as_str().expect("an id"))
     }
 
+    /// Waits for two, because the first may have noted its roots earlier.
     async fn until_backed_up(&self) {
-        let now_ms = time::wall_ms();
-        self.until_printed("tier describe", |it| it["backups"]["taken_ms"].as_i64() > Some(now_ms))
+        for _ in 0..2 {
+            let now_ms = time::wall_ms();
+            self.until_printed("tier describe", |it| {
+                it["backups"]["taken_ms"].as_i64() > Some(now_ms)
+            })
             .await;
+        }
     }
 
     /// No backup is taken or removed while the result lives.
@@ -93,6 +98,7 @@ async fn lost_cluster() -> Lost {
     site.until_backed_up().await;
     let bucket = tempfile::tempdir().expect("created");
     let folder = bucket.path().join(site.folder().file_name().expect("an id"));
+    let _held = site.hold_backups().await;
     site.cluster.ids().into_iter().for_each(|id| site.cluster.kill(id));
     copy_tree(&site.bucket, bucket.path());
     Lost { url: format!("file://{}", bucket.path().display()), bucket, folder }
@@ -188,9 +194,8 @@ async fn a_backup_keeps_trimmed_records_and_deleted_topics_until_it_is_removed()
 
     // The restored topic keeps them after the last backup of the deleted one.
     drop(held);
-    for _ in 0..3 {
-        site.until_backed_up().await;
-    }
+    site.until_backed_up().await;
+    site.until_backed_up().await;
     site.assert_has(0..20);
     site.run(&format!("broker config --unset {COPY_RATE}"));
     until_objects("the deleted topic is purged", &|it| !it.iter().any(|it| pinned.contains(it)))
@@ -230,6 +235,23 @@ async fn another_broker_takes_over_and_a_missing_object_fails_the_backup() {
     .await;
     let metrics = site.cluster.get(2, "/metrics").unwrap().body;
     assert!(metrics.contains("\nkontiki_tier_backup_age_seconds "), "{metrics}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_cluster_with_the_same_id_leaves_the_backups_alone() {
+    let Lost { bucket: _bucket, folder, url } = lost_cluster().await;
+    let id = folder.file_name().unwrap().to_str().unwrap();
+    let before = fs::read(folder.join("backups/kontiki-backup")).unwrap();
+    let site =
+        Site::without_topic(&[(URL, &url), ("cluster.id", id), SCHEDULE[0], SCHEDULE[1]]).await;
+    let is_refused = |it: &Value| {
+        it["backups"]["problem"].as_str().is_some_and(|it| it.contains("another cluster.id"))
+    };
+    site.until_printed("tier describe", is_refused).await;
+    assert_eq!(fs::read(folder.join("backups/kontiki-backup")).unwrap(), before);
+    assert!(site.attempt(&format!("restore {url}"), "").1.contains("with another id"));
+    site.run(&format!("restore {url} --topic *"));
+    assert_restored(&site);
 }
 
 #[tokio::test(flavor = "multi_thread")]

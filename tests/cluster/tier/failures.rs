@@ -90,3 +90,19 @@ async fn a_damaged_object_is_named_and_never_served_or_skipped() {
     site.assert_has(20..30);
     site.cluster.finish();
 }
+
+#[test]
+fn a_key_in_a_refused_url_is_not_shown() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for line in [
+        "url=s3://id:hidden-word@b/p",
+        "url=az://b/p?sig=hidden-word",
+        "endpoint=http://id:hidden-word@127.0.0.1:1",
+    ] {
+        fs::write(&file, format!("node.id=1\nremote.storage.{line}\n")).unwrap();
+        let output =
+            crate::harness::kontiki().args(["config", "check"]).arg(file.path()).output().unwrap();
+        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(!output.status.success() && !said.contains("hidden-word"), "{said}");
+    }
+}

@@ -68,6 +68,7 @@ async fn an_unclean_election_of_a_short_replica_keeps_the_uploaded_records() {
     site.cluster.restart(2).await;
     crate::harness::eventually("the short replica is elected", || async {
         let (code, text) = site.attempt("partition recover t 0 --to 2", "");
+        assert!(code != 0 || text.contains("the uploaded ones are not lost"), "{text}");
         if code == 0 { Ok(()) } else { Err(text) }
     })
     .await;

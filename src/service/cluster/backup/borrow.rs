@@ -26,6 +26,8 @@ const CONCURRENCY: usize = 64;
 pub(super) struct Borrowing {
     /// Those that borrow.
     topics: BTreeSet<String>,
+    /// The ids of the clusters that they borrow from.
+    lenders: BTreeSet<String>,
     /// By topic, the largest timestamp of its oldest object.
     pub(super) oldest_ms: BTreeMap<String, TimestampMs>,
 }
@@ -69,7 +71,9 @@ impl Borrowing {
                 let oldest_ms =
                     self.oldest_ms.entry(topic.name.clone()).or_insert(part.age_base_ms);
                 *oldest_ms = part.age_base_ms.min(*oldest_ms);
-                if !self.topics.contains(&topic.name) {
+                if self.topics.contains(&topic.name) {
+                    self.lenders.insert(part.id.cluster_id.to_string());
+                } else {
                     limit.check_batch(&topic.name, check_object(store, part, number, observer)?)?;
                 }
             }
@@ -77,12 +81,12 @@ impl Borrowing {
         Ok(())
     }
 
-    pub(super) fn warning(&self, manifest: &Manifest) -> Option<String> {
+    pub(super) fn warning(&self) -> Option<String> {
         (!self.topics.is_empty()).then(|| {
             format!(
                 "these topics read the objects of cluster {} until they have copied them, which `kontiki tier describe` shows; \
                  those objects must stay until then: {}",
-                manifest.cluster_id,
+                Vec::from_iter(self.lenders.iter().cloned()).join(" and "),
                 some_of(&Vec::from_iter(&self.topics))
             )
         })

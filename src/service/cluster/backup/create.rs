@@ -69,9 +69,11 @@ impl ClusterService {
         let view = reader.refresh().await?;
         let names = view.topics.keys().map(String::as_str);
         let names: Vec<_> = names.filter(|name| InternalTopic::of_name(name).is_none()).collect();
-        self.refuse_hidden_topics(context, admin, selection).await?;
+        self.refuse_hidden_topics(context, admin, request).await?;
         let mut warnings = selection.check(&names, "the cluster")?;
         let cluster_id = view.cluster_id.map(|id| id.to_string()).unwrap_or_default();
+        // The directory of tiered storage is never created, because it may be a mount.
+        request.location.create(request.scheduler.is_none())?;
         let mut store = Store::open_to_write(&request.location, &cluster_id)?;
         let previous = match store.generations().last().map(|it| store.manifest(*it)) {
             Some(Err(Error::Damaged(_))) if request.full => None,
@@ -83,17 +85,18 @@ impl ClusterService {
             previous => previous.transpose()?,
         };
 
-        let pins = match &request.scheduler {
-            Some(broker) => {
-                scheduled::pin(&store, broker).await.inspect_err(|_| _ = store.release_pins())?
-            }
+        let (bucket_mark, pins) = match &request.scheduler {
+            Some(broker) => (
+                Some(scheduled::check_mark(&store, broker).await?),
+                scheduled::pin(&store, broker).await.inspect_err(|_| _ = store.release_pins())?,
+            ),
             None if store.is_scheduled()? => {
                 return Err(Error::Refused(
                     "this is the folder of the scheduled backups; use another directory or prefix"
                         .to_owned(),
                 ));
             }
-            None => Pins::default(),
+            None => (None, Pins::default()),
         };
         let mut job = Job {
             pins,
@@ -106,7 +109,8 @@ impl ClusterService {
             topics: BTreeMap::new(),
             copies: BTreeMap::new(),
         };
-        let taken = job.run(cluster_id, &mut warnings).await;
+        let taken =
+            job.run(cluster_id, &mut warnings).await.map(|it| Manifest { bucket_mark, ..it });
         let recopied_partitions = job.copies.values().filter(|copy| copy.is_recopied).count();
         drop(job);
         let committed = taken.and_then(|manifest| store.commit(&manifest).map(|()| manifest));
@@ -165,8 +169,9 @@ impl ClusterService {
         &self,
         context: &RequestContext,
         admin: &Admin,
-        selection: &Selection,
+        request: &BackupRequest,
     ) -> Result<()> {
+        let selection = &request.selection;
         let hidden = self.source.hidden_topics(context).await.map(|it| it.user_topics);
         let is_wanted =
             |name: &str| InternalTopic::of_name(name).is_none() && selection.has_topic(name);
@@ -177,9 +182,14 @@ impl ClusterService {
             || "may have topics".to_owned(),
             |hidden| format!("has {}", count(hidden, "topic")),
         );
+        let advice = match request.scheduler {
+            Some(_) => scheduled::UNAUTHENTICATED,
+            None => {
+                "grant it Read and DescribeConfigs on them, or choose topics with --topic or --exclude-topic"
+            }
+        };
         Err(Error::Refused(format!(
-            "the cluster {found} that this user may not describe, and the backup could lack them; \
-             grant it Read and DescribeConfigs on them, or choose topics with --topic or --exclude-topic"
+            "the cluster {found} that this user may not describe, and the backup could lack them; {advice}"
         )))
     }
 }
@@ -247,6 +257,7 @@ impl Job<'_> {
             settings,
             offsets_retention_minutes: brokers.numbers(OFFSETS_RETENTION).max(),
             group_defaults: super::groups::defaults(&brokers),
+            bucket_mark: None,
         })
     }
 

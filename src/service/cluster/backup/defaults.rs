@@ -29,7 +29,7 @@ const AUTOMATIC: &str = "automatic";
 
 /// The topic configs that have an effect and a default on brokers, each with its name there.
 fn inheritable() -> impl Iterator<Item = (&'static ConfigDef, &'static str)> {
-    topic_defs().iter().filter(|it| it.implemented).filter_map(|it| Some((it, it.cluster_name?)))
+    topic_defs().iter().filter_map(|it| Some((it, it.cluster_name?)))
 }
 
 /// The names of the dynamic broker configs in `settings`.

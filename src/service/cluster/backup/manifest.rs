@@ -45,6 +45,9 @@ pub(super) struct Manifest {
     /// The configs that groups had from their brokers. Earlier releases do not record them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) group_defaults: Configs,
+    /// Of a scheduled backup: the cluster's mark in the bucket, which tells apart clusters with the same id.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) bucket_mark: Option<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

@@ -12,7 +12,7 @@ use super::import::{Batches, restored_end};
 use super::limits::{self, NEW_PARTITIONS_MAX, RequestLimit};
 use super::manifest::{Configs, Manifest, Settings, Summary, Topic};
 use super::medium::Location;
-use super::store::Store;
+use super::store::{PATIENCE, Store};
 use super::verify::check_file;
 use super::{Error, Observer, Part, Result, Selection, concurrently, settings, some_of};
 use crate::client::{Admin, ClusterView, LogReader, NewTopic, OffsetQuery};
@@ -83,11 +83,15 @@ impl ClusterService {
         // Single topics may be those of the target itself.
         let target_id =
             admin.refresh().await?.cluster_id.filter(|_| request.selection.topics.is_empty());
-        let store =
-            Store::open_for(&request.location, target_id.map(|id| id.to_string()).as_deref())?;
+        let store = Store::open_for(
+            &request.location,
+            target_id.map(|id| id.to_string()).as_deref(),
+            PATIENCE,
+        )?;
         let mut manifest = store.manifest(store.choose(request.generation)?)?;
         let origin = Origin::of(&manifest);
-        let mut warnings = narrow(&mut manifest, request)?;
+        let mut warnings =
+            narrow(&mut manifest, request).map_err(|it| suggest_generation(it, &store, request))?;
         let reader = LogReader::new(admin);
         let view = reader.refresh().await?;
         let brokers = view.brokers.values().filter(|broker| !broker.fenced).count();
@@ -100,14 +104,21 @@ impl ClusterService {
         warnings.extend(warn_of_space(&manifest, &view, Box::pin(self.total_room(&view)).await));
         let live: Vec<_> = target.brokers.live.keys().copied().collect();
         settings::adapt(admin, limit, &mut manifest, &live, &mut warnings).await?;
+        if !manifest.settings.acls.is_empty() {
+            let allowed =
+                Box::pin(self.check_access(context, AclOperation::Alter, Resource::Cluster)).await;
+            allowed.map_err(|error| {
+                Error::Refused(format!("{error}; to restore without the ACLs, pass --skip acls"))
+            })?;
+        }
         let validated = manifest.topics.iter().map(|topic| validate(admin, topic, &view));
         concurrently(validated).await?;
 
         let mut borrowing = Box::pin(Borrowing::decide(admin, &manifest)).await?;
-        warnings.extend(borrowing.warning(&manifest));
         observer
             .begin("verified", Some(manifest.topics.iter().map(|it| borrowing.size_of(it)).sum()));
         borrowing.check(&store, &manifest, limit, observer).map_err(|it| store.explain(it))?;
+        warnings.extend(borrowing.warning());
         for topic in &manifest.topics {
             for file in topic.files() {
                 let largest = check_file(&store, file, observer).map_err(|it| store.explain(it))?;
@@ -203,6 +214,19 @@ fn keep_finished(
     finished
 }
 
+/// Adds the newest generation that has the selected topics to the error of one that lacks them.
+fn suggest_generation(error: Error, store: &Store, request: &RestoreRequest) -> Error {
+    let has_topics = |generation: &&u32| {
+        store.manifest(**generation).is_ok_and(|mut it| narrow(&mut it, request).is_ok())
+    };
+    match store.generations().iter().rfind(has_topics) {
+        Some(generation) => Error::Refused(format!(
+            "{error}; pass --generation {generation}, the newest that has it"
+        )),
+        None => error,
+    }
+}
+
 /// Applies the request's selection and overrides. Returns warnings.
 fn narrow(manifest: &mut Manifest, request: &RestoreRequest) -> Result<Vec<String>> {
     let selection = &request.selection;
@@ -278,7 +302,7 @@ fn check_topics(
     let is_origin = view.cluster_id.is_some_and(|id| id.to_string() == manifest.cluster_id);
     if is_origin && request.selection.topics.is_empty() {
         return refuse(
-            "this is the cluster that was backed up; restore into a new cluster, or name deleted topics with --topic".to_owned(),
+            "this is the cluster that was backed up, or has its cluster.id; restore into a new cluster with another id, or name deleted topics with --topic".to_owned(),
         );
     }
     if let Some(names) =

@@ -34,9 +34,13 @@ pub(crate) fn purge(location: &Location, dry_run: bool) -> Result<Purged> {
         .and_then(|(bucket, name)| Some((bucket, name.parse::<ClusterId>().ok()?)));
     let Some((bucket, cluster_id)) = parsed else {
         let found = Vec::from_iter(clusters(location)?.iter().map(ToString::to_string));
-        let found = if found.is_empty() { "none".to_owned() } else { found.join(", ") };
+        let found = if found.is_empty() {
+            String::new()
+        } else {
+            format!("; this one has {}", found.join(", "))
+        };
         return Err(Error::Refused(format!(
-            "add the id of the cluster to the URL; clusters there: {found}"
+            "expected remote.storage.url followed by the id of a cluster{found}"
         )));
     };
     let objects = Objects::open(&bucket)?;

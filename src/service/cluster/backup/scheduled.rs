@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::super::{BrokerAccess, ClusterService};
+use super::create::BackupReport;
 use super::manifest::Manifest;
 use super::medium::{Location, Medium};
 use super::store::{INDEX, Store};
@@ -17,10 +18,13 @@ use crate::broker::tier::backups::Schedule;
 use crate::net::bucket::{self, Interrupt};
 use crate::service::Service;
 use crate::storage::remote::{BACKUPS, NOTING_MAX, PINS, PinName, Pins};
-use crate::types::{ClusterId, TimestampMs, random, time};
+use crate::types::{ClusterId, TimestampMs, Uuid, random, time};
 
 /// How long a partition may be without a leader.
 const DEADLINE: Duration = Duration::from_secs(30);
+
+pub(super) const UNAUTHENTICATED: &str =
+    "ACLs apply to scheduled backups unless the inter-broker listener authenticates nodes";
 
 /// Takes a backup if one is due. It blocks.
 pub(crate) struct Attempt {
@@ -29,6 +33,8 @@ pub(crate) struct Attempt {
     pub(crate) service: Service,
     pub(crate) access: Arc<BrokerAccess>,
     pub(crate) interrupt: Interrupt,
+    /// It only finds the newest backup, so that its age is known while the next one is taken.
+    pub(crate) is_first: bool,
     /// As in the last outcome.
     pub(crate) is_damaged: bool,
 }
@@ -63,18 +69,19 @@ impl Attempt {
         };
         let location = bucket.child(&self.schedule.cluster_id.to_string()).child(BACKUPS);
         let newest = || {
-            let store = Store::open(&location).ok()?;
+            let store = Store::open_for(&location, None, Duration::ZERO).ok()?;
             let manifest = store.manifest(*store.generations().last()?).ok()?;
             Some((manifest.generation, manifest.taken_ms))
         };
         let mut outcome =
             Outcome { newest: newest(), is_damaged: self.is_damaged, ..Outcome::default() };
-        if self.due_in(outcome.newest).is_zero() {
+        if !self.is_first && self.due_in(outcome.newest).is_zero() {
             let taken = Box::pin(self.take(location.clone())).await;
-            outcome.newest = newest();
+            let summary = taken.as_ref().ok().map(|it| &it.summary);
+            outcome.newest = summary.map(|it| (it.generation, it.taken_ms)).or(outcome.newest);
             outcome.is_damaged =
                 matches!(taken, Err(Error::Damaged(_))) || (self.is_damaged && taken.is_err());
-            outcome.taken = Some(taken.map_err(|error| error.to_string()));
+            outcome.taken = Some(taken.map(|it| it.copied).map_err(|error| error.to_string()));
         }
         if !matches!(outcome.taken, Some(Err(_))) {
             outcome.due_in = Some(self.due_in(outcome.newest));
@@ -88,7 +95,7 @@ impl Attempt {
         self.schedule.interval.saturating_sub(Duration::from_millis(age_ms))
     }
 
-    async fn take(&self, location: Location) -> Result<u64> {
+    async fn take(&self, location: Location) -> Result<BackupReport> {
         // Nothing is written to another bucket, or where a mount is missing.
         rows(&self.broker).await?;
         if self.is_damaged {
@@ -105,12 +112,35 @@ impl Attempt {
             prune_dropped: true,
             scheduler: Some(self.broker.clone()),
         };
-        Ok(Box::pin(service.back_up(&context, &request, &Silent)).await?.copied)
+        Box::pin(service.back_up(&context, &request, &Silent)).await.map_err(|error| match error {
+            Error::Cluster(error) if error.is_access_denied() => {
+                Error::Refused(format!("{error}; {UNAUTHENTICATED}"))
+            }
+            error => error,
+        })
     }
 }
 
-async fn rows(broker: &Broker) -> Result<Pins> {
+async fn rows(broker: &Broker) -> Result<(Pins, Uuid)> {
     broker.rows_to_pin().await.map_err(|refusal| Error::Refused(refusal.message))
+}
+
+/// Fails if the generations are those of an earlier cluster with this id, which the new ones would push out.
+pub(super) async fn check_mark(store: &Store, broker: &Broker) -> Result<String> {
+    let mark = rows(broker).await?.1.to_string();
+    for generation in store.generations() {
+        if store
+            .find_manifest(*generation)?
+            .is_some_and(|it| it.bucket_mark.as_ref() != Some(&mark))
+        {
+            return Err(Error::Refused(format!(
+                "{} has backups from before this cluster's metadata, so none is added or removed; restore them into a \
+                 cluster with another cluster.id, or delete that folder",
+                store.root().display()
+            )));
+        }
+    }
+    Ok(mark)
 }
 
 /// Keeps the current objects of tiered storage for the next generation.
@@ -119,7 +149,7 @@ pub(super) async fn pin(store: &Store, broker: &Broker) -> Result<Pins> {
     let (name, began) =
         (PinName { generation: store.next_generation(), random: random::seed() }, time::now());
     store.write_pin(&name.begun(), b"begun\n".to_vec())?;
-    let pins = rows(broker).await?;
+    let (pins, _) = rows(broker).await?;
     store.write_pin(&name.rows(), pins.encode())?;
     if time::now() > began + NOTING_MAX {
         return Err(Error::Refused(format!(

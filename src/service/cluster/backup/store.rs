@@ -17,6 +17,7 @@ use std::cell::{Cell, OnceCell};
 use std::collections::BTreeSet;
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use serde::Serialize;
 
@@ -25,8 +26,12 @@ use super::medium::{Access, DATA, LOCK_NAMES, Location, Medium};
 use super::objects::Objects;
 use super::{Error, Result, scheduled};
 use crate::storage::remote::{PINS, PinName};
+use crate::types::time;
 
 pub(super) const INDEX: &str = "kontiki-backup";
+/// How long a reader waits for a scheduled backup.
+pub(super) const PATIENCE: Duration = Duration::from_mins(1);
+const LOCK_POLL: Duration = Duration::from_millis(100);
 const NEW_INDEX: &str = "kontiki-backup.new";
 const NEW_MANIFEST: &str = "manifest.new";
 const MANIFEST_PREFIX: &str = "manifest-";
@@ -62,11 +67,16 @@ pub(super) struct Store {
 impl Store {
     /// For reading. Works on read-only media.
     pub(super) fn open(location: &Location) -> Result<Self> {
-        Self::open_for(location, None)
+        Self::open_for(location, None, PATIENCE)
     }
 
     /// In the bucket of tiered storage, it finds the scheduled backups, and prefers those of a cluster other than `target`.
-    pub(super) fn open_for(location: &Location, target: Option<&str>) -> Result<Self> {
+    /// It waits for `patience` while one of them is written.
+    pub(super) fn open_for(
+        location: &Location,
+        target: Option<&str>,
+        patience: Duration,
+    ) -> Result<Self> {
         let mut store = Self::new(location)?;
         let (names, root) = (store.medium.names("")?, store.medium.root());
         if !names.contains(INDEX) {
@@ -74,11 +84,18 @@ impl Store {
                 return Err(missing_index(root));
             }
             return match scheduled::find(location, &*store.medium, &names, target)? {
-                Some(found) => Self::open(&found),
+                Some(found) => Self::open_for(&found, None, patience),
                 None => Err(Error::Refused(format!("{} is not a Kontiki backup", root.display()))),
             };
         }
-        store.medium.lock(Access::Read)?;
+        let deadline = time::now() + if names.contains(PINS) { patience } else { Duration::ZERO };
+        while let Err(error) = store.medium.lock(Access::Read) {
+            // The listing fails after a signal.
+            if time::now() >= deadline || store.medium.names("").is_err() {
+                return Err(error);
+            }
+            std::thread::sleep(LOCK_POLL);
+        }
         store.index = store.read_index()?;
         store.catch_up()?;
         Ok(store)
@@ -118,10 +135,9 @@ impl Store {
         Ok(true)
     }
 
-    /// For a new generation of this cluster. Creates the directory, and removes what an interrupted backup left.
+    /// For a new generation of this cluster. Removes what an interrupted backup left.
     pub(super) fn open_to_write(location: &Location, cluster_id: &str) -> Result<Self> {
         let mut store = Self::new(location)?;
-        store.medium.create_folder("")?;
         let (names, dir) = (store.medium.names("")?, store.medium.root().to_owned());
         let own = || LOCK_NAMES.into_iter().chain([NEW_INDEX, "lost+found"]);
         if names.contains(INDEX) {
@@ -192,6 +208,10 @@ impl Store {
         };
         let objects = Objects::open(&bucket)?;
         Ok(self.objects.get_or_init(|| objects))
+    }
+
+    pub(super) fn root(&self) -> &Path {
+        self.medium.root()
     }
 
     pub(super) fn is_scheduled(&self) -> Result<bool> {

@@ -91,3 +91,14 @@ fn a_lost_or_damaged_index_is_rebuilt() {
     fs::write(&index, "kontiki-backup 3 0\n{}").unwrap();
     assert!(repair(&at(dir), false).unwrap_err().to_string().contains("backup format 3"));
 }
+
+#[test]
+fn a_directory_that_has_gone_is_not_created_again() {
+    let parent = tempfile::tempdir().unwrap();
+    let (mount, dir) = (parent.path().join("mount"), parent.path().join("mount/backups"));
+    at(&dir).create(true).unwrap();
+    let store = Store::open_to_write(&at(&dir), "x").unwrap();
+    fs::remove_dir_all(&mount).unwrap();
+    assert!(store.new_file().is_err() && store.write_pin("pin", Vec::new()).is_err());
+    assert!(at(&dir).create(false).is_err() && !mount.exists());
+}

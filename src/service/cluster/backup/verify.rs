@@ -164,6 +164,8 @@ pub(crate) fn verify(
         let list = if is_intact { &mut found.intact } else { &mut found.damaged };
         list.push(generation);
     }
+    let mut told = BTreeSet::new();
+    found.problems.retain(|it| told.insert(it.clone()));
     found.files = seen.len() + objects.len();
     if !found.problems.is_empty() {
         store.check_not_pruned()?;

@@ -124,13 +124,14 @@ impl Medium for Directory {
         size < FILE_SIZE_MAX
     }
 
+    /// Never the backup's directory itself, which may be on a mount that is gone.
     fn create_folder(&self, folder: &str) -> Result<()> {
-        let dir = self.path(folder);
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&dir)
-            .map_err(Error::io("create", &dir))
+        let mut dir = self.root.clone();
+        for name in folder.split('/') {
+            dir.push(name);
+            create(&dir, false)?;
+        }
+        Ok(())
     }
 
     fn sync(&self, names: &[String]) -> Result<()> {
@@ -142,6 +143,13 @@ impl Medium for Directory {
             // The parent may not be readable; then the directory is not new either.
             let _ = sync(parent);
         }
+    }
+}
+
+pub(super) fn create(dir: &Path, with_parents: bool) -> Result<()> {
+    match DirBuilder::new().recursive(with_parents).mode(0o700).create(dir) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists && dir.is_dir() => Ok(()),
+        created => created.map_err(Error::io("create", dir)),
     }
 }
 

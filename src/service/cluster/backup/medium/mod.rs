@@ -26,6 +26,15 @@ pub(crate) enum Location {
 }
 
 impl Location {
+    /// Creates a directory that is missing.
+    pub(super) fn create(&self, with_parents: bool) -> Result<()> {
+        if let Self::Directory(path) = self {
+            directory::create(path, with_parents)
+        } else {
+            Ok(())
+        }
+    }
+
     pub(super) fn child(&self, name: &str) -> Self {
         match self {
             Self::Directory(path) => Self::Directory(path.join(name)),
