@@ -70,6 +70,7 @@ def arguments() -> argparse.Namespace:
     add("--cache-mib", type=between(1, 4096), default=256, help="remote.log.cache.bytes")
     add("--restore-partitions", type=between(1, 10_000), default=1000, help="of `restore`")
     add("--restore-tail-mib", type=between(1, 1 << 16), default=512, help="all tails of `restore`")
+    add("--store", type=Path, help="an existing directory for the store, if not --out")
     add("--durability", choices=["fsync", "page-cache"], default="fsync", help="of Kontiki")
     return parser.parse_args()
 
@@ -149,8 +150,11 @@ def started(
     else:
         settings["remote.log.cache.bytes"] = args.cache_mib * MIB
         settings["log.durability"] = args.durability
-    with TemporaryDirectory(dir=args.out.resolve()) as work:
-        root, store = Path(work), Path(work, "store")
+    with (
+        TemporaryDirectory(dir=args.out.resolve()) as work,
+        TemporaryDirectory(dir=(args.store or args.out).resolve()) as stores,
+    ):
+        root, store = Path(work), Path(stores, "store")
         store.mkdir()
         system = TieredKafka(root, nodes, JVM) if name == KAFKA else TieredKontiki(root, nodes)
         with system, TierDriver(root, JVM) as driver:

@@ -143,7 +143,9 @@ impl Lead {
         mut pass: Box<Pass>,
     ) -> Result<(Option<Part>, Box<Pass>)> {
         let (tiering, end) = (Arc::clone(&self.tiering), group[group.len() - 1].end);
-        let (mut output, mut is_changed) = (ObjectBuilder::new(group[0].base, 0), group.len() > 1);
+        let size = group.iter().map(|part| part.size).sum::<u64>().try_into().unwrap_or(0);
+        let (mut output, mut is_changed) =
+            (ObjectBuilder::new(group[0].base, size), group.len() > 1);
         for part in group {
             let object = tiering.bucket()?.read_object(part, self.folder.partition).await?;
             let rewritten = off_worker(move || {

@@ -60,7 +60,7 @@ use crate::metadata::tier::Tier;
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::net::{BoxFuture, Identity};
 use crate::storage::TierState;
-use crate::storage::remote::Folder;
+use crate::storage::remote::{BLOCK_SIZE, Folder};
 use crate::types::tasks::{boxed, spawn_on};
 use crate::types::{ClusterId, NodeId, Offset, TopicIdPartition};
 
@@ -68,6 +68,9 @@ use crate::types::{ClusterId, NodeId, Offset, TopicIdPartition};
 const UPLOADS_MAX: usize = 2;
 /// Partitions that list or sweep their folders at a time.
 const LISTINGS_MAX: usize = 8;
+/// Blocks that are read ahead at a time, by the size of the cache.
+const TRANSFERS_MIN: usize = 16;
+const TRANSFERS_MAX: usize = 256;
 
 /// Why a step failed. It is tried again.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -105,6 +108,8 @@ pub(super) struct Tiering {
     commits: Mutex<Commits>,
     uploads: Semaphore,
     listings: Semaphore,
+    /// Blocks that are being read ahead.
+    transfers: Arc<Semaphore>,
     /// One pass of compaction has its map in memory at a time.
     cleaner: Arc<Semaphore>,
     handle: Handle,
@@ -179,6 +184,8 @@ impl Tiering {
         });
         let runtime = runtime.transpose()?;
         let settings = setup.settings.tier;
+        // The heap keeps the buffers of requests, beside the cached blocks.
+        let in_transfer = (settings.cache_bytes / 8).min(TRANSFERS_MAX * BLOCK_SIZE);
         Ok(Arc::new(Self {
             node_id: identity.node_id,
             cluster_id: identity.cluster_id().expect("a broker starts in a cluster"),
@@ -188,7 +195,10 @@ impl Tiering {
             bucket,
             bucket_state: BucketState::default(),
             backups: Backups::default(),
-            cache: Mutex::new(Cache::new(settings.cache_bytes)),
+            cache: Mutex::new(Cache::new(settings.cache_bytes - in_transfer)),
+            transfers: Arc::new(Semaphore::new(
+                (in_transfer / BLOCK_SIZE).clamp(TRANSFERS_MIN, TRANSFERS_MAX),
+            )),
             commits: Mutex::default(),
             uploads: Semaphore::new(UPLOADS_MAX),
             listings: Semaphore::new(LISTINGS_MAX),

@@ -226,13 +226,19 @@ impl Tiering {
             let Some(first) = blocks.clone().find(is_absent) else { return };
             let run = first..first + (first..blocks.end).take(RUN).take_while(is_absent).count();
             let charge = index.blocks[run.clone()].iter().map(|it| block_charge(it.size)).sum();
+            let count = u32::try_from(run.len()).unwrap_or(u32::MAX);
+            let Ok(turn) = self.transfers.clone().try_acquire_many_owned(count) else { return };
             if (run.len() < run_min && run.end == blocks.end) || !cache.reserve(charge, true, now) {
                 return;
             }
             run.clone().for_each(|number| _ = cache.find((part.id, Some(number)), None, now));
             drop(cache);
             blocks.start = run.end;
-            self.spawn(boxed(self.clone().load_blocks(partition, *part, index.clone(), run)));
+            let load = self.clone().load_blocks(partition, *part, index.clone(), run);
+            self.spawn(boxed(async move {
+                load.await;
+                drop(turn);
+            }));
         }
     }
 

@@ -18,6 +18,8 @@ use crate::types::settings::keys::TIER_URL;
 
 /// An object is synced in pieces, so that a log on the same disk never waits behind all of it.
 const SYNC_SIZE: usize = 1 << 20;
+/// Reserved for a range before the size of its file is known.
+const BUFFER_MAX: u64 = 8 << 20;
 
 pub(super) struct Directory(Arc<PathBuf>);
 
@@ -69,12 +71,12 @@ fn put(root: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     folders.iter().rev().try_for_each(|folder| File::open(folder)?.sync_all())
 }
 
-fn get(path: &Path, range: Option<Range<u64>>) -> io::Result<Bytes> {
+fn get(path: &Path, range: Option<Range<u64>>, mut bytes: Vec<u8>) -> io::Result<Bytes> {
     let mut file = File::open(path)?;
     let size = file.metadata()?.len();
     let range = range.unwrap_or(0..size);
     let size = range.end.min(size).saturating_sub(range.start);
-    let mut bytes = Vec::with_capacity(usize::try_from(size).unwrap_or(0));
+    bytes.reserve_exact(usize::try_from(size).unwrap_or(0));
     file.seek(SeekFrom::Start(range.start))?;
     file.take(size).read_to_end(&mut bytes)?;
     Ok(bytes.into())
@@ -120,7 +122,10 @@ impl Store for Directory {
 
     fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> Answer<'a, Bytes> {
         let name = name.to_owned();
-        self.run(Box::new(move |root| get(&root.join(name), range)))
+        // Here, because each of the many blocking threads would keep its own freed buffers.
+        let size = range.as_ref().map_or(0, |it| it.end.saturating_sub(it.start).min(BUFFER_MAX));
+        let buffer = Vec::with_capacity(size.try_into().unwrap_or(0));
+        self.run(Box::new(move |root| get(&root.join(name), range, buffer)))
     }
 
     fn list<'a>(&'a self, folder: &'a str) -> Answer<'a, Vec<Entry>> {

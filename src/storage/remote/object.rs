@@ -192,7 +192,9 @@ pub(crate) struct ObjectBuilder {
 impl ObjectBuilder {
     /// The first batch may begin above `base` after compaction, and below it after a trim.
     pub(crate) fn new(base: Offset, size_hint: usize) -> Self {
-        let bytes = Vec::with_capacity(size_hint + BLOCK_SIZE / 16);
+        // glibc maps a buffer above 32 MiB by itself, and frees its pages. A smaller one stays in the arena of each thread.
+        let size = if size_hint > BLOCK_SIZE { size_hint.max(OBJECT_SIZE) } else { size_hint };
+        let bytes = Vec::with_capacity(size + BLOCK_SIZE / 16);
         Self { base, bytes, index: Index::default(), epochs: [LeaderEpoch::NONE; 2] }
     }
 
