@@ -73,7 +73,11 @@ pub(super) async fn run(
             is_damaged,
         });
         let outcome = outcome.await;
-        (status.newest, is_damaged) = (outcome.newest.or(status.newest), outcome.is_damaged);
+        is_damaged = outcome.is_damaged;
+        // A backup that fails can leave a generation, which must not count as recent.
+        if status.problem.is_none() || matches!(outcome.taken, Some(Ok(_))) {
+            status.newest = outcome.newest.or(status.newest);
+        }
         *due = Instant::now() + outcome.due_in.unwrap_or(RETRY.min(schedule.interval));
         match outcome.taken {
             None => {}

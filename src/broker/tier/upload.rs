@@ -36,6 +36,10 @@ impl Lead {
             row.live_root().is_none() && log.may_be_compacted() && !regressed!(MixCompactedCopies);
         let whole_end = if is_whole { self.told_at } else { 0 };
         if until <= from || whole_end > stable {
+            // Objects that wait for a commit hold up all other steps.
+            if !std::mem::take(&mut self.staged).is_empty() {
+                self.plan_sweep_at = time::now();
+            }
             return Ok(false);
         }
         until = until.max(whole_end);

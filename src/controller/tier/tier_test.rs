@@ -16,7 +16,7 @@ use crate::types::ConfigResource;
 
 const ID: TopicIdPartition = TopicIdPartition { topic_id: Uuid([1; 16]), partition: 0 };
 
-/// Two brokers with the topic `t`. So many of them have a bucket.
+/// Two brokers with the topic `t`. So many of them have a bucket. A third has none, and is fenced.
 fn world(level: i16, with_bucket: i32) -> World {
     let mut world = World::new(0);
     for node_id in 1..=2 {
@@ -27,6 +27,7 @@ fn world(level: i16, with_bucket: i32) -> World {
         world.call(ControllerRequest::RegisterBroker(request)).unwrap();
         world.unfence(node_id).unwrap();
     }
+    world.call(ControllerRequest::RegisterBroker(register_request(3, 0))).unwrap();
     apply(&mut world.image, vec![level_record(level)]);
     world.create("t", 1, &[&[1, 2]]);
     world
@@ -120,9 +121,7 @@ fn a_restart_begins_an_epoch_above_those_of_its_records_even_if_it_does_not_appl
 
 #[test]
 fn a_tiered_partition_does_not_move_to_a_broker_without_the_bucket() {
-    let mut world = tiered();
-    world.call(ControllerRequest::RegisterBroker(register_request(3, 0))).unwrap();
-    world.unfence(3).unwrap();
+    let world = tiered();
     let to = |nodes: [i32; 2]| {
         let asked = crate::controller::Reassignment {
             partition: ID,

@@ -59,9 +59,7 @@ struct Lost {
 
 fn make_old(folder: &Path) {
     for file in files(folder) {
-        File::open(file)
-            .and_then(|it| it.set_modified(SystemTime::now() - Duration::from_hours(1)))
-            .expect("set");
+        File::open(file).and_then(|it| it.set_modified(SystemTime::UNIX_EPOCH)).expect("set");
     }
 }
 
@@ -227,7 +225,14 @@ async fn another_broker_takes_over_and_a_missing_object_fails_the_backup() {
     let is_named = |it: &Value| {
         it["backups"]["problem"].as_str().is_some_and(|it| it.contains("it is missing"))
     };
-    site.until_printed("tier describe", is_named).await;
+    let sound = site.until_printed("tier describe", is_named).await["backups"]["generation"]
+        .as_u64()
+        .unwrap();
+    let later = site.folder().join(format!("backups/manifest-{}", sound + 3));
+    eventually("more backups fail", || async { fs::metadata(&later).map_err(|it| it.to_string()) })
+        .await;
+    assert_eq!(site.json("tier describe")["backups"]["generation"], sound);
+    assert!(later.with_file_name(format!("manifest-{sound}")).exists());
     fs::rename(object.with_extension("away"), object).unwrap();
     site.until_printed("tier describe", |it| {
         it["backups"].is_object() && it["backups"]["problem"].is_null()

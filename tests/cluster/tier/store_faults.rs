@@ -142,3 +142,19 @@ async fn nodes_start_and_take_writes_while_the_store_answers_503() {
     site.write(10..20).await;
     site.assert_has(0..20);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upload_that_is_no_longer_wanted_leaves_no_object() {
+    let bucket = FakeBucket::start();
+    let site = start(&bucket).await;
+    bucket.script(|it| {
+        (it.method == "PUT" && it.key.contains("/roots/"))
+            .then_some(Fault::Refuse(403, "AccessDenied"))
+    });
+    site.produce(0..10);
+    site.until("its root is refused", |it| it["problem"].is_string()).await;
+    site.run("topic config t --set remote.log.copy.disable=true --unset local.retention.ms");
+    site.until("it has given up", |it| it["problem"].is_null()).await;
+    site.until_swept().await;
+    site.assert_has(0..10);
+}

@@ -59,7 +59,7 @@ const OF_LINKS: [Regression; 4] = [
 ];
 
 /// The regressions that need tiered storage.
-const OF_TIERS: [Regression; 8] = [
+const OF_TIERS: [Regression; 9] = [
     Regression::EvictBeforeUpload,
     Regression::CommitWithoutFencing,
     Regression::SweepUnsettledObjects,
