@@ -105,7 +105,8 @@ def outage(stage: Stage) -> None:
         topic.client("start-reading", committed, name="waiting", topic=topic.name)
         until("a cold read gives KAFKA_STORAGE_ERROR", is_refused)
         until("the outage is reported", is_reported)
-        assert cluster.total("kontiki_tier_read_errors_total") > 0
+        # A fetch gives up on a frozen store before the load does, and the load may have begun after the upload.
+        until("a load has failed", lambda: cluster.total("kontiki_tier_read_errors_total") > 0)
         assert cluster.total("kontiki_tier_copy_lag_bytes") > 6 * MIB
 
         rows = topic.tiers()
