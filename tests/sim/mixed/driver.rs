@@ -18,7 +18,7 @@ use super::nodes::Cluster;
 use super::operator::alter_configs;
 use super::producers::Producers;
 use super::requests::{Failed, retry};
-use super::tier::Tiering;
+use super::tier::{Tiering, find_step_back};
 use super::{elapsed, note};
 use crate::nemesis::pick;
 
@@ -284,6 +284,9 @@ impl<'a> Driver<'a> {
             is_stale: false,
         };
         self.tiering.iter_mut().for_each(|it| it.observe(&image));
+        if let Some(text) = find_step_back(&self.image, &image) {
+            self.report(Anomaly::Lost, None, text);
+        }
         note_changes(&std::mem::replace(&mut self.image, image.clone()), &image);
     }
 }

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki::broker::simulated_link::MirrorFacts;
-use kontiki::broker::simulated_tier::{is_purging, note_rows, pin_names, pinned, referenced};
+use kontiki::broker::simulated_tier::{
+    is_purging, note_rows, pin_names, pinned, position, referenced,
+};
 use kontiki::metadata::MetadataImage;
 use kontiki::model::{Anomaly, Outcome, Tiers};
 use kontiki::net::bucket::{Answer, Entry, Error, Store};
@@ -178,6 +180,24 @@ impl Tiering {
         let replaced = self.mirrors.iter().filter(|id| image.topic_by_id(**id).is_none());
         replaced.map(|id| format!("/{id}/")).collect()
     }
+}
+
+/// A partition whose row in `later` does not follow from the one in `earlier`. Each commit takes a higher generation.
+pub(super) fn find_step_back(earlier: &MetadataImage, later: &MetadataImage) -> Option<String> {
+    let topics = later.topics.values().filter(|_| earlier.index < later.index);
+    let mut partitions =
+        topics.flat_map(|topic| (0..).take(topic.partitions.len()).map(move |it| (topic, it)));
+    partitions.find_map(|(topic, partition)| {
+        let id = TopicIdPartition { topic_id: topic.topic_id, partition };
+        let (before, after) = position(earlier, id).zip(position(later, id))?;
+        let follows = after.0 > before.0 || (after.0, after.2) == (before.0, before.2.max(after.1));
+        let name = &topic.name;
+        (!follows || after.1 < before.1).then(|| {
+            format!(
+                "generation, start and end of {name}-{partition} go from {before:?} to {after:?}"
+            )
+        })
+    })
 }
 
 impl Driver<'_> {
