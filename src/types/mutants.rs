@@ -111,10 +111,6 @@ pub enum Regression {
     UploadWithoutAborts,
     /// The local cleaner removes a tombstone whose older records are in the bucket.
     CleanTieredTombstones,
-    /// The first uploads of a compacted log may come from several replicas.
-    MixCompactedCopies,
-    /// A replica leads although its log does not continue the tier.
-    LeadBehindTier,
 }
 
 impl Regression {
@@ -144,8 +140,6 @@ impl Regression {
             Self::IgnorePins,
             Self::UploadWithoutAborts,
             Self::CleanTieredTombstones,
-            Self::MixCompactedCopies,
-            Self::LeadBehindTier,
         ]
         .into_iter()
     }

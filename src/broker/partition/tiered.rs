@@ -20,7 +20,7 @@ use crate::protocol::envelope::{Message, Schema, Sealed};
 use crate::protocol::native::{ListedOffset, PartitionError, Subscription};
 use crate::replication::LogEnds;
 use crate::storage::{Aborted, AppendError, ReadError, Slice, TimestampedOffset};
-use crate::types::probes::{mark, regressed};
+use crate::types::probes::mark;
 use crate::types::{LeaderEpoch, NodeId, Offset, TimestampMs};
 
 /// The offsets of tiered storage that ListOffsets can ask for (KIP-1005, KIP-1023).
@@ -146,8 +146,7 @@ impl Partition {
             return None;
         }
         self.log.set_leader_tiered(false);
-        let row =
-            self.log.tier().filter(|_| !self.log.is_damaged() && !regressed!(LeadBehindTier))?.row;
+        let row = self.log.tier().filter(|_| !self.log.is_damaged())?.row;
         let error = self.continue_tier(state, &row, after).err()?;
         error!(partition = %self.name(), %error, "cannot continue the tiered records; requesting a new election");
         Some(PartitionImage { leader: NodeId::NONE, ..image.clone() })

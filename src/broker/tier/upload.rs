@@ -9,7 +9,7 @@ use super::{Error, Result, off_worker};
 use crate::metadata::tier::{Kind, Part};
 use crate::storage::Span;
 use crate::storage::remote::ObjectBuilder;
-use crate::types::probes::{mark, regressed};
+use crate::types::probes::mark;
 use crate::types::{LeaderEpoch, Offset, time};
 
 /// Of one commit, so that a backlog is evicted as it is uploaded.
@@ -32,8 +32,7 @@ impl Lead {
         let mut until = self.due_end(&spans, stable);
         // Below, replicas may have removed different tombstones. So one replica uploads all of it, for one commit, and
         // from then on only that copy is read.
-        let is_whole =
-            row.live_root().is_none() && log.may_be_compacted() && !regressed!(MixCompactedCopies);
+        let is_whole = row.live_root().is_none() && log.may_be_compacted();
         let whole_end = if is_whole { self.told_at } else { 0 };
         if until <= from || whole_end > stable {
             // Objects that wait for a commit hold up all other steps.

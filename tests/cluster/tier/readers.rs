@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use serde_json::Value;
+
 use super::{Site, lines};
 use crate::harness::eventually;
 
@@ -63,5 +65,26 @@ async fn objects_are_compacted_and_a_tombstone_outlasts_its_value() {
     })
     .await;
     site.run("tier check --read");
+    site.cluster.finish();
+}
+
+/// Replicas may have removed different tombstones, so a later leader must not continue the first upload.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_commit_of_a_compacted_log_includes_its_active_segment() {
+    let site = Site::without_topic(&[]).await;
+    for (policy, end) in [("delete", 2), ("compact", 3)] {
+        let configs = format!("--config cleanup.policy={policy} --config segment.bytes=1048576");
+        site.run(&format!("topic create {policy} --partitions 1 {configs}"));
+        for key in ["a", "b", "c"] {
+            let record = format!("{key}={}\n", "x".repeat(600_000));
+            let line = format!("produce {policy} --key-separator = --compression none");
+            assert_eq!(site.attempt(&line, &record).0, 0);
+        }
+        site.run(&format!("topic config {policy} --set remote.storage.enable=true"));
+        let tiered_end = |it: &Value| it["partitions"][0]["tiered_end_offset"].as_i64();
+        let line = format!("tier describe {policy}");
+        let first = site.until_printed(&line, |it| tiered_end(it) > Some(0)).await;
+        assert_eq!(tiered_end(&first), Some(end), "{first}");
+    }
     site.cluster.finish();
 }

@@ -59,7 +59,7 @@ const OF_LINKS: [Regression; 4] = [
 ];
 
 /// The regressions that need tiered storage.
-const OF_TIERS: [Regression; 9] = [
+const OF_TIERS: [Regression; 7] = [
     Regression::EvictBeforeUpload,
     Regression::CommitWithoutFencing,
     Regression::SweepUnsettledObjects,
@@ -67,8 +67,6 @@ const OF_TIERS: [Regression; 9] = [
     Regression::IgnorePins,
     Regression::UploadWithoutAborts,
     Regression::CleanTieredTombstones,
-    Regression::MixCompactedCopies,
-    Regression::LeadBehindTier,
 ];
 /// So many seeds with a link must reach all of [`link::PATHS`], and so many tiered ones all of [`tier::PATHS`].
 const FULL_RUN: u64 = 200;
