@@ -74,10 +74,7 @@ pub(super) async fn run(
         });
         let outcome = outcome.await;
         is_damaged = outcome.is_damaged;
-        // A backup that fails can leave a generation, which must not count as recent.
-        if status.problem.is_none() || matches!(outcome.taken, Some(Ok(_))) {
-            status.newest = outcome.newest.or(status.newest);
-        }
+        status.newest = outcome.newest.or(status.newest);
         *due = Instant::now() + outcome.due_in.unwrap_or(RETRY.min(schedule.interval));
         match outcome.taken {
             None => {}

@@ -243,6 +243,29 @@ async fn another_broker_takes_over_and_a_missing_object_fails_the_backup() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_failed_backup_is_not_recent_for_the_broker_that_takes_over() {
+    let mut site = Site::without_topic(&SCHEDULE).await;
+    site.create("");
+    site.write(0..10).await;
+    site.until_backed_up().await;
+    fs::remove_file(site.objects("data").remove(0)).unwrap();
+    let is_named = |it: &Value| {
+        it["backups"]["problem"].as_str().is_some_and(|it| it.contains("it is missing"))
+    };
+    let before = site.until_printed("tier describe", is_named).await["backups"].clone();
+
+    site.stop_all().await;
+    for id in site.cluster.ids() {
+        site.cluster.node(id).set(SCHEDULE[0].0, "86400000");
+    }
+    site.start_all().await;
+    let after =
+        site.until_printed("tier describe", |it| it["backups"]["generation"].is_u64()).await;
+    assert_eq!(after["backups"]["generation"], before["generation"]);
+    assert!(is_named(&after), "{after}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_empty_cluster_with_the_same_id_leaves_the_backups_alone() {
     let Lost { bucket: _bucket, folder, url } = lost_cluster().await;
     let id = folder.file_name().unwrap().to_str().unwrap();

@@ -24,7 +24,7 @@ use crate::protocol::native::TopicView;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::storage::remote::Pins;
 use crate::types::text::count;
-use crate::types::{LeaderEpoch, TopicIdPartition};
+use crate::types::{LeaderEpoch, TopicIdPartition, Uuid};
 
 /// Cuts that are tried before the backup fails.
 const CUTS_MAX: usize = 50;
@@ -39,8 +39,8 @@ pub(crate) struct BackupRequest {
     pub(crate) keep: Option<usize>,
     /// `keep` also removes the last generation of a topic that later ones lack.
     pub(crate) prune_dropped: bool,
-    /// The broker that takes a scheduled backup.
-    pub(crate) scheduler: Option<Arc<Broker>>,
+    /// The broker that takes a scheduled backup, and the mark of its bucket.
+    pub(crate) scheduler: Option<(Arc<Broker>, Uuid)>,
 }
 
 #[derive(Debug, Serialize)]
@@ -86,8 +86,8 @@ impl ClusterService {
         };
 
         let (bucket_mark, pins) = match &request.scheduler {
-            Some(broker) => (
-                Some(scheduled::check_mark(&store, broker).await?),
+            Some((broker, mark)) => (
+                Some(scheduled::check_mark(&store, *mark)?),
                 scheduled::pin(&store, broker).await.inspect_err(|_| _ = store.release_pins())?,
             ),
             None if store.is_scheduled()? => {
@@ -109,17 +109,20 @@ impl ClusterService {
             topics: BTreeMap::new(),
             copies: BTreeMap::new(),
         };
-        let taken =
-            job.run(cluster_id, &mut warnings).await.map(|it| Manifest { bucket_mark, ..it });
+        let is_scheduled = request.scheduler.is_some();
+        let taken = job.run(cluster_id, &mut warnings).await.map(|it| {
+            let problem = is_scheduled.then(|| scheduled::check_objects(&store, &it).err());
+            Manifest { bucket_mark, problem: problem.flatten(), ..it }
+        });
         let recopied_partitions = job.copies.values().filter(|copy| copy.is_recopied).count();
         drop(job);
         let committed = taken.and_then(|manifest| store.commit(&manifest).map(|()| manifest));
         // The next backup removes what this cannot.
         let manifest = committed.inspect_err(|_| _ = store.discard_unfinished())?;
 
-        let is_scheduled = request.scheduler.is_some();
-        if is_scheduled {
-            scheduled::check_objects(&store, &manifest)?;
+        // It is kept for the other partitions, and so are the older generations.
+        if let Some(problem) = manifest.problem {
+            return Err(Error::Refused(problem));
         }
         let pruned = match request.keep {
             Some(keep) => {
@@ -258,6 +261,7 @@ impl Job<'_> {
             offsets_retention_minutes: brokers.numbers(OFFSETS_RETENTION).max(),
             group_defaults: super::groups::defaults(&brokers),
             bucket_mark: None,
+            problem: None,
         })
     }
 

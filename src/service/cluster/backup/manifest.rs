@@ -48,6 +48,9 @@ pub(super) struct Manifest {
     /// Of a scheduled backup: the cluster's mark in the bucket, which tells apart clusters with the same id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) bucket_mark: Option<String>,
+    /// Of a scheduled backup: why its objects could not all be found when it was taken.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) problem: Option<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

@@ -41,9 +41,9 @@ pub(crate) struct Attempt {
 
 #[derive(Debug, Default)]
 pub(crate) struct Outcome {
-    /// The newest generation, and the time of its cut.
+    /// The newest generation that had all its objects, and the time of its cut.
     pub(crate) newest: Option<(u32, TimestampMs)>,
-    /// The bytes that were copied. `None` if no backup was due.
+    /// The bytes that were copied. If no backup was due, the problem of the last generation or `None`.
     pub(crate) taken: Option<std::result::Result<u64, String>>,
     /// `None` after a failure.
     pub(crate) due_in: Option<Duration>,
@@ -68,36 +68,46 @@ impl Attempt {
             }
         };
         let location = bucket.child(&self.schedule.cluster_id.to_string()).child(BACKUPS);
-        let newest = || {
-            let store = Store::open_for(&location, None, Duration::ZERO).ok()?;
-            let manifest = store.manifest(*store.generations().last()?).ok()?;
-            Some((manifest.generation, manifest.taken_ms))
-        };
-        let mut outcome =
-            Outcome { newest: newest(), is_damaged: self.is_damaged, ..Outcome::default() };
-        if !self.is_first && self.due_in(outcome.newest).is_zero() {
-            let taken = Box::pin(self.take(location.clone())).await;
-            let summary = taken.as_ref().ok().map(|it| &it.summary);
-            outcome.newest = summary.map(|it| (it.generation, it.taken_ms)).or(outcome.newest);
-            outcome.is_damaged =
-                matches!(taken, Err(Error::Damaged(_))) || (self.is_damaged && taken.is_err());
-            outcome.taken = Some(taken.map(|it| it.copied).map_err(|error| error.to_string()));
+        let (last, newest) = self.survey(&location).unzip();
+        let newest = newest.flatten();
+        let mut outcome = Outcome { newest, is_damaged: self.is_damaged, ..Outcome::default() };
+        let due_in = self.due_in(last.as_ref().map(|it| it.taken_ms));
+        if self.is_first || !due_in.is_zero() {
+            let taken = last.and_then(|it| it.problem).map(Err);
+            return Outcome { taken, due_in: Some(due_in), ..outcome };
         }
-        if !matches!(outcome.taken, Some(Err(_))) {
-            outcome.due_in = Some(self.due_in(outcome.newest));
+        let taken = Box::pin(self.take(location)).await;
+        if let Ok(BackupReport { summary, .. }) = &taken {
+            outcome.newest = Some((summary.generation, summary.taken_ms));
+            outcome.due_in = Some(self.due_in(Some(summary.taken_ms)));
         }
+        outcome.is_damaged =
+            matches!(taken, Err(Error::Damaged(_))) || (self.is_damaged && taken.is_err());
+        outcome.taken = Some(taken.map(|it| it.copied).map_err(|error| error.to_string()));
         outcome
     }
 
+    /// The last generation, and the newest that had all its objects. Only the first attempt looks further back for that.
+    fn survey(&self, location: &Location) -> Option<(Manifest, Option<(u32, TimestampMs)>)> {
+        let store = Store::open_for(location, None, Duration::ZERO).ok()?;
+        let mut manifests =
+            store.generations().iter().rev().map_while(|it| store.manifest(*it).ok());
+        let last = manifests.next()?;
+        let if_whole = |it: &Manifest| it.problem.is_none().then_some((it.generation, it.taken_ms));
+        let earlier = || self.is_first.then(|| manifests.find_map(|it| if_whole(&it))).flatten();
+        let newest = if_whole(&last).or_else(earlier);
+        Some((last, newest))
+    }
+
     /// A backup from the future is one of a clock that was wrong.
-    fn due_in(&self, newest: Option<(u32, TimestampMs)>) -> Duration {
-        let age_ms = newest.map_or(u64::MAX, |it| time::wall_ms().abs_diff(it.1));
+    fn due_in(&self, taken_ms: Option<TimestampMs>) -> Duration {
+        let age_ms = taken_ms.map_or(u64::MAX, |it| time::wall_ms().abs_diff(it));
         self.schedule.interval.saturating_sub(Duration::from_millis(age_ms))
     }
 
     async fn take(&self, location: Location) -> Result<BackupReport> {
         // Nothing is written to another bucket, or where a mount is missing.
-        rows(&self.broker).await?;
+        let (_, mark) = rows(&self.broker).await?;
         if self.is_damaged {
             // The backup reports what this leaves.
             let _ = repair(&location, false);
@@ -110,7 +120,7 @@ impl Attempt {
             full: self.is_damaged,
             keep: Some(self.schedule.keep),
             prune_dropped: true,
-            scheduler: Some(self.broker.clone()),
+            scheduler: Some((self.broker.clone(), mark)),
         };
         Box::pin(service.back_up(&context, &request, &Silent)).await.map_err(|error| match error {
             Error::Cluster(error) if error.is_access_denied() => {
@@ -126,8 +136,8 @@ async fn rows(broker: &Broker) -> Result<(Pins, Uuid)> {
 }
 
 /// Fails if the generations are those of an earlier cluster with this id, which the new ones would push out.
-pub(super) async fn check_mark(store: &Store, broker: &Broker) -> Result<String> {
-    let mark = rows(broker).await?.1.to_string();
+pub(super) fn check_mark(store: &Store, mark: Uuid) -> Result<String> {
+    let mark = mark.to_string();
     for generation in store.generations() {
         if store
             .find_manifest(*generation)?
@@ -159,14 +169,12 @@ pub(super) async fn pin(store: &Store, broker: &Broker) -> Result<Pins> {
     Ok(pins)
 }
 
-/// Older generations stay while the newest lacks an object.
-pub(super) fn check_objects(store: &Store, manifest: &Manifest) -> Result<()> {
-    let found = store.objects()?.find(manifest.roots().collect())?;
-    found.into_iter().try_for_each(|it| it.map(drop)).map_err(|error| {
+/// Fails with the problem that the manifest is to record.
+pub(super) fn check_objects(store: &Store, manifest: &Manifest) -> std::result::Result<(), String> {
+    let found = store.objects().and_then(|it| it.find(manifest.roots().collect()));
+    found.and_then(|all| all.into_iter().try_for_each(|it| it.map(drop))).map_err(|error| {
         let generation = manifest.generation;
-        Error::Refused(format!(
-            "generation {generation} was written, but {error}; see `kontiki tier check`"
-        ))
+        format!("generation {generation} was written, but {error}; see `kontiki tier check`")
     })
 }
 
