@@ -66,6 +66,7 @@ pub(super) fn check_start(config: &Config, warnings: &mut Vec<String>) -> Result
     warnings.extend([tls.notes, sasl.notes, peers.notes].concat());
     warnings.extend(topology.notes);
     warnings.extend(config.check_directories()?);
+    warnings.extend(config.check_bucket_directory());
     config.check_owners()
 }
 

@@ -7,9 +7,11 @@
 
 use std::path::{Path, PathBuf};
 
-use super::keys::{ACCEPT_LOST_DIRS, CLUSTER_ID, DATA_DIR, LOG_DIRS, METADATA_DIR};
+use super::keys::{ACCEPT_LOST_DIRS, CLUSTER_ID, DATA_DIR, LOG_DIRS, METADATA_DIR, TIER_URL};
 use super::{Config, Reader};
+use crate::broker::read_bucket;
 use crate::metadata::config::list_items;
+use crate::net::bucket::Location;
 use crate::quorum::peek;
 use crate::storage::Owner;
 use crate::storage::origin::{META, find_owner, refuse_kafka};
@@ -78,6 +80,16 @@ impl Config {
     /// Whether `metadata.log.dir` is set, and is none of the log directories.
     pub(crate) fn has_separate_metadata(&self) -> bool {
         self.is_set(METADATA_DIR) && !self.log_dirs.contains(&self.data_dir)
+    }
+
+    /// A warning if the bucket of tiered storage is a directory that is not there. A node starts all the same.
+    pub(crate) fn check_bucket_directory(&self) -> Option<String> {
+        let Location::Directory(path) = read_bucket(&mut Reader::new(&self.texts))? else {
+            return None;
+        };
+        (!path.is_dir()).then(|| {
+            format!("{TIER_URL}: {} is not a directory; create or mount it", path.display())
+        })
     }
 
     /// Refuses Kafka's directories, and a start that would give an existing node a new identity by mistake. Returns a

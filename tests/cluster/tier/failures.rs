@@ -106,3 +106,22 @@ fn a_key_in_a_refused_url_is_not_shown() {
         assert!(!output.status.success() && !said.contains("hidden-word"), "{said}");
     }
 }
+
+#[test]
+fn a_check_of_the_settings_warns_of_a_missing_directory() {
+    let home = tempfile::tempdir().unwrap();
+    let (file, bucket) = (home.path().join("server.properties"), home.path().join("bucket"));
+    let logs = home.path().join("logs");
+    let text =
+        format!("node.id=1\nlog.dirs={}\n{URL}=file://{}\n", logs.display(), bucket.display());
+    fs::write(&file, text).unwrap();
+    let warns = || {
+        let output =
+            crate::harness::kontiki().args(["config", "check"]).arg(&file).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap().contains(&format!("warning: {URL}: "))
+    };
+    assert!(warns());
+    fs::create_dir(&bucket).unwrap();
+    assert!(!warns());
+}
