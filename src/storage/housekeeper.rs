@@ -26,6 +26,8 @@ const RETRY_WAIT: Duration = Duration::from_millis(50);
 /// Directories are removed in small groups, because removing thousands at once stalls a file system.
 const REMOVALS_AT_ONCE: usize = 20;
 const REMOVAL_PAUSE: Duration = Duration::from_millis(200);
+/// Files are removed for so long at a time, and without a limit when they must not wait any longer.
+const REMOVAL_TIME: Duration = Duration::from_millis(50);
 
 /// When which chore is due.
 struct Timetable {
@@ -325,7 +327,8 @@ fn remove_doomed(dir: &LogDir, due: &mut Timetable) {
     // The blocks of an open file would be freed later and all at once, by whichever thread closes it.
     close_files(dir, |log| log.is_gone() && (log.cool() || log.cool()));
     let (started, space) = (now(), Space::of(&dir.path).filter(|_| !dir.room.is_full()));
-    for _ in 0..REMOVALS_AT_ONCE {
+    let mut directories = 0;
+    while directories < REMOVALS_AT_ONCE {
         let Some((since, path)) = dir.chores.work.lock().take_doomed(now()) else { return };
         let factor = space.and_then(|space| release::pause_factor(now() - since, space));
         if let Some(factor) = factor.filter(|_| release::step(&path)) {
@@ -333,9 +336,39 @@ fn remove_doomed(dir: &LogDir, due: &mut Timetable) {
             due.removals = now() + ((now() - started) * factor).min(REMOVAL_PAUSE);
             return;
         }
+        directories += usize::from(path.is_dir());
         if let Err(error) = ownership::remove(&path) {
             // It is tried again at the next start; nothing depends on it.
             tracing::warn!(%error, "cannot remove deleted files");
         }
+        if factor.is_some() && now() - started >= REMOVAL_TIME {
+            return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::config::Durability;
+    use crate::storage::StorageConfig;
+    use crate::storage::compaction::Compaction;
+
+    #[test]
+    fn overdue_files_go_in_one_round_and_directories_in_groups() {
+        let temp = tempfile::tempdir().unwrap();
+        let config = StorageConfig::test_min(temp.path(), Durability::Fsync);
+        let compaction = Arc::new(Compaction::new(config.compaction.clone()));
+        let dir = LogDir::new(temp.path().to_owned(), &config, &compaction);
+        let left_after_a_round = |create: fn(&std::path::Path)| {
+            let paths = Vec::from_iter((0..500).map(|it| temp.path().join(it.to_string())));
+            paths.iter().for_each(|path| create(path));
+            let since = now().checked_sub(Duration::from_secs(600)).unwrap();
+            dir.chores.work.lock().doom(since, paths);
+            remove_doomed(&dir, &mut Timetable::new());
+            std::fs::read_dir(temp.path()).unwrap().count()
+        };
+        assert_eq!(left_after_a_round(|path| std::fs::write(path, "x").unwrap()), 0);
+        assert_eq!(left_after_a_round(|path| std::fs::create_dir(path).unwrap()), 480);
     }
 }
