@@ -208,6 +208,16 @@ impl Cache {
         }
     }
 
+    /// Frees a list that no reader will ask for again.
+    pub(super) fn forget_list(&mut self, id: ObjectId) {
+        let key = (id, None);
+        if let Some(Entry::Ready { charge, until, .. }) = self.entries.get(&key) {
+            self.used -= charge;
+            self.order.remove(&(*until, key));
+            self.entries.remove(&key);
+        }
+    }
+
     /// Blocks to read ahead of a reader of this partition. All readers together take half of the cache.
     pub(super) fn window(&mut self, partition: TopicIdPartition, now: Instant) -> usize {
         self.readers.insert(partition, now);

@@ -62,7 +62,9 @@ impl Lead {
         bucket.put(&name, bytes).await
     }
 
-    async fn put_list(&self, list: List, id: ObjectId) -> Result<Option<Part>> {
+    async fn put_list(&self, mut list: List, id: ObjectId) -> Result<Option<Part>> {
+        // The cache goes by the encoded size.
+        list.parts.shrink_to_fit();
         let bytes = list.encode();
         let Some(part) = list.summary(id, &bytes) else { return Ok(None) };
         self.tiering.bucket()?.put(&object_name(&id, self.folder.partition), bytes.into()).await?;

@@ -135,7 +135,7 @@ impl Lead {
     /// Makes `next` the row. After an unknown outcome, the row either changes, which starts this state afresh, or another
     /// commit of the same generation takes its place.
     pub(super) async fn commit(&mut self, next: Tier) -> Result<()> {
-        self.row()?;
+        let replaced = self.row()?.root.filter(|it| Some(*it) != next.root);
         self.plan_sweep_at = time::now();
         let confirmed_until = time::now() + CONFIRMED_FOR;
         let change = TierChange::Commit { previous: self.generation, row: next };
@@ -146,6 +146,9 @@ impl Lead {
         }
         (self.generation, self.confirmed_until) = (next.generation, confirmed_until);
         self.staged.clear();
+        if let Some(root) = replaced {
+            self.tiering.cache.lock().forget_list(root.id);
+        }
         self.replica.wake.notify_one();
         Ok(())
     }

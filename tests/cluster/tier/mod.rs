@@ -195,6 +195,24 @@ async fn records_outlive_every_local_copy_and_go_with_a_trim() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn uploads_leave_only_the_current_root_in_the_cache() {
+    let site = Site::start("").await;
+    for from in 0..10 {
+        site.write(from..from + 1).await;
+    }
+    site.until_swept().await;
+    let root = fs::metadata(site.objects("root").remove(0)).unwrap().len();
+    let cached = site.cluster.ids().into_iter().map(|id| {
+        let metrics = site.cluster.get(id, "/metrics").unwrap().body;
+        let bytes = metrics.lines().find_map(|it| it.strip_prefix("kontiki_tier_cache_bytes "));
+        bytes.unwrap().parse::<u64>().unwrap()
+    });
+    let cached: u64 = cached.sum();
+    assert!((root..4 * root).contains(&cached), "{cached} bytes for a root of {root}");
+    site.cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn turning_tiering_off_needs_a_confirmation_and_deletes_the_objects() {
     let site = Site::start("").await;
     site.write(0..10).await;
