@@ -53,6 +53,10 @@ COLUMNS.update(
     backup_seconds="Backup s",
     restore_seconds="Restore s",
     readable_seconds="All partitions read s",
+    objects="Objects",
+    failover_seconds="Failover s",
+    untiered_seconds="Untiered failover s",
+    check_seconds="Check s",
 )
 
 
@@ -65,7 +69,8 @@ def arguments() -> argparse.Namespace:
     add("--nodes", type=int, choices=[1, 3], default=3, help="brokers and replicas of `produce`")
     add("--rate", type=between(1, 1000), default=10, help="MB/s of `produce`")
     add("--outage-seconds", type=between(2, 3600), help="of `produce`, if not --seconds")
-    add("--partitions", type=between(1, 10_000), default=100, help="partitions of `cold`")
+    add("--partitions", type=between(1, 10_000), default=100, help="of `cold` and `objects`")
+    add("--objects", type=between(1, 10_000_000), default=100_000, help="of `objects`")
     add("--get-ms", type=between(0, 10_000), default=50, help="delay of a GET in `slow-store`")
     add("--cache-mib", type=between(1, 4096), default=256, help="remote.log.cache.bytes")
     add("--restore-partitions", type=between(1, 10_000), default=1000, help="of `restore`")
@@ -312,6 +317,46 @@ def restore(args: argparse.Namespace, name: str) -> Figures:
     }
 
 
+def objects(args: argparse.Namespace, name: str) -> Figures:
+    """Node 1 leads every partition of a tiered and an untiered topic, and is killed."""
+    count, topics = args.partitions, ("tiered", "untiered")
+    with started(args, name, 3, {"remote.log.manager.task.interval.ms": 200}) as bench:
+        system, client = bench.system, bench.client
+        assert isinstance(system, TieredKontiki)
+        client.create("untiered", [[1, 2, 3]] * count, {})
+        # Nearly every record gets a segment, and so an object.
+        configs = {**TIERED, "segment.ms": 1, "file.delete.delay.ms": 0}
+        client.create("tiered", [[1]] * count, configs)
+        stored = 0
+        while stored < args.objects:
+            bench.run(f"produce tiered -n {min(args.objects, 200 * count)} -s 10 --batch-size 1")
+            bench.evict("tiered", count)
+            stored = sum(it["objects"] for it in system.tiers("tiered"))
+        for partition in range(count):
+            client("reassign", topic="tiered", partition=partition, replicas=[1, 2, 3])
+        patiently(
+            "the new replicas are in sync",
+            lambda: all(len(it["isr"]) == 3 for it in client("partitions", topic="tiered")),
+        )
+
+        def write_to_all(topic: str) -> float:
+            bench.run(f"produce {topic} -n {count} -s 10 --batch-size 1")
+            return time.monotonic() - start
+
+        figures: Figures = {"objects": stored}
+        with peak(system.processes[2].pid, figures, "peak_mb"), ThreadPoolExecutor(2) as pool:
+            start = time.monotonic()
+            system.kill(1)
+            figures["failover_seconds"], figures["untiered_seconds"] = pool.map(
+                write_to_all, topics
+            )
+            assert client("first-records", topic="tiered") == [0] * count, "a record is missing"
+            figures["readable_seconds"] = time.monotonic() - start
+            system.ask("tier", "check", "tiered")
+            figures["check_seconds"] = time.monotonic() - start - figures["readable_seconds"]
+    return figures
+
+
 def back_up_once(system: TieredKontiki) -> float:
     """Restarts node 1 with a schedule whose first backup is due at once. Times it from its cut."""
     system.flags += ["--set", "remote.backup.interval.ms=86400000"]
@@ -364,6 +409,7 @@ WORKLOADS: dict[str, tuple[Callable[[argparse.Namespace, str], Figures], tuple[s
     "slow-store": (slow_store, (KONTIKI,)),
     "memory": (memory, (KONTIKI,)),
     "restore": (restore, (KONTIKI,)),
+    "objects": (objects, (KONTIKI,)),
 }
 
 
