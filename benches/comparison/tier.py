@@ -324,7 +324,7 @@ def objects(args: argparse.Namespace, name: str) -> Figures:
         system, client = bench.system, bench.client
         assert isinstance(system, TieredKontiki)
         client.create("untiered", [[1, 2, 3]] * count, {})
-        # Nearly every record gets a segment, and so an object.
+        # A segment, and so an object, gets a few records.
         configs = {**TIERED, "segment.ms": 1, "file.delete.delay.ms": 0}
         client.create("tiered", [[1]] * count, configs)
         stored = 0
