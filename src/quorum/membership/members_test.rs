@@ -56,6 +56,14 @@ async fn memberships(raft: &Raft, count: usize) {
     }
 }
 
+/// Returns when a change to these voters is complete.
+async fn committed_voters(raft: &Raft, voters: &BTreeSet<RaftNodeId>) {
+    let (mut server, wanted) = (raft.server_metrics(), std::slice::from_ref(voters));
+    while server.borrow_watched().committed_membership_config.get_joint_config()[..] != *wanted {
+        server.changed().await.expect("Raft runs");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_that_was_left_half_way_is_finished() {
     let (nodes, home) = (Arc::<Nodes>::default(), tempfile::tempdir().expect("a directory"));
@@ -85,7 +93,10 @@ async fn a_disk_that_has_just_gone_counts_for_no_change() {
     let three = start(&nodes, home.path(), 3).await;
     let (raft, me, stays, gone) = (&one.inner.raft, one.inner.me, two.inner.me, three.inner.me);
     let voters = BTreeSet::from([me, stays, gone]);
-    set_voters(raft, voters.clone()).await.expect("three voters");
+    // The controller does not know of this change, and may write its second entry first.
+    let changed = set_voters(raft, voters.clone()).await;
+    let agreed = tasks::timeout(Duration::from_secs(30), committed_voters(raft, &voters)).await;
+    assert!(agreed.is_ok(), "there are not three voters: {changed:?}");
     nodes.0.lock().remove(&address(3));
     three.halt().await;
 
