@@ -191,6 +191,22 @@ fn write_synced_note(lock: &File, path: &Path, note: &str) -> Result<()> {
     fs::sync(lock, path)
 }
 
+/// Prepares the lock file for `note`. A torn write mixes old and new digits, so going from 09 to 10 could leave 19. The
+/// digits that fall are therefore synced first: no mixture then names a later manifest or frame than was written.
+fn lower_digits(lock: &File, path: &Path, note: &str) -> Result<()> {
+    let mut old = vec![0; note.len()];
+    let size = lock.read_at(&mut old, 0).unwrap_or(0);
+    let lower = |(&old, new): (&u8, u8)| {
+        if old.is_ascii_digit() && new.is_ascii_digit() { old.min(new) } else { old }
+    };
+    let lowered: Vec<u8> = old[..size].iter().zip(note.bytes()).map(lower).collect();
+    if lowered == old[..size] {
+        return Ok(());
+    }
+    fs::write(lock, path, &lowered, 0)?;
+    fs::sync(lock, path)
+}
+
 /// Writes the manifests of one log directory.
 pub(super) struct ManifestWriter {
     owner: Owner,
@@ -281,6 +297,7 @@ impl ManifestWriter {
     fn write_note(&mut self, lock: &File, path: &Path) -> Result<()> {
         let note = format_note(self.series, self.generation);
         let note = self.journal.map(|journal| journal.added_to(&note)).unwrap_or(note);
+        lower_digits(lock, path, &note)?;
         if self.is_note_synced {
             return fs::write(lock, path, note.as_bytes(), 0);
         }
@@ -294,6 +311,41 @@ impl ManifestWriter {
 mod tests {
     use super::*;
     use crate::codec::testing::Golden;
+    use crate::metadata::config::Durability;
+    use crate::storage::fs::tape::{Crash, Tape};
+    use crate::storage::tests::test_support::{Disk, small_config};
+
+    #[test]
+    fn a_torn_note_claims_no_later_manifest_or_frame_than_was_synced() {
+        let disk = Disk::new(Durability::PageCache);
+        let dir = disk.create("t", &small_config()).dir();
+        let mut writer = dir.manifest.lock();
+        let writer = writer.as_mut().unwrap();
+        writer.note_journal(&dir.path, Some(Uuid([2; 16]))).unwrap();
+        writer.generation = 7;
+        writer.write(&dir.path, LogEntries::new()).unwrap();
+        let tape = Tape::record(&dir.path);
+        // With no new frame, the notes of generations 9 and 10 need no sync.
+        for synced in [0, 0, 3, 10, 199, 204] {
+            let before = tape.len();
+            writer.on_journal_synced(synced);
+            writer.write(&dir.path, LogEntries::new()).unwrap();
+            let torn = (0..600).step_by(11).map(Crash::Torn);
+            for crash in torn.chain((0..20).map(Crash::Reordered)) {
+                for len in before..=tape.len() {
+                    let temp = tempfile::tempdir().unwrap();
+                    tape.restore(len, crash, temp.path());
+                    let lock = File::open(temp.path().join(LOCK)).unwrap();
+                    let (_, generation, journal) = read_note(&lock).unwrap();
+                    let claimed = journal.unwrap().synced;
+                    assert!(generation <= writer.generation, "{crash:?}: generation {generation}");
+                    assert!(claimed <= synced, "{crash:?}: frame {claimed}, not {synced}");
+                }
+            }
+            let (_, generation, journal) = read_note(&writer.lock.upgrade().unwrap()).unwrap();
+            assert_eq!((generation, journal.unwrap().synced), (writer.generation, synced));
+        }
+    }
 
     #[test]
     fn the_manifest_matches_its_golden_bytes() {
