@@ -30,7 +30,7 @@ pub(super) struct FlushState {
     is_cut: bool,
     /// Files in the partition's directory came or went.
     names_changed: bool,
-    /// The directory is new.
+    /// The directory is new, and no flush has synced it yet.
     is_new: bool,
     /// Below, recovery trusts what it finds.
     recovery_point: Offset,
@@ -151,6 +151,8 @@ pub(in super::super) struct Dirty {
     /// Files that are not open.
     pub(in super::super) paths: Vec<PathBuf>,
     pub(in super::super) dirs: Vec<PathBuf>,
+    /// It syncs the new directory.
+    is_new: bool,
     end_offset: Offset,
     generation: u64,
     cover: Option<Cover>,
@@ -246,19 +248,30 @@ impl PartitionLog {
                 paths.push(segment.path().to_path_buf());
             }
         }
-        if flush.is_new {
+        let is_new = flush.is_new;
+        if is_new {
             paths.push(self.path().join(PARTITION_METADATA));
             dirs.push(self.dir().path.clone());
         }
-        if flush.names_changed && !segments.is_empty() {
+        if is_new || (flush.names_changed && !segments.is_empty()) {
             dirs.push(self.path().clone());
         }
         flush.unsynced.clear();
-        (flush.is_new, flush.names_changed) = (false, false);
+        flush.names_changed = false;
         flush.journal.on_sync_begun();
         let (log, generation) = (Arc::clone(self), flush.generation);
         let (cover, cover_resets) = (segments.last().map(Cover::end_of), flush.journal.resets);
-        Ok(Some(Dirty { log, files, paths, dirs, end_offset, generation, cover, cover_resets }))
+        Ok(Some(Dirty {
+            log,
+            files,
+            paths,
+            dirs,
+            is_new,
+            end_offset,
+            generation,
+            cover,
+            cover_resets,
+        }))
     }
 
     /// Everything in `dirty` was synced. True when the durable end moved.
@@ -267,6 +280,7 @@ impl PartitionLog {
         if flush.generation != dirty.generation {
             return false;
         }
+        flush.is_new &= !dirty.is_new;
         flush.synced_end = flush.synced_end.max(dirty.end_offset);
         let cover = dirty.cover.clone().filter(|_| flush.journal.resets == dirty.cover_resets);
         cover.into_iter().for_each(|cover| flush.journal.on_synced(cover));
@@ -318,7 +332,7 @@ impl PartitionLog {
         }
         sync_if_exists(&self.path().join(EPOCHS))?;
         if is_new {
-            // No flush has come to it since the directory was made, or since a crash. Without it all of this is nobody's.
+            // No flush has ended since the directory was made, or since a crash. Without it all of this is nobody's.
             sync_if_exists(&self.path().join(PARTITION_METADATA))?;
             fs::sync_dir(&self.dir().path)?;
         }
@@ -397,6 +411,16 @@ mod tests {
     use crate::metadata::config::Durability;
     use crate::record::Compression;
     use crate::storage::tests::test_support::{Disk, append, batch, small_config};
+
+    #[test]
+    fn a_flush_that_begins_before_the_first_segment_is_published_syncs_its_name() {
+        let disk = Disk::new(Durability::PageCache);
+        let log = disk.create("t", &small_config());
+        log.make_directory(0, 0).unwrap();
+        log.segments.store(Arc::default());
+        let dirty = log.begin_flush(&log.dir()).unwrap().unwrap();
+        assert_eq!(dirty.dirs, [disk.path().to_owned(), disk.partition_path("t")]);
+    }
 
     /// Otherwise what is appended while it is synced would count as synced.
     #[test]
