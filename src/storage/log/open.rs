@@ -18,7 +18,7 @@ use super::audit::{Audit, is_gap};
 use super::damage::Damage;
 use super::entry::read_snapshot_crc;
 use super::journaling::Cover;
-use super::prepare::{is_repairing, prepare};
+use super::prepare::{is_repairing, prepare, sync_dir_unless_full};
 use super::replay::Replay;
 use super::truncate::remove_segment;
 use super::{PartitionLog, Writer};
@@ -308,6 +308,9 @@ impl<'a> Opening<'a> {
             }
             break;
         }
+        let end = self.segments.last().map_or(0, |last| last.next_offset());
+        let mut offsets = bases.iter().chain(&self.doubtful).chain(&self.snapshots);
+        let has_files_beyond = self.damage.is_none() && offsets.any(|&offset| offset > end);
         for doubtful in std::mem::take(&mut self.doubtful) {
             // The next audit needs those of a damaged part; a repair sets them aside.
             let is_needed = self.damage.as_ref().is_some_and(|damage| doubtful >= damage.segment);
@@ -316,9 +319,12 @@ impl<'a> Opening<'a> {
             }
         }
         // A snapshot beyond the end tells of batches that are gone.
-        let end = self.segments.last().map_or(0, |last| last.next_offset());
         if self.damage.is_none() && self.snapshots.last().is_some_and(|&snapshot| snapshot > end) {
             self.reload_producers()?;
+        }
+        if has_files_beyond {
+            // They must not come back behind the records that take their offsets.
+            sync_dir_unless_full(&self.log.path())?;
         }
         Ok(())
     }

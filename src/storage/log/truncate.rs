@@ -65,17 +65,16 @@ impl PartitionLog {
                 self.segments.store(Arc::new(segments[..kept].to_vec()));
                 remove_segment(active)?;
             };
-            if kept < segments.len() {
-                // They must not come back behind what is written from now on.
-                fs::sync_dir(&self.path())?;
-            }
+            self.drop_snapshots(&mut writer, end_offset)?;
+            // No file that was removed, here or by the last start, must come back behind what is written from now on.
+            // Recovery would take the producers that an old snapshot lacks for expired.
+            fs::sync_dir(&self.path())?;
             if self.is_page_cache() {
                 // Nor must what was cut: nobody else syncs this file soon, while followers may say that they have what
                 // is written in its place.
                 let active = &segments[kept - 1];
                 fs::sync(&*active.file()?, active.path())?;
             }
-            self.drop_snapshots(&mut writer, end_offset)?;
             writer.changed = true;
             self.reload_producers(&mut writer, end_offset)?;
             Ok(end_offset)
@@ -161,14 +160,12 @@ impl PartitionLog {
         Ok(self.write_epochs_if_changed()?)
     }
 
-    /// Removes the producer snapshots above `offset`: they tell of batches that are gone.
+    /// Removes the producer snapshots above `offset`: they tell of batches that are gone. The caller syncs the directory.
     fn drop_snapshots(&self, writer: &mut Writer, offset: Offset) -> Result<()> {
-        let count = writer.snapshots.len();
         while let Some(snapshot) = writer.snapshots.pop_if(|snapshot| *snapshot > offset) {
             remove_if_exists(&self.snapshot_path(snapshot))?;
         }
-        // If one came back, recovery would take the producers that it lacks for expired.
-        if writer.snapshots.len() < count { fs::sync_dir(&self.path()) } else { Ok(()) }
+        Ok(())
     }
 
     /// Producer state as of `end_offset`.
