@@ -126,9 +126,10 @@ cluster:
 	cargo test --locked --test cluster $(ARGS)
 
 # Crashes at the boundaries between operations on a disk that a tape recorded, and around compaction: CASES random histories.
+# POINTS=all crashes a log after every operation instead of after 12 drawn ones.
 CASES ?= 200
 crash:
-	CRASH_CASES=$(CASES) cargo test --locked --lib $(ARGS) -- storage::tests::crash_test compaction_model_test
+	CRASH_CASES=$(CASES) CRASH_POINTS=$(POINTS) cargo test --locked --lib $(ARGS) -- storage::tests::crash_test compaction_model_test
 
 # How long a log directory takes to open: 10,000 partitions, and 3 GiB in one.
 start-time:

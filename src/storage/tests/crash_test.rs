@@ -13,9 +13,12 @@ use proptest::prelude::*;
 use rustix::io::Errno;
 
 use super::model_test::{Model, check};
-use super::test_support::{Disk, append, batch, cases, idempotent_batch, small_config, wait_until};
+use super::test_support::{
+    Disk, TOPIC_ID, append, batch, cases, idempotent_batch, small_config, wait_until,
+};
 use crate::metadata::config::{Durability, TopicConfig};
 use crate::record::{Batch, Compression, assign_offset, batches};
+use crate::storage::checkpoint::format_topic_id;
 use crate::storage::fs::tape::{Crash, Fault, Kind, Tape};
 use crate::storage::producers::Producers;
 use crate::storage::{AppendError, PartitionLog};
@@ -218,7 +221,8 @@ impl Run {
         let mut disk = Disk::new_in_unopened(temp, self.disk.durability);
         let context = || format!("{crash:?} at {len} of {}", self.tape.len());
         let logs = disk.try_open().unwrap_or_else(|error| panic!("{}: {error}", context()));
-        assert!(!disk.path().join("kontiki-journal.stray").exists(), "{}", context());
+        let is_set_aside = disk.path().join("kontiki-journal.stray").exists();
+        assert!(!is_set_aside, "{}: the journal counts as damaged", context());
         let files = scan_files(&disk.partition_path("t"));
         let in_page_cache = self.disk.durability == Durability::PageCache;
         let durable = match crash {
@@ -344,9 +348,15 @@ fn crash_often(mut run: Run, steps: &[Step], seed: u64) {
         run.take(step);
     }
     let len = run.tape.len() as u64;
-    for index in 0..12 {
-        let at = (seed.wrapping_add(index).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 20) % (len + 1);
-        let at = usize::try_from(at).unwrap();
+    // A crash after every operation also finds faults that are open for one write only.
+    let is_exhaustive = match std::env::var("CRASH_POINTS").unwrap_or_default().as_str() {
+        "all" => true,
+        "" => false,
+        other => panic!("CRASH_POINTS is `all` or unset, not `{other}`"),
+    };
+    for index in 0..if is_exhaustive { len + 1 } else { 12 } {
+        let drawn = seed.wrapping_add(index).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 20;
+        let at = usize::try_from(if is_exhaustive { index } else { drawn % (len + 1) }).unwrap();
         let part = usize::try_from(seed.wrapping_add(index) % 1_000).unwrap();
         run.check_crash(at, Crash::Killed);
         run.check_crash(at, Crash::Torn(part));
@@ -427,6 +437,53 @@ fn what_the_recovery_point_covers_belongs_to_somebody() {
         let mut run = Run::new(Durability::Fsync);
         steps.iter().for_each(|step| run.take(step));
         (0..=run.tape.len()).for_each(|len| run.check_crash(len, Crash::PowerLost));
+    }
+}
+
+/// The housekeeper overtakes the log's first flush, which has yet to sync the directory's topic id.
+#[test]
+fn the_recovery_point_does_not_rely_on_a_flush_that_has_only_begun() {
+    let mut run = Run::new(Durability::PageCache);
+    run.take(&Step::Append { records: 3 });
+    let _under_way = run.log.begin_flush(&run.log.dir()).unwrap().unwrap();
+    run.take(&Step::AppendAsFollower { batches: 12, gap: 0 });
+    run.take(&Step::Append { records: 9 });
+    wait_until("the first segment is synced", || run.log.recovery_point() > 0);
+    let temp = memory_dir();
+    run.tape.restore(run.tape.len(), Crash::PowerLost, temp.path());
+    let stored = std::fs::read_to_string(temp.path().join("t-0/partition.metadata")).ok();
+    assert_eq!(stored, Some(format_topic_id(TOPIC_ID)));
+}
+
+/// The start after a kill removes the snapshot of the last clean stop. It must not vouch for what replaces its records.
+#[test]
+fn a_snapshot_that_a_start_removed_does_not_come_back_after_a_truncation() {
+    for durability in [Durability::Fsync, Durability::PageCache] {
+        let mut run = Run::new(durability);
+        run.take(&Step::Append { records: 3 });
+        run.take(&Step::Append { records: 2 });
+        run.take(&Step::Restart { is_clean: true });
+        run.take(&Step::Restart { is_clean: false });
+        run.take(&Step::Truncate { percent: 99 });
+        run.take(&Step::Restart { is_clean: false });
+        run.take(&Step::AppendIdempotent { producer: 1 });
+        (0..64).for_each(|seed| run.check_crash(run.tape.len(), Crash::Reordered(seed)));
+    }
+}
+
+/// Other records will take their offsets.
+#[test]
+fn files_that_a_start_finds_beyond_the_end_do_not_come_back() {
+    for name in ["00000000000000000009.snapshot", "00000000000000000009.log"] {
+        let mut run = Run::new(Durability::PageCache);
+        run.take(&Step::Append { records: 3 });
+        run.disk.crash();
+        std::fs::write(run.disk.partition_path("t").join(name), []).unwrap();
+        drop(run.tape);
+        let (tape, temp) = (Tape::record(run.disk.path()), memory_dir());
+        assert_eq!(run.disk.open()[0].end_offset(), 3);
+        tape.restore(tape.len(), Crash::PowerLost, temp.path());
+        assert!(!temp.path().join("t-0").join(name).exists(), "{name}");
     }
 }
 
