@@ -132,8 +132,8 @@ impl LogDirs {
         let found = start::take_over(&dirs, listings)?;
         let logs = start::recover(found, config, opener)?;
         for (opened, expected) in dirs.iter().zip(expectations) {
+            start::sync_recovered(&opened.dir);
             expected.map_or(Ok(()), |expected| start::write_manifest(&opened.dir, &expected))?;
-            start::sync_recovered(&opened.dir, config);
         }
         let mut epochs = dirs
             .iter()
@@ -178,12 +178,6 @@ impl LogDirs {
             empty_at_stop,
             threads: Mutex::new(threads),
         };
-        for log in &logs {
-            // What a killed process left in the page cache is not on disk yet.
-            if log.durable_end_offset() < log.end_offset() {
-                log.flush_soon();
-            }
-        }
         Ok((Self { inner: Arc::new(inner) }, logs))
     }
 

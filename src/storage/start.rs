@@ -22,7 +22,7 @@ use super::{
     Error, OnDurable, PartitionLog, Result, StorageConfig, duplicates, identity, journal, lock,
     ownership, syncer,
 };
-use crate::metadata::config::{Durability, TopicSettings};
+use crate::metadata::config::TopicSettings;
 use crate::types::time::now;
 use crate::types::{BrokerEpoch, DirectoryId, FileLock};
 
@@ -181,14 +181,15 @@ pub(super) fn write_manifest(dir: &LogDir, expected: &Expectation) -> Result<()>
     }
 }
 
-/// Syncs all recovered logs at once, so that their first appends can go to the journal.
-pub(super) fn sync_recovered(dir: &LogDir, config: &StorageConfig) {
-    if dir.journal.is_enabled() && config.durability == Durability::Fsync {
-        let mut logs: Vec<_> = dir.logs.lock().values().cloned().collect();
-        logs.retain(|log| log.is_on_disk() && !log.is_damaged() && !log.wants_journal());
-        let on_durable: OnDurable = Arc::new(|_| {});
-        syncer::sync_logs(dir, &logs, &on_durable, Unsynced::sync);
-    }
+/// Syncs all recovered logs at once, before the manifest or an append relies on them.
+///
+/// A killed process and recovery both leave changes in the page cache. A power loss that undid them later would bring
+/// back old files or bytes beside newer records.
+pub(super) fn sync_recovered(dir: &LogDir) {
+    let mut logs: Vec<_> = dir.logs.lock().values().cloned().collect();
+    logs.retain(|log| log.awaits_first_flush());
+    let on_durable: OnDurable = Arc::new(|_| {});
+    syncer::sync_logs(dir, &logs, &on_durable, Unsynced::sync);
 }
 
 /// The logs of all directories. From here on, a crash is one.

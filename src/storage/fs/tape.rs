@@ -74,6 +74,7 @@ pub enum Crash {
     Reordered(u64),
 }
 
+#[derive(Clone)]
 enum Step {
     CreateDir(PathBuf),
     Link {
@@ -162,6 +163,29 @@ impl Tape {
             }
         }
         disk.write(0, crash, &mut Seeded(crash.seed()), target);
+    }
+
+    /// Restores a kill after `len` operations into `target`, and records there. What was not synced by then still is not.
+    #[cfg(test)]
+    pub(crate) fn resume(&self, len: usize, target: &Path) -> Self {
+        self.restore(len, Crash::Killed, target);
+        let steps = self.shared.reel.lock().steps[..len].to_vec();
+        let mut disk = Model::default();
+        steps.iter().for_each(|step| disk.apply(step));
+        let mut by_inode = BTreeMap::new();
+        let mut left = vec![(0, target.to_owned())];
+        while let Some((node, path)) = left.pop() {
+            if let Node::Dir { live, .. } = &disk.nodes[node] {
+                left.extend(live.iter().map(|(name, &node)| (node, path.join(name))));
+            } else {
+                let file = disk.files.binary_search(&node).unwrap();
+                by_inode.insert(path.metadata().unwrap().ino(), file);
+            }
+        }
+        let reel = Mutex::new(Reel { steps, by_inode, files: disk.files.len(), ..Reel::default() });
+        let shared = Arc::new(Shared { root: target.to_owned(), reel });
+        TAPES.lock().push(shared.clone());
+        Self { shared }
     }
 }
 
@@ -596,6 +620,19 @@ mod tests {
         for len in 0..=tape.len() {
             assert!(restored(&tape, len, Crash::Reordered(len as u64)).len() <= 2);
         }
+    }
+
+    #[test]
+    fn what_a_killed_process_did_not_sync_is_lost_in_a_later_power_loss() {
+        let (first, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let tape = Tape::record(first.path());
+        replace(&first.path().join("f"), b"old", Durable::Now).unwrap();
+        replace(&first.path().join("f"), b"new", Durable::Now).unwrap();
+        let tape = tape.resume(tape.len() - 1, second.path());
+        let path = second.path().join("f");
+        write(&super::super::open(&path).unwrap(), &path, b"er", 3).unwrap();
+        assert_eq!(restored(&tape, tape.len(), Crash::Killed), [("f".into(), b"newer".into())]);
+        assert_eq!(restored(&tape, tape.len(), Crash::PowerLost), [("f".into(), b"old".into())]);
     }
 
     #[test]

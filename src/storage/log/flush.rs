@@ -30,7 +30,7 @@ pub(super) struct FlushState {
     is_cut: bool,
     /// Files in the partition's directory came or went.
     names_changed: bool,
-    /// The directory is new, and no flush has synced it yet.
+    /// The directory is new or was recovered, and no flush has synced it yet.
     is_new: bool,
     /// Below, recovery trusts what it finds.
     recovery_point: Offset,
@@ -68,6 +68,10 @@ impl FlushState {
         self.journal.on_directory_made(first);
         self.is_new = true;
         self.names_changed = true;
+    }
+
+    pub(super) fn on_directory_recovered(&mut self) {
+        self.is_new = true;
     }
 
     /// The active segment is about to end at `end`. True when it has to be on disk before another one follows: recovery
@@ -208,6 +212,11 @@ impl PartitionLog {
         {
             self.dir().chores.add(|chores| chores.flushes.bring_forward(&self.name, due));
         }
+    }
+
+    /// Whether its directory is new or was recovered, and is not synced yet.
+    pub(in super::super) fn awaits_first_flush(&self) -> bool {
+        self.flush.lock().is_new
     }
 
     /// Whether the syncer of `dir` has to put the log on its list.

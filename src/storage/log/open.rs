@@ -18,7 +18,7 @@ use super::audit::{Audit, is_gap};
 use super::damage::Damage;
 use super::entry::read_snapshot_crc;
 use super::journaling::Cover;
-use super::prepare::{is_repairing, prepare, sync_dir_unless_full};
+use super::prepare::{is_repairing, prepare};
 use super::replay::Replay;
 use super::truncate::remove_segment;
 use super::{PartitionLog, Writer};
@@ -58,6 +58,8 @@ pub(super) fn load(
     distrusted: Option<Offset>,
 ) -> Result<Option<Damage>> {
     let (dir, offsets) = (log.dir(), found.entry.offsets);
+    let last_file =
+        files.segments.iter().chain(&files.snapshots).chain(&audit.extra).max().copied();
     let mut opening = Opening::begin(log, found, files, audit, distrusted)?;
     opening.open_segments()?;
     let Opening {
@@ -121,6 +123,10 @@ pub(super) fn load(
         }
     };
     log.flush.lock().on_opened(recovery_point, offsets.recovery_point, &segments[suspects..]);
+    // Files beyond the end were removed, and must not come back behind the records that take their offsets.
+    if !found.is_trusted || last_file > Some(end) {
+        log.flush.lock().on_directory_recovered();
+    }
     let synced = segments.last().filter(|_| suspects == segments.len() && damage.is_none());
     log.flush.lock().on_loaded(durable_end, synced.map(Cover::end_of));
     if suspects + 1 < segments.len() {
@@ -308,9 +314,6 @@ impl<'a> Opening<'a> {
             }
             break;
         }
-        let end = self.segments.last().map_or(0, |last| last.next_offset());
-        let mut offsets = bases.iter().chain(&self.doubtful).chain(&self.snapshots);
-        let has_files_beyond = self.damage.is_none() && offsets.any(|&offset| offset > end);
         for doubtful in std::mem::take(&mut self.doubtful) {
             // The next audit needs those of a damaged part; a repair sets them aside.
             let is_needed = self.damage.as_ref().is_some_and(|damage| doubtful >= damage.segment);
@@ -318,13 +321,10 @@ impl<'a> Opening<'a> {
                 remove_if_exists(&self.log.snapshot_path(doubtful))?;
             }
         }
+        let end = self.segments.last().map_or(0, |last| last.next_offset());
         // A snapshot beyond the end tells of batches that are gone.
         if self.damage.is_none() && self.snapshots.last().is_some_and(|&snapshot| snapshot > end) {
             self.reload_producers()?;
-        }
-        if has_files_beyond {
-            // They must not come back behind the records that take their offsets.
-            sync_dir_unless_full(&self.log.path())?;
         }
         Ok(())
     }
@@ -431,7 +431,8 @@ impl<'a> Opening<'a> {
         let bad = recovered?;
         if !is_suspect {
             // No flush comes back to it. Without a manifest, a lost `.txnindex` would mean that nothing was aborted.
-            let synced = self.log.sync_derived(&segment).and_then(|()| fs::sync_dir(&self.log.path()));
+            let synced =
+                self.log.sync_derived(&segment).and_then(|()| fs::sync_dir(&self.log.path()));
             synced.or_else(|error| if error.is_full() { Ok(()) } else { Err(error) })?;
         }
         let (position, from) = (segment.size(), segment.next_offset());

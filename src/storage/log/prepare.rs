@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::super::Result;
 use super::super::expectation::FoundLog;
-use super::super::fs::{self, remove_if_exists};
+use super::super::fs::remove_if_exists;
 use super::super::inspect::PartitionFiles;
 use super::super::ownership::keep_as_stray;
 use super::super::segment::{Segment, base_offset, file_name};
@@ -36,10 +36,6 @@ pub(super) fn prepare(dir: &Path, found: &mut FoundLog) -> Result<(PartitionFile
         for &base in &audit.extra {
             set_aside(&dir.join(file_name(base, "log")))?;
         }
-        if !audit.extra.is_empty() {
-            // The log may grow up to one of them, which would then pass for its next segment.
-            sync_dir_unless_full(dir)?;
-        }
         for base in below {
             remove_segment(&Segment::open_unindexed(dir, base, 0)?)?;
         }
@@ -59,11 +55,6 @@ pub(super) fn is_repairing(dir: &Path, found: &FoundLog) -> Result<bool> {
         remove_if_exists(&mark)?;
     }
     Ok(entry.is_repairing || mark.exists())
-}
-
-/// A log opens on a full disk, too.
-pub(super) fn sync_dir_unless_full(dir: &Path) -> Result<()> {
-    fs::sync_dir(dir).or_else(|error| if error.is_full() { Ok(()) } else { Err(error) })
 }
 
 fn set_aside(path: &Path) -> Result<()> {

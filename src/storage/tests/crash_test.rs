@@ -26,15 +26,34 @@ use crate::types::{LeaderEpoch, Offset};
 
 #[derive(Debug, Clone)]
 enum Step {
-    Append { records: usize },
-    AppendIdempotent { producer: i64 },
-    AppendAsFollower { batches: usize, gap: i64 },
+    Append {
+        records: usize,
+    },
+    AppendIdempotent {
+        producer: i64,
+    },
+    AppendAsFollower {
+        batches: usize,
+        gap: i64,
+    },
     NextEpoch,
-    Truncate { percent: i64 },
-    TruncateFully { ahead: i64 },
-    RaiseStart { percent: i64 },
+    Truncate {
+        percent: i64,
+    },
+    TruncateFully {
+        ahead: i64,
+    },
+    RaiseStart {
+        percent: i64,
+    },
     Flush,
-    Restart { is_clean: bool },
+    Restart {
+        is_clean: bool,
+    },
+    /// The process was killed this far into the step before, and starts again.
+    Interrupt {
+        percent: usize,
+    },
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -49,7 +68,16 @@ fn step() -> impl Strategy<Value = Step> {
         1 => (0_i64..=100).prop_map(|percent| Step::RaiseStart { percent }),
         3 => Just(Step::Flush),
         2 => any::<bool>().prop_map(|is_clean| Step::Restart { is_clean }),
+        2 => (0..100_usize).prop_map(|percent| Step::Interrupt { percent }),
     ]
+}
+
+/// A step of many operations.
+fn long_step() -> impl Strategy<Value = Step> {
+    let is_long = |step: &Step| {
+        !matches!(step, Step::Append { .. } | Step::AppendIdempotent { .. } | Step::NextEpoch)
+    };
+    step().prop_filter("it is short", is_long)
 }
 
 /// The log as it should be after a step.
@@ -178,6 +206,11 @@ impl Run {
                 self.log.dir().write_recovery_points().unwrap();
             }
             Step::Restart { is_clean } => self.restart(is_clean),
+            Step::Interrupt { percent } => {
+                let from = self.moments[self.moments.len().saturating_sub(2)].len;
+                let to = self.moments.last().unwrap().len;
+                self.interrupt(from + (to - from) * percent / 100);
+            }
         }
         assert_eq!(self.log.end_offset(), self.version.end, "{step:?}");
         if self.disk.journal_size > 0 && !self.moments.len().is_multiple_of(3) {
@@ -209,6 +242,33 @@ impl Run {
                 self.version.start = start;
             }
         }
+    }
+
+    /// Goes on from a kill after `len` operations, which is within the last step.
+    fn interrupt(&mut self, len: usize) {
+        self.check_crash(len, Crash::Killed);
+        self.disk.crash();
+        let temp = memory_dir();
+        self.tape = self.tape.resume(len, temp.path());
+        self.disk.temp = temp;
+        let last = self.moments.len() - 1;
+        let durable = self.moments[last.saturating_sub(1)].durable.min(self.moments[last].durable);
+        (self.moments[last].len, self.moments[last].durable) = (len, durable);
+
+        self.log = self.disk.open().pop().unwrap_or_else(|| self.disk.create("t", &self.config));
+        self.log.update_config(Arc::new(self.config.clone()));
+        let files = scan_files(&self.disk.partition_path("t"));
+        // A power loss may bring back the deleted batches before them.
+        let mut versions = self.moments.iter().rev().map(|moment| &moment.version.batches);
+        let batches = versions.find_map(|batches| {
+            let last = batches.iter().position(|bytes| Some(bytes) == files.last())?;
+            Some(batches[..=last].to_vec())
+        });
+        let (start, end) = (self.log.start_offset(), self.log.end_offset());
+        self.version = Version { batches: batches.unwrap_or_default(), start, end };
+        let sequences = self.log.last_sequences().into_iter();
+        self.sequences = sequences.map(|(producer, last)| (producer, last + 1)).collect();
+        self.epoch += 1;
     }
 
     /// Opens the directory as it is after a crash at `len`, and looks at everything.
@@ -348,15 +408,16 @@ fn crash_often(mut run: Run, steps: &[Step], seed: u64) {
         run.take(step);
     }
     let len = run.tape.len() as u64;
-    // A crash after every operation also finds faults that are open for one write only.
-    let is_exhaustive = match std::env::var("CRASH_POINTS").unwrap_or_default().as_str() {
-        "all" => true,
-        "" => false,
+    let draw =
+        |index| (seed.wrapping_add(index).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 20) % (len + 1);
+    let points: Vec<_> = match std::env::var("CRASH_POINTS").unwrap_or_default().as_str() {
+        // This also finds faults that are open for one write only.
+        "all" => (0..=len).collect(),
+        "" => (0..12).map(draw).collect(),
         other => panic!("CRASH_POINTS is `all` or unset, not `{other}`"),
     };
-    for index in 0..if is_exhaustive { len + 1 } else { 12 } {
-        let drawn = seed.wrapping_add(index).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 20;
-        let at = usize::try_from(if is_exhaustive { index } else { drawn % (len + 1) }).unwrap();
+    for (index, at) in (0..).zip(points) {
+        let at = usize::try_from(at).unwrap();
         let part = usize::try_from(seed.wrapping_add(index) % 1_000).unwrap();
         run.check_crash(at, Crash::Killed);
         run.check_crash(at, Crash::Torn(part));
@@ -468,6 +529,28 @@ fn a_snapshot_that_a_start_removed_does_not_come_back_after_a_truncation() {
         run.take(&Step::Restart { is_clean: false });
         run.take(&Step::AppendIdempotent { producer: 1 });
         (0..64).for_each(|seed| run.check_crash(run.tape.len(), Crash::Reordered(seed)));
+    }
+}
+
+/// The next start finds nothing to remove, and must still keep those files from coming back.
+#[test]
+fn files_that_a_killed_truncation_removed_do_not_come_back() {
+    for durability in [Durability::Fsync, Durability::PageCache] {
+        for kill in 0.. {
+            let mut run = Run::new(durability);
+            run.take(&Step::Append { records: 3 });
+            run.take(&Step::Append { records: 2 });
+            run.take(&Step::Restart { is_clean: true });
+            let len = run.tape.len() + kill;
+            run.take(&Step::Truncate { percent: 99 });
+            if len > run.tape.len() {
+                break;
+            }
+            run.interrupt(len);
+            run.take(&Step::NextEpoch);
+            run.take(&Step::AppendIdempotent { producer: 1 });
+            (0..64).for_each(|seed| run.check_crash(run.tape.len(), Crash::Reordered(seed)));
+        }
     }
 }
 
@@ -632,6 +715,27 @@ proptest! {
         seed in any::<u64>(),
     ) {
         run_crashes(&steps, Durability::PageCache, seed);
+    }
+
+    #[test]
+    fn a_power_loss_soon_after_a_kill_brings_nothing_back(
+        before in proptest::collection::vec(step(), 1..16),
+        (killed, percent) in (long_step(), 0..100_usize),
+        after in proptest::collection::vec(step(), 1..4),
+        (durability, journal_size) in prop_oneof![
+            Just((Durability::Fsync, 0)), Just((Durability::Fsync, 32 << 10)),
+            Just((Durability::PageCache, 0)),
+        ],
+        seed in any::<u64>(),
+    ) {
+        let mut run = Run::with_journal(durability, journal_size);
+        before.iter().chain([&killed]).for_each(|step| run.take(step));
+        for step in [Step::Interrupt { percent }].iter().chain(&after) {
+            run.take(step);
+            let len = run.tape.len();
+            run.check_crash(len, Crash::PowerLost);
+            (0..6).for_each(|index| run.check_crash(len, Crash::Reordered(seed ^ index)));
+        }
     }
 
     #[test]
