@@ -2,6 +2,7 @@
 
 import argparse
 import json
+import math
 import os
 import re
 import subprocess
@@ -13,6 +14,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from statistics import median
 from tempfile import TemporaryDirectory
 from typing import Any
 
@@ -68,7 +70,8 @@ def arguments() -> argparse.Namespace:
     add("--replica-mib", type=between(8, 1 << 20), default=10_240, help="size of `replica`")
     add("--nodes", type=int, choices=[1, 3], default=3, help="brokers and replicas of `produce`")
     add("--rate", type=between(1, 1000), default=10, help="MB/s of `produce`")
-    add("--outage-seconds", type=between(2, 3600), help="of `produce`, if not --seconds")
+    add("--windows", type=between(1, 100), default=3, help="of --seconds in each phase of `produce`")
+    add("--outage-seconds", type=between(2, 3600), help="of `produce`, instead of --windows")
     add("--partitions", type=between(1, 10_000), default=100, help="of `cold` and `objects`")
     add("--objects", type=between(1, 10_000_000), default=100_000, help="of `objects`")
     add("--get-ms", type=between(0, 10_000), default=50, help="delay of a GET in `slow-store`")
@@ -198,16 +201,15 @@ def replica(args: argparse.Namespace, name: str) -> Figures:
 
 
 def produce(args: argparse.Namespace, name: str) -> Figures:
-    """Each phase has its own topic, whose partitions roll about five times."""
+    """Compares medians of equal windows, in each of which a partition rolls about five times."""
     nodes, rate = list(range(1, args.nodes + 1)), args.rate * 1_000_000 // RECORD_SIZE
     replicas = [nodes[it:] + nodes[:it] for it in range(3)]
     segment = max(MIB, min(SEGMENT_BYTES, args.rate * args.seconds * MIB // 16))
     with started(args, name, args.nodes) as bench:
 
-        def p99(topic: str, configs: Settings, seconds: int = args.seconds) -> float:
-            bench.client.create(topic, replicas, {"segment.bytes": segment, **configs})
+        def p99(topic: str) -> float:
             os.sync()
-            flags = f"--rate {rate} -s {RECORD_SIZE} --payload random --warmup 2s -d {seconds}s"
+            flags = f"--rate {rate} -s {RECORD_SIZE} --payload random --warmup 2s -d {args.seconds}s"
             return float(bench.run(f"produce {topic} {flags}")["latency_ms"]["p99"])
 
         def wait_until_uploaded(topic: str) -> None:
@@ -217,17 +219,31 @@ def produce(args: argparse.Namespace, name: str) -> Figures:
 
             until(f"{topic} is uploaded", lambda: all(map(is_uploaded, range(3))))
 
-        p99("warm-up", TIERED)
-        wait_until_uploaded("warm-up")
-        untiered, uploading = p99("untiered", {}), p99("uploading", TIERED)
-        assert bench.client.offset("uploading", LATEST_TIERED) >= 0, "nothing was uploaded"
+        for topic, configs in (("untiered", {}), ("uploading", TIERED), ("outage", TIERED)):
+            bench.client.create(topic, replicas, {"segment.bytes": segment, **configs})
+        p99("uploading")
+        before, uploading = [], []
+        for _ in range(args.windows):
+            wait_until_uploaded("uploading")
+            before.append(p99("untiered"))
+            uploaded = bench.client.offset("uploading", LATEST_TIERED)
+            uploading.append(p99("uploading"))
+            assert bench.client.offset("uploading", LATEST_TIERED) > uploaded, "nothing was uploaded"
         wait_until_uploaded("uploading")
-        again = p99("untiered-again", {})
         with bench.outage():
-            outage = p99("outage", TIERED, args.outage_seconds or args.seconds)
+            windows = math.ceil(args.outage_seconds / args.seconds) if args.outage_seconds else args.windows
+            outage = [p99("outage") for _ in range(windows)]
             assert bench.client.offset("outage", LATEST_TIERED) < 0, "the outage had no effect"
-    ratios = {"uploading_ratio": uploading, "outage_ratio": outage, "noise_ratio": again}
-    return {"p99_ms": untiered} | {key: it / untiered for key, it in ratios.items()}
+        wait_until_uploaded("outage")
+        after = [p99("untiered") for _ in range(args.windows)]
+    print(f"p99 ms of each window: {before=} {uploading=} {outage=} {after=}", flush=True)
+    untiered = median(before + after)
+    return {
+        "p99_ms": untiered,
+        "uploading_ratio": median(uploading) / median(before),
+        "outage_ratio": median(outage) / untiered,
+        "noise_ratio": median(after) / median(before),
+    }
 
 
 def cold(args: argparse.Namespace, name: str) -> Figures:
