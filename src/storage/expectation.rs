@@ -67,6 +67,8 @@ pub(super) struct FoundLog {
     pub(super) lost_manifest: bool,
     /// Kafka may have compacted it; unlike ours, its cleaner leaves gaps between segments.
     pub(super) may_be_kafkas: bool,
+    /// This start has removed a segment or a snapshot, or set one aside.
+    pub(super) has_dropped_files: bool,
 }
 
 impl FoundLog {
@@ -83,6 +85,7 @@ impl FoundLog {
             is_replicated: false,
             lost_manifest: false,
             may_be_kafkas: false,
+            has_dropped_files: false,
         }
     }
 

@@ -89,13 +89,22 @@ impl Unsynced {
 
     /// As [`Unsynced::sync`]. `opened` is the log directory `dir`, if its file system holds all the files.
     pub(super) fn sync_in(&self, dir: &Path, opened: Option<&File>) -> Result<()> {
-        if self.count() > SINGLE_SYNCS_MAX
-            && let Some(opened) = opened
-            && fs::sync_file_system(opened, dir)?
-        {
+        if self.sync_together(dir, opened)? {
             return Ok(());
         }
         (0..self.count()).try_for_each(|index| self.sync_one(index, dir))
+    }
+
+    /// As [`Unsynced::sync`], but with several threads where the files cannot be synced all together.
+    pub(super) fn sync_many(&self, dir: &LogDir) -> Result<()> {
+        let opened = dir.opened.get().filter(|_| !dir.spans_devices.load(Ordering::Acquire));
+        if self.sync_together(&dir.path, opened)? { Ok(()) } else { self.sync_each(dir) }
+    }
+
+    /// Syncs the file system if that is possible and cheaper. False if it did not.
+    fn sync_together(&self, dir: &Path, opened: Option<&File>) -> Result<bool> {
+        let opened = opened.filter(|_| self.count() > SINGLE_SYNCS_MAX);
+        opened.map_or(Ok(false), |opened| fs::sync_file_system(opened, dir))
     }
 
     /// Syncs these files and no others. Syncs that run side by side share the flushes of the disk's cache.

@@ -188,8 +188,11 @@ pub(super) fn write_manifest(dir: &LogDir, expected: &Expectation) -> Result<()>
 pub(super) fn sync_recovered(dir: &LogDir) {
     let mut logs: Vec<_> = dir.logs.lock().values().cloned().collect();
     logs.retain(|log| log.awaits_first_flush());
-    let on_durable: OnDurable = Arc::new(|_| {});
-    syncer::sync_logs(dir, &logs, &on_durable, Unsynced::sync);
+    let (on_durable, started): (OnDurable, _) = (Arc::new(|_| {}), now());
+    if !logs.is_empty() && syncer::sync_logs(dir, &logs, &on_durable, Unsynced::sync_many) {
+        let (partitions, took) = (logs.len(), started.elapsed());
+        tracing::info!(dir = %dir.path.display(), partitions, ?took, "recovered logs synced");
+    }
 }
 
 /// The logs of all directories. From here on, a crash is one.

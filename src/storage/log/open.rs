@@ -58,8 +58,7 @@ pub(super) fn load(
     distrusted: Option<Offset>,
 ) -> Result<Option<Damage>> {
     let (dir, offsets) = (log.dir(), found.entry.offsets);
-    let last_file =
-        files.segments.iter().chain(&files.snapshots).chain(&audit.extra).max().copied();
+    let last_file = files.segments.last().max(files.snapshots.last()).copied();
     let mut opening = Opening::begin(log, found, files, audit, distrusted)?;
     opening.open_segments()?;
     let Opening {
@@ -123,8 +122,8 @@ pub(super) fn load(
         }
     };
     log.flush.lock().on_opened(recovery_point, offsets.recovery_point, &segments[suspects..]);
-    // Files beyond the end were removed, and must not come back behind the records that take their offsets.
-    if !found.is_trusted || last_file > Some(end) {
+    // No file that was removed must come back behind the records that take its offset.
+    if !found.is_trusted || found.has_dropped_files || last_file > Some(end) {
         log.flush.lock().on_directory_recovered();
     }
     let synced = segments.last().filter(|_| suspects == segments.len() && damage.is_none());

@@ -19,6 +19,7 @@ use super::truncate::remove_segment;
 /// Returns the files to open and the findings.
 pub(super) fn prepare(dir: &Path, found: &mut FoundLog) -> Result<(PartitionFiles, Audit)> {
     let mut files = finish_swaps(dir, found)?;
+    let listed = files.segments.len() + files.snapshots.len();
     // A link to a file that is gone is a missing segment.
     files.segments.retain(|&base| dir.join(file_name(base, "log")).try_exists().unwrap_or(true));
     let audit = audit(dir, found, &files)?;
@@ -42,6 +43,7 @@ pub(super) fn prepare(dir: &Path, found: &mut FoundLog) -> Result<(PartitionFile
         files.leftovers.drain(..).try_for_each(|path| remove_if_exists(&path))?;
     }
     drop_foreign_snapshots(dir, found, &mut files)?;
+    found.has_dropped_files = files.segments.len() + files.snapshots.len() < listed;
     Ok((files, audit))
 }
 

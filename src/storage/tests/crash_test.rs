@@ -557,17 +557,31 @@ fn files_that_a_killed_truncation_removed_do_not_come_back() {
 /// Other records will take their offsets.
 #[test]
 fn files_that_a_start_finds_beyond_the_end_do_not_come_back() {
-    for name in ["00000000000000000009.snapshot", "00000000000000000009.log"] {
+    let mut foreign = batch(Compression::None, &[(1, 10)]);
+    assign_offset(&mut foreign, 3, LeaderEpoch(0));
+    let mut revived = Vec::new();
+    for (is_clean, name, content) in [
+        (false, "00000000000000000009.snapshot", &[][..]),
+        (false, "00000000000000000009.log", &[]),
+        (true, "00000000000000000009.snapshot", &[]),
+        (true, "00000000000000000009.log", &[]),
+        (true, "00000000000000000003.log", &foreign),
+    ] {
         let mut run = Run::new(Durability::PageCache);
         run.take(&Step::Append { records: 3 });
-        run.disk.crash();
-        std::fs::write(run.disk.partition_path("t").join(name), []).unwrap();
+        if is_clean {
+            run.disk.shut_down()
+        } else {
+            run.disk.crash()
+        }
+        std::fs::write(run.disk.partition_path("t").join(name), content).unwrap();
         drop(run.tape);
         let (tape, temp) = (Tape::record(run.disk.path()), memory_dir());
         assert_eq!(run.disk.open()[0].end_offset(), 3);
         tape.restore(tape.len(), Crash::PowerLost, temp.path());
-        assert!(!temp.path().join("t-0").join(name).exists(), "{name}");
+        revived.extend(temp.path().join("t-0").join(name).exists().then_some((is_clean, name)));
     }
+    assert_eq!(revived, []);
 }
 
 /// Retention deleted the first segment before it was synced, and the name of the second was not synced either.
