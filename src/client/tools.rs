@@ -117,7 +117,10 @@ impl Admin {
                 Ok(Err(refusal)) => refusal.into(),
                 Err(error) => error,
             };
-            let is_moving = matches!(error.code(), Some(ErrorCode::NotLeaderOrFollower | ErrorCode::UnknownTopicId));
+            let is_moving = matches!(
+                error.code(),
+                Some(ErrorCode::NotLeaderOrFollower | ErrorCode::UnknownTopicId)
+            );
             if !(is_moving || error.is_unreachable()) || !retry.pause().await {
                 return Err(error);
             }
@@ -177,5 +180,27 @@ impl Admin {
         let (reply, bytes) =
             asked.await.map_err(|error| failed_at(&broker.endpoints.client, &error))?;
         Ok((reply.result?, bytes))
+    }
+
+    /// Waits until the replica on `node` can be read. At the deadline, returns the last error.
+    pub(crate) async fn wait_until_readable(
+        &self,
+        node: NodeId,
+        partition: TopicIdPartition,
+    ) -> Result<(), Error> {
+        let mut retry = Retry::until(Instant::now() + self.cluster.deadline);
+        loop {
+            let request = ReadReplicaRequest {
+                partition,
+                from: 0,
+                upper: 0,
+                bytes_max: 1,
+                with_bytes: false,
+            };
+            let read = self.read_replica(node, request).await;
+            if read.is_ok() || !retry.pause().await {
+                return read.map(drop);
+            }
+        }
     }
 }

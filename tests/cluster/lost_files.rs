@@ -143,6 +143,47 @@ async fn a_sole_replica_is_offline_until_its_segment_is_back_or_the_loss_is_acce
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_recovery_reports_success_only_when_the_loss_is_accepted_on_disk() {
+    let mut cluster = Cluster::start().await;
+    cluster.expect_errors(DAMAGE);
+    cluster.expect_errors("cannot recover a damaged replica");
+    for topic in ["accepted", "blocked"] {
+        fill(&cluster, topic, "1").await;
+    }
+    cluster.stop(1).await;
+    for topic in ["accepted", "blocked"] {
+        remove_segment(&segment(&logs(&cluster, 1), topic, 2));
+    }
+    cluster.restart(1).await;
+    for topic in ["accepted", "blocked"] {
+        eventually("it can be recovered", || async {
+            let (code, said) = command(&cluster, &format!("partition recover {topic} 0 --dry-run"));
+            let is_damaged = code == 0 && said["losses"].to_string().contains("offsets 2 to 3");
+            if is_damaged { Ok(()) } else { Err(said.to_string()) }
+        })
+        .await;
+    }
+
+    // The recovery cannot rewrite this file.
+    let epochs = logs(&cluster, 1).join("blocked-0/leader-epoch-checkpoint");
+    fs::remove_file(&epochs).expect("it is there");
+    fs::create_dir(&epochs).expect("created");
+    let bootstrap = cluster.bootstrap().join(",");
+    let recover = ["partition", "recover", "blocked", "0", "--timeout", "10"];
+    let output = kontiki().args(recover).args(["--bootstrap", &bootstrap]).output();
+    let output = output.expect("it runs");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && said.contains("does not serve blocked-0 yet"), "{said}");
+    fs::remove_dir(&epochs).expect("removed");
+
+    assert_eq!(command(&cluster, "partition recover accepted 0").0, 0);
+    cluster.kill(1);
+    cluster.restart(1).await;
+    assert_eq!(offsets(&cluster, "accepted"), [0, 1, 4, 5, 6, 7]);
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn kafkas_lock_and_foreign_files_are_respected() {
     let mut cluster = Cluster::start().await;
     fill(&cluster, "t", "1").await;
