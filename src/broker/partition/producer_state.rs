@@ -112,6 +112,21 @@ impl Partition {
         }
     }
 
+    /// Below format level 6, no [`LogStart`] tells a follower that it is complete, and its image may not say so yet. A
+    /// first push that names the follower's own log start keeps it from emptying its log.
+    pub(super) fn start_of_complete_follower(
+        &self,
+        state: &State,
+        follower: NodeId,
+    ) -> Option<Offset> {
+        let Role::Leader(leader) = state.replica.role() else { return None };
+        if self.events.format_level() >= LogStart::SCHEMA.level || !leader.can_be_elected(follower)
+        {
+            return None;
+        }
+        leader.remotes().iter().find(|remote| remote.node == follower)?.start_offset()
+    }
+
     /// Before old batches are pushed.
     pub(super) fn tell_live_producers(&self, stream: &mut FollowerStream) {
         // The copy of the table is not free.

@@ -256,7 +256,9 @@ fn a_follower_that_drops_its_tail_subscribes_again() {
 
 #[test]
 fn a_member_of_the_isr_keeps_its_log_when_it_ends_at_the_log_start() {
-    for is_before_level_6 in [false, true] {
+    // In the second ISR, three has not heard yet that it has joined.
+    let cases = [false, true].into_iter().flat_map(|it| [(it, &[2, 3][..]), (it, &[2])]);
+    for (is_before_level_6, known_isr) in cases {
         let [one, two, three] = cluster(&[1, 2, 3], false);
         *two.asked.is_before_level_6.lock() = is_before_level_6;
         let (to_two, to_three) = (stream(&one, &two), stream(&one, &three));
@@ -266,9 +268,10 @@ fn a_member_of_the_isr_keeps_its_log_when_it_ends_at_the_log_start() {
         one.trim(1);
         to_two.catch_up();
         assert_eq!((two.partition.log().start_offset(), three.partition.high_watermark()), (1, 0));
-        apply(&[&two, &three], &image(&[2, 3], 2, 1, 1));
+        apply(&[&two], &image(&[2, 3], 2, 1, 2));
+        apply(&[&three], &image(known_isr, 2, 1, 1));
         follow(&two, &three);
-        assert!(three.partition.log().size() > 0);
+        assert!(three.partition.log().size() > 0, "{is_before_level_6} {known_isr:?}");
         assert_eq!((three.partition.log().start_offset(), three.producer_ids()), (1, vec![7]));
     }
 }
