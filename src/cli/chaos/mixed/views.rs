@@ -52,17 +52,22 @@ impl Trial {
     /// leader may change between two requests.
     async fn judge_view(&mut self, view: View<'_>) {
         let (deadline, mut is_first) = (time::now() + self.options.heal_timeout, true);
+        // The last attempt may only run out of time, which would hide why the others failed.
+        let mut earlier = String::new();
         loop {
             self.deadline = deadline;
             let mut findings = match self.inspect(view).await {
                 Ok(findings) => findings,
-                Err(_) if self.may_retry().await => continue,
+                Err(miss) if self.may_retry().await => {
+                    earlier = format!("; the attempt before: {}", miss.text);
+                    continue;
+                }
                 Err(miss) => {
                     let partition = match view {
                         View::Search(partition) | View::Contents(partition) => Some(partition),
                         _ => None,
                     };
-                    vec![Finding::new(Anomaly::Blocked, partition, miss.text)]
+                    vec![Finding::new(Anomaly::Blocked, partition, miss.text + &earlier)]
                 }
             };
             if findings.is_empty() || !std::mem::take(&mut is_first) {
@@ -70,6 +75,7 @@ impl Trial {
                 findings.iter_mut().for_each(|it| it.text.insert_str(0, &place));
                 return self.findings.extend(findings);
             }
+            earlier = format!("; the attempt before: {}", findings[0].text);
             sleep(REREAD_PAUSE).await;
         }
     }
