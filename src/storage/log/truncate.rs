@@ -66,7 +66,7 @@ impl PartitionLog {
                 remove_segment(active)?;
             };
             self.drop_snapshots(&mut writer, end_offset)?;
-            // No file that was removed, here or by the last start, must come back behind what is written from now on.
+            // No file that was removed must come back behind what is written from now on.
             // Recovery would take the producers that an old snapshot lacks for expired.
             fs::sync_dir(&self.path())?;
             if self.is_page_cache() {
