@@ -257,7 +257,13 @@ fn strike(cluster: &Cluster) {
             let errno = pick(&[Errno::IO, Errno::NOSPC]);
             let kind = pick(&[Kind::Sync, Kind::Sync, Kind::Write]);
             let is_partial = kind == Kind::Write;
-            cluster.with_tape(node, |tape| tape.fail(Fault { kind, after, errno, is_partial }));
+            // Segments are synced rarely, so that fault gets more time.
+            let is_of_segment = pick(&[true, false, false]);
+            let duration = if is_of_segment { pick(&[900, 2500]) } else { duration };
+            cluster.with_tape(node, |tape| match is_of_segment {
+                true => tape.fail_segment_sync(errno),
+                false => tape.fail(Fault { kind, after, errno, is_partial }),
+            });
             later(cluster, duration, move |cluster| {
                 // What the disk still says then must not have been believed by anybody.
                 let everywhere = random(|random| random.below(2)) == 0;

@@ -37,6 +37,8 @@ struct Reel {
     fault: Option<Fault>,
     /// Becomes the fault when something is renamed to a name with this end.
     trap: Option<(&'static str, Fault)>,
+    /// How the next sync of a segment fails.
+    segment_sync_error: Option<Errno>,
     /// These kinds of operations find no room.
     without_room: &'static [Kind],
 }
@@ -140,6 +142,11 @@ impl Tape {
         self.shared.reel.lock().trap = Some((end, fault));
     }
 
+    /// Makes the next sync of a `.log` file fail. [`Tape::fail`] mostly hits the journal, which is synced far more often.
+    pub fn fail_segment_sync(&self, errno: Errno) {
+        self.shared.reel.lock().segment_sync_error = Some(errno);
+    }
+
     /// From now on every operation of these kinds finds no room, as on a full copy-on-write file system.
     pub fn fill(&self, kinds: &'static [Kind]) {
         self.shared.reel.lock().without_room = kinds;
@@ -147,7 +154,8 @@ impl Tape {
 
     /// What has not failed yet will not.
     pub fn mend(&self) {
-        self.shared.reel.lock().fault = None;
+        let reel = &mut *self.shared.reel.lock();
+        (reel.fault, reel.segment_sync_error) = (None, None);
     }
 
     /// Writes the directory as it is after a crash after `len` operations into `target`, which is empty.
@@ -311,9 +319,21 @@ impl Reel {
         self.by_inode[&file.metadata().unwrap().ino()]
     }
 
+    fn is_segment(&self, wanted: usize) -> bool {
+        let is_log = |path: &Path| path.extension().is_some_and(|it| it == "log");
+        let mut steps = self.steps.iter();
+        steps.any(|it| matches!(it, Step::Link { path, file } if *file == wanted && is_log(path)))
+    }
+
     fn next_fault(&mut self, op: &Op<'_>) -> Option<Errno> {
         if self.without_room.contains(&op.kind()) {
             return Some(Errno::NOSPC);
+        }
+        if let (Op::Sync(file), Some(_)) = (op, self.segment_sync_error)
+            && self.is_segment(self.find(file))
+        {
+            self.steps.push(Step::SyncFailed { file: self.find(file) });
+            return self.segment_sync_error.take();
         }
         let fault = self.fault.as_mut().filter(|fault| fault.kind == op.kind())?;
         if fault.after > 0 {
