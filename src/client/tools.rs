@@ -14,11 +14,12 @@ use super::groups::fetch_offsets;
 use super::retry::{Retry, is_retriable};
 use super::{Admin, Error};
 use crate::controller::{ControllerReply, ControllerRequest, Refusal};
+use crate::metadata::{Explanation, PartitionState};
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::Sealed;
 use crate::protocol::native::{
-    DescribeReplicaRequest, ImportReply, ImportRequest, Kind, PartitionError, Produced,
-    ReadReplicaReply, ReadReplicaRequest, ReplicaRange, ReplicaState,
+    DescribeReplicaRequest, ExplainRequest, ImportReply, ImportRequest, Kind, PartitionError,
+    Produced, ReadReplicaReply, ReadReplicaRequest, ReplicaRange, ReplicaState,
 };
 use crate::types::quota::weight;
 use crate::types::{NodeId, Offset, TopicIdPartition, TopicPartition};
@@ -117,10 +118,7 @@ impl Admin {
                 Ok(Err(refusal)) => refusal.into(),
                 Err(error) => error,
             };
-            let is_moving = matches!(
-                error.code(),
-                Some(ErrorCode::NotLeaderOrFollower | ErrorCode::UnknownTopicId)
-            );
+            let is_moving = matches!(error.code(), Some(ErrorCode::NotLeaderOrFollower | ErrorCode::UnknownTopicId));
             if !(is_moving || error.is_unreachable()) || !retry.pause().await {
                 return Err(error);
             }
@@ -159,6 +157,39 @@ impl Admin {
         }
     }
 
+    /// Waits until `node`, which was elected, reports that the partition is available with its replica. At the deadline,
+    /// returns the last reason.
+    pub(crate) async fn wait_until_served(
+        &self,
+        node: NodeId,
+        (topic, partition): (&str, i32),
+    ) -> Result<(), String> {
+        let deadline = Instant::now() + self.cluster.deadline;
+        let view = self.cluster.view();
+        let broker = view.brokers.get(&node).ok_or("its broker is not registered")?;
+        let question = ExplainRequest { topic: topic.to_owned(), partition };
+        let serves = |found: &Explanation| {
+            found.state != PartitionState::Unavailable
+                && found.replicas.iter().any(|it| it.node_id == node && it.may_lead)
+        };
+        let (mut retry, mut reason) = (Retry::until(deadline), "it does not answer".to_owned());
+        loop {
+            let address = &broker.endpoints.client;
+            let asked =
+                self.ask_at::<_, Option<Explanation>>(address, Kind::ClientExplain, &question);
+            match timeout_at(deadline, asked).await {
+                Ok(Ok(Some(found))) if serves(&found) => return Ok(()),
+                Ok(Ok(Some(found))) => reason = found.summary,
+                Ok(Ok(None)) => "it does not know the partition".clone_into(&mut reason),
+                Ok(Err(error)) => reason = error.to_string(),
+                Err(_) => {}
+            }
+            if !retry.pause().await {
+                return Err(reason);
+            }
+        }
+    }
+
     /// Reads the replica that one broker has, leader or not; the batches are there if they were asked for.
     pub async fn read_replica(
         &self,
@@ -180,27 +211,5 @@ impl Admin {
         let (reply, bytes) =
             asked.await.map_err(|error| failed_at(&broker.endpoints.client, &error))?;
         Ok((reply.result?, bytes))
-    }
-
-    /// Waits until the replica on `node` can be read. At the deadline, returns the last error.
-    pub(crate) async fn wait_until_readable(
-        &self,
-        node: NodeId,
-        partition: TopicIdPartition,
-    ) -> Result<(), Error> {
-        let mut retry = Retry::until(Instant::now() + self.cluster.deadline);
-        loop {
-            let request = ReadReplicaRequest {
-                partition,
-                from: 0,
-                upper: 0,
-                bytes_max: 1,
-                with_bytes: false,
-            };
-            let read = self.read_replica(node, request).await;
-            if read.is_ok() || !retry.pause().await {
-                return read.map(drop);
-            }
-        }
     }
 }

@@ -30,7 +30,7 @@ pub enum PartitionState {
     Degraded,
     /// It can be read; writes with acks=all are refused.
     ReadOnly,
-    /// Nobody leads it.
+    /// It has no leader that serves it.
     Unavailable,
     /// No active controller answers.
     Unknown,
@@ -89,10 +89,15 @@ struct Subject<'a> {
 }
 
 impl Subject<'_> {
+    /// An operator has elected a damaged replica. It serves once it has dropped its unreadable records.
+    fn is_leader_damaged(&self) -> bool {
+        self.state.leader.known().is_some_and(|leader| !self.image.is_online(leader, self.id))
+    }
+
     fn state_name(&self) -> PartitionState {
         let mut settled =
             self.state.replicas.iter().filter(|node| !self.state.adding.contains(node));
-        if self.state.leader == NodeId::NONE {
+        if self.state.leader == NodeId::NONE || self.is_leader_damaged() {
             PartitionState::Unavailable
         } else if self.state.isr.len() < self.min_isr {
             PartitionState::ReadOnly
@@ -118,6 +123,9 @@ impl Subject<'_> {
                 "node {leader} leads; acks=all is refused: {in_sync} of {count} replicas are in sync, min.insync.replicas is {}",
                 self.min_isr
             ),
+            PartitionState::Unavailable if self.is_leader_damaged() => {
+                format!("node {leader} is elected, but has not recovered its damaged log")
+            }
             PartitionState::Unavailable | PartitionState::Unknown => {
                 format!("no leader: none of the {count} replicas is both complete and available")
             }
@@ -197,6 +205,7 @@ impl Subject<'_> {
                 true if self.state.leader == NodeId::NONE => {
                     "its log is damaged, and no leader can repair it".to_owned()
                 }
+                true if self.state.leader == node_id => "its log is damaged".to_owned(),
                 true => "its log is damaged, and waits for repair from the leader".to_owned(),
                 false => format!(
                     "its log directory failed, or its log is damaged ({})",
@@ -250,6 +259,9 @@ impl Subject<'_> {
             }
             return vec![format!("one of {} to come back", list(complete))];
         }
+        if self.is_leader_damaged() {
+            return vec![format!("node {} to read its whole log", state.leader)];
+        }
         let mut waits = Vec::new();
         for node in state.replicas.iter().filter(|node| !state.isr.contains(node)) {
             if state.removing.contains(node) {
@@ -284,7 +296,11 @@ impl Subject<'_> {
                 );
             }
             advice.extend(first.map(|node| {
-                format!("start node {node}, or repair its disk: it then becomes the leader without data loss")
+                let action = match self.image.is_active(*node) {
+                    true => format!("restore the files or the disk of node {node}, and restart it"),
+                    false => format!("start node {node}, or repair its disk"),
+                };
+                format!("{action}: it then becomes the leader without data loss")
             }));
             let topic = self.image.topic_by_id(self.id.topic_id).map_or("", |topic| &topic.name);
             advice.push(format!(
@@ -296,6 +312,12 @@ impl Subject<'_> {
                 "do not wipe any replica: a lagging one may be the only copy left".to_owned(),
             );
             return advice;
+        }
+        if self.is_leader_damaged() {
+            return vec![format!(
+                "if node {} logs `cannot recover a damaged replica`: fix the cause, restart it, and repeat `kontiki partition recover`",
+                state.leader
+            )];
         }
         if state.isr.len() < self.min_isr {
             advice.push(format!(
@@ -345,7 +367,9 @@ mod tests {
     use crate::metadata::test_support::{
         apply, image_with_brokers, image_with_topic, nodes, partition, topic_records,
     };
-    use crate::metadata::{BrokerChangeRecord, MetadataRecord, PartitionChangeRecord};
+    use crate::metadata::{
+        BrokerChangeRecord, MetadataRecord, OfflineImage, PartitionChangeRecord,
+    };
 
     /// Partition 0 of a topic on brokers 1, 2, 3: those in sync, those eligible, the leader, and who is fenced.
     fn explain(isr: &[i32], elr: &[i32], leader: i32, fenced: &[i32]) -> Explanation {
@@ -433,6 +457,34 @@ mod tests {
         let explanation = image.explain("t", 0, &nodes(&[1])).unwrap();
         assert_eq!(explanation.state, PartitionState::Healthy);
         assert!(explanation.waits_for.is_empty(), "{explanation:?}");
+    }
+
+    /// A single replica whose log is damaged, on a running broker.
+    fn explain_damaged(state: PartitionImage) -> Explanation {
+        let mut image = image_with_brokers(1);
+        apply(&mut image, topic_records("t", 1, vec![state]));
+        let id = TopicIdPartition { topic_id: image.topic("t").unwrap().topic_id, partition: 0 };
+        let offline = OfflineImage { replicas: [id].into(), ..OfflineImage::default() };
+        image.offline.insert(NodeId(1), Arc::new(offline));
+        image.explain("t", 0, &nodes(&[1])).unwrap()
+    }
+
+    #[test]
+    fn an_elected_replica_that_is_still_damaged_is_unavailable() {
+        let state = PartitionImage { recovery: LeaderRecovery::Recovering, ..partition(&[1]) };
+        let explanation = explain_damaged(state);
+        assert_eq!(explanation.state, PartitionState::Unavailable);
+        assert_eq!(explanation.summary, "node 1 is elected, but has not recovered its damaged log");
+        assert_eq!(explanation.waits_for, ["node 1 to read its whole log"]);
+        assert!(explanation.advice[0].starts_with("if node 1 logs"), "{explanation:?}");
+        assert!(!explanation.replicas[0].may_lead);
+    }
+
+    #[test]
+    fn a_running_node_is_not_to_be_started() {
+        let (leader, isr, elr) = (NodeId::NONE, Vec::new(), nodes(&[1]));
+        let explanation = explain_damaged(PartitionImage { leader, isr, elr, ..partition(&[1]) });
+        assert!(explanation.advice[0].starts_with("restore the files"), "{explanation:?}");
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use kontiki::client::{ProducerConfig, Record};
 use rustix::fs::{FlockOperation, fcntl_lock};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::harness::{Cluster, eventually, kontiki};
 use super::tools::run;
@@ -147,15 +147,15 @@ async fn a_recovery_reports_success_only_when_the_loss_is_accepted_on_disk() {
     let mut cluster = Cluster::start().await;
     cluster.expect_errors(DAMAGE);
     cluster.expect_errors("cannot recover a damaged replica");
-    for topic in ["accepted", "blocked"] {
+    for topic in ["accepted", "posted", "blocked"] {
         fill(&cluster, topic, "1").await;
     }
     cluster.stop(1).await;
-    for topic in ["accepted", "blocked"] {
+    for topic in ["accepted", "posted", "blocked"] {
         remove_segment(&segment(&logs(&cluster, 1), topic, 2));
     }
     cluster.restart(1).await;
-    for topic in ["accepted", "blocked"] {
+    for topic in ["accepted", "posted", "blocked"] {
         eventually("it can be recovered", || async {
             let (code, said) = command(&cluster, &format!("partition recover {topic} 0 --dry-run"));
             let is_damaged = code == 0 && said["losses"].to_string().contains("offsets 2 to 3");
@@ -174,12 +174,19 @@ async fn a_recovery_reports_success_only_when_the_loss_is_accepted_on_disk() {
     let output = output.expect("it runs");
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && said.contains("does not serve blocked-0 yet"), "{said}");
+    let explained = command(&cluster, "explain partition blocked 0").1;
+    assert_eq!(explained["state"], "unavailable", "{explained}");
     fs::remove_dir(&epochs).expect("removed");
 
     assert_eq!(command(&cluster, "partition recover accepted 0").0, 0);
+    let body = json!({ "topic": "posted", "partition": 0 });
+    let posted = cluster.http(2, "POST", "/v1/elections/unclean", Some(&body)).expect("answered");
+    assert_eq!(posted.status, 200, "{posted:?}");
     cluster.kill(1);
     cluster.restart(1).await;
-    assert_eq!(offsets(&cluster, "accepted"), [0, 1, 4, 5, 6, 7]);
+    for topic in ["accepted", "posted"] {
+        assert_eq!(offsets(&cluster, topic), [0, 1, 4, 5, 6, 7], "{topic}");
+    }
     cluster.finish();
 }
 

@@ -34,8 +34,6 @@ pub(crate) struct RecoveryPlan {
     pub(crate) losses: Vec<String>,
     #[serde(skip)]
     id: TopicIdPartition,
-    #[serde(skip)]
-    is_leader_damaged: bool,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -74,10 +72,8 @@ impl ClusterService {
         let leader = choose(&survivors, leader)
             .map_err(|message| refused(ErrorCode::EligibleLeadersNotAvailable, message))?;
         let mut losses = losses(view, &survivors, &absent, leader);
-        let mut is_leader_damaged = false;
         for (node, _) in &survivors {
             let Some(reason) = find_damage(admin, *node, id).await else { continue };
-            is_leader_damaged |= *node == leader.0;
             let outcome = match *node == leader.0 {
                 true => {
                     "its unreadable records are lost; readable ones behind them are kept".to_owned()
@@ -94,20 +90,11 @@ impl ClusterService {
         let leader = leader.0;
         let survivors =
             survivors.into_iter().map(|(node, state)| SurvivingReplica { node, state }).collect();
-        Ok(RecoveryPlan {
-            topic,
-            partition,
-            dry_run,
-            leader,
-            survivors,
-            absent,
-            losses,
-            id,
-            is_leader_damaged,
-        })
+        Ok(RecoveryPlan { topic, partition, dry_run, leader, survivors, absent, losses, id })
     }
 
-    /// Elects the plan's leader, unless the plan is a dry run. Waits until a damaged one has rewritten its log and serves it.
+    /// Elects the plan's leader, unless the plan is a dry run, and waits until it serves the partition. A damaged one first
+    /// rewrites its log.
     pub(crate) async fn recover(
         &self,
         context: &RequestContext,
@@ -118,14 +105,11 @@ impl ClusterService {
         }
         let admin = self.admin_for(context, AclOperation::Alter, Resource::Cluster).await?;
         admin.elect_unclean(plan.id, plan.leader).await?;
-        if !plan.is_leader_damaged {
-            return Ok(());
-        }
         let RecoveryPlan { topic, partition, leader, .. } = plan;
-        admin.wait_until_readable(*leader, plan.id).await.map_err(|error| {
+        admin.wait_until_served(*leader, (topic, *partition)).await.map_err(|reason| {
             let message = format!(
-                "node {leader} was elected, but does not serve {topic}-{partition} yet: {error}. It first reads the whole \
-                 log; see its output, and `kontiki explain partition {topic} {partition}`"
+                "node {leader} does not serve {topic}-{partition} yet: {reason}; see its output, and `kontiki explain \
+                 partition {topic} {partition}`"
             );
             refused(ErrorCode::RequestTimedOut, message)
         })
