@@ -140,7 +140,9 @@ impl Subject<'_> {
         let is_complete =
             if state.isr.is_empty() { is_eligible && !is_unverified } else { in_sync };
         let mut reasons = self.absences(node_id);
-        if in_sync {
+        if state.leader == node_id && self.is_leader_damaged() {
+            reasons.push("elected by an operator: keeps the records that it can read".to_owned());
+        } else if in_sync {
             reasons.push("in sync: has all acknowledged records".to_owned());
         } else if is_unverified {
             reasons.push(
@@ -296,9 +298,16 @@ impl Subject<'_> {
                 );
             }
             advice.extend(first.map(|node| {
-                let action = match self.image.is_active(*node) {
-                    true => format!("restore the files or the disk of node {node}, and restart it"),
-                    false => format!("start node {node}, or repair its disk"),
+                let action = match self.image.broker(*node).filter(|broker| !broker.fenced) {
+                    None => format!("start node {node}, or repair its disk"),
+                    Some(_) if self.image.is_online(*node, self.id) => {
+                        format!(
+                            "run `kontiki broker undrain {node}`, unless that node is restarting"
+                        )
+                    }
+                    Some(_) => {
+                        format!("restore the files or the disk of node {node}, and restart it")
+                    }
                 };
                 format!("{action}: it then becomes the leader without data loss")
             }));
@@ -483,8 +492,21 @@ mod tests {
     #[test]
     fn a_running_node_is_not_to_be_started() {
         let (leader, isr, elr) = (NodeId::NONE, Vec::new(), nodes(&[1]));
-        let explanation = explain_damaged(PartitionImage { leader, isr, elr, ..partition(&[1]) });
+        let state = PartitionImage { leader, isr, elr, ..partition(&[1]) };
+        let explanation = explain_damaged(state.clone());
         assert!(explanation.advice[0].starts_with("restore the files"), "{explanation:?}");
+
+        let mut image = image_with_brokers(1);
+        let drain = BrokerChangeRecord {
+            node_id: NodeId(1),
+            broker_epoch: image.broker(NodeId(1)).unwrap().broker_epoch,
+            fenced: None,
+            in_controlled_shutdown: Some(true),
+        };
+        apply(&mut image, topic_records("t", 1, vec![state]));
+        apply(&mut image, vec![MetadataRecord::BrokerChange(drain)]);
+        let advice = image.explain("t", 0, &nodes(&[1])).unwrap().advice;
+        assert!(advice[0].starts_with("run `kontiki broker undrain 1`"), "{advice:?}");
     }
 
     #[test]

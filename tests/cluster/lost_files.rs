@@ -176,12 +176,22 @@ async fn a_recovery_reports_success_only_when_the_loss_is_accepted_on_disk() {
     assert!(!output.status.success() && said.contains("does not serve blocked-0 yet"), "{said}");
     let explained = command(&cluster, "explain partition blocked 0").1;
     assert_eq!(explained["state"], "unavailable", "{explained}");
+    let again = kontiki().args(recover).args(["--bootstrap", &bootstrap]).output();
+    let said = String::from_utf8_lossy(&again.expect("it runs").stderr).into_owned();
+    assert!(said.contains("node 1 is elected, but has not recovered"), "{said}");
     fs::remove_dir(&epochs).expect("removed");
 
     assert_eq!(command(&cluster, "partition recover accepted 0").0, 0);
     let body = json!({ "topic": "posted", "partition": 0 });
     let posted = cluster.http(2, "POST", "/v1/elections/unclean", Some(&body)).expect("answered");
     assert_eq!(posted.status, 200, "{posted:?}");
+    eventually("the blocked replica is the only problem", || async {
+        let (code, health) = command(&cluster, "cluster status");
+        let is_named =
+            code == 10 && health["problems"] == json!(["broker 1 has 1 damaged replica"]);
+        if is_named { Ok(()) } else { Err(health.to_string()) }
+    })
+    .await;
     cluster.kill(1);
     cluster.restart(1).await;
     for topic in ["accepted", "posted"] {

@@ -56,6 +56,32 @@ async fn a_monitoring_user_gets_the_verdict_on_all_topics_and_the_names_of_none(
     assert_eq!(parsed(&served)["problems"], seen["problems"]);
     assert!(!served.contains("solo") && !status.contains("solo"), "{served}");
     assert_eq!(parsed(&get_as_bob(&cluster, "/v1/cluster"))["leaderless_partitions"], 1);
+    admin.run("partition recover solo 0", 1, "run `kontiki broker undrain 3`");
+    cluster.finish();
+}
+
+#[tokio::test]
+async fn a_recovery_plan_says_that_it_could_not_check_a_log() {
+    let mut cluster = acls::start_with("false", |_, _| ()).await;
+    cluster.expect_errors("records that were on disk are damaged");
+    let [admin, bob] = ["admin", "bob"].map(|name| User::new(&cluster, name, 1));
+    admin.run("acl add --user bob --operation describe --operation alter --cluster", 0, "added");
+    admin.run("acl add --user bob --operation describe --topic solo", 0, "added");
+    admin.run("topic create solo --assign 0=3", 0, "");
+    admin.run("produce solo", 0, "");
+    cluster.stop(3).await;
+    let segment = cluster.directory().join(format!("node-3/logs/solo-0/{:020}.log", 0));
+    std::fs::remove_file(segment).expect("it is there");
+    cluster.restart(3).await;
+    eventually("broker 3 is back with its damage", || async {
+        let broker = parsed(&get_as_bob(&cluster, "/v1/health"))["brokers"][2].take();
+        let is_back = broker["state"] == "active" && broker["offline_replicas"] == 1;
+        if is_back { Ok(()) } else { Err(broker.to_string()) }
+    })
+    .await;
+
+    bob.run("partition recover solo 0", 0, "node 3: its log was not checked");
+    admin.run("produce solo", 0, "");
     cluster.finish();
 }
 

@@ -59,19 +59,24 @@ impl ClusterService {
     async fn damage(&self, topic: &str, partition: i32, node: NodeId) -> Option<String> {
         let admin = self.source.admin().await.ok()?;
         let topic_id = admin.describe_topic(topic).await.ok()?.topic_id;
-        find_damage(admin, node, TopicIdPartition { topic_id, partition }).await
+        find_damage(admin, node, TopicIdPartition { topic_id, partition }).await.ok()?
     }
 }
 
-/// `None` if the replica is readable, or its broker does not answer.
+/// `None` if the replica is readable. Fails with the reason if that is not known, as without Read on the topic.
 pub(super) async fn find_damage(
     admin: &Admin,
     node: NodeId,
     partition: TopicIdPartition,
-) -> Option<String> {
+) -> Result<Option<String>, String> {
     let request =
         ReadReplicaRequest { partition, from: 0, upper: 0, bytes_max: 1, with_bytes: false };
-    let answer = timeout(ANSWER_TIMEOUT, admin.read_replica(node, request)).await;
-    let error = answer.ok()?.err()?;
-    (error.code() == Some(ErrorCode::KafkaStorageError)).then(|| error.to_string())
+    match timeout(ANSWER_TIMEOUT, admin.read_replica(node, request)).await {
+        Ok(Ok(_)) => Ok(None),
+        Ok(Err(error)) if error.code() == Some(ErrorCode::KafkaStorageError) => {
+            Ok(Some(error.to_string()))
+        }
+        Ok(Err(error)) => Err(error.to_string()),
+        Err(_) => Err(format!("no answer within {} s", ANSWER_TIMEOUT.as_secs())),
+    }
 }

@@ -316,6 +316,12 @@ fn node_problems(view: &ClusterView, unresponsive: &[NodeId]) -> Vec<String> {
         problems.extend(failed.map(|(path, why)| {
             format!("broker {} has lost a log directory: {path}: {why}", broker.node_id)
         }));
+        // A damaged replica that an operator has elected counts as in sync, and its partition as led.
+        if broker.offline_replicas > 0 && broker.offline_directories.is_empty() && !broker.fenced {
+            let damaged = usize::try_from(broker.offline_replicas).unwrap_or(usize::MAX);
+            let damaged = count(damaged, "damaged replica");
+            problems.push(format!("broker {} has {damaged}", broker.node_id));
+        }
     }
     problems
 }

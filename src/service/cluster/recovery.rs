@@ -5,6 +5,7 @@ use serde::Serialize;
 
 use super::explain::find_damage;
 use super::{ClusterService, Result, find_partition, refused};
+use crate::metadata::PartitionState;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{PartitionView, ReplicaState};
 use crate::service::{AclOperation, RequestContext, Resource};
@@ -55,6 +56,11 @@ impl ClusterService {
         let described = self.visible_topic(context, &topic).await?;
         let view = find_partition(&described, partition)?;
         if let Some(leader) = view.leader.known() {
+            let explained = self.source.explain(context, &topic, partition).await?;
+            if let Some(found) = explained.filter(|it| it.state == PartitionState::Unavailable) {
+                let message = [vec![found.summary], found.advice].concat().join("; ");
+                return Err(refused(ErrorCode::LeaderNotAvailable, message));
+            }
             let message =
                 format!("node {leader} leads {topic}-{partition}: there is nothing to recover");
             return Err(refused(ErrorCode::ElectionNotNeeded, message));
@@ -71,9 +77,22 @@ impl ClusterService {
         }
         let leader = choose(&survivors, leader)
             .map_err(|message| refused(ErrorCode::EligibleLeadersNotAvailable, message))?;
+        if cluster.brokers.get(&leader.0).is_some_and(|broker| broker.in_controlled_shutdown) {
+            let message = format!(
+                "node {0} is drained or stopping; run `kontiki broker undrain {0}`, or elect another replica",
+                leader.0
+            );
+            return Err(refused(ErrorCode::EligibleLeadersNotAvailable, message));
+        }
         let mut losses = losses(view, &survivors, &absent, leader);
         for (node, _) in &survivors {
-            let Some(reason) = find_damage(admin, *node, id).await else { continue };
+            let reason = match find_damage(admin, *node, id).await {
+                Ok(None) => continue,
+                Ok(Some(damage)) => damage,
+                Err(error) => format!(
+                    "its log was not checked ({error}), and may be damaged; see `kontiki explain partition {topic} {partition}`"
+                ),
+            };
             let outcome = match *node == leader.0 {
                 true => {
                     "its unreadable records are lost; readable ones behind them are kept".to_owned()
@@ -144,9 +163,15 @@ fn losses(
         losses.push(format!("lost: offsets {end} to {} were acknowledged", committed - 1));
     }
     for (node, state) in survivors.iter().filter(|(node, _)| node != leader) {
-        if (state.last_epoch, state.end_offset) > (chosen.last_epoch, end) {
-            let past = state.end_offset.saturating_sub(end);
-            losses.push(format!("node {node} is longer, or newer: up to {past} offsets are lost"));
+        if state.last_epoch > chosen.last_epoch {
+            losses.push(format!(
+                "node {node} is newer: its records of leader epochs after {} are lost, up to offset {}",
+                chosen.last_epoch,
+                state.end_offset - 1
+            ));
+        } else if state.last_epoch == chosen.last_epoch && state.end_offset > end {
+            let past = state.end_offset - end;
+            losses.push(format!("node {node} is longer: up to {past} offsets are lost"));
         } else if state.end_offset > end {
             losses.push(format!(
                 "node {node} has offsets {end} to {} of an older leader epoch: they will be truncated",
@@ -209,6 +234,9 @@ mod tests {
         assert!(said[1].contains("node 3 is longer"), "{said:?}");
         assert!(said[2].starts_with("1 had everything"), "{said:?}");
         let all = losses(&view, &[two, three], &[], &three);
+        let newer = losses(&view, &[two, survivor(3, 5, 8, 9)], &[], &two);
+        let lost = "node 3 is newer: its records of leader epochs after 4 are lost, up to offset 8";
+        assert_eq!(newer[0], lost);
         assert_eq!(all, ["every replica is there: nothing else can be lost"]);
     }
 }
