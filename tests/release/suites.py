@@ -18,6 +18,8 @@ def pip(requirement: str) -> str:
 
 ROOT = Need("root", probe='[ "$EUID" = 0 ]')
 CARGO = [Need("cargo"), Need("cc", apt="build-essential")]
+# The first of these suites also builds the simulator, which takes 45 minutes on two slow cores.
+SIMULATOR_SECONDS = 3 * 3600
 VENV = Need("Python's venv", probe="python3 -c 'import ensurepip'", apt="python3-venv")
 JAVA = debian("javac:default-jdk-headless", "mvn:maven")
 NAMESPACES = [ROOT, *debian("ip:iproute2", "unshare:util-linux")]
@@ -95,10 +97,10 @@ SUITES = [
     Suite("install", "DEBUG_BUILDS=1 tests/install/run", [*CARGO, ROOT, *debian("jq", "dpkg-shlibdeps:dpkg-dev")]),
     Suite("arm", "make arm-test", ARM),
     Suite("share-drill", "make share-drill", CARGO),
-    Suite("drill", "make drill", CARGO),
+    Suite("drill", "make drill", CARGO, seconds_max=SIMULATOR_SECONDS),
     # The simulator also demands that every rare path was taken, and some occur once in a few thousand seeds.
-    Suite("sim", 'make sim SEED="$(date +%s)0000" N=20000', CARGO),
-    Suite("sim-mixed", 'make sim WORKLOAD=mixed SEED="$(date +%s)0000" N=2000', CARGO),
+    Suite("sim", 'make sim SEED="$(date +%s)0000" N=20000', CARGO, seconds_max=SIMULATOR_SECONDS),
+    Suite("sim-mixed", 'make sim WORKLOAD=mixed SEED="$(date +%s)0000" N=2000', CARGO, seconds_max=SIMULATOR_SECONDS),
 ]
 
 if __name__ == "__main__":
