@@ -24,7 +24,7 @@ use crate::broker::Broker;
 use crate::cluster::{Cluster, Moment, pause_up_to};
 use crate::truth::{Written, read};
 
-const TOPIC: &str = "log";
+pub(crate) const TOPIC: &str = "log";
 /// Its existence is the register of the administrator.
 const REGISTER: &str = "register";
 
@@ -166,6 +166,22 @@ async fn produce(cluster: Cluster, id: TopicIdPartition, producer: u32) {
         number += count;
         pause_up_to(25).await;
     }
+}
+
+/// One record with `acks=1`, which a leader below `min.insync.replicas` still takes. It may be lost.
+pub(crate) async fn write_alone(cluster: &Cluster, leader: NodeId, producer: u32) -> Option<()> {
+    let id =
+        TopicIdPartition { topic_id: cluster.latest_image().topic(TOPIC)?.topic_id, partition: 0 };
+    let mut batch = BatchBuilder::new(Compression::None);
+    batch.push(time::wall_ms(), None, Some(&[producer.to_be_bytes(), [0; 4]].concat()), &[]);
+    let bytes = BytesMut::from(&batch.build()[..]);
+    let patience = Duration::from_secs(1);
+    let sent = cluster.at(leader, move |broker| async move {
+        drop(broker.partition(id)?.produce(bytes, 1, time::now() + patience, Admission::default()));
+        broker.touch(id);
+        Some(())
+    });
+    timeout(patience, sent).await.ok()??
 }
 
 /// Reads from the start, over and over, and asks for the end.

@@ -63,7 +63,7 @@ const PATHS: &[&str] = &[
     "an eligible leader outside the ISR is elected",
 ];
 
-/// So many seeds must take all of [`PATHS`]. The rarest is taken once in about 4,000.
+/// So many seeds must take all of [`PATHS`]. The rarest is taken once in about 2,000.
 const FULL_RUN: u64 = 20_000;
 
 /// A run of many seeds ends after so many violations.

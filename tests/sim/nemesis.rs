@@ -11,7 +11,7 @@ use kontiki::types::simulation::{random, with_world};
 use kontiki::types::tasks::sleep;
 use rustix::io::Errno;
 
-use crate::clients::{self, CLIENT};
+use crate::clients::{self, CLIENT, TOPIC};
 use crate::cluster::{Cluster, Moment, pause_up_to};
 
 pub(crate) fn start(cluster: &Cluster) {
@@ -31,6 +31,10 @@ pub(crate) fn start(cluster: &Cluster) {
                 sleep(Duration::from_millis(50)).await;
             }
             cluster.give_up_ambush();
+        }
+        // The quorum must outlive the loss of two replicas.
+        if cluster.plan.nodes == 5 && random(|random| random.below(8)) == 0 {
+            alternate_leaders(&cluster).await;
         }
         pause_up_to(2000).await;
         cluster.set_nemesis_done();
@@ -145,6 +149,35 @@ fn topple_in_a_row(cluster: &Cluster) {
         cluster.join_network();
     };
     with_world(|world| world.spawn_in(0, toppling));
+}
+
+/// Two replicas lead in turns and never reach each other, so that each log has leader epochs that the other lacks.
+async fn alternate_leaders(cluster: &Cluster) -> Option<()> {
+    let partition = || Some(cluster.latest_image().topic(TOPIC)?.partition(0)?.clone());
+    // The earlier faults heal.
+    sleep(Duration::from_secs(4)).await;
+    let state = partition()?;
+    let first = state.leader.known()?;
+    let second = *state.isr.iter().find(|node| **node != first)?;
+    for (producer, turn) in (100..).zip([&[first, second][..], &[second], &[first], &[second]]) {
+        cluster.join_network();
+        for node in state.replicas.iter().filter(|node| !turn.contains(node)) {
+            isolate(cluster, *node);
+        }
+        for _ in 0..100 {
+            sleep(Duration::from_millis(50)).await;
+            if partition().is_some_and(|now| {
+                now.isr.iter().all(|node| turn.contains(node)) && turn.contains(&now.leader)
+            }) {
+                break;
+            }
+        }
+        sleep(Duration::from_millis(200)).await;
+        clients::write_alone(cluster, turn[0], producer).await;
+        sleep(Duration::from_millis(100)).await;
+    }
+    cluster.join_network();
+    Some(())
 }
 
 /// The controller falls silent right after an answer, before the others know that it is decided. Whoever takes over
