@@ -72,6 +72,7 @@ pub use link::simulated as simulated_link;
 pub use log_reporter::LogReporter;
 pub(crate) use membership::visibility::wait_until_visible;
 pub use metrics::Metrics;
+pub(crate) use metrics::space::{FullDirectory, SpaceReader};
 pub(crate) use metrics::traffic::{TrafficCounters, TrafficReader};
 pub use partition::*;
 pub use purgatory::{FetchWaiter, ProduceResult, ProduceWaiter};

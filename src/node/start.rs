@@ -171,6 +171,7 @@ impl Start<'_> {
         self.policy.broker_peers =
             (self.topology.roles != Roles::Controller).then(|| self.peers.clone());
         let (node_id, peers) = (self.config.node_id, self.peers.clone());
+        self.policy.space = Some(broker::SpaceReader::new(node_id, &self.metrics, peers.clone()));
         self.policy.traffic = Some(broker::TrafficReader::new(node_id, &self.metrics, peers));
         if let Some((name, _)) = &self.topology.controller {
             self.policy.controller_listener = name.clone();

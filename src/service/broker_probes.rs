@@ -1,4 +1,4 @@
-//! Whether a broker can call the other live brokers, as replication must.
+//! Whether a broker can call the other live brokers, as replication must, and whether they have space for writes.
 //!
 //! A heartbeat does not show that: a broker with a wrong address or login still reaches its controller. Nor does a
 //! client's connection, which may take another network and listener.
@@ -8,11 +8,12 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use serde::{Deserialize, Serialize};
 
 use super::envelope::ClientCall;
 use super::{AclOperation, BrokerService, RequestContext, Service};
+use crate::broker::FullDirectory;
 use crate::controller::Refusal;
 use crate::controller::envelope::Access;
 use crate::net::{self, Peers};
@@ -29,10 +30,10 @@ impl Message for ProbeBrokers {
     const SCHEMA: Schema = Schema { name: "ProbeBrokers", number: 7, version: 1, level: 6 };
 }
 
-/// One sentence for each broker that did not answer.
+/// One sentence for each broker that did not answer or is out of space.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct BrokerProbes {
-    /// Replication from these cannot work.
+    /// Replication from these cannot work, or they refuse writes.
     pub(super) failed: BTreeMap<NodeId, String>,
     /// These may work, and only be slow or out of the caller's reach.
     pub(super) silent: BTreeMap<NodeId, String>,
@@ -68,8 +69,26 @@ impl ClientCall for ProbeBrokers {
 }
 
 impl Service {
-    /// Checks no permission. Leaves out this broker, which need not have a route to its own advertised address.
+    /// Checks no permission.
     pub(super) async fn probe_brokers(&self) -> BrokerProbes {
+        let (space, connections) = join(self.probe_space(), self.probe_connections()).await;
+        BrokerProbes::merged([space, connections])
+    }
+
+    async fn probe_space(&self) -> BrokerProbes {
+        let Some(reader) = &self.policy.space else { return BrokerProbes::default() };
+        let (image, mut ids, mut asked) = (self.node.image(), Vec::new(), Vec::new());
+        for broker in image.brokers.values().filter(|it| !it.fenced) {
+            ids.push(broker.registration.node_id);
+            asked.push(reader.full_directories(&image, broker));
+        }
+        let answers = ids.into_iter().zip(join_all(asked).await);
+        let failed = answers.filter_map(|(id, full)| Some((id, out_of_space(id, &full?)?)));
+        BrokerProbes { failed: failed.collect(), ..BrokerProbes::default() }
+    }
+
+    /// Leaves out this broker, which need not have a route to its own advertised address.
+    async fn probe_connections(&self) -> BrokerProbes {
         let Some(peers) = &self.policy.broker_peers else { return BrokerProbes::default() };
         let (own, image) = (self.node.quorum_status().node_id, self.node.image());
         let mut probes = Vec::new();
@@ -81,6 +100,16 @@ impl Service {
         }
         BrokerProbes::merged(join_all(probes).await)
     }
+}
+
+fn out_of_space(id: NodeId, full: &[FullDirectory]) -> Option<String> {
+    let min_free = full.iter().map(|it| it.min_free_bytes).max()?;
+    let paths = full.iter().map(|it| format!("{} ({} bytes free)", it.path, it.free_bytes));
+    Some(format!(
+        "broker {id} is out of disk space and refuses writes to {}; log.dirs.min.free is {min_free}: \
+         add space, or trim or delete topics",
+        Vec::from_iter(paths).join(", ")
+    ))
 }
 
 async fn probe(peers: &Peers, own: NodeId, other: NodeId, address: &HostPort) -> BrokerProbes {

@@ -80,7 +80,7 @@ pub(crate) use self::standard_authorizer::StandardAuthorizer;
 pub(crate) use self::status::NO_CONTROLLER;
 pub(crate) use self::transactions::Enlistment;
 pub(crate) use self::voters::VoterKey;
-use crate::broker::{Broker, TrafficReader};
+use crate::broker::{Broker, SpaceReader, TrafficReader};
 use crate::net::Identity;
 use crate::net::Peers;
 use crate::net::tls::Tls;
@@ -109,6 +109,7 @@ pub(crate) struct Policy {
     /// A broker's connections to other nodes, for health checks.
     pub(crate) broker_peers: Option<Peers>,
     pub(crate) traffic: Option<Arc<TrafficReader>>,
+    pub(crate) space: Option<Arc<SpaceReader>>,
     /// The first of `controller.listener.names`.
     pub(crate) controller_listener: ListenerName,
     /// `delete.topic.enable`
@@ -135,6 +136,7 @@ impl Default for Policy {
             quorum: None,
             broker_peers: None,
             traffic: None,
+            space: None,
             controller_listener: ListenerName::new("CONTROLLER"),
             delete_topic_enable: true,
             tokens: TokenSettings::default(),

@@ -20,6 +20,7 @@ use super::journal::JournalFigures;
 use super::log_dir::{CLEAN_SHUTDOWN, Damages, LogDir, OfflineLog, partition_dir};
 use super::mover::{MoveRefusal, Mover};
 use super::progress::Progress;
+use super::room::Shortage;
 use super::start::{self, OpenedDir, Opener};
 use super::{
     Error, PartitionLog, Result, StorageConfig, flusher, housekeeper, ownership, placement, syncer,
@@ -487,6 +488,12 @@ impl LogDirs {
     /// In how many directories clients cannot write, because there is too little room.
     pub fn full_count(&self) -> usize {
         self.inner.dirs.iter().filter(|opened| opened.dir.room.is_full()).count()
+    }
+
+    /// The online directories in which clients cannot write now. Asks the disks.
+    pub(crate) fn full(&self) -> Vec<(PathBuf, Shortage)> {
+        let online = self.inner.dirs.iter().map(|it| &it.dir).filter(|it| it.offline().is_none());
+        online.filter_map(|dir| Some((dir.path.clone(), dir.room.shortage(&dir.path)?))).collect()
     }
 
     pub fn is_all_offline(&self) -> bool {

@@ -35,10 +35,19 @@ pub(super) struct Room {
     /// Bytes that may be written without a look.
     credit: AtomicU64,
     is_full: AtomicBool,
+    /// The size of the write that the last look had no room for, else 0.
+    refused: AtomicU64,
     /// Less than twice the floor was free at the last look.
     is_short: AtomicBool,
     /// The last copy that asked had no room.
     stops_copies: AtomicBool,
+}
+
+/// The bytes of a directory that refuses clients.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Shortage {
+    pub(crate) free: u64,
+    pub(crate) floor: u64,
 }
 
 /// Bytes of a file system.
@@ -87,12 +96,22 @@ impl Space {
 impl Room {
     pub(super) fn new(min_free: Option<u64>) -> Self {
         let [is_full, is_short, stops_copies] = [false; 3].map(AtomicBool::new);
-        Self { min_free, credit: AtomicU64::new(0), is_full, is_short, stops_copies }
+        let [credit, refused] = [0; 2].map(AtomicU64::new);
+        Self { min_free, credit, is_full, refused, is_short, stops_copies }
     }
 
     /// Clients are refused, by the last look.
     pub(super) fn is_full(&self) -> bool {
         self.is_full.load(Ordering::Relaxed)
+    }
+
+    /// Asks the disk, whose space also changes between writes. Writes stop a little above the floor, so the last refused
+    /// one must fit too.
+    pub(super) fn shortage(&self, dir: &Path) -> Option<Shortage> {
+        let Space { free, total } = Space::of(dir)?;
+        let floor = self.floor(total);
+        let is_full = free.saturating_sub(floor) <= self.refused.load(Ordering::Relaxed);
+        is_full.then_some(Shortage { free, floor })
     }
 
     /// Whether less than twice the floor is free. Asks the disk only if a write has found that.
@@ -159,6 +178,7 @@ impl Room {
         let floor = self.floor(total);
         let spare = free.saturating_sub(floor);
         let is_full = spare <= size;
+        self.refused.store(if is_full { size } else { 0 }, Ordering::Relaxed);
         self.is_short.store(spare < floor, Ordering::Relaxed);
         self.credit.store((spare / 8).min(CREDIT_MAX), Ordering::Relaxed);
         if self.is_full.swap(is_full, Ordering::Relaxed) != is_full {
@@ -195,6 +215,21 @@ mod tests {
         let room = Room::new(Some(free / 2));
         assert!(take(&room, Writer::Client));
         assert!(room.credit.load(Ordering::Relaxed) <= CREDIT_MAX);
+    }
+
+    #[test]
+    fn a_shortage_begins_at_the_floor_or_at_a_refused_write() {
+        let dir = tempfile::tempdir().unwrap();
+        let Space { free, .. } = Space::of(dir.path()).unwrap();
+        let floor = |room: &Room| room.shortage(dir.path()).map(|it| it.floor);
+        assert_eq!(floor(&Room::new(Some(free * 2))), Some(free * 2));
+        let room = Room::new(Some(free / 2));
+        assert_eq!(floor(&room), None);
+        assert!(room.take(dir.path(), free, Writer::Client).is_err());
+        assert_eq!(floor(&room), Some(free / 2));
+        room.credit.store(0, Ordering::Relaxed);
+        assert!(room.take(dir.path(), 1_000, Writer::Client).is_ok());
+        assert_eq!(floor(&room), None);
     }
 
     #[test]

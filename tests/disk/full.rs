@@ -24,6 +24,16 @@ async fn write_until_refused(client: &Client) -> i64 {
     panic!("clients are never refused");
 }
 
+async fn await_health(disks: &Disks, has_space: bool) {
+    eventually("health tells whether there is space", || async {
+        let health = disks.cluster.get(1, "/v1/health")?.json();
+        let is_short = health["problems"].to_string().contains("is out of disk space");
+        let is_right = health["healthy"] == has_space && is_short != has_space;
+        if is_right { Ok(()) } else { Err(health.to_string()) }
+    })
+    .await;
+}
+
 /// Everything of the nodes is on disks that somebody else fills to the last byte, while topics are made and written.
 /// Nodes may stop, and start on the full disk; what was acknowledged is there, and once there is room all goes on.
 #[tokio::test(flavor = "multi_thread")]
@@ -40,6 +50,7 @@ async fn full_disks_refuse_clients_and_lose_nothing() {
         disks.volume(id).fill(6 << 20).expect(POSSIBLE);
     }
     let mut written = 20 + write_until_refused(&client).await;
+    await_health(&disks, false).await;
     // Reading goes on, and so does the metadata log.
     let ends = client.offsets(TOPIC, OffsetQuery::Latest).await.expect("readable");
     assert_eq!(ends[&0].offset, written);
@@ -82,6 +93,7 @@ async fn full_disks_refuse_clients_and_lose_nothing() {
     for id in disks.cluster.ids() {
         disks.volume(id).empty().expect(POSSIBLE);
     }
+    await_health(&disks, true).await;
     let offset = eventually("it is written again", || write(&client, TOPIC, 1_000)).await;
     assert!(offset >= written, "{offset} after {written} records");
     disks.cluster.in_sync().await;

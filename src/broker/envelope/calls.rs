@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use crate::broker::Broker;
 use crate::broker::link::status::ReportLink;
 use crate::broker::link::sync::{AwaitSync, CopyOffsets};
+use crate::broker::metrics::space::ListFullDirectories;
 use crate::broker::metrics::traffic::ReadTraffic;
 use crate::controller::Refusal;
 use crate::controller::formats::require_level;
@@ -20,6 +21,7 @@ use crate::types::NodeId;
 /// Every version of every call.
 const CALLS: Registry<Handler> = Registry::new(&[
     call::<ReadTraffic>(),
+    call::<ListFullDirectories>(),
     call::<ReportLink>(),
     call::<CopyOffsets>(),
     call::<AwaitSync>(),

@@ -140,7 +140,7 @@ impl ClusterService {
         })
     }
 
-    /// The staleness warning, the metadata, and which of its live brokers do not answer.
+    /// The staleness warning, the metadata, and which of its live brokers do not answer or are out of space.
     async fn probed_metadata(
         &self,
         context: &RequestContext,

@@ -1,4 +1,4 @@
-//! Moves to a broker whose free space is all reserved.
+//! A broker whose free space is all reserved: its health, and moves to it.
 
 use kontiki::protocol::kafka::{AlterReplicaLogDir, AlterReplicaLogDirsRequest, NamedPartitions};
 use kontiki::types::NodeId;
@@ -51,5 +51,36 @@ async fn moves_leave_the_reserved_space_alone_and_in_sync_replicas_use_it() {
     cluster.node(2).set("log.dirs.min.free", "0");
     cluster.restart(2).await;
     wait_for(&cluster, "partition status", |it| it["moving"] == json!([])).await;
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_that_refuses_writes_makes_the_cluster_unhealthy() {
+    let mut cluster = Cluster::prepare(&[], |_| Vec::new()).await;
+    cluster.node(3).set("log.dirs.min.free", "1000000000000000");
+    cluster.ids().into_iter().for_each(|id| cluster.launch(id));
+    cluster.ready().await;
+
+    let names_it = |health: &serde_json::Value| {
+        let problems = health["problems"].to_string();
+        health["healthy"] == false
+            && problems.matches("is out of disk space").count() == 1
+            && problems.contains("broker 3 is out of disk space")
+            && problems.contains("log.dirs.min.free is 1000000000000000")
+    };
+    wait_for(&cluster, "cluster status", names_it).await;
+    assert_eq!(attempt(&cluster, "cluster status").0, 10);
+    for id in cluster.ids() {
+        eventually("every node names the broker", || async {
+            let health = cluster.get(id, "/v1/health")?.json();
+            if names_it(&health) { Ok(()) } else { Err(health.to_string()) }
+        })
+        .await;
+    }
+
+    cluster.stop(3).await;
+    cluster.node(3).set("log.dirs.min.free", "0");
+    cluster.restart(3).await;
+    wait_for(&cluster, "cluster status", |it| it["healthy"] == true).await;
     cluster.finish();
 }
