@@ -106,8 +106,8 @@ fn out_of_space(id: NodeId, full: &[FullDirectory]) -> Option<String> {
     let min_free = full.iter().map(|it| it.min_free_bytes).max()?;
     let paths = full.iter().map(|it| format!("{} ({} bytes free)", it.path, it.free_bytes));
     Some(format!(
-        "broker {id} is out of disk space and refuses writes to {}; log.dirs.min.free is {min_free}: \
-         add space, or trim or delete topics",
+        "broker {id} is out of disk space: it refuses writes to {} that would leave less than \
+         log.dirs.min.free ({min_free}); add space, or delete topics or old segments",
         Vec::from_iter(paths).join(", ")
     ))
 }

@@ -26,7 +26,6 @@ use super::{
     Error, PartitionLog, Result, StorageConfig, flusher, housekeeper, ownership, placement, syncer,
 };
 use crate::metadata::config::{TopicConfig, TopicSettings};
-use crate::types::time::now;
 use crate::types::{BrokerEpoch, DirectoryId, TopicId, TopicPartition, random};
 
 /// Called on the flusher or syncer thread after `durable_end_offset` moved, and on the housekeeper's after `durable_start_offset`
@@ -258,11 +257,10 @@ impl LogDirs {
         Ok(log)
     }
 
-    /// Frees the name at once; the files go after `file.delete.delay.ms`.
+    /// Frees the name at once; the files go after `file.delete.delay.ms`, unless the disk is full.
     pub fn delete(&self, log: &Arc<PartitionLog>) {
         let Some(path) = self.put_away(log, "delete") else { return };
-        let delay_ms = log.settings().file_delete_delay_ms.max(0).cast_unsigned();
-        let due = now() + Duration::from_millis(delay_ms);
+        let due = log.removal_due();
         log.dir().chores.add(|chores| chores.doom(due, [path]));
     }
 

@@ -35,7 +35,7 @@ pub(super) struct Room {
     /// Bytes that may be written without a look.
     credit: AtomicU64,
     is_full: AtomicBool,
-    /// The size of the write that the last look had no room for, else 0.
+    /// The size of the largest refused write, until a look finds room for it.
     refused: AtomicU64,
     /// Less than twice the floor was free at the last look.
     is_short: AtomicBool,
@@ -105,7 +105,7 @@ impl Room {
         self.is_full.load(Ordering::Relaxed)
     }
 
-    /// Asks the disk, whose space also changes between writes. Writes stop a little above the floor, so the last refused
+    /// Asks the disk, whose space also changes between writes. Writes stop a little above the floor, so a refused
     /// one must fit too.
     pub(super) fn shortage(&self, dir: &Path) -> Option<Shortage> {
         let Space { free, total } = Space::of(dir)?;
@@ -178,7 +178,8 @@ impl Room {
         let floor = self.floor(total);
         let spare = free.saturating_sub(floor);
         let is_full = spare <= size;
-        self.refused.store(if is_full { size } else { 0 }, Ordering::Relaxed);
+        let refused = self.refused.load(Ordering::Relaxed).max(size);
+        self.refused.store(if spare <= refused { refused } else { 0 }, Ordering::Relaxed);
         self.is_short.store(spare < floor, Ordering::Relaxed);
         self.credit.store((spare / 8).min(CREDIT_MAX), Ordering::Relaxed);
         if self.is_full.swap(is_full, Ordering::Relaxed) != is_full {
@@ -228,8 +229,8 @@ mod tests {
         assert!(room.take(dir.path(), free, Writer::Client).is_err());
         assert_eq!(floor(&room), Some(free / 2));
         room.credit.store(0, Ordering::Relaxed);
-        assert!(room.take(dir.path(), 1_000, Writer::Client).is_ok());
-        assert_eq!(floor(&room), None);
+        assert!(room.take(dir.path(), 1_000, Writer::Broker).is_ok());
+        assert_eq!(floor(&room), Some(free / 2), "a smaller write that fits does not end it");
     }
 
     #[test]

@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::super::fs;
 use super::super::segment::Segment;
@@ -36,13 +36,17 @@ impl PartitionLog {
                 Err(error) => return Err(self.dir().fail(error)),
             }
         }
+        let due = self.removal_due();
+        self.dir().chores.add(|chores| chores.doom(due, discarded));
+        Ok(())
+    }
+
+    /// When the files that this log gives up now are removed.
+    pub(in super::super) fn removal_due(&self) -> Instant {
         let delay_ms = self.config.load().file_delete_delay_ms.max(0).cast_unsigned();
         // A full disk cannot wait for the space.
         let is_short = self.dir().room.is_full() || (self.is_tiered() && self.is_short_of_space());
-        let delay_ms = if is_short { 0 } else { delay_ms };
-        let due = now() + Duration::from_millis(delay_ms);
-        self.dir().chores.add(|chores| chores.doom(due, discarded));
-        Ok(())
+        now() + Duration::from_millis(if is_short { 0 } else { delay_ms })
     }
 
     /// Reads from the segments of the moment. Files may go, or be cut off, meanwhile: what fails is tried once more while

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::test_support::{Disk, append, batch, read_all, small_config, wait_until};
+use super::test_support::{Disk, append, batch, name, read_all, small_config, wait_until};
 use crate::metadata::config::{CleanupPolicy, Durability, TopicConfig};
 use crate::record::Compression;
-use crate::storage::{PartitionLog, ReadError};
-use crate::types::Offset;
+use crate::storage::{Admission, LogDirs, PartitionLog, ReadError, Space, StorageConfig};
 use crate::types::time::wall_ms;
+use crate::types::{LeaderEpoch, Offset, Uuid};
 
 /// Appends batches of one record until there are `count` segments.
 fn fill(log: &PartitionLog, count: usize, timestamp_ms: i64) {
@@ -255,4 +255,27 @@ fn in_page_cache_mode_logs_are_flushed_as_configured() {
     log.update_config(Arc::new(TopicConfig { flush_ms: 1, ..endless() }));
     append(&log, 0, batch(Compression::None, &[(1_000, 10)])).unwrap();
     wait_until("time has passed", || flushed(&log) == 6);
+}
+
+#[test]
+fn a_full_directory_removes_a_deleted_log_without_delay() {
+    let temp = tempfile::tempdir().unwrap();
+    let min_free = Some(2 * Space::of(temp.path()).unwrap().free);
+    let config =
+        StorageConfig { min_free, ..StorageConfig::test_min(temp.path(), Durability::PageCache) };
+    let (dirs, _) = LogDirs::open(config, Arc::new(|_| {})).unwrap();
+    let topic = TopicConfig { file_delete_delay_ms: 3_600_000, ..small_config() };
+    let log = dirs.create(&name("t", 0), Uuid([1; 16]), Arc::new(topic)).unwrap();
+    let mut bytes = batch(Compression::None, &[(wall_ms(), 1)]);
+    let admission = Admission { by_coordinator: true, ..Admission::default() };
+    let valid = log.validate(&mut bytes, wall_ms(), admission).unwrap();
+    log.append_as_leader(valid, LeaderEpoch(0)).unwrap();
+    let has_files = || {
+        let mut entries = std::fs::read_dir(temp.path()).unwrap().flatten();
+        entries.any(|entry| entry.file_name().to_string_lossy().starts_with("t-0"))
+    };
+    assert!(has_files() && dirs.full_count() == 1);
+
+    dirs.delete(&log);
+    wait_until("the files are removed", || !has_files());
 }

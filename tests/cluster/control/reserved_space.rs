@@ -66,7 +66,7 @@ async fn a_broker_that_refuses_writes_makes_the_cluster_unhealthy() {
         health["healthy"] == false
             && problems.matches("is out of disk space").count() == 1
             && problems.contains("broker 3 is out of disk space")
-            && problems.contains("log.dirs.min.free is 1000000000000000")
+            && problems.contains("log.dirs.min.free (1000000000000000)")
     };
     wait_for(&cluster, "cluster status", names_it).await;
     assert_eq!(attempt(&cluster, "cluster status").0, 10);
