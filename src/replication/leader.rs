@@ -249,6 +249,18 @@ impl Leader {
         epoch_end: impl FnOnce(LeaderEpoch) -> Option<(LeaderEpoch, Offset)>,
         context: Context<'_>,
     ) -> Result<Effects, SubscribeRefusal> {
+        self.on_subscribe_from(self.ends.start, fetch, epoch_end, context)
+    }
+
+    /// For a log that knows its leader epochs only from `local_start` on, because older records are in the bucket.
+    pub(crate) fn on_subscribe_from(
+        &mut self,
+        local_start: Offset,
+        fetch: &FollowerFetch,
+        epoch_end: impl FnOnce(LeaderEpoch) -> Option<(LeaderEpoch, Offset)>,
+        context: Context<'_>,
+    ) -> Result<Effects, SubscribeRefusal> {
+        let is_uncompared = fetch.ends.end == local_start && !self.can_be_elected(fetch.node);
         let refuse = |code| Err(SubscribeRefusal::Code(code));
         if fetch.leader_epoch != self.epoch {
             return refuse(if fetch.leader_epoch < self.epoch {
@@ -283,6 +295,7 @@ impl Leader {
             },
         )?;
         remote.start_session(fetch.session, fetch.ends);
+        remote.uncompared_end = if is_uncompared { local_start } else { 0 };
         remote.on_report(self.ends.end, context.now);
         Ok(self.settle(context))
     }
@@ -433,8 +446,8 @@ impl Leader {
                     offset >= self.high_watermark && offset >= self.epoch_start
                 })
             })
-            // What it has of the records that are deleted here was compared with nothing.
-            .filter(|remote| remote.start_offset() >= Some(self.ends.start))
+            // What it has of the records that are deleted or evicted here was compared with nothing.
+            .filter(|it| it.start_offset() >= Some(self.ends.start.max(it.uncompared_end)))
             // It would be removed again.
             .filter(|remote| !remote.is_too_slow(self.ends.end, &self.settings.timing, context.now))
             .map(|remote| remote.node)

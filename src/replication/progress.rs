@@ -32,6 +32,8 @@ pub struct Remote {
     mark: Option<(Offset, Instant)>,
     /// Last report, or when it was last given something to report on.
     heard_at: Instant,
+    /// The log start that it must have before it joins the ISR: the leader could not compare its records below.
+    pub(super) uncompared_end: Offset,
 }
 
 impl Remote {
@@ -45,6 +47,7 @@ impl Remote {
             caught_up_at: None,
             mark: None,
             heard_at: now,
+            uncompared_end: 0,
         }
     }
 

@@ -15,7 +15,7 @@ use crate::protocol::envelope::{Message, Schema, Sealed};
 use crate::replication::{Remote, Role};
 use crate::storage::ProducerAges;
 use crate::types::probes::{mark, regressed};
-use crate::types::{NodeId, Offset, ProducerId, time};
+use crate::types::{LeaderEpoch, NodeId, Offset, ProducerId, time};
 
 /// A follower that lags can take a producer for so much younger than it is.
 pub(super) const AGES_VALID_FOR: Duration = Duration::from_millis(500);
@@ -53,6 +53,12 @@ impl Push for LogStart {
                 return Ok(());
             }
             partition.drop_unverified_log(state, self.log_start_offset, self.is_complete)?;
+            // A follower without a leader epoch is told its own log end, which the leader may not have evicted.
+            let has_epoch = partition.log.latest_epoch() != LeaderEpoch::NONE;
+            if has_epoch && !self.is_complete && !regressed!(KeepTailBelowLogStart) {
+                // The leader waits for this before an ISR expansion, and its pushes name only the start of the tier.
+                partition.log.raise_start_offset(self.log_start_offset)?;
+            }
             let Some(snapshot) = &self.producers else { return Ok(()) };
             mark!("a follower gets the producers of deleted records");
             Ok(partition.log.inherit_producers(self.log_start_offset, snapshot)?)

@@ -4,7 +4,9 @@ use super::*;
 use crate::broker::partition::producer_state;
 use crate::broker::testing::Nodes;
 use crate::metadata::config::CleanupPolicy;
+use crate::metadata::tier::{self, ObjectId, Part, Tier};
 use crate::record;
+use crate::storage::TierState;
 use crate::storage::tape::{Kind, Tape};
 
 const DAY_MS: i64 = 86_400_000;
@@ -94,6 +96,35 @@ impl Broker {
     fn trim(&self, offset: Offset) {
         drop(self.partition.trim(Some(offset), time::now() + SOON).unwrap());
     }
+}
+
+/// As if the first of `brokers` had uploaded its whole log, and evicted it.
+fn tier_and_evict(brokers: &[&Broker]) {
+    let (log, id) = (brokers[0].partition.log(), Uuid([1; 16]));
+    let root = Part {
+        id: ObjectId {
+            generation: 1,
+            random: 1,
+            kind: tier::Kind::Root,
+            cluster_id: id,
+            topic_id: id,
+            is_restored: false,
+        },
+        base: 0,
+        end: log.end_offset(),
+        epochs: [0, log.end_offset() - 1].map(|offset| log.epoch_of(offset).unwrap()),
+        size: log.size(),
+        count: 1,
+        max_timestamp_ms: 0,
+        age_base_ms: 0,
+        index_size: 0,
+        index_crc: 0,
+    };
+    let row = Tier { generation: 1, root: Some(root), ..Tier::default() };
+    for broker in brokers {
+        broker.partition.log().set_tier(Some(TierState { is_enabled: true, row }));
+    }
+    brokers[0].partition.evict(root.end).unwrap();
 }
 
 /// Does what the stream's task does, until the follower has everything. Returns the number of subscriptions.
@@ -251,6 +282,44 @@ fn a_follower_that_drops_its_tail_subscribes_again() {
         assert_eq!(two.partition.pending_alter(), None);
         assert_eq!(follow(&two, &one), 1);
         assert_eq!(one.producer_ids().contains(&7), !is_before_level_6);
+    }
+}
+
+#[test]
+fn a_dead_leaders_tail_goes_when_the_new_leader_has_evicted_its_epochs() {
+    let [one, two, _] = cluster(&[1, 2], false);
+    drop(one.produce(&["committed"; 10], 1));
+    follow(&one, &two);
+    one.put(None, "k", Some("tail"));
+    // One has not heard that it left the ISR.
+    apply(&[&one], &image(&[1, 2], 2, 1, 1));
+    apply(&[&two], &image(&[2], 2, 1, 2));
+    two.put(None, "k", Some("tiered"));
+    tier_and_evict(&[&two, &one]);
+    follow(&two, &one);
+    two.put(None, "k", Some("later"));
+    follow(&two, &one);
+    assert_eq!(one.offsets(), [11], "offset 10 is another record in the bucket");
+
+    apply(&[&one], &image(&[1], 1, 2, 3));
+    assert_eq!(one.offsets(), [11], "its log continues the tier");
+}
+
+#[test]
+fn a_follower_with_only_evicted_records_joins_once_it_has_evicted_them_too() {
+    let [one, two, _] = cluster(&[1], false);
+    drop(one.produce(&["committed"; 10], 1));
+    follow(&one, &two);
+    apply(&[&one, &two], &alone(1, 1));
+    tier_and_evict(&[&one, &two]);
+    let stream = stream(&one, &two);
+    stream.catch_up();
+    assert_eq!(two.partition.log().start_offset(), 10);
+    let deadline = time::now() + SOON;
+    while one.partition.pending_alter().is_none() {
+        assert!(time::now() < deadline, "it never joins");
+        one.partition.on_ack(two.id, &two.partition.take_ack(stream.slot).unwrap());
+        std::thread::yield_now();
     }
 }
 
