@@ -86,6 +86,11 @@ class Runner(unittest.TestCase):
         self.write({"source": "1", "target/c.sh": "true"})
         self.assertEqual(self.check()[:2], (0, "c"))
 
+    def test_variables_that_select_other_seeds_or_another_image_do_not_reach_a_suite(self):
+        self.write({"target/a.sh": 'echo "seen: ${WORKLOAD-}${LINKS-}${TIERS-}${IMAGE-}${OTHER-}"'})
+        self.check(WORKLOAD="mixed", LINKS="none", TIERS="none", IMAGE="old.tar", OTHER="kept")
+        self.assertIn("seen: kept\n", self.log("a"))
+
     def test_a_selection_is_reported_as_partial(self):
         self.assertEqual(self.check(SUITES="c,a"), (0, "ca", [PASSED, "not selected", PASSED]))
         self.assertIn("PARTIAL", self.output.splitlines()[-1])
