@@ -86,11 +86,6 @@ class Runner(unittest.TestCase):
         self.write({"source": "1", "target/c.sh": "true"})
         self.assertEqual(self.check()[:2], (0, "c"))
 
-    def test_variables_that_select_other_seeds_or_another_image_do_not_reach_a_suite(self):
-        self.write({"target/a.sh": 'echo "seen: ${WORKLOAD-}${LINKS-}${TIERS-}${IMAGE-}${OTHER-}"'})
-        self.check(WORKLOAD="mixed", LINKS="none", TIERS="none", IMAGE="old.tar", OTHER="kept")
-        self.assertIn("seen: kept\n", self.log("a"))
-
     def test_a_selection_is_reported_as_partial(self):
         self.assertEqual(self.check(SUITES="c,a"), (0, "ca", [PASSED, "not selected", PASSED]))
         self.assertIn("PARTIAL", self.output.splitlines()[-1])
@@ -111,8 +106,10 @@ class Runner(unittest.TestCase):
         self.assertEqual(self.check(BIN="", PATH=path), (2, "", []))
 
     def test_variables_cannot_shorten_a_suite(self):
-        self.write({"target/a.sh": '[ -z "${ARGS:-}${MAKEFLAGS:-}${METHODS:-}" ]'})
-        self.assertEqual(self.check(ARGS="x", MAKEFLAGS="ARGS=x", METHODS="deb")[0], 0)
+        names = ["ARGS", "MAKEFLAGS", "METHODS", "WORKLOAD", "LINKS", "TIERS", "IMAGE"]
+        self.write({"target/a.sh": "echo seen: $OTHER " + " ".join(f"${{{name}-}}" for name in names)})
+        self.assertEqual(self.check(OTHER="kept", **dict.fromkeys(names, "ARGS=x"))[0], 0)
+        self.assertIn("seen: kept\n", self.log("a"))
 
     def test_what_cannot_be_installed_fails_the_run(self):
         self.write({"target/install.sh": "true"})
