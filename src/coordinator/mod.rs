@@ -14,6 +14,9 @@
 //! machine held at its decision is committed, so none tells of what may be lost; and if an append fails, the machine is
 //! dropped and loaded again.
 //!
+//! A deposed shard may not know it yet. So a reply that must be current, and has no record, waits for a *barrier*: a
+//! tombstone of a key that cannot exist. Only the current leader can commit it.
+//!
 //! To add a machine: implement [`StateMachine`] in a module here, its operations as methods that take a [`Context`] and
 //! return [`Changes`] and a reply; give it its topic in [`InternalTopic`]; and let `broker::coordinator::Coordinators`
 //! hold a `Shards` of it. Front ends then call `Shards::run(key, |machine, context| ..)`.

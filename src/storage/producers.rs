@@ -132,6 +132,10 @@ impl Producers {
         Ok(())
     }
 
+    pub(super) fn coordinator_epoch(&self, producer_id: ProducerId) -> i32 {
+        self.by_id.get(&producer_id).map_or(-1, |it| it.coordinator_epoch)
+    }
+
     /// Whether the next transactional batch of this producer needs no word of its coordinator.
     pub(super) fn has_open_transaction(&self, producer_id: ProducerId, epoch: i16) -> bool {
         self.by_id

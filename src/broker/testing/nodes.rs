@@ -12,7 +12,9 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
+use super::LaggingControl;
 use super::memory_controller::{CLUSTER_ID, MemoryController};
+use crate::broker::control_plane::ControlPlane;
 use crate::broker::{
     Broker, BrokerConfig, Error, FetchPartition, FetchQuery, InternalTopicsConfig, Metrics,
 };
@@ -182,6 +184,16 @@ impl Nodes {
         self.restart(node_id).await;
     }
 
+    /// Adds a broker whose metadata can be held back, and waits until it is ready.
+    pub(in crate::broker) async fn add_lagging(&mut self, node_id: NodeId) -> Arc<LaggingControl> {
+        self.directories.insert(node_id, tempfile::tempdir().expect("a directory"));
+        let control = LaggingControl::new(self.controller.clone());
+        let node = self.start_node(node_id, control.clone()).await;
+        until("it is ready", || node.broker.readiness().is_ok()).await;
+        self.nodes.insert(node_id, node);
+        control
+    }
+
     /// After it was killed.
     pub(in crate::broker) async fn restart(&mut self, node_id: NodeId) {
         for dir in ["a", "b"] {
@@ -192,15 +204,15 @@ impl Nodes {
             })
             .await;
         }
-        let node = self.start_node(node_id).await;
+        let node = self.start_node(node_id, self.controller.clone()).await;
         self.nodes.insert(node_id, node);
     }
 
-    async fn start_node(&self, node_id: NodeId) -> TestNode {
+    async fn start_node(&self, node_id: NodeId, metadata: Arc<dyn ControlPlane>) -> TestNode {
         let [control, data] = [runtime(), runtime()];
         let log_dirs = ["a", "b"].map(|name| self.log_dir(node_id, name)).to_vec();
         let (stop_peers, stopped) = watch::channel(false);
-        let (metadata, durability) = (self.controller.clone(), self.durability);
+        let durability = self.durability;
         let metadata_at_start = self.metadata.get(&node_id).cloned().unwrap_or_default();
         let static_configs = self.static_configs.clone();
         let data_handle = data.handle().clone();

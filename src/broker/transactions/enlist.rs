@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use tracing::debug;
 
-use super::super::Broker;
+use super::super::{Broker, disk_watch};
 use crate::coordinator::transaction::EPOCH_BUMP_FROM;
 use crate::coordinator::{InternalTopic, Producer, partition_of};
 use crate::metadata::MetadataImage;
@@ -176,8 +176,14 @@ impl Broker {
             partitions: asked.iter().map(|it| it.partition.clone()).collect(),
             verify_only: protocol != TransactionProtocol::Implicit,
         };
+        // A verification writes nothing, so a deposed coordinator would confirm a transaction that its successor has ended.
+        let verified = asked.iter().filter(|_| request.verify_only);
+        let epoch_min = verified
+            .filter_map(|it| self.partition(it.at))
+            .map(|it| disk_watch::on_log(it.log(), || it.log().coordinator_epoch(producer.id)))
+            .fold(-1, i32::max);
         loop {
-            let codes = self.ask_coordinator_once(&id, &request).await?;
+            let codes = self.ask_coordinator_once(&id, &request, epoch_min).await?;
             let asks_again = match codes {
                 // A batch that was asked about in a way that names no epoch could be one of a transaction that has ended.
                 _ if request.verify_only => false,
@@ -213,12 +219,14 @@ impl Broker {
         &self,
         id: &str,
         request: &EnlistRequest,
+        epoch_min: i32,
     ) -> Result<Result<Vec<ErrorCode>, ErrorCode>, ErrorCode> {
         // The newest, as `while_led` looks at that.
         let image = self.control.images().borrow().clone();
         let found = InternalTopic::TransactionState.find(&image).and_then(|(topic_id, count)| {
             let shard = TopicIdPartition { topic_id, partition: partition_of(id, count) };
-            Some((shard, image.partition(shard)?.leader.known()?))
+            let state = image.partition(shard).filter(|it| it.leader_epoch.0 >= epoch_min)?;
+            Some((shard, state.leader.known()?))
         });
         let (shard, leader) = found.ok_or(ErrorCode::CoordinatorNotAvailable)?;
         let answer = async {

@@ -11,6 +11,8 @@ mod completions;
 #[cfg(test)]
 mod completions_test;
 mod demand;
+#[cfg(test)]
+mod deposed_test;
 mod enlist;
 mod markers;
 #[cfg(test)]
@@ -31,7 +33,7 @@ use super::disk_watch;
 use super::partition::ProduceOutcome;
 use super::purgatory::ProduceResult;
 use super::serving::unresponsive;
-use crate::coordinator::transaction::Transactions;
+use crate::coordinator::transaction::{TransactionShard, Transactions};
 use crate::coordinator::{InternalTopic, Producer};
 use crate::net::Reply;
 use crate::protocol::ErrorCode;
@@ -89,10 +91,18 @@ impl Broker {
         producer: Producer,
         partitions: Vec<TopicPartition>,
     ) -> Result<Vec<ErrorCode>, ErrorCode> {
-        self.look(id, move |transactions, id| {
+        let verify = move |transactions: &Transactions, id: &str| {
             transactions.verify_partitions(id, producer, &partitions)
-        })
-        .await?
+        };
+        let verified = self.look(id.clone(), verify.clone()).await?;
+        let codes = verified.as_deref().unwrap_or_else(std::slice::from_ref);
+        if !codes.iter().copied().any(TransactionShard::is_final_refusal) {
+            return verified;
+        }
+        let confirmed = self.coordinators.transactions.run(&id.clone(), move |shard, _| {
+            (TransactionShard::barrier(), verify(shard.transactions(), &id))
+        });
+        confirmed.await?
     }
 
     /// Ends a transaction; answers with the producer of the next one. See `Transactions::end`.

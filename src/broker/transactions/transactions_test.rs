@@ -62,7 +62,9 @@ fn is_retriable(code: ErrorCode) -> bool {
 }
 
 /// Until there is an answer that is not to be tried again.
-async fn surely<R>(mut ask: impl AsyncFnMut() -> Result<R, ErrorCode>) -> Result<R, ErrorCode> {
+pub(super) async fn surely<R>(
+    mut ask: impl AsyncFnMut() -> Result<R, ErrorCode>,
+) -> Result<R, ErrorCode> {
     let deadline = Instant::now() + LONG;
     loop {
         match ask().await {
@@ -82,7 +84,7 @@ fn living(nodes: &Nodes, node: NodeId) -> Result<&Arc<Broker>, ErrorCode> {
 }
 
 /// Asks the coordinator of the id, wherever it is by then.
-async fn ask<R>(
+pub(super) async fn ask<R>(
     nodes: &Nodes,
     id: &Arc<str>,
     ask: impl AsyncFn(&Arc<Broker>) -> Result<R, ErrorCode>,
@@ -146,7 +148,7 @@ impl Client {
         Ok(())
     }
 
-    async fn write_once(
+    pub(super) async fn write_once(
         &self,
         nodes: &Nodes,
         partition: i32,
@@ -166,7 +168,7 @@ impl Client {
         results.pop().expect("one").map(|_| ()).map_err(|error| error.code)
     }
 
-    async fn end(&mut self, nodes: &Nodes, commit: bool) -> Result<(), ErrorCode> {
+    pub(super) async fn end(&mut self, nodes: &Nodes, commit: bool) -> Result<(), ErrorCode> {
         let next = ask(nodes, &self.id, async |broker| {
             broker.end_transaction(self.id.clone(), self.producer, commit, self.version).await
         });

@@ -6,7 +6,8 @@ use bytes::Bytes;
 
 use super::GroupShard;
 use super::classic::{Classic, Phase};
-use super::record::group_record;
+use super::offsets::key;
+use super::record::{group_record, offset_record};
 use crate::controller::Refusal;
 use crate::coordinator::{Changes, Context};
 use crate::protocol::ErrorCode;
@@ -151,8 +152,12 @@ impl GroupShard {
             TopicCodes { partitions: partitions.collect(), name: topic.name.clone() }
         });
         let topics = topics.collect();
-        let records =
+        let mut records =
             self.offsets.tombstones(id, |topic, number, _, _| doomed.contains(&(topic, number)));
+        if records.is_empty() {
+            // A barrier: no topic has an empty name.
+            records.push(offset_record(&key(id, "", 0), None));
+        }
         (Changes::of(records), OffsetDeleteResponse { topics, ..Default::default() })
     }
 }

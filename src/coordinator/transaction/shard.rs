@@ -169,9 +169,28 @@ impl TransactionShard {
 
     /// A decision as the runtime carries it out.
     fn changes<R>(&self, id: &str, decision: Decision<R>) -> (Changes<Self>, Result<R, ErrorCode>) {
-        let record = decision.record.as_ref();
-        let changes = record.map_or_else(Changes::none, |record| self.written(&id.into(), record));
+        let changes = match (&decision.record, &decision.reply) {
+            (Some(record), _) => self.written(&id.into(), record),
+            (None, Err(code)) if !Self::is_final_refusal(*code) => Changes::none(),
+            (None, _) => Self::barrier(),
+        };
         (changes, decision.reply)
+    }
+
+    /// Whether it follows from the state of a transaction, and producers do not retry it.
+    pub(crate) fn is_final_refusal(code: ErrorCode) -> bool {
+        matches!(
+            code,
+            ErrorCode::ProducerFenced
+                | ErrorCode::InvalidProducerIdMapping
+                | ErrorCode::InvalidTxnState
+                | ErrorCode::TransactionAbortable
+        )
+    }
+
+    /// See [`crate::coordinator`]. No transactional id is empty.
+    pub(crate) fn barrier() -> Changes<Self> {
+        Changes::of(vec![CoordinatorRecord { key: encode_key(&"".into()), value: None }])
     }
 
     fn written(&self, id: &Arc<str>, transaction: &Transaction) -> Changes<Self> {

@@ -75,6 +75,11 @@ impl PartitionLog {
         Some(writer.verifications.begin(producer, sequence, bumps_epochs, now_ms))
     }
 
+    /// Of the producer's last marker, or -1.
+    pub(crate) fn coordinator_epoch(&self, producer_id: ProducerId) -> i32 {
+        self.writer.lock().producers.coordinator_epoch(producer_id)
+    }
+
     /// Below it, every transaction has ended, and no marker is lost any more: it is the high watermark, or where the first
     /// transaction begins of which that is not so.
     pub fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
