@@ -37,6 +37,9 @@ impl Lead {
         let is_gone =
             |root: &Part| self.folder.owns(&root.id) && listed.iter().all(|it| it.id != root.id);
         let is_gone = row.live_root().is_some_and(is_gone);
+        // Then a newer root was committed, even if it cannot be read now.
+        let is_outdated =
+            is_gone || row.live_root().is_some_and(|it| it.end < self.log().start_offset());
         let mut end_min = row.end() + i64::from(!is_gone);
         let mut adopted = None;
         for candidate in
@@ -61,7 +64,7 @@ impl Lead {
                 ..Tier::default()
             })
             .await?;
-        } else if is_gone && !newer_roots(&listed, row.generation).is_empty() {
+        } else if is_outdated && !newer_roots(&listed, row.generation).is_empty() {
             return self.hold(row.generation + 1).await;
         }
         self.progress = Progress::default();

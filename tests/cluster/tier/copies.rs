@@ -14,29 +14,57 @@ pub(super) fn copy_tree(from: &Path, to: &Path) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn older_metadata_deletes_nothing_and_is_repaired_from_the_bucket() {
-    let mut site = Site::start("").await;
-    site.write(0..10).await;
+/// Runs `later`, stops the nodes, and puts their metadata back as it was before.
+async fn roll_back_metadata(site: &mut Site, later: impl AsyncFnOnce(&Site)) {
     site.stop_all().await;
     let places =
         [1, 2, 3].map(|id| (site.data(id).join("meta"), site.data(id).with_extension("old")));
     places.iter().for_each(|(meta, old)| copy_tree(meta, old));
     site.start_all().await;
-    for from in [10, 20, 30] {
-        site.write(from..from + 10).await;
-    }
+    later(site).await;
     site.stop_all().await;
     for (meta, old) in places {
-        fs::remove_dir_all(&meta).unwrap();
-        fs::rename(old, meta).unwrap();
+        fs::remove_dir_all(&meta).expect("removed");
+        fs::rename(old, meta).expect("renamed");
     }
-    let before = site.objects("data");
-    site.start_all().await;
+}
+
+async fn until_held(site: &Site) {
     site.until("it is held", |it| {
         it["problem"].as_str().is_some_and(|it| it.contains("tier repair"))
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn older_metadata_skips_no_evicted_records_while_their_root_is_corrupt() {
+    let mut site = Site::without_topic(&[("remote.log.delete.delay.ms", "3600000")]).await;
+    site.create("--replication-factor 1");
+    site.write(0..1).await;
+    roll_back_metadata(&mut site, async |site| site.write(1..2).await).await;
+    let root = site.objects("root").pop().unwrap();
+    let sound = fs::read(&root).unwrap();
+    fs::write(&root, "corrupt").unwrap();
+    site.start_all().await;
+    until_held(&site).await;
+    fs::write(&root, sound).unwrap();
+    site.write(2..3).await;
+    site.assert_has(0..3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn older_metadata_deletes_nothing_and_is_repaired_from_the_bucket() {
+    let mut site = Site::start("").await;
+    site.write(0..10).await;
+    roll_back_metadata(&mut site, async |site| {
+        for from in [10, 20, 30] {
+            site.write(from..from + 10).await;
+        }
+    })
+    .await;
+    let before = site.objects("data");
+    site.start_all().await;
+    until_held(&site).await;
     assert_eq!(site.objects("data"), before);
     assert!(site.run("tier repair t").contains("repaired"));
     site.write(40..50).await;
@@ -90,10 +118,7 @@ async fn roll_back(site: &mut Site, later: impl AsyncFnOnce(&Site)) {
         fs::rename(data.with_extension("old"), data).expect("renamed");
     }
     site.start_all().await;
-    site.until("it is held", |it| {
-        it["problem"].as_str().is_some_and(|it| it.contains("tier repair"))
-    })
-    .await;
+    until_held(site).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
