@@ -104,6 +104,13 @@ impl Partition {
         })
     }
 
+    /// As leader: the highest local start offset of a follower. `None` until all have reported theirs.
+    pub(in crate::broker) fn highest_follower_start(&self) -> Option<Offset> {
+        let mut state = self.state.lock();
+        let mut followers = state.replica.leader_mut()?.remotes().iter();
+        followers.try_fold(0, |highest, it| Some(it.start_offset()?.max(highest)))
+    }
+
     pub(super) fn tell_tiered_to(&self, stream: &FollowerStream) {
         if let Some(state) = self.log.tier() {
             self.tell(stream, &Tiered(state.is_enabled));

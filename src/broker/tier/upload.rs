@@ -32,8 +32,10 @@ impl Lead {
         let mut until = self.due_end(&spans, stable);
         // Below, replicas may have removed different tombstones. So one replica uploads all of it, for one commit, and
         // from then on only that copy is read.
-        let is_whole = row.live_root().is_none() && log.may_be_compacted();
-        let whole_end = if is_whole { self.told_at } else { 0 };
+        let is_first = row.live_root().is_none() && from < until.min(self.told_at);
+        let cleaned = if is_first && log.may_be_compacted() { self.told_at } else { 0 };
+        let whole_end =
+            if is_first { self.deleted_end(from, &spans).await?.max(cleaned) } else { 0 };
         if until <= from || whole_end > stable {
             // Objects that wait for a commit hold up all other steps.
             if !std::mem::take(&mut self.staged).is_empty() {
@@ -52,11 +54,21 @@ impl Lead {
         }
         let mut list = self.draft(&self.row()?).await?;
         list.parts.extend(self.staged.iter().filter(|part| part.end > list.start));
-        list.progress.cleaned = list.progress.cleaned.max(whole_end);
+        list.progress.cleaned = list.progress.cleaned.max(cleaned);
         self.publish(list).await?;
         mark!("a leader commits uploads");
         debug!(partition = %log.name(), from, to = next, "records uploaded");
         Ok(next < until)
+    }
+
+    /// No follower has deleted records from here on. One may be ahead of this log by its own retention or by a trim that
+    /// timed out, and would lead with a gap if the tier ended below its start.
+    async fn deleted_end(&self, from: Offset, spans: &[Span]) -> Result<Offset> {
+        let partition = self.partition.clone();
+        let start = off_worker(move || Ok(partition.highest_follower_start())).await?;
+        let mut ends = [from].into_iter().chain(spans.iter().map(|it| it.offsets.end));
+        let end = start.and_then(|start| ends.find(|end| *end >= start));
+        Ok(end.map_or(self.told_at, |end| end.min(self.told_at)))
     }
 
     /// The end of the last segment that is to be uploaded.
@@ -92,7 +104,7 @@ impl Lead {
     }
 
     /// Neither this log nor a root in the bucket has the records from `from` on. An operator has accepted their loss, or a
-    /// replica has deleted them by retention before it knew of tiering. Consumers skip them.
+    /// follower's retention has deleted them during the first upload. Consumers skip them.
     async fn skip_gap(&mut self, from: Offset) -> Result<()> {
         self.verify().await?;
         let (row, to) = (self.row()?, self.log().start_offset());

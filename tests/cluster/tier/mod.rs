@@ -3,6 +3,7 @@
 mod backups;
 mod copies;
 mod failures;
+mod first_upload;
 mod readers;
 mod store_faults;
 mod upstream_bugs;
