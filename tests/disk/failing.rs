@@ -1,5 +1,9 @@
 //! A disk that fails under one node: its replicas move, everybody else goes on (reliability.md D2, D12, D14, D15).
 
+use std::fs::File;
+use std::process::Command;
+
+use rustix::fs::{FallocateFlags, fallocate};
 use serde_json::Value;
 
 use crate::POSSIBLE;
@@ -73,12 +77,27 @@ async fn a_disk_that_became_read_only_moves_leaders_away() {
     disks.cluster.finish();
 }
 
+/// Has room for all of ext4's journal. A failed write to that would make the file system read-only, which an append can
+/// meet before the sync returns.
+fn thin_volume() -> Volume {
+    let volume = Volume::new(256, "errors=continue", Some(48)).expect(POSSIBLE);
+    let block_size = rustix::fs::statvfs(volume.path()).expect(POSSIBLE).f_frsize;
+    let listed = Command::new("debugfs").args(["-c", "-R", "blocks <8>"]).arg(volume.image()).output();
+    let blocks = String::from_utf8(listed.expect(POSSIBLE).stdout).expect("text");
+    assert!(!blocks.trim().is_empty(), "debugfs lists no journal");
+    let image = File::options().write(true).open(volume.image()).expect(POSSIBLE);
+    for block in blocks.split_whitespace() {
+        let at = block.parse::<u64>().expect("a block number") * block_size;
+        fallocate(&image, FallocateFlags::empty(), at, block_size).expect(POSSIBLE);
+    }
+    volume
+}
+
 /// The disk has promised more than it has: writing back fails, and `fsync` tells once, or twice, and then not any more
 /// (D2). This broker vouches for nothing after the first time (D12), and has everything from before when it comes back.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sync_that_fails_is_the_last_one() {
-    let disks =
-        Disks::logs(|_| Volume::new(256, "errors=continue", Some(40)).expect(POSSIBLE), &[]).await;
+    let disks = Disks::logs(|_| thin_volume(), &[]).await;
     let break_it = async |disks: &Disks, id: i32| disks.volume(id).exhaust().expect(POSSIBLE);
     let mut disks = fails(disks, break_it, &["sync"]).await;
     let id = disks.down();

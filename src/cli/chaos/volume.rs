@@ -78,7 +78,7 @@ impl Volume {
         self.directory.join("thin")
     }
 
-    fn image(&self) -> PathBuf {
+    pub(crate) fn image(&self) -> PathBuf {
         self.directory.join(if self.room.is_some() { "thin/image" } else { "image" })
     }
 
