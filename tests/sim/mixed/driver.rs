@@ -283,7 +283,6 @@ impl<'a> Driver<'a> {
             health: None,
             is_stale: false,
         };
-        self.tiering.iter_mut().for_each(|it| it.observe(&image));
         if let Some(text) = find_step_back(&self.image, &image) {
             self.report(Anomaly::Lost, None, text);
         }

@@ -16,7 +16,7 @@ mod requests;
 mod tier;
 mod verdict;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
 use std::sync::Arc;
@@ -167,17 +167,13 @@ fn run(seed: u64, extras: Extras, regression: Option<Regression>, tell: bool) ->
     let (mut setup, root) = (Setup::draw(seed, &capabilities()), new_root());
     let has_link = extras.links.apply(&mut setup, seed % 4 == 2);
     let is_tiered = extras.tiers.apply(&mut setup, seed % 5 == 1);
-    let mut tiering = is_tiered.then(|| Tiering {
-        bucket: Bucket::default(),
-        tiers: Tiers::new(seed),
-        mirrors: BTreeSet::new(),
-        pins: Vec::new(),
-    });
-    let settings =
-        tiering.as_mut().map(|it| it.tiers.settings("file:///simulated")).unwrap_or_default();
-    bucket::simulated::install(tiering.as_ref().map(|it| Arc::new(it.bucket.clone()) as _));
+    let mut tiers = is_tiered.then(|| Tiers::new(seed));
+    let settings = tiers.as_mut().map(|it| it.settings("file:///simulated")).unwrap_or_default();
     let idle = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
     let cluster = Cluster::new(setup.clone(), settings, root.clone(), idle.handle().clone());
+    let tiering =
+        tiers.map(|tiers| Tiering { bucket: Bucket::new(&cluster), tiers, pins: Vec::new() });
+    bucket::simulated::install(tiering.as_ref().map(|it| Arc::new(it.bucket.clone()) as _));
     install(Some(Arc::new(cluster.clone())));
     let (mut model, mut steps) = (Model::new(&setup), 0);
     let outcome = catch_unwind(AssertUnwindSafe(|| {

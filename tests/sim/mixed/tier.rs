@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::driver::{Driver, HEALED_WITHIN, LOOK_EVERY};
+use super::nodes::Cluster;
 use super::operator::alter_configs;
 use super::{elapsed, note};
 use crate::cluster::pause_up_to;
@@ -59,11 +60,13 @@ struct Objects {
     /// What was first sent under each name.
     sent: BTreeMap<String, Bytes>,
     rewritten: Option<String>,
+    /// The ids that mirror topics have had. A resync keeps the objects of the old one.
+    mirrors: BTreeSet<TopicId>,
 }
 
 /// Cheap to clone.
-#[derive(Clone, Default)]
-pub(super) struct Bucket(Arc<Mutex<Objects>>);
+#[derive(Clone)]
+pub(super) struct Bucket(Arc<Mutex<Objects>>, Cluster);
 
 impl Objects {
     /// Writes and reads flip different bits, so that two faults never cancel.
@@ -79,6 +82,26 @@ impl Objects {
 }
 
 impl Bucket {
+    pub(super) fn new(cluster: &Cluster) -> Self {
+        Self(Arc::default(), cluster.clone())
+    }
+
+    /// At each upload, because a topic id can come and go within one step of the driver.
+    fn note_mirror(&self, name: &str) {
+        let Some(topic_id) = name.split('/').nth(1).and_then(|it| it.parse().ok()) else { return };
+        let id = TopicIdPartition { topic_id, partition: 0 };
+        let mut brokers = self.1.broker_ids().into_iter().filter_map(|it| self.1.broker(it));
+        if brokers.any(|it| MirrorFacts::find(&it.image(), id).is_some()) {
+            self.0.lock().mirrors.insert(topic_id);
+        }
+    }
+
+    fn set_aside(&self, image: &MetadataImage) -> Vec<String> {
+        let objects = self.0.lock();
+        let replaced = objects.mirrors.iter().filter(|id| image.topic_by_id(**id).is_none());
+        replaced.map(|id| format!("/{id}/")).collect()
+    }
+
     /// The request outlives its sender.
     fn request<T: Send + 'static>(
         &self,
@@ -115,6 +138,7 @@ impl Bucket {
 
 impl Store for Bucket {
     fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> Answer<'a, ()> {
+        self.note_mirror(name);
         let name = name.to_owned();
         self.request(move |objects| {
             if *objects.sent.entry(name.clone()).or_insert_with(|| bytes.clone()) != bytes {
@@ -161,25 +185,8 @@ impl Store for Bucket {
 pub(super) struct Tiering {
     pub(super) bucket: Bucket,
     pub(super) tiers: Tiers,
-    /// The ids that mirror topics have had. A resync keeps the objects of the old one.
-    pub(super) mirrors: BTreeSet<TopicId>,
     /// The files of each pin, oldest first. The simulator has no backups, so it writes their pins itself.
     pub(super) pins: Vec<[String; 2]>,
-}
-
-impl Tiering {
-    pub(super) fn observe(&mut self, image: &MetadataImage) {
-        let is_mirror = |topic_id: &TopicId| {
-            MirrorFacts::find(image, TopicIdPartition { topic_id: *topic_id, partition: 0 })
-                .is_some()
-        };
-        self.mirrors.extend(image.topics.keys().copied().filter(is_mirror));
-    }
-
-    fn set_aside(&self, image: &MetadataImage) -> Vec<String> {
-        let replaced = self.mirrors.iter().filter(|id| image.topic_by_id(**id).is_none());
-        replaced.map(|id| format!("/{id}/")).collect()
-    }
 }
 
 /// A partition whose row in `later` does not follow from the one in `earlier`. Each commit takes a higher generation.
@@ -270,8 +277,7 @@ impl Driver<'_> {
         let mut broken_since = None;
         while !self.has_failed() {
             self.look();
-            let mut kept =
-                Vec::from_iter(self.tiering.iter().flat_map(|it| it.set_aside(&self.image)));
+            let mut kept = bucket.set_aside(&self.image);
             kept.push("/identity/".to_owned());
             let (anomaly, text) = {
                 let objects = bucket.0.lock();

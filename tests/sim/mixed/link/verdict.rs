@@ -137,8 +137,6 @@ impl Link {
         let state = cluster.image().and_then(|image| Some(image.partition(old.id)?.isr.clone()));
         let holders = state.filter(|_| !old.served.uncommitted.is_empty()).unwrap_or_default();
         let strays = Vec::from_iter(holders.iter().map(|it| stray_count(cluster, *it, partition)));
-        // The verdict on the bucket must know each topic id whose objects a resync sets aside.
-        driver.look();
         let began = elapsed();
         eventually(async || {
             let sent = command(driver, Command::Resync(vec![partition.topic.clone()])).await;
