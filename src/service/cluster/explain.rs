@@ -49,10 +49,24 @@ impl ClusterService {
             }
         }
         if warning.is_none() {
+            Box::pin(self.add_broker_problems(context, &mut explanation)).await;
             let tier = Box::pin(self.explain_tier(context, topic, partition));
             explanation.advice.extend(timeout(ANSWER_TIMEOUT, tier).await.unwrap_or_default());
         }
         Ok(Diagnosis { explanation, warning })
+    }
+
+    /// Problems that the metadata does not show, such as a full disk.
+    async fn add_broker_problems(&self, context: &RequestContext, explanation: &mut Explanation) {
+        if !self.policy.allows(context, AclOperation::Describe, Resource::Cluster) {
+            return;
+        }
+        let Ok(view) = self.visible_metadata(context).await else { return };
+        let probes = timeout(ANSWER_TIMEOUT, self.source.probe_brokers(&view)).await;
+        let mut failed = probes.unwrap_or_default().failed;
+        for replica in &mut explanation.replicas {
+            replica.reasons.extend(failed.remove(&replica.node_id));
+        }
     }
 
     /// The metadata only says that a replica is offline; its broker knows why.

@@ -78,6 +78,11 @@ async fn a_broker_that_refuses_writes_makes_the_cluster_unhealthy() {
         .await;
     }
 
+    command(&cluster, "topic create t --assign 0=3 --assign 1=1");
+    let is_full = |it: &serde_json::Value| it["replicas"].to_string().contains("out of disk space");
+    wait_for(&cluster, "explain partition t 0", is_full).await;
+    assert!(!is_full(&command(&cluster, "explain partition t 1")));
+
     cluster.stop(3).await;
     cluster.node(3).set("log.dirs.min.free", "0");
     cluster.restart(3).await;
