@@ -47,6 +47,7 @@ pub(super) fn alter(
     }
     super::config_limit::check(image, &records)?;
     records.extend(super::tier::follow_configs(image, &records));
+    records.extend(super::tier::follow_compaction(image, &after, after.topics.values()));
     records.extend(follow_elections(image, &after));
     let records = if validate_only { Vec::new() } else { records };
     Ok(Decision {
@@ -247,7 +248,7 @@ pub(super) fn check_order<'a>(
     Ok(())
 }
 
-/// A broker that registers or is unregistered can change the static defaults that elections depend on.
+/// A broker that registers or is unregistered can change the static defaults that elections and compaction depend on.
 pub(super) fn follow_static_defaults(
     image: &MetadataImage,
     mut decision: Decision,
@@ -262,7 +263,9 @@ pub(super) fn follow_static_defaults(
     // The partition changes may be many, and the defaults rarely change.
     let is_other = |it: &&MetadataRecord| !matches!(it, MetadataRecord::PartitionChange(_));
     let others: Vec<_> = decision.records.iter().filter(is_other).cloned().collect();
-    if !has_same_rules(image, &replayed(&others)?) {
+    let changed = replayed(&others)?;
+    decision.records.extend(super::tier::follow_compaction(image, &changed, image.topics.values()));
+    if !has_same_rules(image, &changed) {
         let after = replayed(&decision.records)?;
         decision.records.extend(follow_elections(image, &after));
     }

@@ -62,10 +62,6 @@ impl Tiers {
             return None;
         }
         let topic = topics.swap_remove(self.random.below(topics.len()));
-        // Replicas that were compacted before they were tiered can differ (`docs/tiered-storage.md`).
-        if model.has_mixed_policies(&topic) {
-            return None;
-        }
         let kind = self.random.below(6);
         let turns_off = kind == 0 && self.turns_off && !mirrors.contains(&topic);
         let configs = match kind {

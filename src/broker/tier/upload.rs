@@ -33,7 +33,7 @@ impl Lead {
         // Below, replicas may have removed different tombstones. So one replica uploads all of it, for one commit, and
         // from then on only that copy is read.
         let is_first = row.live_root().is_none() && from < until.min(self.told_at);
-        let cleaned = if is_first && log.may_be_compacted() { self.told_at } else { 0 };
+        let cleaned = if is_first && self.may_be_compacted() { self.told_at } else { 0 };
         let whole_end =
             if is_first { self.deleted_end(from, &spans).await?.max(cleaned) } else { 0 };
         if until <= from || whole_end > stable {
@@ -59,6 +59,13 @@ impl Lead {
         mark!("a leader commits uploads");
         debug!(partition = %log.name(), from, to = next, "records uploaded");
         Ok(next < until)
+    }
+
+    /// Whether replicas may differ in the tombstones that they have removed. Below format level 6, only a log keeps a
+    /// trace of an earlier policy.
+    fn may_be_compacted(&self) -> bool {
+        let image = self.tiering.publication.image();
+        image.was_ever_compacted(self.folder.topic_id) || self.log().has_been_compacted()
     }
 
     /// No follower has deleted records from here on. One may be ahead of this log by its own retention or by a trim that

@@ -101,6 +101,15 @@ fn a_mirror_follows_partitions_and_configs_above_the_epochs_of_its_source() {
 }
 
 #[test]
+fn a_mirror_counts_as_compacted_after_its_source_has_turned_compaction_off() {
+    let mut world = mirroring();
+    for (policy, is_compacted) in [("delete", false), ("compact", true), ("delete", true)] {
+        sync(&mut world, 2, &[51], &[("cleanup.policy", policy)]).unwrap();
+        assert_eq!(world.image.was_ever_compacted(uuid(1)), is_compacted);
+    }
+}
+
+#[test]
 fn a_local_topic_of_the_same_name_is_left_alone() {
     let mut world = world_at(LINK_LEVEL);
     world.create("t", 1, &[&[1]]);

@@ -11,7 +11,7 @@ use crate::controller::partition_change::reelection;
 use crate::controller::request::{invalid, refuse};
 use crate::controller::{
     ControllerReply, CreatableTopic, Decision, DecisionContext, MorePartitions, Refusal,
-    config_limit, create_partitions, topics,
+    config_limit, create_partitions, tier, topics,
 };
 use crate::metadata::config::validate_topic;
 use crate::metadata::link::{Intent, Link, LinkOptions, Mirror, MirrorTopic, Start, schema};
@@ -183,7 +183,7 @@ impl Draft<'_> {
             replaces = [old.topic_id].into_iter().chain(earlier).take(REPLACED_MAX).collect();
             let mut records = removed_rows(&self.image, old);
             // Its objects stay, as its logs do.
-            records.extend(crate::controller::tier::deletion(&self.image, old, false));
+            records.extend(tier::deletion(&self.image, old, false));
             records.push(MetadataRecord::RemoveTopic { topic_id: old.topic_id });
             self.add(records)?;
         }
@@ -274,6 +274,8 @@ impl Draft<'_> {
         });
         let records: Vec<_> = records.collect();
         config_limit::check(&self.image, &records)?;
-        self.add(records)
+        let before = self.image.clone();
+        self.add(records)?;
+        self.add(tier::follow_compaction(&before, &self.image, before.topic(&self.wanted.name)))
     }
 }

@@ -1,4 +1,6 @@
-//! Which topic configs of tiered storage go together, and what turning it off does (KIP-950).
+//! Which topic configs of tiered storage go together, and what turning it or compaction off does (KIP-950).
+
+use std::sync::Arc;
 
 use crate::controller::Refusal;
 use crate::controller::formats::require_level;
@@ -6,9 +8,9 @@ use crate::controller::request::refuse;
 use crate::metadata::config::topic_def;
 use crate::metadata::tier::{
     COPY_DISABLE, COPY_LAG_BYTES, COPY_LAG_MS, DELETE_ON_DISABLE, ENABLE, LOCAL_BYTES, LOCAL_MS,
-    TIER_LEVEL, Tier,
+    OnceCompacted, TIER_LEVEL, Tier,
 };
-use crate::metadata::{InternalTopic, MetadataImage, MetadataRecord};
+use crate::metadata::{InternalTopic, MetadataImage, MetadataRecord, TopicImage};
 use crate::protocol::ErrorCode;
 use crate::types::{ConfigResource, NodeId, text};
 
@@ -112,4 +114,22 @@ pub(in crate::controller) fn follow_configs(
         }
     }
     records
+}
+
+/// Marks those of `topics` that `image` compacts and `after` does not, in case they are tiered later.
+pub(in crate::controller) fn follow_compaction<'a>(
+    image: &MetadataImage,
+    after: &MetadataImage,
+    topics: impl IntoIterator<Item = &'a Arc<TopicImage>>,
+) -> Vec<MetadataRecord> {
+    let (by_default, by_default_after) = (image.compacts_by_default(), after.compacts_by_default());
+    let is_unchanged = image.configs.ptr_eq(&after.configs) && by_default == by_default_after;
+    if is_unchanged || image.format_level() < TIER_LEVEL {
+        return Vec::new();
+    }
+    let ended = topics.into_iter().filter(|topic| {
+        image.sets_compaction(&topic.name).unwrap_or(by_default)
+            && !after.sets_compaction(&topic.name).unwrap_or(by_default_after)
+    });
+    ended.map(|topic| MetadataRecord::put_row(&topic.topic_id, &OnceCompacted)).collect()
 }

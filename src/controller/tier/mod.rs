@@ -11,13 +11,13 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-pub(super) use self::configs::{check_configs, follow_configs};
+pub(super) use self::configs::{check_configs, follow_compaction, follow_configs};
 use super::envelope::{Access, Request};
 use super::partition_change::reelection;
 use super::request::refuse;
 use super::{DecisionContext, Refusal};
 use crate::metadata::security::AclOperation;
-use crate::metadata::tier::{BucketMark, Purge, Tier, schema};
+use crate::metadata::tier::{BucketMark, OnceCompacted, Purge, Tier, schema};
 use crate::metadata::{MetadataImage, MetadataRecord, TopicImage};
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
@@ -210,6 +210,9 @@ pub(super) fn deletion(
     let mut records: Vec<_> = ids.map(|id| MetadataRecord::remove_row::<Tier>(&id)).collect();
     if purges && (image.is_tiered(&topic.name) || !records.is_empty()) {
         records.push(MetadataRecord::put_row(&topic.topic_id, &Purge));
+    }
+    if image.rows::<OnceCompacted>().get(&topic.topic_id).is_some() {
+        records.push(MetadataRecord::remove_row::<OnceCompacted>(&topic.topic_id));
     }
     records
 }

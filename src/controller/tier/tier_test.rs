@@ -6,6 +6,7 @@ use crate::controller::test_support::{World, register_request};
 use crate::controller::{
     ConfigChange, ConfigOperation, ControllerReply, ControllerRequest, TopicSelector,
 };
+use crate::metadata::config::StaticConfig;
 use crate::metadata::envelope::testing::level_record;
 use crate::metadata::test_support::{apply, uuid};
 use crate::metadata::tier::{
@@ -34,13 +35,18 @@ fn world(level: i16, with_bucket: i32) -> World {
 }
 
 fn configure(world: &mut World, configs: &[(&str, &str)]) -> Result<(), String> {
+    alter(world, ConfigResource::Topic("t".into()), configs)
+}
+
+fn alter(
+    world: &mut World,
+    resource: ConfigResource,
+    configs: &[(&str, &str)],
+) -> Result<(), String> {
     let set = |(key, value): &(&str, &str)| {
         ((*key).to_owned(), ConfigOperation::Set((*value).to_owned()))
     };
-    let change = ConfigChange {
-        resource: ConfigResource::Topic("t".into()),
-        operations: configs.iter().map(set).collect(),
-    };
+    let change = ConfigChange { resource, operations: configs.iter().map(set).collect() };
     match world
         .call(ControllerRequest::AlterConfigs { changes: vec![change], validate_only: false })
     {
@@ -203,6 +209,53 @@ fn a_deleted_topic_leaves_a_purge_and_frees_the_bucket() {
     send(&mut world, &ChangeTiers::EndPurge(ID.topic_id)).unwrap();
     send(&mut world, &ChangeTiers::ForgetBucket).unwrap();
     assert!(world.image.rows::<Purge>().is_empty() && marks(&world).is_empty());
+}
+
+#[test]
+fn a_topic_counts_as_compacted_until_it_is_deleted_wherever_its_policy_was_set() {
+    for (resource, key) in [
+        (ConfigResource::Topic("t".into()), "cleanup.policy"),
+        (ConfigResource::Cluster, "log.cleanup.policy"),
+        (ConfigResource::Broker(NodeId(2)), "log.cleanup.policy"),
+    ] {
+        let mut world = world(TIER_LEVEL, 2);
+        let steps = [("delete", false, 0), ("compact,delete", true, 0), ("delete", true, 1)];
+        for (policy, is_compacted, rows) in steps {
+            alter(&mut world, resource.clone(), &[(key, policy)]).unwrap();
+            assert_eq!(world.image.was_ever_compacted(ID.topic_id), is_compacted, "{resource:?}");
+            assert_eq!(world.image.rows::<OnceCompacted>().iter().count(), rows, "{resource:?}");
+        }
+        let topics = vec![TopicSelector::Id(ID.topic_id)];
+        world.call(ControllerRequest::DeleteTopics { topics }).unwrap();
+        assert!(world.image.rows::<OnceCompacted>().is_empty());
+    }
+}
+
+#[test]
+fn a_static_default_that_ends_marks_the_topics_that_had_it() {
+    let mut world = World::new(0);
+    let mut request = register_request(1, 0);
+    let settings = [("log.cleanup.policy".to_owned(), "compact".to_owned())];
+    StaticConfig::new(&settings.into()).advertise(&mut request.registration.features);
+    world.call(ControllerRequest::RegisterBroker(request)).unwrap();
+    world.unfence(1).unwrap();
+    apply(&mut world.image, vec![level_record(TIER_LEVEL)]);
+    world.create("t", 1, &[&[1]]);
+    configure(&mut world, &[("cleanup.policy", "delete")]).unwrap();
+    world.create("inherits", 2, &[&[1]]);
+    let mut request = register_request(2, 0);
+    request.registration.features.insert("metadata.version".to_owned(), (1, TIER_LEVEL));
+    world.call(ControllerRequest::RegisterBroker(request)).unwrap();
+    world.create("later", 3, &[&[1]]);
+    assert_eq!([1, 2, 3].map(|id| world.image.was_ever_compacted(uuid(id))), [true, true, false]);
+}
+
+#[test]
+fn compaction_can_be_turned_off_below_the_level_of_tiered_storage() {
+    let mut world = world(TIER_LEVEL - 1, 2);
+    for policy in ["compact", "delete"] {
+        assert_eq!(configure(&mut world, &[("cleanup.policy", policy)]), Ok(()));
+    }
 }
 
 #[test]

@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 
 use super::link::{Link, LinkedAcl, Mirror, MirrorTopic};
 use super::tables::{self, Configs, Table};
-use super::tier::{BucketMark, Purge, Tier};
+use super::tier::{BucketMark, OnceCompacted, Purge, Tier};
 use super::{FORMAT_LEVEL_MAX, MetadataImage, MetadataRecord};
 use crate::protocol::envelope::{Error, Message, Registry, Schema, Sealed, malformed};
 use crate::types::ConfigResource;
@@ -30,6 +30,7 @@ const TABLES: Registry<Handler> = Registry::new(&[
     table::<Tier>(),
     table::<Purge>(),
     table::<BucketMark>(),
+    table::<OnceCompacted>(),
     #[cfg(test)]
     table::<testing::NoteV1>(),
     #[cfg(test)]

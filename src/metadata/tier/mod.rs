@@ -3,12 +3,14 @@
 //! The bucket holds immutable objects and lists of them. A partition's [`Tier`] names its current list, and has its log
 //! start offset. Only the partition's leader changes it, except that turning tiering off empties it.
 
+mod compacted;
 mod settings;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::compacted::OnceCompacted;
 pub(crate) use self::settings::{
     COPY_DISABLE, COPY_LAG_BYTES, COPY_LAG_MS, DELETE_ON_DISABLE, ENABLE, LOCAL_BYTES, LOCAL_MS,
     Limit, SEGMENT_BYTES_MAX, TopicTiering,
@@ -236,6 +238,7 @@ mod tests {
             .with::<Tier>("Tier")
             .with::<Purge>("Purge")
             .with::<BucketMark>("BucketMark")
+            .with::<OnceCompacted>("OnceCompacted")
             .check();
     }
 

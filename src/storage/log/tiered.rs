@@ -106,9 +106,8 @@ impl PartitionLog {
             && !regressed!(CleanTieredTombstones)
     }
 
-    /// Whether replicas may differ in the tombstones that they have removed.
-    pub(crate) fn may_be_compacted(&self) -> bool {
-        self.config.load().cleanup_policy.compact || self.clean_end.load(Ordering::Acquire) > 0
+    pub(crate) fn has_been_compacted(&self) -> bool {
+        self.clean_end.load(Ordering::Acquire) > 0
     }
 
     pub(crate) fn is_online(&self) -> bool {

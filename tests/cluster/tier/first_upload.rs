@@ -1,6 +1,9 @@
 //! Tiering begins while the replicas differ in what they have deleted.
 
+use kontiki::client::{ProducerConfig, Record};
+
 use super::Site;
+use crate::harness::eventually;
 
 /// The trim reaches only broker 1, which is then away during the first upload or follows it.
 #[tokio::test(flavor = "multi_thread")]
@@ -33,4 +36,40 @@ async fn a_trim_that_timed_out_leaves_no_gap_after_the_tier() {
         site.assert_has(0..30);
         site.cluster.finish();
     }
+}
+
+/// Only broker 2 compacts. Its later segments lack the tombstone for a value in the first segment of broker 1.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_that_was_once_compacted_revives_no_key() {
+    let mut site = Site::without_topic(&[]).await;
+    site.cluster.stop(1).await;
+    site.cluster.node(1).set("log.cleaner.enable", "false");
+    site.cluster.restart(1).await;
+    let configs = "-c min.cleanable.dirty.ratio=0 -c delete.retention.ms=0 -c segment.ms=1";
+    site.run(&format!("topic create t --assign 0=2,1 -c cleanup.policy=compact {configs}"));
+    let producer = site.cluster.client().await.producer(ProducerConfig::default());
+    let write = |text| assert_eq!(site.attempt("produce t --key-separator =", text).0, 0);
+    let read = || site.run("consume t --until-end --key-separator =");
+    write("a=1\n");
+    producer.send(Record::to("t").key("a")).await.unwrap().await.unwrap();
+    write("b=1\n");
+    write("c=1\n");
+    eventually("the tombstone is removed", || async {
+        Some(read()).filter(|it| it == "b=1\nc=1\n").ok_or_else(read)
+    })
+    .await;
+    site.lead_by("1,2");
+    let uncompacted = read();
+    assert_eq!(uncompacted.lines().count(), 4, "{uncompacted}");
+
+    // Only the first segment is followed by so many bytes.
+    let lag = "--set remote.copy.lag.ms=-1 --set remote.copy.lag.bytes=180";
+    site.run("topic config t --set cleanup.policy=delete");
+    site.run(&format!("topic config t --set remote.storage.enable=true {lag}"));
+    site.until("it uploads", |it| it["tiered_end_offset"].as_u64() > Some(0)).await;
+    site.lead_by("2,1");
+    site.run("topic config t --set local.retention.ms=0 --set remote.copy.lag.ms=0");
+    site.until_evicted(4).await;
+    assert_eq!(read(), uncompacted);
+    site.cluster.finish();
 }
