@@ -46,7 +46,7 @@ enum TierCommand {
         #[arg(long)]
         read: bool,
     },
-    /// Adopt objects that are newer than the metadata, after older metadata was restored
+    /// Upload damaged objects again from the leader, and adopt newer objects after older metadata was restored
     #[command(after_help = "Example:\n  kontiki tier repair orders")]
     Repair {
         /// Topic name
@@ -133,9 +133,7 @@ pub(super) async fn run(args: TierArgs) -> Result<(), Failure> {
             let Session { service, context, output } = &open().await?;
             let checks = service.check_tiers(context, topic.as_deref(), read).await?;
             output.print(&json!({ "partitions": checks }), || checked(&checks))?;
-            checks
-                .iter()
-                .all(|it| it.problem.is_none() && it.missing.is_empty() && it.corrupt.is_empty())
+            checks.iter().all(|it| it.problem.is_none() && it.damage().next().is_none())
         }
         TierCommand::Repair { topic, discard } => {
             let Session { service, context, output } = &open().await?;
@@ -234,20 +232,19 @@ fn checked(checks: &[TierCheck]) -> String {
     });
     let lines = checks.iter().flat_map(|it| {
         let TierCheck { topic, partition, .. } = it;
-        let line = move |what: &str, Damage { start_offset, end_offset, name }: &Damage| {
+        let damage = it.damage().map(move |(what, damage)| {
+            let Damage { start_offset, end_offset, name } = damage;
             format!(
-                "{what}: {name}, with offsets {start_offset} to {} of {topic}-{partition}; put it back, or delete all \
-                 records up to its end with `kontiki topic trim {topic} --partition {partition} --to {end_offset}`",
-                end_offset - 1
+                "{what}: {name}, with offsets {start_offset} to {} of {topic}-{partition}; {}",
+                end_offset - 1,
+                it.remedy(damage)
             )
-        };
-        let missing = it.missing.iter().map(move |damage| line("missing", damage));
-        let corrupt = it.corrupt.iter().map(move |damage| line("corrupt", damage));
+        });
         let problem = it
             .problem
             .iter()
             .map(|problem| format!("not checked: {}-{}: {problem}", it.topic, it.partition));
-        missing.chain(corrupt).chain(problem)
+        damage.chain(problem)
     });
     with_lines(
         table(["topic", "partition", "objects", "missing", "corrupt", "unreferenced"], rows),

@@ -89,13 +89,14 @@ impl Bucket {
 
 impl Checked {
     /// Gives back an error that says nothing about an object.
-    fn note(&mut self, part: &Part, error: Error) -> Result<()> {
-        let damage = |name| Damage { start_offset: part.base, end_offset: part.end, name };
-        match error {
-            Error::Missing(name) => self.missing.push(damage(name)),
-            Error::Corrupt { name, .. } => self.corrupt.push(damage(name)),
-            other => return Err(other),
-        }
+    fn note(&mut self, replica: &Replica, part: &Part, error: Error) -> Result<()> {
+        let (found, name) = match &error {
+            Error::Missing(name) => (&mut self.missing, name.clone()),
+            Error::Corrupt { name, .. } => (&mut self.corrupt, name.clone()),
+            _ => return Err(error),
+        };
+        found.push(Damage { start_offset: part.base, end_offset: part.end, name });
+        replica.note_damage(part, &error);
         Ok(())
     }
 }
@@ -110,6 +111,9 @@ async fn check(
     let (bucket, row) = (tiering.bucket()?, partition.log().tier().ok_or(Error::Superseded)?.row);
     if tiering.mark().is_some() {
         tiering.confirm_bucket().await?;
+    }
+    if reads_from.is_none() {
+        replica.problems.lock().read = None;
     }
     let deadline = time::now() + READ_FOR;
     let (mut open, mut parts) = (Vec::from_iter(row.root), Vec::new());
@@ -134,14 +138,14 @@ async fn check(
                 .await
                 .map(|it| open.extend(it.parts.iter().rev())),
         };
-        read.map(|()| parts.push(part)).or_else(|error| checked.note(&part, error))?;
+        read.map(|()| parts.push(part)).or_else(|error| checked.note(replica, &part, error))?;
     }
     checked.objects = row.root.map_or(0, |root| root.count);
     if reads_from.is_none() {
         let listed = bucket.list_objects(folder, None).await?;
         lacking(folder, &parts, &listed)
             .into_iter()
-            .try_for_each(|(part, error)| checked.note(&part, error))?;
+            .try_for_each(|(part, error)| checked.note(replica, &part, error))?;
         let own = parts.iter().filter(|part| folder.owns(&part.id)).count();
         checked.unreferenced = (listed.len() + checked.missing.len()).saturating_sub(own) as u64;
     }
@@ -158,7 +162,7 @@ impl Broker {
         self.on_tier(boxed(async move { check(&partition, &replica, reads_from).await })).await
     }
 
-    /// Returns whether the row changed.
+    /// Returns whether the row or an object changed.
     pub(crate) async fn repair_tier(
         &self,
         id: TopicIdPartition,
@@ -169,7 +173,9 @@ impl Broker {
             let slot = replica.lead.upgrade().ok_or(Error::Superseded)?;
             let mut slot = slot.lock().await;
             let lead = Lead::current(&mut slot, &partition, &replica).await?;
-            let is_changed = lead.ok_or(Error::Superseded)?.repair(discards).await?;
+            let lead = lead.ok_or(Error::Superseded)?;
+            // Adopting a root can end this leader epoch.
+            let is_changed = lead.repair(discards).await? || lead.repair_objects().await?;
             *replica.problems.lock() = super::Problems::default();
             Ok(is_changed)
         }))

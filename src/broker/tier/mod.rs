@@ -16,6 +16,7 @@ mod cache;
 pub(crate) mod check;
 mod commits;
 mod compaction;
+mod damage;
 mod draft;
 mod identity;
 mod keeper;
@@ -33,6 +34,7 @@ pub(crate) mod status;
 mod sweep;
 mod upload;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
@@ -56,7 +58,7 @@ use super::publication::Publication;
 use super::registry::Registry;
 use super::settings::tier::TierSettings;
 use super::{BrokerSetup, ControlPlane};
-use crate::metadata::tier::Tier;
+use crate::metadata::tier::{ObjectId, Tier};
 use crate::metadata::{MetadataDelta, MetadataImage};
 use crate::net::{BoxFuture, Identity};
 use crate::storage::TierState;
@@ -145,6 +147,8 @@ struct Problems {
     /// With its last time, because readers may give up.
     read: Option<(String, Instant)>,
     read_logged_at: Option<Instant>,
+    /// For the next repair, because a listing does not show them.
+    corrupt: BTreeSet<ObjectId>,
 }
 
 impl Replica {

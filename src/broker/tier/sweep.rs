@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use tracing::debug;
 
+use super::check::lacking;
 use super::lead::Lead;
 use super::{Error, Result};
 use crate::metadata::tier::{Kind, ObjectId, Tier};
@@ -66,12 +67,12 @@ impl Lead {
         tiering.confirm_bucket().await?;
         let listed = bucket.list_objects(self.folder, None).await?;
         self.check_not_behind(&listed).await?;
-        let mut needed = BTreeSet::new();
+        let mut parts = Vec::new();
         if let Some(root) = &row.root {
-            needed.extend(
-                bucket.read_closure(root, self.folder.partition).await?.iter().map(|it| it.id),
-            );
+            parts = bucket.read_closure(root, self.folder.partition).await?;
         }
+        self.upload_damaged(lacking(self.folder, &parts, &listed)).await?;
+        let needed = BTreeSet::from_iter(parts.into_iter().map(|it| it.id));
         let settled = if regressed!(SweepUnsettledObjects) { u64::MAX } else { row.generation };
         let dead = listed.iter().filter(|it| it.id.generation <= settled);
         let mut dead = Vec::from_iter(dead.filter(|it| !it.is_whole || !needed.contains(&it.id)));

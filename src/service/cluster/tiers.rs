@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::contents::Survey;
+use super::links::mirror_partitions;
 use super::{ClusterService, Result, refused};
 use crate::broker::tier::check::Damage;
 use crate::broker::tier::status::{LedTier, TierReport};
@@ -25,6 +27,8 @@ use crate::types::{NodeId, Offset, TimestampMs, TopicId, TopicIdPartition};
 
 /// How long a partition may change its leader before a check gives up on it.
 const ELECTION_MAX: Duration = Duration::from_secs(5);
+/// Partitions that are checked at a time, unless their objects are read.
+const LISTINGS_MAX: usize = 16;
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct TieredStorage {
@@ -88,6 +92,13 @@ pub(crate) struct TierCheck {
     pub(crate) unreferenced: u64,
     /// Why the check did not end.
     pub(crate) problem: Option<String>,
+    /// These decide the remedy.
+    #[serde(skip)]
+    pub(crate) local_start_offset: Option<Offset>,
+    #[serde(skip)]
+    pub(crate) is_compacted: bool,
+    #[serde(skip)]
+    pub(crate) is_mirror: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -185,6 +196,44 @@ impl Reports {
         }
         partitions
     }
+
+    async fn check(
+        &self,
+        admin: &Admin,
+        topics: &[Arc<TopicView>],
+        reads: bool,
+    ) -> Result<Vec<TierCheck>> {
+        let (led, mut checks) = (self.led(), Vec::new());
+        for topic in topics {
+            for (id, view) in partition_ids(topic).zip(&topic.partitions) {
+                let check = TierCheck {
+                    topic: topic.name.clone(),
+                    partition: id.partition,
+                    local_start_offset: led.get(&(id, view.leader)).map(|it| it.local_start_offset),
+                    is_compacted: topic
+                        .configs
+                        .get("cleanup.policy")
+                        .is_some_and(|it| it == "compact"),
+                    ..TierCheck::default()
+                };
+                checks.push((id, check));
+            }
+        }
+        for group in checks.chunks_mut(if reads { 1 } else { LISTINGS_MAX }) {
+            let runs = Vec::from_iter(group.iter_mut().map(|(id, it)| it.run(admin, *id, reads)));
+            for (ran, (_, check)) in join_all(runs).await.into_iter().zip(group) {
+                match ran {
+                    Err(error) if error.is_access_denied() => return Err(error),
+                    ran => check.problem = ran.err().map(|it| it.to_string()),
+                }
+            }
+        }
+        if checks.iter().any(|(_, it)| it.damage().next().is_some()) {
+            let mirrors = Box::pin(mirror_partitions(admin)).await.unwrap_or_default();
+            checks.iter_mut().for_each(|(id, it)| it.is_mirror = mirrors.contains(id));
+        }
+        Ok(checks.into_iter().map(|(_, check)| check).collect())
+    }
 }
 
 async fn ask_leader<C: ClientCall<Reply: Send>>(
@@ -197,6 +246,34 @@ async fn ask_leader<C: ClientCall<Reply: Send>>(
 }
 
 impl TierCheck {
+    pub(crate) fn damage(&self) -> impl Iterator<Item = (&'static str, &Damage)> {
+        let missing = self.missing.iter().map(|it| ("missing", it));
+        missing.chain(self.corrupt.iter().map(|it| ("corrupt", it)))
+    }
+
+    /// What an operator can do about one object.
+    pub(crate) fn remedy(&self, damage: &Damage) -> String {
+        let (Self { topic, partition, .. }, end) = (self, damage.end_offset);
+        let trim = format!(
+            "delete all records up to its end with `kontiki topic trim {topic} --partition {partition} --to {end}`"
+        );
+        let last_resort = match (self.is_mirror, self.is_compacted) {
+            (true, _) => format!("copy the topic again with `kontiki mirror resync {topic}`"),
+            (_, true) => format!(
+                "allow trims with `kontiki topic config {topic} --set cleanup.policy=compact,delete --set retention.ms=-1 \
+                 --set retention.bytes=-1`, and {trim}"
+            ),
+            _ => trim,
+        };
+        let is_local = self.local_start_offset.is_some_and(|it| it <= damage.start_offset);
+        match is_local {
+            true => format!(
+                "run `kontiki tier repair {topic}` before the leader evicts them; if that fails, put it back, or {last_resort}"
+            ),
+            false => format!("put it back, or {last_resort}"),
+        }
+    }
+
     async fn run(&mut self, admin: &Admin, partition: TopicIdPartition, reads: bool) -> Result<()> {
         let mut call = CheckTier { partition, reads_from: None };
         loop {
@@ -293,22 +370,28 @@ impl ClusterService {
         reads: bool,
     ) -> Result<Vec<TierCheck>> {
         let admin = self.admin_for(context, AclOperation::Alter, Resource::Cluster).await?;
-        let mut checks = Vec::new();
-        for topic in Box::pin(self.tiered_topics(context, topic)).await?.0 {
-            for id in partition_ids(&topic) {
-                let mut check = TierCheck {
-                    topic: topic.name.clone(),
-                    partition: id.partition,
-                    ..TierCheck::default()
-                };
-                match Box::pin(check.run(admin, id, reads)).await {
-                    Err(error) if error.is_access_denied() => return Err(error),
-                    checked => check.problem = checked.err().map(|it| it.to_string()),
-                }
-                checks.push(check);
-            }
-        }
-        Ok(checks)
+        let (topics, _, reports) = Box::pin(self.tiered_topics(context, topic)).await?;
+        Box::pin(reports.check(admin, &topics, reads)).await
+    }
+
+    /// Why the records of the tiered ones among these topics may not all be readable.
+    pub(super) async fn tier_obstacles(
+        &self,
+        context: &RequestContext,
+        names: &[String],
+    ) -> Result<Vec<String>> {
+        let admin = self.admin_for(context, AclOperation::Alter, Resource::Cluster).await?;
+        let (mut topics, _, reports) = Box::pin(self.tiered_topics(context, None)).await?;
+        topics.retain(|it| names.contains(&it.name));
+        let obstacle = |check: TierCheck| {
+            let damage = check.damage().next().map(|(what, damage)| {
+                format!("object {} is {what}; {}", damage.name, check.remedy(damage))
+            });
+            let problem = || Some(format!("cannot check its objects: {}", check.problem.as_ref()?));
+            Some(format!("{}-{}: {}", check.topic, check.partition, damage.or_else(problem)?))
+        };
+        let checks = Box::pin(reports.check(admin, &topics, false)).await?;
+        Ok(checks.into_iter().filter_map(obstacle).collect())
     }
 
     /// Also for a topic that is no longer tiered, as after older metadata was restored.

@@ -1,6 +1,8 @@
-//! Mirrors beside backups and wrong clocks.
+//! Mirrors beside backups, tiered storage and wrong clocks.
 
-use super::site::{assert_names, becomes, log};
+use std::fs;
+
+use super::site::{Server, assert_names, becomes, log};
 use super::way_back::linked;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -38,5 +40,39 @@ async fn a_commit_after_a_resync_is_kept_whatever_the_clock_says() {
     source.commit("later", "t", 1).await;
     becomes("the offset", Some(1), async || target.committed("later", "t").await).await;
     assert_eq!(target.committed("g", "t").await, Some(2));
+    target.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tiered_mirror_is_not_promoted_while_its_bucket_is_away_or_lacks_an_object() {
+    let (bucket, away) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let url = format!("file://{}", bucket.path().display());
+    let tiering = [("remote.storage.url", &*url), ("remote.log.manager.task.interval.ms", "50")];
+    let (source, target) = Server::pair(&tiering).await;
+    source.ok("topic create t --partitions 1");
+    target.link("l", &source.address);
+    target.ok("link describe l --wait");
+    target.ok("topic config t --set remote.storage.enable=true --set local.retention.ms=0");
+    for (word, end) in [("a", 1), ("b", 2)] {
+        source.write("t", word).await;
+        let row = async || target.ok("tier describe t")["partitions"][0].clone();
+        becomes("the tiered end", end, async || row().await["tiered_end_offset"].clone()).await;
+        becomes("the local start", end - 1, async || row().await["local_start_offset"].clone())
+            .await;
+    }
+
+    fs::rename(bucket.path(), away.path()).unwrap();
+    target.refused("link promote l", &["nothing was promoted", "t-0: cannot check its objects"]);
+    fs::rename(away.path(), bucket.path()).unwrap();
+    let mut objects = crate::tier::files(bucket.path()).into_iter();
+    fs::remove_file(objects.find(|it| it.extension().is_some_and(|it| it == "data")).unwrap())
+        .unwrap();
+    let reasons = ["is missing", "`kontiki mirror resync t`"];
+    target.refused("link promote l", &reasons);
+    assert_names(&target.json("link promote l --dry-run", 1)["problems"], &reasons);
+
+    target.ok("mirror resync t");
+    target.mirrors("l", "t", log(0..2, "0:a 1:b")).await;
+    target.ok("link promote l");
     target.finish();
 }

@@ -2,6 +2,7 @@
 
 mod backups;
 mod copies;
+mod damage;
 mod failures;
 mod first_upload;
 mod readers;
@@ -35,7 +36,7 @@ fn lines(numbers: Range<u32>) -> String {
     numbers.fold(String::new(), |text, number| text + &number.to_string() + "\n")
 }
 
-fn files(directory: &Path) -> BTreeSet<PathBuf> {
+pub(crate) fn files(directory: &Path) -> BTreeSet<PathBuf> {
     let paths = fs::read_dir(directory).into_iter().flatten().flatten().map(|it| it.path());
     paths.flat_map(|it| if it.is_dir() { files(&it) } else { BTreeSet::from([it]) }).collect()
 }

@@ -206,6 +206,11 @@ impl ClusterService {
             );
             return Err(refusal("nothing was promoted", &[reason]));
         }
+        // The source has the only other copy of what a tiered mirror has evicted.
+        let unreadable = self.tier_obstacles(context, &following(&status, &chosen)).await?;
+        if !unreadable.is_empty() && !request.dry_run {
+            return Err(refusal("nothing was promoted", &unreadable));
+        }
         if request.fences_source && request.dry_run {
             calls.source(Question::CheckFence).await?;
         }
@@ -248,7 +253,7 @@ impl ClusterService {
         let topics = status.choose(&request.topics)?;
         if request.dry_run {
             return Ok(CutOverReport {
-                problems,
+                problems: [unreadable, problems].concat(),
                 warnings,
                 ..CutOverReport::of(request, &status, &topics)
             });
