@@ -5,7 +5,7 @@
 # Three nodes on localhost, in the foreground. Ctrl-C stops them. `make run ARGS="--ephemeral"`.
 run: toolchain
 	@[ -x '$(or $(CARGO_TARGET_DIR),target)/release/kontiki' ] || \
-	echo 'The first build takes about 13 to 22 minutes on two cores, and 5 GB of memory. Later starts take a second.' >&2
+	echo 'The first build takes about 11 to 22 minutes on two cores, and 5 GB of memory. Later starts take a second.' >&2
 	cargo run --release --locked -- dev $(ARGS)
 
 # Stops with one sentence if Rust is missing or too old, or the C compiler is missing.
