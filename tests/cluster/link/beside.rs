@@ -4,6 +4,7 @@ use std::fs;
 
 use super::site::{Server, assert_names, becomes, log};
 use super::way_back::linked;
+use crate::harness::request;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_names_its_mirrors_and_is_not_held_up_by_their_transactions() {
@@ -55,7 +56,10 @@ async fn a_tiered_mirror_is_not_promoted_while_its_bucket_is_away_or_lacks_an_ob
     target.ok("topic config t --set remote.storage.enable=true --set local.retention.ms=0");
     for (word, end) in [("a", 1), ("b", 2)] {
         source.write("t", word).await;
-        let row = async || target.ok("tier describe t")["partitions"][0].clone();
+        let row = async || {
+            let answer = request(target.admin_port, "GET", "/v1/tiered-storage", None).unwrap();
+            answer.json()["partitions"][0].clone()
+        };
         becomes("the tiered end", end, async || row().await["tiered_end_offset"].clone()).await;
         becomes("the local start", end - 1, async || row().await["local_start_offset"].clone())
             .await;
@@ -74,5 +78,6 @@ async fn a_tiered_mirror_is_not_promoted_while_its_bucket_is_away_or_lacks_an_ob
     target.ok("mirror resync t");
     target.mirrors("l", "t", log(0..2, "0:a 1:b")).await;
     target.ok("link promote l");
-    target.finish();
+    target.write("t", "c").await;
+    assert_eq!(target.read("t").await, log(0..3, "0:a 1:b 2:c"));
 }

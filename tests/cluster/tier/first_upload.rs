@@ -49,17 +49,19 @@ async fn a_topic_that_was_once_compacted_revives_no_key() {
     site.run(&format!("topic create t --assign 0=2,1 -c cleanup.policy=compact {configs}"));
     let producer = site.cluster.client().await.producer(ProducerConfig::default());
     let write = |text| assert_eq!(site.attempt("produce t --key-separator =", text).0, 0);
-    let read = || site.run("consume t --until-end --key-separator =");
+    let read = |site: &Site| site.run("consume t --until-end --key-separator =");
     write("a=1\n");
     producer.send(Record::to("t").key("a")).await.unwrap().await.unwrap();
     write("b=1\n");
     write("c=1\n");
     eventually("the tombstone is removed", || async {
-        Some(read()).filter(|it| it == "b=1\nc=1\n").ok_or_else(read)
+        Some(read(&site)).filter(|it| it == "b=1\nc=1\n").ok_or_else(|| read(&site))
     })
     .await;
+    site.cluster.in_sync().await;
     site.lead_by("1,2");
-    let uncompacted = read();
+    site.cluster.other_leader("t", 0, &[2]).await;
+    let uncompacted = read(&site);
     assert_eq!(uncompacted.lines().count(), 4, "{uncompacted}");
 
     // Only the first segment is followed by so many bytes.
@@ -68,8 +70,9 @@ async fn a_topic_that_was_once_compacted_revives_no_key() {
     site.run(&format!("topic config t --set remote.storage.enable=true {lag}"));
     site.until("it uploads", |it| it["tiered_end_offset"].as_u64() > Some(0)).await;
     site.lead_by("2,1");
+    site.cluster.other_leader("t", 0, &[1]).await;
     site.run("topic config t --set local.retention.ms=0 --set remote.copy.lag.ms=0");
     site.until_evicted(4).await;
-    assert_eq!(read(), uncompacted);
+    assert_eq!(read(&site), uncompacted);
     site.cluster.finish();
 }
