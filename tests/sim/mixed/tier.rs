@@ -273,10 +273,10 @@ impl Driver<'_> {
     pub(super) async fn judge_bucket(&mut self) {
         let Some(bucket) = self.tiering.as_ref().map(|it| it.bucket.clone()) else { return };
         self.release_pins(0);
-        let deadline = elapsed() + HEALED_WITHIN;
-        let mut broken_since = None;
+        let (began, mut orphan_seen, mut broken_since) = (elapsed(), elapsed(), None);
         while !self.has_failed() {
             self.look();
+            let mut deadline = began + HEALED_WITHIN;
             let mut kept = bucket.set_aside(&self.image);
             kept.push("/identity/".to_owned());
             let (anomaly, text) = {
@@ -290,8 +290,13 @@ impl Driver<'_> {
                     }
                     (None, Err(problem)) => (Anomaly::Lost, problem),
                     (None, Ok(needed)) => match names.find(|name| !needed.contains(*name)) {
-                        Some(name) => (Anomaly::Blocked, format!("{name} is never deleted")),
+                        Some(name) => {
+                            orphan_seen = elapsed();
+                            (Anomaly::Blocked, format!("{name} is never deleted"))
+                        }
                         None if is_purging(&self.image) => {
+                            // A purge that removes a late upload begins its quiet time again.
+                            deadline = orphan_seen + HEALED_WITHIN;
                             (Anomaly::Blocked, "a purge never ends".to_owned())
                         }
                         None => return,
