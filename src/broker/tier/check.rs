@@ -162,7 +162,7 @@ impl Broker {
         self.on_tier(boxed(async move { check(&partition, &replica, reads_from).await })).await
     }
 
-    /// Returns whether the row or an object changed.
+    /// Returns whether the row or an object changed. A new row can end the leader epoch, so the objects are left to a second call.
     pub(crate) async fn repair_tier(
         &self,
         id: TopicIdPartition,
@@ -174,8 +174,11 @@ impl Broker {
             let mut slot = slot.lock().await;
             let lead = Lead::current(&mut slot, &partition, &replica).await?;
             let lead = lead.ok_or(Error::Superseded)?;
-            // Adopting a root can end this leader epoch.
-            let is_changed = lead.repair(discards).await? || lead.repair_objects().await?;
+            if lead.repair(discards).await? {
+                replica.problems.lock().lead = None;
+                return Ok(true);
+            }
+            let is_changed = lead.repair_objects().await?;
             *replica.problems.lock() = super::Problems::default();
             Ok(is_changed)
         }))

@@ -73,6 +73,36 @@ async fn older_metadata_deletes_nothing_and_is_repaired_from_the_bucket() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_repair_of_older_metadata_fails_while_an_object_is_damaged() {
+    for (is_missing, repair) in [(false, "tier repair t"), (true, "tier repair t --discard")] {
+        let mut site = Site::without_topic(&[("remote.log.delete.delay.ms", "3600000")]).await;
+        site.create("");
+        site.write(0..10).await;
+        let object = site.objects("data").remove(0);
+        roll_back_metadata(&mut site, async |site| {
+            for from in [10, 20, 30] {
+                site.write(from..from + 10).await;
+            }
+        })
+        .await;
+        site.start_all().await;
+        until_held(&site).await;
+        let sound = fs::read(&object).unwrap();
+        let mut flipped = sound.clone();
+        flipped[70] ^= 1;
+        if is_missing { fs::remove_file(&object) } else { fs::write(&object, flipped) }.unwrap();
+        let name = object.file_name().unwrap().to_str().unwrap();
+        for command in ["tier check t --read", repair] {
+            let (code, text) = site.attempt(command, "");
+            assert!(code == 10 && text.contains(name), "{command}: exit code {code}: {text}");
+        }
+        fs::write(&object, sound).unwrap();
+        site.run("tier repair t");
+        site.run("tier check t --read");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_clone_copies_the_objects_of_its_original_and_deletes_only_its_own() {
     let mut site = Site::start("").await;
     site.write(0..10).await;

@@ -60,15 +60,28 @@ async fn a_leader_uploads_an_object_again_that_its_listing_lacks() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_commands_that_a_check_prints_unblock_a_compacted_topic() {
-    let site = Site::start("-c cleanup.policy=compact -c min.compaction.lag.ms=3600000").await;
+    follow_the_check(
+        Site::start("-c cleanup.policy=compact -c min.compaction.lag.ms=3600000").await,
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_commands_that_a_check_prints_unblock_a_topic_that_inherits_compaction() {
+    let site = Site::without_topic(&[("log.cleanup.policy", "compact")]).await;
+    site.create("-c min.compaction.lag.ms=3600000");
+    follow_the_check(site).await;
+}
+
+async fn follow_the_check(site: Site) {
     for (text, end) in [("a=1\n", 1), ("b=1\n", 2)] {
         assert_eq!(site.attempt("produce t --key-separator =", text).0, 0);
         site.until_evicted(end).await;
     }
-    fs::remove_file(site.objects("data").remove(0)).unwrap();
+    fs::remove_file(site.objects("data").remove(0)).expect("removed");
     let remedy = site.attempt("tier check", "").1;
     for command in remedy.split("`kontiki ").skip(1) {
-        site.run(command.split('`').next().unwrap());
+        site.run(command.split('`').next().expect("a command"));
     }
     assert_eq!(site.run("consume t --until-end --key-separator ="), "b=1\n");
     site.cluster.finish();

@@ -1,34 +1,26 @@
-//! Describes, checks and repairs tiered partitions through their leaders.
+//! Describes tiered partitions through their leaders.
+
+mod checks;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
-use futures_util::future::join_all;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+pub(crate) use self::checks::{TierCheck, TierRepair};
 use super::contents::Survey;
-use super::links::mirror_partitions;
 use super::{ClusterService, Result, refused};
-use crate::broker::tier::check::Damage;
 use crate::broker::tier::status::{LedTier, TierReport};
-use crate::client::{Admin, ClusterView};
+use crate::client::ClusterView;
 use crate::controller::envelope::Request;
 use crate::controller::tier::ChangeTiers;
 use crate::metadata::tier::ENABLE;
 use crate::protocol::ErrorCode;
-use crate::protocol::envelope::Sealed;
 use crate::protocol::native::TopicView;
-use crate::service::envelope::ClientCall;
-use crate::service::tier_calls::{CheckTier, RepairTier, ReportTiers};
+use crate::service::tier_calls::ReportTiers;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::{NodeId, Offset, TimestampMs, TopicId, TopicIdPartition};
-
-/// How long a partition may change its leader before a check gives up on it.
-const ELECTION_MAX: Duration = Duration::from_secs(5);
-/// Partitions that are checked at a time, unless their objects are read.
-const LISTINGS_MAX: usize = 16;
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct TieredStorage {
@@ -78,34 +70,6 @@ pub(crate) struct TieredPartition {
     pub(crate) objects: Option<u64>,
     /// It was restored or cloned, and has not copied all objects of its original yet.
     pub(crate) borrows: Option<bool>,
-    pub(crate) problem: Option<String>,
-}
-
-#[derive(Debug, Default, Serialize)]
-pub(crate) struct TierCheck {
-    pub(crate) topic: String,
-    pub(crate) partition: i32,
-    pub(crate) objects: u64,
-    pub(crate) missing: Vec<Damage>,
-    pub(crate) corrupt: Vec<Damage>,
-    /// Replaced or expired objects, which wait for `remote.log.delete.delay.ms`.
-    pub(crate) unreferenced: u64,
-    /// Why the check did not end.
-    pub(crate) problem: Option<String>,
-    /// These decide the remedy.
-    #[serde(skip)]
-    pub(crate) local_start_offset: Option<Offset>,
-    #[serde(skip)]
-    pub(crate) is_compacted: bool,
-    #[serde(skip)]
-    pub(crate) is_mirror: bool,
-}
-
-#[derive(Debug, Serialize)]
-pub(crate) struct TierRepair {
-    pub(crate) topic: String,
-    pub(crate) partition: i32,
-    pub(crate) changed: bool,
     pub(crate) problem: Option<String>,
 }
 
@@ -196,105 +160,6 @@ impl Reports {
         }
         partitions
     }
-
-    async fn check(
-        &self,
-        admin: &Admin,
-        topics: &[Arc<TopicView>],
-        reads: bool,
-    ) -> Result<Vec<TierCheck>> {
-        let (led, mut checks) = (self.led(), Vec::new());
-        for topic in topics {
-            for (id, view) in partition_ids(topic).zip(&topic.partitions) {
-                let check = TierCheck {
-                    topic: topic.name.clone(),
-                    partition: id.partition,
-                    local_start_offset: led.get(&(id, view.leader)).map(|it| it.local_start_offset),
-                    is_compacted: topic
-                        .configs
-                        .get("cleanup.policy")
-                        .is_some_and(|it| it == "compact"),
-                    ..TierCheck::default()
-                };
-                checks.push((id, check));
-            }
-        }
-        for group in checks.chunks_mut(if reads { 1 } else { LISTINGS_MAX }) {
-            let runs = Vec::from_iter(group.iter_mut().map(|(id, it)| it.run(admin, *id, reads)));
-            for (ran, (_, check)) in join_all(runs).await.into_iter().zip(group) {
-                match ran {
-                    Err(error) if error.is_access_denied() => return Err(error),
-                    ran => check.problem = ran.err().map(|it| it.to_string()),
-                }
-            }
-        }
-        if checks.iter().any(|(_, it)| it.damage().next().is_some()) {
-            let mirrors = Box::pin(mirror_partitions(admin)).await.unwrap_or_default();
-            checks.iter_mut().for_each(|(id, it)| it.is_mirror = mirrors.contains(id));
-        }
-        Ok(checks.into_iter().map(|(_, check)| check).collect())
-    }
-}
-
-async fn ask_leader<C: ClientCall<Reply: Send>>(
-    admin: &Admin,
-    topic: &str,
-    partition: i32,
-    call: &C,
-) -> Result<C::Reply> {
-    Box::pin(admin.call_leader((topic, partition), &Sealed::new(call), Some(ELECTION_MAX))).await
-}
-
-impl TierCheck {
-    pub(crate) fn damage(&self) -> impl Iterator<Item = (&'static str, &Damage)> {
-        let missing = self.missing.iter().map(|it| ("missing", it));
-        missing.chain(self.corrupt.iter().map(|it| ("corrupt", it)))
-    }
-
-    /// What an operator can do about one object.
-    pub(crate) fn remedy(&self, damage: &Damage) -> String {
-        let (Self { topic, partition, .. }, end) = (self, damage.end_offset);
-        let trim = format!(
-            "delete all records up to its end with `kontiki topic trim {topic} --partition {partition} --to {end}`"
-        );
-        let last_resort = match (self.is_mirror, self.is_compacted) {
-            (true, _) => format!("copy the topic again with `kontiki mirror resync {topic}`"),
-            (_, true) => format!(
-                "allow trims with `kontiki topic config {topic} --set cleanup.policy=compact,delete --set retention.ms=-1 \
-                 --set retention.bytes=-1`, and {trim}"
-            ),
-            _ => trim,
-        };
-        let is_local = self.local_start_offset.is_some_and(|it| it <= damage.start_offset);
-        match is_local {
-            true => format!(
-                "run `kontiki tier repair {topic}` before the leader evicts them; if that fails, put it back, or {last_resort}"
-            ),
-            false => format!("put it back, or {last_resort}"),
-        }
-    }
-
-    async fn run(&mut self, admin: &Admin, partition: TopicIdPartition, reads: bool) -> Result<()> {
-        let mut call = CheckTier { partition, reads_from: None };
-        loop {
-            let checked = ask_leader(admin, &self.topic, self.partition, &call).await?;
-            let is_listing = call.reads_from.is_none();
-            if is_listing {
-                (self.objects, self.unreferenced) = (checked.objects, checked.unreferenced);
-            }
-            for (all, found) in
-                [(&mut self.missing, checked.missing), (&mut self.corrupt, checked.corrupt)]
-            {
-                all.extend(found);
-                all.sort();
-                all.dedup();
-            }
-            call.reads_from = if is_listing { reads.then_some(0) } else { checked.next };
-            if call.reads_from.is_none() {
-                return Ok(());
-            }
-        }
-    }
 }
 
 impl ClusterService {
@@ -360,62 +225,6 @@ impl ClusterService {
                 })
             }),
         })
-    }
-
-    /// Looks for every listed object. With `reads`, also downloads it and verifies its checksums.
-    pub(crate) async fn check_tiers(
-        &self,
-        context: &RequestContext,
-        topic: Option<&str>,
-        reads: bool,
-    ) -> Result<Vec<TierCheck>> {
-        let admin = self.admin_for(context, AclOperation::Alter, Resource::Cluster).await?;
-        let (topics, _, reports) = Box::pin(self.tiered_topics(context, topic)).await?;
-        Box::pin(reports.check(admin, &topics, reads)).await
-    }
-
-    /// Why the records of the tiered ones among these topics may not all be readable.
-    pub(super) async fn tier_obstacles(
-        &self,
-        context: &RequestContext,
-        names: &[String],
-    ) -> Result<Vec<String>> {
-        let admin = self.admin_for(context, AclOperation::Alter, Resource::Cluster).await?;
-        let (mut topics, _, reports) = Box::pin(self.tiered_topics(context, None)).await?;
-        topics.retain(|it| names.contains(&it.name));
-        let obstacle = |check: TierCheck| {
-            let damage = check.damage().next().map(|(what, damage)| {
-                format!("object {} is {what}; {}", damage.name, check.remedy(damage))
-            });
-            let problem = || Some(format!("cannot check its objects: {}", check.problem.as_ref()?));
-            Some(format!("{}-{}: {}", check.topic, check.partition, damage.or_else(problem)?))
-        };
-        let checks = Box::pin(reports.check(admin, &topics, false)).await?;
-        Ok(checks.into_iter().filter_map(obstacle).collect())
-    }
-
-    /// Also for a topic that is no longer tiered, as after older metadata was restored.
-    pub(crate) async fn repair_tiers(
-        &self,
-        context: &RequestContext,
-        topic: &str,
-        discards: bool,
-    ) -> Result<Vec<TierRepair>> {
-        let admin = self.admin_for(context, AclOperation::Alter, Resource::Cluster).await?;
-        let (view, mut repairs) = (self.visible_topic(context, topic).await?, Vec::new());
-        for partition in partition_ids(&view) {
-            let call = RepairTier { partition, discards };
-            match Box::pin(ask_leader(admin, topic, partition.partition, &call)).await {
-                Err(error) if error.is_access_denied() => return Err(error),
-                repaired => repairs.push(TierRepair {
-                    topic: topic.to_owned(),
-                    partition: partition.partition,
-                    changed: matches!(repaired, Ok(true)),
-                    problem: repaired.err().map(|it| it.to_string()),
-                }),
-            }
-        }
-        Ok(repairs)
     }
 
     pub(crate) async fn change_tiers(

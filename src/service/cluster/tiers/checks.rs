@@ -1,0 +1,231 @@
+//! Checks and repairs the objects of tiered partitions, and names the remedy for a damaged one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use serde::Serialize;
+
+use super::{Reports, partition_ids};
+use crate::broker::tier::check::Damage;
+use crate::client::Admin;
+use crate::metadata::config::list_items;
+use crate::protocol::envelope::Sealed;
+use crate::protocol::native::TopicView;
+use crate::service::cluster::links::mirror_partitions;
+use crate::service::cluster::{ClusterService, Result};
+use crate::service::envelope::ClientCall;
+use crate::service::tier_calls::{CheckTier, RepairTier};
+use crate::service::{AclOperation, RequestContext, Resource};
+use crate::types::{ConfigResource, Offset, TopicIdPartition};
+
+/// How long a partition may change its leader before a check gives up on it.
+const ELECTION_MAX: Duration = Duration::from_secs(5);
+/// Partitions that are checked at a time, unless their objects are read.
+const LISTINGS_MAX: usize = 16;
+
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct TierCheck {
+    pub(crate) topic: String,
+    pub(crate) partition: i32,
+    pub(crate) objects: u64,
+    pub(crate) missing: Vec<Damage>,
+    pub(crate) corrupt: Vec<Damage>,
+    /// Replaced or expired objects, which wait for `remote.log.delete.delay.ms`.
+    pub(crate) unreferenced: u64,
+    /// Why the check did not end.
+    pub(crate) problem: Option<String>,
+    /// These decide the remedy.
+    #[serde(skip)]
+    pub(crate) local_start_offset: Option<Offset>,
+    #[serde(skip)]
+    pub(crate) is_compacted: bool,
+    #[serde(skip)]
+    pub(crate) is_mirror: bool,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct TierRepair {
+    pub(crate) topic: String,
+    pub(crate) partition: i32,
+    pub(crate) changed: bool,
+    pub(crate) problem: Option<String>,
+}
+
+impl Reports {
+    async fn check(
+        &self,
+        admin: &Admin,
+        topics: &[Arc<TopicView>],
+        reads: bool,
+    ) -> Result<Vec<TierCheck>> {
+        let (led, mut checks) = (self.led(), Vec::new());
+        for topic in topics {
+            for (id, view) in partition_ids(topic).zip(&topic.partitions) {
+                let check = TierCheck {
+                    topic: topic.name.clone(),
+                    partition: id.partition,
+                    local_start_offset: led.get(&(id, view.leader)).map(|it| it.local_start_offset),
+                    ..TierCheck::default()
+                };
+                checks.push((id, check));
+            }
+        }
+        for group in checks.chunks_mut(if reads { 1 } else { LISTINGS_MAX }) {
+            let runs = Vec::from_iter(group.iter_mut().map(|(id, it)| it.run(admin, *id, reads)));
+            for (ran, (_, check)) in join_all(runs).await.into_iter().zip(group) {
+                match ran {
+                    Err(error) if error.is_access_denied() => return Err(error),
+                    ran => check.problem = ran.err().map(|it| it.to_string()),
+                }
+            }
+        }
+        if checks.iter().any(|(_, it)| it.damage().next().is_some()) {
+            let mirrors = Box::pin(mirror_partitions(admin)).await.unwrap_or_default();
+            for (id, check) in checks.iter_mut().filter(|(_, it)| it.damage().next().is_some()) {
+                check.is_mirror = mirrors.contains(id);
+                check.is_compacted = Box::pin(refuses_trims(admin, &check.topic)).await;
+            }
+        }
+        Ok(checks.into_iter().map(|(_, check)| check).collect())
+    }
+}
+
+/// By the effective policy, which the topic may inherit. False if the caller may not describe its configs.
+async fn refuses_trims(admin: &Admin, topic: &str) -> bool {
+    let configs = admin.describe_configs(ConfigResource::Topic(topic.into())).await;
+    let policy = configs.into_iter().flatten().find(|it| it.name == "cleanup.policy");
+    let policy = policy.and_then(|it| it.value).unwrap_or_default();
+    let has = |item: &str| list_items(&policy).any(|it| it == item);
+    has("compact") && !has("delete")
+}
+
+async fn ask_leader<C: ClientCall<Reply: Send>>(
+    admin: &Admin,
+    topic: &str,
+    partition: i32,
+    call: &C,
+) -> Result<C::Reply> {
+    Box::pin(admin.call_leader((topic, partition), &Sealed::new(call), Some(ELECTION_MAX))).await
+}
+
+/// Returns whether anything changed.
+async fn repair(admin: &Admin, topic: &str, id: TopicIdPartition, discards: bool) -> Result<bool> {
+    let mut call = RepairTier { partition: id, discards };
+    let is_changed = ask_leader(admin, topic, id.partition, &call).await?;
+    if is_changed {
+        // A call that adopts a root does not look at the objects.
+        call.discards = false;
+        ask_leader(admin, topic, id.partition, &call).await?;
+    }
+    Ok(is_changed)
+}
+
+impl TierCheck {
+    pub(crate) fn damage(&self) -> impl Iterator<Item = (&'static str, &Damage)> {
+        let missing = self.missing.iter().map(|it| ("missing", it));
+        missing.chain(self.corrupt.iter().map(|it| ("corrupt", it)))
+    }
+
+    /// What an operator can do about one object.
+    pub(crate) fn remedy(&self, damage: &Damage) -> String {
+        let (Self { topic, partition, .. }, end) = (self, damage.end_offset);
+        let trim = format!(
+            "delete all records up to its end with `kontiki topic trim {topic} --partition {partition} --to {end}`"
+        );
+        let last_resort = match (self.is_mirror, self.is_compacted) {
+            (true, _) => format!("copy the topic again with `kontiki mirror resync {topic}`"),
+            (_, true) => format!(
+                "allow trims with `kontiki topic config {topic} --set cleanup.policy=compact,delete --set retention.ms=-1 \
+                 --set retention.bytes=-1`, {trim}, and restore these three settings"
+            ),
+            _ => trim,
+        };
+        let is_local = self.local_start_offset.is_some_and(|it| it <= damage.start_offset);
+        match is_local {
+            true => format!(
+                "run `kontiki tier repair {topic}` before the leader evicts them; if that fails, put it back, or {last_resort}"
+            ),
+            false => format!("put it back, or {last_resort}"),
+        }
+    }
+
+    async fn run(&mut self, admin: &Admin, partition: TopicIdPartition, reads: bool) -> Result<()> {
+        let mut call = CheckTier { partition, reads_from: None };
+        loop {
+            let checked = ask_leader(admin, &self.topic, self.partition, &call).await?;
+            let is_listing = call.reads_from.is_none();
+            if is_listing {
+                (self.objects, self.unreferenced) = (checked.objects, checked.unreferenced);
+            }
+            for (all, found) in
+                [(&mut self.missing, checked.missing), (&mut self.corrupt, checked.corrupt)]
+            {
+                all.extend(found);
+                all.sort();
+                all.dedup();
+            }
+            call.reads_from = if is_listing { reads.then_some(0) } else { checked.next };
+            if call.reads_from.is_none() {
+                return Ok(());
+            }
+        }
+    }
+}
+
+impl ClusterService {
+    /// Looks for every listed object. With `reads`, also downloads it and verifies its checksums.
+    pub(crate) async fn check_tiers(
+        &self,
+        context: &RequestContext,
+        topic: Option<&str>,
+        reads: bool,
+    ) -> Result<Vec<TierCheck>> {
+        let admin = self.admin_for(context, AclOperation::Alter, Resource::Cluster).await?;
+        let (topics, _, reports) = Box::pin(self.tiered_topics(context, topic)).await?;
+        Box::pin(reports.check(admin, &topics, reads)).await
+    }
+
+    /// Why the records of the tiered ones among these topics may not all be readable.
+    pub(in crate::service::cluster) async fn tier_obstacles(
+        &self,
+        context: &RequestContext,
+        names: &[String],
+    ) -> Result<Vec<String>> {
+        let admin = self.admin_for(context, AclOperation::Alter, Resource::Cluster).await?;
+        let (mut topics, _, reports) = Box::pin(self.tiered_topics(context, None)).await?;
+        topics.retain(|it| names.contains(&it.name));
+        let obstacle = |check: TierCheck| {
+            let damage = check.damage().next().map(|(what, damage)| {
+                format!("object {} is {what}; {}", damage.name, check.remedy(damage))
+            });
+            let problem = || Some(format!("cannot check its objects: {}", check.problem.as_ref()?));
+            Some(format!("{}-{}: {}", check.topic, check.partition, damage.or_else(problem)?))
+        };
+        let checks = Box::pin(reports.check(admin, &topics, false)).await?;
+        Ok(checks.into_iter().filter_map(obstacle).collect())
+    }
+
+    /// Also for a topic that is no longer tiered, as after older metadata was restored.
+    pub(crate) async fn repair_tiers(
+        &self,
+        context: &RequestContext,
+        topic: &str,
+        discards: bool,
+    ) -> Result<Vec<TierRepair>> {
+        let admin = self.admin_for(context, AclOperation::Alter, Resource::Cluster).await?;
+        let (view, mut repairs) = (self.visible_topic(context, topic).await?, Vec::new());
+        for partition in partition_ids(&view) {
+            match Box::pin(repair(admin, topic, partition, discards)).await {
+                Err(error) if error.is_access_denied() => return Err(error),
+                repaired => repairs.push(TierRepair {
+                    topic: topic.to_owned(),
+                    partition: partition.partition,
+                    changed: matches!(repaired, Ok(true)),
+                    problem: repaired.err().map(|it| it.to_string()),
+                }),
+            }
+        }
+        Ok(repairs)
+    }
+}
