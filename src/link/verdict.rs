@@ -51,6 +51,9 @@ impl Failure {
             Self::Deleted => {
                 format!("{self}; {keep}, and `kontiki topic delete {topic}` removes it")
             }
+            Self::MissedDeletions { .. } => format!(
+                "{self}; {resync}, and {keep}; if a resync fails too, first raise delete.retention.ms at the source"
+            ),
             _ => format!("{self}; {resync}, and {keep}"),
         }
     }

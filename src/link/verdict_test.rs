@@ -83,6 +83,16 @@ fn a_clock_that_is_behind_does_not_hide_expired_tombstones() {
 }
 
 #[test]
+fn without_retention_of_tombstones_a_copy_in_two_fetches_fails_and_names_the_config() {
+    for (retention_ms, fails) in [(0, true), (60_000, false)] {
+        let local = Local { is_late: is_late(0, 1, retention_ms), ..AT_10 };
+        let failure = plan(&local, log(&[(12, 1, 0)]), 0, 0, 1).err();
+        let advice = failure.map(|it| it.explain("l", "t")).unwrap_or_default();
+        assert_eq!(advice.contains("raise delete.retention.ms at the source"), fails, "{advice}");
+    }
+}
+
+#[test]
 fn a_late_mirror_stops_at_what_compaction_removed() {
     let late = Local { is_late: true, ..AT_10 };
     for (batches, gap_end) in

@@ -28,6 +28,8 @@ const STEPS_BETWEEN: usize = 2;
 /// Beyond the generator's record ids and keys.
 const FIRST_NUMBER: u32 = 1_000_000;
 const DAY_MS: i64 = 86_400_000;
+/// Resyncs of one topic that may miss tombstones before its `delete.retention.ms` is raised.
+const RESYNCS_MAX: u32 = 3;
 const LOOK_MAX: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
@@ -38,6 +40,8 @@ pub(super) struct Link {
     keeps_tombstones: bool,
     /// The topics that the source may have deleted since the mirrors last caught up.
     pub(super) deleted: BTreeSet<String>,
+    /// How often each topic has missed tombstones since then.
+    pub(super) misses: BTreeMap<String, u32>,
     /// The offsets that the groups had in the second cluster when they were last compared.
     pub(super) synced: BTreeMap<(String, Partition), Option<Offset>>,
     /// The last one that was given to a record or a transaction.
@@ -60,6 +64,7 @@ impl Link {
             keeps_tombstones: random.below(2) == 0,
             random,
             deleted: BTreeSet::new(),
+            misses: BTreeMap::new(),
             synced: BTreeMap::new(),
             number: FIRST_NUMBER,
         };
@@ -213,9 +218,23 @@ impl Link {
             let reason = items(&view["mirrors"]).find(failed).and_then(|it| it["problem"].as_str());
             let cause = reason.and_then(|it| it.split(';').next()).unwrap_or_default();
             source.remark(&format!("LINK {topic} has failed: {cause}"));
+            if cause.contains("removed tombstones") {
+                Box::pin(self.note_miss(source, &topic)).await;
+            }
             self.synced.retain(|(_, partition), _| partition.topic != topic);
             // The next view shows whether it worked.
             let _ = self.order(source, "resync", json!({ "topics": [topic] })).await;
+        }
+    }
+
+    /// A copy that outlasts `delete.retention.ms` fails after every resync, so this does what the mirror advises.
+    async fn note_miss(&mut self, source: &mut Trial, topic: &str) {
+        let misses = self.misses.entry(topic.to_owned()).or_default();
+        *misses += 1;
+        if *misses > RESYNCS_MAX {
+            let body = json!({ "configs": { "delete.retention.ms": DAY_MS.to_string() } });
+            let done = source.change("PATCH", &format!("/v1/topics/{topic}"), body).await;
+            source.remark(&format!("{topic} keeps tombstones for a day -> {}", outcome(&done)));
         }
     }
 

@@ -39,6 +39,7 @@ impl Link {
             return;
         }
         self.deleted.clear();
+        self.misses.clear();
         for partition in source.model.partitions() {
             self.expect_refusal(source, &partition).await;
         }
