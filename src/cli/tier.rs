@@ -51,7 +51,7 @@ enum TierCommand {
     Repair {
         /// Topic name
         topic: String,
-        /// Instead, delete the newer objects whose records the leader's log does not have
+        /// Instead, delete the newer objects whose records the leader's log does not have; in a compacted topic, their keys can lose older values too
         #[arg(long)]
         discard: bool,
     },

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
@@ -101,7 +101,7 @@ impl Checked {
     }
 }
 
-/// Without `reads_from`, compares the lists with a listing. With it, reads objects from that offset on.
+/// Without `reads_from`, compares the lists with a listing, and reads what was found corrupt. With it, reads objects from that offset on.
 async fn check(
     partition: &Partition,
     replica: &Replica,
@@ -146,10 +146,35 @@ async fn check(
         lacking(folder, &parts, &listed)
             .into_iter()
             .try_for_each(|(part, error)| checked.note(replica, &part, error))?;
+        read_suspects(replica, &parts, deadline, &mut checked).await?;
         let own = parts.iter().filter(|part| folder.owns(&part.id)).count();
         checked.unreferenced = (listed.len() + checked.missing.len()).saturating_sub(own) as u64;
     }
     Ok(checked)
+}
+
+/// A listing does not show what a read has found corrupt. Goes on past `deadline` only while all is well.
+async fn read_suspects(
+    replica: &Replica,
+    parts: &[Part],
+    deadline: Instant,
+    checked: &mut Checked,
+) -> Result<()> {
+    let (bucket, suspects) = (replica.tiering.bucket()?, replica.problems.lock().corrupt.clone());
+    for part in parts.iter().filter(|it| it.id.kind == Kind::Data && suspects.contains(&it.id)) {
+        if time::now() >= deadline && !checked.corrupt.is_empty() {
+            break;
+        }
+        let name = object_name(&part.id, replica.folder.partition);
+        if checked.missing.iter().chain(&checked.corrupt).any(|it| it.name == name) {
+            continue;
+        }
+        match bucket.read_object(part, replica.folder.partition).await {
+            Ok(_) => _ = replica.problems.lock().corrupt.remove(&part.id),
+            Err(error) => checked.note(replica, part, error)?,
+        }
+    }
+    Ok(())
 }
 
 impl Broker {

@@ -147,7 +147,7 @@ struct Problems {
     /// With its last time, because readers may give up.
     read: Option<(String, Instant)>,
     read_logged_at: Option<Instant>,
-    /// For the next repair, because a listing does not show them.
+    /// For the next check and repair, because a listing does not show them.
     corrupt: BTreeSet<ObjectId>,
 }
 

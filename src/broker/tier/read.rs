@@ -6,11 +6,12 @@ use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tracing::warn;
 
 use super::bucket::corrupt;
 use super::cache::{Found, Key, Value, Waiting, block_charge};
-use super::{Error, Replica, Result, Tiering};
+use super::{Error, Problems, Replica, Result, Tiering};
 use crate::broker::partition::FetchLimits;
 use crate::metadata::tier::{Kind, Part, Tier};
 use crate::protocol::ErrorCode;
@@ -52,6 +53,7 @@ pub(super) type Looked<T> = std::result::Result<T, Miss>;
 /// One look at the objects of a partition.
 pub(super) struct Look<'a> {
     tiering: &'a Arc<Tiering>,
+    problems: &'a Mutex<Problems>,
     partition: i32,
     /// `None` for read-ahead and retention.
     waiting: Option<&'a mut Waiting>,
@@ -59,7 +61,8 @@ pub(super) struct Look<'a> {
 
 impl Replica {
     pub(super) fn look<'a>(&'a self, waiting: Option<&'a mut Waiting>) -> Look<'a> {
-        Look { tiering: &self.tiering, partition: self.folder.partition, waiting }
+        let (tiering, problems) = (&self.tiering, &self.problems);
+        Look { tiering, problems, partition: self.folder.partition, waiting }
     }
 
     /// Batches of one block, with their aborted transactions. Reads ahead up to `local_offset`.
@@ -154,7 +157,11 @@ impl Look<'_> {
     fn find(&mut self, key: Key) -> Looked<Option<Value>> {
         let now = time::now();
         self.tiering.bucket().map_err(|error| Miss::Failed(error.to_string()))?;
-        match self.tiering.cache.lock().find(key, self.waiting.as_deref_mut(), now) {
+        let found = self.tiering.cache.lock().find(key, self.waiting.as_deref_mut(), now);
+        if matches!(found, Found::Failed(Error::Corrupt { .. })) {
+            self.problems.lock().corrupt.insert(key.0);
+        }
+        match found {
             Found::Ready(value) => Ok(Some(value)),
             Found::Absent => Ok(None),
             Found::Failed(error) => Err(Miss::Failed(error.to_string())),

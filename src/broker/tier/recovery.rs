@@ -13,7 +13,7 @@ use super::check::lacking;
 use super::lead::Lead;
 use super::{Error, Result, off_worker};
 use crate::metadata::tier::{Kind, Part, Tier};
-use crate::storage::remote::{List, Progress, ROOTS};
+use crate::storage::remote::{List, Progress, ROOTS, object_name};
 use crate::types::probes::mark;
 use crate::types::{LeaderEpoch, Offset, random};
 
@@ -24,6 +24,14 @@ fn newer_roots(listed: &[Listed], generation: u64) -> Vec<&Listed> {
     let mut roots = Vec::from_iter(listed.iter().filter(is_newer));
     roots.sort_unstable_by_key(|it| Reverse(it.id));
     roots
+}
+
+/// `None` if an object is missing or corrupt.
+fn unless_damaged<T>(result: Result<T>) -> Result<Option<T>> {
+    match result {
+        Err(Error::Missing(_) | Error::Corrupt { .. }) => Ok(None),
+        result => result.map(Some),
+    }
 }
 
 impl Lead {
@@ -45,9 +53,9 @@ impl Lead {
         for candidate in
             newer_roots(&listed, row.generation).into_iter().filter(|_| self.is_enabled)
         {
-            if let Some((root, list)) = self.read_root(candidate).await?
+            if let Some((root, list)) = unless_damaged(self.read_root(candidate).await)?
                 && root.end >= end_min
-                && self.fits(&root).await?
+                && unless_damaged(self.fits(&root).await)? == Some(true)
             {
                 (end_min, adopted) = (root.end + 1, Some((root, list)));
             }
@@ -100,14 +108,12 @@ impl Lead {
         )))
     }
 
-    /// `None` if it is gone or corrupt.
-    async fn read_root(&self, listed: &Listed) -> Result<Option<(Part, List)>> {
-        let bytes = match self.tiering.bucket()?.get(&listed.name, None).await {
-            Err(Error::Missing(_)) => return Ok(None),
-            bytes => bytes?,
-        };
-        let list = List::decode(&bytes).ok();
-        Ok(list.and_then(|list| Some((list.summary(listed.id, &bytes)?, list))))
+    async fn read_root(&self, listed: &Listed) -> Result<(Part, List)> {
+        let bytes = self.tiering.bucket()?.get(&listed.name, None).await?;
+        let corrupt = |reason: String| Error::Corrupt { name: listed.name.clone(), reason };
+        let list = List::decode(&bytes).map_err(|error| corrupt(error.to_string()))?;
+        let root = list.summary(listed.id, &bytes);
+        Ok((root.ok_or_else(|| corrupt("it lists no object".to_owned()))?, list))
     }
 
     /// Whether its records are those of this log. Epochs do not tell, because restored metadata gives them out again.
@@ -129,10 +135,7 @@ impl Lead {
     /// Whether this log and the root have the same batch before `end`.
     async fn shares_batch(&self, root: &Part, end: Offset) -> Result<bool> {
         let remote =
-            match self.tiering.bucket()?.read_batch(*root, self.folder.partition, end - 1).await {
-                Err(Error::Missing(_) | Error::Corrupt { .. }) => return Ok(false),
-                remote => remote?,
-            };
+            self.tiering.bucket()?.read_batch(*root, self.folder.partition, end - 1).await?;
         let log = self.log().clone();
         off_worker(move || {
             let mut local = Vec::new();
@@ -170,8 +173,8 @@ impl Lead {
         Ok(())
     }
 
-    /// Adopts the newest root whose objects all exist. With `discards`, gives up its records that this log contradicts
-    /// or has not reached. Returns whether the row changed.
+    /// Adopts a newer root. With `discards`, gives up the records that this log contradicts or has not reached.
+    /// Returns whether the row changed.
     pub(super) async fn repair(&mut self, discards: bool) -> Result<bool> {
         let (tiering, row) = (self.tiering.clone(), self.row()?);
         tiering.confirm_bucket().await?;
@@ -184,52 +187,102 @@ impl Lead {
             }
         }
         let generation = listed.iter().map(|it| it.id.generation).max().unwrap_or_default() + 1;
-        for candidate in roots {
-            let Some((root, mut list)) = self.read_root(candidate).await? else { continue };
-            let parts = match tiering.bucket()?.read_closure(&root, self.folder.partition).await {
-                Err(Error::Missing(_) | Error::Corrupt { .. }) => continue,
-                parts => parts?,
-            };
-            if !lacking(self.folder, &parts, &listed).is_empty() {
-                continue;
+        match (self.is_enabled, discards) {
+            (true, false) => {}
+            (true, true) => return self.discard(&roots, &listed, generation).await,
+            (false, true) => return self.give_up(generation).await,
+            (false, false) => {
+                let reason = "the topic is not tiered; --discard deletes the newer objects";
+                return Err(Error::failed(reason));
             }
-            if !self.is_enabled {
-                return self.give_up(generation, discards, "the topic is not tiered").await;
-            }
-            if !self.fits(&root).await? {
-                let end = self.log().end_offset();
-                if !discards && self.is_continued_by(&root, end).await? {
-                    warn!(partition = %self.partition.name(), root = candidate.name, "the log restarts at the end of a newer root");
-                    return self.restart(list, generation, end).await.map(|()| true);
-                }
-                if !discards {
-                    let keys = match list.progress.cleaned > row.cleaned {
-                        true => {
-                            "; keys that only those records have written again lose their value"
-                        }
-                        false => "",
-                    };
-                    return Err(Error::Failed(format!(
-                        "the bucket has offsets {} to {}, which the leader's log contradicts; \
-                         --discard deletes them from the bucket{keys}",
-                        row.end(),
-                        root.end - 1
-                    )));
-                }
-                self.cut(&mut list, &row, generation).await?;
-            }
-            self.publish_as(list, generation).await?;
-            warn!(partition = %self.partition.name(), root = candidate.name, "tier repaired from a newer root");
-            return self.verify().await.map(|()| true);
         }
-        self.give_up(generation, discards, "no newer root has all its objects").await
+        self.adopt(&roots, &listed, generation).await.map_err(|error| match error {
+            Error::Missing(_) | Error::Corrupt { .. } => Error::Failed(format!(
+                "{error}; put it back, or --discard deletes the newer records that the leader's log lacks"
+            )),
+            error => error,
+        })
+    }
+
+    /// With its objects that the listing lacks.
+    async fn inspect(
+        &self,
+        root: &Listed,
+        listed: &[Listed],
+    ) -> Result<(Part, List, Vec<(Part, Error)>)> {
+        let (root, list) = self.read_root(root).await?;
+        let parts = self.tiering.bucket()?.read_closure(&root, self.folder.partition).await?;
+        Ok((root, list, lacking(self.folder, &parts, listed)))
+    }
+
+    /// Takes the newest generation even if it lacks objects: an earlier one would lose their offsets for good.
+    async fn adopt(
+        &mut self,
+        roots: &[&Listed],
+        listed: &[Listed],
+        generation: u64,
+    ) -> Result<bool> {
+        let mut newest = Vec::new();
+        for root in roots.iter().take_while(|it| it.id.generation == roots[0].id.generation) {
+            newest.push(self.inspect(root, listed).await?);
+        }
+        let newest = newest.into_iter().max_by_key(|(root, _, it)| (root.end, it.is_empty()));
+        let (root, list, mut damaged) = newest.ok_or(Error::Superseded)?;
+        // The adoption lets the log drop these records, of which it has the last copy.
+        let (row, end) = (self.row()?, self.log().end_offset());
+        let start = self.log().start_offset().max(row.end());
+        damaged.retain(|(part, _)| part.base.max(start) < part.end.min(end));
+        self.upload_damaged(damaged).await?.map_or(Ok(()), Err)?;
+        if self.fits(&root).await? {
+            return self.publish_newer(&root, list, generation).await;
+        }
+        if self.is_continued_by(&root, end).await? {
+            let root = object_name(&root.id, self.folder.partition);
+            warn!(partition = %self.partition.name(), root, "the log restarts at the end of a newer root");
+            return self.restart(list, generation, end).await.map(|()| true);
+        }
+        let keys = match list.progress.cleaned > row.cleaned {
+            true => "; keys that only those records have written again lose their value",
+            false => "",
+        };
+        Err(Error::Failed(format!(
+            "the bucket has offsets {} to {}, which the leader's log contradicts; \
+             --discard deletes them from the bucket{keys}",
+            row.end(),
+            root.end - 1
+        )))
+    }
+
+    /// Keeps what this log agrees with of the newest root whose objects all exist.
+    async fn discard(
+        &mut self,
+        roots: &[&Listed],
+        listed: &[Listed],
+        generation: u64,
+    ) -> Result<bool> {
+        for root in roots {
+            if let Some((root, mut list, damaged)) =
+                unless_damaged(self.inspect(root, listed).await)?
+                && damaged.is_empty()
+            {
+                if unless_damaged(self.fits(&root).await)? != Some(true) {
+                    self.cut(&mut list, &self.row()?, generation).await?;
+                }
+                return self.publish_newer(&root, list, generation).await;
+            }
+        }
+        self.give_up(generation).await
+    }
+
+    async fn publish_newer(&mut self, root: &Part, list: List, generation: u64) -> Result<bool> {
+        self.publish_as(list, generation).await?;
+        let root = object_name(&root.id, self.folder.partition);
+        warn!(partition = %self.partition.name(), root, "tier repaired from a newer root");
+        self.verify().await.map(|()| true)
     }
 
     /// Keeps the row's root, and lets the sweep delete the newer objects.
-    async fn give_up(&mut self, generation: u64, discards: bool, reason: &str) -> Result<bool> {
-        if !discards {
-            return Err(Error::Failed(format!("{reason}; --discard deletes the newer objects")));
-        }
+    async fn give_up(&mut self, generation: u64) -> Result<bool> {
         self.commit(Tier { generation, ..self.row()? }).await?;
         self.verify().await.map(|()| true)
     }

@@ -17,7 +17,7 @@ use super::{ClusterService, Error, Result, find_partition};
 use crate::client::{Admin, ReadReplicaRequest, ReplicaRange};
 use crate::protocol::native::{PartitionView, TopicView};
 use crate::service::{AclOperation, RequestContext, Resource};
-use crate::types::{ConfigResource, NodeId, Offset, TopicIdPartition};
+use crate::types::{NodeId, Offset, TopicIdPartition};
 
 /// Bytes of one digest, unless a batch is larger.
 const CHUNK_SIZE: u32 = 1 << 20;
@@ -324,9 +324,6 @@ impl Replicas<'_> {
 
     /// By a config of the topic, or of the cluster.
     async fn is_compacted(&self) -> Result<bool> {
-        let configs = self.admin.describe_configs(ConfigResource::Topic(self.topic.into())).await?;
-        let policy = configs.iter().find(|config| config.name == "cleanup.policy");
-        let policy = policy.and_then(|config| config.value.as_deref());
-        Ok(policy.is_some_and(|policy| policy.contains("compact")))
+        Ok(super::trim::cleanup_policy(self.admin, self.topic).await?.compact)
     }
 }

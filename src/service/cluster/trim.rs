@@ -4,7 +4,8 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{ClusterService, Result, refused};
-use crate::client::StartAt;
+use crate::client::{Admin, StartAt};
+use crate::metadata::config::{CleanupPolicy, list_items};
 use crate::protocol::ErrorCode;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::{ConfigResource, Offset};
@@ -37,6 +38,19 @@ pub(crate) struct TrimmedPartition {
     end: Offset,
 }
 
+/// The effective one, which the topic may inherit.
+pub(super) async fn cleanup_policy(admin: &Admin, topic: &str) -> Result<CleanupPolicy> {
+    let configs = admin.describe_configs(ConfigResource::Topic(topic.into())).await?;
+    let policy = configs.into_iter().find(|it| it.name == "cleanup.policy");
+    let policy = policy.and_then(|it| it.value).unwrap_or_default();
+    let has = |item: &str| list_items(&policy).any(|it| it == item);
+    Ok(CleanupPolicy { compact: has("compact"), delete: has("delete") })
+}
+
+pub(super) fn refuses_trims(policy: CleanupPolicy) -> bool {
+    policy.compact && !policy.delete
+}
+
 impl ClusterService {
     /// Refuses an offset beyond the end of a partition: a mistyped one would delete every record.
     pub(crate) async fn trim(
@@ -60,15 +74,7 @@ impl ClusterService {
             return Err(refused(ErrorCode::OffsetOutOfRange, message));
         }
         // A caller that may not read the configs learns this only from the real request.
-        if dry_run
-            && let Ok(configs) =
-                admin.describe_configs(ConfigResource::Topic(topic.as_str().into())).await
-            && let Some(policy) = configs.iter().find(|config| config.name == "cleanup.policy")
-            && policy
-                .value
-                .as_ref()
-                .is_some_and(|it| it.contains("compact") && !it.contains("delete"))
-        {
+        if dry_run && cleanup_policy(admin, &topic).await.is_ok_and(refuses_trims) {
             let message = "cannot delete records by offset from a compacted topic";
             return Err(refused(ErrorCode::PolicyViolation, message));
         }

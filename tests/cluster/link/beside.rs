@@ -45,7 +45,7 @@ async fn a_commit_after_a_resync_is_kept_whatever_the_clock_says() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_tiered_mirror_is_not_promoted_while_its_bucket_is_away_or_lacks_an_object() {
+async fn a_tiered_mirror_is_not_promoted_while_its_bucket_is_away_or_an_object_is_damaged() {
     let (bucket, away) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let url = format!("file://{}", bucket.path().display());
     let tiering = [("remote.storage.url", &*url), ("remote.log.manager.task.interval.ms", "50")];
@@ -69,8 +69,19 @@ async fn a_tiered_mirror_is_not_promoted_while_its_bucket_is_away_or_lacks_an_ob
     target.refused("link promote l", &["nothing was promoted", "t-0: cannot check its objects"]);
     fs::rename(away.path(), bucket.path()).unwrap();
     let mut objects = crate::tier::files(bucket.path()).into_iter();
-    fs::remove_file(objects.find(|it| it.extension().is_some_and(|it| it == "data")).unwrap())
-        .unwrap();
+    let object = objects.find(|it| it.extension().is_some_and(|it| it == "data")).unwrap();
+    let sound = fs::read(&object).unwrap();
+    let mut flipped = sound.clone();
+    flipped[20] ^= 1;
+    fs::write(&object, flipped).unwrap();
+    for check in ["tier check t --read", "tier check t"] {
+        assert_eq!(target.json(check, 10)["partitions"][0]["corrupt"][0]["start_offset"], 0);
+    }
+    target.refused("link promote l", &["is corrupt", "`kontiki mirror resync t`"]);
+    fs::write(&object, sound).unwrap();
+    target.ok("tier check t");
+
+    fs::remove_file(object).unwrap();
     let reasons = ["is missing", "`kontiki mirror resync t`"];
     target.refused("link promote l", &reasons);
     assert_names(&target.json("link promote l --dry-run", 1)["problems"], &reasons);

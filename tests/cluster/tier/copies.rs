@@ -130,25 +130,127 @@ async fn a_clone_copies_the_objects_of_its_original_and_deletes_only_its_own() {
     site.cluster.finish();
 }
 
-/// Runs `later`, and puts the directories of all nodes back as they were before, once the old root is deleted.
-async fn roll_back(site: &mut Site, later: impl AsyncFnOnce(&Site)) {
+/// Runs `later`, stops the nodes, and puts their directories back as they were before.
+async fn roll_back_directories(site: &mut Site, later: impl AsyncFnOnce(&Site)) {
     site.stop_all().await;
-    let (root, places) =
-        (site.objects("root").pop().expect("a root"), [1, 2, 3].map(|id| site.data(id)));
+    let places = [1, 2, 3].map(|id| site.data(id));
     places.iter().for_each(|data| copy_tree(data, &data.with_extension("old")));
     site.start_all().await;
     later(site).await;
-    eventually("the old root is deleted", || async {
-        if root.exists() { Err(String::new()) } else { Ok(()) }
-    })
-    .await;
     site.stop_all().await;
     for data in places {
         fs::remove_dir_all(&data).expect("removed");
         fs::rename(data.with_extension("old"), data).expect("renamed");
     }
+}
+
+/// The same once the old root is deleted, and starts the nodes.
+async fn roll_back(site: &mut Site, later: impl AsyncFnOnce(&Site)) {
+    let root = site.objects("root").pop().expect("a root");
+    roll_back_directories(site, async |site| {
+        later(site).await;
+        eventually("the old root is deleted", || async {
+            if root.exists() { Err(String::new()) } else { Ok(()) }
+        })
+        .await;
+    })
+    .await;
     site.start_all().await;
     until_held(site).await;
+}
+
+/// Damages an object while the nodes are stopped. A repair must name it, and succeed once it is back.
+async fn repair_around(site: &mut Site, object: &Path, is_missing: bool) {
+    let sound = fs::read(object).expect("read");
+    let mut flipped = sound.clone();
+    flipped[70] ^= 1;
+    if is_missing { fs::remove_file(object) } else { fs::write(object, flipped) }.expect("damaged");
+    site.start_all().await;
+    until_held(site).await;
+    let name = object.file_name().expect("a name").to_string_lossy();
+    for _ in 0..2 {
+        let (code, text) = site.attempt("tier repair t", "");
+        assert!(code == 10 && text.contains(&*name), "{name}: exit code {code}: {text}");
+    }
+    fs::write(object, sound).expect("put back");
+    site.run("tier repair t");
+    site.run("tier check t --read");
+}
+
+async fn repair_around_the_newest(extension: &str, is_missing: bool, has_old_logs: bool) {
+    let mut site = Site::without_topic(&[("remote.log.delete.delay.ms", "3600000")]).await;
+    site.create("");
+    site.write(0..10).await;
+    let later = async |site: &Site| {
+        for from in [10, 20, 30] {
+            site.write(from..from + 10).await;
+        }
+    };
+    match has_old_logs {
+        true => roll_back_directories(&mut site, later).await,
+        false => roll_back_metadata(&mut site, later).await,
+    }
+    let object = site.objects(extension).pop().expect("an object");
+    repair_around(&mut site, &object, is_missing).await;
+    site.produce(40..50);
+    site.assert_has(0..50);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repair_keeps_the_offsets_of_a_missing_newer_object() {
+    repair_around_the_newest("data", true, true).await;
+    repair_around_the_newest("data", true, false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repair_uploads_a_missing_object_again_before_it_restarts_the_log() {
+    let mut site = Site::without_topic(&[("remote.log.delete.delay.ms", "3600000")]).await;
+    site.create("");
+    site.write(0..10).await;
+    site.run("topic config t --set local.retention.ms=1h");
+    site.produce(10..20);
+    let mut object = None;
+    roll_back_directories(&mut site, async |site| {
+        site.run("topic config t --set local.retention.ms=0");
+        site.until_evicted(20).await;
+        object = site.objects("data").pop();
+        site.write(20..30).await;
+    })
+    .await;
+    fs::remove_file(object.unwrap()).unwrap();
+    site.start_all().await;
+    until_held(&site).await;
+    assert!(site.run("tier repair t").contains("repaired"));
+    site.assert_has(0..30);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repair_verifies_the_checksums_of_the_objects_that_it_adopts() {
+    repair_around_the_newest("data", false, true).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repair_does_not_fall_back_from_a_corrupt_root() {
+    repair_around_the_newest("root", false, true).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repair_does_not_take_a_corrupt_object_for_other_records() {
+    let mut site = Site::without_topic(&[("remote.log.delete.delay.ms", "3600000")]).await;
+    site.create("");
+    site.write(0..10).await;
+    site.run("topic config t --set local.retention.ms=1h");
+    site.produce(10..11);
+    let mut object = None;
+    roll_back_directories(&mut site, async |site| {
+        site.run("topic config t --set local.retention.ms=0");
+        site.until_evicted(11).await;
+        object = site.objects("data").pop();
+        site.write(11..20).await;
+    })
+    .await;
+    repair_around(&mut site, &object.unwrap(), false).await;
+    site.assert_has(0..20);
 }
 
 #[tokio::test(flavor = "multi_thread")]

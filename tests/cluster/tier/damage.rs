@@ -47,6 +47,24 @@ async fn a_repair_uploads_an_object_again_until_its_records_are_evicted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_check_names_the_corrupt_object_that_a_consumer_has_met() {
+    let site = Site::start("").await;
+    site.write(0..10).await;
+    let object = site.objects("data").remove(0);
+    site.write(10..20).await;
+    let mut bytes = fs::read(&object).unwrap();
+    bytes[70] ^= 1;
+    fs::write(&object, bytes).unwrap();
+    let name = object.file_name().unwrap().to_str().unwrap();
+    eventually("a check names it", || async {
+        assert_ne!(site.attempt("consume t --until-end --timeout 2", "").0, 0);
+        let (code, text) = site.attempt("tier check t", "");
+        if code == 10 && text.contains(name) { Ok(()) } else { Err(text) }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_leader_uploads_an_object_again_that_its_listing_lacks() {
     let site = Site::without_topic(&[]).await;
     let (object, sound) = upload(&site).await;

@@ -9,15 +9,16 @@ use serde::Serialize;
 use super::{Reports, partition_ids};
 use crate::broker::tier::check::Damage;
 use crate::client::Admin;
-use crate::metadata::config::list_items;
+use crate::protocol::ErrorCode;
 use crate::protocol::envelope::Sealed;
 use crate::protocol::native::TopicView;
 use crate::service::cluster::links::mirror_partitions;
-use crate::service::cluster::{ClusterService, Result};
+use crate::service::cluster::trim::{cleanup_policy, refuses_trims};
+use crate::service::cluster::{ClusterService, Result, refused};
 use crate::service::envelope::ClientCall;
 use crate::service::tier_calls::{CheckTier, RepairTier};
 use crate::service::{AclOperation, RequestContext, Resource};
-use crate::types::{ConfigResource, Offset, TopicIdPartition};
+use crate::types::{Offset, TopicIdPartition};
 
 /// How long a partition may change its leader before a check gives up on it.
 const ELECTION_MAX: Duration = Duration::from_secs(5);
@@ -72,7 +73,9 @@ impl Reports {
             }
         }
         for group in checks.chunks_mut(if reads { 1 } else { LISTINGS_MAX }) {
-            let runs = Vec::from_iter(group.iter_mut().map(|(id, it)| it.run(admin, *id, reads)));
+            let runs = Vec::from_iter(
+                group.iter_mut().map(|(id, it)| it.run(admin, *id, reads.then_some(0))),
+            );
             for (ran, (_, check)) in join_all(runs).await.into_iter().zip(group) {
                 match ran {
                     Err(error) if error.is_access_denied() => return Err(error),
@@ -84,20 +87,12 @@ impl Reports {
             let mirrors = Box::pin(mirror_partitions(admin)).await.unwrap_or_default();
             for (id, check) in checks.iter_mut().filter(|(_, it)| it.damage().next().is_some()) {
                 check.is_mirror = mirrors.contains(id);
-                check.is_compacted = Box::pin(refuses_trims(admin, &check.topic)).await;
+                let policy = Box::pin(cleanup_policy(admin, &check.topic)).await;
+                check.is_compacted = policy.is_ok_and(refuses_trims);
             }
         }
         Ok(checks.into_iter().map(|(_, check)| check).collect())
     }
-}
-
-/// By the effective policy, which the topic may inherit. False if the caller may not describe its configs.
-async fn refuses_trims(admin: &Admin, topic: &str) -> bool {
-    let configs = admin.describe_configs(ConfigResource::Topic(topic.into())).await;
-    let policy = configs.into_iter().flatten().find(|it| it.name == "cleanup.policy");
-    let policy = policy.and_then(|it| it.value).unwrap_or_default();
-    let has = |item: &str| list_items(&policy).any(|it| it == item);
-    has("compact") && !has("delete")
 }
 
 async fn ask_leader<C: ClientCall<Reply: Send>>(
@@ -109,16 +104,25 @@ async fn ask_leader<C: ClientCall<Reply: Send>>(
     Box::pin(admin.call_leader((topic, partition), &Sealed::new(call), Some(ELECTION_MAX))).await
 }
 
-/// Returns whether anything changed.
-async fn repair(admin: &Admin, topic: &str, id: TopicIdPartition, discards: bool) -> Result<bool> {
-    let mut call = RepairTier { partition: id, discards };
-    let is_changed = ask_leader(admin, topic, id.partition, &call).await?;
-    if is_changed {
-        // A call that adopts a root does not look at the objects.
-        call.discards = false;
-        ask_leader(admin, topic, id.partition, &call).await?;
+/// A call that adopts a root does not look at its objects. This reads those from `offset` on, and repairs or names the damaged ones.
+async fn verify_adopted(
+    admin: &Admin,
+    topic: &str,
+    id: TopicIdPartition,
+    offset: Offset,
+) -> Result<()> {
+    let mut check =
+        TierCheck { topic: topic.to_owned(), partition: id.partition, ..TierCheck::default() };
+    check.run(admin, id, Some(offset)).await?;
+    let Some((what, damage)) = check.damage().next() else { return Ok(()) };
+    let call = RepairTier { partition: id, discards: false };
+    match ask_leader(admin, topic, id.partition, &call).await? {
+        true => Ok(()),
+        // A new leader does not know what the check has found.
+        false => {
+            Err(refused(ErrorCode::KafkaStorageError, format!("object {} is {what}", damage.name)))
+        }
     }
-    Ok(is_changed)
 }
 
 impl TierCheck {
@@ -150,7 +154,12 @@ impl TierCheck {
         }
     }
 
-    async fn run(&mut self, admin: &Admin, partition: TopicIdPartition, reads: bool) -> Result<()> {
+    async fn run(
+        &mut self,
+        admin: &Admin,
+        partition: TopicIdPartition,
+        reads_from: Option<Offset>,
+    ) -> Result<()> {
         let mut call = CheckTier { partition, reads_from: None };
         loop {
             let checked = ask_leader(admin, &self.topic, self.partition, &call).await?;
@@ -165,7 +174,7 @@ impl TierCheck {
                 all.sort();
                 all.dedup();
             }
-            call.reads_from = if is_listing { reads.then_some(0) } else { checked.next };
+            call.reads_from = if is_listing { reads_from } else { checked.next };
             if call.reads_from.is_none() {
                 return Ok(());
             }
@@ -214,17 +223,30 @@ impl ClusterService {
         discards: bool,
     ) -> Result<Vec<TierRepair>> {
         let admin = self.admin_for(context, AclOperation::Alter, Resource::Cluster).await?;
-        let (view, mut repairs) = (self.visible_topic(context, topic).await?, Vec::new());
+        let view = self.visible_topic(context, topic).await?;
+        let before = Box::pin(Reports::gather(self, Some(view.topic_id))).await;
+        let mut results = Vec::new();
         for partition in partition_ids(&view) {
-            match Box::pin(repair(admin, topic, partition, discards)).await {
+            let call = RepairTier { partition, discards };
+            match Box::pin(ask_leader(admin, topic, partition.partition, &call)).await {
                 Err(error) if error.is_access_denied() => return Err(error),
-                repaired => repairs.push(TierRepair {
-                    topic: topic.to_owned(),
-                    partition: partition.partition,
-                    changed: matches!(repaired, Ok(true)),
-                    problem: repaired.err().map(|it| it.to_string()),
-                }),
+                result => results.push((partition, result)),
             }
+        }
+        // Reading comes last, because producers wait for the repair of every partition.
+        let (led, mut repairs) = (before.led(), Vec::new());
+        let policy = Box::pin(cleanup_policy(admin, topic)).await;
+        // Compaction also replaces objects below the former end.
+        let only_appends = policy.is_ok_and(|it| !it.compact);
+        for ((id, mut result), state) in results.into_iter().zip(&view.partitions) {
+            let changed = matches!(result, Ok(true));
+            if changed {
+                let led = led.get(&(id, state.leader)).filter(|_| only_appends);
+                let offset = led.map_or(0, |it| it.tiered_end_offset);
+                result = Box::pin(verify_adopted(admin, topic, id, offset)).await.map(|()| true);
+            }
+            let (topic, problem) = (topic.to_owned(), result.err().map(|it| it.to_string()));
+            repairs.push(TierRepair { topic, partition: id.partition, changed, problem });
         }
         Ok(repairs)
     }
