@@ -101,13 +101,14 @@ impl ControllerLoop {
             return None;
         }
         let is_current = |id: &RaftNodeId| present.is_heard(*id) && present.has_caught_up(*id);
-        let mut learners = present.members.nodes().map(|(id, _)| *id).filter(|id| {
+        let spares = present.members.nodes().map(|(id, _)| *id).filter(|id| {
             let node = node_of(id);
-            is_current(id)
-                && self.may_take_vote(image, node)
+            self.may_take_vote(image, node)
                 && !leaving.contains(&node)
                 && !present.voters.iter().any(|voter| node_of(voter) == node)
         });
+        let spares = Vec::from_iter(spares);
+        let mut learners = spares.iter().copied().filter(is_current);
         if !voters.contains(&present.me) {
             return match voters.iter().copied().find(is_current) {
                 Some(successor) => Some(Planned::Leader(successor)),
@@ -117,8 +118,10 @@ impl ControllerLoop {
             };
         }
         let wanted = voters_wanted(present.voters.len());
+        let possible = voters.len() + BTreeSet::from_iter(spares.iter().map(node_of)).len();
         voters.extend(learners.take(wanted.saturating_sub(voters.len())));
-        Some(Planned::Voters(voters))
+        // A learner that lags, or has not answered a new controller yet, either catches up or is fenced.
+        (voters.len() >= wanted.min(possible)).then_some(Planned::Voters(voters))
     }
 
     /// A running learner stays until it has read that it is decommissioned, and has stopped.

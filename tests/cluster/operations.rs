@@ -140,6 +140,32 @@ async fn a_dead_voter_is_decommissioned_and_stays_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_decommission_does_not_shrink_the_quorum_until_its_silent_learner_is_fenced() {
+    let mut cluster = Cluster::start_with(&[("broker.session.timeout.ms", "10000")]).await;
+    let learner = cluster.grow().await;
+    wait_for(&cluster, "quorum status", |it| ids(&it["learners"]) == [i64::from(learner)]).await;
+    wait_for(&cluster, "cluster status", |it| it["healthy"] == true).await;
+    let staying = cluster.controller().await;
+    let leaving = staying % 3 + 1;
+    // The operation waits for the only copy of this topic, until the learner is silent.
+    command(&cluster, &format!("topic create only --assign 0={leaving}"));
+    cluster.kill(leaving);
+    let line = format!("broker decommission {leaving}");
+    wait_for(&cluster, &line, |it| it["operation_id"].is_u64()).await;
+    cluster.pause(learner);
+    let deleted = cluster.http(staying, "DELETE", "/v1/topics/only", None).unwrap();
+    assert!(deleted.status < 300, "{}", deleted.body);
+    let metadata = eventually("the quorum shrinks", || async {
+        let metadata = cluster.get(staying, "/v1/metadata")?.json();
+        let has_shrunk = metadata["voters"].as_array().is_some_and(|it| it.len() == 2);
+        if has_shrunk { Ok(metadata) } else { Err(metadata["voters"].to_string()) }
+    })
+    .await;
+    let broker = metadata["brokers"].as_array().unwrap().iter().find(|it| it["id"] == learner);
+    assert_eq!(broker.unwrap()["state"], "fenced", "{broker:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn replicas_follow_a_replication_factor_a_kafka_plan_and_a_log_directory() {
     let mut cluster = Cluster::start().await;
     let dirs = ["a", "b"].map(|name| cluster.directory().join(name).display().to_string());
