@@ -3,8 +3,11 @@
 //! Invariant: an object is uploaded again only with the bytes that it had. So that needs no commit, and it also repairs
 //! the backups that refer to the object.
 
+use std::collections::BTreeSet;
+
 use tracing::warn;
 
+use super::bucket::Listed;
 use super::check::lacking;
 use super::lead::Lead;
 use super::{Error, Miss, Replica, Result, off_worker};
@@ -27,19 +30,46 @@ impl Lead {
         let Some(root) = row.live_root() else { return Ok(false) };
         let bucket = tiering.bucket()?;
         let parts = bucket.read_closure(root, number).await?;
-        let mut damaged =
-            lacking(self.folder, &parts, &bucket.list_objects(self.folder, None).await?);
-        let mut suspects = self.replica.problems.lock().corrupt.clone();
-        damaged.iter().for_each(|(part, _)| _ = suspects.remove(&part.id));
-        for part in parts.iter().filter(|it| it.id.kind == Kind::Data && suspects.contains(&it.id))
-        {
-            match bucket.read_object(part, number).await {
+        let listed = bucket.list_objects(self.folder, None).await?;
+        let suspects = self.replica.problems.lock().corrupt.clone();
+        let damaged = self.find_damaged(&parts, &listed, |it| suspects.contains(&it.id)).await?;
+        let has_any = !damaged.is_empty();
+        self.upload_damaged(damaged).await?.map_or(Ok(has_any), Err)
+    }
+
+    /// Adopting a root lets the log drop the records that its `parts` hold, so this verifies and repairs those objects first.
+    /// Returns the first damage that this log cannot repair.
+    pub(super) async fn repair_overlap(
+        &mut self,
+        mut parts: Vec<Part>,
+        listed: &[Listed],
+    ) -> Result<Option<Error>> {
+        let start = self.log().start_offset().max(self.row()?.end());
+        let end = self.log().end_offset();
+        parts.retain(|it| self.folder.owns(&it.id) && it.base.max(start) < it.end.min(end));
+        let damaged = self.find_damaged(&parts, listed, |_| true).await?;
+        self.upload_damaged(damaged).await
+    }
+
+    /// Compares `parts` with the listing, and downloads the remaining data objects that `reads` selects.
+    async fn find_damaged(
+        &self,
+        parts: &[Part],
+        listed: &[Listed],
+        reads: impl Fn(&Part) -> bool,
+    ) -> Result<Vec<(Part, Error)>> {
+        let mut damaged = lacking(self.folder, parts, listed);
+        let known = BTreeSet::from_iter(damaged.iter().map(|(part, _)| part.id));
+        for part in parts {
+            if part.id.kind != Kind::Data || known.contains(&part.id) || !reads(part) {
+                continue;
+            }
+            match self.tiering.bucket()?.read_object(part, self.folder.partition).await {
                 Err(damage @ Error::Corrupt { .. }) => damaged.push((*part, damage)),
                 read => drop(read?),
             }
         }
-        let has_any = !damaged.is_empty();
-        self.upload_damaged(damaged).await?.map_or(Ok(has_any), Err)
+        Ok(damaged)
     }
 
     /// Returns the first damage that this log cannot repair.

@@ -204,15 +204,11 @@ impl Lead {
         })
     }
 
-    /// With its objects that the listing lacks.
-    async fn inspect(
-        &self,
-        root: &Listed,
-        listed: &[Listed],
-    ) -> Result<(Part, List, Vec<(Part, Error)>)> {
+    /// With everything that it refers to.
+    async fn inspect(&self, root: &Listed) -> Result<(Part, List, Vec<Part>)> {
         let (root, list) = self.read_root(root).await?;
         let parts = self.tiering.bucket()?.read_closure(&root, self.folder.partition).await?;
-        Ok((root, list, lacking(self.folder, &parts, listed)))
+        Ok((root, list, parts))
     }
 
     /// Takes the newest generation even if it lacks objects: an earlier one would lose their offsets for good.
@@ -224,15 +220,14 @@ impl Lead {
     ) -> Result<bool> {
         let mut newest = Vec::new();
         for root in roots.iter().take_while(|it| it.id.generation == roots[0].id.generation) {
-            newest.push(self.inspect(root, listed).await?);
+            newest.push(self.inspect(root).await?);
         }
-        let newest = newest.into_iter().max_by_key(|(root, _, it)| (root.end, it.is_empty()));
-        let (root, list, mut damaged) = newest.ok_or(Error::Superseded)?;
-        // The adoption lets the log drop these records, of which it has the last copy.
+        let newest = newest
+            .into_iter()
+            .max_by_key(|(root, _, it)| (root.end, lacking(self.folder, it, listed).is_empty()));
+        let (root, list, parts) = newest.ok_or(Error::Superseded)?;
         let (row, end) = (self.row()?, self.log().end_offset());
-        let start = self.log().start_offset().max(row.end());
-        damaged.retain(|(part, _)| part.base.max(start) < part.end.min(end));
-        self.upload_damaged(damaged).await?.map_or(Ok(()), Err)?;
+        self.repair_overlap(parts, listed).await?.map_or(Ok(()), Err)?;
         if self.fits(&root).await? {
             return self.publish_newer(&root, list, generation).await;
         }
@@ -261,11 +256,13 @@ impl Lead {
         generation: u64,
     ) -> Result<bool> {
         for root in roots {
-            if let Some((root, mut list, damaged)) =
-                unless_damaged(self.inspect(root, listed).await)?
-                && damaged.is_empty()
+            if let Some((root, mut list, parts)) = unless_damaged(self.inspect(root).await)?
+                && lacking(self.folder, &parts, listed).is_empty()
             {
-                if unless_damaged(self.fits(&root).await)? != Some(true) {
+                // The log replaces a corrupt object, unless it has evicted newer records.
+                let prefers_log = self.repair_overlap(parts, listed).await?.is_some()
+                    && self.log().start_offset() <= self.row()?.end();
+                if prefers_log || unless_damaged(self.fits(&root).await)? != Some(true) {
                     self.cut(&mut list, &self.row()?, generation).await?;
                 }
                 return self.publish_newer(&root, list, generation).await;

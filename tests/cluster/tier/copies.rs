@@ -1,7 +1,7 @@
 //! Older metadata and clones of a cluster, which share its bucket.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::{Site, files};
 use crate::harness::eventually;
@@ -27,6 +27,15 @@ async fn roll_back_metadata(site: &mut Site, later: impl AsyncFnOnce(&Site)) {
         fs::remove_dir_all(&meta).expect("removed");
         fs::rename(old, meta).expect("renamed");
     }
+}
+
+/// Removes the object or flips a bit of its records. Returns what it held.
+fn damage(object: &Path, is_missing: bool) -> Vec<u8> {
+    let sound = fs::read(object).expect("read");
+    let mut flipped = sound.clone();
+    flipped[70] ^= 1;
+    if is_missing { fs::remove_file(object) } else { fs::write(object, flipped) }.expect("damaged");
+    sound
 }
 
 async fn until_held(site: &Site) {
@@ -87,10 +96,7 @@ async fn a_repair_of_older_metadata_fails_while_an_object_is_damaged() {
         .await;
         site.start_all().await;
         until_held(&site).await;
-        let sound = fs::read(&object).unwrap();
-        let mut flipped = sound.clone();
-        flipped[70] ^= 1;
-        if is_missing { fs::remove_file(&object) } else { fs::write(&object, flipped) }.unwrap();
+        let sound = damage(&object, is_missing);
         let name = object.file_name().unwrap().to_str().unwrap();
         for command in ["tier check t --read", repair] {
             let (code, text) = site.attempt(command, "");
@@ -161,10 +167,7 @@ async fn roll_back(site: &mut Site, later: impl AsyncFnOnce(&Site)) {
 
 /// Damages an object while the nodes are stopped. A repair must name it, and succeed once it is back.
 async fn repair_around(site: &mut Site, object: &Path, is_missing: bool) {
-    let sound = fs::read(object).expect("read");
-    let mut flipped = sound.clone();
-    flipped[70] ^= 1;
-    if is_missing { fs::remove_file(object) } else { fs::write(object, flipped) }.expect("damaged");
+    let sound = damage(object, is_missing);
     site.start_all().await;
     until_held(site).await;
     let name = object.file_name().expect("a name").to_string_lossy();
@@ -202,26 +205,60 @@ async fn a_repair_keeps_the_offsets_of_a_missing_newer_object() {
     repair_around_the_newest("data", true, false).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_repair_uploads_a_missing_object_again_before_it_restarts_the_log() {
+/// Enough records for several blocks: a repair compares the last block of an object with the log, and `damage` hits the first.
+const LOG_END: u32 = 200_000;
+
+/// Restores stopped nodes to a log that ends at `LOG_END` and is uploaded up to 10. Before that, uploads 10..`end` as the
+/// returned object, and runs `later`.
+async fn roll_back_before_an_upload(end: u32, later: impl AsyncFnOnce(&Site)) -> (Site, PathBuf) {
     let mut site = Site::without_topic(&[("remote.log.delete.delay.ms", "3600000")]).await;
     site.create("");
     site.write(0..10).await;
     site.run("topic config t --set local.retention.ms=1h");
-    site.produce(10..20);
+    site.produce(10..LOG_END);
     let mut object = None;
     roll_back_directories(&mut site, async |site| {
+        if end > LOG_END {
+            site.produce(LOG_END..end);
+        }
         site.run("topic config t --set local.retention.ms=0");
-        site.until_evicted(20).await;
+        site.until_evicted(end).await;
         object = site.objects("data").pop();
-        site.write(20..30).await;
+        later(site).await;
     })
     .await;
-    fs::remove_file(object.unwrap()).unwrap();
+    (site, object.expect("an object"))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repair_uploads_a_damaged_object_again_before_it_restarts_the_log() {
+    for is_missing in [false, true] {
+        let (mut site, object) = roll_back_before_an_upload(LOG_END, async |site| {
+            site.write(LOG_END..LOG_END + 10).await
+        })
+        .await;
+        damage(&object, is_missing);
+        site.start_all().await;
+        until_held(&site).await;
+        assert!(site.run("tier repair t").contains("repaired"));
+        site.assert_has(0..LOG_END + 10);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_discard_uploads_a_corrupt_object_again_before_it_adopts_it() {
+    let (mut site, object) = roll_back_before_an_upload(LOG_END, async |site| {
+        site.run("topic trim t --to 10");
+        site.until("the first object has expired", |it| it["objects"] == 1).await;
+    })
+    .await;
+    let sound = damage(&object, false);
     site.start_all().await;
     until_held(&site).await;
-    assert!(site.run("tier repair t").contains("repaired"));
-    site.assert_has(0..30);
+    site.run("topic config t --set local.retention.ms=0");
+    site.run("tier repair t --discard");
+    assert!(fs::read(&object).unwrap() == sound, "the object is still corrupt");
+    site.run("tier check t --read");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -236,21 +273,12 @@ async fn a_repair_does_not_fall_back_from_a_corrupt_root() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repair_does_not_take_a_corrupt_object_for_other_records() {
-    let mut site = Site::without_topic(&[("remote.log.delete.delay.ms", "3600000")]).await;
-    site.create("");
-    site.write(0..10).await;
-    site.run("topic config t --set local.retention.ms=1h");
-    site.produce(10..11);
-    let mut object = None;
-    roll_back_directories(&mut site, async |site| {
-        site.run("topic config t --set local.retention.ms=0");
-        site.until_evicted(11).await;
-        object = site.objects("data").pop();
-        site.write(11..20).await;
+    let (mut site, object) = roll_back_before_an_upload(LOG_END + 1, async |site| {
+        site.write(LOG_END + 1..LOG_END + 10).await
     })
     .await;
-    repair_around(&mut site, &object.unwrap(), false).await;
-    site.assert_has(0..20);
+    repair_around(&mut site, &object, false).await;
+    site.assert_has(0..LOG_END + 10);
 }
 
 #[tokio::test(flavor = "multi_thread")]
