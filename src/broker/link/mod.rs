@@ -28,15 +28,16 @@ use tokio::sync::watch;
 use self::status::Progress;
 use self::sync::SyncState;
 use super::Broker;
+use super::membership::visibility::reply_index;
 use super::partition::MirrorRole;
 use crate::controller::envelope::Request;
 use crate::controller::link::{MirrorUpdate, UpdateMirrors, unknown_link};
-use crate::controller::{ControllerCall, Refusal};
+use crate::controller::{ControllerCall, ControllerRequest, Refusal};
 use crate::link::source::{MakeConnector, Source};
 use crate::metadata::MetadataImage;
 use crate::metadata::link::{Link, Mirror, Mirrors};
 use crate::protocol::ErrorCode;
-use crate::types::tasks::{JoinHandle, boxed, spawn_on};
+use crate::types::tasks::{JoinHandle, boxed, spawn_on, timeout};
 use crate::types::{TimestampMs, TopicId, TopicIdPartition, TopicPartition, time};
 
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(3);
@@ -185,6 +186,21 @@ pub(super) async fn supervise(broker: Weak<Broker>) {
 }
 
 impl Broker {
+    /// A view with everything that the controller had decided when this was called.
+    async fn current_link_view(&self) -> Result<View, Refusal> {
+        let call = ControllerCall::new("", ControllerRequest::nothing());
+        let caught_up = timeout(CONTROLLER_TIMEOUT, async {
+            let reply = self.control.submit(call, CONTROLLER_TIMEOUT).await.ok()?.ok()?;
+            self.publication.wait_applied(reply_index(&reply)?).await;
+            Some(self.links.view())
+        });
+        caught_up.await.ok().flatten().ok_or_else(|| {
+            let message =
+                format!("broker {} cannot confirm that its metadata is current", self.node_id());
+            Refusal::new(ErrorCode::RequestTimedOut, message)
+        })
+    }
+
     /// Returns the row of each partition afterwards.
     async fn update_mirrors(
         &self,

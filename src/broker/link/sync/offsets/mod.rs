@@ -3,6 +3,9 @@
 //! Offsets are read first, then the source's ends. They are committed here once every active mirror has passed those ends,
 //! so whatever a group wrote before its commit is here too. After a failover it repeats work, and skips none.
 
+#[cfg(test)]
+mod offsets_test;
+
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -133,28 +136,40 @@ impl OffsetSync {
         }
         (status.group_count, status.offsets_held_by) = (held.groups.len(), None);
         self.notes = held.notes;
-        self.commit(pass, held.groups, &reports).await;
+        self.commit(pass.broker, held.groups, &reports).await;
         if !self.notes.iter().any(|it| it.is_problem) {
             status.offsets_read_ms = Some(held.read_ms);
         }
         ends
     }
 
-    async fn commit(&mut self, pass: &Pass<'_>, mut groups: Vec<LinkedGroup>, reports: &Reports) {
-        let view = pass.broker.links.view();
-        for group in &mut groups {
+    /// Keeps the offsets of mirrors that take them, up to the reported ends, unless a group is known to have them.
+    fn select(&self, groups: &mut Vec<LinkedGroup>, view: &View, reports: &Reports) {
+        for group in groups.iter_mut() {
             group.offsets.retain_mut(|it| {
                 let report =
-                    reports.get(&it.partition).filter(|_| takes_offsets(&view, it.partition));
+                    reports.get(&it.partition).filter(|_| takes_offsets(view, it.partition));
                 report.inspect(|report| it.offset = it.offset.min(report.high_watermark)).is_some()
             });
         }
         groups.retain(|it| !it.offsets.is_empty() && self.copied.get(&it.name) != Some(it));
+    }
+
+    async fn commit(&mut self, broker: &Broker, mut groups: Vec<LinkedGroup>, reports: &Reports) {
+        self.select(&mut groups, &broker.links.view(), reports);
         if groups.is_empty() {
             return;
         }
+        // A leader may know of a cut-over before this broker, and then its report counts local writes.
+        match broker.current_link_view().await {
+            Ok(view) => self.select(&mut groups, &view, reports),
+            Err(refusal) => {
+                let text = format!("cannot commit group offsets: {}", refusal.message);
+                return self.notes.push(Subject::Link.problem(text));
+            }
+        }
         let names: Vec<_> = groups.iter().map(|it| it.name.as_str()).collect();
-        let found = pass.broker.find_coordinators(InternalTopic::ConsumerOffsets, &names).await;
+        let found = broker.find_coordinators(InternalTopic::ConsumerOffsets, &names).await;
         let found = found.unwrap_or_else(|refusal| vec![Err(refusal); groups.len()]);
         let mut by_coordinator = BTreeMap::<NodeId, Vec<LinkedGroup>>::new();
         for (group, coordinator) in groups.into_iter().zip(found) {
@@ -166,7 +181,7 @@ impl OffsetSync {
         for (node, groups) in by_coordinator {
             for chunk in groups.chunks(GROUPS_MAX) {
                 let outcomes =
-                    pass.broker.ask_broker(node, CopyOffsets(chunk.to_vec()), COMMIT_TIMEOUT).await;
+                    broker.ask_broker(node, CopyOffsets(chunk.to_vec()), COMMIT_TIMEOUT).await;
                 let outcomes =
                     outcomes.unwrap_or_else(|it| vec![Linked::Refused(it.code); chunk.len()]);
                 chunk
