@@ -1,6 +1,6 @@
 //! The log directories of a broker: what is found at start, what is made, what goes, and the end.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,6 +19,7 @@ use super::fs::{self, Durable};
 use super::journal::JournalFigures;
 use super::log_dir::{CLEAN_SHUTDOWN, Damages, LogDir, OfflineLog, partition_dir};
 use super::mover::{MoveRefusal, Mover};
+use super::ownership::GENERATION_DIGITS;
 use super::progress::Progress;
 use super::room::Shortage;
 use super::start::{self, OpenedDir, Opener};
@@ -127,8 +128,11 @@ impl LogDirs {
             dirs.push(dir);
         }
         let listings = start::list(&mut dirs, &expectations, config, opener)?;
-        let mut leftovers: BTreeSet<_> =
-            listings.iter().flat_map(|it| it.deleted.clone()).collect();
+        let mut leftovers = BTreeMap::new();
+        for (id, generation) in listings.iter().flat_map(|it| &it.deleted) {
+            let highest = leftovers.entry(*id).or_insert(*generation);
+            *highest = (*highest).max(*generation);
+        }
         let found = start::take_over(&dirs, listings)?;
         let logs = start::recover(found, config, opener)?;
         for (opened, expected) in dirs.iter().zip(expectations) {
@@ -284,13 +288,13 @@ impl LogDirs {
         if !is_known {
             return None;
         }
-        self.inner.deleted.add(log);
+        let generation = self.inner.deleted.add(log);
         // Moves are kept by name, so one that waits would pass for that of the next log of this name.
         self.inner.mover.want(log, &dir);
         let has_files = log.is_on_disk()
             || log.is_damaged()
             || ownership::find_topic_id(&log.path()) == Some(log.topic_id());
-        let target = has_files.then(|| dir.path.join(put_away_name(log.name(), suffix)));
+        let target = has_files.then(|| dir.path.join(listed_name(log.name(), generation, suffix)));
         let moved = match target.as_ref().map(|target| ownership::move_log(&log.path(), target)) {
             // A new name may need room, which only a removal gives.
             Some(Err(error)) if error.is_full() && suffix == "delete" => {
@@ -511,8 +515,16 @@ fn no_directory() -> Error {
 
 /// `<topic>-<partition>.<unique>-<suffix>`, the topic cut so that it is a valid file name.
 pub(super) fn put_away_name(name: &TopicPartition, suffix: &str) -> String {
+    listed_name(name, None, suffix)
+}
+
+/// As [`put_away_name`]. The unique part begins with the generation of `kontiki-deleted` that lists the replica, if any.
+fn listed_name(name: &TopicPartition, generation: Option<u64>, suffix: &str) -> String {
     const FILE_NAME_MAX: usize = 255;
-    let unique: String = random::uuid().0.iter().map(|byte| format!("{byte:02x}")).collect();
+    let mut unique: String = random::uuid().0.iter().map(|byte| format!("{byte:02x}")).collect();
+    if let Some(generation) = generation {
+        unique.replace_range(..GENERATION_DIGITS, &format!("{generation:0GENERATION_DIGITS$x}"));
+    }
     let end = format!("-{}.{unique}-{suffix}", name.partition);
     let topic: String = name.topic.chars().take(FILE_NAME_MAX - end.len()).collect();
     topic + &end

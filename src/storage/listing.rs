@@ -14,7 +14,7 @@ use super::log::PARTITION_METADATA;
 use super::log_dir::{LogDir, partition_dir};
 use super::manifest::LogEntry;
 use super::origin::META;
-use super::ownership::{self, Contents, find_topic_id, parse_put_away};
+use super::ownership::{self, Contents, find_topic_id, parse_generation, parse_put_away};
 use super::segment::{file_name, first_batch};
 use super::start::Opener;
 use super::{Result, StorageConfig};
@@ -29,8 +29,8 @@ pub(super) struct Listing {
     pub(super) lost: Vec<FoundLog>,
     /// Copies of logs that were being moved here.
     pub(super) futures: Vec<PathBuf>,
-    /// Logs in `-delete` directories.
-    pub(super) deleted: Vec<TopicIdPartition>,
+    /// Logs in `-delete` directories, and the generations in the names of those.
+    pub(super) deleted: Vec<(TopicIdPartition, Option<u64>)>,
 }
 
 pub(super) struct Lister<'a> {
@@ -59,7 +59,11 @@ impl Lister<'_> {
             if let Some(name) = TopicPartition::parse(file_name) {
                 names.push(name);
             } else if let Some(name) = parse_put_away(file_name, "delete") {
-                deleted.extend(find_topic_id(&path).map(|topic_id| (name, topic_id)));
+                if let Some(topic_id) = find_topic_id(&path) {
+                    let id = TopicIdPartition { topic_id, partition: name.partition };
+                    listing.deleted.push((id, parse_generation(file_name)));
+                    deleted.insert((name, topic_id));
+                }
                 self.dir.chores.work.lock().doom(now(), [path]);
             } else if parse_put_away(file_name, "future").is_some() {
                 listing.futures.push(path);
@@ -71,11 +75,6 @@ impl Lister<'_> {
         }
         if let Some(first) = strays.first() {
             tracing::warn!(count = strays.len(), first = %first.display(), "{SET_ASIDE}");
-        }
-        for (name, topic_id) in &deleted {
-            listing
-                .deleted
-                .push(TopicIdPartition { topic_id: *topic_id, partition: name.partition });
         }
         let is_deleted = |name: &TopicPartition| {
             let entry = self.expected.find_entry(name).filter(|_| !self.expected.is_complete());

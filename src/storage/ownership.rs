@@ -36,6 +36,15 @@ pub(super) fn parse_put_away(file_name: &str, suffix: &str) -> Option<TopicParti
     TopicPartition::parse(name).filter(|_| is_unique)
 }
 
+/// The leading hex digits that hold a generation. So many random ones do not fit into 64 bits.
+pub(super) const GENERATION_DIGITS: usize = 24;
+
+/// The generation of `kontiki-deleted` in a name that [`parse_put_away`] accepts. Other programs' names have none.
+pub(super) fn parse_generation(file_name: &str) -> Option<u64> {
+    let digits = file_name.rsplit_once('.')?.1.get(..GENERATION_DIGITS)?;
+    u64::from_str_radix(digits, 16).ok()
+}
+
 /// The entries of a partition directory, each list sorted.
 #[derive(Default)]
 pub(super) struct Contents {

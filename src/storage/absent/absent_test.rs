@@ -93,12 +93,43 @@ fn a_deletion_that_a_crash_kept_from_the_list_is_found_by_its_directory() {
     assert!(is_lost(&dirs, &log(&dirs, 0, 0)));
 }
 
+fn in_epoch(epoch: i32, state: PartitionImage) -> PartitionImage {
+    PartitionImage { partition_epoch: PartitionEpoch(epoch), ..state }
+}
+
+/// The partition is being moved to this broker, in partition epoch 5.
+fn moving_back() -> PartitionImage {
+    in_epoch(5, PartitionImage { isr: nodes(&[2]), adding: nodes(&[1]), ..partition(&[2, 1]) })
+}
+
+#[test]
+fn a_second_deletion_that_a_crash_kept_from_the_list_is_found_by_its_directory() {
+    for (had, is_deleted_again) in [(0, true), (2, true), (2, false)] {
+        let root = tempfile::tempdir().unwrap();
+        let path = root.path().join("a").join(DELETED);
+        let dirs = open(root.path(), &["a"]);
+        dirs.delete(&log(&dirs, 0, had));
+        let returned = log(&dirs, 0, 0);
+        assert!(!dirs.deleted().check(&returned, &moving_back(), ME));
+        dirs.deleted().write_now(&returned);
+        let before_crash = fs::read(&path).unwrap();
+        if is_deleted_again {
+            log(&dirs, 0, 3);
+            dirs.deleted().forget(id(0));
+            dirs.delete(&returned);
+        }
+        dirs.shut_down(BrokerEpoch(7));
+        drop((returned, dirs));
+        fs::write(&path, before_crash).unwrap();
+        let dirs = open(root.path(), &["a"]);
+        let is_found = dirs.deleted().check(&log(&dirs, 0, 0), &in_epoch(6, partition(&[1])), ME);
+        assert_eq!(is_found, is_deleted_again, "it had {had} records");
+    }
+}
+
 #[test]
 fn a_replica_that_moves_back_counts_only_for_metadata_that_knows_of_the_move() {
-    let in_epoch =
-        |epoch, state| PartitionImage { partition_epoch: PartitionEpoch(epoch), ..state };
-    let moving = PartitionImage { isr: nodes(&[2]), adding: nodes(&[1]), ..partition(&[2, 1]) };
-    let moving = in_epoch(5, moving);
+    let moving = moving_back();
     for (had, copied, epoch, lost) in [
         (0, 0, 6, false),
         (2, 0, 6, false),

@@ -75,11 +75,12 @@ pub(crate) struct DeletedReplicas {
 }
 
 impl DeletedReplicas {
-    /// Reads the newest copy. `unlisted` are replicas of which only a `-delete` directory is left.
+    /// Reads the newest copy. `leftovers` are replicas of which only `-delete` directories are left, each with the
+    /// highest generation that their names carry.
     pub(in crate::storage) fn load(
         &self,
         dirs: &[&Arc<LogDir>],
-        unlisted: impl Iterator<Item = TopicIdPartition>,
+        leftovers: impl Iterator<Item = (TopicIdPartition, Option<u64>)>,
     ) {
         let copies = dirs.iter().filter_map(|dir| {
             let copy: DeletedList = super::read(&dir.path.join(DELETED), &ENVELOPE)?;
@@ -87,8 +88,12 @@ impl DeletedReplicas {
             Some(copy)
         });
         let mut list = copies.max_by_key(|copy| copy.generation).unwrap_or_default();
-        for id in unlisted {
-            if !list.replicas.contains_key(&id) {
+        let written = list.generation;
+        for (id, generation) in leftovers {
+            // An entry from before the deletion may say that the replica has moved back.
+            let later = generation.filter(|generation| *generation > written);
+            if later.is_some() || !list.replicas.contains_key(&id) {
+                list.generation = list.generation.max(later.unwrap_or(0));
                 list.add(id, (LeaderEpoch::NONE, Offset::MAX));
             }
         }
@@ -100,15 +105,17 @@ impl DeletedReplicas {
         }
     }
 
-    /// `log` takes no more appends, and its files are about to go.
-    pub(in crate::storage) fn add(&self, log: &PartitionLog) {
-        if self.dirs.get().is_none() {
-            return;
-        }
+    /// `log` takes no more appends, and its files are about to go. Returns the first generation that lists this deletion.
+    pub(in crate::storage) fn add(&self, log: &PartitionLog) -> Option<u64> {
+        self.dirs.get()?;
         let epoch = log.recent_epochs(1).pop().map_or(LeaderEpoch::NONE, |(epoch, _)| epoch);
         let end = log.end_before_damage().unwrap_or((epoch, log.end_offset()));
-        self.list.lock().add(log.id(), end);
+        let mut list = self.list.lock();
+        list.add(log.id(), end);
+        let generation = list.generation;
+        drop(list);
         self.write_soon();
+        Some(generation)
     }
 
     /// Call it before `log` serves as the replica of `me` in `state`. True if that replica was deleted since: the log is
