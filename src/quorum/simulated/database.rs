@@ -1,7 +1,7 @@
 //! The metadata disks of the simulator: what the log store needs of sled, in memory, and what a crash leaves of it.
 //!
-//! Writes come to the disk in their order, so a crash keeps what was synced and any first part of what was not. The real
-//! store on the real sled is what `raft-tests` crash.
+//! Batches come to the disk whole and in their order, so a crash keeps what was synced and any number of the batches that
+//! follow. The real store on the real sled is what `raft-tests` crash.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -31,7 +31,8 @@ pub struct Db(Arc<Mutex<Disk>>);
 struct Disk {
     durable: Map,
     live: Map,
-    pending: Vec<Change>,
+    /// Batches that are not synced yet.
+    pending: Vec<Vec<Change>>,
     fails: bool,
 }
 
@@ -61,7 +62,7 @@ pub fn crash(directory: &Path, random: &mut Seeded) {
     });
     let kept = random.below(disk.pending.len() + 1);
     let pending = std::mem::take(&mut disk.pending);
-    for change in &pending[..kept] {
+    for change in pending[..kept].iter().flatten() {
         apply(&mut disk.durable, change);
     }
     disk.live = disk.durable.clone();
@@ -113,7 +114,7 @@ impl Db {
             return Err(io::Error::other("the simulated disk failed"));
         }
         let pending = std::mem::take(&mut disk.pending);
-        pending.iter().for_each(|change| apply(&mut disk.durable, change));
+        pending.iter().flatten().for_each(|change| apply(&mut disk.durable, change));
         Ok(())
     }
 }
@@ -183,13 +184,14 @@ impl Tree {
         self.apply_batch(Batch(vec![(key.to_vec(), None)]))
     }
 
-    /// Written as a whole or not at all: one change of each crash.
+    /// Written as a whole or not at all.
     pub(in crate::quorum) fn apply_batch(&self, batch: Batch) -> sled::Result<()> {
         let mut disk = self.disk.0.lock();
-        for (key, value) in batch.0 {
-            let change = ((self.name, key), value);
-            apply(&mut disk.live, &change);
-            disk.pending.push(change);
+        let changes: Vec<Change> =
+            batch.0.into_iter().map(|(key, value)| ((self.name, key), value)).collect();
+        changes.iter().for_each(|change| apply(&mut disk.live, change));
+        if !changes.is_empty() {
+            disk.pending.push(changes);
         }
         Ok(())
     }
