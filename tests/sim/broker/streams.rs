@@ -354,6 +354,8 @@ async fn pipe<M>(
     mut deliver: impl FnMut(M),
 ) {
     while let Some(message) = received.recv().await {
+        // A healed link carries all that waits in one trip, as TCP does. At one message per trip, writers can outrun it.
+        let waiting = if cluster.nemesis_is_done() { received.len() } else { 0 };
         if !cluster.travel(from, to).await {
             broken.notify_one();
             let is_late = random(|random| random.below(3)) == 0;
@@ -367,6 +369,7 @@ async fn pipe<M>(
             return;
         }
         deliver(message);
+        std::iter::from_fn(|| received.try_recv().ok()).take(waiting).for_each(&mut deliver);
     }
     broken.notify_one();
 }
