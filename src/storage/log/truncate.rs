@@ -69,12 +69,9 @@ impl PartitionLog {
             // No file that was removed must come back behind what is written from now on.
             // Recovery would take the producers that an old snapshot lacks for expired.
             fs::sync_dir(&self.path())?;
-            if self.is_page_cache() {
-                // Nor must what was cut: nobody else syncs this file soon, while followers may say that they have what
-                // is written in its place.
-                let active = &segments[kept - 1];
-                fs::sync(&*active.file()?, active.path())?;
-            }
+            // Nor must what was cut: the high watermark may pass it, and be checkpointed, before the next flush.
+            let active = &segments[kept - 1];
+            fs::sync(&*active.file()?, active.path())?;
             writer.changed = true;
             self.reload_producers(&mut writer, end_offset)?;
             Ok(end_offset)

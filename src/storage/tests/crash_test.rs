@@ -452,6 +452,24 @@ fn what_was_cut_off_does_not_come_back_inside_of_a_segment() {
     }
 }
 
+/// The high watermark may be checkpointed beyond the cut before the next flush. It would make those records committed.
+#[test]
+fn what_was_cut_off_does_not_come_back_once_the_truncation_has_returned() {
+    for (durability, journal_size) in
+        [(Durability::PageCache, 0), (Durability::Fsync, 0), (Durability::Fsync, 32 << 10)]
+    {
+        let mut run = Run::with_journal(durability, journal_size);
+        run.take(&Step::Append { records: 2 });
+        run.take(&Step::Append { records: 1 });
+        run.take(&Step::Restart { is_clean: true });
+        assert_eq!(run.log.truncate_to(2).unwrap(), 2);
+        let temp = memory_dir();
+        run.tape.restore(run.tape.len(), Crash::PowerLost, temp.path());
+        let mut disk = Disk::new_in_unopened(temp, durability);
+        assert_eq!(disk.open()[0].end_offset(), 2, "{durability:?}, journal of {journal_size}");
+    }
+}
+
 /// What was cut is written anew, to the same length, and another segment follows before any of that is synced.
 #[test]
 fn what_was_written_anew_is_on_disk_before_the_next_segment() {
