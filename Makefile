@@ -216,7 +216,7 @@ api-test:
 .PHONY: memory-test
 memory-test:
 	$(if $(BIN),,cargo build --release --locked)
-	BIN='$(abspath $(or $(BIN),$(or $(CARGO_TARGET_DIR),target)/release/kontiki))' PYTHONPATH=tests/launcher python3 -uB tests/memory/scenario.py $(ARGS)
+	BIN='$(abspath $(or $(BIN),$(or $(CARGO_TARGET_DIR),target)/release/kontiki))' PYTHONPATH=tests/support/launcher python3 -uB tests/memory/scenario.py $(ARGS)
 
 # Every page of the web console in Chromium, against real clusters. Needs Node.js, chromium and nginx. BIN skips the build.
 .PHONY: console-test
@@ -272,7 +272,7 @@ bench-groups:
 	cargo bench --locked --bench groups -- $(ARGS)
 
 # The same workloads against Kontiki and Apache Kafka, on one node and three. Needs Python, Java and Maven. BIN skips the build.
-COMPARISON = BIN='$(abspath $(or $(BIN),$(or $(CARGO_TARGET_DIR),target)/release/kontiki))' PYTHONPATH=tests/launcher python3 -uB
+COMPARISON = BIN='$(abspath $(or $(BIN),$(or $(CARGO_TARGET_DIR),target)/release/kontiki))' PYTHONPATH=tests/support/launcher python3 -uB
 .PHONY: bench-kafka bench-delay
 bench-kafka:
 	$(if $(BIN),,cargo build --release --locked)
@@ -287,13 +287,13 @@ bench-delay:
 .PHONY: bench-link
 bench-link:
 	$(if $(BIN),,cargo build --release --locked)
-	$(subst tests/launcher,tests/launcher:tests/link,$(COMPARISON)) benches/comparison/link.py $(ARGS)
+	$(subst tests/support/launcher,tests/support/launcher:tests/link,$(COMPARISON)) benches/comparison/link.py $(ARGS)
 
 # Tiered storage beside Apache Kafka: a new replica, produce latency, cold reads and memory. Needs Python, Java and Maven. BIN skips the build.
 .PHONY: bench-tier
 bench-tier:
 	$(if $(BIN),,cargo build --release --locked)
-	$(subst tests/launcher,tests/launcher:tests/link:.,$(COMPARISON)) benches/comparison/tier.py $(ARGS)
+	$(subst tests/support/launcher,tests/support/launcher:tests/link:.,$(COMPARISON)) benches/comparison/tier.py $(ARGS)
 
 # Kafka's share-consumer-perf against Kontiki and Apache Kafka. Needs Java and Maven. ARGS=kontiki runs one system.
 .PHONY: bench-share-groups

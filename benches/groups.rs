@@ -5,7 +5,7 @@
 
 #![allow(dead_code, unused_imports, reason = "the harness has more than the benchmark needs")]
 
-#[path = "../tests/cluster/harness/mod.rs"]
+#[path = "../tests/support/harness/mod.rs"]
 mod harness;
 
 use std::time::Duration;

@@ -6,7 +6,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of a test")]
 
 #[allow(dead_code, reason = "it has more than this test needs")]
-#[path = "cluster/harness/kafka.rs"]
+#[path = "support/harness/kafka.rs"]
 mod kafka;
 
 use std::alloc::System;

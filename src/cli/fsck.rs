@@ -434,7 +434,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let partition = dir.path().join("codecs-0");
         fs::create_dir(&partition).unwrap();
-        let kafka = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/kafka-4.4/codecs-0");
+        let kafka = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/kafka-4.4/codecs-0");
         for file in fs::read_dir(kafka).unwrap().map(|file| file.unwrap()) {
             fs::copy(file.path(), partition.join(file.file_name())).unwrap();
         }

@@ -74,7 +74,7 @@ mod tests {
     /// Each line holds a text and what `java.util.Properties.load` read from it; null is an exception.
     #[test]
     fn texts_are_read_as_java_reads_them() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/configs/java-properties.jsonl");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/configs/java-properties.jsonl");
         for case in std::fs::read_to_string(path).unwrap().lines() {
             let (text, java): (String, Option<BTreeMap<String, String>>) =
                 serde_json::from_str(case).unwrap();

@@ -5,7 +5,7 @@ use super::*;
 const STORES: &str = "ssl.keystore.location=STORES/pkcs1.pem ssl.truststore.location=STORES/ca.pem";
 
 fn load(text: &str) -> Result<NodeTls, String> {
-    let stores = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stores");
+    let stores = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/stores");
     let pairs = text.split_whitespace().chain(["node.id=1"]).filter_map(|it| it.split_once('='));
     let set: Vec<_> =
         pairs.map(|(key, it)| (key.to_owned(), it.replace("STORES", stores))).collect();

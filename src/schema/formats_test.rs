@@ -35,7 +35,7 @@ pub(super) fn assert_refused<T>(outcome: Result<T, impl Display>, reason: &str) 
 }
 
 fn file(name: &str, message: Option<&str>) -> Result<SchemaFile> {
-    let files = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/schemas/files");
+    let files = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/schemas/files");
     SchemaFile::load(&files.join(name), message)
 }
 

@@ -87,7 +87,7 @@ fn protobuf_schemas_are_reduced() {
         ("message M { extensions 1, 2, /* ; */ 3, 4, 5 [a = 1]; }".to_owned(), "extension ranges"),
         (format!("extend {}b {{}}", "a . ".repeat(999)), "name is longer"),
         ("import public \"the schema\";".to_owned(), "circular"),
-        ("import \"tests/schemas/files/customer.proto\";".to_owned(), "no such reference"),
+        ("import \"tests/data/schemas/files/customer.proto\";".to_owned(), "no such reference"),
         ("\nmessage {".to_owned(), "line 2: "),
         ("message M {".repeat(999), "nest"),
         (STANDARD.encode(delimited(12, "editions".into())), "not supported"),

@@ -25,7 +25,7 @@ mod formats_test;
 #[cfg(test)]
 mod limits_test;
 #[cfg(test)]
-#[path = "../../tests/schemas/mock_registry.rs"]
+#[path = "../../tests/support/mock_registry.rs"]
 mod mock_registry;
 
 use std::fmt::{self, Display};

@@ -51,7 +51,7 @@ fn a_verdict_is_the_same_when_nobody_reads_it() {
     let partition = directory.path().join("codecs-0");
     fs::create_dir(&partition).expect("made");
     let log = "00000000000000000000.log";
-    let kafka = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/kafka-4.4/codecs-0").join(log);
+    let kafka = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/kafka-4.4/codecs-0").join(log);
     let mut bytes = fs::read(kafka).expect("the file is there");
     bytes[100] ^= 1;
     fs::write(partition.join(log), bytes).expect("written");
@@ -101,7 +101,7 @@ async fn commands_do_with_the_partitions_that_are_there() {
     let dir = source.path().join("codecs-0");
     fs::create_dir(&dir).expect("made");
     let log = "00000000000000000000.log";
-    let kafka = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/kafka-4.4/codecs-0").join(log);
+    let kafka = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/kafka-4.4/codecs-0").join(log);
     fs::copy(kafka, dir.join(log)).expect("copied");
     fs::write(source.path().join("log-start-offset-checkpoint"), "0\n1\ncodecs 0 5\n")
         .expect("written");

@@ -5,12 +5,14 @@
 //! generous deadlines, never for time to pass. Logs of a failed scenario are kept, and their place is printed.
 
 mod fake_bucket;
+#[path = "../support/harness/mod.rs"]
 mod harness;
-#[path = "../schemas/mock_registry.rs"]
+#[path = "../support/mock_registry.rs"]
 mod mock_registry;
 mod observability;
 #[cfg(target_os = "linux")]
 mod shim;
+#[path = "../support/workload/mod.rs"]
 mod workload;
 
 mod acls;

@@ -28,7 +28,7 @@ fn flip(path: &Path, at: usize) {
 async fn a_directory_of_kafka_is_imported_compared_and_checked() {
     let mut cluster = Cluster::start().await;
     let bootstrap = cluster.bootstrap().join(",");
-    let kafka = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/kafka-4.4");
+    let kafka = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/kafka-4.4");
     let client = Client::connect(&cluster.bootstrap()).await.expect("connects");
     let admin = client.admin();
     for topic in ["codecs", "compacted", "txn"] {

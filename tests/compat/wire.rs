@@ -1,7 +1,7 @@
 //! A node, and connections that speak to it in chosen versions.
 
 #[allow(dead_code, reason = "it has more than these tests need")]
-#[path = "../cluster/harness/kafka.rs"]
+#[path = "../support/harness/kafka.rs"]
 mod kafka;
 
 use std::io::{Read, Write};

@@ -6,7 +6,7 @@ import { createServer } from "node:http";
 
 import { cluster, confirm, eventually, fill, markup, press, rowWith, screenshot, see, seeColumn } from "./harness.mjs";
 
-const fixtures = JSON.parse(await readFile(new URL("../schemas/fixtures.json", import.meta.url)));
+const fixtures = JSON.parse(await readFile(new URL("../data/schemas/fixtures.json", import.meta.url)));
 const registry = createServer((request, response) => {
   const body = fixtures.routes[request.url.split("?")[0]];
   response.writeHead(body ? 200 : 404, { "content-type": "application/json" });

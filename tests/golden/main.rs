@@ -2,7 +2,7 @@
 
 #![allow(dead_code, unused_imports, reason = "the shared modules have more than these tests need")]
 
-#[path = "../cluster/harness/mod.rs"]
+#[path = "../support/harness/mod.rs"]
 mod harness;
 #[path = "../upgrade/release.rs"]
 mod release;

@@ -7,7 +7,7 @@
 
 #[path = "../cluster/listeners/deployment.rs"]
 mod deployment;
-#[path = "../cluster/harness/mod.rs"]
+#[path = "../support/harness/mod.rs"]
 mod harness;
 mod namespace;
 #[path = "../cluster/listeners/two_sides.rs"]

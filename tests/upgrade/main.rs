@@ -2,9 +2,9 @@
 
 #![allow(dead_code, unused_imports, reason = "the harness has more than these scenarios need")]
 
-#[path = "../cluster/harness/mod.rs"]
+#[path = "../support/harness/mod.rs"]
 mod harness;
-#[path = "../cluster/workload/mod.rs"]
+#[path = "../support/workload/mod.rs"]
 mod workload;
 
 mod golden_data;

@@ -60,7 +60,7 @@ impl Set {
 }
 
 fn fixture(name: &str) -> String {
-    format!("{}/tests/stores/{name}", env!("CARGO_MANIFEST_DIR"))
+    format!("{}/tests/data/stores/{name}", env!("CARGO_MANIFEST_DIR"))
 }
 
 /// The user that the server saw, or the errors of both sides.

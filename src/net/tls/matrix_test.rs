@@ -1,4 +1,4 @@
-//! Certificate chains and stores in every role, against the verdicts of Java in `tests/stores/matrix`.
+//! Certificate chains and stores in every role, against the verdicts of Java in `tests/data/stores/matrix`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -90,7 +90,7 @@ struct Parts {
 }
 
 fn fixture(name: &str) -> String {
-    fs::read_to_string(format!("{}/tests/stores/matrix/{name}", env!("CARGO_MANIFEST_DIR")))
+    fs::read_to_string(format!("{}/tests/data/stores/matrix/{name}", env!("CARGO_MANIFEST_DIR")))
         .unwrap()
 }
 

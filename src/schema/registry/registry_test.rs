@@ -51,7 +51,8 @@ async fn bad_responses_fail_only_their_schema_and_lead_nowhere_else() {
         mock.respond(&format!("/schemas/ids/{id}"), status, body);
         assert_refused(registry.schema(Number(id)).await, reason);
     }
-    let file = concat!("file://", env!("CARGO_MANIFEST_DIR"), "/tests/schemas/files/customer.json");
+    let file =
+        concat!("file://", env!("CARGO_MANIFEST_DIR"), "/tests/data/schemas/files/customer.json");
     for url in [other.url().as_str(), file] {
         let schema = json!({"$ref": url}).to_string();
         mock.respond("/schemas/ids/99", 200, json!({"schema": schema, "schemaType": "JSON"}));

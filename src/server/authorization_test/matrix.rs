@@ -1,7 +1,7 @@
 //! Every Kafka API in every version as anonymous, denied and allowed users, compared with Apache Kafka 4.4's answers.
 //!
 //! With `KONTIKI_RECORD_AUTHORIZATION=FILE`, the requests go to a new broker that runs with
-//! `tests/authorization/server.properties`, and its answers are written to the file.
+//! `tests/data/authorization/server.properties`, and its answers are written to the file.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,8 @@ use super::*;
 use crate::protocol::kafka::{AclCreation, Api, DescribeAclsRequest, FetchRequest};
 use crate::service::AclOperation::*;
 
-const OF_KAFKA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/authorization/kafka-4.4.txt");
+const OF_KAFKA: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/authorization/kafka-4.4.txt");
 
 /// By request, then by caller.
 type Answers = BTreeMap<String, BTreeMap<String, String>>;

@@ -17,7 +17,7 @@ use crate::types::listener::ListenerName;
 pub(super) const ANONYMOUS: &str = "ANONYMOUS";
 
 fn properties() -> BTreeMap<String, String> {
-    let file = include_bytes!("../../../tests/authorization/server.properties");
+    let file = include_bytes!("../../../tests/data/authorization/server.properties");
     java_properties::read(&file[..]).unwrap().into_iter().collect()
 }
 

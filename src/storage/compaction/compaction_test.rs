@@ -632,7 +632,7 @@ fn compacted_logs_take_duplicates_for_what_they_are() {
 /// Copies what a Kafka broker left.
 fn kafka_disk() -> Disk {
     let disk = closed_disk(without_thread());
-    let source = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/kafka-4.4");
+    let source = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/kafka-4.4");
     for partition in ["codecs-0", "compacted-0", "txn-0"] {
         let target = disk.path().join(partition);
         std::fs::create_dir(&target).unwrap();

@@ -18,7 +18,7 @@ use crate::types::{LeaderEpoch, Offset, TimestampMs};
 
 /// Written by Kafka 4.4; its README says how.
 fn kafka(partition: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/kafka-4.4").join(partition)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/kafka-4.4").join(partition)
 }
 
 type Shown = (Offset, TimestampMs, Option<String>, Option<String>);

@@ -126,7 +126,7 @@ impl Replacement {
 /// The lines of one kind in the verdicts that were recorded from Java and Kafka, split into their fields.
 #[cfg(test)]
 pub(crate) fn recorded(kind: &str) -> Vec<Vec<String>> {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stores/matrix/rules.txt");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/stores/matrix/rules.txt");
     let text = std::fs::read_to_string(path).unwrap();
     let visible = |field: &str| field.replace('␊', "\n").replace('␍', "\r").replace('␉', "\t");
     let lines = text.lines().filter_map(|line| line.strip_prefix(kind)?.strip_prefix(" ¦ "));

@@ -14,7 +14,7 @@ use serde_json::json;
 use super::site::{BROKER, CONTROLLER, Caller, PLAIN, PLANTED, Site, filled};
 use crate::harness::kontiki;
 
-const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stores");
+const STORES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/stores");
 
 /// Finds secrets as they are, in base64, in hexadecimal, and as `Debug` prints bytes.
 struct Search(regex::bytes::Regex);

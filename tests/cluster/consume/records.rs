@@ -63,7 +63,7 @@ async fn schemas(cluster: &Cluster) {
     assert_eq!(parse(&printed(cluster, &format!("{consume} --group g {registry}"))), order.json);
 
     cluster.create_topic("bare", 1).await;
-    let file = "--schema tests/schemas/files/order.proto";
+    let file = "--schema tests/data/schemas/files/order.proto";
     run(cluster, &format!("produce bare {file}"), &order.json.to_string(), 0);
     assert!(!printed(cluster, "consume bare --until-end").contains("customer"));
     let search = "consume bare --until-end --field customer.name=Grace";

@@ -1,4 +1,4 @@
-//! The configurations in `tests/configs` start and replicate with only node ids, addresses and paths changed.
+//! The configurations in `tests/data/configs` start and replicate with only node ids, addresses and paths changed.
 
 use std::fs;
 
@@ -18,7 +18,7 @@ pub(crate) fn install(files: &[&str]) -> Vec<Machine> {
     let mut machines: Vec<Machine> = files.iter().map(|_| Machine::new()).collect();
     for (index, file) in files.iter().enumerate() {
         let text =
-            fs::read_to_string(format!("{}/tests/configs/{file}", env!("CARGO_MANIFEST_DIR")));
+            fs::read_to_string(format!("{}/tests/data/configs/{file}", env!("CARGO_MANIFEST_DIR")));
         let text = text.expect("a fixture").replace("{id}", &(index + 1).to_string());
         let text = address.replace_all(&text, |found: &Captures<'_>| {
             let id = found.get(1).map_or(index + 1, |id| id.as_str().parse().expect("a digit"));

@@ -81,7 +81,8 @@ fn claims_decide_the_user_and_the_end_of_the_session() {
 
 #[test]
 fn rsa_and_ecdsa_keys_verify_only_their_own_algorithm() {
-    let rsa = PrivateKeyDer::from_pem_slice(include_bytes!("../../../../tests/stores/pkcs1.pem"));
+    let rsa =
+        PrivateKeyDer::from_pem_slice(include_bytes!("../../../../tests/data/stores/pkcs1.pem"));
     let rsa = EncodingKey::from_rsa_der(rsa.unwrap().secret_der());
     let ec = |curve| {
         EncodingKey::from_ec_der(&rcgen::KeyPair::generate_for(curve).unwrap().serialize_der())

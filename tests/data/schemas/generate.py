@@ -1,7 +1,7 @@
 """Writes fixtures.json with confluent-kafka's serializers, against a registry on loopback.
 
     pip install 'confluent-kafka[schemaregistry,avro,protobuf,json]==2.16.2' grpcio-tools==1.86.0
-    python tests/schemas/generate.py
+    python tests/data/schemas/generate.py
 """
 
 import datetime as dt

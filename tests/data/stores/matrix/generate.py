@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Makes certificate chains and stores, and records what Java does with them. They are test data and protect nothing.
 
-    CLASSPATH=bcprov-jdk15on-1.68.jar tests/stores/matrix/generate.py
+    CLASSPATH=bcprov-jdk15on-1.68.jar tests/data/stores/matrix/generate.py
 
 Needs Java 17, NSS's tools, and OpenSSL 3.0; later versions no longer write version 1 certificates.
 Writes parts.txt (files, in Base64) and forms.txt (their combinations), which src/net/tls/matrix_test.rs reads.

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Has Kafka's own tool read every file of partition directories, ours or Kafka's, and fails when it complains.
-#   KAFKA_DUMP_LOG=/opt/kafka/bin/kafka-dump-log.sh tests/kafka-4.4/dump-log.sh kontiki-data/node-1/logs/*-[0-9]*
+#   KAFKA_DUMP_LOG=/opt/kafka/bin/kafka-dump-log.sh tests/data/kafka-4.4/dump-log.sh kontiki-data/node-1/logs/*-[0-9]*
 # The node should be stopped: the indexes of active segments are complete then. Needs Java.
 set -uo pipefail
 dump_log=${KAFKA_DUMP_LOG:?the command that runs org.apache.kafka.tools.DumpLogSegments}

@@ -7,7 +7,7 @@ import org.apache.kafka.common.security.ssl.SslPrincipalMapper;
 /**
  * Records in the last field of each line of rules.txt what Java and Kafka make of it. A new line ends in "?".
  *
- * <p>java -cp kafka-clients-4.4.0.jar tests/stores/matrix/Rules.java tests/stores/matrix/rules.txt
+ * <p>java -cp kafka-clients-4.4.0.jar tests/data/stores/matrix/Rules.java tests/data/stores/matrix/rules.txt
  */
 public class Rules {
     public static void main(String[] arguments) throws Exception {
