@@ -96,7 +96,10 @@ fn files_named_in_pages_exist() {
 
 #[test]
 fn make_targets_exist() {
-    let makefile = read(Path::new("Makefile"));
+    let mut makefile = read(Path::new("Makefile"));
+    let included = makefile.lines().filter_map(|line| line.strip_prefix("include "));
+    let included = included.flat_map(str::split_whitespace).map(|it| read(Path::new(it)));
+    makefile += &String::from_iter(included);
     check(&pages(), r"(?m)(?:^|`|\$ |sudo )make ([a-z-]+)(?:$|`| +[A-Z#])", |_, target| {
         makefile.contains(&format!("\n{target}:"))
     });

@@ -144,7 +144,7 @@ class Catalogue(unittest.TestCase):
         for suite in suites.SUITES:
             target, script = re.search(r"make ([\w-]+)|(\S+/run)\b", suite.command).groups()
             if target:
-                self.assertIn(f"\n{target}:", (root / "Makefile").read_text())
+                self.assertIn(f"\n{target}:", "".join(it.read_text() for it in root.glob("*/*.mk")))
             else:
                 self.assertTrue(os.access(root / script, os.X_OK), script)
             self.assertIn(f"`{suite.name}`", (root / "docs/testing.md").read_text())

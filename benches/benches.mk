@@ -1,0 +1,80 @@
+# Benchmarks.
+
+.PHONY: start-time failover bench-storage bench-floor bench bench-groups bench-kafka bench-delay bench-link bench-tier bench-share-groups bench-security bench-neighbours bench-search bench-scale bench-compaction
+
+# How long a log directory takes to open: 10,000 partitions, and 3 GiB in one.
+start-time:
+	cargo test --release --locked --features long-tests --lib storage::tests::start_time -- --nocapture --test-threads 1
+
+# How long writers wait when the leader is killed, frozen or cut off, when it was the active controller too, and while all
+# nodes are restarted one after the other: N times each, on the release build. Last lines of each run: medians and maxima.
+FAILOVER = target/release/kontiki chaos --times $(or $(N),30) --workload queue --partitions 1 --producers 1 --rate 500 $(ARGS)
+failover:
+	cargo build --release --locked
+	$(FAILOVER) --target leader --faults kill,pause,cut,rolling-restart
+	$(FAILOVER) --target controller --faults kill
+
+# What storage costs beside the least that could do its work. `make bench-storage ARGS=append` runs one part.
+bench-storage:
+	cargo bench --locked --bench storage -- $(ARGS)
+
+# A replicated log and durable appends, as bare programs on the disk of TMPDIR. ARGS="100 x" selects rows. Linux only.
+bench-floor: BUILT = $(or $(CARGO_TARGET_DIR),target)
+bench-floor:
+	rustc --edition 2024 -O --out-dir '$(BUILT)' --crate-name floor benches/floor/main.rs
+	ulimit -n 2048 && '$(BUILT)/floor' '$(ARGS)'
+
+# Throughput and latency of a three-node cluster on this machine, by our own client.
+bench:
+	cargo bench --locked --bench cluster $(ARGS)
+
+# 1,000 groups with 10,000 members: idle cost, and rebalances of one; and how fast a coordinator loads a million offsets,
+# which `make bench-groups ARGS=load` measures alone.
+bench-groups:
+	cargo bench --locked --bench groups -- $(ARGS)
+
+# The same workloads against Kontiki and Apache Kafka, on one node and three. Needs Python, Java and Maven. BIN skips the build.
+COMPARISON = BIN='$(abspath $(or $(BIN),$(or $(CARGO_TARGET_DIR),target)/release/kontiki))' PYTHONPATH=tests/support/launcher python3 -uB
+bench-kafka:
+	$(if $(BIN),,cargo build --release --locked)
+	$(COMPARISON) benches/comparison/versus_kafka.py $(ARGS)
+
+# Throughput, latency, catch-up and a move with round trips of 0, 2 and 30 ms between the nodes. Needs Python. BIN skips the build.
+bench-delay:
+	$(if $(BIN),,cargo build --release --locked)
+	$(COMPARISON) benches/comparison/delay.py $(ARGS)
+
+# A cluster link beside MirrorMaker 2: rate per core, lag, cut-over and memory. Needs Python, Java and Maven. BIN skips the build.
+bench-link:
+	$(if $(BIN),,cargo build --release --locked)
+	$(subst tests/support/launcher,tests/support/launcher:tests/link,$(COMPARISON)) benches/comparison/link.py $(ARGS)
+
+# Tiered storage beside Apache Kafka: a new replica, produce latency, cold reads and memory. Needs Python, Java and Maven. BIN skips the build.
+bench-tier:
+	$(if $(BIN),,cargo build --release --locked)
+	$(subst tests/support/launcher,tests/support/launcher:tests/link:.,$(COMPARISON)) benches/comparison/tier.py $(ARGS)
+
+# Kafka's share-consumer-perf against Kontiki and Apache Kafka. Needs Java and Maven. ARGS=kontiki runs one system.
+bench-share-groups:
+	cargo build --release --locked
+	benches/share-groups target/release/kontiki $(ARGS)
+
+# The cost of 10,000 ACLs, and the accuracy of byte quotas. ARGS=acls or ARGS=quotas runs one part.
+bench-security:
+	cargo bench --locked --bench security -- $(ARGS)
+
+# Produce latency beside a cold reader and beside 5,000 idle connections. ARGS=cold or ARGS=idle runs one part.
+bench-neighbours:
+	cargo bench --locked --bench neighbours -- $(ARGS)
+
+# Searches through 1 GB against `kontiki consume`, and produce latency beside them. Fails above twice either. MB=N takes another size.
+bench-search:
+	cargo bench --locked --bench neighbours -- search $(ARGS)
+
+# Failover, recovery and memory with 100,000 idle partitions. ARGS=N takes another number.
+bench-scale:
+	cargo bench --locked --bench scale -- $(ARGS)
+
+# Compaction of 1 GB with ten million keys: rate beside a plain copy, and memory.
+bench-compaction:
+	cargo bench --locked --bench compaction

@@ -1,0 +1,65 @@
+# Tests with earlier releases, other clients and other systems.
+
+.PHONY: release-check api-check upgrade-test compat security-test snippets-test ecosystem link-test bucket-test tier-test alerts-test api-test console-test exactly-once
+
+# Every suite that CI leaves out, against one release binary or BIN. SUITES selects some; ARGS=--install only installs.
+release-check:
+	tests/release/run $(ARGS)
+
+# cargo-semver-checks against e642f39: a breaking change to the Rust API fails, whatever the version number says.
+api-check:
+	tests/api-check/run
+
+# Rolling upgrades under load from 57761fd and from e642f39, to BIN or a debug build. See tests/upgrade/build-old.
+upgrade-test:
+	first=$$(tests/upgrade/build-old 57761fd) && second=$$(tests/upgrade/build-old e642f39) && \
+	KONTIKI_OLD_BIN=$$first KONTIKI_LEVEL_5_BIN=$$second $(WITH_BIN) \
+	cargo test --locked --test upgrade -- rolling:: --test-threads 1 --nocapture $(ARGS)
+
+# Clients of other people against the release build, and the programs in SWEEP (see the script). Needs Python, Java and Maven.
+compat:
+	$(if $(BIN),,cargo build --release --locked)
+	tests/compat/run $(or $(BIN),target/release/kontiki)
+
+# Java, librdkafka and franz-go with every kind of login; Kerberos and OAuth. Names the tools it lacks. BIN skips the build.
+security-test:
+	tests/security/run $(ARGS)
+
+# The tutorial and the client programs, taken from the manual. Names the tools it lacks. BIN skips the build.
+snippets-test:
+	tests/snippets/run $(ARGS)
+
+# Connect, MirrorMaker, Flink, Spark and others while nodes are killed. ARGS=flink runs one. Needs Java and Maven. BIN skips the build.
+ecosystem:
+	examples/integrations/run $(ARGS)
+
+# Cluster links from Apache Kafka 4.4, 3.9 and 2.8. ARGS=4.4 runs one case. Needs Python, Java and Maven. BIN skips the build.
+link-test:
+	tests/link/run $(ARGS)
+
+# Backups into SeaweedFS and Azurite. Needs Python, openssl, npm and micromamba. BIN skips the build.
+bucket-test:
+	tests/bucket/run
+
+# Tiered storage in SeaweedFS, Azurite and a directory, and beside Apache Kafka. ARGS=azurite runs one case. Needs the tools of
+# bucket-test and link-test. BIN skips the build.
+tier-test:
+	tests/tier/run $(ARGS)
+
+# Prometheus scrapes a real cluster, and the shipped alerts must fire. Needs root and prometheus. BIN skips the build.
+alerts-test:
+	tests/alerts/run
+
+# A generated Python client scales a cluster under load, and schemathesis checks the API. Needs Python. BIN skips the build.
+api-test:
+	tests/api/run $(ARGS)
+
+# Every page of the web console in Chromium, against real clusters. Needs Node.js, chromium and nginx. BIN skips the build.
+console-test:
+	tests/console/run $(ARGS)
+
+# Exactly once, while a node is killed every EVERY seconds: kafka-clients copy RECORDS, Kafka Streams counts words. Needs Java
+# and Maven.
+exactly-once:
+	$(if $(BIN),,cargo build --release --locked)
+	tests/compat/exactly-once/run $(or $(BIN),target/release/kontiki)
