@@ -81,7 +81,7 @@ use crate::{admin, broker, quorum};
 /// Why a node cannot start or go on. Each says what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("cannot listen on {address} ({key}): {source}")]
+    #[error("cannot listen on {address} ({key}): {source}; {}", ports::advice(.key))]
     Listen { key: &'static str, address: HostPort, source: io::Error },
     #[error("cannot start: {0}")]
     System(#[from] io::Error),

@@ -88,7 +88,8 @@ impl From<client::Error> for Failure {
     fn from(error: client::Error) -> Self {
         let hint = match &error {
             error if error.found_no_listener() => {
-                "\nStart a local cluster with `kontiki dev`, or set the address with --bootstrap or KONTIKI_BOOTSTRAP."
+                "\nList your brokers with --bootstrap or KONTIKI_BOOTSTRAP, or start a local cluster with `kontiki dev`.\
+                 \nA new `kontiki server` accepts clients only once all nodes in --peers are running; see its log."
             }
             client::Error::UnknownTopic { .. } => {
                 "\nList topics with `kontiki topic list`, or create one with `kontiki topic create`."

@@ -128,6 +128,15 @@ impl Port {
     }
 }
 
+/// How to change the address in the setting `key`.
+pub(super) fn advice(key: &str) -> &'static str {
+    match key {
+        ADMIN_KEY => "choose another address with that setting or --admin-listen",
+        "peer.listener" => "choose another address with that setting, --peer-listen or --peers",
+        _ => "choose another address with that setting or --listen",
+    }
+}
+
 fn port_of(socket: &Socket) -> u16 {
     socket.local_addr().ok().and_then(|bound| bound.as_socket()).map_or(0, |bound| bound.port())
 }

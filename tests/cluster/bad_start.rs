@@ -57,7 +57,11 @@ async fn intruders_are_refused_and_the_cluster_goes_on() {
     must_fail(&cluster, &other, &[&data]).await;
 
     // A port in use, for each of the three.
-    for key in ["listeners", "peer.listener", "admin.listener"] {
+    for (key, flag) in [
+        ("listeners", "--listen"),
+        ("peer.listener", "--peer-listen"),
+        ("admin.listener", "--admin-listen"),
+    ] {
         let taken = setting(&mut cluster, 1, key);
         let fresh = cluster.directory().join("fresh").display().to_string();
         let settings = [
@@ -66,7 +70,7 @@ async fn intruders_are_refused_and_the_cluster_goes_on() {
             ("controller.quorum.voters", voters.clone()),
             (key, taken.clone()),
         ];
-        must_fail(&cluster, &settings, &[&taken, "in use"]).await;
+        must_fail(&cluster, &settings, &[&taken, "in use", key, flag]).await;
     }
 
     load.progress().await;
@@ -74,6 +78,30 @@ async fn intruders_are_refused_and_the_cluster_goes_on() {
         assert!(cluster.node(id).is_running(), "node {id} has ended");
     }
     load.check(&cluster).await;
+    cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_waits_for_its_peers_names_them() {
+    let mut cluster = Cluster::prepare(&[], |_| Vec::new()).await;
+    let [second, third] = [2, 3].map(|id| format!("{id}@127.0.0.1:{}", cluster.peer_port(id)));
+    for (id, missing) in [(1, format!("{second},{third}")), (2, third)] {
+        cluster.launch(id);
+        let line = format!("waiting for peers to start missing={missing:?}");
+        eventually(&line, || {
+            let log = cluster.node(1).log();
+            std::future::ready(if log.contains(&line) { Ok(()) } else { Err(log) })
+        })
+        .await;
+    }
+
+    let address = format!("127.0.0.1:{}", cluster.client_port(1));
+    let output = kontiki().args(["topic", "list", "--bootstrap", &address]).output().expect("runs");
+    assert_eq!(output.status.code(), Some(3), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("all nodes in --peers"), "{output:?}");
+
+    cluster.launch(3);
+    cluster.ready().await;
     cluster.finish();
 }
 

@@ -135,6 +135,7 @@ impl Inner {
         if self.config.directory.cluster().is_some() {
             return Ok(self.introduce_to_all(plan.addresses()).await);
         }
+        info!("no cluster on disk; waiting for the configured controllers");
         let (started, configured, mut logged) = (time::now(), plan.addresses(), String::new());
         loop {
             let has_listened = time::now() - started >= LISTEN_BEFORE_FORMING;
@@ -152,7 +153,7 @@ impl Inner {
             self.adopt_from(plan, &round)?;
             if self.config.directory.cluster().is_none() && has_listened {
                 match self.founders(plan, &round).await {
-                    Ok(founders) => self.form(&founders).await?,
+                    Ok(founders) => drop(self.form(&founders).await?),
                     Err(reason) => {
                         // A node that has just started listens first, and then agrees.
                         let is_usual = reason.ends_with(UNDECIDED);

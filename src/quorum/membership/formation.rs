@@ -50,8 +50,13 @@ impl Inner {
         self.gate.on_seeds();
         let registered = self.images.borrow().broker(self.identity.node_id).cloned();
         let has_moved = registered.is_some_and(|it| it.registration.endpoints.peer != self.peer);
+        let mut logged = Vec::new();
         while self.config.directory.cluster().is_none() {
-            self.form(&seeds).await?;
+            let missing = self.form(&seeds).await?;
+            if !missing.is_empty() && missing != logged {
+                info!(missing = missing.join(","), "waiting for peers to start");
+                logged = missing;
+            }
             if self.config.directory.cluster().is_none() {
                 tasks::sleep(RETRY).await;
             }
@@ -177,10 +182,11 @@ impl Inner {
     }
 
     /// One round of asking everybody. Writes the cluster down if one is found or may be decided.
+    /// Otherwise returns the peers that did not answer, as `ID@HOST:PORT`.
     pub(in crate::quorum) async fn form(
         &self,
         seeds: &BTreeMap<NodeId, HostPort>,
-    ) -> Result<(), Error> {
+    ) -> Result<Vec<String>, Error> {
         let me = self.identity.node_id;
         let others = seeds.iter().filter(|(node_id, _)| **node_id != me);
         let mut voters = vec![FormedVoter {
@@ -188,12 +194,12 @@ impl Inner {
             directory_id: self.identity.directory_id,
             peer: self.peer.clone(),
         }];
-        let mut missing = false;
+        let mut missing = Vec::new();
         for (node_id, address) in others {
             match self.ask_to_form(*node_id, address, None).await? {
-                None => missing = true,
+                None => missing.push(format!("{node_id}@{address}")),
                 Some(FormReply { cluster: Some(cluster), .. }) => {
-                    return self.adopt(&cluster);
+                    return self.adopt(&cluster).map(|()| Vec::new());
                 }
                 Some(FormReply { directory_id, .. }) => {
                     let peer = address.clone();
@@ -202,10 +208,10 @@ impl Inner {
             }
         }
         voters.sort_by_key(|voter| voter.node_id);
-        let is_decider = seeds.contains_key(&me) && self.decides(&voters) && !missing;
+        let is_decider = seeds.contains_key(&me) && self.decides(&voters) && missing.is_empty();
         // Somebody may have told this node meanwhile.
         if !is_decider || self.config.directory.cluster().is_some() {
-            return Ok(());
+            return Ok(missing);
         }
         let path = self.config.directory.path();
         if set_aside::exists(path) {
@@ -218,7 +224,7 @@ impl Inner {
         let configured = self.plan.get().and_then(|plan| plan.cluster_id);
         let cluster = FormedCluster { cluster_id: configured.unwrap_or_else(random::uuid), voters };
         info!(cluster_id = %cluster.cluster_id, "forming a cluster");
-        self.adopt(&cluster)
+        self.adopt(&cluster).map(|()| Vec::new())
     }
 
     pub(in crate::quorum) fn adopt(&self, cluster: &FormedCluster) -> Result<(), Error> {

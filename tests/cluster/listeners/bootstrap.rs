@@ -31,6 +31,7 @@ async fn a_wiped_bootstrap_server_rejoins_the_cluster_that_grew_from_it() {
 async fn controllers_with_different_lists_form_one_cluster() {
     let mut nodes = Deployment::new(None);
     nodes.configure(1, COMBINED, &[1, 2]).start();
+    nodes.logs(1, "waiting for the configured controllers").await;
     nodes.logs(1, "waiting to form or join a cluster").await;
     assert!(nodes.get(1, "/readyz").is_err());
     nodes.configure(2, COMBINED, &[2]).start();
