@@ -28,7 +28,7 @@ fn secure(mut node: GoldenNode) -> GoldenNode {
 }
 
 /// The named fields of each element, as one line of text.
-fn rows(list: &Value, fields: &str) -> Vec<String> {
+pub(crate) fn rows(list: &Value, fields: &str) -> Vec<String> {
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let row = |it: &Value| fields.split(' ').map(|name| text(&it[name])).collect::<Vec<_>>();
     list.as_array().expect("a list").iter().map(|it| row(it).join(" ")).collect()
@@ -38,7 +38,7 @@ fn consume(address: &str, what: &str) -> String {
     New.run(address, &format!("consume {what} --until-end"))
 }
 
-fn records(address: &str, what: &str, fields: &str) -> Vec<String> {
+pub(crate) fn records(address: &str, what: &str, fields: &str) -> Vec<String> {
     let lines = consume(address, &format!("{what} --output json"));
     rows(
         &lines.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON")).collect(),
@@ -46,7 +46,7 @@ fn records(address: &str, what: &str, fields: &str) -> Vec<String> {
     )
 }
 
-fn assert_config(address: &str, command: &str, expected: &str) {
+pub(crate) fn assert_config(address: &str, command: &str, expected: &str) {
     let configs = rows(&New.json(address, command), "name value");
     assert!(configs.iter().any(|it| it == expected), "{expected} is not in {configs:?}");
 }

@@ -13,6 +13,7 @@ mod coverage;
 mod data_directory;
 mod features;
 mod level_5;
+mod level_6;
 mod node;
 
 use std::fs;
