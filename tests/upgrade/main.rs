@@ -8,6 +8,7 @@ mod harness;
 mod workload;
 
 mod golden_data;
+mod level_6;
 mod old_clients;
 mod release;
 mod rolling;

@@ -13,6 +13,8 @@ pub(crate) enum Release {
     Old,
     /// Commit e642f39.
     Level5,
+    /// Commit f093f53.
+    Level6,
     New,
 }
 
@@ -28,6 +30,9 @@ impl Release {
             Self::Old => old_program("kontiki"),
             Self::Level5 => std::env::var_os("KONTIKI_LEVEL_5_BIN")
                 .expect("KONTIKI_LEVEL_5_BIN is set by `make upgrade-test`")
+                .into(),
+            Self::Level6 => std::env::var_os("KONTIKI_LEVEL_6_BIN")
+                .expect("KONTIKI_LEVEL_6_BIN is set by `make upgrade-test`")
                 .into(),
             Self::New => kontiki().get_program().into(),
         }

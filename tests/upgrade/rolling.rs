@@ -1,4 +1,4 @@
-//! Clusters of old and new nodes.
+//! Clusters of old and new nodes. `make upgrade-test` selects tests by the `level_N` in their names.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -10,7 +10,8 @@ use kontiki::metadata::FORMAT_LEVEL_MAX;
 use kontiki::types::ConfigResource;
 
 use crate::harness::{Cluster, DEADLINE, eventually};
-use crate::release::Release::{self, Level5, New, Old};
+use crate::level_6::{self, TierAndLink};
+use crate::release::Release::{self, Level5, Level6, New, Old};
 use crate::transactions::TransactionLoad;
 use crate::workload::Load;
 use crate::{old_clients, seed};
@@ -35,6 +36,9 @@ struct Upgrade {
 impl Upgrade {
     async fn start(releases: [Release; 3]) -> Result<Self, Error> {
         let mut cluster = Cluster::prepare(SETTINGS, |_| Vec::new()).await;
+        if matches!(releases, [Level6, ..]) {
+            level_6::configure(&mut cluster);
+        }
         for (id, release) in (1..).zip(releases) {
             cluster.node(id).set_program(&release.program());
             cluster.launch(id);
@@ -95,6 +99,19 @@ impl Upgrade {
         self.assert_level(FORMAT_LEVEL_MAX, false);
     }
 
+    /// Afterwards the old release starts only if this build has no newer level.
+    async fn finalize_from(&mut self, level: i16, old: Release) {
+        let has_newer_level = FORMAT_LEVEL_MAX > level;
+        self.assert_level(level, has_newer_level);
+        New.run(&self.bootstrap, "cluster upgrade finalize");
+        self.assert_level(FORMAT_LEVEL_MAX, false);
+        if has_newer_level {
+            self.assert_release_is_refused(2, old).await;
+        } else {
+            self.replace(2, old).await;
+        }
+    }
+
     async fn assert_release_is_refused(&mut self, id: i32, release: Release) {
         self.cluster.stop(id).await;
         self.cluster.expect_errors("upgrade this node");
@@ -149,7 +166,8 @@ fn checksums(path: &Path) -> BTreeMap<PathBuf, u32> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_under_load_is_upgraded_node_by_node_and_finalized() -> Result<(), Error> {
+async fn a_level_1_cluster_under_load_is_upgraded_node_by_node_and_finalized() -> Result<(), Error>
+{
     let mut upgrade = Upgrade::start([Old; 3]).await?;
     let client = &upgrade.client.clone();
     seed::create_topics(client).await?;
@@ -245,15 +263,7 @@ async fn a_level_5_cluster_under_load_is_upgraded_and_goes_back() -> Result<(), 
         }
     }
 
-    let has_newer_level = FORMAT_LEVEL_MAX > 5;
-    upgrade.assert_level(5, has_newer_level);
-    New.run(bootstrap, "cluster upgrade finalize");
-    upgrade.assert_level(FORMAT_LEVEL_MAX, false);
-    if has_newer_level {
-        upgrade.assert_release_is_refused(2, Level5).await;
-    } else {
-        upgrade.replace(2, Level5).await;
-    }
+    upgrade.finalize_from(5, Level5).await;
     open_transaction.commit().await?;
     seed::wait_for_committed(client, seed::TRANSACTIONAL, &["committed", "open"]).await;
     seed::overwrite_and_compact(client, 2).await?;
@@ -263,13 +273,56 @@ async fn a_level_5_cluster_under_load_is_upgraded_and_goes_back() -> Result<(), 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unreplicated_logs_survive_full_restarts_back_and_forward() -> Result<(), Error> {
+async fn a_level_6_cluster_with_a_bucket_and_a_link_is_upgraded_and_goes_back() -> Result<(), Error>
+{
+    let mut upgrade = Upgrade::start([Level6; 3]).await?;
+    let (client, bootstrap) = (&upgrade.client.clone(), &upgrade.bootstrap.clone());
+    seed::create_topics(client).await?;
+    let mut open_transaction = seed::write(client).await?;
+    let transactions = TransactionLoad::start(client).await?;
+    upgrade.assert_level(6, false);
+    let mut features = TierAndLink::start(&upgrade.cluster).await;
+    features.advance(Level6).await;
+
+    for release in [New, Level6, New] {
+        upgrade.replace(1, release).await;
+        for (controller, commands) in [(2, New), (1, Level6)] {
+            upgrade.control_from(controller).await?;
+            features.advance(commands).await;
+        }
+        upgrade.replace(2, release).await;
+        // The other release finds a journal to replay.
+        upgrade.cluster.kill(3);
+        upgrade.restart(3, release).await;
+        features.advance(release).await;
+        seed::check(client).await?;
+        old_clients::check_commands(&upgrade.cluster, Level6);
+    }
+
+    upgrade.finalize_from(6, Level6).await;
+    features.advance(New).await;
+    New.run(bootstrap, "link promote old");
+    open_transaction.commit().await?;
+    seed::wait_for_committed(client, seed::TRANSACTIONAL, &["committed", "open"]).await;
+    seed::overwrite_and_compact(client, 2).await?;
+    println!("{} transactions committed exactly once", transactions.check(client).await?);
+    upgrade.finish().await;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unreplicated_level_1_logs_survive_full_restarts_back_and_forward() -> Result<(), Error> {
     restart_back_and_forward(Old).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unreplicated_level_5_logs_survive_full_restarts_back_and_forward() -> Result<(), Error> {
     restart_back_and_forward(Level5).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unreplicated_level_6_logs_survive_full_restarts_back_and_forward() -> Result<(), Error> {
+    restart_back_and_forward(Level6).await
 }
 
 /// With one replica, no peer can hide that a release misreads the other's files, or trusts its own outdated ones.
