@@ -1,9 +1,10 @@
 """Takes the tutorial's commands and the client programs from their pages, and runs them.
 
-Only the bootstrap address changes, and the group, so that no program waits for another's session.
+Only the ports change, and the group, so that no program waits for another's session.
 """
 
 import contextlib
+import json
 import os
 import re
 import socket
@@ -42,12 +43,15 @@ def expect(script: str, shown: str) -> None:
     assert not shown or re.fullmatch(pattern, output), f"{script}\nshown:\n{shown}got:\n{output}"
 
 
-def follow_tutorial(cluster: Processes) -> None:
+def follow_tutorial(cluster: Processes, port: int) -> None:
     exports = ""
     for language, text in blocks("docs/tutorial.md"):
         assert language == "console" and text.startswith("$ "), f"cannot run:\n{text}"
         for step in re.split(r"(?m)^\$ ", text)[1:]:
             command, shown = step.split("\n", 1)
+            command = command.replace("127.0.0.1:9292", f"127.0.0.1:{port + 201}")
+            if command.startswith("kontiki chaos"):
+                command += f" --base-port {base_port()}"
             if command.startswith("export "):
                 exports += f"{command}\n"
             elif command.startswith(POLLED):
@@ -113,8 +117,38 @@ def check_rust(text: str) -> None:
         print("rust: equals examples/produce.rs; NOT run, which PRODUCE=build does")
 
 
+def check_transaction(text: str, bootstrap: str, cluster: Processes) -> None:
+    expected = sorted([*values(), "cancelled", "placed"])
+    run(sys.executable, "-c", text.replace("127.0.0.1:9092", bootstrap))
+
+    def is_committed() -> None:
+        assert values("--isolation-level", "read_committed") == expected
+
+    cluster.eventually(is_committed)
+    print("transaction: ok")
+
+
+def check_test_broker(text: str) -> None:
+    port = base_port()
+    script = re.sub(r"\b809[12]\b", lambda shown: str(int(shown[0]) - 8091 + port), text)
+    assert "created orders" in run("bash", "-ec", f'PATH="$PWD/target/release:$PATH"\n{script}')
+    with socket.socket() as probe:
+        assert probe.connect_ex(("127.0.0.1", port + 1)), "the broker outlived the script"
+    print("a broker for tests: ok")
+
+
+def check_routes(port: int) -> None:
+    paths = json.loads(run("curl", "-s", f"127.0.0.1:{port + 201}/v1/openapi.json"))["paths"]
+    served = {f"{method.upper()} {path}" for path, methods in paths.items() for method in methods}
+    page = (REPOSITORY / "docs/http-api.md").read_text()
+    listed = set(re.findall(r"(?m)^\| `([A-Z]+ /\S+)` ", page))
+    assert listed == served, f"docs/http-api.md and the node differ in {listed ^ served}"
+    print("routes: ok")
+
+
 def main(selected: list[str]) -> None:
-    programs, languages = blocks("docs/clients.md"), [*SOURCES, "rust"]
+    *programs, (_, transaction), _rack_settings, (_, test_broker) = blocks("docs/clients.md")
+    languages = [*SOURCES, "rust"]
     assert [language for language, _ in programs] == languages, "one block for each language"
     if not set(selected) <= set(languages):
         sys.exit(f"snippets-test: choose from {', '.join(languages)}")
@@ -127,7 +161,8 @@ def main(selected: list[str]) -> None:
         try:
             cluster.eventually(run, BINARY, "dev", "status")
             cluster.eventually(run, BINARY, "cluster", "status")
-            follow_tutorial(cluster)
+            follow_tutorial(cluster, port)
+            check_routes(port)
             for language, text in programs:
                 if selected and language not in selected:
                     continue
@@ -135,6 +170,8 @@ def main(selected: list[str]) -> None:
                     check_rust(text)
                 else:
                     check_client(language, text, bootstrap)
+            check_transaction(transaction, bootstrap, cluster)
+            check_test_broker(test_broker)
         finally:
             # The nodes must be gone before their directory is removed.
             cluster.processes["dev"].terminate()
