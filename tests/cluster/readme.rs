@@ -1,7 +1,7 @@
 //! Runs the README's commands in order and compares their standard output with what it shows.
 //!
-//! `make run` starts the test's binary on free ports, and client addresses are mapped to match. `make test` is what runs
-//! this test. Every other command goes to `sh`. In shown output, `...` matches any text.
+//! `make run` starts the test's binary, and `make test` is what runs this test. Every other command goes to `sh`, with
+//! the README's ports replaced by free ones. In shown output, `...` matches any text, and runs of spaces count as one.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -9,14 +9,15 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use regex::Regex;
+use regex::{Captures, Regex};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use super::dev::base_port;
 use super::harness::{eventually, kontiki};
 
-const DEFAULT_BASE_PORT: u16 = 9091;
+/// The README's base ports: that of `make run`, and that of the servers started by hand.
+const SHOWN_BASE_PORTS: [u16; 2] = [9091, 8091];
 /// Read-only commands whose output settles shortly after a kill or a start. All others run once.
 const POLLED: [&str; 3] = ["kontiki cluster status", "kontiki explain", "kontiki consume"];
 
@@ -32,9 +33,12 @@ impl Step {
     }
 
     fn accepts(&self, output: &str) -> bool {
-        let parts: Vec<String> = self.output.split("...").map(regex::escape).collect();
+        let spaces = Regex::new(" +").expect("valid");
+        let shown = spaces.replace_all(self.output.trim_end(), " ");
+        let output = spaces.replace_all(output.trim_end(), " ");
+        let parts: Vec<String> = shown.split("...").map(regex::escape).collect();
         let pattern = Regex::new(&format!("(?s)^{}$", parts.join(".*"))).expect("escaped");
-        self.output.is_empty() || pattern.is_match(output)
+        self.output.is_empty() || pattern.is_match(&output)
     }
 }
 
@@ -58,26 +62,39 @@ fn steps(markdown: &str) -> Vec<Step> {
     steps
 }
 
+/// Moves each loopback port in `text` from its cluster's base port in the README to the one in `base_ports`.
+fn with_ports(text: &str, base_ports: [u16; 2]) -> String {
+    let address = Regex::new(r"127\.0\.0\.1:([0-9]+)").expect("valid");
+    let moved = address.replace_all(text, |found: &Captures<'_>| {
+        let port: u16 = found[1].parse().expect("a port");
+        let mut clusters = SHOWN_BASE_PORTS.into_iter().zip(base_ports);
+        let (shown, own) = clusters.find(|(shown, _)| *shown <= port).expect("a cluster's port");
+        format!("127.0.0.1:{}", port - shown + own)
+    });
+    moved.into_owned()
+}
+
 /// A reader's terminal, in a directory that looks like a built checkout.
 struct Terminal {
     directory: TempDir,
-    base_port: u16,
     exports: String,
     cluster: Option<Child>,
+    /// The commands that ended in `&`.
+    jobs: Vec<Child>,
 }
 
 impl Terminal {
-    fn open(base_port: u16) -> Self {
+    fn open() -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let release = directory.path().join("target/release");
         fs::create_dir_all(&release).expect("writable");
-        symlink(env!("CARGO_BIN_EXE_kontiki"), release.join("kontiki")).expect("writable");
-        Self { directory, base_port, exports: String::new(), cluster: None }
+        symlink(kontiki().get_program(), release.join("kontiki")).expect("writable");
+        Self { directory, exports: String::new(), cluster: None, jobs: Vec::new() }
     }
 
-    fn start_cluster(&mut self) {
+    fn start_cluster(&mut self, base_port: u16) {
         let mut command = kontiki();
-        command.args(["dev", "--output", "json", "--base-port", &self.base_port.to_string()]);
+        command.args(["dev", "--output", "json", "--base-port", &base_port.to_string()]);
         command.current_dir(&self.directory).stdout(Stdio::piped());
         let cluster = self.cluster.insert(command.spawn().expect("the built binary starts"));
         let mut banner = String::new();
@@ -86,17 +103,31 @@ impl Terminal {
         assert!(banner.contains("nodes"), "the cluster did not start: {banner:?}");
     }
 
+    /// The shell inherits only `PATH`, so the README must export whatever else it needs.
+    fn shell(&self, command: &str) -> Command {
+        let mut shell = Command::new("sh");
+        shell.arg("-ec").arg(format!("{}{command}", self.exports));
+        shell.env_clear().env("PATH", std::env::var_os("PATH").expect("set"));
+        shell.current_dir(&self.directory).stdin(Stdio::null());
+        shell
+    }
+
+    fn start_job(&mut self, command: &str) {
+        let mut shell = self.shell(&format!("exec {command}"));
+        self.jobs.push(shell.spawn().expect("sh starts"));
+    }
+
+    fn stop_jobs(&mut self) {
+        for job in &self.jobs {
+            kill_process(Pid::from_child(job), Signal::TERM).expect("our child");
+        }
+        while let Some(mut job) = self.jobs.pop() {
+            assert!(job.wait().expect("our child").success(), "a server failed");
+        }
+    }
+
     fn run(&self, step: &Step) -> Result<(), String> {
-        let address = |base_port: u16, node: u16| format!("127.0.0.1:{}", base_port + node);
-        let script = (1..=3).fold(format!("{}{}", self.exports, step.command), |script, node| {
-            script.replace(&address(DEFAULT_BASE_PORT, node), &address(self.base_port, node))
-        });
-        let output = Command::new("sh")
-            .args(["-ec", &script])
-            .current_dir(&self.directory)
-            .env("KONTIKI_BOOTSTRAP", address(self.base_port, 1))
-            .output()
-            .expect("sh starts");
+        let output = self.shell(&step.command).output().expect("sh starts");
         if output.status.success() && step.accepts(&String::from_utf8_lossy(&output.stdout)) {
             return Ok(());
         }
@@ -106,9 +137,9 @@ impl Terminal {
 
 impl Drop for Terminal {
     fn drop(&mut self) {
-        if let Some(cluster) = &mut self.cluster {
-            let _ = kill_process(Pid::from_child(cluster), Signal::INT);
-            let _ = cluster.wait();
+        for child in self.cluster.iter_mut().chain(&mut self.jobs) {
+            let _ = kill_process(Pid::from_child(child), Signal::INT);
+            let _ = child.wait();
         }
     }
 }
@@ -116,21 +147,37 @@ impl Drop for Terminal {
 #[tokio::test]
 async fn every_command_runs_in_order_and_prints_what_is_shown() {
     let readme = Path::new(env!("CARGO_MANIFEST_DIR")).join("README.md");
-    let steps = steps(&fs::read_to_string(readme).expect("readable"));
+    let (_dev_held, dev_port) = base_port();
+    let (_servers_held, servers_port) = base_port();
+    let readme = fs::read_to_string(readme).expect("readable");
+    let steps = steps(&with_ports(&readme, [dev_port, servers_port]));
     assert!(steps.iter().any(|step| !step.output.is_empty()), "nothing to compare: {steps:?}");
-    let (_held, base_port) = base_port();
-    let mut terminal = Terminal::open(base_port);
+    let mut terminal = Terminal::open();
     for step in &steps {
         match step.command.as_str() {
-            "make run" => terminal.start_cluster(),
+            "make run" => terminal.start_cluster(dev_port),
             "make test" => {}
+            "kill %1 %2 %3" => terminal.stop_jobs(),
+            job if job.ends_with('&') => terminal.start_job(job.trim_end_matches('&')),
             export if export.starts_with("export ") => terminal.exports.extend([export, "\n"]),
             query if POLLED.iter().any(|prefix| query.starts_with(prefix)) => {
                 eventually(query, || async { terminal.run(step) }).await;
             }
+            chaos if chaos.starts_with("kontiki chaos") => {
+                let (_held, port) = base_port();
+                let command = format!("{chaos} --base-port {port}");
+                let step = Step { command, output: step.output.clone() };
+                terminal.run(&step).unwrap_or_else(|problem| panic!("{problem}"));
+            }
             _ => terminal.run(step).unwrap_or_else(|problem| panic!("{problem}")),
         }
     }
+}
+
+#[test]
+fn ports_move_with_their_cluster() {
+    let moved = with_ports("127.0.0.1:9292,1@127.0.0.1:8192", [20_000, 30_000]);
+    assert_eq!(moved, "127.0.0.1:20201,1@127.0.0.1:30101");
 }
 
 #[test]
