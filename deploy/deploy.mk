@@ -1,14 +1,22 @@
 # Packages and images, and their tests.
 
-.PHONY: dist install-test deploy-test image image-test kubernetes-test kafka-examples-test arm-test
+.PHONY: dist install-test macos-check workflow-check deploy-test image image-test kubernetes-test kafka-examples-test arm-test
 
-# A tarball and a .deb in target/dist, built with LTO. Needs jq, and dpkg-dev for the .deb. BIN packs an existing binary.
+# A tarball, a .deb and a wheel for glibc 2.28, and the sources, in target/dist. Needs jq, Python and micromamba. BIN packs an existing binary.
 dist:
 	deploy/package/build
 
-# Installs from git, the packaged crate, the tarball and the .deb, and runs each. `METHODS="tarball deb" BIN=...` compiles nothing.
+# Installs from git, the packaged crates, the tarball, the .deb and the wheel, and runs each. DIST or BIN saves the release build.
 install-test:
 	tests/install/run
+
+# Type-checks the workspace for macOS. Needs jq, and Rust's library for aarch64-apple-darwin or micromamba.
+macos-check:
+	deploy/package/macos-check $(ARGS)
+
+# Lints the release workflow. Needs actionlint and shellcheck, or micromamba.
+workflow-check:
+	deploy/package/workflow-check
 
 # Lints deploy/ and starts nodes from its rendered settings. Needs root and the tools in docs/deployment.md.
 deploy-test:
