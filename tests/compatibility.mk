@@ -6,15 +6,13 @@
 release-check:
 	tests/release/run $(ARGS)
 
-# cargo-semver-checks against e642f39: a breaking change to the Rust API fails, whatever the version number says.
+# Compiles a program that uses the whole Rust API of f093f53. `make test` includes it.
 api-check:
-	tests/api-check/run
+	cargo test --locked --test released-api
 
-# Rolling upgrades under load from 57761fd and from e642f39, to BIN or a debug build. See tests/upgrade/build-old.
+# Rolling upgrades under load from each release, or only from the commit FROM, to BIN or a debug build.
 upgrade-test:
-	first=$$(tests/upgrade/build-old 57761fd) && second=$$(tests/upgrade/build-old e642f39) && \
-	KONTIKI_OLD_BIN=$$first KONTIKI_LEVEL_5_BIN=$$second $(WITH_BIN) \
-	cargo test --locked --test upgrade -- rolling:: --test-threads 1 --nocapture $(ARGS)
+	$(WITH_BIN) FROM='$(FROM)' tests/upgrade/run $(ARGS)
 
 # Clients of other people against the release build, and the programs in SWEEP (see the script). Needs Python, Java and Maven.
 compat:

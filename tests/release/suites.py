@@ -93,7 +93,6 @@ SUITES = [
     ),
     Suite("namespaces", "make test-namespaces", [*CARGO, *NAMESPACES]),
     Suite("upgrade", "make upgrade-test", CARGO),
-    Suite("api-check", "make api-check", CARGO),
     Suite("install", "DEBUG_BUILDS=1 tests/install/run", [*CARGO, ROOT, *debian("jq", "dpkg-shlibdeps:dpkg-dev")]),
     Suite("arm", "make arm-test", ARM),
     Suite("share-drill", "make share-drill", CARGO),
