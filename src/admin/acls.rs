@@ -16,7 +16,8 @@ use crate::metadata::security::{
 };
 use crate::security::acl::{Access, operations_of};
 use crate::service::cluster::access::AccessExplanation;
-use crate::service::cluster::acls::{AclChange, sentence};
+use crate::service::cluster::acls::AclChange;
+use crate::service::wording::sentence;
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Filter {

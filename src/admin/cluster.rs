@@ -12,9 +12,9 @@ use crate::protocol::native::{METADATA_LOG_LIMIT_MAX, MetadataLogPage, MetadataL
 use crate::service::cluster::health::Health;
 use crate::service::cluster::metadata::MetadataSnapshot;
 use crate::service::cluster::quorum::{QuorumChange, QuorumDescription};
-use crate::service::cluster::traffic::ClusterTraffic;
 use crate::service::cluster::upgrade::{Finalization, UpgradeStatus};
 use crate::service::inventory::{BrokerView, ClusterView, QuorumView};
+use crate::service::traffic::ClusterTraffic;
 use crate::types::NodeId;
 
 pub(super) async fn health(call: Call, (): ()) -> Reply<Health> {

@@ -9,7 +9,7 @@ use super::input::{Body, Change, DryRun, Filtered, Query, contains};
 use super::output::{Created, Json, Reply, listing};
 use super::problem::Problem;
 use crate::metadata::security::{ScramMechanism, SecretBytes};
-use crate::service::cluster::users::{NewPassword, UserEdit, UserView, check_new_name};
+use crate::service::user_edit::{NewPassword, UserEdit, UserView, check_new_name};
 
 /// Kafka's range. It is checked before a password is hashed.
 const ITERATIONS_MIN: u32 = 4096;

@@ -114,15 +114,6 @@ impl From<SelectionArgs> for Selection {
     }
 }
 
-impl From<backup::Error> for Failure {
-    fn from(error: backup::Error) -> Self {
-        match error {
-            backup::Error::Cluster(error) => error.into(),
-            other => Self::refused(escape(&other.to_string())),
-        }
-    }
-}
-
 /// One progress bar for each step. Dropping it clears the bar.
 #[derive(Debug, Default)]
 pub(super) struct Bars(RefCell<Option<Progress>>);

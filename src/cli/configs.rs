@@ -4,11 +4,11 @@ use clap::Args;
 
 use super::error::Failure;
 use super::output::{columns, count, escape, warn};
+use super::pairs::parse_pair;
 use super::session::Session;
 use crate::controller::ConfigOperation;
 use crate::service::cluster::configs::ShownConfig;
 use crate::types::ConfigResource;
-use crate::types::units::without_unit;
 
 #[derive(Debug, Args)]
 pub(super) struct ConfigChanges {
@@ -29,19 +29,6 @@ impl ConfigChanges {
         let unset = self.unset.iter().map(|key| (key.clone(), ConfigOperation::Delete));
         set.chain(unset).collect()
     }
-}
-
-pub(super) fn parse_pair(text: &str) -> Result<(String, String), String> {
-    match text.split_once('=') {
-        Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
-        _ => Err(format!("{text:?} is not KEY=VALUE")),
-    }
-}
-
-/// A topic config in Kafka's syntax, from one that may have a unit.
-pub(super) fn parse_config(text: &str) -> Result<(String, String), String> {
-    let (key, value) = parse_pair(text)?;
-    without_unit(&key, &value).map(|value| (key, value))
 }
 
 /// Makes the changes; shows the configs when there are none to make.

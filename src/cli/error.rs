@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use super::output::{escape, say};
 use crate::client;
 use crate::service::NO_CONTROLLER;
+use crate::service::cluster::backup;
 
 /// The cluster, or the system, said no.
 const REFUSED: u8 = 1;
@@ -114,5 +115,20 @@ impl From<io::Error> for Failure {
             return Self { code: 0, sentence: None, outage: None };
         }
         Self::refused(format!("cannot write the output: {error}"))
+    }
+}
+
+impl From<crate::storage::Error> for Failure {
+    fn from(error: crate::storage::Error) -> Self {
+        Self::refused(error.to_string())
+    }
+}
+
+impl From<backup::Error> for Failure {
+    fn from(error: backup::Error) -> Self {
+        match error {
+            backup::Error::Cluster(error) => error.into(),
+            other => Self::refused(escape(&other.to_string())),
+        }
     }
 }

@@ -33,6 +33,7 @@ mod log_dirs;
 mod metadata;
 mod operation;
 mod output;
+mod pairs;
 mod partition;
 mod password;
 mod plan;

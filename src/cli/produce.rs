@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep_until};
 
 use self::missing::Missing;
 use self::text::{TextReader, is_blank, is_text, parse_encoding, strip_byte_order_mark};
-use super::configs::parse_pair;
+use super::pairs::parse_pair;
 use super::connect::Connect;
 use super::error::Failure;
 use super::output::{Progress, count, say};

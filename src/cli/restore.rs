@@ -3,10 +3,10 @@
 use clap::Args;
 
 use super::backup::{Bars, LocationArgs, SelectionArgs, Signals, describe};
-use super::configs::parse_config;
 use super::connect::Connect;
 use super::error::Failure;
 use super::output::{say, table, warn};
+use super::pairs::parse_config;
 use super::session::Session;
 use crate::service::cluster::backup::{RestoreReport, RestoreRequest};
 use crate::types::units::Size;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::configs::parse_pair;
+use super::pairs::parse_pair;
 use super::error::Failure;
 use super::lifeline;
 use crate::config::{Config, KEYS, Problems, Review, Sources};

@@ -9,7 +9,7 @@ use super::password::PasswordSource;
 use super::session::Session;
 use super::typos;
 use crate::metadata::security::ScramMechanism;
-use crate::service::cluster::users::{NewPassword, UserView, check_new_name};
+use crate::service::user_edit::{NewPassword, UserView, check_new_name};
 
 /// Manage SCRAM users and their passwords
 #[derive(Debug, Args)]

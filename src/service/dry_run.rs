@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use super::AclOperation::{Alter, Write};
-use super::cluster::users::{UserEdit, UserView, already_exists, not_found, plan_change};
+use super::user_edit::{UserEdit, UserView, already_exists, not_found, plan_change};
 use super::{RequestContext, Resource, Service};
 use crate::client::{Error, Record, partition_of_key};
 use crate::controller::formats::require_level;

@@ -4,8 +4,7 @@
 //!
 //! Invariant: no password, key or token appears in an entry.
 
-use super::cluster::acls::sentence;
-use super::cluster::operations::state_name;
+use super::wording::{sentence, state_name};
 use super::{AclOperation, RequestContext, Resource, Service};
 use crate::controller::Refusal;
 use crate::metadata::operations::OperationRecord;

@@ -57,9 +57,12 @@ mod throttling;
 mod tier_calls;
 mod tls_stores;
 mod tokens;
+pub(crate) mod traffic;
 mod transactions;
+pub(crate) mod user_edit;
 mod visible_image;
 mod voters;
+pub(crate) mod wording;
 
 use std::fmt;
 use std::ops::Deref;

@@ -16,7 +16,7 @@ use crate::metadata::security::{
 };
 use crate::security::acl::Access;
 use crate::service::cluster::access::{AccessExplanation, Reason};
-use crate::service::cluster::acls::sentence;
+use crate::service::wording::sentence;
 use crate::types::text::shell_quote;
 
 #[derive(Debug, Args)]

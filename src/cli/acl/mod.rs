@@ -12,7 +12,8 @@ use super::error::Failure;
 use super::output::{table, warn};
 use super::session::Session;
 use crate::metadata::security::AclBinding;
-use crate::service::cluster::acls::{AclChange, pattern};
+use crate::service::cluster::acls::AclChange;
+use crate::service::wording::pattern;
 use crate::types::text::count;
 
 /// List, add and remove ACLs

@@ -7,9 +7,9 @@ use clap::{Args, Subcommand, value_parser};
 
 use super::payload::Content;
 use super::units::{Rate, parse_duration, parse_rate, parse_size};
-use crate::cli::configs::parse_config;
 use crate::cli::connect::Connect;
 use crate::cli::moment;
+use crate::cli::pairs::parse_config;
 use crate::client::Compression;
 
 const TEMPORARY: &str = "Temporary topic";

@@ -233,14 +233,16 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::cli::{Cli, Command};
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        args: BenchArgs,
+    }
 
     fn plan(line: &str) -> Result<Plan, String> {
-        let words = ["kontiki", "bench"].into_iter().chain(line.split(' '));
-        match Cli::try_parse_from(words).map_err(|error| error.to_string())?.command {
-            Command::Bench(args) => Plan::new(&args),
-            other => panic!("{other:?}"),
-        }
+        let words = ["bench"].into_iter().chain(line.split(' '));
+        Plan::new(&Line::try_parse_from(words).map_err(|error| error.to_string())?.args)
     }
 
     #[test]

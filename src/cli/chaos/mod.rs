@@ -46,7 +46,7 @@ use self::recorder::Recorder;
 use self::replicas::{Target, compare_replicas, wait_for_all_copies};
 use self::victim::{Dev, Ground, Own, Victim, blocking};
 use super::check;
-use super::configs::parse_pair;
+use super::pairs::parse_pair;
 use super::connect::read_command_config;
 use super::dev::Secrets;
 use super::error::Failure;

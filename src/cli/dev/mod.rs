@@ -22,7 +22,7 @@ pub(super) use self::control::{Command as Verb, Request, find};
 use self::layout::Layout;
 pub(super) use self::layout::apart;
 pub(super) use self::secure::{Probe, Secrets, Settings};
-use super::configs::parse_pair;
+use super::pairs::parse_pair;
 use super::error::Failure;
 use super::lifeline;
 use super::output::{Output, columns};

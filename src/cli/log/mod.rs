@@ -118,12 +118,6 @@ fn partitions(path: &Path) -> Result<Vec<PathBuf>, Failure> {
     Ok(found)
 }
 
-impl From<crate::storage::Error> for Failure {
-    fn from(error: crate::storage::Error) -> Self {
-        Self::refused(error.to_string())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::fs;

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use crate::cli::error::Failure;
 use crate::cli::output::{escape, nodes, or_unknown, table, warn};
 use crate::cli::session::Session;
-use crate::service::cluster::contents::{TopicConsumers, TopicContents};
 use crate::service::cluster::topics::TopicDescription;
 use crate::service::inventory::{PartitionView, TopicDetail, TopicSummary};
+use crate::service::inventory::{TopicConsumers, TopicContents};
 use crate::types::units::{Size, with_unit};
 
 pub(super) async fn list(session: &Session) -> Result<(), Failure> {

@@ -7,11 +7,11 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::timeout;
 
-use super::acls::sentence;
 use super::{ClusterService, Error, Result, refused};
 use crate::metadata::security::{AclBinding, AclPermission, PatternType};
 use crate::protocol::ErrorCode;
 use crate::security::acl::{ANY_PRINCIPAL, Access, AclIndex, AclSettings, Decision, Host, covers};
+use crate::service::wording::sentence;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::{ConfigResource, NodeId, nearest};
 

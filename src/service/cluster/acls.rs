@@ -9,6 +9,7 @@ use super::{ClusterService, Result, refused};
 use crate::metadata::security::{AclBinding, AclFilter, AclPermission, PatternType, ResourceType};
 use crate::protocol::ErrorCode;
 use crate::security::acl::{Access, AclIndex, AclSettings, Decision};
+use crate::service::wording::{pattern, sentence};
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::nearest;
 use crate::types::text::nodes;
@@ -213,23 +214,4 @@ fn sample_name(acl: &AclBinding) -> String {
 
 fn super_user(acl: &AclBinding) -> String {
     format!("{} is in super.users, so ACLs do not restrict it", acl.principal)
-}
-
-/// As in `topic prefix "orders-"`.
-pub(crate) fn pattern(acl: &AclBinding) -> String {
-    let (kind, name) =
-        (acl.resource_type.name().to_lowercase().replace('_', " "), &acl.resource_name);
-    match acl.pattern_type {
-        _ if acl.resource_type == ResourceType::Cluster => "the cluster".to_owned(),
-        PatternType::Literal if name == AclBinding::WILDCARD => format!("every {kind}"),
-        PatternType::Literal => format!("{kind} {name:?}"),
-        PatternType::Prefixed => format!("{kind} prefix {name:?}"),
-    }
-}
-
-/// As in `Allow User:alice Read on topic "orders" from 10.0.0.0/8`.
-pub(crate) fn sentence(acl: &AclBinding) -> String {
-    let AclBinding { permission, principal, operation, host, .. } = acl;
-    let from = if host == AclBinding::WILDCARD { String::new() } else { format!(" from {host}") };
-    format!("{permission:?} {principal} {operation:?} on {}{from}", pattern(acl))
 }

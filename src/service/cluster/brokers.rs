@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::contents::DiskUse;
 use super::{ClusterService, Result, omission};
 use crate::client::ClusterView;
 use crate::service::counts::ReplicaCounts;
 use crate::service::hidden_topics::HiddenTopics;
+use crate::service::inventory::DiskUse;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::NodeId;
 

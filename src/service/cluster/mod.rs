@@ -39,11 +39,10 @@ mod source;
 mod space;
 pub(crate) mod tiers;
 pub(crate) mod topics;
-pub(crate) mod traffic;
 pub(crate) mod transactions;
 pub(crate) mod trim;
 pub(crate) mod upgrade;
-pub(crate) mod users;
+mod users;
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;

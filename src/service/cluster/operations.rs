@@ -15,6 +15,7 @@ use crate::metadata::operations::{
     Balancer, Operation, OperationGoal, OperationState, PlannedMove,
 };
 use crate::protocol::ErrorCode;
+use crate::service::wording::state_name;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::text::nodes;
 use crate::types::{TimestampMs, TopicId};
@@ -224,15 +225,6 @@ impl ClusterService {
         self.operate(context, OperationRequest::SetBalancer { balancer, validate_only: dry_run })
             .await?;
         Ok(balancer.into())
-    }
-}
-
-pub(crate) fn state_name(state: &OperationState) -> &'static str {
-    match state {
-        OperationState::Running => "running",
-        OperationState::Done => "done",
-        OperationState::Cancelled => "cancelled",
-        OperationState::Failed { .. } => "failed",
     }
 }
 

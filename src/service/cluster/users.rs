@@ -1,71 +1,13 @@
-//! SCRAM users. Passwords are hashed here, so only the derived keys are sent.
+//! Listing, creating, changing and deleting SCRAM users.
 
-use schemars::JsonSchema;
-use serde::Serialize;
-
-use super::{ClusterService, Error, Result, refused};
-use crate::controller::UserChange;
-use crate::metadata::security::{ScramCredential, ScramMechanism, ScramUser, SecretBytes};
-use crate::protocol::ErrorCode::{DuplicateResource, ResourceNotFound};
-use crate::security::sasl::scram::random_salt;
+use super::{ClusterService, Result};
+use crate::metadata::security::{ScramMechanism, ScramUser};
+use crate::protocol::ErrorCode::DuplicateResource;
 use crate::service::AclOperation::{Alter, Describe};
+use crate::service::user_edit::{
+    NewPassword, UserEdit, UserView, already_exists, not_found, plan_change,
+};
 use crate::service::{RequestContext, Resource};
-
-#[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct UserView {
-    pub(crate) name: String,
-    /// The name in ACLs and `super.users`.
-    pub(crate) principal: String,
-    /// Empty after a deletion.
-    pub(crate) credentials: Vec<CredentialView>,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct CredentialView {
-    pub(crate) mechanism: &'static str,
-    pub(crate) iterations: u32,
-}
-
-#[derive(Debug)]
-pub(crate) struct NewPassword {
-    pub(crate) password: SecretBytes,
-    /// `None`: the mechanisms that the user has, or both for a new user.
-    pub(crate) mechanism: Option<ScramMechanism>,
-    /// `None` keeps the current count.
-    pub(crate) iterations: Option<u32>,
-}
-
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum UserEdit<'a> {
-    Create(&'a NewPassword),
-    SetPassword(&'a NewPassword),
-    /// One credential, or all.
-    Delete(Option<ScramMechanism>),
-}
-
-impl From<ScramUser> for UserView {
-    fn from(ScramUser { name, iterations }: ScramUser) -> Self {
-        let credentials = iterations.into_iter().map(|(mechanism, iterations)| CredentialView {
-            mechanism: mechanism.name(),
-            iterations,
-        });
-        Self { principal: format!("User:{name}"), name, credentials: credentials.collect() }
-    }
-}
-
-pub(crate) fn check_new_name(text: &str) -> Result<(), &'static str> {
-    if text.starts_with("User:") {
-        Err("give the name without `User:`")
-    } else if text == "*" {
-        Err("in ACLs, * stands for every user; choose another name")
-    } else if text == "ANONYMOUS" {
-        Err("ANONYMOUS is the user of clients that do not authenticate; choose another name")
-    } else if text.is_empty() || text.trim() != text || text.contains(char::is_control) {
-        Err("a name must not be empty, have spaces around it, or contain control characters")
-    } else {
-        Ok(())
-    }
-}
 
 impl ClusterService {
     pub(crate) async fn list_users(&self, context: &RequestContext) -> Result<Vec<UserView>> {
@@ -135,43 +77,4 @@ impl ClusterService {
             Some(refusal) => Err(refusal.into()),
         }
     }
-}
-
-/// The request for the controller, and the user after it.
-pub(in crate::service) fn plan_change(
-    mut user: ScramUser,
-    edit: UserEdit<'_>,
-) -> (UserChange, ScramUser) {
-    let (mechanism, new) = match edit {
-        UserEdit::Create(new) | UserEdit::SetPassword(new) => (new.mechanism, Some(new)),
-        UserEdit::Delete(mechanism) => (mechanism, None),
-    };
-    let exists = !user.iterations.is_empty();
-    let mechanisms = match mechanism {
-        Some(mechanism) => vec![mechanism],
-        None if exists => user.iterations.keys().copied().collect(),
-        None => ScramMechanism::VARIANTS.to_vec(),
-    };
-    let mut credentials = Vec::new();
-    for mechanism in mechanisms {
-        let current = user.iterations.remove(&mechanism);
-        let credential = new.map(|new| {
-            let count = new.iterations.or(current).unwrap_or(ScramCredential::DEFAULT_ITERATIONS);
-            user.iterations.insert(mechanism, count);
-            ScramCredential::from_password(mechanism, new.password.expose(), &random_salt(), count)
-        });
-        credentials.push((mechanism, credential));
-    }
-    (UserChange { name: user.name.clone(), credentials, exists: Some(exists) }, user)
-}
-
-pub(in crate::service) fn not_found(name: &str) -> Error {
-    let message = format!("user {name} does not exist; `kontiki user list` shows the SCRAM users");
-    refused(ResourceNotFound, message)
-}
-
-pub(in crate::service) fn already_exists(name: &str) -> Error {
-    let message =
-        format!("user {name} already exists; `kontiki user set-password` changes its password");
-    refused(DuplicateResource, message)
 }

@@ -14,8 +14,8 @@ use crate::controller::{
 use crate::metadata::{BrokerImage, InternalTopic, MetadataImage, PartitionImage};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{QuorumMember, QuorumStatus};
-use crate::service::cluster::contents::DiskUse;
 use crate::service::counts::{PartitionCounts, ReplicaCounts};
+use crate::service::inventory::DiskUse;
 use crate::service::{AclOperation, RequestContext, Resource, Service};
 use crate::types::{ConfigResource, NodeId};
 

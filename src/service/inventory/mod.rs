@@ -4,6 +4,7 @@
 //! `/v1/cluster`, `/v1/quorum`, `/v1/brokers` and `/v1/topics`.
 
 mod brokers;
+mod contents;
 mod permissions;
 mod topic_changes;
 mod topics;
@@ -11,6 +12,9 @@ mod topics;
 use std::time::Duration;
 
 pub(crate) use self::brokers::{BrokerView, ClusterView, QuorumView};
+pub(crate) use self::contents::{
+    DiskUse, PartitionContents, TopicConsumers, TopicContents, TopicGroup,
+};
 pub(crate) use self::permissions::Permissions;
 pub(crate) use self::topic_changes::CreatedView;
 pub(crate) use self::topics::{PartitionView, TopicDetail, TopicSummary, TopicView};

@@ -2,31 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use schemars::JsonSchema;
-use serde::Serialize;
-
 use super::survey::Survey;
 use crate::service::cluster::ClusterService;
 use crate::service::content_calls::{GroupReport, ReportGroups};
-use crate::service::inventory::TopicDetail;
+use crate::service::inventory::{TopicConsumers, TopicDetail, TopicGroup};
 use crate::service::{RequestContext, Resource};
-
-#[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct TopicConsumers {
-    /// The groups with offsets in the topic that the caller may describe, sorted by name.
-    pub(crate) groups: Vec<TopicGroup>,
-    /// Why further groups may be missing.
-    pub(crate) unknown: Option<String>,
-}
-
-#[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct TopicGroup {
-    pub(crate) name: String,
-    pub(crate) r#type: String,
-    pub(crate) state: String,
-    /// The sum over this topic's partitions with a committed offset, or over all for a share group; null if one is unknown.
-    pub(crate) lag: Option<i64>,
-}
 
 impl ClusterService {
     /// The topic's partitions must have their contents.

@@ -1,24 +1,10 @@
 //! How full the disks of brokers are.
 
-use schemars::JsonSchema;
-use serde::Serialize;
-
 use super::survey::Survey;
 use crate::service::cluster::ClusterService;
 use crate::service::content_calls::ReportDisks;
+use crate::service::inventory::DiskUse;
 use crate::types::NodeId;
-
-/// Of a broker's online log directories.
-#[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct DiskUse {
-    /// The segments of all its replicas.
-    pub(crate) log_bytes: Option<u64>,
-    /// Summed over its file systems. One of them can be full while others have room.
-    pub(crate) free_bytes: Option<u64>,
-    pub(crate) total_bytes: Option<u64>,
-    /// Why the numbers are null.
-    pub(crate) unknown: Option<String>,
-}
 
 impl ClusterService {
     /// Fills in the disk use of each broker.

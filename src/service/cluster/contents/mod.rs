@@ -8,7 +8,4 @@ mod disks;
 mod survey;
 mod topics;
 
-pub(crate) use self::consumers::TopicConsumers;
-pub(crate) use self::disks::DiskUse;
 pub(super) use self::survey::Survey;
-pub(crate) use self::topics::{PartitionContents, TopicContents};

@@ -2,52 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use schemars::JsonSchema;
-use serde::Serialize;
-
 use super::survey::Survey;
 use crate::broker::contents::TopicReport;
 use crate::service::RequestContext;
 use crate::service::cluster::ClusterService;
 use crate::service::content_calls::ReportTopics;
-use crate::service::inventory::{TopicDetail, TopicSummary};
-use crate::types::{NodeId, Offset, TopicId};
+use crate::service::inventory::{PartitionContents, TopicContents, TopicDetail, TopicSummary};
+use crate::types::{NodeId, TopicId};
 
 /// For more topics than this, brokers are asked for all.
 const NAMED_MAX: usize = 1000;
 const NO_RATES: &str = "rates are not measured for topics beyond metrics.max.series";
-
-/// A number is null unless it covers every partition.
-#[derive(Debug, Default, Serialize, JsonSchema)]
-pub(crate) struct TopicContents {
-    /// Of one copy: the leaders' segments, as compressed.
-    pub(crate) size_bytes: Option<u64>,
-    /// In the bucket of tiered storage. Null unless the topic is tiered.
-    pub(crate) remote_bytes: Option<u64>,
-    /// End offsets minus start offsets. Consumers get at most this many records.
-    pub(crate) record_count: Option<i64>,
-    /// The known reasons why consumers may get fewer: `compaction` while the topic is compacted, and `transactions`
-    /// while a leader remembers a transactional producer.
-    pub(crate) overcounts: Vec<&'static str>,
-    /// Rates cover the last 10 seconds, without replication.
-    pub(crate) produced_bytes_per_second: Option<u64>,
-    pub(crate) produced_records_per_second: Option<f64>,
-    pub(crate) fetched_bytes_per_second: Option<u64>,
-    /// Why numbers are null.
-    pub(crate) unknown: Option<String>,
-}
-
-/// All null if no leader answers.
-#[derive(Debug, Clone, Copy, Default, Serialize, JsonSchema)]
-pub(crate) struct PartitionContents {
-    pub(crate) start_offset: Option<Offset>,
-    /// The high watermark.
-    pub(crate) end_offset: Option<Offset>,
-    /// An upper bound, like that of the topic.
-    pub(crate) record_count: Option<i64>,
-    pub(crate) size_bytes: Option<u64>,
-    pub(crate) remote_bytes: Option<u64>,
-}
 
 struct Reports {
     by_broker: BTreeMap<NodeId, BTreeMap<TopicId, TopicReport>>,
