@@ -23,6 +23,7 @@ use super::problem::Problem;
 use super::route::Routes;
 use super::{AdminApi, Front};
 use crate::net::{self, Acceptor, Place, Places};
+use crate::types::log::debug;
 use crate::types::tasks::boxed;
 
 /// Connections at a time. One more replaces the longest idle one; if all are busy, it is told so and closed.
@@ -132,7 +133,7 @@ impl Connection {
             }
         };
         if let Err(error) = ended {
-            tracing::debug!(%error, "admin connection ended");
+            debug!(%error, "admin connection ended");
         }
     }
 }

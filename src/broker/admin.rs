@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
-use tracing::info;
 
 use super::Broker;
 use super::membership::visibility::{VISIBLE_WAIT_MAX, reply_index};
@@ -14,6 +13,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::envelope::Sealed;
 use crate::protocol::native::{Frame, Kind, WireError};
 use crate::types::ProducerId;
+use crate::types::log::info;
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
 use crate::types::tasks::{boxed, spawn_on};

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tracing::{debug, info, warn};
 
 use super::control_plane::ControlPlane;
 use super::partition::Partition;
@@ -19,6 +18,7 @@ use crate::controller::{
 use crate::metadata::{BrokerImage, MetadataImage};
 use crate::net::Identity;
 use crate::storage::EmptyAtStop;
+use crate::types::log::{debug, info, warn};
 use crate::types::tasks::{sleep, timeout};
 use crate::types::{BrokerEpoch, NodeId, TopicIdPartition};
 

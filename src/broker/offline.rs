@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tracing::{info, warn};
 
 use super::control_plane::ControlPlane;
 use super::publication::Publication;
@@ -20,6 +19,7 @@ use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Repo
 use crate::metadata::{MetadataImage, OfflineImage};
 use crate::net::Identity;
 use crate::storage::{DescribedDir, LogDirs};
+use crate::types::log::{info, warn};
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
 use crate::types::{BrokerEpoch, DirectoryId, NodeId, TopicIdPartition};
@@ -130,11 +130,11 @@ impl Offline {
             missing.partition(|id| empty.dirs.contains(*id));
         let directories = retired.len().saturating_sub(unread);
         if directories > 0 {
-            tracing::warn!(directories, "log directories removed from log.dirs held no records");
+            warn!(directories, "log directories removed from log.dirs held no records");
         }
         let directories = lost.len().saturating_sub(unread);
         if directories > 0 {
-            tracing::warn!(
+            warn!(
                 directories,
                 "log directories were removed from log.dirs or emptied: partitions that had their only replica \
                  there are offline (`kontiki cluster status`); if this is a mistake, restore them and restart"

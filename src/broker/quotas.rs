@@ -8,9 +8,9 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
-use tracing::warn;
 
 use crate::metadata::{MetadataImage, partition_limit};
+use crate::types::log::warn;
 use crate::types::quota::Quota;
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;

@@ -14,7 +14,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tracing::{debug, error, info, warn};
 
 use super::coordinator::Coordinators;
 use super::deferred::Deferred;
@@ -43,6 +42,7 @@ use crate::net::Identity;
 use crate::replication::{RoleChange, Timing};
 use crate::storage::{AppendError, LogDirs, PartitionLog};
 use crate::types::hashing::HashMap;
+use crate::types::log::{debug, error, info, warn};
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
 use crate::types::{NodeId, TopicIdPartition, TopicPartition, time};

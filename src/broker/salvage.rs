@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tracing::error;
 
 use crate::metadata::{LeaderRecovery, MetadataImage, PartitionDelta};
 use crate::storage::PartitionLog;
+use crate::types::log::error;
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
 use crate::types::{NodeId, TopicIdPartition};

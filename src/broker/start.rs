@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tracing::{error, info};
 
 use super::coordinator::keep_replicated;
 use super::log_reporter::LogReporter;
@@ -22,6 +21,7 @@ use crate::metadata::MetadataImage;
 use crate::net::{Identity, Peers};
 use crate::storage::{self, LogDirs};
 use crate::types::BrokerEpoch;
+use crate::types::log::{error, info};
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
 use crate::types::tasks::{boxed, spawn_on};

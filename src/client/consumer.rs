@@ -12,7 +12,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::task::{self, JoinSet};
 use tokio::time::{Instant, sleep_until};
-use tracing::warn;
 
 use super::decode::{decode_batch, visit_batches};
 use super::error::{cause, login_failure};
@@ -23,6 +22,7 @@ use crate::net;
 use crate::protocol::native::{
     FetchEntry, FetchReply, FetchRequest, Fetched, Kind, ListedOffset, OffsetQuery, PartitionError,
 };
+use crate::types::log::warn;
 use crate::types::tasks::boxed;
 use crate::types::{Backoff, HostPort, LeaderEpoch, Offset, TimestampMs, TopicId};
 

@@ -14,6 +14,7 @@ use super::keys::{
 use super::providers::Providers;
 use super::sources::{self, Entry, Origin, Sources};
 use super::{Config, Problems, misplaced, variables};
+use crate::types::log::{info, warn};
 use crate::types::settings::{find_for_key, is_secret};
 
 const HIDDEN: &str = "[hidden]";
@@ -106,15 +107,15 @@ impl Review {
         let variables = rows().filter(|row| matches!(row.origin, Origin::Variable(_)));
         let variables = variables.map(|row| row.origin.to_string()).collect::<Vec<_>>().join(",");
         if !variables.is_empty() {
-            tracing::info!(%variables, "settings read from the environment");
+            info!(%variables, "settings read from the environment");
         }
         let keys = rows().filter(|row| row.status == Status::NoEffect);
         let keys = keys.map(|row| row.key.as_str()).collect::<Vec<_>>().join(",");
         if !keys.is_empty() {
-            tracing::warn!(%keys, "settings accepted without effect; `kontiki config check` says why");
+            warn!(%keys, "settings accepted without effect; `kontiki config check` says why");
         }
         for warning in &self.warnings {
-            tracing::warn!("{warning}");
+            warn!("{warning}");
         }
     }
 

@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 
 use parking_lot::Mutex;
-use tracing::{info, warn};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Registry, reload};
@@ -17,6 +16,7 @@ use tracing_subscriber::{EnvFilter, Registry, reload};
 pub(crate) use self::format::Format;
 use self::levels::Levels;
 pub(crate) use self::levels::ROOT;
+use crate::types::log::{info, warn};
 
 static INSTALLED: Mutex<Option<Installed>> = Mutex::new(None);
 

@@ -10,11 +10,11 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::sleep;
-use tracing::warn;
 
 use super::tls::{self, Tls};
 use super::{Stream, end_when_silent};
 use crate::types::Backoff;
+use crate::types::log::warn;
 
 /// Pauses after a failed `accept`, which mostly means that descriptors ran out.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use tracing::warn;
+
+use crate::types::log::warn;
 
 const CONNECTIONS: &str = "max.connections";
 const PER_IP: &str = "max.connections.per.ip";

@@ -14,7 +14,6 @@ use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tracing::{debug, warn};
 
 use super::calls::Calls;
 use super::login::{self, LOGIN_FRAME_SIZE_MAX, NO_SASL, NODES_ONLY};
@@ -30,6 +29,7 @@ use crate::protocol::native::{
     CLIENT_PREFACE, FRAME_HEADER_SIZE, Frame, FrameHeader, Hello, Kind, NodeHello, Purpose,
     Refused, WireError,
 };
+use crate::types::log::{debug, warn};
 use crate::types::tasks::boxed;
 use crate::types::{BrokerEpoch, HostPort};
 

@@ -18,7 +18,6 @@ use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
-use tracing::warn;
 
 use super::identity::SOFTWARE;
 use super::login;
@@ -33,6 +32,7 @@ use crate::protocol::native::{
     CLIENT_PREFACE, Frame, Hello, HelloReply, Kind, Purpose, WhoAmI, WhoAmIReply, WireError,
 };
 use crate::types::HostPort;
+use crate::types::log::warn;
 use crate::types::tasks::boxed;
 
 /// A side that only listens has no bytes on their way, and would listen for ever to a host that is gone, or that gave the

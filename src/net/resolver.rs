@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::timeout_at;
-use tracing::{info, warn};
 
+use crate::types::log::{info, warn};
 use crate::types::{HostPort, time};
 
 /// How long an answer or a failure is reused. Short, so that a node that moved is found soon.

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
-use tracing::{info, warn};
 
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest};
 use crate::metadata::MetadataImage;
@@ -12,6 +11,7 @@ use crate::quorum::Quorum;
 use crate::security::acl::AclSettings;
 use crate::service::StandardAuthorizer;
 use crate::types::NodeId;
+use crate::types::log::{info, warn};
 use crate::types::text::nodes;
 
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(1);

@@ -8,7 +8,6 @@ use std::time::Duration;
 use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
-use tracing::{info, warn};
 
 use crate::broker::Broker;
 use crate::broker::tier::backups::{BackupStatus, Schedule};
@@ -16,6 +15,7 @@ use crate::net::bucket::Interrupt;
 use crate::service::Service;
 use crate::service::cluster::BrokerAccess;
 use crate::service::cluster::backup::{Attempt, Outcome};
+use crate::types::log::{info, warn};
 use crate::types::time;
 
 const POLL: Duration = Duration::from_millis(250);

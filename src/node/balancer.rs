@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::timeout;
-use tracing::{info, warn};
 
 use crate::metadata::MetadataImage;
 use crate::quorum::Quorum;
@@ -15,6 +14,7 @@ use crate::service::cluster::{BrokerAccess, ClusterService};
 use crate::service::{Principal, RequestContext, Service};
 use crate::types::NodeId;
 use crate::types::listener::ListenerName;
+use crate::types::log::{info, warn};
 
 /// `service` must allow everything: the operator was authorized when turning this on.
 pub(super) async fn run(quorum: Quorum, service: Service, access: Arc<BrokerAccess>) {

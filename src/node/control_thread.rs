@@ -10,6 +10,8 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
+use crate::types::log::error;
+
 /// The control thread, and the admin port's two threads, which start and stop with it.
 #[derive(Debug)]
 pub(super) struct ControlThread {
@@ -78,7 +80,7 @@ impl RuntimeThread {
     fn stop(self, patience: Duration) {
         let stopped = self.stop.send(patience).is_ok() && self.thread.join().is_ok();
         if !stopped {
-            tracing::error!("a control or admin thread has panicked");
+            error!("a control or admin thread has panicked");
         }
     }
 }

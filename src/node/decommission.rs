@@ -3,12 +3,11 @@
 use std::future::pending;
 use std::io;
 
-use tracing::info;
-
 use super::{Error, Node};
 use crate::net::Identity;
 use crate::quorum::Quorum;
 use crate::types::BrokerEpoch;
+use crate::types::log::info;
 
 impl Node {
     /// Completes once this node is decommissioned; with an error if that happened before it was started.

@@ -1,10 +1,10 @@
 //! Divides the open-file limit among the three ports, so that connections leave enough for storage and the quorum.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tracing::warn;
 
 use crate::admin;
 use crate::net::Limits;
+use crate::types::log::warn;
 
 /// For runtimes, listeners, the metadata log and connections to other nodes.
 const RESERVED: usize = 48;

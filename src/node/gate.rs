@@ -13,7 +13,6 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
-use tracing::warn;
 
 use super::certificates::not_a_node;
 use super::routes::PeerRoutes;
@@ -24,6 +23,7 @@ use crate::protocol::native::WireError;
 use crate::security::audit::{Actor, Audit};
 use crate::security::sasl::{Authenticator, ClientLogin, Failure, NativeLogin, Step};
 use crate::types::listener::ListenerName;
+use crate::types::log::warn;
 
 /// What the gates of one node share.
 #[derive(Clone)]

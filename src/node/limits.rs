@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tokio::task::spawn_blocking;
-use tracing::warn;
 
 use crate::broker::Broker;
 use crate::config::ConnectionSettings;
 use crate::net::Admission;
+use crate::types::log::warn;
 use crate::types::tasks::boxed;
 
 #[derive(Debug)]

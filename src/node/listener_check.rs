@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::sleep;
-use tracing::{info, warn};
 
 use crate::metadata::{MetadataImage, RegisterBrokerRecord};
 use crate::types::NodeId;
 use crate::types::listener::SecurityProtocol;
+use crate::types::log::{info, warn};
 
 /// Bounds the cost while metadata changes often, and skips most of its replay.
 const INTERVAL: Duration = Duration::from_secs(1);

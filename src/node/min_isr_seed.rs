@@ -5,13 +5,12 @@
 
 use std::time::Duration;
 
-use tracing::{debug, info};
-
 use crate::controller::{
     ConfigChange, ConfigOperation, ControllerCall, ControllerReply, ControllerRequest,
 };
 use crate::metadata::config::MIN_ISR;
 use crate::quorum::Quorum;
+use crate::types::log::{debug, info};
 use crate::types::tasks::boxed;
 use crate::types::{ConfigResource, MetadataIndex};
 

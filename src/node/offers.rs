@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 use tokio::time::sleep;
-use tracing::debug;
 
 use super::routes::PeerRoutes;
 use crate::config::Topology;
 use crate::net::{PeerServer, Peers};
 use crate::types::HostPort;
 use crate::types::listener::SecurityProtocol;
+use crate::types::log::debug;
 use crate::types::roles::Roles;
 use crate::types::tasks::boxed;
 

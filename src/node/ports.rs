@@ -4,10 +4,10 @@ use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs};
 
 use socket2::{Domain, SockRef, Socket, Type};
-use tracing::warn;
 
 use super::Error;
 use crate::config::{Config, Listener, NamedListener, Topology};
+use crate::types::log::warn;
 use crate::types::{Endpoints, HostPort};
 
 const ADMIN_KEY: &str = "admin.listener";

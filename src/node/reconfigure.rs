@@ -8,13 +8,13 @@ use std::{fs, io};
 
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
-use tracing::warn;
 
 use crate::broker::Broker;
 use crate::config::{Config, NodeTls, SAVED_SETTINGS, dynamic_threads};
 use crate::metadata::config::{IO_THREADS, is_renewal_setting};
 use crate::net::tls::Tls;
 use crate::quorum::directory::write_durably;
+use crate::types::log::warn;
 use crate::types::settings::is_listener_store;
 
 const CATCH_UP_POLL: Duration = Duration::from_millis(20);

@@ -11,6 +11,7 @@ use crate::config::{Config, Settings};
 use crate::net::tls::watch_stores;
 use crate::quorum;
 use crate::quorum::repair::{DamagedNode, is_repairable};
+use crate::types::log::warn;
 use crate::types::tasks::boxed_local;
 
 impl Node {
@@ -20,12 +21,12 @@ impl Node {
         cancelled: impl Future,
     ) -> Result<Option<Self>, Error> {
         if let Some(warning) = config.check_directories().map_err(std::io::Error::other)? {
-            tracing::warn!("{warning}");
+            warn!("{warning}");
         }
         let settings = Settings::of(&config).map_err(std::io::Error::other)?;
         let listeners = &settings.listeners;
         watch_stores(listeners.tls.all())?;
-        listeners.notes().for_each(|note| tracing::warn!("{note}"));
+        listeners.notes().for_each(|note| warn!("{note}"));
         let mut cancelled = pin!(cancelled);
         let damage = match Self::start_once(&config, &settings, &mut cancelled) {
             Err(Error::Quorum(quorum::Error::Directory(error))) if is_repairable(&error) => error,

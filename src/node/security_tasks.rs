@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use serde_json::json;
 use tokio::time::{sleep, timeout};
-use tracing::{debug, info, warn};
 
 use crate::controller::formats::is_forming;
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, SecurityRequest};
@@ -14,6 +13,7 @@ use crate::quorum::Quorum;
 use crate::security::audit::{Actor, Audit, Change, Outcome};
 use crate::security::initial_users::InitialUsers;
 use crate::security::tokens::TokenSettings;
+use crate::types::log::{debug, info, warn};
 use crate::types::tasks::boxed;
 use crate::types::time;
 

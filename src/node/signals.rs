@@ -9,10 +9,10 @@ use rustix::process::Signal as Number;
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
-use tracing::{info, warn};
 
 use super::{Error, Node};
 use crate::config::Config;
+use crate::types::log::{info, warn};
 use crate::types::tasks::boxed_local;
 
 /// How long a stop waits for a step of the start that cannot be interrupted, such as log recovery.

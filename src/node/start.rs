@@ -6,7 +6,6 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
-use tracing::{info, warn};
 
 use super::control_thread::ControlThread;
 use super::controller::DedicatedController;
@@ -37,6 +36,7 @@ use crate::server::{self, ClientServer, ControllerListener};
 use crate::service::cluster::BrokerAccess;
 use crate::service::{AdminService, BrokerService, NodeRule, Policy, Service, StandardAuthorizer};
 use crate::storage::home_properties;
+use crate::types::log::{info, warn};
 use crate::types::roles::Roles;
 use crate::types::tasks::{boxed, boxed_local};
 use crate::types::{DirectoryId, Endpoints};

@@ -18,7 +18,6 @@ use std::time::{Duration, Instant};
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::{mpsc, oneshot, watch};
-use tracing::{debug, error, info};
 
 use super::Timing;
 use super::contacts::Contacts;
@@ -38,6 +37,7 @@ use crate::controller::{
 use crate::metadata::{MetadataImage, RegisterBrokerRecord};
 use crate::net::{BoxFuture, Identity};
 use crate::protocol::native::NodeHello;
+use crate::types::log::{debug, error, info};
 use crate::types::probes::{mark, mutated};
 use crate::types::tasks::{self, Ticks, boxed};
 use crate::types::{IncarnationId, NodeId, random, time};

@@ -7,7 +7,6 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::storage::RaftLogStorage;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
-use tracing::{debug, error, warn};
 
 use super::admission::gate::Gate;
 use super::check::check_parts_match;
@@ -29,6 +28,7 @@ use super::{Error, Inner, MetaDirectory, QuorumConfig, set_aside};
 use crate::controller::LivenessConfig;
 use crate::metadata::MetadataImage;
 use crate::net::Identity;
+use crate::types::log::{debug, error, warn};
 use crate::types::tasks::{self, JoinHandle, boxed};
 
 pub(super) type ImageSender = watch::Sender<Arc<MetadataImage>>;

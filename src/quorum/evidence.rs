@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
-use tracing::{info, warn};
 
 use super::Timing;
 use super::controller_loop::{ControllerLoop, Event};
@@ -17,6 +16,7 @@ use super::propose::RETRY;
 use crate::controller::{DecisionRequest, LivenessEffect, ProbeVerdict, misplaced};
 use crate::metadata::{MetadataBatch, MetadataImage, MetadataRecord};
 use crate::net::ProbeOutcome;
+use crate::types::log::{info, warn};
 use crate::types::probes::mark;
 use crate::types::tasks::boxed;
 use crate::types::{IncarnationId, NodeId, TopicIdPartition, tasks, time};

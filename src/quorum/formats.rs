@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
-use tracing::{info, warn};
 
 use super::Inner;
 use super::controller_loop::ControllerLoop;
@@ -18,6 +17,7 @@ use crate::controller::{ControllerCall, ControllerRequest, DecisionRequest, Refu
 use crate::metadata::security::SECURITY_LEVEL;
 use crate::metadata::{FORMAT_LEVEL_MAX, MetadataImage};
 use crate::protocol::ErrorCode;
+use crate::types::log::{info, warn};
 use crate::types::roles::Roles;
 use crate::types::tasks::boxed;
 use crate::types::{NodeId, RaftNodeId, tasks};

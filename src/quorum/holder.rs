@@ -4,7 +4,6 @@
 //! and copies that run an older release.
 
 use openraft::async_runtime::WatchReceiver;
-use tracing::warn;
 
 use super::Inner;
 use super::admission::survey::{Found, Query};
@@ -12,6 +11,7 @@ use super::raft::Member;
 use crate::metadata::MetadataImage;
 use crate::net::ProbeOutcome;
 use crate::protocol::native::{NodeHello, WireError};
+use crate::types::log::warn;
 use crate::types::{HostPort, tasks};
 
 impl Inner {

@@ -58,7 +58,6 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tracing::{debug, info};
 
 use self::admission::gate::Gate;
 use self::contacts::Contacts;
@@ -73,6 +72,7 @@ use crate::net::{Identity, Peers, Reply};
 use crate::protocol::native::{
     FormRequest, Frame, JoinRequest, Kind, NodeHello, QuorumStatus, WireError,
 };
+use crate::types::log::{debug, info};
 use crate::types::tasks::{self, JoinHandle, boxed, timeout};
 use crate::types::{HostPort, MetadataIndex, NodeId, RaftNodeId};
 

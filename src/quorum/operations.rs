@@ -9,7 +9,6 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use openraft::ChangeMembers;
-use tracing::{debug, info};
 
 use super::controller_loop::ControllerLoop;
 use super::membership::members::{Planned, Present};
@@ -19,6 +18,7 @@ use crate::controller::{
 };
 use crate::metadata::MetadataImage;
 use crate::metadata::operations::OperationGoal;
+use crate::types::log::{debug, info};
 use crate::types::tasks::boxed;
 use crate::types::{NodeId, RaftNodeId, tasks};
 

@@ -4,9 +4,8 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use tracing::warn;
-
 use super::store::directory::{LOG_DIRECTORY, SNAPSHOT_DIRECTORY};
+use crate::types::log::warn;
 
 const GROUP_AND_OTHERS: u32 = 0o077;
 

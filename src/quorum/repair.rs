@@ -9,8 +9,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tracing::warn;
-
 use super::admission::survey::{self, Found, Query};
 use super::store::directory::{
     Error, IDENTITY_FILE, LOG_DIRECTORY, SNAPSHOT_DIRECTORY, read_identity,
@@ -22,6 +20,7 @@ use crate::codec;
 use crate::metadata::MetadataImage;
 use crate::net::{Identity, Peers};
 use crate::protocol::native::FormRequest;
+use crate::types::log::warn;
 use crate::types::{FileLock, HostPort, NodeId, random, tasks};
 
 /// How long a damaged node waits for the others, which may be starting too.

@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
-use tracing::{info, warn};
 
+use crate::types::log::{info, warn};
 use crate::types::tasks;
 
 const FILE: &str = "reserve";

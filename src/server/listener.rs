@@ -13,7 +13,6 @@ use prometheus_client::registry::Registry;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use tracing::{debug, info, warn};
 
 use super::memory::work::MemoryMetrics;
 use super::sniff::Opening;
@@ -28,6 +27,7 @@ use crate::service::{
     AdminService, Authentication, BrokerService, Claim, NodeRule, Principal, RequestContext,
 };
 use crate::types::listener::ListenerName;
+use crate::types::log::{debug, info, warn};
 use crate::types::tasks::boxed;
 use crate::types::time;
 

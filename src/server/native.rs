@@ -18,7 +18,6 @@ use futures_util::{TryStreamExt, stream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::task::{JoinSet, yield_now};
 use tokio::time::timeout;
-use tracing::{debug, info};
 
 use self::admission::Admission;
 use super::memory::work::{Lane, ROW_SIZE, Reservation, Unsent};
@@ -41,6 +40,7 @@ use crate::protocol::native::{
 use crate::security::quota::{ConnectionMeter, OWN_CLIENT_ID, timed, timed_polls};
 use crate::security::sasl::NativeLogin;
 use crate::service::{BrokerService, RequestContext};
+use crate::types::log::{debug, info};
 use crate::types::tasks::boxed;
 use crate::types::{LeaderEpoch, TopicIdPartition, random};
 

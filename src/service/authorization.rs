@@ -4,8 +4,6 @@
 
 use std::fmt;
 
-use tracing::debug;
-
 use super::{Policy, RequestContext, Service};
 use crate::controller::Refusal;
 pub(crate) use crate::metadata::security::AclOperation;
@@ -13,6 +11,7 @@ use crate::metadata::security::{AclBinding, ResourceType};
 use crate::protocol::ErrorCode;
 use crate::security::acl::operations_of;
 use crate::types::ConfigResource;
+use crate::types::log::debug;
 
 /// The object of an operation. It need not exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::Result;
 use super::fs::read_if_exists;
+use crate::types::log::warn;
 use crate::types::{LeaderEpoch, Offset, TopicId, TopicPartition};
 
 const VERSION_LINE: &str = "0";
@@ -71,7 +72,7 @@ pub(super) fn read_offsets(path: &Path) -> Result<OffsetMap> {
         return Ok(OffsetMap::new());
     };
     parse_offsets(&content).or_else(|reason| {
-        tracing::warn!(path = %path.display(), reason, "ignoring damaged checkpoint");
+        warn!(path = %path.display(), reason, "ignoring damaged checkpoint");
         Ok(OffsetMap::new())
     })
 }

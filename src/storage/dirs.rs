@@ -27,6 +27,7 @@ use super::{
     Error, PartitionLog, Result, StorageConfig, flusher, housekeeper, ownership, placement, syncer,
 };
 use crate::metadata::config::{TopicConfig, TopicSettings};
+use crate::types::log::{info, warn};
 use crate::types::{BrokerEpoch, DirectoryId, TopicId, TopicPartition, random};
 
 /// Called on the flusher or syncer thread after `durable_end_offset` moved, and on the housekeeper's after `durable_start_offset`
@@ -271,10 +272,10 @@ impl LogDirs {
     /// For recovered logs that no metadata claims: frees the name and, as Kafka does, leaves the files to an operator.
     pub fn set_aside(&self, log: &Arc<PartitionLog>) {
         if let Err(error) = log.sync_journaled() {
-            tracing::warn!(log = %log.name(), %error, "cannot sync a log that is set aside");
+            warn!(log = %log.name(), %error, "cannot sync a log that is set aside");
         }
         if let Some(path) = self.put_away(log, "stray") {
-            tracing::warn!(path = %path.display(), topic_id = %log.topic_id(), "{SET_ASIDE}");
+            warn!(path = %path.display(), topic_id = %log.topic_id(), "{SET_ASIDE}");
         }
     }
 
@@ -471,9 +472,9 @@ impl LogDirs {
             let now_ms = blocked_ms(Arc::as_ptr(dir).addr());
             let path = dir.path.display();
             match (dir.blocked_ms.swap(now_ms, Ordering::Relaxed), now_ms) {
-                (0, 1..) => tracing::warn!(%path, "log directory does not respond"),
+                (0, 1..) => warn!(%path, "log directory does not respond"),
                 (after_ms @ 1.., 0) => {
-                    tracing::info!(%path, after_ms, "log directory responds again")
+                    info!(%path, after_ms, "log directory responds again")
                 }
                 _ => {}
             }

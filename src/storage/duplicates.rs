@@ -11,6 +11,7 @@ use super::log_dir::{LogDir, partition_dir};
 use super::segment::{file_name, last_batch};
 use super::start::Opener;
 use super::{Error, Result, fs, listing};
+use crate::types::log::warn;
 use crate::types::{LeaderEpoch, Offset};
 
 type Located = (Arc<LogDir>, FoundLog);
@@ -43,7 +44,7 @@ fn choose(kept: &mut Located, mut other: Located, opener: Opener) -> Result<()> 
         std::mem::swap(kept, &mut other);
     }
     let (dir, log) = other;
-    tracing::warn!(log = %log.name, kept = %path(kept).display(), "replica found in two log directories");
+    warn!(log = %log.name, kept = %path(kept).display(), "replica found in two log directories");
     listing::set_aside(&dir, &log.name)?;
     dir.outdated.lock().insert(log.name);
     fs::sync_dir(&dir.path)

@@ -11,6 +11,7 @@ use super::expectation::Checkpoint;
 use super::log_dir::{Chores, LogDir};
 use super::room::Space;
 use super::{AppendError, Error, OnDurable, PartitionLog, Result, ownership, release};
+use crate::types::log::{debug, warn};
 use crate::types::time::{now, wall_ms};
 
 /// Between two writes of the same checkpoint.
@@ -136,7 +137,7 @@ fn sync_sealed(dir: &LogDir, logs: Vec<Arc<PartitionLog>>) -> Result<()> {
             // It was cut off or deleted meanwhile; its recovery point stays where it is.
             Err(error) if error.is_not_found() => {}
             Err(error) if error.is_resource_limit() => {
-                tracing::warn!(log = %log.name(), %error, "sync of rolled segments postponed");
+                warn!(log = %log.name(), %error, "sync of rolled segments postponed");
                 let mut chores = dir.chores.work.lock();
                 chores.sealed.push(log);
                 chores.sealed.extend(logs);
@@ -212,7 +213,7 @@ fn write_log_starts(dir: &LogDir, due: &mut Timetable, on_durable: &OnDurable) -
             Err(AppendError::Storage(error)) if !matches!(error, Error::Damaged { .. }) => {
                 done = done.and(Err(error));
             }
-            Err(error) => tracing::warn!(log = %log.name(), %error, "cannot delete segments"),
+            Err(error) => warn!(log = %log.name(), %error, "cannot delete segments"),
         }
     }
     done
@@ -246,7 +247,7 @@ fn write_snapshots(dir: &LogDir) {
         let Some(name) = dir.chores.work.lock().snapshots.take_due(now()) else { return };
         let Some(log) = dir.logs.lock().get(&name).cloned() else { continue };
         if let Err(error) = log.write_present_snapshot() {
-            tracing::debug!(log = %name, %error, "producer snapshot not written");
+            debug!(log = %name, %error, "producer snapshot not written");
         }
     }
 }
@@ -268,7 +269,7 @@ fn retain(dir: &LogDir) {
             Err(AppendError::Closed) => {}
             Err(AppendError::Storage(error)) if log.is_gone() && error.is_not_found() => {}
             Err(error) => {
-                tracing::warn!(log = %name, %error, "retention postponed");
+                warn!(log = %name, %error, "retention postponed");
                 if let Some(next) = dir.end_of_interval(now()) {
                     dir.chores.work.lock().retention.bring_forward(&name, next);
                 }
@@ -339,7 +340,7 @@ fn remove_doomed(dir: &LogDir, due: &mut Timetable) {
         directories += usize::from(path.is_dir());
         if let Err(error) = ownership::remove(&path) {
             // It is tried again at the next start; nothing depends on it.
-            tracing::warn!(%error, "cannot remove deleted files");
+            warn!(%error, "cannot remove deleted files");
         }
         if factor.is_some() && now() - started >= REMOVAL_TIME {
             return;

@@ -18,6 +18,7 @@ use super::ownership::{self, Contents, find_topic_id, parse_generation, parse_pu
 use super::segment::{file_name, first_batch};
 use super::start::Opener;
 use super::{Result, StorageConfig};
+use crate::types::log::warn;
 use crate::types::time::now;
 use crate::types::{TopicId, TopicIdPartition, TopicPartition};
 
@@ -74,7 +75,7 @@ impl Lister<'_> {
             }
         }
         if let Some(first) = strays.first() {
-            tracing::warn!(count = strays.len(), first = %first.display(), "{SET_ASIDE}");
+            warn!(count = strays.len(), first = %first.display(), "{SET_ASIDE}");
         }
         let is_deleted = |name: &TopicPartition| {
             let entry = self.expected.find_entry(name).filter(|_| !self.expected.is_complete());
@@ -121,7 +122,7 @@ impl Lister<'_> {
         {
             return;
         }
-        tracing::warn!(path = %path.display(), "directory is not a partition of this node; left alone");
+        warn!(path = %path.display(), "directory is not a partition of this node; left alone");
     }
 
     fn judge(&self, name: &TopicPartition, path: &Path, is_deleted: bool) -> Result<Verdict> {
@@ -146,7 +147,7 @@ impl Lister<'_> {
             if is_deleted || !(is_cut || topic_id.is_some()) || !holds(path, entry) {
                 return Ok(Verdict::Unidentified);
             }
-            tracing::warn!(path = %metadata.display(), "topic id restored from the manifest");
+            warn!(path = %metadata.display(), "topic id restored from the manifest");
             fs::replace(&metadata, right.as_bytes(), Durable::Now)?;
             return Ok(Verdict::Log(entry.topic_id));
         }
@@ -238,10 +239,10 @@ pub(super) fn set_aside(dir: &LogDir, name: &TopicPartition) -> Result<()> {
     }
     let has_records = contents.has_records();
     let aside = dir.path.join(put_away_name(name, if has_records { "stray" } else { "delete" }));
-    tracing::warn!(path = %path.display(), has_records, "partition directory set aside");
+    warn!(path = %path.display(), has_records, "partition directory set aside");
     ownership::move_log(&path, &aside)?;
     if has_records {
-        tracing::warn!(path = %aside.display(), "{SET_ASIDE}");
+        warn!(path = %aside.display(), "{SET_ASIDE}");
     }
     Ok(())
 }

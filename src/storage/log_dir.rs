@@ -31,6 +31,7 @@ use super::room::Room;
 use super::syncer::SyncQueue;
 use super::{Error, PartitionLog, Result, StorageConfig};
 use crate::metadata::config::{Durability, TopicSettings};
+use crate::types::log::{error, warn};
 use crate::types::time::now;
 use crate::types::{Agenda, TopicIdPartition, TopicPartition};
 
@@ -274,7 +275,7 @@ impl LogDir {
             return self.on_starved(error);
         }
         if self.offline.set(error.clone()).is_ok() {
-            tracing::error!(dir = %self.path.display(), %error, "log directory goes offline");
+            error!(dir = %self.path.display(), %error, "log directory goes offline");
             (self.on_trouble)();
         }
         error
@@ -308,7 +309,7 @@ impl LogDir {
     /// As [`LogDir::fail`], for what leaves everything as it was and may be tried again when there is room.
     pub(super) fn fail_unless_full(&self, error: Error) -> Error {
         if error.is_full() {
-            tracing::warn!(dir = %self.path.display(), %error, "a log directory is full");
+            warn!(dir = %self.path.display(), %error, "a log directory is full");
             return error;
         }
         self.fail(error)
@@ -352,7 +353,7 @@ impl LogDir {
         if fs::device(path).is_some_and(|device| Some(device) != fs::device(&self.path))
             && !self.spans_devices.swap(true, Ordering::AcqRel)
         {
-            tracing::warn!(
+            warn!(
                 path = %path.display(),
                 "partition is on another file system than its log directory; files are synced one by one"
             );

@@ -19,6 +19,7 @@ use super::fs::{self, Durable};
 use super::log_dir::LOCK;
 use super::{Owner, Result, identity};
 use crate::codec::Envelope;
+use crate::types::log::warn;
 use crate::types::{
     BrokerEpoch, ClusterId, DirectoryId, FileLock, LeaderEpoch, NodeId, Offset, TopicId,
     TopicPartition, Uuid, random,
@@ -265,7 +266,7 @@ impl ManifestWriter {
         let written = fs::replace(&path, &ENVELOPE.seal(&manifest), Durable::Now);
         match written.and_then(|()| self.write_note(&lock, &dir.join(LOCK))) {
             Err(error) if error.is_full() => {
-                tracing::warn!(%error, "manifest removed until the disk has room for it");
+                warn!(%error, "manifest removed until the disk has room for it");
                 fs::remove_if_exists(&path.with_added_extension("tmp"))?;
                 fs::remove_if_exists(&path)?;
                 fs::sync_dir(dir)

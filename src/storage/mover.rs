@@ -12,6 +12,7 @@ use super::dirs::put_away_name;
 use super::log::{Move, PartitionLog};
 use super::log_dir::{LogDir, Queue};
 use crate::types::TopicPartition;
+use crate::types::log::{info, warn};
 use crate::types::time::now;
 
 /// Shorter waits are saved up.
@@ -132,7 +133,7 @@ impl Mover {
             let size = next.log.size();
             let checked = next.to.room.check_copy(&next.to.path, 0, size);
             let shortage = checked.err().filter(|_| size > 0);
-            shortage.inspect(|error| tracing::warn!(%log, %to, %error, "log move given up for lack of space")).is_none()
+            shortage.inspect(|error| warn!(%log, %to, %error, "log move given up for lack of space")).is_none()
         };
         if !has_room() {
             return;
@@ -160,9 +161,9 @@ impl Mover {
             &self.settling,
         );
         match done {
-            Ok(true) => tracing::info!(%log, %to, "log moved to another directory"),
-            Ok(false) => tracing::info!(%log, %to, "log move cancelled"),
-            Err(error) => tracing::warn!(%log, %to, %error, "cannot move log"),
+            Ok(true) => info!(%log, %to, "log moved to another directory"),
+            Ok(false) => info!(%log, %to, "log move cancelled"),
+            Err(error) => warn!(%log, %to, %error, "cannot move log"),
         }
     }
 }

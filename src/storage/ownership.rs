@@ -8,6 +8,7 @@ use super::checkpoint::parse_topic_id;
 use super::identity::IDENTITY;
 use super::log::{DAMAGE_MARK, EPOCHS, MOVE_MARK, PARTITION_METADATA, REPAIR_MARK};
 use super::{Error, Result, fs};
+use crate::types::log::warn;
 use crate::types::{TopicId, TopicPartition};
 
 /// Whether storage gives this name to a file of a partition.
@@ -121,7 +122,7 @@ pub(super) fn move_log(from: &Path, to: &Path) -> Result<()> {
             renamed => renamed?,
         }
     }
-    tracing::warn!(path = %from.display(), "foreign files kept in a former partition directory");
+    warn!(path = %from.display(), "foreign files kept in a former partition directory");
     fs::sync_dir(to)?;
     fs::sync_dir(from)
 }
@@ -129,7 +130,7 @@ pub(super) fn move_log(from: &Path, to: &Path) -> Result<()> {
 /// Removes a file, or the log in a directory, and the directory if that leaves it empty.
 pub(super) fn remove(path: &Path) -> Result<()> {
     if let Ok(target) = path.read_link() {
-        tracing::warn!(path = %path.display(), target = %target.display(), "link removed; its target is kept");
+        warn!(path = %path.display(), target = %target.display(), "link removed; its target is kept");
         return fs::remove_if_exists(path);
     }
     if !path.is_dir() {
@@ -140,7 +141,7 @@ pub(super) fn remove(path: &Path) -> Result<()> {
     own.sort_by_key(|path| path.ends_with(MOVE_MARK));
     own.iter().try_for_each(|path| fs::remove_if_exists(path))?;
     if let Some(first) = foreign.first() {
-        tracing::warn!(first = %first.display(), "foreign files kept in a deleted partition directory");
+        warn!(first = %first.display(), "foreign files kept in a deleted partition directory");
         return Ok(());
     }
     fs::remove_empty_dir(path)

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use crate::types::log::info;
 use crate::types::time::now;
 
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
@@ -32,7 +33,7 @@ impl RecoveryProgress {
         if logged.is_some_and(|at| at.elapsed() >= LOG_INTERVAL) {
             *logged = Some(now());
             drop(logged);
-            tracing::info!(done, total, "recovering partitions");
+            info!(done, total, "recovering partitions");
         }
     }
 

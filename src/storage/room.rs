@@ -10,6 +10,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use super::AppendError;
+use crate::types::log::{info, warn};
 use crate::types::probes::regressed;
 
 /// Without a configured floor: this, but no more than a twentieth of the file system.
@@ -162,7 +163,7 @@ impl Room {
         }
         if !was_stopped {
             let dir = dir.display();
-            tracing::warn!(%dir, free, floor, "free space is near log.dirs.min.free; moves to this directory stop");
+            warn!(%dir, free, floor, "free space is near log.dirs.min.free; moves to this directory stop");
         }
         Err(AppendError::NoRoom { dir: dir.to_path_buf(), free, floor })
     }
@@ -185,9 +186,9 @@ impl Room {
         if self.is_full.swap(is_full, Ordering::Relaxed) != is_full {
             let dir = dir.display();
             if is_full {
-                tracing::warn!(%dir, free, floor, "free space is below log.dirs.min.free; refusing writes");
+                warn!(%dir, free, floor, "free space is below log.dirs.min.free; refusing writes");
             } else {
-                tracing::info!(%dir, free, floor, "free space recovered; accepting writes");
+                info!(%dir, free, floor, "free space recovered; accepting writes");
             }
         }
         if is_full && (writer == Writer::Client || free.saturating_sub(floor / 4) <= size) {

@@ -23,6 +23,7 @@ use super::{
     ownership, syncer,
 };
 use crate::metadata::config::TopicSettings;
+use crate::types::log::{info, warn};
 use crate::types::time::now;
 use crate::types::{BrokerEpoch, DirectoryId, FileLock};
 
@@ -84,7 +85,7 @@ pub(super) fn raise_descriptor_limit() {
     if limit.current < limit.maximum || limit.maximum.is_none() {
         limit.current = limit.maximum;
         if let Err(error) = setrlimit(Resource::Nofile, limit) {
-            tracing::warn!(%error, "cannot raise the limit of open files");
+            warn!(%error, "cannot raise the limit of open files");
         }
     }
 }
@@ -108,14 +109,14 @@ fn open_dir(
         Loaded::Valid(manifest) => Some(manifest).filter(|it| it.owner() == config.owner),
         Loaded::NotKept => None,
         Loaded::Invalid(reason) => {
-            tracing::warn!(dir = %path.display(), reason, "invalid manifest; rebuilding it from the logs");
+            warn!(dir = %path.display(), reason, "invalid manifest; rebuilding it from the logs");
             None
         }
     };
     if let Some(Manifest { directory_id, .. }) = manifest
         && !identity::matches(path, config.owner, directory_id)?
     {
-        tracing::warn!(dir = %path.display(), "meta.properties restored from the manifest");
+        warn!(dir = %path.display(), "meta.properties restored from the manifest");
         identity::restore(path, config.owner, directory_id)?;
     }
     let id = identity::claim(path, config.owner)?;
@@ -126,7 +127,7 @@ fn open_dir(
     expected.lost_manifest = lost_manifest;
     journal::recover(&expected, Some(&lock))?;
     if expected.has_stale_mark() {
-        tracing::warn!(dir = %path.display(), "stale clean-shutdown mark ignored");
+        warn!(dir = %path.display(), "stale clean-shutdown mark ignored");
     }
     let previous_broker_epoch = expected.clean_shutdown().unwrap_or(BrokerEpoch::NONE);
     let (dir, futures) = (Arc::clone(dir), Vec::new());
@@ -170,9 +171,9 @@ pub(super) fn write_manifest(dir: &LogDir, expected: &Expectation) -> Result<()>
     for &checkpoint in &stale {
         let path = dir.path.join(checkpoint.file_name());
         if let Some(reason) = expected.find_contradiction(checkpoint) {
-            tracing::warn!(path = %path.display(), reason, "wrong checkpoint restored from the manifest");
+            warn!(path = %path.display(), reason, "wrong checkpoint restored from the manifest");
         } else {
-            tracing::info!(path = %path.display(), "checkpoint brought up to date");
+            info!(path = %path.display(), "checkpoint brought up to date");
         }
     }
     match dir.write_checkpoints(&stale) {
@@ -191,7 +192,7 @@ pub(super) fn sync_recovered(dir: &LogDir) {
     let (on_durable, started): (OnDurable, _) = (Arc::new(|_| {}), now());
     if !logs.is_empty() && syncer::sync_logs(dir, &logs, &on_durable, Unsynced::sync_many) {
         let (partitions, took) = (logs.len(), started.elapsed());
-        tracing::info!(dir = %dir.path.display(), partitions, ?took, "recovered logs synced");
+        info!(dir = %dir.path.display(), partitions, ?took, "recovered logs synced");
     }
 }
 
@@ -220,7 +221,7 @@ pub(super) fn take_over(
                     make_bare(dir, &log)?;
                     logs.push(log);
                 } else if let Some(manifest) = &mut *dir.manifest.lock() {
-                    tracing::warn!(path = %path.display(), "partition directory is missing");
+                    warn!(path = %path.display(), "partition directory is missing");
                     manifest.absent.insert(log.name, LogEntry { is_frozen: true, ..log.entry });
                 }
             }
@@ -305,7 +306,7 @@ pub(super) fn recover(
         work();
     });
     if count > 0 {
-        tracing::info!(partitions = count, took = ?started.elapsed(), "logs loaded");
+        info!(partitions = count, took = ?started.elapsed(), "logs loaded");
     }
     let mut logs = results.into_inner().into_iter().collect::<Result<Vec<_>>>()?;
     logs.sort_unstable_by(|a, b| a.name().cmp(b.name()));

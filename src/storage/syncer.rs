@@ -19,6 +19,7 @@ use super::journal::Checkpoint;
 use super::log::Dirty;
 use super::log_dir::LogDir;
 use super::{OnDurable, PartitionLog, Result, fs};
+use crate::types::log::warn;
 use crate::types::probes::mutated;
 use crate::types::time::now;
 use crate::types::wakes;
@@ -254,7 +255,7 @@ pub(super) fn sync_logs(
 
 /// A segment that is being cut off has no file any more; the next attempt sees the one before it.
 fn postpone(dir: &LogDir, log: &PartitionLog, error: &super::Error) {
-    tracing::warn!(%error, "flush postponed");
+    warn!(%error, "flush postponed");
     log.check_files_if_idle();
     log.flush_soon();
     dir.sync.wake.wait_for(&mut dir.sync.work.lock(), RETRY_WAIT);
@@ -265,7 +266,7 @@ pub(super) fn sync_patiently(dir: &LogDir, sync: impl Fn() -> Result<()>) -> Res
     loop {
         match sync() {
             Err(error) if error.is_resource_limit() && !dir.flush.work.lock().stopping => {
-                tracing::warn!(%error, "sync postponed");
+                warn!(%error, "sync postponed");
                 dir.on_starved(error);
                 thread::sleep(RETRY_WAIT);
             }

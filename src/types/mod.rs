@@ -12,6 +12,7 @@ mod ids;
 pub(crate) mod java_double;
 pub(crate) mod java_regex;
 pub(crate) mod listener;
+pub(crate) mod log;
 pub(crate) mod metrics;
 #[cfg(any(test, feature = "mutants"))]
 pub mod mutants;

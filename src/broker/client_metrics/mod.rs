@@ -18,7 +18,6 @@ use imbl::OrdMap;
 use parking_lot::Mutex;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
-use tracing::debug;
 use xxhash_rust::xxh3::xxh3_64;
 
 use self::series::{Pushed, Series};
@@ -28,6 +27,7 @@ use crate::metadata::config::{PUSH_INTERVAL_MS, SELECTORS, Subscription};
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{GetTelemetrySubscriptionsResponse, PushTelemetryRequest};
 use crate::record::{self, Compression};
+use crate::types::log::debug;
 use crate::types::metrics::{counters, gauge, label_value};
 use crate::types::{Agenda, TimestampMs, Uuid, random, time};
 

@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Weak;
 use std::time::Duration;
 
-use tracing::{info, warn};
-
 use crate::broker::Broker;
 use crate::controller::{
     ControllerCall, ControllerReply, ControllerRequest, CreatableTopic, Reassignment, Refusal,
@@ -13,6 +11,7 @@ use crate::controller::{
 use crate::coordinator::{BATCH_SIZE_MAX, InternalTopic, partition_of};
 use crate::metadata::MetadataImage;
 use crate::protocol::ErrorCode;
+use crate::types::log::{info, warn};
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
 use crate::types::{NodeId, TopicIdPartition, random};

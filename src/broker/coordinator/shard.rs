@@ -19,7 +19,6 @@ use std::time::{Duration, Instant};
 use bytes::BytesMut;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::sleep_until;
-use tracing::{info, warn};
 
 use super::load::load;
 use super::operation::{Answer, Now, Operation, Reply, answer, refuse};
@@ -33,6 +32,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::native::PartitionError;
 use crate::record::{BatchBuilder, Compression};
 use crate::storage::{Admission, TransactionMarker, VerificationGuard};
+use crate::types::log::{info, warn};
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
 use crate::types::{LeaderEpoch, Offset, TimestampMs, random, time};

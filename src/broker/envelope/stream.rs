@@ -9,8 +9,6 @@
 //!
 //! Invariant: an unreadable envelope is answered with an error frame, and the stream goes on.
 
-use tracing::warn;
-
 use crate::broker::partition::{LiveProducers, LogStart, NextStep, Partition, Tiered};
 use crate::broker::streams::outbox::Outbox;
 use crate::controller::Refusal;
@@ -21,6 +19,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Error, FRAME_KIND, Message, Registry, Schema, Sealed};
 use crate::protocol::native::{FRAME_HEADER_SIZE, Frame, Kind, WireError};
 use crate::types::NodeId;
+use crate::types::log::warn;
 
 /// Every version of every push.
 const PUSHES: Registry<PushHandler> = Registry::new(&[

@@ -7,12 +7,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tracing::{info, warn};
-
 use super::View;
 use crate::broker::{Broker, Partition};
 use crate::controller::link::{MirrorUpdate, UpdateMirrors};
 use crate::metadata::link::{CutOver, Mirror};
+use crate::types::log::{info, warn};
 use crate::types::probes::regressed;
 use crate::types::tasks::timeout;
 use crate::types::{LeaderEpoch, time};

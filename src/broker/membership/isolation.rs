@@ -18,12 +18,12 @@ use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::timeout;
-use tracing::{info, warn};
 
 use super::visibility::Visibility;
 use crate::broker::partition::Partition;
 use crate::broker::registry::Registry;
 use crate::metadata::{MetadataImage, PartitionImage};
+use crate::types::log::{info, warn};
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
 use crate::types::tasks::boxed;

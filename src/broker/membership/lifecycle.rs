@@ -15,7 +15,6 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
 use tokio::sync::{Notify, watch};
-use tracing::{info, warn};
 
 use super::isolation::Isolation;
 use super::previous_life::Lives;
@@ -31,6 +30,7 @@ use crate::metadata::MetadataImage;
 use crate::metadata::{RegisterBrokerRecord, partition_limit, supported_features};
 use crate::net::Identity;
 use crate::protocol::ErrorCode;
+use crate::types::log::{info, warn};
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
 use crate::types::{BrokerEpoch, DirectoryId, Endpoints, time};

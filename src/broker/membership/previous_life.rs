@@ -15,12 +15,12 @@ use std::path::{Path, PathBuf};
 use parking_lot::Mutex;
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
-use tracing::warn;
 
 use super::page_cache::page_cache_id;
 use crate::codec::Envelope;
 use crate::metadata::config::Durability;
 use crate::types::BrokerEpoch;
+use crate::types::log::warn;
 
 const FILE: &str = crate::storage::LIFE_FILE;
 const LIFE: Envelope =

@@ -10,13 +10,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
-use tracing::debug;
 
 use crate::broker::publication::Publication;
 use crate::controller::ControllerReply;
 use crate::metadata::MetadataImage;
 use crate::net::Peers;
 use crate::protocol::native::{Kind, WaitAppliedReply, WaitAppliedRequest};
+use crate::types::log::debug;
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
 use crate::types::tasks::boxed;

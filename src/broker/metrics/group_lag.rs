@@ -13,12 +13,12 @@ use bytes::Bytes;
 use prometheus_client::encoding::DescriptorEncoder;
 use tokio::task::yield_now;
 use tokio::time::timeout;
-use tracing::debug;
 
 use super::sampled::Sampled;
 use crate::broker::{Broker, cold_read};
 use crate::coordinator::group::positions::Positions;
 use crate::protocol::native::{Kind, ListOffsetsReply, ListOffsetsRequest, OffsetQuery, WireError};
+use crate::types::log::debug;
 use crate::types::metrics::{gauges, label_value};
 use crate::types::{LeaderEpoch, NodeId, Offset, TopicIdPartition};
 

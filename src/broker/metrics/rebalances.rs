@@ -4,9 +4,9 @@ use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use prometheus_client::encoding::DescriptorEncoder;
-use tracing::info;
 
 use crate::coordinator::group::rebalance::{Cause, Rebalance, RebalanceObserver};
+use crate::types::log::info;
 use crate::types::metrics::{counters, shortened};
 
 /// Counts by cause.

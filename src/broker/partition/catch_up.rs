@@ -4,14 +4,13 @@
 //! the tombstones and transaction markers that compaction removed. A follower that cannot show that it is unaffected
 //! empties its log. A follower outside the ISR also syncs its copy before it reports that it has caught up.
 
-use tracing::info;
-
 use super::Partition;
 use super::error::FollowerError;
 use super::follow::follower;
 use super::state::State;
 use crate::record;
 use crate::replication::FollowerRefusal;
+use crate::types::log::info;
 use crate::types::probes::{mark, regressed};
 use crate::types::{LeaderEpoch, Offset};
 

@@ -1,7 +1,5 @@
 //! A replica's part in elections that compare logs (`docs/recovery.md`).
 
-use tracing::{error, warn};
-
 use super::Partition;
 use super::error::FollowerError;
 use super::state::State;
@@ -9,6 +7,7 @@ use crate::controller::{LogPosition, Provenance, spans_epoch_gap};
 use crate::metadata::{COMPARISON_LEVEL, PartitionImage};
 use crate::protocol::native::Subscription;
 use crate::replication::{Context, FollowerRefusal, Reset};
+use crate::types::log::{error, warn};
 use crate::types::probes::mark;
 use crate::types::{LeaderEpoch, NodeId, Offset};
 

@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use tracing::{error, info, warn};
-
 use super::Partition;
 use super::error::{BACKOFF, FollowerError, NextStep};
 use super::state::{AckStream, AfterUnlock, State};
@@ -12,6 +10,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::native::{AckedPartition, Subscription};
 use crate::record;
 use crate::replication::{Effects, Follower, FollowerRefusal, Reset};
+use crate::types::log::{error, info, warn};
 use crate::types::probes::regressed;
 use crate::types::{LeaderEpoch, NodeId, Offset};
 

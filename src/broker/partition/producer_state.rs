@@ -5,7 +5,6 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tracing::warn;
 
 use super::Partition;
 use super::error::{FollowerError, NextStep};
@@ -14,6 +13,7 @@ use crate::broker::envelope::stream::{Push, post};
 use crate::protocol::envelope::{Message, Schema, Sealed};
 use crate::replication::{Remote, Role};
 use crate::storage::ProducerAges;
+use crate::types::log::warn;
 use crate::types::probes::{mark, regressed};
 use crate::types::{LeaderEpoch, NodeId, Offset, ProducerId, time};
 

@@ -6,7 +6,6 @@ use std::ops::Range;
 use std::sync::atomic::Ordering;
 
 use serde::{Deserialize, Serialize};
-use tracing::{error, warn};
 
 use super::error::{FollowerError, NextStep};
 use super::fetch::{NO_OFFSET, unreadable};
@@ -20,6 +19,7 @@ use crate::protocol::envelope::{Message, Schema, Sealed};
 use crate::protocol::native::{ListedOffset, PartitionError, Subscription};
 use crate::replication::LogEnds;
 use crate::storage::{Aborted, AppendError, ReadError, Slice, TimestampedOffset};
+use crate::types::log::{error, warn};
 use crate::types::probes::mark;
 use crate::types::{LeaderEpoch, NodeId, Offset, TimestampMs};
 

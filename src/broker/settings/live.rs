@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tokio::sync::watch;
-use tracing::{info, warn};
 
 use super::BrokerSettings;
 use super::tier::TierSettings;
@@ -15,6 +14,7 @@ use crate::metadata::config::{
     CLEANER_MEMORY, CLEANER_RATE, PRODUCER_EXPIRATION, ResolvedGroup, StaticConfig,
 };
 use crate::storage::{CompactionConfig, LogDirs};
+use crate::types::log::{info, warn};
 use crate::types::settings::is_secret;
 use crate::types::{NodeId, java_double};
 

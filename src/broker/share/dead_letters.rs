@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use tokio::time::sleep;
-use tracing::warn;
 
 use super::partition::SharePartition;
 use super::persistence::BACKOFF;
@@ -22,6 +21,7 @@ use crate::metadata::config::{ACCEPTS_DEAD_LETTERS, DeadLetterValues};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{DeadLettersReply, DeadLettersRequest, Kind};
 use crate::record::{self, BatchBuilder, Compression, DECOMPRESSED_SIZE_MAX};
+use crate::types::log::warn;
 use crate::types::metrics::shortened;
 use crate::types::{Offset, TimestampMs, TopicIdPartition, random, time};
 

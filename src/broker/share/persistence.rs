@@ -7,7 +7,6 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
-use tracing::{debug, warn};
 
 use super::dead_letters;
 use super::partition::SharePartition;
@@ -18,6 +17,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::native::{
     Kind, OffsetQuery, ShareSnapshot, ShareStateAction, ShareStateReply, ShareStateRequest,
 };
+use crate::types::log::{debug, warn};
 use crate::types::metrics::shortened;
 use crate::types::probes::mutated;
 use crate::types::{Backoff, LeaderEpoch, Offset, TimestampMs, TopicIdPartition, random, time};

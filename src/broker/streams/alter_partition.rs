@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tracing::{debug, info};
 
 use crate::broker::control_plane::{ControlPlane, Unanswered};
 use crate::broker::metrics::Metrics;
@@ -26,6 +25,7 @@ use crate::metadata::PartitionImage;
 use crate::net::Identity;
 use crate::quorum::RecentWrites;
 use crate::types::TopicIdPartition;
+use crate::types::log::{debug, info};
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
 

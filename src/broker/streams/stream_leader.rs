@@ -15,7 +15,6 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut, BytesMut};
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tracing::{debug, info, warn};
 
 use super::outbox::{Outbox, Staged};
 use super::throttle::{Throttle, Turn};
@@ -34,6 +33,7 @@ use crate::protocol::native::{
     ReplicaPush, ReplicaSubscribe, Subscription,
 };
 use crate::types::hashing::HashMap;
+use crate::types::log::{debug, info, warn};
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
 use crate::types::tasks::boxed;

@@ -6,13 +6,13 @@
 use std::sync::Arc;
 
 use tokio::sync::OwnedSemaphorePermit;
-use tracing::debug;
 
 use super::lead::Lead;
 use super::{Error, Result, off_worker};
 use crate::metadata::tier::{Kind, Part, Tier};
 use crate::storage::RemotePass;
 use crate::storage::remote::{List, OBJECT_SIZE, ObjectBuilder};
+use crate::types::log::debug;
 use crate::types::probes::mark;
 use crate::types::{Offset, time};
 

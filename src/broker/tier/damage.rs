@@ -5,13 +5,12 @@
 
 use std::collections::BTreeSet;
 
-use tracing::warn;
-
 use super::bucket::Listed;
 use super::check::lacking;
 use super::lead::Lead;
 use super::{Error, Miss, Replica, Result, off_worker};
 use crate::metadata::tier::{Kind, Part};
+use crate::types::log::warn;
 
 impl Replica {
     /// Reports it like a failed read.

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tracing::{error, info};
 
 use super::{Error, Result, Tiering};
 use crate::controller::tier::ChangeTiers;
 use crate::metadata::MetadataImage;
 use crate::metadata::tier::BucketMark;
 use crate::storage::remote::IDENTITY;
+use crate::types::log::{error, info};
 use crate::types::tasks::{sleep, timeout};
 use crate::types::{Uuid, random, time};
 

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use tokio::sync::Mutex;
-use tracing::{debug, warn};
 
 use super::lead::Lead;
 use super::retention::Retention;
 use super::{Error, Problems, Replica, Result, off_worker};
 use crate::broker::partition::Partition;
 use crate::storage::{PartitionLog, Span, TierState};
+use crate::types::log::{debug, warn};
 use crate::types::probes::{mark, regressed};
 use crate::types::tasks::{sleep, timeout};
 use crate::types::{Offset, time};

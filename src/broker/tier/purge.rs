@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tracing::{info, warn};
-
 use super::{Result, Tiering};
 use crate::controller::tier::ChangeTiers;
 use crate::metadata::tier::Purge;
 use crate::storage::remote::Folder;
+use crate::types::log::{info, warn};
 use crate::types::probes::mark;
 use crate::types::tasks::sleep;
 use crate::types::{TopicId, time};

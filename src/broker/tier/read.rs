@@ -7,7 +7,6 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tracing::warn;
 
 use super::bucket::corrupt;
 use super::cache::{Found, Key, Value, Waiting, block_charge};
@@ -18,6 +17,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::native::PartitionError;
 use crate::storage::remote::{Block, Index, List, object_name};
 use crate::storage::{Aborted, Slice};
+use crate::types::log::warn;
 use crate::types::tasks::{boxed, sleep};
 use crate::types::{Offset, TopicIdPartition, time};
 

@@ -6,14 +6,13 @@
 use std::cmp::Reverse;
 use std::sync::atomic::Ordering;
 
-use tracing::warn;
-
 use super::bucket::Listed;
 use super::check::lacking;
 use super::lead::Lead;
 use super::{Error, Result, off_worker};
 use crate::metadata::tier::{Kind, Part, Tier};
 use crate::storage::remote::{List, Progress, ROOTS, object_name};
+use crate::types::log::warn;
 use crate::types::probes::mark;
 use crate::types::{LeaderEpoch, Offset, random};
 

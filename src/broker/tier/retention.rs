@@ -4,14 +4,13 @@
 
 use std::sync::atomic::Ordering;
 
-use tracing::info;
-
 use super::read::{Look, Looked};
 use super::{Error, Replica, Result};
 use crate::broker::partition::Partition;
 use crate::controller::tier::TierChange;
 use crate::metadata::tier::{Kind, Limit, Part, Tier};
 use crate::storage::{PartitionLog, TierState};
+use crate::types::log::info;
 use crate::types::probes::mark;
 use crate::types::{LeaderEpoch, Offset, TimestampMs, time};
 

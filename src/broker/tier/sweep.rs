@@ -7,12 +7,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tracing::debug;
-
 use super::check::lacking;
 use super::lead::Lead;
 use super::{Error, Result};
 use crate::metadata::tier::{Kind, ObjectId, Tier};
+use crate::types::log::debug;
 use crate::types::probes::{mark, regressed};
 use crate::types::time;
 

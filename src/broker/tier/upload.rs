@@ -2,13 +2,12 @@
 //!
 //! Replicas roll at different offsets, so an upload begins at the end of the tier, wherever that is in a segment.
 
-use tracing::{debug, error};
-
 use super::lead::Lead;
 use super::{Error, Result, off_worker};
 use crate::metadata::tier::{Kind, Part};
 use crate::storage::Span;
 use crate::storage::remote::ObjectBuilder;
+use crate::types::log::{debug, error};
 use crate::types::probes::mark;
 use crate::types::{LeaderEpoch, Offset, time};
 

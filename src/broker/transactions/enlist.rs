@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use tracing::debug;
 
 use super::super::{Broker, disk_watch};
 use crate::coordinator::transaction::EPOCH_BUMP_FROM;
@@ -22,6 +21,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::native::{EnlistReply, EnlistRequest, Kind, PartitionError};
 use crate::record::BatchHeader;
 use crate::storage::VerificationGuard;
+use crate::types::log::debug;
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
 use crate::types::{NodeId, TopicIdPartition, TopicPartition};

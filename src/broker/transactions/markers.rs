@@ -15,7 +15,6 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
-use tracing::{debug, info};
 
 use super::super::Broker;
 use crate::broker::coordinator::DueEffect;
@@ -25,6 +24,7 @@ use crate::metadata::MetadataImage;
 use crate::net;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{Kind, Marker, WriteMarkersReply, WriteMarkersRequest};
+use crate::types::log::{debug, info};
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
 use crate::types::tasks::boxed;

@@ -1,9 +1,8 @@
 //! Logs that a listener's certificate is about to expire, or has expired.
 
-use tracing::{error, warn};
-
 use super::certificate::parse;
 use super::context::Context;
+use crate::types::log::{error, warn};
 
 /// All times are in seconds.
 const NOTICE_MAX: i64 = 14 * 86_400;

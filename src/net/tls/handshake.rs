@@ -12,7 +12,6 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
-use tracing::warn;
 
 use super::certificate::{distinguished_name, parse};
 use super::failure::explain_handshake;
@@ -21,6 +20,7 @@ use super::refusal::with_sentence;
 use super::settings::MAPPING_RULES;
 use super::{Session, Tls};
 use crate::net::mismatch::{explain_close, is_close};
+use crate::types::log::warn;
 use crate::types::tasks::boxed;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);

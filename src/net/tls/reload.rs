@@ -6,7 +6,6 @@ use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use tracing::{info, warn};
 use x509_parser::prelude::GeneralName;
 
 use super::certificate::{alternative_names, describe_name, distinguished_name, parse};
@@ -15,6 +14,7 @@ use super::expiry::ExpiryWatch;
 use super::settings::{ALLOW_DN_CHANGES, ALLOW_SAN_CHANGES, Settings, Usage};
 use super::stores::{self, Fingerprint};
 use super::{Tls, Wanted};
+use crate::types::log::{info, warn};
 use crate::types::time;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

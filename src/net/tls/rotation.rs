@@ -7,7 +7,6 @@ use std::hint::black_box;
 
 use tokio_rustls::rustls::pki_types::UnixTime;
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
-use tracing::warn;
 
 use super::Tls;
 use super::context::Context;
@@ -15,6 +14,7 @@ use super::reload::check_names;
 use super::settings::*;
 use super::stores::{key_source, trust_source};
 use crate::net::listener_prefix;
+use crate::types::log::warn;
 
 impl Tls {
     /// Whether `key` has this listener's prefix.

@@ -26,7 +26,6 @@ use std::time::{Duration, Instant};
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::VoteRequest;
 use openraft::storage::RaftLogStorage;
-use tracing::{error, info, warn};
 
 use self::address::{AddressCheck, Verdict};
 use self::gate::{Gate, State};
@@ -40,6 +39,7 @@ use super::store::directory;
 use super::store::marker::Marker;
 use super::{Error, Inner};
 use crate::net::ProbeOutcome;
+use crate::types::log::{error, info, warn};
 use crate::types::{HostPort, NodeId, RaftNodeId, tasks, time};
 
 /// Between survey rounds, at first and once the wait has become long.

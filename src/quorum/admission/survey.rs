@@ -14,7 +14,6 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 use openraft::{EntryPayload, ReadPolicy};
 use serde::{Deserialize, Serialize};
-use tracing::warn;
 
 use crate::codec::{self, Envelope};
 use crate::metadata::MetadataImage;
@@ -24,6 +23,7 @@ use crate::quorum::Inner;
 use crate::quorum::network::read_peer_vote;
 use crate::quorum::raft::LogId;
 use crate::quorum::transport::Transport;
+use crate::types::log::warn;
 use crate::types::{
     HostPort, IncarnationId, MetadataIndex, NodeId, RaftNodeId, TimestampMs, tasks,
 };

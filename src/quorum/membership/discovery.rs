@@ -14,7 +14,6 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use openraft::async_runtime::WatchReceiver;
-use tracing::{info, warn};
 
 use super::introduction::Introduced;
 use crate::net;
@@ -22,6 +21,7 @@ use crate::protocol::native::{FormedCluster, Refused};
 use crate::quorum::engine::spawn_until;
 use crate::quorum::recover::RECOVERY_ADVICE;
 use crate::quorum::{Error, Inner, Quorum};
+use crate::types::log::{info, warn};
 use crate::types::roles::Roles;
 use crate::types::{ClusterId, HostPort, NodeId, tasks, time};
 

@@ -16,7 +16,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
-use tracing::{debug, info, warn};
 
 use crate::metadata::MetadataImage;
 use crate::net;
@@ -28,6 +27,7 @@ use crate::quorum::engine::spawn_until;
 use crate::quorum::raft::Member;
 use crate::quorum::recover::RECOVERY_ADVICE;
 use crate::quorum::{Error, Inner, set_aside};
+use crate::types::log::{debug, info, warn};
 use crate::types::{HostPort, NodeId, random, tasks, time};
 
 const RETRY: Duration = Duration::from_millis(15);

@@ -17,7 +17,6 @@ use openraft::metrics::RaftDataMetrics;
 use openraft::type_config::TypeConfigExt as _;
 use openraft::type_config::alias::StoredMembershipOf;
 use openraft::{ChangeMembers, Instant as _, LinearizerOption, Membership, ReadPolicy};
-use tracing::{debug, info, warn};
 
 use crate::controller::{ControllerReply, ControllerRequest, Refusal};
 use crate::net::ProbeOutcome;
@@ -26,6 +25,7 @@ use crate::protocol::native::{JoinReply, JoinRequest, NodeHello, WireError};
 use crate::quorum::Inner;
 use crate::quorum::controller_loop::{Answer, Answering, ControllerLoop, Unanswered};
 use crate::quorum::raft::{Member, Raft, TypeConfig};
+use crate::types::log::{debug, info, warn};
 use crate::types::tasks::boxed;
 use crate::types::{NodeId, RaftNodeId, tasks, time};
 

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
-use tracing::{info, warn};
 
 use super::discovery::Plan;
 use super::introduction::introduce;
@@ -15,6 +14,7 @@ use crate::controller::{ControllerCall, ControllerReply, ControllerRequest};
 use crate::quorum::controller_loop::ControllerLoop;
 use crate::quorum::engine::spawn_until;
 use crate::quorum::{Error, Inner, Quorum};
+use crate::types::log::{info, warn};
 use crate::types::roles::Roles;
 use crate::types::{NodeId, RaftNodeId, tasks};
 

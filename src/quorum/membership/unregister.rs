@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use openraft::ChangeMembers;
 use tokio::sync::oneshot;
-use tracing::info;
 
 use super::members::Present;
 use crate::controller::{ControllerReply, Refusal, invalid};
@@ -15,6 +14,7 @@ use crate::net::ProbeOutcome;
 use crate::protocol::ErrorCode;
 use crate::quorum::Inner;
 use crate::quorum::controller_loop::{Answer, Answering, ControllerLoop, Event, Unanswered};
+use crate::types::log::info;
 use crate::types::tasks::boxed;
 use crate::types::{HostPort, NodeId, RaftNodeId, tasks};
 

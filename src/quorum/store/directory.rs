@@ -20,6 +20,7 @@ use crate::metadata::FORMAT_LEVEL_MAX;
 use crate::protocol::native::FormedCluster;
 use crate::quorum::permissions::restrict_to_owner;
 use crate::quorum::{reserve, set_aside};
+use crate::types::log::info;
 use crate::types::{ClusterId, DirectoryId, FileLock, NodeId, random};
 
 const IDENTITY: Envelope =
@@ -246,7 +247,7 @@ fn format(path: &Path, node_id: NodeId) -> Result<Stored, Error> {
     }
     let stored = Stored { node_id, directory_id: random::uuid(), cluster: None };
     write(path, &stored)?;
-    tracing::info!(path = %path.display(), "no metadata found; created a new node identity");
+    info!(path = %path.display(), "no metadata found; created a new node identity");
     Ok(stored)
 }
 

@@ -16,10 +16,10 @@ use std::time::{Duration, Instant};
 
 use openraft::storage::IOFlushed;
 use tokio::sync::oneshot;
-use tracing::warn;
 
 use super::database::Db;
 use crate::quorum::raft::TypeConfig;
+use crate::types::log::warn;
 use crate::types::metrics::METADATA_SYNCS;
 use crate::types::time;
 

@@ -17,6 +17,7 @@ use super::snapshot_store::SnapshotStore;
 use crate::metadata::{MetadataImage, Replayed};
 use crate::quorum::offload::{INLINE_RECORDS_MAX, offload_if};
 use crate::quorum::raft::{Entry, LogId, Outcome, SnapshotMeta, StoredMembership, TypeConfig};
+use crate::types::log::error;
 use crate::types::probes::mark;
 use crate::types::tasks;
 
@@ -34,7 +35,7 @@ impl Fault {
     /// Says why, and ends the process with code 70.
     pub fn exit() -> Self {
         Self::new(|reason| {
-            tracing::error!("stopping after a fatal error: {reason}");
+            error!("stopping after a fatal error: {reason}");
             std::process::exit(70);
         })
     }

@@ -9,12 +9,12 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use serde_json::json;
-use tracing::{error, info};
 
 use super::LOG_TARGET;
 use super::event::Event;
 use super::file::AuditFile;
 use super::queue::{Added, Batch, Lane, Queue};
+use crate::types::log::{error, info};
 use crate::types::{NodeId, time};
 
 /// Repeats of an event are counted for this long.

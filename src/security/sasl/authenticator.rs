@@ -9,7 +9,6 @@ use std::time::Duration;
 use parking_lot::RwLock;
 use tokio::sync::watch;
 use tokio::time::timeout;
-use tracing::{debug, warn};
 
 use super::credentials::{Credentials, NoCredentials};
 use super::mechanisms::{self, Server};
@@ -19,6 +18,7 @@ use super::{
 };
 use crate::net::LogLimit;
 use crate::security::audit::{Actor, Audit};
+use crate::types::log::{debug, warn};
 use crate::types::time;
 
 /// What the listeners of a node share. Cheap to clone.

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 use tokio::time::{sleep_until, timeout_at};
-use tracing::{info, warn};
 
 use super::{Failure, Settings};
+use crate::types::log::{info, warn};
 use crate::types::{Backoff, random, time};
 
 /// How long a renewal may delay logins that could use the current value.

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicI32;
 
 use bytes::BytesMut;
-use tracing::debug;
 
 use super::account::{Account, estimate};
 use super::admin_call::{HandlerCall, takes_broker};
@@ -26,6 +25,7 @@ use crate::security::quota::{ConnectionMeter, Meter, timed, timed_polls};
 use crate::server::memory::Share;
 use crate::service::{BrokerService, RequestContext};
 use crate::storage::Slice;
+use crate::types::log::debug;
 
 /// A request's circumstances.
 #[derive(Debug, Clone)]

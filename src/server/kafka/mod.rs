@@ -109,7 +109,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tracing::{debug, info};
 
 use self::connection::{Connection, Ended};
 use self::dispatch::Dispatcher;
@@ -122,6 +121,7 @@ use crate::protocol::kafka::Api;
 use crate::security::sasl::Authenticator;
 use crate::service::{AdminService, BrokerService, ClientSocket, RequestContext};
 use crate::types::HostPort;
+use crate::types::log::{debug, info};
 
 /// An admin request gets so much time at least. Clients that want no result give it none (librdkafka then takes
 /// REQUEST_TIMED_OUT for success), but want it done.

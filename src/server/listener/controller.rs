@@ -5,13 +5,13 @@
 use std::sync::{Arc, OnceLock};
 
 use tokio::runtime::Handle;
-use tracing::{debug, info, warn};
 
 use super::{ClientServer, Counted, throttle};
 use crate::net::{Caller, KafkaClients, Stream};
 use crate::server::kafka::{self, ControllerListener, Front};
 use crate::service::{Authentication, Principal, RequestContext};
 use crate::types::listener::ListenerName;
+use crate::types::log::{debug, info, warn};
 use crate::types::tasks::boxed;
 
 /// Serves the clients of one controller listener, away from the runtime of the quorum.

@@ -20,11 +20,11 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use tokio::task::yield_now;
-use tracing::warn;
 
 use super::{FREE_SIZE, LARGE_SIZE, Share};
 use crate::net::LogLimit;
 use crate::net::pool::{self, Grant, Pool};
+use crate::types::log::warn;
 use crate::types::settings::keys::REQUESTS_MEMORY;
 
 /// Bytes built for one row of a request or reply, such as a topic or a partition.

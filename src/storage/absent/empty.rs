@@ -12,6 +12,7 @@ use super::super::StorageConfig;
 use super::super::fs::{self, Durable};
 use super::super::start::OpenedDir;
 use crate::codec::Envelope;
+use crate::types::log::warn;
 use crate::types::probes::regressed;
 use crate::types::{BrokerEpoch, DirectoryId, TopicIdPartition};
 
@@ -69,7 +70,7 @@ impl EmptyAtStop {
         let content = ENVELOPE.seal(&list);
         for OpenedDir { dir, .. } in dirs.iter().filter(|it| it.dir.offline().is_none()) {
             if let Err(error) = fs::replace(&dir.path.join(EMPTY), &content, Durable::Now) {
-                tracing::warn!(%error, "cannot write the list of empty replicas");
+                warn!(%error, "cannot write the list of empty replicas");
             }
         }
     }

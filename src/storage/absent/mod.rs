@@ -18,10 +18,11 @@ pub(super) use self::empty::EMPTY;
 pub(crate) use self::empty::EmptyAtStop;
 use super::fs;
 use crate::codec::Envelope;
+use crate::types::log::warn;
 
 /// `None` if the file is missing or unreadable.
 fn read<T: DeserializeOwned>(path: &Path, envelope: &Envelope) -> Option<T> {
     let content = fs::read_if_exists(path).map_err(|error| error.to_string()).transpose()?;
     let opened = content.and_then(|it| envelope.open(&it).map_err(|error| error.to_string()));
-    opened.inspect_err(|error| tracing::warn!(path = %path.display(), error, "file ignored")).ok()
+    opened.inspect_err(|error| warn!(path = %path.display(), error, "file ignored")).ok()
 }

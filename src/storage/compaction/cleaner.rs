@@ -9,6 +9,7 @@ use super::pass::{Stop, clean};
 use super::{Compaction, State};
 use crate::metadata::config::TopicSettings;
 use crate::storage::PartitionLog;
+use crate::types::log::{debug, error, warn};
 use crate::types::time::wall_ms;
 use crate::types::{Offset, TimestampMs, TopicPartition};
 
@@ -135,14 +136,14 @@ impl Cleaner {
                 Ok(Verdict::Roll) => {
                     tracked.look_ms = Some(now_ms + RETRY_MS);
                     if let Err(error) = log.roll_active() {
-                        tracing::warn!(log = %log.name(), %error, "cannot roll segment for compaction");
+                        warn!(log = %log.name(), %error, "cannot roll segment for compaction");
                     }
                     return true;
                 }
                 Ok(Verdict::Clean(dirt)) => dirt,
                 Err(error) => {
                     // What has changed under the look is looked at again; what is damaged, a pass will find.
-                    tracing::warn!(log = %log.name(), %error, "cannot determine the range to compact");
+                    warn!(log = %log.name(), %error, "cannot determine the range to compact");
                     tracked.look_ms = Some(now_ms + RETRY_MS);
                     return true;
                 }
@@ -173,7 +174,7 @@ impl Cleaner {
         tracked.map_bytes_max = map_bytes_max;
         match done {
             Ok(done) => {
-                tracing::debug!(log = %log.name(), range = ?dirt.range, ?done, "compacted");
+                debug!(log = %log.name(), range = ?dirt.range, ?done, "compacted");
                 log.set_clean_end(&dirt.view, done.clean_end);
                 tracked.horizon_ms = done.seen.next_horizon_ms;
                 tracked.held_end = done.seen.held_end;
@@ -185,11 +186,11 @@ impl Cleaner {
             }
             Err(Stop::Interrupted) => tracked.look_ms = Some(now_ms + RETRY_MS),
             Err(error @ Stop::NoRoom) => {
-                tracing::warn!(log = %log.name(), %error, "compaction postponed");
+                warn!(log = %log.name(), %error, "compaction postponed");
                 tracked.look_ms = Some(wall_ms() + NO_ROOM_MS);
             }
             Err(Stop::Unreadable(error)) => {
-                tracing::error!(log = %log.name(), %error, "cannot compact log");
+                error!(log = %log.name(), %error, "cannot compact log");
                 tracked.uncleanable = Some((log.settings(), log.cuts()));
                 tracked.look_ms = None;
             }

@@ -40,6 +40,7 @@ use super::log::{Flushed, Journaled};
 use super::log_dir::LogDir;
 use super::room::Space;
 use super::{Error, PartitionLog, Result, fs, syncer};
+use crate::types::log::warn;
 use crate::types::time::now;
 use crate::types::{Uuid, random};
 
@@ -251,7 +252,7 @@ impl Journal {
     /// their segments, and no void entry is needed any more.
     fn remove_if_full(&self, state: &mut State, dir: &LogDir, error: Error) -> Result<()> {
         let Some(file) = state.file.take_if(|_| error.is_full()) else { return Err(error) };
-        tracing::warn!(%error, "no room for the journal; syncing segments until there is");
+        warn!(%error, "no room for the journal; syncing segments until there is");
         let first_sequence = file.head.sequence + 1;
         drop(file);
         sync_journaled_files(dir)?;
@@ -304,7 +305,7 @@ impl Journal {
             state.on_mark_cleared(dir, mark::set(dir, None)).ok()?;
         }
         if state.file.as_ref()?.is_unlinked() {
-            tracing::warn!(dir = %dir.path.display(), "the journal was removed; syncing its records and creating a new one");
+            warn!(dir = %dir.path.display(), "the journal was removed; syncing its records and creating a new one");
             // Without room or a descriptor, the next checkpoint tries again.
             let _ = self.replace_file(state, dir).map_err(|error| dir.fail_unless_full(error));
         }
@@ -416,7 +417,7 @@ impl State {
         match create() {
             Ok(()) => (self.file, self.is_mark_stale) = (self.unmarked.take(), false),
             Err(error) if error.passes() && is_first => {
-                tracing::warn!(%error, "cannot create the journal yet; syncing segments instead");
+                warn!(%error, "cannot create the journal yet; syncing segments instead");
             }
             Err(error) if error.passes() => {}
             Err(error) => return Err(dir.fail(error)),

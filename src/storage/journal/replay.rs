@@ -19,6 +19,7 @@ use super::super::segment::file_name;
 use super::super::{Error, LIFE_FILE, Result, fs};
 use super::{Entry, JOURNAL, StoredJournal, mark};
 use crate::record::{Batch, batches};
+use crate::types::log::{error, info, warn};
 use crate::types::probes::{self, mutated};
 use crate::types::time::now;
 use crate::types::{Offset, TopicId, TopicIdPartition, TopicPartition};
@@ -90,17 +91,17 @@ pub(in super::super) fn recover(expected: &Expectation, lock: Option<&File>) -> 
         let Replayed { restored, loss } = &mut replay.result;
         *loss = journal.damage.or(loss.take());
         if let Some(reason) = loss.take_if(|_| expected.kept_page_cache) {
-            tracing::warn!(path = %path.display(), reason, "damaged journal; the page cache has its records");
+            warn!(path = %path.display(), reason, "damaged journal; the page cache has its records");
             sync_all_logs(dir, &opened)?;
         }
         let (partitions, records) =
             (restored.len(), restored.iter().map(|it| it.records).sum::<u64>());
-        tracing::info!(dir = %dir.display(), partitions, records, took = ?started.elapsed(), "journal replayed");
+        info!(dir = %dir.display(), partitions, records, took = ?started.elapsed(), "journal replayed");
     }
     if let Some(reason) = &replay.result.loss {
         fs::remove_if_exists(&dir.join(LIFE_FILE))?;
         fs::sync_dir(dir)?;
-        tracing::error!(
+        error!(
             path = %path.display(), reason,
             "damaged journal: the latest records of partitions in this log directory may be lost; those with other replicas fetch them from there"
         );

@@ -18,6 +18,7 @@ use super::EPOCHS;
 use super::damage::Damage;
 use crate::record::BatchHeader;
 use crate::types::Offset;
+use crate::types::log::warn;
 use crate::types::probes::mutated;
 
 /// The result of the checks.
@@ -111,7 +112,7 @@ impl Auditor<'_> {
         let is_unconfirmed = self.found.lost_manifest && self.found.kept_page_cache;
         if !self.found.is_trusted && is_unconfirmed && self.found.is_replicated && first < claimed {
             // A wrong start would spread to the other replicas, while a true one comes back from them.
-            tracing::warn!(log = %self.found.name, claimed, start = first, "unconfirmed log start checkpoint ignored");
+            warn!(log = %self.found.name, claimed, start = first, "unconfirmed log start checkpoint ignored");
             offsets.log_start = first;
         } else if !self.found.is_trusted {
             // A deletion up to the checkpointed start that a power loss interrupted confirms the checkpoint.
@@ -130,7 +131,7 @@ impl Auditor<'_> {
             if let Some(start) = self.first_epoch_start().filter(|_| is_past_head)
                 && (first..claimed).contains(&start)
             {
-                tracing::warn!(log = %self.found.name, claimed, start, "unconfirmed log start checkpoint ignored");
+                warn!(log = %self.found.name, claimed, start, "unconfirmed log start checkpoint ignored");
                 offsets.log_start = start;
             }
         }

@@ -17,6 +17,7 @@ use super::super::ownership::Contents;
 use super::super::segment::{Segment, base_offset, file_name};
 use super::super::{AppendError, Error, ReadError, Result};
 use super::{PARTITION_METADATA, PartitionLog, Writer};
+use crate::types::log::{error, info, warn};
 use crate::types::time::{now, wall_ms};
 use crate::types::{LeaderEpoch, Offset};
 
@@ -208,7 +209,7 @@ impl PartitionLog {
     }
 
     fn on_damaged(&self, damage: Damage) {
-        tracing::error!(
+        error!(
             log = %self.name, from = damage.from, reason = damage.reason,
             "records that were on disk are damaged; the replica is offline until it is repaired from a leader"
         );
@@ -227,7 +228,7 @@ impl PartitionLog {
             self.publish_health(true);
             // Under the lock, so that no repair has begun by then.
             if let Err(error) = damage.write(&self.path().join(DAMAGE_MARK), Durable::Later) {
-                tracing::warn!(log = %self.name, %error, "cannot persist the damage marker");
+                warn!(log = %self.name, %error, "cannot persist the damage marker");
             }
         }
     }
@@ -313,7 +314,7 @@ impl PartitionLog {
                 Ok(()) => {
                     *self.health.lock() = Health::Repairing;
                     let from = self.end_offset();
-                    tracing::warn!(log = %self.name, from, "repairing damaged replica from its leader");
+                    warn!(log = %self.name, from, "repairing damaged replica from its leader");
                 }
                 Err(error) => {
                     let error = self.on_cut_failed(error);
@@ -387,7 +388,7 @@ impl PartitionLog {
         self.dir().chores.add(|chores| chores.doom(now(), damaged));
         self.dir().damages.repaired.fetch_add(1, Ordering::Relaxed);
         self.on_whole();
-        tracing::info!(log = %self.name, end = self.end_offset(), "repaired from peer");
+        info!(log = %self.name, end = self.end_offset(), "repaired from peer");
         Ok(())
     }
 

@@ -24,6 +24,7 @@ use super::truncate::remove_segment;
 use super::{PartitionLog, Writer};
 use crate::metadata::config::{Durability, TopicSettings};
 use crate::record::{BatchHeader, EndMarker};
+use crate::types::log::{info, warn};
 use crate::types::time::{steady_ms, wall_ms};
 use crate::types::{LeaderEpoch, Offset, TimestampMs};
 
@@ -41,7 +42,7 @@ pub(in super::super) fn open_log(
         let frozen = LogEntry { is_frozen: true, ..found.entry };
         log.entry_state.lock().frozen = Some(Box::new(frozen));
     } else if distrusted.is_some() {
-        tracing::info!(log = %log.name, "log marked as damaged is intact");
+        info!(log = %log.name, "log marked as damaged is intact");
         Damage::forget(&log.path())?;
     }
     log.is_configured.store(false, Ordering::Relaxed);
@@ -142,7 +143,7 @@ pub(super) fn load(
     log.durable_end_offset.store(durable_end, Ordering::Release);
     *log.epochs.lock() = epochs;
     if has_wrong_epochs && damage.is_none() {
-        tracing::warn!(log = %log.name, "wrong or missing leader-epoch-checkpoint rebuilt");
+        warn!(log = %log.name, "wrong or missing leader-epoch-checkpoint rebuilt");
         match log.write_epochs_if_changed() {
             Err(error) if error.is_full() => {}
             written => written?,
@@ -308,7 +309,7 @@ impl<'a> Opening<'a> {
             }
             for &later in later.iter().rev() {
                 let later = Segment::open_unindexed(&self.log.path(), later, self.now_ms)?;
-                tracing::warn!(path = %later.path().display(), "deleting segment that follows lost records");
+                warn!(path = %later.path().display(), "deleting segment that follows lost records");
                 remove_segment(&later)?;
             }
             break;
@@ -370,7 +371,7 @@ impl<'a> Opening<'a> {
         let segment = Segment::open_trusted(&self.log.path(), base, end, self.now_ms)?
             .filter(|segment| listed.is_none_or(|listed| segment.verify_indexes(listed)));
         let Some(segment) = segment else {
-            tracing::warn!(log = %self.log.name, segment = base, "wrong or missing index; rebuilding");
+            warn!(log = %self.log.name, segment = base, "wrong or missing index; rebuilding");
             return Ok(None);
         };
         if next_base.is_none() {
@@ -452,7 +453,7 @@ impl<'a> Opening<'a> {
             let reason = format!("byte {position} of segment {base}: {error}");
             self.damage = Some(Damage { from, segment: base, reason });
         } else {
-            tracing::warn!(
+            warn!(
                 path = %segment.path().display(), position, size, reason = %error,
                 "truncating the damaged end of a segment"
             );

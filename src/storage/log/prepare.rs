@@ -15,6 +15,7 @@ use super::damage::REPAIR_MARK;
 use super::entry::read_snapshot_crc;
 use super::replace::Leftovers;
 use super::truncate::remove_segment;
+use crate::types::log::warn;
 
 /// Returns the files to open and the findings.
 pub(super) fn prepare(dir: &Path, found: &mut FoundLog) -> Result<(PartitionFiles, Audit)> {
@@ -53,7 +54,7 @@ pub(super) fn is_repairing(dir: &Path, found: &FoundLog) -> Result<bool> {
     // A repair that began since would have set aside a listed segment, or left its damage mark.
     let is_known_whole = entry.derived.is_some() && !entry.is_frozen && !entry.is_repairing;
     if is_known_whole && mark.exists() && !dir.join(super::DAMAGE_MARK).exists() {
-        tracing::warn!(path = %mark.display(), "stale repair mark removed");
+        warn!(path = %mark.display(), "stale repair mark removed");
         remove_if_exists(&mark)?;
     }
     Ok(entry.is_repairing || mark.exists())
@@ -61,7 +62,7 @@ pub(super) fn is_repairing(dir: &Path, found: &FoundLog) -> Result<bool> {
 
 fn set_aside(path: &Path) -> Result<()> {
     let kept = keep_as_stray(path)?;
-    tracing::warn!(path = %kept.display(), "segment is not part of this log; set aside");
+    warn!(path = %kept.display(), "segment is not part of this log; set aside");
     Ok(())
 }
 
@@ -97,7 +98,7 @@ fn drop_foreign_snapshots(dir: &Path, found: &FoundLog, files: &mut PartitionFil
             None => offset < recovery_point || found.entry.is_closed,
         };
         if is_foreign {
-            tracing::warn!(path = %path.display(), "producer snapshot is not in the manifest; replaying the log");
+            warn!(path = %path.display(), "producer snapshot is not in the manifest; replaying the log");
             remove_if_exists(&path)?;
         } else {
             files.snapshots.push(offset);

@@ -18,6 +18,7 @@ use super::super::{Error, Result};
 use super::PartitionLog;
 use super::discard::offsets_of;
 use crate::types::Offset;
+use crate::types::log::info;
 
 /// A log at one moment.
 #[derive(Debug, Clone)]
@@ -204,7 +205,7 @@ impl Leftovers {
             match path.extension().and_then(|extension| extension.to_str()) {
                 Some("log") if is_begun => {
                     let end = end_of(&swap)?;
-                    tracing::info!(path = %swap.display(), end, "completing interrupted compaction");
+                    info!(path = %swap.display(), end, "completing interrupted compaction");
                     // Of the first one, nothing but indexes may be left. They are not those of the new segment.
                     let originals = bases.iter().copied().filter(|it| (base..end).contains(it));
                     for original in originals.chain([base]) {

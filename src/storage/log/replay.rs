@@ -11,6 +11,7 @@ use super::super::{ReadError, Result};
 use super::truncate::into_error;
 use super::{PartitionLog, Producers};
 use crate::record::{BatchHeader, EndMarker};
+use crate::types::log::warn;
 use crate::types::{Offset, TimestampMs};
 
 #[derive(Debug, Default)]
@@ -46,7 +47,7 @@ impl Replay {
             let path = log.snapshot_path(snapshot);
             let content = fs::read_lossy(&path)?.unwrap_or_default();
             let Some(producers) = Producers::decode(&content, snapshot, steady_ms) else {
-                tracing::warn!(path = %path.display(), "producer snapshot is damaged; replaying the log");
+                warn!(path = %path.display(), "producer snapshot is damaged; replaying the log");
                 fs::remove_if_exists(&path)?;
                 snapshots.remove(count);
                 continue;

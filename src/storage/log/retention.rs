@@ -16,6 +16,7 @@ use super::super::{AppendError, Result, fs};
 use super::truncate::into_error;
 use super::{PartitionLog, Writer};
 use crate::metadata::config::TopicSettings;
+use crate::types::log::info;
 use crate::types::time::now;
 use crate::types::{Offset, TimestampMs};
 
@@ -117,7 +118,7 @@ impl PartitionLog {
                     end
                 }
             };
-            tracing::info!(
+            info!(
                 log = %self.name, segments = look.expired, from = self.start_offset(), to = start,
                 "log start offset advanced by retention"
             );

@@ -23,6 +23,7 @@ use super::damage::{Damage, REPAIR_MARK};
 use super::{EPOCHS, PartitionLog, Writer, open};
 use crate::record::{BatchHeader, EndMarker, assign_offset, without_records};
 use crate::types::Offset;
+use crate::types::log::warn;
 
 const COPY_SIZE: usize = 1 << 20;
 
@@ -40,7 +41,7 @@ impl PartitionLog {
         self.on_whole();
         drop(writer);
         let (start, end) = (self.start_offset(), self.end_offset());
-        tracing::warn!(log = %self.name, start, end, reason, "data loss accepted; replica is back in service");
+        warn!(log = %self.name, start, end, reason, "data loss accepted; replica is back in service");
         self.flush_soon();
         Ok(())
     }
@@ -203,7 +204,7 @@ impl Salvage<'_> {
     fn fill_up_to(&mut self, next: Offset) -> Option<(Offset, Vec<u8>)> {
         let last = self.last.filter(|last| is_gap(last.next_offset(), next))?;
         let from = last.next_offset();
-        tracing::warn!(path = %self.dir.display(), from, to = next - 1, "lost offsets are skipped");
+        warn!(path = %self.dir.display(), from, to = next - 1, "lost offsets are skipped");
         let open: Vec<_> =
             self.producers.entries().filter(|it| it.transaction_first_offset >= 0).collect();
         let (mut batches, mut end) = (Vec::new(), from);

@@ -10,6 +10,7 @@ use super::super::slice::Slice;
 use super::super::{ReadError, Result};
 use super::{MaxTimestamp, Segment, State};
 use crate::record::BatchHeader;
+use crate::types::log::warn;
 use crate::types::{Offset, TimestampMs};
 
 /// What a reader wants.
@@ -190,7 +191,7 @@ impl Segment {
         if is_right {
             return Ok(Scanner::new(file, position, size));
         }
-        tracing::warn!(path = %self.index_path().display(), ?entry, "ignoring invalid index entry");
+        warn!(path = %self.index_path().display(), ?entry, "ignoring invalid index entry");
         Ok(Scanner::new(file, 0, size))
     }
 

@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use parking_lot::Mutex;
-use tracing::{error, warn};
 
 use crate::broker::link::status::Progress;
 use crate::broker::{Partition, cold_read, disk_watch};
@@ -19,6 +18,7 @@ use crate::link::verdict::{self, Failure, Local};
 use crate::metadata::link::{Mirror, MirrorTopic, SourceEpochs};
 use crate::protocol::kafka::{FetchPartitionResponse, Records};
 use crate::record::{BatchHeader, FOREIGN_OFFSET_MAX, ForeignBatches};
+use crate::types::log::{error, warn};
 use crate::types::{LeaderEpoch, Offset, TimestampMs, TopicId, time};
 
 /// After a problem that another source leader does not solve.

@@ -14,7 +14,6 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
-use tracing::{info, warn};
 
 pub(super) use self::acls::wanted_acls;
 pub(in crate::broker) use self::offsets::CopyOffsets;
@@ -29,6 +28,7 @@ use crate::link::source::{Bound, Layout, Source};
 use crate::metadata::link::{Link, schema};
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
+use crate::types::log::{info, warn};
 use crate::types::tasks::timeout;
 use crate::types::{Offset, TimestampMs, TopicIdPartition, Uuid, time};
 

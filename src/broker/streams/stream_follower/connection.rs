@@ -8,7 +8,6 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
-use tracing::{debug, error, info, warn};
 
 use super::Target;
 use super::subscriptions::{Followed, Subscriptions};
@@ -23,6 +22,7 @@ use crate::protocol::native::{
     AckedPartition, Frame, Kind, Purpose, PushEntry, PushEvent, ReplicaAck, ReplicaPush,
     ReplicaSubscribe, Subscription,
 };
+use crate::types::log::{debug, error, info, warn};
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
 use crate::types::tasks::boxed;

@@ -6,10 +6,9 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use tracing::{info, warn};
-
 use super::open_sled;
 use super::segments::{drop_torn_tail, write_buffer, written_end};
+use crate::types::log::{info, warn};
 
 pub(super) const DATA_FILE: &str = "db";
 const CONFIG_FILE: &str = "conf";

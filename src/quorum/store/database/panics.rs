@@ -11,10 +11,9 @@ use std::process::{self, Command};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{env, fs, io};
 
-use tracing::{error, warn};
-
 use super::files::DATA_FILE;
 use crate::quorum::store::directory::Error;
+use crate::types::log::{error, warn};
 
 const UNREADABLE: &str = "KONTIKI_UNREADABLE_LOG";
 const REASON: &str = "the log cannot be recovered";

@@ -9,7 +9,7 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 
-use tracing::warn;
+use crate::types::log::warn;
 
 /// sled's default, which its `conf` file fixes for good.
 pub(super) const SEGMENT_SIZE: u64 = 512 << 10;

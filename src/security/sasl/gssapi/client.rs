@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tracing::debug;
 
 use super::layers::{WITHOUT_LAYER, check_offer};
 use super::library::Context;
@@ -14,6 +13,7 @@ use super::tickets::{TicketSource, Tickets};
 use crate::net::BoxFuture;
 use crate::security::sasl::renewal::{Renewal, Schedule, fraction, millis, retry_backoff};
 use crate::security::sasl::{ClientExchange, ClientMechanism, Failure, Settings, Workers};
+use crate::types::log::debug;
 
 const RECENT_TARGETS_MAX: usize = 256;
 

@@ -6,11 +6,10 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use tracing::warn;
-
 use super::library::{Credential, Library, Usage};
 use super::options::{Keytab, Options, TicketCache};
 use crate::security::sasl::Failure;
+use crate::types::log::warn;
 
 pub(super) struct Tickets {
     library: &'static Library,

@@ -9,12 +9,12 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use tracing::warn;
 
 use super::endpoint::{Endpoint, read_file};
 use super::keys::Keys;
 use crate::security::sasl::renewal::{FOREVER, Lease, Renewal, millis, retry_backoff};
 use crate::security::sasl::{Failure, Settings};
+use crate::types::log::warn;
 use crate::types::time;
 
 pub(super) const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
