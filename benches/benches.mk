@@ -4,7 +4,7 @@
 
 # How long a log directory takes to open: 10,000 partitions, and 3 GiB in one.
 start-time:
-	cargo test --release --locked --features long-tests --lib storage::tests::start_time -- --nocapture --test-threads 1
+	cargo test --release --locked --package kontiki-storage --features long-tests --lib storage::tests::start_time -- --nocapture --test-threads 1
 
 # How long writers wait when the leader is killed, frozen or cut off, when it was the active controller too, and while all
 # nodes are restarted one after the other: N times each, on the release build. Last lines of each run: medians and maxima.
@@ -16,7 +16,7 @@ failover:
 
 # What storage costs beside the least that could do its work. `make bench-storage ARGS=append` runs one part.
 bench-storage:
-	cargo bench --locked --bench storage -- $(ARGS)
+	cargo bench --locked --package kontiki --bench storage -- $(ARGS)
 
 # A replicated log and durable appends, as bare programs on the disk of TMPDIR. ARGS="100 x" selects rows. Linux only.
 bench-floor: BUILT = $(or $(CARGO_TARGET_DIR),target)
@@ -26,12 +26,12 @@ bench-floor:
 
 # Throughput and latency of a three-node cluster on this machine, by our own client.
 bench:
-	cargo bench --locked --bench cluster $(ARGS)
+	cargo bench --locked --package kontiki --bench cluster $(ARGS)
 
 # 1,000 groups with 10,000 members: idle cost, and rebalances of one; and how fast a coordinator loads a million offsets,
 # which `make bench-groups ARGS=load` measures alone.
 bench-groups:
-	cargo bench --locked --bench groups -- $(ARGS)
+	cargo bench --locked --package kontiki --bench groups -- $(ARGS)
 
 # The same workloads against Kontiki and Apache Kafka, on one node and three. Needs Python, Java and Maven. BIN skips the build.
 COMPARISON = BIN='$(abspath $(or $(BIN),$(or $(CARGO_TARGET_DIR),target)/release/kontiki))' PYTHONPATH=tests/support/launcher python3 -uB
@@ -61,20 +61,20 @@ bench-share-groups:
 
 # The cost of 10,000 ACLs, and the accuracy of byte quotas. ARGS=acls or ARGS=quotas runs one part.
 bench-security:
-	cargo bench --locked --bench security -- $(ARGS)
+	cargo bench --locked --package kontiki --bench security -- $(ARGS)
 
 # Produce latency beside a cold reader and beside 5,000 idle connections. ARGS=cold or ARGS=idle runs one part.
 bench-neighbours:
-	cargo bench --locked --bench neighbours -- $(ARGS)
+	cargo bench --locked --package kontiki --bench neighbours -- $(ARGS)
 
 # Searches through 1 GB against `kontiki consume`, and produce latency beside them. Fails above twice either. MB=N takes another size.
 bench-search:
-	cargo bench --locked --bench neighbours -- search $(ARGS)
+	cargo bench --locked --package kontiki --bench neighbours -- search $(ARGS)
 
 # Failover, recovery and memory with 100,000 idle partitions. ARGS=N takes another number.
 bench-scale:
-	cargo bench --locked --bench scale -- $(ARGS)
+	cargo bench --locked --package kontiki --bench scale -- $(ARGS)
 
 # Compaction of 1 GB with ten million keys: rate beside a plain copy, and memory.
 bench-compaction:
-	cargo bench --locked --bench compaction
+	cargo bench --locked --package kontiki --bench compaction

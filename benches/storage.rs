@@ -1,4 +1,4 @@
-//! `cargo bench --bench storage`: what storage costs beside the least that could do its work. With an argument, only the
+//! `make bench-storage`: what storage costs beside the least that could do its work. With an argument, only the
 //! part of that name: `validate`, `append` or `sync`.
 //!
 //! Figures are CPU-seconds per GB where they can be: those hold from run to run, also beside other programs.

@@ -1,71 +1,22 @@
 //! Kontiki: a replicated commit log that needs nothing beside itself.
 //!
-//! The modules are listed in reading order, lowest layer first. A module imports only from modules above it in this
-//! list; `tests/tidy.rs` checks that. `ARCHITECTURE.md` has the map.
+//! [`client`] talks to a cluster, and [`node`] runs a node inside a program. This crate holds the command line and
+//! re-exports the rest from the crates of its workspace. `ARCHITECTURE.md` has the map.
 
-// `make unit-lower` compiles the unit tests without the upper layers, which are the only users of much that is left.
-#![cfg_attr(all(test, feature = "lower-layers"), allow(unused, unreachable_pub))]
+#![warn(missing_debug_implementations)]
 
-pub mod types;
-
-pub mod codec;
-pub mod protocol;
-pub mod record;
-
-pub mod metadata;
-
-pub mod controller;
-pub mod coordinator;
-pub mod replication;
-
-#[cfg(not(all(test, feature = "lower-layers")))]
-mod logging;
-#[cfg(not(all(test, feature = "lower-layers")))]
-pub mod net;
-#[cfg(not(all(test, feature = "lower-layers")))]
-mod schema;
-#[cfg(not(all(test, feature = "lower-layers")))]
-mod security;
-pub mod storage;
-
-#[cfg(feature = "simulation")]
-#[doc(hidden)]
-pub mod link;
-#[cfg(not(any(feature = "simulation", all(test, feature = "lower-layers"))))]
-mod link;
-#[cfg(not(all(test, feature = "lower-layers")))]
-pub mod quorum;
-
-#[cfg(not(all(test, feature = "lower-layers")))]
-pub mod broker;
-
-#[cfg(not(all(test, feature = "lower-layers")))]
-pub mod client;
-
-#[cfg(not(all(test, feature = "lower-layers")))]
-mod service;
-
-#[cfg(not(all(test, feature = "lower-layers")))]
-pub mod admin;
-#[cfg(not(all(test, feature = "lower-layers")))]
-pub mod server;
-
-#[cfg(not(all(test, feature = "lower-layers")))]
-pub mod checker;
-#[cfg(not(all(test, feature = "lower-layers")))]
-pub mod config;
-#[cfg(feature = "simulation")]
-#[doc(hidden)]
-pub mod model;
-#[cfg(not(any(feature = "simulation", all(test, feature = "lower-layers"))))]
-mod model;
-#[cfg(not(all(test, feature = "lower-layers")))]
-pub mod telemetry;
-
-#[cfg(not(all(test, feature = "lower-layers")))]
-pub mod node;
-
-#[cfg(not(all(test, feature = "lower-layers")))]
+mod api;
 pub mod cli;
-#[cfg(any(all(test, not(feature = "lower-layers")), fuzzing))]
-pub mod fuzzing;
+
+#[cfg(fuzzing)]
+pub use kontiki_admin::fuzzing;
+#[cfg(not(feature = "simulation"))]
+use kontiki_admin::model;
+use kontiki_admin::service;
+use kontiki_client::security;
+use kontiki_server::logging;
+#[cfg(feature = "simulation")]
+#[doc(hidden)]
+pub use {kontiki_admin::model, kontiki_client::link};
+
+pub use self::api::*;

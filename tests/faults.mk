@@ -2,9 +2,12 @@
 
 .PHONY: sim drill test-disk test-namespaces power-loss quiet-run kill-rounds damage crash share-drill kafka-power-loss memory-test
 
+# Without --package, the test hooks of all members would be in the binary.
+RELEASE_TEST = cargo test --release --locked --package kontiki
+
 # Whole clusters in one thread, in virtual time: N seeds from SEED on; SEED alone runs one and tells what happened.
 # WORKLOAD=mixed runs whole brokers against the reference model.
-SIM = nice cargo test --locked --config profile.dev.package.kontiki.opt-level=2 --features simulation --test sim
+SIM = nice cargo test --locked --profile simulation --package kontiki-sim --features simulation
 sim:
 	SEED=$(SEED) N=$(if $(SEED),$(N),$(or $(N),20000)) $(SIM)
 
@@ -29,16 +32,16 @@ test-namespaces:
 # Power loss of all three nodes at once, under load, ROUNDS times, on the release build.
 ROUNDS ?= 50
 power-loss:
-	KONTIKI_POWER_ROUNDS=$(ROUNDS) cargo test --release --locked --test disk power_loss -- --nocapture $(ARGS)
+	KONTIKI_POWER_ROUNDS=$(ROUNDS) $(RELEASE_TEST) --test disk power_loss -- --nocapture $(ARGS)
 
 # Nothing may happen for MINUTES with every core busy and disks that stall for a second: no election, fencing or ISR change.
 MINUTES ?= 30
 quiet-run:
-	KONTIKI_QUIET_MINUTES=$(MINUTES) cargo test --release --locked --features long-tests --test disk quiet -- --nocapture $(ARGS)
+	KONTIKI_QUIET_MINUTES=$(MINUTES) $(RELEASE_TEST) --features long-tests --test disk quiet -- --nocapture $(ARGS)
 
 # kill -9 of one node or all of them, under a load that changes, ROUNDS times, on the release build.
 kill-rounds:
-	KONTIKI_KILL_ROUNDS=$(ROUNDS) cargo test --release --locked --test cluster kill_9 -- --nocapture $(ARGS)
+	KONTIKI_KILL_ROUNDS=$(ROUNDS) $(RELEASE_TEST) --test cluster kill_9 -- --nocapture $(ARGS)
 
 # Damages one file or directory of one node and checks every replica: N seeds from SEED on; SEED alone runs one.
 damage:

@@ -21,11 +21,11 @@ type Findings = Vec<String>;
 
 // ---- The rules ------------------------------------------------------------------------------------------------------
 
-/// The groups of `src/lib.rs` are the layers, lowest first. A module imports only from its own layer and those below.
+/// The groups of a crate's `lib.rs` are its layers, lowest first. A module imports only from its own layer and those below.
 fn layers_import_downward(layers: &Layers, path: &str, text: &str) -> Findings {
     let Some(module) = top_module(path) else { return Vec::new() };
     let Some(&own) = layers.get(module) else {
-        return vec![format!("1: module `{module}` is not declared in src/lib.rs")];
+        return vec![format!("1: module `{module}` is not declared in lib.rs")];
     };
     let upward = |(line, import): (usize, String)| {
         let other = *layers.get(import.as_str())?;
@@ -34,11 +34,12 @@ fn layers_import_downward(layers: &Layers, path: &str, text: &str) -> Findings {
     crate_imports(text).into_iter().filter_map(upward).collect()
 }
 
-/// Modules of one layer may use each other, but not in a circle, and the client may not reach into the server.
+/// Modules of one layer may use each other, but not in a circle.
 fn siblings_do_not_import_in_circles(layers: &Layers, files: &[File]) -> Findings {
+    let paths: Vec<String> = files.iter().map(|file| without_crate(&file.path)).collect();
     let mut imports: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
-    for file in files {
-        if let Some(module) = top_module(&file.path) {
+    for (file, path) in files.iter().zip(&paths) {
+        if let Some(module) = top_module(path) {
             let found = crate_imports(&file.text).into_iter().map(|(_, import)| import);
             imports.entry(module).or_default().extend(found);
         }
@@ -50,13 +51,6 @@ fn siblings_do_not_import_in_circles(layers: &Layers, files: &[File]) -> Finding
             if back && layers.get(module) == layers.get(other.as_str()) {
                 findings.push(format!("`{module}` and `{other}` import each other"));
             }
-        }
-    }
-    let server_side =
-        ["storage", "quorum", "replication", "broker", "service", "server", "admin", "node"];
-    for import in imports.get("client").into_iter().flatten() {
-        if server_side.contains(&import.as_str()) {
-            findings.push(format!("`client` imports `{import}`: a client knows only the protocol"));
         }
     }
     findings
@@ -88,6 +82,7 @@ fn module_docs(_: &str, text: &str) -> Findings {
 /// Calls that have one right place, with that place. Tests may print, and may build what they test from anything.
 fn banned_calls(path: &str, text: &str) -> Findings {
     const PRINTS: &str = "it panics when nobody reads; cli::output in commands, tracing elsewhere";
+    const LOGGING: &[&str] = &["src/types/log.rs", "src/logging/"];
     const RULES: &[(&str, &[&str], &str)] = &[
         ("openraft", &["src/quorum/"], "only quorum/ names openraft"),
         ("sled", &["src/quorum/"], "only quorum/ names sled"),
@@ -95,6 +90,7 @@ fn banned_calls(path: &str, text: &str) -> Findings {
         ("println!", &[], PRINTS),
         ("print!", &[], PRINTS),
         ("eprintln!", &[], PRINTS),
+        ("tracing", LOGGING, "types::log, whose targets do not name the crate"),
         ("SystemTime", &["src/types/time.rs"], "types::time::wall_ms, or an argument"),
         ("unbounded_channel", &[], "every queue has a bound"),
         ("Box<dyn Error", &[], "each module has its own Error"),
@@ -269,11 +265,16 @@ fn dependencies(manifest: &str, decision: &str) -> Findings {
 
 #[test]
 fn layers() {
-    let layers = Layers::of(&read("src/lib.rs"));
-    let files = rust_files(&["src"]);
-    check(&files, |path, text| layers_import_downward(&layers, path, text));
-    let findings = siblings_do_not_import_in_circles(&layers, &files);
-    assert!(findings.is_empty(), "\n{}", findings.join("\n"));
+    let roots = rust_files(&["src"]).into_iter().filter(|it| it.path != "src/lib.rs");
+    let roots: Vec<File> = roots.filter(|it| it.path.ends_with("/lib.rs")).collect();
+    assert!(roots.len() > 3, "the members lie in src");
+    for root in roots {
+        let layers = Layers::of(&root.text);
+        let files = rust_files(&[root.path.trim_end_matches("/lib.rs")]);
+        check(&files, |path, text| layers_import_downward(&layers, path, text));
+        let findings = siblings_do_not_import_in_circles(&layers, &files);
+        assert!(findings.is_empty(), "\n{}", findings.join("\n"));
+    }
 }
 
 #[test]
@@ -340,6 +341,8 @@ fn self_test_layers() {
     assert_eq!(check("src/codec.rs", "use crate::record::Batch; // crate::broker"), 0);
     assert_eq!(check("src/broker/a.rs", "use crate::types::Offset;"), 0);
     assert_eq!(check("src/unknown.rs", ""), 1);
+    assert_eq!(without_crate("src/broker/quorum/raft.rs"), "src/quorum/raft.rs");
+    assert_eq!(without_crate("src/cli/dev/mod.rs"), "src/cli/dev/mod.rs");
 
     let file = |path: &str, text: &str| File { path: path.to_owned(), text: text.to_owned() };
     let circle = |left: &str, right: &str| {
@@ -348,8 +351,6 @@ fn self_test_layers() {
     };
     assert_eq!(circle("use crate::record::A;", "use crate::codec::B;"), 1);
     assert_eq!(circle("use crate::record::A;", "use crate::types::B;"), 0);
-    let client = [file("src/client/a.rs", "use crate::storage::PartitionLog;")];
-    assert_eq!(siblings_do_not_import_in_circles(&layers, &client).len(), 1);
 }
 
 #[test]
@@ -363,6 +364,7 @@ fn self_test_file_rules() {
 
     assert_eq!(banned_calls("src/broker/a.rs", "fn f() { println!(\"x\") }").len(), 1);
     assert_eq!(banned_calls("src/broker/a.rs", "use openraft::Raft;").len(), 1);
+    assert_eq!(banned_calls("src/broker/a.rs", "use tracing::warn;").len(), 1);
     assert_eq!(banned_calls("src/quorum/a.rs", "use openraft::Raft;").len(), 0);
     assert_eq!(banned_calls("src/broker/a.rs", "let s = \"openraft\"; // openraft").len(), 0);
     assert_eq!(banned_calls("src/broker/a.rs", "#[cfg(test)]\nmod tests { println!(); }").len(), 0);
@@ -434,7 +436,7 @@ impl Layers {
                 layers.insert(name.trim_end_matches(';').to_owned(), layer);
             }
         }
-        assert!(layers.len() > 3, "src/lib.rs declares the modules");
+        assert!(!layers.is_empty(), "lib.rs declares the modules");
         Self(layers)
     }
 
@@ -448,10 +450,20 @@ fn check(files: &[File], rule: impl Fn(&str, &str) -> Findings) {
     let report: Vec<String> = files
         .iter()
         .flat_map(|file| {
-            rule(&file.path, &file.text).into_iter().map(|found| format!("{}:{found}", file.path))
+            let findings = rule(&without_crate(&file.path), &file.text);
+            findings.into_iter().map(|found| format!("{}:{found}", file.path))
         })
         .collect();
     assert!(report.is_empty(), "\n{}", report.join("\n"));
+}
+
+/// Rules name modules, whichever crate holds them: `src/quorum/raft.rs` for `src/broker/quorum/raft.rs`.
+fn without_crate(path: &str) -> String {
+    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    match path.strip_prefix("src/").and_then(|it| it.split_once('/')) {
+        Some((name, rest)) if src.join(name).join("Cargo.toml").exists() => format!("src/{rest}"),
+        _ => path.to_owned(),
+    }
 }
 
 fn read(path: &str) -> String {

@@ -1,7 +1,7 @@
 //! Invariant 6: a broker that is fenced or not registered is in no ISR, except as the last member of one that has no
 //! leader.
 
-use kontiki::types::NodeId;
+use kontiki_protocol::types::NodeId;
 
 use super::{History, partitions};
 

@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use kontiki::metadata::{MetadataImage, PartitionImage};
-use kontiki::types::{MetadataIndex, NodeId, TopicIdPartition, tasks};
+use kontiki_control::metadata::{MetadataImage, PartitionImage};
+use kontiki_protocol::types::{MetadataIndex, NodeId, TopicIdPartition, tasks};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 

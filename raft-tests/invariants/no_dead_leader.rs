@@ -1,7 +1,7 @@
 //! Invariant 5: nobody leads who is fenced or not registered, and no partition lacks a leader while a member of its ISR
 //! could lead.
 
-use kontiki::types::NodeId;
+use kontiki_protocol::types::NodeId;
 
 use super::{History, partitions};
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use kontiki::metadata::LeaderRecovery;
-use kontiki::types::NodeId;
+use kontiki_control::metadata::LeaderRecovery;
+use kontiki_protocol::types::NodeId;
 
 use super::{History, partitions};
 

@@ -12,6 +12,7 @@ use super::connect::Connect;
 use super::error::Failure;
 use super::output::{count, warn};
 use super::plan;
+use super::pairs::parse_pair;
 use super::session::Session;
 use super::trim::{self, TrimArgs};
 use crate::client::NewTopic;
@@ -99,7 +100,7 @@ struct CreateArgs {
     )]
     assignments: Vec<(i32, Vec<NodeId>)>,
     /// Set a topic config; may be repeated
-    #[arg(long = "config", short, value_name = "KEY=VALUE", value_parser = pairs::parse_pair)]
+    #[arg(long = "config", short, value_name = "KEY=VALUE", value_parser = parse_pair)]
     configs: Vec<(String, String)>,
     /// Succeed if the topic already exists
     #[arg(long)]
@@ -290,8 +291,8 @@ mod tests {
         let (one, other) = ((0, vec![NodeId(1)]), (1, vec![NodeId(1)]));
         assert_eq!(by_partition(vec![one.clone(), other.clone()]).expect("two").len(), 2);
         assert!(by_partition(vec![one.clone(), other, one]).is_err());
-        assert_eq!(pairs::parse_pair("a=b=c"), Ok(("a".to_owned(), "b=c".to_owned())));
-        assert_eq!(pairs::parse_pair("a="), Ok(("a".to_owned(), String::new())));
-        assert!(pairs::parse_pair("=a").is_err() && pairs::parse_pair("a").is_err());
+        assert_eq!(parse_pair("a=b=c"), Ok(("a".to_owned(), "b=c".to_owned())));
+        assert_eq!(parse_pair("a="), Ok(("a".to_owned(), String::new())));
+        assert!(parse_pair("=a").is_err() && parse_pair("a").is_err());
     }
 }

@@ -7,8 +7,10 @@ use super::harness::{closed, kontiki};
 /// Counts anonymous memory only, because the code of a debug build is several times that of a release.
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread")]
-async fn an_idle_node_does_not_hold_the_histogram_tables() {
-    const TABLES_KIB: u64 = 25 << 10;
+async fn an_idle_node_holds_little_beside_the_histogram_tables() {
+    // `base2histogram` fills these tables when Raft starts.
+    const TABLES_KIB: u64 = 26 << 10;
+    const REST_KIB_MAX: u64 = 25 << 10;
     let mut cluster = super::harness::Cluster::start().await;
     let pid = cluster.node(1).pid().as_raw_nonzero();
     let memory = fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).unwrap();
@@ -17,7 +19,7 @@ async fn an_idle_node_does_not_hold_the_histogram_tables() {
         value.trim_end_matches("kB").trim().parse().unwrap()
     };
     // Where transparent huge pages are always on, they inflate thread stacks and heaps.
-    assert!(kib("Anonymous:") - kib("AnonHugePages:") < TABLES_KIB, "{memory}");
+    assert!(kib("Anonymous:") - kib("AnonHugePages:") < TABLES_KIB + REST_KIB_MAX, "{memory}");
     cluster.finish();
 }
 

@@ -1,6 +1,6 @@
 //! Runs the README's commands in order and compares their standard output with what it shows.
 //!
-//! `make run` starts the test's binary, and `make test` is what runs this test. Every other command goes to `sh`, with
+//! `make run` starts the test's binary, and `make test` is left out. Every other command goes to `sh`, with
 //! the README's ports replaced by free ones. In shown output, `...` matches any text, and runs of spaces count as one.
 
 use std::fs;

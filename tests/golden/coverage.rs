@@ -8,15 +8,17 @@ use regex::Regex;
 use crate::{files_under, repository};
 
 /// These modules write JSON, which names its fields.
-const JSON_MODULES: [&str; 8] = [
-    "src/admin",
-    "src/checker",
+const JSON_MODULES: [&str; 10] = [
+    "src/admin/admin",
+    "src/admin/service/cluster",
     "src/cli",
-    "src/schema",
-    "src/security/audit",
-    "src/service/cluster",
-    "src/service/inventory",
-    "src/service/search",
+    "src/client/security/audit",
+    "src/server/schema",
+    "src/server/service/inventory",
+    "src/server/service/search",
+    "src/server/service/traffic.rs",
+    "src/server/service/user_edit.rs",
+    "src/tools",
 ];
 /// `Outcome` never leaves its process, and the wrappers add no bytes.
 const WITHOUT_LAYOUT: [&str; 3] = ["Outcome", "Proposal", "Frozen"];

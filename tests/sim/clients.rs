@@ -6,18 +6,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use kontiki::broker::{FetchLimits, ProduceOutcome};
-use kontiki::controller::{
+use kontiki_broker::broker::{FetchLimits, ProduceOutcome};
+use kontiki_control::controller::{
     ControllerCall, ControllerReply, ControllerRequest, CreatableTopic, Reassignment, TopicSelector,
 };
-use kontiki::metadata::config::Durability;
-use kontiki::protocol::ErrorCode;
-use kontiki::protocol::native::OffsetQuery;
-use kontiki::record::{BatchBuilder, Compression};
-use kontiki::storage::Admission;
-use kontiki::types::simulation::{random, with_world};
-use kontiki::types::tasks::{sleep, timeout};
-use kontiki::types::{LeaderEpoch, NodeId, TopicIdPartition, time};
+use kontiki_control::metadata::config::Durability;
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::native::OffsetQuery;
+use kontiki_protocol::record::{BatchBuilder, Compression};
+use kontiki_storage::storage::Admission;
+use kontiki_protocol::types::simulation::{random, with_world};
+use kontiki_protocol::types::tasks::{sleep, timeout};
+use kontiki_protocol::types::{LeaderEpoch, NodeId, TopicIdPartition, time};
 use tokio::sync::oneshot;
 
 use crate::broker::Broker;
@@ -82,7 +82,7 @@ pub(crate) fn start(cluster: &Cluster) {
 fn creatable(name: &str, partition_count: i32, replicas: usize) -> CreatableTopic {
     CreatableTopic {
         name: name.to_owned(),
-        topic_id: kontiki::types::random::uuid(),
+        topic_id: kontiki_protocol::types::random::uuid(),
         partition_count,
         replication_factor: i16::try_from(replicas).expect("a few"),
         assignments: BTreeMap::new(),

@@ -7,21 +7,21 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki::metadata::MetadataImage;
-use kontiki::metadata::config::Durability;
-use kontiki::net::{Identity, Reply};
-use kontiki::protocol::native::{Frame, Kind, NodeHello, WireError};
-use kontiki::quorum::log_store::LogStore;
-use kontiki::quorum::raft::{TypeConfig, Vote};
-use kontiki::quorum::state_machine::Fault;
-use kontiki::quorum::transport::Transport;
-use kontiki::quorum::{MetaDirectory, Quorum, QuorumConfig, database};
-use kontiki::storage::Error;
-use kontiki::storage::tape::{Crash, Tape};
-use kontiki::types::random::Seeded;
-use kontiki::types::simulation::{Group, random, with_world};
-use kontiki::types::tasks::sleep;
-use kontiki::types::{BrokerEpoch, NodeId, RaftNodeId};
+use kontiki_control::metadata::MetadataImage;
+use kontiki_control::metadata::config::Durability;
+use kontiki_client::net::{Identity, Reply};
+use kontiki_protocol::protocol::native::{Frame, Kind, NodeHello, WireError};
+use kontiki_broker::quorum::log_store::LogStore;
+use kontiki_broker::quorum::raft::{TypeConfig, Vote};
+use kontiki_broker::quorum::state_machine::Fault;
+use kontiki_broker::quorum::transport::Transport;
+use kontiki_broker::quorum::{MetaDirectory, Quorum, QuorumConfig, database};
+use kontiki_storage::storage::Error;
+use kontiki_storage::storage::tape::{Crash, Tape};
+use kontiki_protocol::types::random::Seeded;
+use kontiki_protocol::types::simulation::{Group, random, with_world};
+use kontiki_protocol::types::tasks::sleep;
+use kontiki_protocol::types::{BrokerEpoch, NodeId, RaftNodeId};
 use openraft::raft::{VoteRequest, VoteResponse};
 use openraft::storage::RaftLogReader;
 use parking_lot::Mutex;
@@ -359,7 +359,7 @@ impl Cluster {
         type Ballot = (RaftNodeId, (bool, VoteRequest<TypeConfig>));
         let (_, (is_pre_vote, request)): Ballot = asked.body().expect("it was answered");
         let answer: VoteResponse<TypeConfig> =
-            kontiki::codec::decode("vote", &reply.body, 1 << 16).expect("an answer");
+            kontiki_protocol::codec::decode("vote", &reply.body, 1 << 16).expect("an answer");
         if is_pre_vote || !answer.vote_granted {
             return;
         }

@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
-use kontiki::metadata::config::Durability;
-use kontiki::storage::tape::{Crash, Fault, Kind};
-use kontiki::types::NodeId;
-use kontiki::types::random::Seeded;
-use kontiki::types::simulation::{random, with_world};
-use kontiki::types::tasks::sleep;
+use kontiki_control::metadata::config::Durability;
+use kontiki_storage::storage::tape::{Crash, Fault, Kind};
+use kontiki_protocol::types::NodeId;
+use kontiki_protocol::types::random::Seeded;
+use kontiki_protocol::types::simulation::{random, with_world};
+use kontiki_protocol::types::tasks::sleep;
 use rustix::io::Errno;
 
 use crate::clients::{self, CLIENT, TOPIC};

@@ -6,12 +6,12 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki::net::{BoxFuture, Error, Identity, ProbeOutcome, Reply};
-use kontiki::protocol::native::{Frame, Kind, NodeHello, WhoAmIReply};
-use kontiki::quorum::transport::Router;
-use kontiki::types::simulation::{random, with_world};
-use kontiki::types::tasks::sleep;
-use kontiki::types::{HostPort, NodeId};
+use kontiki_client::net::{BoxFuture, Error, Identity, ProbeOutcome, Reply};
+use kontiki_protocol::protocol::native::{Frame, Kind, NodeHello, WhoAmIReply};
+use kontiki_broker::quorum::transport::Router;
+use kontiki_protocol::types::simulation::{random, with_world};
+use kontiki_protocol::types::tasks::sleep;
+use kontiki_protocol::types::{HostPort, NodeId};
 use tokio::sync::oneshot;
 
 use crate::cluster::Cluster;

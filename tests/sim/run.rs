@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use kontiki::quorum::database;
-use kontiki::types::mutants::{Mutant, mutate};
-use kontiki::types::random::Seeded;
-use kontiki::types::simulation::{World, with_world};
+use kontiki_broker::quorum::database;
+use kontiki_protocol::types::mutants::{Mutant, mutate};
+use kontiki_protocol::types::random::Seeded;
+use kontiki_protocol::types::simulation::{World, with_world};
 
 use crate::cluster::{Cluster, Plan};
 use crate::{clients, nemesis};

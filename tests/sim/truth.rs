@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kontiki::broker::Partition;
-use kontiki::metadata::{MetadataDelta, MetadataImage, PartitionImage};
-use kontiki::record::{DECOMPRESSED_SIZE_MAX, batches, records};
-use kontiki::storage::PartitionLog;
-use kontiki::types::simulation::random;
-use kontiki::types::{LeaderEpoch, MetadataIndex, NodeId, Offset, TopicIdPartition};
+use kontiki_broker::broker::Partition;
+use kontiki_control::metadata::{MetadataDelta, MetadataImage, PartitionImage};
+use kontiki_protocol::record::{DECOMPRESSED_SIZE_MAX, batches, records};
+use kontiki_storage::storage::PartitionLog;
+use kontiki_protocol::types::simulation::random;
+use kontiki_protocol::types::{LeaderEpoch, MetadataIndex, NodeId, Offset, TopicIdPartition};
 
 use crate::broker::Broker;
 use crate::cluster::Cluster;
@@ -349,7 +349,7 @@ impl Cluster {
     }
 
     fn topic_partitions(image: &MetadataImage) -> Vec<(TopicIdPartition, Arc<PartitionImage>)> {
-        let of_topic = |topic: &Arc<kontiki::metadata::TopicImage>| {
+        let of_topic = |topic: &Arc<kontiki_control::metadata::TopicImage>| {
             let topic_id = topic.topic_id;
             (0..)
                 .zip(topic.partitions.clone())

@@ -10,8 +10,9 @@ use std::sync::{Arc, LazyLock};
 use parking_lot::Mutex;
 use serde_json::Value;
 
-static FIXTURES: LazyLock<Value> =
-    LazyLock::new(|| serde_json::from_str(include_str!("fixtures.json")).expect("valid JSON"));
+static FIXTURES: LazyLock<Value> = LazyLock::new(|| {
+    serde_json::from_str(include_str!("../data/schemas/fixtures.json")).expect("valid JSON")
+});
 
 #[derive(Debug)]
 pub struct Fixture {

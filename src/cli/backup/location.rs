@@ -70,7 +70,7 @@ impl BucketArgs {
         };
         let invalid = |problem: String| Failure::usage(escape(&problem));
         let mut properties = match &self.bucket_config {
-            Some(path) => read_properties(path).map_err(|it| invalid(it.to_string()))?,
+            Some(path) => read_properties(path).map_err(invalid)?,
             None => BTreeMap::new(),
         };
         properties.extend(self.bucket_credentials.clone().map(|it| (CREDENTIALS.to_owned(), it)));

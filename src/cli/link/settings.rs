@@ -75,7 +75,7 @@ pub(super) fn read_source_config(
     flag: &str,
 ) -> Result<BTreeMap<String, String>, Failure> {
     let invalid = |problem: String| Failure::usage(format!("{flag}: {problem}"));
-    let mut properties = read_properties(path).map_err(|problems| invalid(problems.to_string()))?;
+    let mut properties = read_properties(path).map_err(invalid)?;
     properties.retain(|key, _| !key.starts_with("config.providers"));
     let protocol = properties.get("security.protocol").map(|it| it.to_uppercase());
     match protocol {

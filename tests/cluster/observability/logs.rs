@@ -80,6 +80,7 @@ async fn levels_change_at_run_time_and_audit_stays_on() {
     let node = &*cluster.node(1);
     assert_eq!(logged(node, "RUST_LOG").await["fields"]["directive"], "verbose");
     assert_eq!(logged(node, "starting").await["level"], "INFO");
+    assert_eq!(logged(node, "starting").await["target"], "kontiki::node::start");
     let is_from_sled = |it: &Value| it["target"].as_str().is_some_and(|it| it.starts_with("sled"));
     assert!(events(node).iter().any(is_from_sled));
     assert_eq!(
@@ -111,7 +112,7 @@ async fn levels_change_at_run_time_and_audit_stays_on() {
     eventually("a debug line of the server", || {
         let is_new = |it: &Value| {
             it["level"] == "DEBUG"
-                && it["target"].as_str().is_some_and(|it| it.contains("::server"))
+                && it["target"].as_str().is_some_and(|it| it.starts_with("kontiki::server"))
         };
         ready(events(node).into_iter().find(is_new).ok_or_else(|| node.log()))
     })

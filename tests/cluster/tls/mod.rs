@@ -1,6 +1,6 @@
 //! TLS on client, controller, inter-broker and admin listeners, and clients at the wrong port.
 
-#[path = "../../../src/net/tls/authority_test.rs"]
+#[path = "../../../src/client/net/tls/authority_test.rs"]
 pub(crate) mod authority;
 mod client_logins;
 mod clients;

@@ -1,4 +1,4 @@
-//! A broker's shell, as `kontiki::broker` has it around its partitions, with messages instead of sockets: registration
+//! A broker's shell, as `kontiki_broker::broker` has it around its partitions, with messages instead of sockets: registration
 //! and heartbeats, following the image, ISR changes, ticks, flushing, and both sides of the replica streams.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,20 +7,20 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use kontiki::broker::{LogReporter, NextStep, Outbox, Partition, PartitionEvents};
-use kontiki::controller::{
+use kontiki_broker::broker::{LogReporter, NextStep, Outbox, Partition, PartitionEvents};
+use kontiki_control::controller::{
     AlterPartitionRequest, ControllerCall, ControllerReply, ControllerRequest, HeartbeatRequest,
     Refusal, RegisterBrokerRequest,
 };
-use kontiki::metadata::{Durability, MetadataImage, RegisterBrokerRecord, supported_features};
-use kontiki::protocol::ErrorCode;
-use kontiki::protocol::native::{AckedPartition, PushEvent, Subscription};
-use kontiki::replication::{RoleChange, Timing};
-use kontiki::storage::{CompactionConfig, LogDirs, OnDurable, Owner, PartitionLog, StorageConfig};
-use kontiki::types::random::Seeded;
-use kontiki::types::simulation::random;
-use kontiki::types::tasks::{sleep, spawn, timeout};
-use kontiki::types::{
+use kontiki_control::metadata::{Durability, MetadataImage, RegisterBrokerRecord, supported_features};
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::native::{AckedPartition, PushEvent, Subscription};
+use kontiki_control::replication::{RoleChange, Timing};
+use kontiki_storage::storage::{CompactionConfig, LogDirs, OnDurable, Owner, PartitionLog, StorageConfig};
+use kontiki_protocol::types::random::Seeded;
+use kontiki_protocol::types::simulation::random;
+use kontiki_protocol::types::tasks::{sleep, spawn, timeout};
+use kontiki_protocol::types::{
     BrokerEpoch, Endpoints, LeaderEpoch, NodeId, TopicIdPartition, TopicPartition, time,
 };
 use parking_lot::Mutex;
@@ -143,7 +143,7 @@ impl Broker {
         path: &Path,
         previous_broker_epoch: BrokerEpoch,
         metadata_at_start: Arc<MetadataImage>,
-    ) -> Result<Arc<Self>, kontiki::storage::Error> {
+    ) -> Result<Arc<Self>, kontiki_storage::storage::Error> {
         let owner = Owner {
             cluster_id: life.identity.cluster_id().expect("it is a member"),
             node_id: life.identity.node_id,

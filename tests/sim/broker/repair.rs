@@ -1,7 +1,7 @@
 //! Damaged replicas: reported to the controller, then repaired from their leader.
 
-use kontiki::controller::ReportOfflineRequest;
-use kontiki::metadata::OfflineImage;
+use kontiki_control::controller::ReportOfflineRequest;
+use kontiki_control::metadata::OfflineImage;
 
 use super::*;
 

@@ -1,6 +1,6 @@
 //! Both sides of the replica streams: who subscribes what, what is pushed, and what becomes of it.
 
-use kontiki::protocol::native::Frame;
+use kontiki_protocol::protocol::native::Frame;
 use tokio::sync::mpsc::error::TrySendError;
 
 use super::*;
@@ -115,7 +115,7 @@ impl Broker {
             }
         });
         let pushing = server.clone().push(stream.clone(), down);
-        kontiki::types::simulation::with_world(|world| {
+        kontiki_protocol::types::simulation::with_world(|world| {
             let group = server.life.group;
             world.spawn_in(group, to_leader);
             world.spawn_in(own, to_follower);

@@ -5,7 +5,7 @@
 
 use std::fs;
 
-use kontiki::types::simulation::mark;
+use kontiki_protocol::types::simulation::mark;
 
 use super::*;
 use crate::nemesis::pick;

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki::broker::Broker;
-use kontiki::metadata::{InternalTopic, MetadataDelta, MetadataImage};
-use kontiki::model::{
+use kontiki_admin::model::{
     Anomaly, Facts, Finding, Generator, Model, Op, Outcome, Partition, PartitionFacts, Producer,
     Step, Write,
 };
-use kontiki::types::tasks::sleep;
-use kontiki::types::{ConfigResource, TopicId};
+use kontiki_broker::broker::Broker;
+use kontiki_control::metadata::{InternalTopic, MetadataDelta, MetadataImage};
+use kontiki_protocol::types::tasks::sleep;
+use kontiki_protocol::types::{ConfigResource, TopicId};
 
 use super::link::Link;
 use super::nodes::Cluster;
@@ -291,7 +291,8 @@ impl<'a> Driver<'a> {
 }
 
 fn note_changes(before: &Arc<MetadataImage>, image: &Arc<MetadataImage>) {
-    let ids = |nodes: &[kontiki::types::NodeId]| nodes.iter().map(|it| it.0).collect::<Vec<_>>();
+    let ids =
+        |nodes: &[kontiki_protocol::types::NodeId]| nodes.iter().map(|it| it.0).collect::<Vec<_>>();
     for change in MetadataDelta::between(before, image).partitions {
         let Some((topic, it)) = image.topic_and_partition(change.partition) else { continue };
         let (name, index) = (&topic.name, change.partition.partition);

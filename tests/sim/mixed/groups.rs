@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use kontiki::broker::Broker;
-use kontiki::coordinator::Producer;
-use kontiki::coordinator::group::Caller;
-use kontiki::metadata::{InternalTopic, partition_of};
-use kontiki::model::{Outcome, Partition, Transaction};
-use kontiki::protocol::ErrorCode;
-use kontiki::protocol::kafka::{
+use kontiki_admin::model::{Outcome, Partition, Transaction};
+use kontiki_broker::broker::Broker;
+use kontiki_control::coordinator::Producer;
+use kontiki_control::coordinator::group::Caller;
+use kontiki_control::metadata::{InternalTopic, partition_of};
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::kafka::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, LEAVE_EPOCH,
     OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic, OffsetFetchGroup,
     OffsetFetchTopics, Text,
 };
-use kontiki::types::{Offset, TopicIdPartition, TopicPartition, random};
+use kontiki_protocol::types::{Offset, TopicIdPartition, TopicPartition, random};
 
 use super::driver::Driver;
 use super::nodes::Cluster;

@@ -1,4 +1,4 @@
-//! The mixed workload: real nodes in virtual time, driven by the generator and judged by the model of `kontiki::model`.
+//! The mixed workload: real nodes in virtual time, driven by the generator and judged by the model of `kontiki_admin::model`.
 //!
 //! Unlike the core workload, it runs the whole broker: reconciler, replica streams, throttles, coordinators, markers, the
 //! cleaner and retention. Only the listeners and the request layer are missing; clients call the broker directly.
@@ -24,14 +24,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
-use kontiki::model::{
+use kontiki_admin::model::{
     Anomaly, Capabilities, Coverage, FaultKind, Finding, Model, OpKind, Setup, Shape, Tiers,
 };
-use kontiki::net::bucket;
-use kontiki::net::simulated::install;
-use kontiki::quorum::database;
-use kontiki::types::mutants::Regression;
-use kontiki::types::simulation::{World, take_marks, with_world};
+use kontiki_broker::quorum::database;
+use kontiki_client::net::bucket;
+use kontiki_client::net::simulated::install;
+use kontiki_protocol::types::mutants::Regression;
+use kontiki_protocol::types::simulation::{World, take_marks, with_world};
 use parking_lot::Mutex;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::Writer;
@@ -186,7 +186,7 @@ fn run(seed: u64, extras: Extras, regression: Option<Regression>, tell: bool) ->
     cluster.end();
     install(None);
     bucket::simulated::install(None);
-    kontiki::link::simulated::install(None);
+    kontiki_client::link::simulated::install(None);
     let (trace, history) = catch_unwind(World::end).unwrap_or_default();
     database::forget_all();
     Regression::put_back(None);

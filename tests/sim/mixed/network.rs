@@ -7,13 +7,15 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki::net::simulated::{Network, Opened, frames};
-use kontiki::net::{BoxFuture, Error, Identity, ProbeOutcome, Reply};
-use kontiki::protocol::native::{Frame, HelloReply, Kind, NodeHello, WhoAmIReply, WireError};
-use kontiki::quorum::transport::Router;
-use kontiki::types::simulation::{Group, random, with_world};
-use kontiki::types::tasks::{sleep, timeout};
-use kontiki::types::{HostPort, NodeId};
+use kontiki_broker::quorum::transport::Router;
+use kontiki_client::net::simulated::{Network, Opened, frames};
+use kontiki_client::net::{BoxFuture, Error, Identity, ProbeOutcome, Reply};
+use kontiki_protocol::protocol::native::{
+    Frame, HelloReply, Kind, NodeHello, WhoAmIReply, WireError,
+};
+use kontiki_protocol::types::simulation::{Group, random, with_world};
+use kontiki_protocol::types::tasks::{sleep, timeout};
+use kontiki_protocol::types::{HostPort, NodeId};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use tokio::sync::oneshot;
 

@@ -7,19 +7,19 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki::broker::Broker;
-use kontiki::config::Config;
-use kontiki::metadata::MetadataImage;
-use kontiki::model::{Anomaly, Finding, Setup};
-use kontiki::node::simulated::SimulatedNode;
-use kontiki::quorum::database;
-use kontiki::quorum::state_machine::Fault;
-use kontiki::quorum::transport::Transport;
-use kontiki::storage::OnDurable;
-use kontiki::storage::tape::{Crash, Tape};
-use kontiki::types::NodeId;
-use kontiki::types::simulation::{Group, Machine, random, with_world};
-use kontiki::types::tasks::{sleep, spawn};
+use kontiki_admin::config::Config;
+use kontiki_admin::model::{Anomaly, Finding, Setup};
+use kontiki_admin::node::simulated::SimulatedNode;
+use kontiki_broker::broker::Broker;
+use kontiki_broker::quorum::database;
+use kontiki_broker::quorum::state_machine::Fault;
+use kontiki_broker::quorum::transport::Transport;
+use kontiki_control::metadata::MetadataImage;
+use kontiki_protocol::types::NodeId;
+use kontiki_protocol::types::simulation::{Group, Machine, random, with_world};
+use kontiki_protocol::types::tasks::{sleep, spawn};
+use kontiki_storage::storage::OnDurable;
+use kontiki_storage::storage::tape::{Crash, Tape};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
@@ -242,7 +242,7 @@ impl Cluster {
         });
     }
 
-    async fn live(&self, id: NodeId, group: Group) -> Result<(), kontiki::node::Error> {
+    async fn live(&self, id: NodeId, group: Group) -> Result<(), kontiki_admin::node::Error> {
         let (cluster, snapshot_entries) = (self.clone(), self.snapshot_entries);
         let node = SimulatedNode::open(self.config(id), move |config, from| {
             let exiting = cluster.clone();

@@ -3,17 +3,19 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kontiki::broker::Broker;
-use kontiki::controller::{
+use kontiki_admin::model::{Op, Outcome, Partition, TopicSpec};
+use kontiki_broker::broker::Broker;
+use kontiki_control::controller::{
     ConfigChange, ConfigOperation, ControllerCall, ControllerReply, ControllerRequest,
     CreatableTopic, DiskUsage, MorePartitions, NewOperation, OperationRequest, Reassignment,
     Refusal, TopicSelector,
 };
-use kontiki::metadata::operations::OperationGoal;
-use kontiki::model::{Op, Outcome, Partition, TopicSpec};
-use kontiki::protocol::ErrorCode;
-use kontiki::protocol::native::OffsetQuery;
-use kontiki::types::{ConfigResource, LeaderEpoch, NodeId, TopicId, TopicIdPartition, random};
+use kontiki_control::metadata::operations::OperationGoal;
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::native::OffsetQuery;
+use kontiki_protocol::types::{
+    ConfigResource, LeaderEpoch, NodeId, TopicId, TopicIdPartition, random,
+};
 
 use super::driver::Driver;
 use super::nodes::Cluster;

@@ -5,14 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use kontiki::broker::{Broker, TransactionProtocol};
-use kontiki::coordinator::Producer;
-use kontiki::metadata::InternalTopic;
-use kontiki::model::{self, Anomaly, Ending, ID_HEADER, OLD_AGE_MS, Partition, Transaction, Write};
-use kontiki::protocol::ErrorCode;
-use kontiki::record::{BatchBuilder, Compression};
-use kontiki::types::tasks::timeout;
-use kontiki::types::{NodeId, Offset, TopicIdPartition, TopicPartition, time};
+use kontiki_admin::model::{
+    self, Anomaly, Ending, ID_HEADER, OLD_AGE_MS, Partition, Transaction, Write,
+};
+use kontiki_broker::broker::{Broker, TransactionProtocol};
+use kontiki_control::coordinator::Producer;
+use kontiki_control::metadata::InternalTopic;
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::record::{BatchBuilder, Compression};
+use kontiki_protocol::types::tasks::timeout;
+use kontiki_protocol::types::{NodeId, Offset, TopicIdPartition, TopicPartition, time};
 
 use super::driver::{Driver, HEALED_WITHIN};
 use super::elapsed;

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kontiki::broker::simulated_tier::position;
-use kontiki::broker::{Broker, FetchLimits};
-use kontiki::model::{ID_HEADER, Seen, Served};
-use kontiki::protocol::ErrorCode;
-use kontiki::protocol::native::OffsetQuery;
-use kontiki::record::{DECOMPRESSED_SIZE_MAX, batches, end_marker, records};
-use kontiki::storage::Aborted;
-use kontiki::types::tasks::sleep;
-use kontiki::types::{LeaderEpoch, Offset, TopicIdPartition};
+use kontiki_admin::model::{ID_HEADER, Seen, Served};
+use kontiki_broker::broker::simulated_tier::position;
+use kontiki_broker::broker::{Broker, FetchLimits};
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::native::OffsetQuery;
+use kontiki_protocol::record::{DECOMPRESSED_SIZE_MAX, batches, end_marker, records};
+use kontiki_protocol::types::tasks::sleep;
+use kontiki_protocol::types::{LeaderEpoch, Offset, TopicIdPartition};
+use kontiki_storage::storage::Aborted;
 
 use super::elapsed;
 use crate::nemesis::pick;

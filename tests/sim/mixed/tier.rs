@@ -6,16 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki::broker::simulated_link::MirrorFacts;
-use kontiki::broker::simulated_tier::{
+use kontiki_admin::model::{Anomaly, Outcome, Tiers};
+use kontiki_broker::broker::simulated_link::MirrorFacts;
+use kontiki_broker::broker::simulated_tier::{
     is_purging, note_rows, pin_names, pinned, position, referenced,
 };
-use kontiki::metadata::MetadataImage;
-use kontiki::model::{Anomaly, Outcome, Tiers};
-use kontiki::net::bucket::{Answer, Entry, Error, Store};
-use kontiki::types::simulation::{random, with_world};
-use kontiki::types::tasks::sleep;
-use kontiki::types::{ConfigResource, TopicId, TopicIdPartition};
+use kontiki_client::net::bucket::{Answer, Entry, Error, Store};
+use kontiki_control::metadata::MetadataImage;
+use kontiki_protocol::types::simulation::{random, with_world};
+use kontiki_protocol::types::tasks::sleep;
+use kontiki_protocol::types::{ConfigResource, TopicId, TopicIdPartition};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -239,8 +239,10 @@ impl Driver<'_> {
         else {
             return;
         };
-        let (bucket, names) =
-            (tiering.bucket.clone(), pin_names(cluster_id, kontiki::types::random::seed()));
+        let (bucket, names) = (
+            tiering.bucket.clone(),
+            pin_names(cluster_id, kontiki_protocol::types::random::seed()),
+        );
         bucket.0.lock().stored.insert(names[0].clone(), Bytes::new());
         let rows =
             self.cluster.at(node, |broker| async move { Ok(note_rows(&broker).await) }).await;

@@ -14,11 +14,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki::broker::simulated_link::{Command, MirrorFacts};
-use kontiki::link::simulated::install;
-use kontiki::model::{FaultKind, Partition};
-use kontiki::types::simulation::random;
-use kontiki::types::{Offset, ProducerId, TopicIdPartition};
+use kontiki_admin::model::{FaultKind, Partition};
+use kontiki_broker::broker::simulated_link::{Command, MirrorFacts};
+use kontiki_client::link::simulated::install;
+use kontiki_protocol::types::simulation::random;
+use kontiki_protocol::types::{Offset, ProducerId, TopicIdPartition};
 
 use self::acts::Act;
 use self::clients::Clients;
@@ -96,7 +96,7 @@ fn draw_source() -> State {
         [("plain", "delete"), ("keyed", pick(&["compact", "compact", "compact,delete"]))];
     for (name, policy) in policies {
         let (id, delete_retention_ms) =
-            (kontiki::types::random::uuid(), pick(&[300, 1500, DAY_MS]));
+            (kontiki_protocol::types::random::uuid(), pick(&[300, 1500, DAY_MS]));
         state.topics.insert(name.to_owned(), Topic { id, policy, delete_retention_ms });
         for index in 0..pick(&[1, 1, 1, 2]) {
             let log = SourceLog::new(pick(&BROKERS), pick(&[0, 50]));

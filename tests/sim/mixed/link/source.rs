@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use kontiki::link::simulated::ScriptedSource;
-use kontiki::model::Partition;
-use kontiki::net::BoxFuture;
-use kontiki::protocol::ErrorCode;
-use kontiki::protocol::kafka::{
+use kontiki_admin::model::Partition;
+use kontiki_client::link::simulated::ScriptedSource;
+use kontiki_client::net::BoxFuture;
+use kontiki_protocol::protocol::ErrorCode;
+use kontiki_protocol::protocol::kafka::{
     Api, DescribeConfigsRequest, DescribeConfigsResponse, DescribeConfigsResult, DescribedConfig,
     EpochEndOffset, FetchPartition, FetchPartitionResponse, FetchRequest, FetchResponse,
     FetchTopicResponse, ListGroupsRequest, ListGroupsResponse, ListOffsetsPartitionResponse,
@@ -21,10 +21,10 @@ use kontiki::protocol::kafka::{
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, OffsetForLeaderTopicResult, Reader,
     Records, Request, RequestHeader, TIMESTAMP_EARLIEST, Text, decode_body, encode_response,
 };
-use kontiki::record::HEADER_SIZE;
-use kontiki::types::simulation::{mark, random};
-use kontiki::types::tasks::timeout;
-use kontiki::types::{HostPort, Offset, TopicId};
+use kontiki_protocol::record::HEADER_SIZE;
+use kontiki_protocol::types::simulation::{mark, random};
+use kontiki_protocol::types::tasks::timeout;
+use kontiki_protocol::types::{HostPort, Offset, TopicId};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 

@@ -1,0 +1,262 @@
+//! How this node dials other nodes, and what each of its listeners requires of them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::keys::*;
+use super::listeners::Plaintext;
+use super::sasl::{CONTROLLER_MECHANISM, INTER_BROKER_MECHANISM, NodeSasl};
+use super::{Config, NamedListener, NodeTls, Problems, Topology};
+use crate::net::Dial;
+use crate::net::tls::Tls;
+use crate::security::node_principals::NodePrincipals;
+use crate::security::sasl::{Authenticator, ClientLogin, Mechanism, Settings};
+use crate::types::listener::{ListenerName, SecurityProtocol};
+use crate::types::roles::Roles;
+
+type Explicit = BTreeMap<String, String>;
+
+#[derive(Debug, Default)]
+pub struct PeerSecurity {
+    pub(crate) principals: NodePrincipals,
+    /// As the controller listener's protocol says, whatever `controller.listener.plaintext` is.
+    pub(crate) to_controllers: Dial,
+    dials_plaintext: bool,
+    pub(crate) to_brokers: Dial,
+    /// For each client listener, because another broker may have made it the inter-broker listener.
+    pub(crate) by_listener: BTreeMap<ListenerName, Dial>,
+    /// The controller and inter-broker listeners that authenticate.
+    pub(crate) listeners: BTreeMap<ListenerName, PeerListener>,
+    /// Other nodes may send replica streams to the inter-broker listener.
+    pub(crate) serves_diverted: bool,
+    /// A listener takes unauthenticated callers for nodes.
+    pub(crate) is_open: bool,
+    pub notes: Vec<String>,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct PeerListener {
+    pub(crate) name: ListenerName,
+    pub(crate) protocol: SecurityProtocol,
+    pub(crate) host: String,
+    pub(crate) accepts_plaintext: bool,
+    pub(crate) tls: Option<Arc<Tls>>,
+    /// Not the one that serves clients: it knows no stored users or tokens, and has its own workers.
+    pub(crate) authenticator: Option<Arc<Authenticator>>,
+    pub(crate) own_login: Option<ClientLogin>,
+}
+
+impl PeerSecurity {
+    pub(crate) fn current_to_controllers(&self) -> Dial {
+        if self.dials_plaintext { Dial::default() } else { self.to_controllers.clone() }
+    }
+
+    /// Whether replication must avoid the controller listener to be encrypted.
+    pub(crate) fn diverts_replication(&self) -> bool {
+        self.current_to_controllers().tls.is_none() && self.to_brokers.tls.is_some()
+    }
+}
+
+impl Config {
+    #[doc(hidden)]
+    pub fn peer_security(
+        &self,
+        topology: &Topology,
+        tls: &NodeTls,
+        sasl: &NodeSasl,
+    ) -> Result<PeerSecurity, Problems> {
+        let loader = Loader { set: self.explicit(), topology, tls, sasl };
+        loader.load().map_err(|problem| Problems(vec![problem]))
+    }
+}
+
+struct Loader<'a> {
+    set: Explicit,
+    topology: &'a Topology,
+    tls: &'a NodeTls,
+    sasl: &'a NodeSasl,
+}
+
+impl Loader<'_> {
+    fn load(&self) -> Result<PeerSecurity, String> {
+        let Self { topology, tls, sasl, .. } = self;
+        let principals =
+            NodePrincipals::parse(self.text(PEER_PRINCIPALS), self.text("super.users"))
+                .map_err(|reason| format!("{PEER_PRINCIPALS}: {reason}"))?;
+        let has_logins = sasl.to_controllers.is_some() || sasl.to_brokers.is_some();
+        if topology.roles == Roles::Broker && has_logins && !topology.peers.is_empty() {
+            return Err(format!(
+                "{PEER_LISTENER}: with SASL between nodes, a broker-only node must use its inter-broker listener; \
+                 set {INTER_BROKER_LISTENER} and leave {PEER_LISTENER} unset"
+            ));
+        }
+        let mut security = PeerSecurity {
+            principals,
+            to_controllers: dial(tls.to_controllers.clone(), sasl.to_controllers.clone()),
+            dials_plaintext: topology.plaintext == Plaintext::Use,
+            to_brokers: dial(tls.to_brokers.clone(), sasl.to_brokers.clone()),
+            by_listener: (topology.clients.iter())
+                .map(|it| (it.name.clone(), dial(tls.of(&it.name), self.login(it))))
+                .collect(),
+            serves_diverted: tls.diverts_replication()
+                || (tls.to_brokers.is_some() && topology.plaintext != Plaintext::Refuse),
+            ..PeerSecurity::default()
+        };
+        let inter_broker = topology.clients.iter().find(|it| it.name == topology.inter_broker.0);
+        for listener in topology.peers.iter().chain(inter_broker) {
+            let loaded = self.listener(listener, &security.principals)?;
+            security.listeners.extend(loaded.map(|it| (listener.name.clone(), it)));
+        }
+        if security.principals.is_explicit()
+            && security.listeners.is_empty()
+            && !has_logins
+            && tls.to_controllers.is_none()
+        {
+            return Err(format!(
+                "{PEER_PRINCIPALS}: no listener authenticates other nodes; use SASL, or SSL with ssl.client.auth=required"
+            ));
+        }
+        let shared = inter_broker.filter(|it| topology.is_shared(it) || security.serves_diverted);
+        for listener in topology.peers.iter().chain(shared) {
+            self.review(listener, &mut security);
+        }
+        Ok(security)
+    }
+
+    fn text(&self, key: &str) -> &str {
+        self.set.get(key).map_or("", |it| it.trim())
+    }
+
+    /// This node's login on that listener of other nodes. Only the two that it dials must have one.
+    fn login(&self, listener: &NamedListener) -> Option<ClientLogin> {
+        let named = (listener.name.clone(), listener.protocol);
+        if self.topology.controller.as_ref() == Some(&named) {
+            return self.sasl.to_controllers.clone();
+        }
+        if self.topology.inter_broker == named {
+            return self.sasl.to_brokers.clone();
+        }
+        let key = if self.topology.peers.contains(listener) {
+            CONTROLLER_MECHANISM
+        } else {
+            INTER_BROKER_MECHANISM
+        };
+        // Without listeners, so that the login does not become valid for clients.
+        NodeSasl::default().login(&self.set, &named, key).ok().flatten()
+    }
+
+    /// `None` if it does not authenticate.
+    fn listener(
+        &self,
+        listener: &NamedListener,
+        principals: &NodePrincipals,
+    ) -> Result<Option<PeerListener>, String> {
+        let NamedListener { name, protocol, addresses, .. } = listener;
+        let (tls, own_login) = (self.tls.of(name), self.login(listener));
+        if !protocol.has_sasl() && !tls.as_ref().is_some_and(|it| it.asks_for_certificates()) {
+            return Ok(None);
+        }
+        let authenticator = self
+            .sasl
+            .of(name)
+            .map(|it| self.authenticator(name, &it, own_login.as_ref(), principals));
+        Ok(Some(PeerListener {
+            name: name.clone(),
+            protocol: *protocol,
+            host: addresses.advertised.host.clone(),
+            accepts_plaintext: self.topology.accepts_plaintext(name),
+            tls,
+            authenticator: authenticator
+                .transpose()
+                .map_err(|it| format!("{it} (listener {name})"))?,
+            own_login,
+        }))
+    }
+
+    fn authenticator(
+        &self,
+        name: &ListenerName,
+        of_clients: &Authenticator,
+        own: Option<&ClientLogin>,
+        principals: &NodePrincipals,
+    ) -> Result<Arc<Authenticator>, String> {
+        let (set, mechanisms) = (&self.set, of_clients.mechanisms());
+        let shared = self.sasl.shared.without_credentials();
+        let of_nodes = Authenticator::load_beside(Some(of_clients), set, name.as_str(), &shared)?;
+        own.filter(|it| mechanisms.contains(&it.mechanism()))
+            .map_or(Ok(()), |it| of_nodes.accept_own(it))?;
+        // Kafka ignores user_NAME with SCRAM, so files may have forgotten ones. Only those in the explicit list count.
+        for mechanism in
+            mechanisms.into_iter().filter(|it| it.is_scram() && principals.is_explicit())
+        {
+            let Some(entry) = Settings::of_listener(set, name.as_str(), mechanism).jaas()? else {
+                continue;
+            };
+            let is_own = |user: &str| {
+                own.is_some_and(|it| (it.mechanism(), it.user()) == (mechanism, Some(user)))
+            };
+            for (option, password) in entry.options() {
+                let user = option
+                    .strip_prefix("user_")
+                    .filter(|it| principals.contains(it) && !is_own(it));
+                let Some(user) = user else { continue };
+                let login = ClientLogin::with_password(mechanism, user, password)
+                    .map_err(|it| entry.problem(it))?;
+                of_nodes.accept_own(&login)?;
+                // Nodes are also clients of each other, for the HTTP API.
+                of_clients.accept_own(&login)?;
+            }
+        }
+        Ok(of_nodes)
+    }
+
+    /// Reports the ways in which a client could act as a node on a listener that serves nodes.
+    fn review(&self, listener: &NamedListener, security: &mut PeerSecurity) {
+        let name = &listener.name;
+        let has_authorizer = !self.text("authorizer.class.name").is_empty();
+        let remedy = match security.listeners.get(name) {
+            _ if self.topology.accepts_plaintext(name) => {
+                format!("finish the roll to {CONTROLLER_PLAINTEXT}=refuse")
+            }
+            None => "use SASL, or SSL with ssl.client.auth=required".to_owned(),
+            Some(PeerListener { tls, own_login, .. }) => {
+                if security.principals.contains_all() {
+                    security.notes.push(format!("{PEER_PRINCIPALS}=User:* makes a node of every caller that listener {name} authenticates"));
+                }
+                let sends_secret = own_login.as_ref().is_some_and(|it| {
+                    matches!(it.mechanism(), Mechanism::Plain | Mechanism::OAuthBearer)
+                });
+                if sends_secret && !tls.as_ref().is_some_and(|it| it.verifies_host_names()) {
+                    security.notes.push(format!(
+                        "nodes send their password or token to listener {name} without verifying the other side; \
+                         use SCRAM, or SASL_SSL with ssl.endpoint.identification.algorithm=https"
+                    ));
+                }
+                return;
+            }
+        };
+        security.is_open = true;
+        let authenticates =
+            self.sasl.all().next().is_some() || self.tls.all().any(|it| it.asks_for_certificates());
+        if has_authorizer
+            || authenticates
+            || security.principals.is_explicit()
+            || self.topology.accepts_plaintext(name)
+        {
+            let bypassed = if has_authorizer { ", bypassing every ACL" } else { "" };
+            security.notes.push(format!(
+                "INSECURE: listener {name} ({}) does not authenticate other nodes, so any caller can act as one and \
+                 read or change data{bypassed}; {remedy} (docs/securing-a-cluster.md)",
+                listener.addresses.bind
+            ));
+        }
+    }
+}
+
+fn dial(tls: Option<Arc<Tls>>, login: Option<ClientLogin>) -> Dial {
+    Dial { tls, login: login.map(ClientLogin::into_credentials) }
+}
+
+#[cfg(test)]
+#[path = "peers_test.rs"]
+mod tests;

@@ -1,0 +1,12 @@
+//! Where settings come from: the file, environment variables and the command line.
+
+use std::path::Path;
+
+/// The inputs of a node, weakest first.
+#[derive(Default, Clone, Copy)]
+pub struct Sources<'a> {
+    pub file: Option<&'a Path>,
+    /// Environment variables; those that are not settings are skipped.
+    pub variables: &'a [(String, String)],
+    pub overrides: &'a [(String, String)],
+}

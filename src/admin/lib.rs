@@ -1,0 +1,23 @@
+//! Kontiki's cluster operations, admin HTTP API, configuration and node start-up.
+//!
+//! An internal crate without a stable interface: programs depend on `kontiki` or `kontiki-client`.
+
+pub mod service;
+
+pub mod admin;
+
+pub mod config;
+pub mod model;
+pub mod telemetry;
+
+pub mod node;
+
+#[cfg(any(test, fuzzing))]
+pub mod fuzzing;
+
+use kontiki_broker::{broker, quorum};
+use kontiki_client::{client, link, net, properties, security};
+use kontiki_control::{controller, coordinator, metadata};
+use kontiki_protocol::{protocol, record, types};
+use kontiki_server::{logging, schema, server};
+use kontiki_storage::storage;

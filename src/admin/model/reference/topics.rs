@@ -1,0 +1,216 @@
+//! Which topics exist, with how many partitions and replicas, and what may remove their records.
+
+use std::collections::BTreeSet;
+
+use super::Model;
+use crate::model::step::{Op, Outcome, Partition, Policy, Retention, TopicSpec};
+use crate::model::tier::TierChange;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Presence {
+    /// It is to be created, and may exist.
+    Creating,
+    Present,
+    /// It is to be deleted, and may be gone.
+    Deleting,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Topic {
+    pub(super) spec: TopicSpec,
+    pub(super) presence: Presence,
+    /// The number of partitions that was confirmed.
+    pub(super) partitions: i32,
+    /// Every replication factor that a partition may have.
+    pub(super) factors: BTreeSet<usize>,
+    /// The last one that was accepted.
+    factor: usize,
+    /// Every policy and retention that may have been in force. A broker can apply a change late.
+    policies: Vec<Policy>,
+    retentions: Vec<Retention>,
+    /// A change with an unknown outcome may still reach the next topic of this name.
+    has_late_change: bool,
+    /// It was created, deleted or grown since the metadata was copied.
+    pub(super) is_newer_than_copy: bool,
+}
+
+impl Model {
+    /// The partitions that are known to exist.
+    pub fn partitions(&self) -> Vec<Partition> {
+        let mut partitions = Vec::new();
+        for (name, topic) in self.topics.iter().filter(|(_, it)| self.is_judged(it)) {
+            partitions.extend(
+                (0..topic.partitions).map(|index| Partition { topic: name.clone(), index }),
+            );
+        }
+        partitions
+    }
+
+    /// How the topic was created.
+    pub fn spec(&self, topic: &str) -> Option<&TopicSpec> {
+        self.topics.get(topic).map(|it| &it.spec)
+    }
+
+    pub(super) fn is_judged(&self, topic: &Topic) -> bool {
+        topic.presence == Presence::Present && !(self.is_rolled_back && topic.is_newer_than_copy)
+    }
+
+    pub(in crate::model) fn topic_count(&self) -> usize {
+        self.topics.len()
+    }
+
+    /// The replication factor that a move keeps.
+    pub(in crate::model) fn factor(&self, topic: &str) -> usize {
+        self.topics.get(topic).map_or(1, |it| it.factor)
+    }
+
+    /// The steps that make every topic exist.
+    pub(in crate::model) fn unsettled_topics(&self) -> Vec<Op> {
+        let mut ops = Vec::new();
+        for (name, topic) in &self.topics {
+            ops.extend(
+                (topic.presence == Presence::Deleting)
+                    .then(|| Op::DeleteTopic { topic: name.clone() }),
+            );
+            ops.extend(
+                (topic.presence != Presence::Present).then(|| Op::CreateTopic(topic.spec.clone())),
+            );
+        }
+        ops
+    }
+
+    /// The default replication factor. A broker that is down or drained still counts.
+    pub(super) fn default_factors(&self) -> std::ops::RangeInclusive<usize> {
+        let brokers = self.setup.shape.brokers;
+        brokers.saturating_sub(self.leaving.len()).min(3)..=brokers.min(3)
+    }
+
+    /// Whether it may have been compacted at one time, and not at another.
+    #[doc(hidden)]
+    pub fn has_mixed_policies(&self, topic: &str) -> bool {
+        self.may_be_compacted(topic) && self.topics[topic].policies.contains(&Policy::Delete)
+    }
+
+    #[doc(hidden)]
+    pub fn may_be_compacted(&self, topic: &str) -> bool {
+        self.topics.get(topic).is_some_and(|it| it.policies.iter().any(|it| *it != Policy::Delete))
+    }
+
+    pub(super) fn may_expire(&self, topic: &str, is_old: bool) -> bool {
+        if self.may_lose_tier.contains(topic) {
+            return true;
+        }
+        let Some(topic) = self.topics.get(topic) else { return false };
+        let expires = |retention: &Retention| match retention {
+            Retention::Inherited | Retention::Forever => false,
+            Retention::Day => is_old,
+            Retention::Ms(_) | Retention::Bytes(_) => true,
+        };
+        let inherits = topic.retentions.contains(&Retention::Inherited);
+        topic.policies.iter().any(|it| *it != Policy::Compact)
+            && (topic.retentions.iter().any(expires)
+                || inherits && self.default_retentions.iter().any(expires))
+    }
+
+    /// Turning tiering off is a trim that goes no further than the records that exist.
+    pub fn end_tier_change(&mut self, change: &TierChange, outcome: Outcome) {
+        self.note(None, &format!("{}: {:?}: {outcome:?}", change.topic, change.configs));
+        if change.turns_off && outcome == Outcome::Unknown {
+            self.may_lose_tier.insert(change.topic.clone());
+        }
+        let logs = self.logs.iter_mut().filter(|(it, _)| it.topic == change.topic);
+        for (_, log) in logs.filter(|_| change.turns_off && outcome == Outcome::Ok) {
+            let end = log.owners.last_key_value().map_or(0, |(offset, _)| offset + 1);
+            log.trimmed_max = log.trimmed_max.max(end);
+        }
+    }
+
+    pub(super) fn on_metadata_copied(&mut self) {
+        if !self.is_rolled_back {
+            self.topics
+                .values_mut()
+                .for_each(|it| it.is_newer_than_copy = it.presence != Presence::Present);
+        }
+    }
+
+    pub(super) fn begin_topic_op(&mut self, op: &Op) {
+        match op {
+            Op::AlterDefaultRetention(retention) => self.default_retentions.push(*retention),
+            Op::CreateTopic(spec) => {
+                let factors = spec.factor.map_or(self.default_factors(), |it| it..=it);
+                let topic = self.topics.entry(spec.name.clone()).or_insert(Topic {
+                    spec: spec.clone(),
+                    presence: Presence::Creating,
+                    partitions: spec.partitions,
+                    factors: BTreeSet::new(),
+                    factor: *factors.start(),
+                    policies: vec![spec.policy],
+                    retentions: vec![spec.retention],
+                    has_late_change: false,
+                    is_newer_than_copy: true,
+                });
+                topic.factors.extend(factors);
+            }
+            Op::AlterTopic { topic, policy, retention } => self.update_topic(topic, |it| {
+                it.policies.push(*policy);
+                it.retentions.push(*retention);
+            }),
+            Op::DeleteTopic { topic } => self.update_topic(topic, |it| {
+                (it.presence, it.is_newer_than_copy) = (Presence::Deleting, true);
+            }),
+            _ => {}
+        }
+    }
+
+    pub(super) fn end_topic_op(&mut self, op: &Op, outcome: Outcome) {
+        let (is_ok, is_unknown) = (outcome == Outcome::Ok, outcome == Outcome::Unknown);
+        match op {
+            Op::CreateTopic(spec) if is_ok => self.update_topic(&spec.name, |it| {
+                // Otherwise it is the old topic, whose deletion has not been confirmed.
+                if it.presence == Presence::Creating {
+                    it.presence = Presence::Present;
+                }
+            }),
+            Op::GrowTopic { topic, partitions } if is_ok => self.update_topic(topic, |it| {
+                it.partitions = it.partitions.max(*partitions);
+                it.is_newer_than_copy = true;
+            }),
+            Op::AlterTopic { topic, .. } => {
+                self.update_topic(topic, |it| it.has_late_change |= is_unknown)
+            }
+            // A cancel, or a lack of room, leaves partitions at the factor before.
+            Op::SetFactor { topic, factor, .. } if is_ok || is_unknown => {
+                self.update_topic(topic, |it| {
+                    it.factors.insert(*factor);
+                    it.factor = *factor;
+                })
+            }
+            Op::DeleteTopic { topic } if is_ok => self.on_deleted(topic),
+            _ => {}
+        }
+    }
+
+    fn on_deleted(&mut self, name: &str) {
+        self.logs.retain(|partition, log| {
+            if partition.topic == name {
+                let entries = log.entries.iter();
+                self.deleted.extend(entries.map(|(id, it)| (*id, it.outcome == Outcome::Unknown)));
+            }
+            partition.topic != name
+        });
+        let default = *self.default_factors().start();
+        self.update_topic(name, |it| {
+            (it.presence, it.partitions) = (Presence::Creating, it.spec.partitions);
+            it.factor = it.spec.factor.unwrap_or(default);
+            if !it.has_late_change {
+                (it.policies, it.retentions) = (vec![it.spec.policy], vec![it.spec.retention]);
+            }
+        });
+    }
+
+    fn update_topic(&mut self, name: &str, update: impl FnOnce(&mut Topic)) {
+        if let Some(topic) = self.topics.get_mut(name) {
+            update(topic);
+        }
+    }
+}

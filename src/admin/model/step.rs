@@ -1,0 +1,489 @@
+//! What the generator asks a driver to do: operations, faults and waits.
+
+use std::fmt;
+
+use crate::types::{NodeId, Offset};
+
+/// The record header that holds [`Record::id`] in decimal. A tombstone has no value to hold it.
+pub const ID_HEADER: &str = "id";
+/// How far back the timestamps of an old [`Write`] lie: three days.
+pub const OLD_AGE_MS: i64 = 3 * DAY_MS;
+const DAY_MS: i64 = 86_400_000;
+
+/// One thing to do. Steps are carried out one after the other, each with a bounded wait.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Step {
+    Do(Op),
+    /// The fault lasts until its `Heal`.
+    Break(Fault),
+    Heal(Fault),
+    WaitMs(u64),
+    /// Waits a few seconds at most for moves to end and replicas to catch up.
+    Settle,
+}
+
+/// How a step ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Outcome {
+    Ok,
+    /// No attempt took effect, and none can later.
+    Refused,
+    Unknown,
+}
+
+/// A partition by the name of its topic.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Partition {
+    pub topic: String,
+    pub index: i32,
+}
+
+impl fmt::Display for Partition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.topic, self.index)
+    }
+}
+
+/// What a client or an operator does.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Op {
+    /// One batch with `acks=all`. The driver reports its offset with `Model::acknowledge`.
+    Write(Write),
+    EndTransaction {
+        transaction: Transaction,
+        ending: Ending,
+    },
+    /// A commit without membership. `offset` is unique in the run, and need not be in the log.
+    CommitOffset {
+        group: String,
+        partition: Partition,
+        offset: Offset,
+        within: Option<Transaction>,
+    },
+    /// A member joins, reads committed records from the group's offsets, commits and leaves.
+    Consume {
+        group: String,
+        topic: String,
+    },
+    /// A member of a share group fetches records and accepts them.
+    ShareConsume {
+        group: String,
+        partition: Partition,
+    },
+    /// Deletes all but the last `keep` offsets. The driver reports the offset with `Model::trim`.
+    Trim {
+        partition: Partition,
+        keep: i64,
+    },
+    /// Sets [`Policy::config`] and [`Retention::configs`].
+    AlterTopic {
+        topic: String,
+        policy: Policy,
+        retention: Retention,
+    },
+    /// Sets `log.retention.ms` for all brokers to [`Retention::ms`].
+    AlterDefaultRetention(Retention),
+    /// `Ok` also if the topic exists: an earlier attempt created it.
+    CreateTopic(TopicSpec),
+    /// `Ok` also if it has that many partitions.
+    GrowTopic {
+        topic: String,
+        partitions: i32,
+    },
+    /// By topic id, so that a late request spares the next topic of that name. `Ok` also if it is gone.
+    DeleteTopic {
+        topic: String,
+    },
+    /// Throttles are in bytes a second.
+    Move {
+        partition: Partition,
+        to: Vec<NodeId>,
+        throttle: Option<u64>,
+    },
+    SetFactor {
+        topic: String,
+        factor: usize,
+        throttle: Option<u64>,
+    },
+    Balance {
+        throttle: Option<u64>,
+    },
+    Decommission {
+        brokers: Vec<NodeId>,
+        throttle: Option<u64>,
+    },
+    /// Lifts the throttles of the running operation and of all moves. `Ok` also if there are none.
+    Unthrottle,
+    /// Cancels the running operation. `Ok` also if there is none.
+    CancelOperation,
+    CancelMove(Partition),
+    Drain(NodeId),
+    /// `Ok` also if it is not drained, or no longer registered.
+    Undrain(NodeId),
+    ElectPreferred,
+    /// `Ok` also if it votes already.
+    AddVoter(NodeId),
+    RemoveVoter(NodeId),
+    TransferController(NodeId),
+    Backup,
+    /// Restores the last backup into another cluster: a fresh one, or a used one with this default retention.
+    Restore {
+        used: Option<Retention>,
+    },
+    /// Moves the replicas of one log directory of the broker to its other one.
+    MoveLogs {
+        broker: NodeId,
+        from: usize,
+    },
+    /// Empties a log directory, and restarts the broker without it.
+    RetireLogDir(NodeId),
+}
+
+/// One batch.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Write {
+    pub partition: Partition,
+    pub producer: Producer,
+    pub records: Vec<Record>,
+    /// Its timestamps lie [`OLD_AGE_MS`] back.
+    pub is_old: bool,
+    /// It is sent once, and the driver goes on within milliseconds. So a fault can catch it half way, and a deposed leader
+    /// can collect several batches.
+    pub is_in_flight: bool,
+}
+
+/// Who writes a batch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Producer {
+    /// One of a few that last. It takes a new producer id after a write that was not `Ok`.
+    Idempotent(u32),
+    /// An idempotent producer that writes only this batch.
+    ShortLived,
+    Transactional(Transaction),
+}
+
+/// A transaction begins with its first step. Its producer calls InitProducerId before that, unless its last transaction
+/// was committed or aborted with `Ok`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Transaction {
+    /// Stands for a transactional id.
+    pub producer: u32,
+    /// Unique in the run.
+    pub number: u64,
+}
+
+/// How a transaction ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Ending {
+    Commit,
+    Abort,
+    /// InitProducerId aborts it. Drawn for every transaction with a step that was not `Ok`.
+    Fence,
+    /// Nothing is sent: it times out, or the producer's next InitProducerId aborts it.
+    Abandon,
+}
+
+/// A record to write, with the header [`ID_HEADER`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Record {
+    /// Unique in the run.
+    pub id: u64,
+    pub key: u32,
+    /// The length of the value; `None` for a tombstone.
+    pub size: Option<usize>,
+}
+
+impl Record {
+    /// The key as it is written.
+    pub fn key_bytes(&self) -> Vec<u8> {
+        self.key.to_string().into_bytes()
+    }
+
+    /// The value as it is written.
+    pub fn value_bytes(&self) -> Option<Vec<u8>> {
+        self.size.map(|size| vec![self.id.to_le_bytes()[0]; size])
+    }
+}
+
+/// A topic's `cleanup.policy`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Policy {
+    Delete,
+    Compact,
+    CompactAndDelete,
+}
+
+impl Policy {
+    /// The config and its value.
+    pub fn config(self) -> (&'static str, String) {
+        let value = match self {
+            Self::Delete => "delete",
+            Self::Compact => "compact",
+            Self::CompactAndDelete => "compact,delete",
+        };
+        ("cleanup.policy", value.to_owned())
+    }
+}
+
+/// How long records are kept.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Retention {
+    /// The default of the brokers.
+    Inherited,
+    Forever,
+    /// Only the records of old writes expire.
+    Day,
+    /// Records expire during the run.
+    Ms(i64),
+    Bytes(i64),
+}
+
+impl Retention {
+    /// The value of `retention.ms`; `None` leaves it to the default.
+    pub fn ms(self) -> Option<i64> {
+        match self {
+            Self::Inherited => None,
+            Self::Forever | Self::Bytes(_) => Some(-1),
+            Self::Day => Some(DAY_MS),
+            Self::Ms(ms) => Some(ms),
+        }
+    }
+
+    /// Topic configs to set, or to delete where the value is `None`.
+    pub fn configs(self) -> [(&'static str, Option<String>); 2] {
+        let bytes = if let Self::Bytes(bytes) = self { Some(bytes.to_string()) } else { None };
+        [("retention.ms", self.ms().map(|ms| ms.to_string())), ("retention.bytes", bytes)]
+    }
+}
+
+/// A topic to create.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TopicSpec {
+    pub name: String,
+    pub partitions: i32,
+    /// `None` leaves it to the cluster.
+    pub factor: Option<usize>,
+    pub policy: Policy,
+    pub retention: Retention,
+    pub segment_ms: i64,
+    pub delete_retention_ms: i64,
+    /// Such a topic takes no transactions: a power loss may take their markers.
+    pub is_page_cache: bool,
+}
+
+impl TopicSpec {
+    /// All its configs.
+    pub fn configs(&self) -> Vec<(&'static str, String)> {
+        let mut configs = vec![
+            self.policy.config(),
+            ("segment.ms", self.segment_ms.to_string()),
+            ("delete.retention.ms", self.delete_retention_ms.to_string()),
+            ("min.cleanable.dirty.ratio", "0".to_owned()),
+        ];
+        let retention = self.retention.configs().into_iter();
+        configs.extend(retention.filter_map(|(name, value)| Some((name, value?))));
+        configs.extend(self.is_page_cache.then(|| ("log.durability", "page-cache".to_owned())));
+        configs
+    }
+}
+
+/// A fault, and the nodes that it hits.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Fault {
+    pub kind: FaultKind,
+    pub nodes: Vec<NodeId>,
+}
+
+macro_rules! kinds {
+    ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident,)+ }) => {
+        $(#[$doc])*
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum $name { $($(#[$variant_doc])* $variant,)+ }
+
+        impl $name {
+            /// Every kind, in the order of declaration.
+            pub const ALL: &[Self] = &[$(Self::$variant),+];
+        }
+    };
+}
+
+kinds! {
+    /// What can go wrong. A node suffers one fault at a time.
+    FaultKind {
+        Kill,
+        /// A controlled shutdown.
+        Stop,
+        Pause,
+        /// Cut off from the other nodes, but not from clients.
+        Isolate,
+        /// Two nodes are cut off from each other.
+        CutPair,
+        Mute,
+        Deaf,
+        SlowLink,
+        KillAll,
+        /// `Ok` only if every node synced its logs and exited cleanly.
+        StopAll,
+        PowerLoss,
+        PowerLossAll,
+        FreezeDisk,
+        /// Syncs fail. Healing restarts the node with what its disk really has.
+        FailSync,
+        FullDisk,
+        /// The disk has little more room than its reserve.
+        SmallDisk,
+        ClockAhead,
+        ClockBehind,
+        /// Killed, and started with empty disks.
+        Wipe,
+        /// Killed for good. It has no `Heal`: the broker is decommissioned.
+        Lose,
+        /// `Break` copies the directory of the only controller, and `Heal` puts the copy back.
+        OldMetadata,
+    }
+}
+
+kinds! {
+    /// The operations that a driver can state as its capabilities, and that coverage counts.
+    OpKind {
+        Write,
+        Tombstone,
+        /// A batch with timestamps that are days old.
+        OldWrite,
+        /// A batch of several hundred kilobytes.
+        BulkWrite,
+        ShortLivedProducer,
+        /// Transactional writes, and their endings.
+        Transact,
+        CommitOffset,
+        CommitOffsetInTransaction,
+        Consume,
+        ShareConsume,
+        Trim,
+        AlterTopic,
+        AlterDefaultRetention,
+        CreateTopic,
+        GrowTopic,
+        /// The topic is created again afterwards.
+        DeleteTopic,
+        Move,
+        SetFactor,
+        Balance,
+        Decommission,
+        Unthrottle,
+        /// Of an operation or a move.
+        Cancel,
+        /// And its end.
+        Drain,
+        ElectPreferred,
+        /// Adding and removing voters, and handing the controller over.
+        ChangeVoters,
+        Backup,
+        RestoreIntoFresh,
+        RestoreIntoUsed,
+        MoveLogs,
+        RetireLogDir,
+    }
+}
+
+/// Values from this size on make a [`OpKind::BulkWrite`].
+pub(super) const BULK_SIZE: usize = 60_000;
+
+impl Op {
+    /// The kind that coverage counts it as.
+    pub fn kind(&self) -> OpKind {
+        match self {
+            Self::Write(write) => write.kind(),
+            Self::EndTransaction { .. } => OpKind::Transact,
+            Self::CommitOffset { within: None, .. } => OpKind::CommitOffset,
+            Self::CommitOffset { .. } => OpKind::CommitOffsetInTransaction,
+            Self::Consume { .. } => OpKind::Consume,
+            Self::ShareConsume { .. } => OpKind::ShareConsume,
+            Self::Trim { .. } => OpKind::Trim,
+            Self::AlterTopic { .. } => OpKind::AlterTopic,
+            Self::AlterDefaultRetention(_) => OpKind::AlterDefaultRetention,
+            Self::CreateTopic(_) => OpKind::CreateTopic,
+            Self::GrowTopic { .. } => OpKind::GrowTopic,
+            Self::DeleteTopic { .. } => OpKind::DeleteTopic,
+            Self::Move { .. } => OpKind::Move,
+            Self::SetFactor { .. } => OpKind::SetFactor,
+            Self::Balance { .. } => OpKind::Balance,
+            Self::Decommission { .. } => OpKind::Decommission,
+            Self::Unthrottle => OpKind::Unthrottle,
+            Self::CancelOperation | Self::CancelMove(_) => OpKind::Cancel,
+            Self::Drain(_) | Self::Undrain(_) => OpKind::Drain,
+            Self::ElectPreferred => OpKind::ElectPreferred,
+            Self::AddVoter(_) | Self::RemoveVoter(_) | Self::TransferController(_) => {
+                OpKind::ChangeVoters
+            }
+            Self::Backup => OpKind::Backup,
+            Self::Restore { used: None } => OpKind::RestoreIntoFresh,
+            Self::Restore { .. } => OpKind::RestoreIntoUsed,
+            Self::MoveLogs { .. } => OpKind::MoveLogs,
+            Self::RetireLogDir(_) => OpKind::RetireLogDir,
+        }
+    }
+}
+
+impl Write {
+    /// The transaction that it is part of.
+    pub fn transaction(&self) -> Option<Transaction> {
+        if let Producer::Transactional(it) = self.producer { Some(it) } else { None }
+    }
+
+    fn kind(&self) -> OpKind {
+        let has = |test: fn(&Record) -> bool| self.records.iter().any(test);
+        match self.producer {
+            Producer::Transactional(_) => OpKind::Transact,
+            Producer::ShortLived => OpKind::ShortLivedProducer,
+            Producer::Idempotent(_) if self.is_old => OpKind::OldWrite,
+            Producer::Idempotent(_) if has(|it| it.size.is_none()) => OpKind::Tombstone,
+            Producer::Idempotent(_) if has(|it| it.size >= Some(BULK_SIZE)) => OpKind::BulkWrite,
+            Producer::Idempotent(_) => OpKind::Write,
+        }
+    }
+}
+
+impl Step {
+    /// What an operator does first if this step keeps failing in a healed cluster. A decommission with an unknown outcome
+    /// can start after the last cancel, and then wait for a lost broker that it does not name.
+    pub fn unblocker(&self) -> Option<Self> {
+        matches!(self, Self::Do(Op::Decommission { .. })).then_some(Self::Do(Op::CancelOperation))
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ids = |fault: &Fault| fault.nodes.iter().map(|node| node.0).collect::<Vec<_>>();
+        match self {
+            Self::Do(Op::Write(write)) => {
+                write!(f, "{:?} to {}", write.kind(), write.partition)?;
+                if let Some(transaction) = write.transaction() {
+                    write!(f, " in transaction {}", transaction.number)?;
+                }
+                if write.is_in_flight {
+                    f.write_str(", in flight:")?;
+                }
+                write.records.iter().try_for_each(|record| {
+                    let verb = if record.size.is_some() { "" } else { "delete " };
+                    write!(f, " #{}({verb}k{})", record.id, record.key)
+                })
+            }
+            Self::Do(Op::EndTransaction { transaction, ending }) => {
+                let Transaction { producer, number } = transaction;
+                write!(f, "{ending:?} transaction {number} of producer {producer}")
+            }
+            Self::Do(Op::Trim { partition, keep }) => write!(f, "Trim {partition}, keeping {keep}"),
+            Self::Do(Op::Move { partition, to, throttle }) => {
+                let to: Vec<i32> = to.iter().map(|node| node.0).collect();
+                write!(f, "Move {partition} to {to:?}, throttle {throttle:?}")
+            }
+            Self::Do(op) => write!(f, "{op:?}"),
+            Self::Break(fault) => write!(f, "FAULT {:?} {:?}", fault.kind, ids(fault)),
+            Self::Heal(fault) => write!(f, "HEAL {:?} {:?}", fault.kind, ids(fault)),
+            Self::WaitMs(ms) => write!(f, "wait {ms} ms"),
+            Self::Settle => f.write_str("wait for moves and replicas"),
+        }
+    }
+}

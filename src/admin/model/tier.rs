@@ -1,0 +1,100 @@
+//! Tiered storage beside the generator's steps: topics are tiered, reconfigured, and no longer tiered.
+//!
+//! The model does not know where a record is stored. Only turning tiering off may remove one.
+
+use super::reference::Model;
+use crate::metadata::tier::{
+    COPY_DISABLE, COPY_LAG_MS, DELETE_ON_DISABLE, ENABLE, LOCAL_BYTES, LOCAL_MS,
+};
+use crate::types::random::Seeded;
+
+/// Keys and values.
+type TierConfigs = Vec<(&'static str, String)>;
+
+/// Draws the changes of one run.
+#[derive(Debug)]
+pub struct Tiers {
+    random: Seeded,
+    /// Most runs never turn tiering off, which excuses the loss of all earlier records.
+    turns_off: bool,
+}
+
+/// A change of one topic. The driver reports its outcome with [`Model::end_tier_change`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TierChange {
+    pub topic: String,
+    pub configs: TierConfigs,
+    #[doc(hidden)]
+    pub turns_off: bool,
+}
+
+fn owned<const N: usize>(configs: [(&'static str, &str); N]) -> TierConfigs {
+    configs.map(|(key, value)| (key, value.to_owned())).into()
+}
+
+impl Tiers {
+    /// The same for the same seed.
+    pub fn new(seed: u64) -> Self {
+        let mut random = Seeded(seed ^ 0x7469_6572);
+        Self { turns_off: random.below(4) == 0, random }
+    }
+
+    /// The settings of every broker.
+    pub fn settings(&mut self, url: &str) -> TierConfigs {
+        owned([
+            ("remote.storage.url", url),
+            ("remote.log.manager.task.interval.ms", self.pick(&["40", "100", "300"])),
+            ("remote.log.delete.delay.ms", self.pick(&["0", "500", "500"])),
+            ("follower.fetch.last.tiered.offset.enable", self.pick(&["true", "true", "false"])),
+        ])
+    }
+
+    /// For a new topic. The others are tiered later, when they have records.
+    pub fn creation_configs(&mut self) -> TierConfigs {
+        if self.random.below(3) == 0 { Vec::new() } else { self.enabled() }
+    }
+
+    /// What follows a step, if anything. `mirrors` are topics that the model does not know.
+    pub fn draw(&mut self, model: &Model, mirrors: &[String]) -> Option<TierChange> {
+        let mut topics = Vec::from_iter(model.partitions().into_iter().map(|it| it.topic));
+        topics.extend_from_slice(mirrors);
+        if topics.is_empty() || self.random.below(8) > 0 {
+            return None;
+        }
+        let topic = topics.swap_remove(self.random.below(topics.len()));
+        let kind = self.random.below(6);
+        let turns_off = kind == 0 && self.turns_off && !mirrors.contains(&topic);
+        let configs = match kind {
+            _ if turns_off => owned([(ENABLE, "false"), (DELETE_ON_DISABLE, "true")]),
+            1 => owned([
+                (COPY_DISABLE, "true"),
+                (LOCAL_MS, "-2"),
+                (LOCAL_BYTES, "-2"),
+                (COPY_LAG_MS, "0"),
+            ]),
+            _ => self.enabled(),
+        };
+        Some(TierChange { topic, configs, turns_off })
+    }
+
+    fn enabled(&mut self) -> TierConfigs {
+        let [ms, bytes, lag] = self.pick(&[
+            ["0", "-2", "0"],
+            ["0", "-2", "0"],
+            ["200", "-2", "100"],
+            ["-2", "300", "0"],
+        ]);
+        owned([
+            (ENABLE, "true"),
+            (COPY_DISABLE, "false"),
+            (LOCAL_MS, ms),
+            (LOCAL_BYTES, bytes),
+            (COPY_LAG_MS, lag),
+        ])
+    }
+
+    fn pick<T: Copy>(&mut self, all: &[T]) -> T {
+        all[self.random.below(all.len())]
+    }
+}

@@ -1,0 +1,315 @@
+//! The stored format of a backup's index and manifests: a header line with version and checksum, then JSON.
+//!
+//! Versions are frozen by `tests/golden/backup-N`. Only a manifest that refers to objects of tiered storage has version 2.
+//! Any change that an older reader must not ignore raises the version.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{Error, Part, Result};
+use crate::metadata::security::AclBinding;
+use crate::metadata::tier;
+use crate::record::BatchHeader;
+use crate::types::{Offset, ProducerId, TimestampMs};
+
+const MAGIC: &str = "kontiki-backup";
+const VERSION_MAX: u32 = 2;
+
+pub(super) type Configs = BTreeMap<String, String>;
+
+/// Names the generations that should exist, so that the loss of a manifest is noticed.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Index {
+    pub(super) cluster_id: String,
+    /// Ascending.
+    pub(super) generations: Vec<u32>,
+}
+
+/// One generation: the cluster at one point in time.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Manifest {
+    pub(super) generation: u32,
+    pub(super) cluster_id: String,
+    pub(super) taken_ms: TimestampMs,
+    pub(super) skipped: Vec<Part>,
+    pub(super) topics: Vec<Topic>,
+    pub(super) groups: BTreeMap<String, Group>,
+    pub(super) settings: Settings,
+    /// The highest `offsets.retention.minutes` of the brokers. Earlier releases do not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) offsets_retention_minutes: Option<usize>,
+    /// The configs that groups had from their brokers. Earlier releases do not record them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) group_defaults: Configs,
+    /// Of a scheduled backup: the cluster's mark in the bucket, which tells apart clusters with the same id.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) bucket_mark: Option<String>,
+    /// Of a scheduled backup: why its objects could not all be found when it was taken.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) problem: Option<String>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Topic {
+    pub(super) name: String,
+    pub(super) id: String,
+    pub(super) replication_factor: i16,
+    /// Those set on the topic.
+    pub(super) configs: Configs,
+    /// Effective values of the configs that delete records, wherever they were set.
+    pub(super) retention: Configs,
+    /// The configs that it had from its brokers, unless they had the built-in default. Earlier releases do not record them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) inherited: Option<Configs>,
+    /// One of its brokers had `log.cleaner.enable=false`. Earlier releases do not record it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_cleaner_off: bool,
+    pub(super) partitions: Vec<Partition>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Partition {
+    pub(super) start_offset: Offset,
+    pub(super) end_offset: Offset,
+    /// The objects of tiered storage that have the first records. It ends after the start offset.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) root: Option<tier::Part>,
+    /// In offset order. The first may begin below the start offset, or below the end of the root.
+    pub(super) files: Vec<DataFile>,
+    /// The next backup continues only if the log still has this batch.
+    pub(super) last_batch: Option<BatchId>,
+    /// Transactions without a marker below the end offset. A restore aborts them.
+    pub(super) open: Vec<OpenTransaction>,
+    /// Offsets of commit markers that came after the cut. A restore writes abort markers there.
+    pub(super) rolled_back: Vec<Offset>,
+}
+
+/// Record batches as the leader stored them, in `data/GENERATION/NUMBER.log`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct DataFile {
+    pub(super) generation: u32,
+    pub(super) number: u32,
+    pub(super) size: u64,
+    pub(super) checksum: String,
+    pub(super) end_offset: Offset,
+    /// The smallest of its batches' largest timestamps.
+    pub(super) oldest_ms: Option<TimestampMs>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct BatchId {
+    pub(super) last_offset: Offset,
+    pub(super) leader_epoch: i32,
+    pub(super) crc: u32,
+}
+
+impl BatchId {
+    pub(super) fn of(header: &BatchHeader) -> Self {
+        Self {
+            last_offset: header.last_offset(),
+            leader_epoch: header.leader_epoch.0,
+            crc: header.crc,
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct OpenTransaction {
+    pub(super) producer_id: ProducerId,
+    pub(super) producer_epoch: i16,
+    pub(super) first_offset: Offset,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Group {
+    pub(super) configs: Configs,
+    /// By topic.
+    pub(super) offsets: BTreeMap<String, Vec<GroupOffset>>,
+    /// The start offsets of a share group, by topic. A release without share groups skips such a group.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) share_offsets: BTreeMap<String, Vec<GroupOffset>>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct GroupOffset {
+    pub(super) partition: i32,
+    pub(super) offset: Offset,
+    pub(super) metadata: String,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Settings {
+    pub(super) cluster_configs: Configs,
+    /// By node id.
+    pub(super) broker_configs: BTreeMap<i32, Configs>,
+    pub(super) acls: Vec<AclBinding>,
+    pub(super) quotas: Vec<Quota>,
+    /// Names of SCRAM users, as a reminder. Brokers never disclose credentials.
+    pub(super) users: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Quota {
+    /// Names by Kafka's entity type. `None` is the default entity.
+    pub(super) entity: BTreeMap<String, Option<String>>,
+    pub(super) values: BTreeMap<String, f64>,
+}
+
+/// What a generation holds, for output.
+#[derive(Debug, Clone, Serialize)]
+pub struct Summary {
+    pub generation: u32,
+    pub cluster_id: String,
+    pub taken_ms: TimestampMs,
+    pub topics: usize,
+    pub partitions: usize,
+    /// Bytes of records, including files shared with other generations.
+    pub size: u64,
+    /// Of those, the bytes in objects of tiered storage.
+    pub(crate) tiered_size: u64,
+    pub groups: usize,
+    pub broker_configs: usize,
+    pub acls: usize,
+    pub quotas: usize,
+}
+
+impl Partition {
+    /// Where its files take over from its objects.
+    pub(super) fn tiered_end(&self) -> Offset {
+        self.root.map_or(0, |root| root.end)
+    }
+}
+
+impl Topic {
+    /// With their partition numbers.
+    pub(super) fn roots(&self) -> impl Iterator<Item = (i32, tier::Part)> {
+        (0..).zip(&self.partitions).filter_map(|(number, it)| Some((number, it.root?)))
+    }
+
+    pub(super) fn tiered_size(&self) -> u64 {
+        self.roots().map(|it| it.1.size).sum()
+    }
+
+    pub(super) fn size(&self) -> u64 {
+        self.files().map(|file| file.size).sum::<u64>() + self.tiered_size()
+    }
+
+    pub(super) fn is_tiered(&self) -> bool {
+        self.configs.get(tier::ENABLE).is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
+    }
+
+    pub(super) fn files(&self) -> impl Iterator<Item = &DataFile> {
+        self.partitions.iter().flat_map(|partition| &partition.files)
+    }
+}
+
+impl Group {
+    pub(super) fn is_share(&self) -> bool {
+        !self.share_offsets.is_empty()
+    }
+}
+
+impl Manifest {
+    pub(super) fn files(&self) -> impl Iterator<Item = &DataFile> {
+        self.topics.iter().flat_map(Topic::files)
+    }
+
+    pub(super) fn roots(&self) -> impl Iterator<Item = (i32, tier::Part)> {
+        self.topics.iter().flat_map(Topic::roots)
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        encode(if self.roots().next().is_some() { 2 } else { 1 }, self)
+    }
+
+    pub(super) fn summary(&self) -> Summary {
+        let settings = &self.settings;
+        let configs = settings.broker_configs.values().chain([&settings.cluster_configs]);
+        Summary {
+            generation: self.generation,
+            cluster_id: self.cluster_id.clone(),
+            taken_ms: self.taken_ms,
+            topics: self.topics.len(),
+            partitions: self.topics.iter().map(|topic| topic.partitions.len()).sum(),
+            size: self.topics.iter().map(Topic::size).sum(),
+            tiered_size: self.topics.iter().map(Topic::tiered_size).sum(),
+            groups: self.groups.len(),
+            broker_configs: configs.map(BTreeMap::len).sum(),
+            acls: settings.acls.len(),
+            quotas: settings.quotas.len(),
+        }
+    }
+}
+
+pub(super) fn format_checksum(hash: u64) -> String {
+    format!("{hash:016x}")
+}
+
+impl Index {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        encode(1, self)
+    }
+}
+
+fn encode(version: u32, value: &impl Serialize) -> Vec<u8> {
+    let json = serde_json::to_string(value).expect("keys are strings or numbers") + "\n";
+    format!("{MAGIC} {version} {}\n{json}", format_checksum(xxh3_64(json.as_bytes()))).into_bytes()
+}
+
+pub(super) fn decode<T: DeserializeOwned>(path: &Path, bytes: &[u8]) -> Result<T> {
+    let no_header = || Error::damaged(path, "it has no valid header");
+    let text = std::str::from_utf8(bytes).map_err(|_| Error::damaged(path, "it is not UTF-8"))?;
+    let (header, json) = text.split_once('\n').ok_or_else(no_header)?;
+    let mut words = header.splitn(3, ' ');
+    let version = match (words.next(), words.next().map(str::parse::<u32>)) {
+        (Some(MAGIC), Some(Ok(version))) => version,
+        _ => return Err(no_header()),
+    };
+    if !(1..=VERSION_MAX).contains(&version) {
+        return Err(Error::Refused(format!(
+            "{} has backup format {version}, and this release reads formats 1 to {VERSION_MAX}; use the release that wrote it",
+            path.display()
+        )));
+    }
+    if words.next() != Some(&*format_checksum(xxh3_64(json.as_bytes()))) {
+        return Err(Error::damaged(path, "its checksum does not match"));
+    }
+    serde_json::from_str(json).map_err(|error| Error::damaged(path, error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn golden(name: &str) -> Vec<u8> {
+        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden/backup-1");
+        std::fs::read(dir.join(name)).unwrap()
+    }
+
+    #[test]
+    fn golden_files_are_written_as_they_are_read() {
+        let path = Path::new("golden");
+        let index = golden("kontiki-backup");
+        assert_eq!(decode::<Index>(path, &index).unwrap().encode(), index);
+        for manifest in [golden("manifest-1"), golden("manifest-2")] {
+            assert_eq!(decode::<Manifest>(path, &manifest).unwrap().encode(), manifest);
+        }
+    }
+
+    #[test]
+    fn every_flipped_bit_and_every_truncation_is_refused() {
+        let (path, bytes) = (Path::new("index"), golden("kontiki-backup"));
+        for at in 0..bytes.len() {
+            assert!(decode::<Index>(path, &bytes[..at]).is_err(), "cut at {at}");
+            for bit in 0..8 {
+                let mut flipped = bytes.clone();
+                flipped[at] ^= 1 << bit;
+                assert!(decode::<Index>(path, &flipped).is_err(), "bit {bit} of byte {at}");
+            }
+        }
+    }
+}

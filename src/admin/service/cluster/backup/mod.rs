@@ -1,0 +1,106 @@
+//! Online, incremental backups to a directory or a bucket, and restoring them into a cluster (`docs/backup.md`).
+//!
+//! ```text
+//! create --> copy (one partition), cut (which transactions count), offsets (groups), settings --> store, manifest --> prune
+//! plan   --> verify, import (one partition), settings, defaults (inherited configs), groups, limits --> restore
+//! scheduled --> create;  plan, restore --> borrow --> objects (of tiered storage) <-- verify, import, purge
+//! ```
+//! Both are ordinary clients, and use blocking I/O: they are for a process outside the cluster, or a thread of their own.
+//!
+//! Invariants: a generation is immutable once its manifest exists, and a restore writes nothing before all its checks pass.
+
+mod borrow;
+mod brokers;
+mod copy;
+mod create;
+mod cut;
+mod defaults;
+mod groups;
+mod import;
+mod limits;
+mod manifest;
+mod medium;
+mod objects;
+mod offsets;
+mod plan;
+mod prune;
+pub mod purge;
+mod restore;
+mod scheduled;
+mod selection;
+mod settings;
+mod store;
+pub mod verify;
+
+use std::io;
+use std::path::Path;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+
+pub use self::create::BackupRequest;
+pub use self::manifest::Summary;
+pub use self::medium::Location;
+pub use self::objects::read_object;
+pub use self::plan::{RestoreReport, RestoreRequest};
+pub use self::purge::purge;
+pub(crate) use self::scheduled::{Attempt, Outcome};
+pub use self::selection::{Part, Selection};
+pub use self::store::repair;
+pub use self::verify::{list, verify};
+use crate::{client, record};
+
+/// Partitions, topics or groups that are worked on at a time.
+const CONCURRENCY: usize = 8;
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Cluster(#[from] client::Error),
+    #[error("{0}")]
+    Refused(String),
+    /// A file of the backup is missing or does not have the content that was written.
+    #[error("the backup is damaged or incomplete: {0}")]
+    Damaged(String),
+}
+
+type Result<T, E = Error> = std::result::Result<T, E>;
+
+impl From<record::Refusal> for Error {
+    fn from(error: record::Refusal) -> Self {
+        Self::Cluster(error.into())
+    }
+}
+
+impl Error {
+    fn io<'a>(verb: &'a str, path: &'a Path) -> impl FnOnce(io::Error) -> Self + 'a {
+        move |error| Self::Refused(format!("cannot {verb} {}: {error}", path.display()))
+    }
+
+    fn damaged(path: &Path, problem: impl std::fmt::Display) -> Self {
+        Self::Damaged(format!("{}: {problem}", path.display()))
+    }
+}
+
+/// Told how far an operation is.
+pub trait Observer {
+    /// A step begins. `size` is its bytes, if known.
+    fn begin(&self, step: &'static str, size: Option<u64>);
+    fn advance(&self, bytes: u64);
+}
+
+/// Runs a few tasks at a time and stops at the first error. Results are in the order of completion.
+async fn concurrently<T>(
+    tasks: impl IntoIterator<Item = impl Future<Output = Result<T>>>,
+) -> Result<Vec<T>> {
+    stream::iter(tasks).buffer_unordered(CONCURRENCY).try_collect().await
+}
+
+/// The first few names, for a message.
+fn some_of<T: AsRef<str>>(names: &[T]) -> String {
+    const SHOWN: usize = 5;
+    let shown: Vec<&str> = names.iter().take(SHOWN).map(AsRef::as_ref).collect();
+    match names.len() - shown.len() {
+        0 => shown.join(", "),
+        more => format!("{} and {more} more", shown.join(", ")),
+    }
+}

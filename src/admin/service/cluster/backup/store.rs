@@ -1,0 +1,522 @@
+//! The files of a backup, in a directory or a bucket: their names, and the order of writes.
+//!
+//! ```text
+//! kontiki-backup    the index; replaced last, atomically
+//! manifest-N        generation N
+//! manifest-N.new    in a bucket: the manifest may still arrive, so no other backup takes its number
+//! data/N/M.log      batches that generation N copied; later generations refer to them
+//! pins/             of scheduled backups: what keeps the objects of tiered storage that they refer to
+//! lock, locks/      exclusive for a backup, shared for readers
+//! ```
+//! Every path is built from numbers, never from a name. Only files with these names are ever removed.
+//!
+//! A manifest appears atomically, after its data is durable. So one that is newer than the index is a complete generation,
+//! whether a backup died before it replaced the index or an old index was put back.
+
+use std::cell::{Cell, OnceCell};
+use std::collections::BTreeSet;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde::Serialize;
+
+use super::manifest::{self, DataFile, Index, Manifest};
+use super::medium::{Access, DATA, LOCK_NAMES, Location, Medium};
+use super::objects::Objects;
+use super::{Error, Result, scheduled};
+use crate::storage::remote::{PINS, PinName};
+use crate::types::time;
+
+pub(super) const INDEX: &str = "kontiki-backup";
+/// How long a reader waits for a scheduled backup.
+pub(super) const PATIENCE: Duration = Duration::from_mins(1);
+const LOCK_POLL: Duration = Duration::from_millis(100);
+const NEW_INDEX: &str = "kontiki-backup.new";
+const NEW_MANIFEST: &str = "manifest.new";
+const MANIFEST_PREFIX: &str = "manifest-";
+const CLAIM_SUFFIX: &str = ".new";
+const REPAIR_ADVICE: &str = "`kontiki backup repair` rebuilds this index";
+
+#[derive(Debug, Serialize)]
+pub struct Repair {
+    /// Those that the rebuilt index names.
+    pub generations: Vec<u32>,
+    /// The old index was missing, damaged or different.
+    pub needed: bool,
+    /// False in a dry run.
+    pub repaired: bool,
+    pub warnings: Vec<String>,
+}
+
+/// A locked backup.
+#[derive(Debug)]
+pub(super) struct Store {
+    location: Location,
+    medium: Box<dyn Medium>,
+    objects: OnceCell<Objects>,
+    index: Index,
+    /// Above every generation that the index or a manifest's name has, so that no manifest is overwritten.
+    next_generation: u32,
+    /// The manifests that were there when it was opened.
+    present: BTreeSet<u32>,
+    /// Of the next data file, once the generation being written has one.
+    next_number: Cell<Option<u32>>,
+}
+
+impl Store {
+    /// For reading. Works on read-only media.
+    pub(super) fn open(location: &Location) -> Result<Self> {
+        Self::open_for(location, None, PATIENCE)
+    }
+
+    /// In the bucket of tiered storage, it finds the scheduled backups, and prefers those of a cluster other than `target`.
+    /// It waits for `patience` while one of them is written.
+    pub(super) fn open_for(
+        location: &Location,
+        target: Option<&str>,
+        patience: Duration,
+    ) -> Result<Self> {
+        let mut store = Self::new(location)?;
+        let (names, root) = (store.medium.names("")?, store.medium.root());
+        if !names.contains(INDEX) {
+            if names.iter().any(|name| manifest_number(name).is_some()) {
+                return Err(missing_index(root));
+            }
+            return match scheduled::find(location, &*store.medium, &names, target)? {
+                Some(found) => Self::open_for(&found, None, patience),
+                None => Err(Error::Refused(format!("{} is not a Kontiki backup", root.display()))),
+            };
+        }
+        let deadline = time::now() + if names.contains(PINS) { patience } else { Duration::ZERO };
+        while let Err(error) = store.medium.lock(Access::Read) {
+            // The listing fails after a signal.
+            if time::now() >= deadline || store.medium.names("").is_err() {
+                return Err(error);
+            }
+            std::thread::sleep(LOCK_POLL);
+        }
+        store.index = store.read_index()?;
+        store.catch_up()?;
+        Ok(store)
+    }
+
+    fn new(location: &Location) -> Result<Self> {
+        let (medium, next_number) = (location.open()?, Cell::new(None));
+        Ok(Self {
+            location: location.clone(),
+            medium,
+            objects: OnceCell::new(),
+            index: Index::default(),
+            next_generation: 1,
+            present: BTreeSet::new(),
+            next_number,
+        })
+    }
+
+    /// Adds the generations that are newer than the index, in memory. Returns whether there were any.
+    fn catch_up(&mut self) -> Result<bool> {
+        let names = self.medium.names("")?;
+        let present: BTreeSet<_> = names.iter().filter_map(|name| manifest_number(name)).collect();
+        self.present.clone_from(&present);
+        let indexed = self.generations().last().copied().unwrap_or(0);
+        self.next_generation =
+            present.iter().copied().chain(claims(&names)).fold(indexed, u32::max).saturating_add(1);
+        let mut newer = Vec::new();
+        for generation in present.iter().copied().filter(|it| *it > indexed) {
+            newer.extend(self.find_manifest(generation)?.map(|_| generation));
+        }
+        if newer.is_empty() {
+            return Ok(false);
+        }
+        // The runs that the index has missed may have pruned.
+        self.index.generations.retain(|it| present.contains(it));
+        self.index.generations.extend(newer);
+        Ok(true)
+    }
+
+    /// For a new generation of this cluster. Removes what an interrupted backup left.
+    pub(super) fn open_to_write(location: &Location, cluster_id: &str) -> Result<Self> {
+        let mut store = Self::new(location)?;
+        let (names, dir) = (store.medium.names("")?, store.medium.root().to_owned());
+        let own = || LOCK_NAMES.into_iter().chain([NEW_INDEX, "lost+found"]);
+        if names.contains(INDEX) {
+            store.read_index()?;
+        } else if names.iter().any(|name| manifest_number(name).is_some()) {
+            return Err(missing_index(&dir));
+        } else if let Some(name) = names.iter().find(|name| own().all(|it| it != *name)) {
+            return Err(Error::Refused(format!(
+                "{} has no backup index and is not empty (it contains {name:?}); use an empty directory or prefix",
+                dir.display()
+            )));
+        }
+        store.medium.lock(Access::Write)?;
+        if store.medium.names("")?.contains(INDEX) {
+            store.index = store.read_index()?;
+        }
+        let is_stale = store.catch_up()?;
+        if store.index.generations.is_empty() {
+            store.write_index(Index {
+                cluster_id: cluster_id.to_owned(),
+                generations: Vec::new(),
+            })?;
+            store.medium.sync_root();
+        } else if store.index.cluster_id != cluster_id {
+            return Err(Error::Refused(format!(
+                "{} holds backups of cluster {}, and this is cluster {cluster_id}; use another directory",
+                dir.display(),
+                store.index.cluster_id
+            )));
+        }
+        if is_stale {
+            store.write_index(store.index.clone())?;
+        }
+        store.discard_unfinished()?;
+        Ok(store)
+    }
+
+    /// Call it after damage was found. A reader in a bucket can be without its lock, while a backup prunes.
+    pub(super) fn check_not_pruned(&self) -> Result<()> {
+        if self.present.is_subset(&self.manifests()?) {
+            return Ok(());
+        }
+        let root = self.medium.root().display();
+        Err(Error::Refused(format!(
+            "generations were removed from {root} while they were read; try again"
+        )))
+    }
+
+    /// The error to report for one that a reader has met.
+    pub(super) fn explain(&self, error: Error) -> Error {
+        match error {
+            Error::Damaged(_) => self.check_not_pruned().err().unwrap_or(error),
+            other => other,
+        }
+    }
+
+    /// The bucket of tiered storage around a scheduled backup.
+    pub(super) fn objects(&self) -> Result<&Objects> {
+        if let Some(objects) = self.objects.get() {
+            return Ok(objects);
+        }
+        let Some((bucket, _)) = self.location.parent().and_then(|(cluster, _)| cluster.parent())
+        else {
+            return Err(Error::damaged(
+                self.medium.root(),
+                "it refers to objects of tiered storage, and is not in their bucket",
+            ));
+        };
+        let objects = Objects::open(&bucket)?;
+        Ok(self.objects.get_or_init(|| objects))
+    }
+
+    pub(super) fn root(&self) -> &Path {
+        self.medium.root()
+    }
+
+    pub(super) fn is_scheduled(&self) -> Result<bool> {
+        Ok(self.medium.names("")?.contains(PINS))
+    }
+
+    /// One of the two files of a pin.
+    pub(super) fn write_pin(&self, name: &str, bytes: Vec<u8>) -> Result<()> {
+        self.medium.create_folder(PINS)?;
+        self.medium.replace(&format!("{PINS}/{name}"), NEW_MANIFEST, bytes)?;
+        self.medium.sync(&[PINS.to_owned()])
+    }
+
+    /// Removes the pins of the generations that are gone, or will never be.
+    pub(super) fn release_pins(&self) -> Result<()> {
+        let mut kept = BTreeSet::from_iter(claims(&self.medium.names("")?));
+        kept.extend(self.manifests()?);
+        // In order of name, so that a pin never looks as if it were still being written.
+        let mut names = Vec::from_iter(self.medium.names(PINS)?);
+        names.retain(|name| PinName::of(name).is_some_and(|it| !kept.contains(&it.generation)));
+        self.medium.remove(PINS, &names)
+    }
+
+    pub(super) fn generations(&self) -> &[u32] {
+        &self.index.generations
+    }
+
+    pub(super) fn next_generation(&self) -> u32 {
+        self.next_generation
+    }
+
+    /// The given generation if it exists, else an error; the newest by default.
+    pub(super) fn choose(&self, generation: Option<u32>) -> Result<u32> {
+        let dir = self.medium.root().display();
+        match (generation, self.generations().last()) {
+            (_, None) => Err(Error::Damaged(format!("no backup into {dir} has finished"))),
+            (None, Some(newest)) => Ok(*newest),
+            (Some(wanted), _) if self.generations().contains(&wanted) => Ok(wanted),
+            (Some(wanted), _) => Err(Error::Refused(format!(
+                "{dir} has no generation {wanted}; see `kontiki backup list`"
+            ))),
+        }
+    }
+
+    pub(super) fn manifest(&self, generation: u32) -> Result<Manifest> {
+        let manifest = self.read_manifest(generation)?;
+        if manifest.cluster_id != self.index.cluster_id {
+            let path = self.manifest_path(generation);
+            return Err(Error::damaged(&path, "it belongs to another cluster"));
+        }
+        Ok(manifest)
+    }
+
+    /// `None` if it is missing or damaged.
+    pub(super) fn find_manifest(&self, generation: u32) -> Result<Option<Manifest>> {
+        undamaged(self.manifest(generation))
+    }
+
+    fn read_manifest(&self, generation: u32) -> Result<Manifest> {
+        let manifest: Manifest = self.read(&manifest_name(generation))?;
+        if manifest.generation != generation {
+            let path = self.manifest_path(generation);
+            return Err(Error::damaged(&path, "it belongs to another generation"));
+        }
+        Ok(manifest)
+    }
+
+    fn read<T: serde::de::DeserializeOwned>(&self, name: &str) -> Result<T> {
+        manifest::decode(&self.medium.root().join(name), &self.medium.read(name)?)
+    }
+
+    fn read_index(&self) -> Result<Index> {
+        self.read(INDEX).map_err(|error| match error {
+            Error::Damaged(problem) => Error::Damaged(format!("{problem}; {REPAIR_ADVICE}")),
+            other => other,
+        })
+    }
+
+    /// The generations that have a manifest.
+    fn manifests(&self) -> Result<BTreeSet<u32>> {
+        Ok(self.medium.names("")?.iter().filter_map(|name| manifest_number(name)).collect())
+    }
+
+    fn manifest_path(&self, generation: u32) -> PathBuf {
+        self.medium.root().join(manifest_name(generation))
+    }
+
+    pub(super) fn path(&self, file: &DataFile) -> PathBuf {
+        self.medium.root().join(data_name(file))
+    }
+
+    /// The first of the files that does not exist with its size. Reads none.
+    pub(super) fn find_lost<'a>(
+        &self,
+        files: impl IntoIterator<Item = &'a DataFile>,
+    ) -> Result<Option<&'a DataFile>> {
+        for file in files {
+            if self.medium.size(&data_name(file))? != Some(file.size) {
+                return Ok(Some(file));
+            }
+        }
+        Ok(None)
+    }
+
+    /// With the size that it has now.
+    pub(super) fn open_file(&self, file: &DataFile) -> Result<(Box<dyn Read>, u64)> {
+        self.medium.open(&data_name(file))
+    }
+
+    /// An empty file of the next generation. The first append creates it.
+    pub(super) fn new_file(&self) -> Result<DataFile> {
+        let generation = self.next_generation();
+        if self.next_number.get().is_none() {
+            self.medium.create_folder(&data_folder(generation))?;
+        }
+        let number = self.next_number.get().unwrap_or_else(|| self.medium.first_number());
+        self.next_number.set(Some(number + 1));
+        Ok(DataFile { generation, number, ..DataFile::default() })
+    }
+
+    pub(super) fn append(&self, file: &DataFile, bytes: &[u8]) -> Result<()> {
+        self.medium.append(&data_name(file), bytes)
+    }
+
+    /// Of a file that this backup has appended to.
+    pub(super) fn takes_more(&self, file: &DataFile) -> bool {
+        self.medium.takes_more(&data_name(file), file.size)
+    }
+
+    /// Makes the next generation durable, then visible.
+    pub(super) fn commit(&mut self, manifest: &Manifest) -> Result<()> {
+        let generation = manifest.generation;
+        let own = manifest.files().filter(|it| it.generation == generation);
+        let mut own: Vec<_> = own.map(data_name).collect();
+        self.medium.end_appends(&own)?;
+        self.remove_data(generation, &file_ids(manifest).collect())?;
+        if let Some(file) = self.find_lost(manifest.files())? {
+            return Err(Error::damaged(&self.path(file), "it changed while the backup ran"));
+        }
+        if !own.is_empty() {
+            own.extend([data_folder(generation), DATA.to_owned()]);
+        }
+        self.medium.sync(&own)?;
+        if self.medium.has_late_writes() {
+            self.medium.replace(&claim_name(generation), NEW_MANIFEST, Vec::new())?;
+            // From here on, a failure must leave the generation's files alone.
+            self.next_generation = generation.saturating_add(1);
+        }
+        self.medium.replace(&manifest_name(generation), NEW_MANIFEST, manifest.encode())?;
+        let mut index = self.index.clone();
+        index.generations.push(generation);
+        self.write_index(index)?;
+        // The generation is complete, and the next backup tries this again.
+        let _ = self.remove_claims();
+        Ok(())
+    }
+
+    /// Once the index is above them, with the files of those whose manifest never came.
+    fn remove_claims(&mut self) -> Result<()> {
+        let claimed: Vec<_> = claims(&self.medium.names("")?).collect();
+        if claimed.iter().any(|it| !self.generations().contains(it)) {
+            self.prune(&[])?;
+        }
+        self.medium.remove("", &Vec::from_iter(claimed.into_iter().map(claim_name)))
+    }
+
+    fn write_index(&mut self, index: Index) -> Result<()> {
+        self.medium.replace(INDEX, NEW_INDEX, index.encode())?;
+        let after = index.generations.last().map_or(1, |last| last.saturating_add(1));
+        self.next_generation = self.next_generation.max(after);
+        self.index = index;
+        Ok(())
+    }
+
+    /// Removes the files of the next generation.
+    pub(super) fn discard_unfinished(&self) -> Result<()> {
+        let generation = self.next_generation();
+        self.medium.end_appends(&[])?;
+        let unfinished = [NEW_INDEX, NEW_MANIFEST, &manifest_name(generation)];
+        let mut names = self.medium.names("")?;
+        names.retain(|name| unfinished.contains(&name.as_str()));
+        self.medium.remove("", &Vec::from_iter(names))?;
+        self.remove_data(generation, &BTreeSet::new())
+    }
+
+    /// Removes these generations, and the files that no other one needs.
+    pub(super) fn prune(&mut self, removed: &[u32]) -> Result<()> {
+        let mut kept = self.generations().to_vec();
+        kept.retain(|it| !removed.contains(it));
+        let mut needed = BTreeSet::new();
+        for generation in &kept {
+            needed.extend(file_ids(&self.manifest(*generation)?));
+        }
+        self.write_index(Index { generations: kept.clone(), ..self.index.clone() })?;
+        // By listing, so that it also finishes a prune that was interrupted.
+        let unwanted = self.manifests()?.into_iter().filter(|it| !kept.contains(it));
+        self.medium.remove("", &Vec::from_iter(unwanted.map(manifest_name)))?;
+        let names = self.medium.names(DATA)?;
+        for generation in names.iter().filter_map(|name| number(name)) {
+            self.remove_data(generation, &needed)?;
+        }
+        Ok(())
+    }
+
+    fn remove_data(&self, generation: u32, needed: &BTreeSet<(u32, u32)>) -> Result<()> {
+        let folder = data_folder(generation);
+        let mut names = Vec::from_iter(self.medium.names(&folder)?);
+        names.retain(|name| {
+            let found = name.strip_suffix(".log").and_then(number);
+            found.is_some_and(|number| !needed.contains(&(generation, number)))
+        });
+        self.medium.remove(&folder, &names)
+    }
+}
+
+/// Writes a new index from the readable manifests, whatever the state of the old one.
+pub fn repair(location: &Location, dry_run: bool) -> Result<Repair> {
+    let mut store = Store::new(location)?;
+    let dir = store.medium.root().to_owned();
+    if store.manifests()?.is_empty() {
+        return Err(Error::Refused(format!("{} has no backup manifest", dir.display())));
+    }
+    if !dry_run {
+        store.medium.lock(Access::Write)?;
+    }
+    let old = undamaged(store.read::<Index>(INDEX))?;
+    let (mut index, mut clusters, mut warnings) = (Index::default(), BTreeSet::new(), Vec::new());
+    let mut candidates = store.manifests()?;
+    candidates.extend(old.iter().flat_map(|it| &it.generations));
+    for generation in candidates {
+        match store.read_manifest(generation) {
+            Ok(manifest) => {
+                clusters.insert(manifest.cluster_id);
+                index.generations.push(generation);
+            }
+            Err(Error::Damaged(problem)) => {
+                warnings.push(format!("generation {generation} is left out: {problem}"));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    let clusters = Vec::from_iter(clusters);
+    index.cluster_id = match &clusters[..] {
+        [only] => only.clone(),
+        [] => return Err(Error::Damaged(format!("{} has no readable manifest", dir.display()))),
+        several => {
+            return Err(Error::Refused(format!(
+                "{} has manifests of several clusters ({}); move the foreign ones away",
+                dir.display(),
+                several.join(", ")
+            )));
+        }
+    };
+    let (generations, needed) = (index.generations.clone(), old.as_ref() != Some(&index));
+    if needed && !dry_run {
+        store.write_index(index)?;
+    }
+    Ok(Repair { generations, needed, repaired: needed && !dry_run, warnings })
+}
+
+fn missing_index(dir: &Path) -> Error {
+    Error::damaged(&dir.join(INDEX), format_args!("it is missing; {REPAIR_ADVICE}"))
+}
+
+/// `None` for damage. Other errors pass.
+fn undamaged<T>(result: Result<T>) -> Result<Option<T>> {
+    match result {
+        Err(Error::Damaged(_)) => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+fn manifest_name(generation: u32) -> String {
+    format!("{MANIFEST_PREFIX}{generation}")
+}
+
+fn claim_name(generation: u32) -> String {
+    manifest_name(generation) + CLAIM_SUFFIX
+}
+
+fn claims(names: &BTreeSet<String>) -> impl Iterator<Item = u32> {
+    names.iter().filter_map(|name| manifest_number(name.strip_suffix(CLAIM_SUFFIX)?))
+}
+
+fn data_folder(generation: u32) -> String {
+    format!("{DATA}/{generation}")
+}
+
+fn data_name(file: &DataFile) -> String {
+    format!("{}/{}.log", data_folder(file.generation), file.number)
+}
+
+fn file_ids(manifest: &Manifest) -> impl Iterator<Item = (u32, u32)> {
+    manifest.files().map(|file| (file.generation, file.number))
+}
+
+/// Only the spelling that this module writes.
+fn number(text: &str) -> Option<u32> {
+    text.parse().ok().filter(|number: &u32| number.to_string() == text)
+}
+
+fn manifest_number(name: &str) -> Option<u32> {
+    name.strip_prefix(MANIFEST_PREFIX).and_then(number)
+}
+
+#[cfg(test)]
+#[path = "store_test.rs"]
+mod tests;

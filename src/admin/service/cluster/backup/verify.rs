@@ -1,0 +1,174 @@
+//! Reads a backup without a cluster: lists its generations, and checks every byte of them.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read;
+use std::path::PathBuf;
+
+use serde::Serialize;
+use xxhash_rust::xxh3::Xxh3;
+
+use super::borrow::check_object;
+use super::manifest::{DataFile, Summary, format_checksum};
+use super::medium::{Location, read_error};
+use super::store::Store;
+use super::{Error, Observer, Result};
+use crate::record::{Batch, BatchHeader, HEADER_SIZE, STORED_SIZE_MAX};
+
+/// Reads the batches of one data file and checks them.
+pub(super) struct FileReader {
+    path: PathBuf,
+    input: Box<dyn Read>,
+    left: u64,
+    hasher: Box<Xxh3>,
+    checksum: String,
+}
+
+impl FileReader {
+    pub(super) fn open(store: &Store, file: &DataFile) -> Result<Self> {
+        let path = store.path(file);
+        let (input, size) = store.open_file(file)?;
+        if size != file.size {
+            return Err(Error::damaged(&path, format!("it has {size} bytes, not {}", file.size)));
+        }
+        let checksum = file.checksum.clone();
+        Ok(Self { path, input, left: size, hasher: Box::default(), checksum })
+    }
+
+    /// `None` at the end, once the checksum of the whole file has matched.
+    pub(super) fn next_batch(&mut self) -> Result<Option<(BatchHeader, Vec<u8>)>> {
+        let path = &self.path;
+        if self.left == 0 {
+            return match format_checksum(self.hasher.digest()) == self.checksum {
+                true => Ok(None),
+                false => Err(Error::damaged(path, "its checksum does not match")),
+            };
+        }
+        let mut bytes = vec![0; HEADER_SIZE];
+        self.input.read_exact(&mut bytes).map_err(|error| read_error(path, error))?;
+        let header = BatchHeader::parse(&bytes).map_err(|error| Error::damaged(path, error))?;
+        if header.size > STORED_SIZE_MAX || header.size as u64 > self.left {
+            return Err(Error::damaged(path, "a batch has an impossible length"));
+        }
+        bytes.resize(header.size, 0);
+        self.input.read_exact(&mut bytes[HEADER_SIZE..]).map_err(|it| read_error(path, it))?;
+        Batch { header, bytes: &bytes }.check_crc().map_err(|error| Error::damaged(path, error))?;
+        self.hasher.update(&bytes);
+        self.left -= header.size as u64;
+        Ok(Some((header, bytes)))
+    }
+}
+
+/// Returns the size of the largest batch.
+pub(super) fn check_file(store: &Store, file: &DataFile, observer: &dyn Observer) -> Result<usize> {
+    let (mut reader, mut largest) = (FileReader::open(store, file)?, 0);
+    while let Some((header, _)) = reader.next_batch()? {
+        observer.advance(header.size as u64);
+        largest = largest.max(header.size);
+    }
+    Ok(largest)
+}
+
+#[derive(Debug, Default, Serialize)]
+pub struct Listing {
+    /// Those whose manifest is readable, oldest first.
+    pub generations: Vec<Summary>,
+    pub problems: Vec<String>,
+}
+
+#[derive(Debug, Default, Serialize)]
+pub struct Verification {
+    pub intact: Vec<u32>,
+    pub damaged: Vec<u32>,
+    pub files: usize,
+    pub size: u64,
+    pub problems: Vec<String>,
+}
+
+/// Records damage in `problems`, and passes other errors on.
+fn note<T>(result: Result<T>, problems: &mut Vec<String>) -> Result<Option<T>> {
+    match result {
+        Err(Error::Damaged(problem)) => {
+            problems.push(problem);
+            Ok(None)
+        }
+        other => other.map(Some),
+    }
+}
+
+/// Reads only the manifests.
+pub fn list(location: &Location) -> Result<Listing> {
+    let mut listing = Listing::default();
+    let Some(store) = note(Store::open(location), &mut listing.problems)? else {
+        return Ok(listing);
+    };
+    for generation in store.generations() {
+        let manifest = note(store.manifest(*generation), &mut listing.problems)?;
+        listing.generations.extend(manifest.map(|manifest| manifest.summary()));
+    }
+    if !listing.problems.is_empty() {
+        store.check_not_pruned()?;
+    }
+    Ok(listing)
+}
+
+/// Checks one generation or all. A file that several share is read once.
+pub fn verify(
+    location: &Location,
+    generation: Option<u32>,
+    observer: &dyn Observer,
+) -> Result<Verification> {
+    let mut found = Verification::default();
+    let Some(store) = note(Store::open(location), &mut found.problems)? else { return Ok(found) };
+    let Some(chosen) = note(store.choose(generation), &mut found.problems)? else {
+        return Ok(found);
+    };
+    let wanted = store.generations().iter().filter(|it| generation.is_none() || **it == chosen);
+    let (mut seen, mut bad) = (BTreeSet::new(), BTreeSet::new());
+    // Whether each is intact.
+    let mut objects = BTreeMap::new();
+    observer.begin("verified", None);
+    for &generation in wanted {
+        let manifest = note(store.manifest(generation), &mut found.problems)?;
+        let mut is_intact = manifest.is_some();
+        for file in manifest.iter().flat_map(|manifest| manifest.files()) {
+            let id = (file.generation, file.number, file.checksum.clone());
+            if seen.insert(id.clone()) {
+                found.size += file.size;
+                if note(check_file(&store, file, observer), &mut found.problems)?.is_none() {
+                    bad.insert(id.clone());
+                }
+            }
+            is_intact &= !bad.contains(&id);
+        }
+        let roots = Vec::from_iter(manifest.iter().flat_map(|manifest| manifest.roots()));
+        if !roots.is_empty() {
+            for ((number, _), parts) in roots.iter().zip(store.objects()?.find(roots.clone())?) {
+                let parts = note(parts, &mut found.problems)?;
+                is_intact &= parts.is_some();
+                for part in parts.into_iter().flatten() {
+                    if let Entry::Vacant(entry) = objects.entry(part.id) {
+                        found.size += part.size;
+                        entry.insert(
+                            note(
+                                check_object(&store, part, *number, observer),
+                                &mut found.problems,
+                            )?
+                            .is_some(),
+                        );
+                    }
+                    is_intact &= objects[&part.id];
+                }
+            }
+        }
+        let list = if is_intact { &mut found.intact } else { &mut found.damaged };
+        list.push(generation);
+    }
+    let mut told = BTreeSet::new();
+    found.problems.retain(|it| told.insert(it.clone()));
+    found.files = seen.len() + objects.len();
+    if !found.problems.is_empty() {
+        store.check_not_pruned()?;
+    }
+    Ok(found)
+}

@@ -1,0 +1,82 @@
+//! Takes a broker out of service and back, and says whether a node is safe to stop.
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::brokers::replica_counts;
+use super::{ClusterService, Result};
+use crate::client::unexpected;
+use crate::controller::{ControllerRequest, OperationReply, OperationRequest, StopCheck};
+use crate::service::{AclOperation, RequestContext, Resource};
+use crate::types::NodeId;
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct Drain {
+    id: NodeId,
+    dry_run: bool,
+    pub was_drained: bool,
+    pub fenced: bool,
+    /// Partitions that it led before.
+    pub leaders: usize,
+    pub replicas: usize,
+}
+
+impl ClusterService {
+    pub async fn drain(
+        &self,
+        context: &RequestContext,
+        node_id: NodeId,
+        force: bool,
+        dry_run: bool,
+    ) -> Result<Drain> {
+        // The plain request needs no format level.
+        let request = match force || dry_run {
+            true => ControllerRequest::Operation(OperationRequest::Drain {
+                node_id,
+                force,
+                validate_only: dry_run,
+            }),
+            false => ControllerRequest::Drain { node_id },
+        };
+        self.change_drain(context, node_id, request, dry_run).await
+    }
+
+    pub async fn undrain(
+        &self,
+        context: &RequestContext,
+        node_id: NodeId,
+        dry_run: bool,
+    ) -> Result<Drain> {
+        let request = OperationRequest::Undrain { node_id, validate_only: dry_run };
+        self.change_drain(context, node_id, ControllerRequest::Operation(request), dry_run).await
+    }
+
+    async fn change_drain(
+        &self,
+        context: &RequestContext,
+        id: NodeId,
+        request: ControllerRequest,
+        dry_run: bool,
+    ) -> Result<Drain> {
+        self.policy.authorize(context, AclOperation::Alter, Resource::Cluster)?;
+        let before = self.visible_metadata(context).await?;
+        let hidden = self.source.hidden_topics(context).await.unwrap_or_default();
+        self.source.submit(context, request).await?;
+        let counts = replica_counts(&before, &hidden, id);
+        Ok(Drain {
+            id,
+            dry_run,
+            was_drained: before.brokers.get(&id).is_some_and(|it| it.in_controlled_shutdown),
+            fenced: before.brokers.get(&id).is_some_and(|it| it.fenced),
+            leaders: counts.leaders,
+            replicas: counts.replicas,
+        })
+    }
+
+    pub async fn check_stop(&self, context: &RequestContext, node_id: NodeId) -> Result<StopCheck> {
+        match self.operate(context, OperationRequest::CheckStop { node_id }).await? {
+            OperationReply::Stop(check) => Ok(check),
+            _ => Err(unexpected()),
+        }
+    }
+}

@@ -1,0 +1,409 @@
+//! Ends the mirroring of topics, so that clients can write to them: without loss by a promotion, or at once by a failover.
+
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+use tokio::time::{Instant, sleep};
+
+use super::views::{MirrorView, summarised};
+use super::{Calls, EFFECT_WITHIN, Ends, POLL, concerns, refusal};
+use crate::broker::link::questions::Question;
+use crate::broker::link::status::{LinkStatus, MirrorStatus};
+use crate::broker::link::sync::{HAS_MEMBERS, SyncStatus};
+use crate::controller::link::LinkChange;
+use crate::link::copied_settings::FENCES;
+use crate::metadata::link::MirrorState;
+use crate::protocol::ErrorCode;
+use crate::service::cluster::{ClusterService, Result};
+use crate::service::{AclOperation, RequestContext};
+
+/// Ends that have not moved for this long show that the producers have stopped.
+pub(super) const QUIET: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Clone, Default)]
+pub struct CutOverRequest {
+    pub link: String,
+    /// Empty for all.
+    pub topics: Vec<String>,
+    /// First denies all users to write to the topics at the source.
+    pub fences_source: bool,
+    /// How long to wait for writes to stop and mirrors to catch up.
+    pub wait: Duration,
+    pub dry_run: bool,
+}
+
+#[derive(Debug, Default, Serialize, JsonSchema)]
+pub struct CutOverReport {
+    pub link: String,
+    pub dry_run: bool,
+    pub topics: Vec<String>,
+    pub partitions: Vec<MirrorView>,
+    /// What the command would wait for. Only a dry run returns any.
+    pub problems: Vec<String>,
+    pub warnings: Vec<String>,
+}
+
+impl CutOverReport {
+    fn of(request: &CutOverRequest, status: &LinkStatus, topics: &[String]) -> Self {
+        Self {
+            link: request.link.clone(),
+            dry_run: request.dry_run,
+            topics: topics.to_vec(),
+            partitions: status.mirrors_of(topics).map(MirrorView::of).collect(),
+            ..Self::default()
+        }
+    }
+}
+
+/// Why a partition cannot be promoted now.
+fn obstacle(mirror: &MirrorStatus, ends: &Ends, follows_start: bool) -> Option<String> {
+    let source = match (mirror.state, ends.get(&mirror.name)) {
+        (MirrorState::Failed, _) => return mirror.failure.clone(),
+        (MirrorState::Paused, _) => {
+            return Some("it is paused; run `kontiki link resume`".to_owned());
+        }
+        (_, Some(Ok(source))) => source,
+        // The error is reported once, for the topic or the partition.
+        (_, Some(Err(_))) => return None,
+        (_, None) => return Some("the source does not tell its end".to_owned()),
+    };
+    let Some(here) = &mirror.leader else { return Some("it has no leader here".to_owned()) };
+    Some(if let Some(problem) = &here.progress.problem {
+        problem.clone()
+    } else if here.high_watermark != source.high_watermark {
+        format!(
+            "it ends at {} here and at {} at the source",
+            here.high_watermark, source.high_watermark
+        )
+    } else if here.progress.behind_since_ms.is_some() {
+        "it has not been checked against the source's leader yet".to_owned()
+    } else if source.last_stable < source.high_watermark || here.last_stable < here.high_watermark {
+        format!("a transaction is open at offset {}", source.last_stable.min(here.last_stable))
+    } else if follows_start && here.start < source.start {
+        format!("it starts at {} here and at {} at the source", here.start, source.start)
+    } else {
+        return None;
+    })
+}
+
+fn obstacles(status: &LinkStatus, topics: &[String], ends: &Ends) -> Vec<String> {
+    let mut found = Vec::new();
+    for (name, end) in ends {
+        match end {
+            Err(refusal) if refusal.code == ErrorCode::TopicAuthorizationFailed => {
+                let hint =
+                    "if it was allowed by allow.everyone.if.no.acl.found, a fence has ended that";
+                found.push((
+                    name.to_string(),
+                    format!("{refusal}; grant the link's user Read on the topic ({hint})"),
+                ));
+            }
+            Err(refusal) => found.push((name.to_string(), refusal.message.clone())),
+            Ok(_) if status.mirrors.binary_search_by(|it| it.name.cmp(name)).is_err() => {
+                found.push((name.to_string(), "it is not mirrored yet".to_owned()));
+            }
+            Ok(_) => {}
+        }
+    }
+    let follows_start = status.options.follows_start;
+    found.extend(
+        status
+            .mirrors_of(topics)
+            .filter_map(|it| Some((it.name.to_string(), obstacle(it, ends, follows_start)?))),
+    );
+    summarised(found)
+}
+
+/// The problems and the warnings of a pass.
+fn judge_sync(sync: &SyncStatus, topics: &[String]) -> (Vec<String>, Vec<String>) {
+    let notes = |is_problem| {
+        let notes =
+            sync.notes.iter().filter(move |it| it.is_problem == is_problem && concerns(it, topics));
+        notes.map(ToString::to_string)
+    };
+    let held =
+        sync.offsets_held_by.iter().map(|(_, reason)| format!("group offsets wait: {reason}"));
+    (
+        sync.source_problem.iter().cloned().chain(held).chain(notes(true)).collect(),
+        notes(false).collect(),
+    )
+}
+
+/// The chosen topics that still follow their source.
+fn following(status: &LinkStatus, chosen: &[String]) -> Vec<String> {
+    let following = status.mirrors_of(chosen).filter(|it| it.state.follows());
+    let mut topics: Vec<_> = following.map(|it| it.name.topic.to_string()).collect();
+    topics.dedup();
+    topics
+}
+
+/// Watches the source's ends until they stand still.
+#[derive(Default)]
+struct Watch {
+    seen: Option<(Ends, Instant)>,
+    /// The last partition that grew.
+    written: Option<String>,
+}
+
+impl Watch {
+    /// What stands in the way, besides the time for which the ends must stand still.
+    async fn look(
+        &mut self,
+        calls: Calls<'_>,
+        request: &CutOverRequest,
+    ) -> Result<(LinkStatus, Vec<String>)> {
+        let status = calls.status().await?;
+        let topics = following(&status, &status.choose(&request.topics)?);
+        let ends = match calls.ends(&topics).await {
+            Ok(ends) => ends,
+            Err(error) if error.is_access_denied() => return Err(error),
+            Err(error) => {
+                self.seen = None;
+                return Ok((status, vec![error.to_string()]));
+            }
+        };
+        let found = obstacles(&status, &topics, &ends);
+        let highest = |ends: &Ends, name| Some(ends.get(name)?.as_ref().ok()?.high_watermark);
+        let moved = self.seen.as_ref().map(|(seen, _)| {
+            ends.keys().find(|it| highest(seen, it) != highest(&ends, it)).cloned()
+        });
+        if moved != Some(None) {
+            self.written = moved.flatten().map(|it| it.to_string()).or(self.written.take());
+            self.seen = Some((ends, Instant::now()));
+        }
+        Ok((status, found))
+    }
+
+    fn is_quiet(&self) -> bool {
+        self.seen.as_ref().is_some_and(|(ends, since)| ends.is_empty() || since.elapsed() >= QUIET)
+    }
+
+    fn activity(&self) -> Option<String> {
+        let name = self.written.as_ref().filter(|_| !self.is_quiet())?;
+        Some(format!(
+            "{name} is still written at the source; stop its producers, or pass --fence-source"
+        ))
+    }
+}
+
+impl ClusterService {
+    /// `on_wait` gets the first reason for each wait.
+    pub async fn promote_link(
+        &self,
+        context: &RequestContext,
+        request: &CutOverRequest,
+        on_wait: &(dyn Fn(&str) + Sync),
+    ) -> Result<CutOverReport> {
+        let calls = self.link_calls(context, AclOperation::Alter, &request.link).await?;
+        let status = calls.status().await?;
+        let chosen = status.choose(&request.topics)?;
+        if let Some(it) = status.mirrors_of(&chosen).find(|it| it.state == MirrorState::RolledBack)
+        {
+            let (topic, link) = (&it.name.topic, calls.link);
+            let reason = format!(
+                "{topic} was rolled back; `kontiki mirror resync {topic}` mirrors it again, and `kontiki link failover {link} --topic {topic}` makes it writable as it is"
+            );
+            return Err(refusal("nothing was promoted", &[reason]));
+        }
+        // The source has the only other copy of what a tiered mirror has evicted.
+        let unreadable = self.tier_obstacles(context, &following(&status, &chosen)).await?;
+        if !unreadable.is_empty() && !request.dry_run {
+            return Err(refusal("nothing was promoted", &unreadable));
+        }
+        if request.fences_source && request.dry_run {
+            calls.source(Question::CheckFence).await?;
+        }
+        let (started, mut watch, mut fenced) = (Instant::now(), Watch::default(), Vec::new());
+        let deadline =
+            started + if request.dry_run { QUIET + 2 * POLL } else { request.wait.max(2 * QUIET) };
+        let (status, problems, warnings) = loop {
+            let (status, mut problems) = watch.look(calls, request).await?;
+            let topics = following(&status, &status.choose(&request.topics)?);
+            let is_stuck = status.mirrors_of(&topics).any(|it| it.state != MirrorState::Active);
+            if request.fences_source && !request.dry_run && !is_stuck && topics != fenced {
+                calls.set_fence(&topics, true).await?;
+                (fenced, watch) = (topics, Watch::default());
+                continue;
+            }
+            let mut warnings = Vec::new();
+            let is_done = topics.is_empty() && (status.is_cut_over || !request.topics.is_empty());
+            let is_last = is_stuck || Instant::now() >= deadline;
+            if !is_done
+                && ((problems.is_empty() && watch.is_quiet()) || (is_last && request.dry_run))
+            {
+                let sync = calls.sync(&request.topics, Instant::now() + EFFECT_WITHIN).await?;
+                let (mut of_sync, remarks) = judge_sync(&sync, &request.topics);
+                let after;
+                (after, problems) = watch.look(calls, request).await?;
+                problems.append(&mut of_sync);
+                warnings = remarks;
+                let is_same = following(&after, &after.choose(&request.topics)?) == topics;
+                if problems.is_empty() && watch.is_quiet() && is_same {
+                    break (after, problems, warnings);
+                }
+            }
+            problems.splice(..0, watch.activity());
+            if is_done || (is_last && (!problems.is_empty() || request.dry_run)) {
+                break (status, problems, warnings);
+            }
+            problems.iter().take(1).for_each(|it| on_wait(it));
+            sleep(POLL).await;
+        };
+        let topics = status.choose(&request.topics)?;
+        if request.dry_run {
+            return Ok(CutOverReport {
+                problems: [unreadable, problems].concat(),
+                warnings,
+                ..CutOverReport::of(request, &status, &topics)
+            });
+        }
+        if !problems.is_empty() {
+            let fence = format!(
+                ", and the source stays fenced until `kontiki link rollback {}`",
+                request.link
+            );
+            let headline =
+                format!("nothing was promoted{}", if fenced.is_empty() { "" } else { &fence });
+            return Err(refusal(&headline, &problems));
+        }
+        let mut report = self.stop_mirrors(context, calls, request, &topics).await?;
+        report.warnings = warnings;
+        report.warnings.retain(|it| !(request.fences_source && it.ends_with(FENCES)));
+        report.warnings.sort_by_key(|it| !it.ends_with(HAS_MEMBERS));
+        check_nothing_is_left(calls, &mut report).await?;
+        Ok(report)
+    }
+
+    /// Does not contact the source. What is not copied yet stays there.
+    pub async fn fail_over_link(
+        &self,
+        context: &RequestContext,
+        request: &CutOverRequest,
+    ) -> Result<CutOverReport> {
+        let calls = self.link_calls(context, AclOperation::Alter, &request.link).await?;
+        let status = calls.status().await?;
+        let topics = status.choose(&request.topics)?;
+        let mut report = match request.dry_run {
+            true => CutOverReport::of(request, &status, &topics),
+            false => self.stop_mirrors(context, calls, request, &request.topics).await?,
+        };
+        let mut warnings = Vec::new();
+        for (it, before) in report.partitions.iter().map(|it| {
+            let before = status.mirrors.binary_search_by(|known| {
+                (&*known.name.topic, known.name.partition).cmp(&(&it.topic, it.partition))
+            });
+            (it, before.ok().map(|index| &status.mirrors[index]))
+        }) {
+            let end = it.cut_over_offset.or(it.end_offset);
+            match it.source_end_offset.max(before.and_then(|it| it.source_end)).zip(end) {
+                Some((source, end)) if source > end => {
+                    warnings.push((
+                        it.name(),
+                        format!(
+                            "the source had {} more offsets when it last answered",
+                            source - end
+                        ),
+                    ));
+                }
+                _ => {}
+            }
+            for aborted in &it.aborted_transactions {
+                let text = format!(
+                    "aborted the open transaction of producer {} from offset {}",
+                    aborted.producer_id, aborted.first_offset
+                );
+                warnings.push((it.name(), text));
+            }
+            let open = before
+                .and_then(|it| it.leader.as_ref())
+                .filter(|it| request.dry_run && it.last_stable < it.high_watermark);
+            warnings.extend(open.map(|open| {
+                (
+                    it.name(),
+                    format!(
+                        "the open transaction from offset {} would be aborted",
+                        open.last_stable
+                    ),
+                )
+            }));
+        }
+        report.warnings = summarised(warnings);
+        let held = status.sync.as_ref().and_then(|it| it.offsets_held_by.as_ref());
+        report.warnings.extend(
+            held.map(|(_, reason)| {
+                format!("group offsets here are old or missing, because {reason}")
+            }),
+        );
+        Ok(report)
+    }
+
+    /// No `topics` stand for all.
+    async fn stop_mirrors(
+        &self,
+        context: &RequestContext,
+        calls: Calls<'_>,
+        request: &CutOverRequest,
+        topics: &[String],
+    ) -> Result<CutOverReport> {
+        let change =
+            LinkChange::Stop { topics: topics.to_vec(), ends_link: request.topics.is_empty() };
+        self.change_link(context, calls.link, change, false).await?;
+        let deadline = Instant::now() + EFFECT_WITHIN;
+        loop {
+            let status = calls.status().await?;
+            let topics = status.choose(topics)?;
+            let pending = status.mirrors_of(&topics).filter(|it| it.state != MirrorState::Stopped);
+            let text = "it has no leader with enough in-sync replicas";
+            let pending = summarised(pending.map(|it| (it.name.to_string(), text.to_owned())));
+            if pending.is_empty() {
+                // Returns once every live broker has the cut-over offsets, so that the next write is accepted.
+                let again = LinkChange::Stop { topics: topics.clone(), ends_link: false };
+                self.change_link(context, calls.link, again, false).await?;
+                return Ok(CutOverReport::of(request, &status, &topics));
+            }
+            if Instant::now() >= deadline {
+                return Err(refusal(
+                    "the cut-over has begun, and completes by itself once this is solved",
+                    &pending,
+                ));
+            }
+            sleep(POLL / 4).await;
+        }
+    }
+}
+
+/// Without a fence, a producer can have written to the source at the last moment.
+async fn check_nothing_is_left(calls: Calls<'_>, report: &mut CutOverReport) -> Result<()> {
+    let ends = match calls.ends(&report.topics).await {
+        Ok(ends) => ends,
+        Err(error) => {
+            report
+                .warnings
+                .push(format!("cannot check that the source has not grown since: {error}"));
+            return Ok(());
+        }
+    };
+    let mut grown = Vec::new();
+    for it in &mut report.partitions {
+        let name = crate::types::TopicPartition {
+            topic: it.topic.as_str().into(),
+            partition: it.partition,
+        };
+        if let (Some(Ok(source)), Some(cut_over)) = (ends.get(&name), it.cut_over_offset) {
+            (it.source_end_offset, it.lag) =
+                (Some(source.high_watermark), Some((source.high_watermark - cut_over).max(0)));
+            grown
+                .extend((it.lag > Some(0)).then(|| {
+                    format!("{name} from offset {cut_over} to {}", source.high_watermark)
+                }));
+        }
+    }
+    match &grown[..] {
+        [] => Ok(()),
+        _ => Err(refusal(
+            "the topics are writable here, but the source has records beyond the cut-over",
+            &grown,
+        )),
+    }
+}

@@ -1,0 +1,377 @@
+//! Takes cut-over topics back to their source: writes the records that were committed here since, and moves the groups.
+//!
+//! All of it is first tried without a change, so that a refusal leaves the topics writable.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use futures_util::future::join_all;
+use schemars::JsonSchema;
+use serde::Serialize;
+use tokio::time::{Instant, sleep};
+
+use super::cut_over::{CutOverRequest, QUIET};
+use super::logs::{SOURCE_PATIENCE, Side, is_passing};
+use super::transfer::{Mode, Transfer, aborted_batches};
+use super::verify::PARTITIONS_AT_ONCE;
+use super::{Calls, Ends, POLL, refusal};
+use crate::broker::link::questions::{Answer, Question};
+use crate::broker::link::status::{LinkStatus, MirrorStatus};
+use crate::client::share_groups::is_share;
+use crate::client::{LogReader, OffsetQuery, unexpected};
+use crate::controller::link::LinkChange;
+use crate::link::source::WriteLimit;
+use crate::metadata::InternalTopic;
+use crate::metadata::link::MirrorState;
+use crate::protocol::ErrorCode;
+use crate::service::cluster::{ClusterService, Error, Result, refused};
+use crate::service::{AclOperation, RequestContext, Resource};
+use crate::types::text::count;
+use crate::types::{Offset, TopicIdPartition, TopicPartition};
+
+#[derive(Debug, Default, Serialize, JsonSchema)]
+pub struct Rollback {
+    pub link: String,
+    pub dry_run: bool,
+    /// Empty if no topic was cut over. Then only the source's fence is lifted.
+    pub partitions: Vec<ReturnedPartition>,
+    /// The groups whose offsets are set at the source.
+    pub groups: Vec<String>,
+    pub warnings: Vec<String>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct ReturnedPartition {
+    pub topic: String,
+    pub partition: i32,
+    pub cut_over_offset: Offset,
+    /// Committed here since the cut-over.
+    pub records: i64,
+    /// False if markers, aborted records or gaps here shift the offsets. Group offsets are then translated.
+    pub same_offsets: bool,
+    /// The source's offset for each group offset beyond the cut-over.
+    #[serde(skip)]
+    pub(super) translated: BTreeMap<Offset, Offset>,
+}
+
+type GroupOffsets = BTreeMap<String, BTreeMap<TopicPartition, Offset>>;
+type Limits = BTreeMap<String, WriteLimit>;
+type Bounds = BTreeMap<TopicIdPartition, Range<Offset>>;
+
+impl ClusterService {
+    pub async fn roll_back_link(
+        &self,
+        context: &RequestContext,
+        request: &CutOverRequest,
+    ) -> Result<Rollback> {
+        let calls = self.link_calls(context, AclOperation::Alter, &request.link).await?;
+        let status = calls.status().await?;
+        let chosen = status.choose(&request.topics)?;
+        let mirrors: Vec<_> = status.mirrors_of(&chosen).filter(|it| !it.state.follows()).collect();
+        let mut topics: Vec<_> = mirrors.iter().map(|it| it.name.topic.to_string()).collect();
+        topics.dedup();
+        let mut report = Rollback {
+            link: request.link.clone(),
+            dry_run: request.dry_run,
+            ..Rollback::default()
+        };
+        let roll_back = |dry_run| {
+            self.change_link(
+                context,
+                calls.link,
+                LinkChange::RollBack { topics: topics.clone() },
+                dry_run,
+            )
+        };
+        if topics.is_empty() {
+            return if request.dry_run {
+                Ok(report)
+            } else {
+                calls.set_fence(&chosen, false).await.map(|()| report)
+            };
+        }
+        topics.iter().try_for_each(|it| {
+            self.policy.authorize(context, AclOperation::Read, Resource::Topic(it))
+        })?;
+        roll_back(true).await?;
+        let reader = LogReader::new(calls.admin);
+        report.warnings = check_topics(&reader, &status, request, &topics).await?;
+        let deadline = Instant::now() + if request.dry_run { QUIET } else { request.wait };
+        let mut returning = Returning {
+            calls,
+            reader: &reader,
+            mirrors: &mirrors,
+            topics: &topics,
+            groups: GroupOffsets::new(),
+        };
+        let mut bounds = returning.await_quiet(QUIET, deadline).await?;
+        let question = Question::WriteLimits { topics: topics.clone() };
+        let Answer::WriteLimits(limits) = calls.insist(question).await? else {
+            return Err(unexpected());
+        };
+        let lasting = report.warnings.len();
+        Box::pin(returning.take_back(&bounds, Some(&limits), &mut report)).await?;
+        if request.dry_run {
+            let hidden = limits.values().filter(|it| it.is_allowed.is_none()).count();
+            report.warnings.extend((hidden > 0).then(|| format!(
+                "the fence hides whether the link's user has Write on {}, which the rollback needs",
+                count(hidden, "topic")
+            )));
+        } else {
+            report.warnings.truncate(lasting);
+            roll_back(false).await?;
+            let finish = async {
+                bounds = returning.await_quiet(POLL, deadline + QUIET).await?;
+                // The fence denies the link's own user too.
+                calls.set_fence(&chosen, false).await?;
+                Box::pin(returning.take_back(&bounds, None, &mut report)).await
+            };
+            Box::pin(finish).await.map_err(|error| incomplete(calls.link, error))?;
+        }
+        for mirror in &mirrors {
+            let own_from = mirror.cut_over.as_ref().and_then(|it| it.own_from).unwrap_or(0);
+            if let Some(start) =
+                bounds.get(&mirror.id()).map(|it| it.start).filter(|start| *start > own_from)
+            {
+                report.warnings.push(format!(
+                    "{}: offsets {own_from} to {start} were deleted here, and do not go back",
+                    mirror.name
+                ));
+            }
+        }
+        Ok(report)
+    }
+}
+
+fn incomplete(link: &str, error: Error) -> Error {
+    let reason = match error {
+        Error::Refused(refusal) => refusal.message,
+        other => other.to_string(),
+    };
+    let remedy = format!("run this again, or `kontiki link failover {link}` to write here again");
+    refusal(
+        &format!("the rollback is incomplete, and the topics are read-only here; {remedy}"),
+        &[reason],
+    )
+}
+
+/// Refuses partitions that were added here. Returns warnings.
+async fn check_topics(
+    reader: &LogReader,
+    status: &LinkStatus,
+    request: &CutOverRequest,
+    topics: &[String],
+) -> Result<Vec<String>> {
+    let view = reader.refresh().await?;
+    for name in topics {
+        let mirrored = status.mirrors_of(std::slice::from_ref(name)).count();
+        if view.topics.get(name).is_some_and(|it| it.partitions.len() > mirrored) {
+            let message = format!(
+                "{name} has got partitions since the cut-over, which the source lacks; leave it out with --topic"
+            );
+            return Err(refused(ErrorCode::InvalidRequest, message));
+        }
+    }
+    let mirrored = status.choose(&[])?;
+    let others = view
+        .topics
+        .keys()
+        .filter(|it| InternalTopic::of_name(it).is_none() && mirrored.binary_search(it).is_err());
+    let others: Vec<_> = others.filter(|_| request.topics.is_empty()).map(String::as_str).collect();
+    let text = format!(
+        "{} here did not come by the link, and will not go back: {:.500}",
+        count(others.len(), "topic"),
+        others.join(", ")
+    );
+    Ok(Vec::from_iter((!others.is_empty()).then_some(text)))
+}
+
+async fn read_groups(
+    calls: Calls<'_>,
+    topics: &[String],
+    warnings: &mut Vec<String>,
+) -> Result<GroupOffsets> {
+    let mut groups = GroupOffsets::new();
+    for group in calls.admin.list_groups().await? {
+        let (name, is_share) = (group.group_id.to_string(), is_share(&group.group_type));
+        let mut offsets = calls.admin.offsets_by_type(&name, is_share).await?;
+        offsets.retain(|it, offset| {
+            *offset >= 0 && topics.binary_search_by(|name| name.as_str().cmp(&it.topic)).is_ok()
+        });
+        if offsets.is_empty() {
+            continue;
+        }
+        if is_share {
+            warnings.push(format!("share group {name:?} keeps its start offsets at the source, and repeats what it has processed here"));
+            continue;
+        }
+        if !["Empty", "Dead"].contains(&group.group_state.as_str()) {
+            warnings.push(format!("group {name:?} still has members here; what they commit from now on does not go back"));
+        }
+        groups.insert(name, offsets);
+    }
+    Ok(groups)
+}
+
+struct Returning<'a> {
+    calls: Calls<'a>,
+    reader: &'a LogReader,
+    mirrors: &'a [&'a MirrorStatus],
+    topics: &'a [String],
+    groups: GroupOffsets,
+}
+
+impl Returning<'_> {
+    /// The local logs, once their ends have stood still for `quiet` and no transaction is open.
+    async fn await_quiet(&self, quiet: std::time::Duration, deadline: Instant) -> Result<Bounds> {
+        let ids: Vec<_> = self.mirrors.iter().map(|it| it.id()).collect();
+        let (mut ends, mut since) =
+            (self.reader.offsets(&ids, OffsetQuery::Latest).await?, Instant::now());
+        loop {
+            sleep(POLL).await;
+            let stable = self.reader.offsets(&ids, OffsetQuery::LastStable).await?;
+            let now = self.reader.offsets(&ids, OffsetQuery::Latest).await?;
+            let is_busy = |id: TopicIdPartition| {
+                now.get(&id) != ends.get(&id) || now.get(&id) != stable.get(&id)
+            };
+            match self.mirrors.iter().find(|it| is_busy(it.id())) {
+                Some(busy) if Instant::now() >= deadline => {
+                    let message = format!(
+                        "{} is still written here, or has an open transaction; stop its producers",
+                        busy.name
+                    );
+                    return Err(refused(ErrorCode::InvalidRequest, message));
+                }
+                Some(_) => (ends, since) = (now, Instant::now()),
+                None if since.elapsed() >= quiet => break,
+                None => {}
+            }
+        }
+        let starts = self.reader.offsets(&ids, OffsetQuery::Earliest).await?;
+        Ok(ends
+            .into_iter()
+            .map(|(id, end)| (id, starts.get(&id).map_or(0, |it| *it)..end))
+            .collect())
+    }
+
+    /// With `limits`, it only checks that the source would take the records and the offsets.
+    async fn take_back(
+        &mut self,
+        bounds: &Bounds,
+        limits: Option<&Limits>,
+        report: &mut Rollback,
+    ) -> Result<()> {
+        self.groups = Box::pin(read_groups(self.calls, self.topics, &mut report.warnings)).await?;
+        report.groups = self.groups.keys().cloned().collect();
+        report.partitions.clear();
+        let ends = self.calls.ends(self.topics).await?;
+        for chunk in self.mirrors.chunks(PARTITIONS_AT_ONCE) {
+            let mut each = Vec::new();
+            for mirror in chunk {
+                let mode = limits
+                    .map_or(Mode::Write, |it| Mode::Check(it.get(&*mirror.name.topic).copied()));
+                each.push(Box::pin(self.partition(mirror, bounds, &ends, mode)));
+            }
+            for partition in join_all(each).await {
+                report.partitions.push(partition?);
+            }
+        }
+        Box::pin(self.commit_groups(report, limits.is_some())).await
+    }
+
+    async fn partition(
+        &self,
+        mirror: &MirrorStatus,
+        bounds: &Bounds,
+        ends: &Ends,
+        mode: Mode,
+    ) -> Result<ReturnedPartition> {
+        let (name, id) = (&mirror.name, mirror.id());
+        let (cut_over, log) =
+            mirror.cut_over.as_ref().zip(bounds.get(&id)).ok_or_else(unexpected)?;
+        let own = log.start.max(cut_over.own_from.unwrap_or(cut_over.offset))..log.end;
+        let aborted = aborted_batches(Side::Here(self.reader, id), own.clone()).await?;
+        let marks = self
+            .groups
+            .values()
+            .filter_map(|it| it.get(name).copied())
+            .filter(|it| *it > cut_over.offset);
+        let mut transfer = Transfer {
+            calls: self.calls,
+            name,
+            cut_over: cut_over.offset,
+            aborted,
+            marks: marks.collect(),
+            mode,
+            is_repeated: mirror.state == MirrorState::RolledBack,
+            producer: None,
+        };
+        let (mut ends, mut deadline) = (std::borrow::Cow::Borrowed(ends), None);
+        loop {
+            let attempt = match ends.get(name) {
+                Some(Ok(source)) => {
+                    Box::pin(transfer.run(
+                        Side::Here(self.reader, id),
+                        own.clone(),
+                        source.start..source.high_watermark,
+                    ))
+                    .await
+                }
+                Some(Err(refusal)) => Err(refusal.clone().into()),
+                None => Err(refused(
+                    ErrorCode::UnknownTopicOrPartition,
+                    format!("the source has no {name}"),
+                )),
+            };
+            // The source's brokers lift the fence one after the other.
+            let may_pass = |it: &Error| {
+                is_passing(it) || it.code() == Some(ErrorCode::TopicAuthorizationFailed)
+            };
+            match attempt {
+                Err(error)
+                    if may_pass(&error)
+                        && Instant::now()
+                            < *deadline.get_or_insert(Instant::now() + SOURCE_PATIENCE) =>
+                {
+                    sleep(5 * POLL).await;
+                    ends =
+                        std::borrow::Cow::Owned(self.calls.ends(&[name.topic.to_string()]).await?);
+                }
+                attempt => return attempt,
+            }
+        }
+    }
+
+    async fn commit_groups(&self, report: &mut Rollback, dry_run: bool) -> Result<()> {
+        let by_name: BTreeMap<_, _> =
+            report.partitions.iter().map(|it| ((it.topic.as_str(), it.partition), it)).collect();
+        for (group, offsets) in &self.groups {
+            let translated = |name: &TopicPartition, offset| {
+                by_name.get(&(&*name.topic, name.partition))?.translated.get(&offset).copied()
+            };
+            let has_moved =
+                offsets.iter().any(|(name, offset)| translated(name, *offset).is_some());
+            let offsets = offsets
+                .iter()
+                .map(|(name, offset)| (name.clone(), translated(name, *offset).unwrap_or(*offset)));
+            let question =
+                Question::Commit { group: group.clone(), offsets: offsets.collect(), dry_run };
+            match self.calls.insist(question).await {
+                Err(error) if error.code() == Some(ErrorCode::UnknownMemberId) && !has_moved => {
+                    report.groups.retain(|it| it != group);
+                    report.warnings.push(format!(
+                        "group {group:?} has members at the source, and keeps its offsets there"
+                    ));
+                }
+                Err(error) if error.code() == Some(ErrorCode::UnknownMemberId) => {
+                    return Err(refused(
+                        ErrorCode::NonEmptyGroup,
+                        format!("group {group:?} has members at the source; stop them"),
+                    ));
+                }
+                answer => _ = answer?,
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,220 @@
+//! A link and its mirror partitions, as commands and routes show them.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::broker::link::status::{LinkStatus, MirrorStatus};
+use crate::metadata::link::MirrorState;
+use crate::types::text::count;
+use crate::types::{Offset, ProducerId, TimestampMs, time};
+
+/// Holds no credentials.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct LinkView {
+    pub name: String,
+    /// The source's bootstrap servers.
+    pub source: String,
+    pub source_cluster_id: String,
+    pub security_protocol: String,
+    /// The state of its mirrors that most needs attention.
+    pub state: MirrorState,
+    /// Names, or prefixes followed by `*`. An empty list selects all.
+    pub topics: Vec<String>,
+    pub exclude_topics: Vec<String>,
+    pub groups: Vec<String>,
+    pub configs: BTreeMap<String, String>,
+    pub topic_count: usize,
+    pub partition_count: usize,
+    /// Offsets that the mirrors lack, also beyond a cut-over. Null while it is unknown for some of them.
+    pub lag: Option<i64>,
+    /// The longest time since an active mirror had all of its source.
+    pub lag_ms: TimestampMs,
+    /// Offsets that the mirrors have. With `lag`, this gives the progress.
+    pub copied: i64,
+    /// Groups at the source with offsets in mirror topics.
+    pub group_count: usize,
+    /// The age of the group offsets that were copied last.
+    pub group_offsets_age_ms: Option<TimestampMs>,
+    /// Why newer group offsets are not committed yet.
+    pub group_offsets_held_by: Option<String>,
+    /// What keeps records, topics, offsets or ACLs from being copied.
+    pub problems: Vec<String>,
+    /// What does not carry over by design.
+    pub warnings: Vec<String>,
+    /// Empty in a list of links.
+    pub mirrors: Vec<MirrorView>,
+}
+
+#[derive(Debug, Clone, Serialize, JsonSchema)]
+pub struct MirrorView {
+    pub topic: String,
+    pub partition: i32,
+    pub state: MirrorState,
+    /// This and `end_offset` are null without a leader.
+    pub start_offset: Option<Offset>,
+    pub end_offset: Option<Offset>,
+    pub source_end_offset: Option<Offset>,
+    /// After the cut-over: the offsets that the source has beyond it.
+    pub lag: Option<i64>,
+    pub lag_ms: Option<TimestampMs>,
+    /// The source deleted these before they were copied.
+    pub(crate) skipped_offsets: i64,
+    /// From message formats 0 and 1.
+    pub(crate) converted_batches: u64,
+    pub cut_over_offset: Option<Offset>,
+    /// The source's transactions that were open at the cut-over; at most 100.
+    pub aborted_transactions: Vec<AbortedAtCutOver>,
+    pub problem: Option<String>,
+}
+
+#[derive(Debug, Clone, Serialize, JsonSchema)]
+pub struct AbortedAtCutOver {
+    pub producer_id: ProducerId,
+    pub first_offset: Offset,
+}
+
+impl MirrorView {
+    pub(super) fn of(status: &MirrorStatus) -> Self {
+        let (leader, cut_over) = (status.leader.as_ref(), status.cut_over.as_ref());
+        let progress =
+            leader.map(|it| &it.progress).filter(|_| status.state == MirrorState::Active);
+        let (start_offset, end_offset) = leader.map(|it| (it.start, it.high_watermark)).unzip();
+        // What the source has deleted will not be copied.
+        let copied_end = cut_over.map(|it| it.offset).or(end_offset);
+        let next =
+            copied_end.map(|end| end.max(progress.and_then(|it| it.source_start).unwrap_or(0)));
+        let lag = status.source_end.zip(next).map(|(end, next)| (end - next).max(0));
+        let aborted = cut_over.iter().flat_map(|it| &it.aborted);
+        let aborted = aborted
+            .map(|&(producer_id, first_offset)| AbortedAtCutOver { producer_id, first_offset });
+        let problem = match status.state {
+            MirrorState::Failed => status.failure.clone(),
+            MirrorState::Stopped | MirrorState::RolledBack => None,
+            _ if leader.is_none() => {
+                Some("it has no leader here that has committed its log".to_owned())
+            }
+            _ => progress.and_then(|it| it.problem.clone()),
+        };
+        Self {
+            topic: status.name.topic.to_string(),
+            partition: status.name.partition,
+            state: status.state,
+            start_offset,
+            end_offset,
+            source_end_offset: status.source_end,
+            lag: if status.state == MirrorState::RolledBack { Some(0) } else { lag },
+            lag_ms: progress
+                .map(|it| it.behind_since_ms.map_or(0, |since| (time::wall_ms() - since).max(0))),
+            skipped_offsets: status.skipped,
+            converted_batches: status.converted,
+            cut_over_offset: cut_over.map(|it| it.offset),
+            aborted_transactions: aborted.collect(),
+            problem,
+        }
+    }
+
+    pub fn name(&self) -> String {
+        format!("{}-{}", self.topic, self.partition)
+    }
+}
+
+/// One sentence for each distinct text, with the first partition that has it.
+pub(super) fn summarised(texts: impl IntoIterator<Item = (String, String)>) -> Vec<String> {
+    let mut groups = BTreeMap::<String, (String, usize)>::new();
+    for (name, text) in texts {
+        groups.entry(text).or_insert((name, 0)).1 += 1;
+    }
+    let sentences = groups.into_iter().map(|(text, (name, number))| match number {
+        1 => format!("{name}: {text}"),
+        _ => format!("{name} and {}: {text}", count(number - 1, "other partition")),
+    });
+    let mut sentences: Vec<_> = sentences.collect();
+    sentences.sort();
+    sentences
+}
+
+fn sum(numbers: impl IntoIterator<Item = i64>) -> i64 {
+    numbers.into_iter().fold(0, i64::saturating_add)
+}
+
+impl LinkView {
+    pub(super) fn of(status: &LinkStatus) -> Self {
+        let mirrors: Vec<_> = status.mirrors.iter().map(MirrorView::of).collect();
+        let following = || mirrors.iter().filter(|it| it.state.follows());
+        let (sync, options) = (status.sync.as_ref(), &status.options);
+        let notes = |is_problem| {
+            let notes = sync.into_iter().flat_map(|it| &it.notes);
+            notes.filter(move |it| it.is_problem == is_problem).map(ToString::to_string)
+        };
+        let (mut problems, mut warnings) = (Vec::new(), Vec::new());
+        let source_problem = sync.and_then(|it| it.source_problem.as_ref());
+        // After the cut-over, the source may well be gone.
+        (if status.is_cut_over { &mut warnings } else { &mut problems })
+            .extend(source_problem.cloned());
+        let own = mirrors.iter().filter_map(|it| Some((it.name(), it.problem.clone()?)));
+        problems.extend(summarised(own.filter(|(_, problem)| Some(problem) != source_problem)));
+        problems.extend(notes(true));
+        let grown =
+            mirrors.iter().filter(|it| it.state == MirrorState::Stopped && it.lag > Some(0));
+        let text = "the source has records beyond the cut-over, which are not here; see `kontiki link describe --partitions`";
+        problems.extend(summarised(grown.map(|it| (it.name(), text.to_owned()))));
+        warnings.extend(notes(false));
+        for it in mirrors.iter().filter(|it| it.skipped_offsets > 0) {
+            warnings.push(format!(
+                "{}: the source deleted {} offsets before they were copied",
+                it.name(),
+                it.skipped_offsets
+            ));
+        }
+        let converted: u64 = mirrors.iter().map(|it| it.converted_batches).sum();
+        warnings.extend(
+            (converted > 0)
+                .then(|| format!("batches converted from message formats 0 and 1: {converted}")),
+        );
+        if status.hidden_topics > 0 {
+            warnings.push(format!(
+                "this leaves out {} that this user may not describe",
+                count(status.hidden_topics, "topic")
+            ));
+        }
+        let idle = match status {
+            LinkStatus { is_cut_over: true, .. } => MirrorState::Stopped,
+            LinkStatus { is_paused: true, .. } => MirrorState::Paused,
+            _ => MirrorState::Active,
+        };
+        // After a cut-over, the source's end need not be known.
+        let lags: Option<Vec<_>> =
+            mirrors.iter().map(|it| it.lag.or((!it.state.follows()).then_some(0))).collect();
+        let copied = mirrors.iter().filter_map(|it| {
+            Some((it.cut_over_offset.or(it.end_offset)? - it.start_offset?).max(0))
+        });
+        Self {
+            name: status.name.clone(),
+            source: status.servers.clone(),
+            source_cluster_id: status.source_cluster_id.clone(),
+            security_protocol: status.security_protocol.clone(),
+            state: mirrors.iter().map(|it| it.state).fold(idle, Ord::min),
+            topics: options.topics.clone(),
+            exclude_topics: options.excluded_topics.clone(),
+            groups: options.groups.clone(),
+            configs: options.settings(),
+            topic_count: mirrors.chunk_by(|a, b| a.topic == b.topic).count(),
+            partition_count: mirrors.len(),
+            lag: lags.map(sum),
+            lag_ms: following().filter_map(|it| it.lag_ms).max().unwrap_or(0),
+            copied: sum(copied),
+            group_count: sync.map_or(0, |it| it.group_count),
+            group_offsets_age_ms: sync
+                .and_then(|it| it.offsets_read_ms)
+                .map(|at| (time::wall_ms() - at).max(0)),
+            group_offsets_held_by: sync
+                .and_then(|it| it.offsets_held_by.clone())
+                .map(|(_, reason)| reason),
+            problems,
+            warnings,
+            mirrors,
+        }
+    }
+}

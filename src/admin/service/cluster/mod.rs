@@ -1,0 +1,155 @@
+//! Admin operations that combine the answers of several nodes: health, lag, reassignment, recovery and so on.
+//!
+//! They reach brokers through `client`, so the same code runs in the CLI and behind a node's HTTP port. Each file holds
+//! the requests, operations and views of one subject. A view's serialized fields are public interface: add, never rename.
+//!
+//! Invariant: every operation authorizes its caller or filters its result. Inside a node that can be the only check:
+//! brokers learn the caller only on a listener that authenticates nodes. In the CLI the policy is open and the brokers
+//! check each request.
+
+pub mod access;
+pub mod acls;
+pub mod backup;
+mod blockers;
+pub mod brokers;
+pub mod compare;
+pub mod configs;
+pub(crate) mod contents;
+mod difference;
+pub(crate) mod drain;
+pub(crate) mod encode;
+pub(crate) mod explain;
+pub mod groups;
+pub mod health;
+pub mod links;
+pub mod log_dirs;
+pub mod metadata;
+pub mod move_progress;
+pub mod moves;
+pub mod operations;
+#[cfg(test)]
+mod permissions_test;
+pub mod plans;
+mod preflight;
+pub mod quorum;
+pub mod quotas;
+pub(crate) mod records;
+pub mod recovery;
+mod source;
+mod space;
+pub mod tiers;
+pub mod topics;
+pub mod transactions;
+pub mod trim;
+pub(crate) mod upgrade;
+mod users;
+
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use tokio::sync::OnceCell;
+
+pub(crate) use self::source::BrokerAccess;
+use self::source::Source;
+use super::hidden_topics::HiddenTopics;
+use super::{AclOperation, Policy, Principal, RequestContext, Resource, Service};
+pub(crate) use crate::client::Error;
+use crate::client::{Admin, ClusterView};
+use crate::controller::Refusal;
+use crate::protocol::ErrorCode;
+use crate::protocol::native::{PartitionView, TopicView};
+use crate::types::listener::ListenerName;
+use crate::types::text::count;
+
+type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// Lives for one command or HTTP request. Dropping it closes the connections that it opened.
+#[derive(Debug)]
+pub struct ClusterService {
+    source: Source,
+    policy: Policy,
+}
+
+impl ClusterService {
+    /// For a process outside the cluster, with the context of its own requests.
+    pub fn remote(admin: Admin) -> (Self, RequestContext) {
+        let address = Ipv4Addr::LOCALHOST.into();
+        let context = RequestContext::new(Principal::anonymous(), ListenerName::default(), address);
+        (Self { source: Source::Remote(admin), policy: Policy::default() }, context)
+    }
+
+    /// Inside a node. Without `access`, operations that need a broker are refused.
+    pub(crate) fn local(service: Service, access: Option<Arc<BrokerAccess>>) -> Self {
+        let policy = service.policy.clone();
+        let service = Box::new(service);
+        Self { source: Source::Local { service, access, connection: OnceCell::new() }, policy }
+    }
+
+    /// `None` if an active controller confirms its leadership; metadata read afterwards is then current. Needs no permission.
+    pub async fn staleness_warning(&self, context: &RequestContext) -> Option<String> {
+        const STALE: &str = "no active controller answers: the metadata shown may be old, and no change is possible";
+        (!self.source.is_current(context).await).then(|| STALE.to_owned())
+    }
+
+    /// For a success that rests only on metadata which was just read.
+    pub async fn require_current(&self, context: &RequestContext) -> Result<()> {
+        let stale = Box::pin(self.staleness_warning(context)).await;
+        stale.map_or(Ok(()), |stale| Err(refused(ErrorCode::LeaderNotAvailable, stale)))
+    }
+
+    /// A warning if the caller may not describe every topic. Needs Describe on the cluster to give their number.
+    pub async fn omitted_topics(&self, context: &RequestContext) -> Option<String> {
+        let is_told = self.may_describe(context, Resource::Cluster);
+        omission(self.source.hidden_topics(context).await.filter(|_| is_told).as_ref())
+    }
+
+    /// Authorizes the caller and returns the client that carries the operation out.
+    async fn admin_for(
+        &self,
+        context: &RequestContext,
+        operation: AclOperation,
+        resource: Resource<'_>,
+    ) -> Result<&Admin> {
+        self.policy.authorize(context, operation, resource)?;
+        self.source.admin().await
+    }
+
+    fn may_describe(&self, context: &RequestContext, resource: Resource<'_>) -> bool {
+        self.policy.allows(context, AclOperation::Describe, resource)
+    }
+
+    async fn visible_topic(&self, context: &RequestContext, name: &str) -> Result<TopicView> {
+        let admin = self.admin_for(context, AclOperation::Describe, Resource::Topic(name)).await?;
+        admin.describe_topic(name).await
+    }
+
+    /// All brokers, and the topics that the caller may describe.
+    async fn visible_metadata(&self, context: &RequestContext) -> Result<ClusterView> {
+        let mut view = self.source.metadata(context).await?;
+        view.topics.retain(|name, _| self.may_describe(context, Resource::Topic(name)));
+        Ok(view)
+    }
+}
+
+/// The warning of a result that covers only the topics that the caller may describe. `None` stands for an unknown number.
+fn omission(hidden: Option<&HiddenTopics>) -> Option<String> {
+    let topics = match hidden {
+        Some(HiddenTopics { topics: 0, .. }) => return None,
+        Some(hidden) => count(hidden.topics, "topic"),
+        None => "any topics".to_owned(),
+    };
+    Some(format!("this leaves out {topics} that this user may not describe"))
+}
+
+fn refused(code: ErrorCode, message: impl Into<String>) -> Error {
+    Refusal::new(code, message).into()
+}
+
+fn find_partition(topic: &TopicView, partition: i32) -> Result<&PartitionView> {
+    let found = topic.partitions.iter().find(|view| view.partition == partition);
+    found.ok_or_else(|| Error::UnknownPartition {
+        topic: topic.name.clone(),
+        partition,
+        count: topic.partitions.len(),
+    })
+}

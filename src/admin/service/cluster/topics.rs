@@ -1,0 +1,371 @@
+//! Topics: creation, listing, description, more partitions and deletion.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+use tokio::time::{sleep, timeout};
+
+use super::configs::plain_configs;
+use super::preflight::after_deleting;
+use super::quorum::has_separate_roles;
+use super::{ClusterService, Error, Result};
+use crate::client::{Admin, ClusterView, NewTopic};
+use crate::controller::{ConfigOperation, CreatedTopic, DEFAULT_REPLICATION_FACTOR};
+use crate::metadata::InternalTopic;
+use crate::protocol::ErrorCode;
+use crate::service::inventory::{CONFIGS_HIDDEN, PartitionView, TopicDetail, TopicSummary};
+use crate::service::{AclOperation, RequestContext, Resource, slips};
+use crate::types::text::count;
+use crate::types::{ConfigResource, NodeId};
+
+#[derive(Debug)]
+pub struct CreateRequest {
+    pub topic: NewTopic,
+    pub if_not_exists: bool,
+    pub dry_run: bool,
+}
+
+#[derive(Debug, Serialize)]
+pub struct TopicCreation {
+    pub name: String,
+    created: bool,
+    /// `None` if the topic already existed.
+    #[serde(flatten)]
+    pub layout: Option<Layout>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+pub struct Layout {
+    /// `None` in a dry run.
+    topic_id: Option<String>,
+    partition_count: i32,
+    pub partitions: i32,
+    pub replication_factor: i16,
+}
+
+#[derive(Debug, Serialize)]
+pub struct ListedTopic {
+    #[serde(flatten)]
+    pub summary: TopicSummary,
+    /// Older names of two fields of the summary.
+    partitions: usize,
+    under_replicated: usize,
+}
+
+#[derive(Debug, Serialize)]
+pub struct TopicDescription {
+    #[serde(flatten)]
+    pub detail: TopicDetail,
+    /// Overrides only; empty without DescribeConfigs on the topic.
+    pub configs: BTreeMap<String, String>,
+    /// Why `configs` is not shown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub configs_hidden: Option<&'static str>,
+}
+
+#[derive(Debug)]
+pub struct DeleteRequest {
+    pub names: Vec<String>,
+    pub if_exists: bool,
+    pub dry_run: bool,
+}
+
+#[derive(Debug, Default, Serialize)]
+pub struct TopicDeletion {
+    pub found: Vec<String>,
+    deleted: Vec<String>,
+    /// Of each topic in `found`.
+    #[serde(skip)]
+    pub partition_counts: Vec<usize>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct PartitionIncrease {
+    name: String,
+    partition_count: i32,
+    /// The older name of `partition_count`.
+    partitions: i32,
+    /// Of the new partitions.
+    pub replication_factor: usize,
+    changed: bool,
+}
+
+impl ClusterService {
+    pub async fn create_topic(
+        &self,
+        context: &RequestContext,
+        request: CreateRequest,
+    ) -> Result<TopicCreation> {
+        let CreateRequest { mut topic, if_not_exists, dry_run } = request;
+        let typed = std::mem::take(&mut topic.configs);
+        topic.configs = plain_configs(&typed)?;
+        let name = topic.name.clone();
+        let resource = match self.policy.allows(context, AclOperation::Create, Resource::Cluster) {
+            true => Resource::Cluster,
+            false => Resource::Topic(&name),
+        };
+        let admin = self.admin_for(context, AclOperation::Create, resource).await?;
+        let is_placed_by_default =
+            topic.replication_factor.is_none() && topic.assignments.is_empty();
+        let created = match dry_run {
+            true => admin.check_topic(topic).await,
+            false => admin.create_topic(topic).await,
+        };
+        let created = match created {
+            Err(error) if if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) => {
+                return Ok(TopicCreation {
+                    name,
+                    created: false,
+                    layout: None,
+                    warnings: Vec::new(),
+                });
+            }
+            created => created?,
+        };
+        let mut warnings = slips::of_new_topic(&typed, created.replication_factor);
+        if is_placed_by_default
+            && let Ok(view) = admin.refresh().await
+            && let Ok(quorum) = admin.quorum_status().await
+            && fewer_replicas(&view, &quorum.voter_ids(), &created).is_some()
+        {
+            let voters = voting_brokers(admin, quorum.voter_ids()).await;
+            warnings.extend(fewer_replicas(&view, &voters, &created));
+        }
+        let layout = Layout {
+            topic_id: (!dry_run).then(|| created.topic_id.to_string()),
+            partition_count: created.partition_count,
+            partitions: created.partition_count,
+            replication_factor: created.replication_factor,
+        };
+        Ok(TopicCreation { name, created: !dry_run, layout: Some(layout), warnings })
+    }
+
+    pub async fn list_topics(&self, context: &RequestContext) -> Result<Vec<ListedTopic>> {
+        let view = self.visible_metadata(context).await?;
+        let summaries = view.topics.values().map(|topic| {
+            let summary = TopicSummary::from(&**topic);
+            ListedTopic {
+                partitions: summary.partition_count,
+                under_replicated: summary.under_replicated_partitions,
+                summary,
+            }
+        });
+        Ok(summaries.collect())
+    }
+
+    pub async fn describe_topic(
+        &self,
+        context: &RequestContext,
+        name: &str,
+    ) -> Result<TopicDescription> {
+        let admin = self.admin_for(context, AclOperation::Describe, Resource::Topic(name)).await?;
+        let mut topic = admin.describe_topic(name).await?;
+        let is_hidden =
+            !self.policy.allows(context, AclOperation::DescribeConfigs, Resource::Topic(name))
+                || (topic.configs.is_empty() && hides_configs(admin, name).await?);
+        if is_hidden {
+            topic.configs.clear();
+        }
+        Ok(TopicDescription {
+            detail: TopicDetail {
+                summary: TopicSummary::from(&topic),
+                partitions: topic.partitions.into_iter().map(PartitionView::from).collect(),
+                consumers: None,
+            },
+            configs: topic.configs,
+            configs_hidden: is_hidden.then_some(CONFIGS_HIDDEN),
+        })
+    }
+
+    /// Checks that every topic exists and may be deleted before it deletes any.
+    pub async fn delete_topics(
+        &self,
+        context: &RequestContext,
+        request: DeleteRequest,
+    ) -> Result<TopicDeletion> {
+        let DeleteRequest { names, if_exists, dry_run } = request;
+        let mut deletion = TopicDeletion::default();
+        for name in &names {
+            self.policy.authorize(context, AclOperation::Delete, Resource::Topic(name))?;
+        }
+        if dry_run {
+            self.require_current(context).await?;
+        }
+        let admin = self.source.admin().await?;
+        for name in names {
+            let topic = match admin.describe_topic(&name).await {
+                Err(Error::UnknownTopic { .. }) if if_exists => continue,
+                topic => topic?,
+            };
+            self.check_deletion(&name).await?;
+            deletion.partition_counts.push(topic.partitions.len());
+            deletion.found.push(name);
+        }
+        if dry_run {
+            return Ok(deletion);
+        }
+        for (deleted, name) in deletion.found.iter().enumerate() {
+            match admin.delete_topic(name).await {
+                // It was deleted concurrently, or described by a node with stale metadata.
+                Err(Error::UnknownTopic { .. }) if if_exists => {}
+                done => done.map_err(|error| after_deleting(error, &deletion.found, deleted))?,
+            }
+            deletion.deleted.push(name.clone());
+        }
+        Ok(deletion)
+    }
+
+    /// Raises the partition count to `partitions`.
+    pub async fn add_partitions(
+        &self,
+        context: &RequestContext,
+        name: &str,
+        partitions: i32,
+        dry_run: bool,
+    ) -> Result<PartitionIncrease> {
+        let admin = self.admin_for(context, AclOperation::Alter, Resource::Topic(name)).await?;
+        // New partitions get as many replicas as the first.
+        let topic = admin.describe_topic(name).await?;
+        let first = topic.partitions.first();
+        let replication_factor =
+            first.map_or(0, |it| it.replicas.len() - it.removing.len().min(it.adding.len()));
+        admin.create_partitions(name, partitions, dry_run).await?;
+        Ok(PartitionIncrease {
+            name: topic.name,
+            partition_count: partitions,
+            partitions,
+            replication_factor,
+            changed: !dry_run,
+        })
+    }
+}
+
+/// Warns of a change that lets retention delete the records of an internal topic.
+pub fn retention_warning(topic: &str, operations: &[(String, ConfigOperation)]) -> Option<String> {
+    let loss = match InternalTopic::of_name(topic)? {
+        InternalTopic::ConsumerOffsets => "groups and their committed offsets",
+        InternalTopic::TransactionState => "transactional ids and their open transactions",
+    };
+    let mut policies = operations.iter().filter(|(key, _)| key == "cleanup.policy");
+    let deletes = policies.any(|(_, operation)| match operation {
+        ConfigOperation::Set(policy) | ConfigOperation::Append(policy) => {
+            policy.to_lowercase().contains("delete")
+        }
+        // The default is `delete`.
+        ConfigOperation::Delete => true,
+        ConfigOperation::Subtract(_) => false,
+    });
+    deletes.then(|| format!("the internal topic {topic} needs cleanup.policy=compact; with this change, retention deletes {loss}"))
+}
+
+/// Metadata looks the same for a topic without overrides and for one whose configs the caller may not read.
+async fn hides_configs(admin: &Admin, topic: &str) -> Result<bool> {
+    match admin.describe_configs(ConfigResource::Topic(topic.into())).await {
+        Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => Ok(true),
+        described => described.map(|_| false),
+    }
+}
+
+/// The voters that are brokers. Clients are not told roles, but a combined node of a new cluster registers within
+/// moments, and a dedicated controller never does.
+async fn voting_brokers(admin: &Admin, voters: Vec<NodeId>) -> Vec<NodeId> {
+    const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(1);
+    let mut brokers: Vec<NodeId> = Vec::new();
+    let all_registered = async {
+        while let Ok(view) = admin.refresh().await {
+            brokers = voters.iter().copied().filter(|id| view.brokers.contains_key(id)).collect();
+            if brokers == voters {
+                break;
+            }
+            sleep(REGISTRATION_TIMEOUT / 10).await;
+        }
+    };
+    // With a dedicated controller, the timeout is the expected end.
+    let _ = timeout(REGISTRATION_TIMEOUT, all_registered).await;
+    brokers
+}
+
+/// Warns if stopped or not yet registered brokers lowered the default replication factor, as under an older controller.
+fn fewer_replicas(view: &ClusterView, voters: &[NodeId], created: &CreatedTopic) -> Option<String> {
+    let is_there = |id: &NodeId| {
+        view.brokers.get(id).is_some_and(|it| !(it.in_controlled_shutdown && it.fenced))
+    };
+    let voters = if has_separate_roles(view, voters) { &[] } else { voters };
+    let known: BTreeSet<NodeId> = view.brokers.keys().chain(voters).copied().collect();
+    let (there, away): (Vec<NodeId>, Vec<NodeId>) = known.into_iter().partition(is_there);
+    let replicas = usize::try_from(created.replication_factor).unwrap_or(0);
+    if away.is_empty() || replicas >= DEFAULT_REPLICATION_FACTOR || replicas != there.len() {
+        return None;
+    }
+    Some(format!(
+        "with {} of {} away, partitions have only {}, and none is added later; \
+         run `kontiki topic alter {} --replication-factor {}` when they are back",
+        away.len(),
+        count(there.len() + away.len(), "broker"),
+        count(replicas, "replica"),
+        created.name,
+        DEFAULT_REPLICATION_FACTOR.min(there.len() + away.len()),
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::native::BrokerView;
+    use crate::types::{Endpoints, TopicId};
+
+    #[test]
+    fn only_a_policy_that_deletes_from_an_internal_topic_has_a_warning() {
+        let warns = |topic: &str, key: &str, value: Option<&str>| {
+            let operation =
+                value.map_or(ConfigOperation::Delete, |it| ConfigOperation::Set(it.to_owned()));
+            retention_warning(topic, &[(key.to_owned(), operation)]).is_some()
+        };
+        for policy in [Some("delete"), Some("compact,delete"), None] {
+            assert!(warns("__transaction_state", "cleanup.policy", policy));
+            assert!(!warns("orders", "cleanup.policy", policy));
+        }
+        assert!(!warns("__consumer_offsets", "cleanup.policy", Some("compact")));
+        assert!(!warns("__consumer_offsets", "segment.bytes", None));
+    }
+
+    #[test]
+    fn who_creates_a_topic_while_a_broker_is_stopped_is_told() {
+        let address = || "127.0.0.1:1".parse().unwrap();
+        let broker = |id| BrokerView {
+            node_id: NodeId(id),
+            endpoints: Endpoints { client: address(), peer: address(), admin: address() },
+            rack: None,
+            broker_epoch: 1,
+            fenced: id == 2,
+            in_controlled_shutdown: id == 2,
+            offline_directories: BTreeMap::new(),
+            offline_replicas: 0,
+        };
+        let created = |replication_factor| CreatedTopic {
+            name: "arch".to_owned(),
+            topic_id: TopicId::ZERO,
+            partition_count: 1,
+            replication_factor,
+        };
+        let mut view = ClusterView::default();
+        view.brokers.extend((1..=3).map(|id| (NodeId(id), broker(id))));
+        let warning = fewer_replicas(&view, &[], &created(2)).expect("one is missing");
+        assert!(warning.contains("topic alter arch --replication-factor 3`"), "{warning}");
+        assert_eq!(fewer_replicas(&view, &[], &created(1)), None);
+        view.brokers.insert(NodeId(4), broker(4));
+        assert_eq!(fewer_replicas(&view, &[], &created(3)), None);
+        // In the first moments of a cluster, its voters are known before they are brokers.
+        let mut young = ClusterView::default();
+        young.brokers.insert(NodeId(1), broker(1));
+        let voters = [1, 2, 3].map(NodeId);
+        let warning = fewer_replicas(&young, &voters, &created(1)).expect("two are missing");
+        assert!(warning.starts_with("with 2 of 3 brokers away"), "{warning}");
+        let dedicated_controllers = [7, 8, 9].map(NodeId);
+        assert_eq!(fewer_replicas(&young, &dedicated_controllers, &created(1)), None);
+    }
+}

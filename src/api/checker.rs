@@ -1,0 +1,8 @@
+//! What a log promised its clients, held against what they saw.
+
+internals!(kontiki_tools::checker);
+pub use kontiki_tools::checker::{
+    AdminOp, Anomaly, AnomalyKind, Availability, Balance, Begin, Checker, Counts, Disturbance,
+    Event, Fault, HistoryError, KeyEnd, Leader, Outcome, Poll, Put, Read, Report, Second, Send,
+    TopicState, VERSION, Verdict, Window, check, read,
+};

@@ -1,0 +1,9 @@
+//! Connections: streams over TCP or TLS, native frames over streams, calls over frames.
+
+internals!(kontiki_client::net);
+#[doc(inline)]
+pub use kontiki_client::net::{
+    BoxFuture, Dialect, Error, FrameReader, FrameWriter, Identity, Limits, Line, PeerService,
+    Peers, PendingReply, ProbeOutcome, Reply, accept_hello, end_when_silent, rehome, serve_peers,
+    split,
+};

@@ -1,0 +1,233 @@
+//! Runs this broker's share of cluster links (`docs/decisions/0032-cluster-links.md`).
+//!
+//! ```text
+//! reconciler --view--> supervisor --> copy   for each link: fetches the mirror partitions that this broker leads
+//!                                 --> stop   completes the cut-over of those partitions
+//!                                 --> sync   for each link, on the link coordinator: topics, configs, ACLs, group offsets
+//! ```
+//! Invariant: without a link or a mirror topic, the reconciler publishes no view and no task wakes.
+
+mod copy;
+pub mod inspect;
+pub(super) mod metrics;
+pub mod questions;
+#[cfg(feature = "simulation")]
+pub mod simulated;
+pub mod status;
+mod stop;
+pub mod sync;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use self::status::Progress;
+use self::sync::SyncState;
+use super::Broker;
+use super::membership::visibility::reply_index;
+use super::partition::MirrorRole;
+use crate::controller::envelope::Request;
+use crate::controller::link::{MirrorUpdate, UpdateMirrors, unknown_link};
+use crate::controller::{ControllerCall, ControllerRequest, Refusal};
+use crate::link::source::{MakeConnector, Source};
+use crate::metadata::MetadataImage;
+use crate::metadata::link::{Link, Mirror, Mirrors};
+use crate::protocol::ErrorCode;
+use crate::types::tasks::{JoinHandle, boxed, spawn_on, timeout};
+use crate::types::{TimestampMs, TopicId, TopicIdPartition, TopicPartition, time};
+
+const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// An image that the local partitions have followed, with its link tables.
+#[derive(Debug, Clone, Default)]
+pub(super) struct View {
+    pub(super) image: Arc<MetadataImage>,
+    pub(super) mirrors: Mirrors,
+}
+
+impl View {
+    fn name(&self, id: TopicIdPartition) -> Option<TopicPartition> {
+        let topic = self.image.topic_by_id(id.topic_id)?.name.clone();
+        Some(TopicPartition { topic, partition: id.partition })
+    }
+
+    fn partitions_of<'a>(
+        &'a self,
+        link: &'a str,
+    ) -> impl Iterator<Item = (TopicIdPartition, &'a Arc<Mirror>)> {
+        let topics: Vec<TopicId> = self.mirrors.topics_of(link).map(|(id, _)| id).collect();
+        topics.into_iter().flat_map(|id| self.mirrors.partitions_of(id)).map(|(id, row)| (*id, row))
+    }
+}
+
+pub(super) fn role_of(mirrors: &Mirrors, id: TopicIdPartition) -> Option<MirrorRole> {
+    let row = mirrors.partitions.get(&id)?.clone();
+    Some(MirrorRole { topic: mirrors.topics.get(&id.topic_id)?.clone(), row })
+}
+
+#[derive(Debug)]
+pub(super) struct Links {
+    make_connector: MakeConnector,
+    view: watch::Sender<View>,
+    running: Mutex<BTreeMap<String, Arc<Running>>>,
+}
+
+/// What the tasks of one link share. A new one takes its place when the link's source changes.
+#[derive(Debug)]
+struct Running {
+    name: String,
+    /// Only the address, credentials and cluster id are current.
+    link: Arc<Link>,
+    source: Result<Arc<Source>, Refusal>,
+    progress: Mutex<BTreeMap<TopicIdPartition, Weak<Mutex<Progress>>>>,
+    copied_bytes: AtomicU64,
+    /// Held while a rollback writes to the source's partition.
+    writers: Mutex<BTreeMap<TopicPartition, Arc<tokio::sync::Mutex<()>>>>,
+    started_ms: TimestampMs,
+    sync: SyncState,
+}
+
+impl Links {
+    pub(super) fn new(make_connector: MakeConnector) -> Self {
+        Self { make_connector, view: watch::Sender::default(), running: Mutex::default() }
+    }
+
+    /// Ends all tasks. Call it once the reconciler has ended.
+    pub(super) fn stop(&self) {
+        self.publish(&Arc::default(), &Mirrors::default());
+    }
+
+    /// Called by the reconciler for every image.
+    pub(super) fn publish(&self, image: &Arc<MetadataImage>, mirrors: &Mirrors) {
+        if mirrors.is_empty() {
+            self.view.send_if_modified(|view| !std::mem::take(view).mirrors.is_empty());
+        } else {
+            self.view.send_replace(View { image: image.clone(), mirrors: mirrors.clone() });
+        }
+    }
+
+    fn view(&self) -> View {
+        self.view.borrow().clone()
+    }
+
+    fn running(&self, view: &View, name: &str) -> Result<Arc<Running>, Refusal> {
+        let link = view.mirrors.links.get(name).ok_or_else(|| unknown_link(name))?;
+        let mut all = self.running.lock();
+        let is_same = |it: &&Arc<Running>| {
+            (&it.link.access, &it.link.source_cluster_id) == (&link.access, &link.source_cluster_id)
+        };
+        if let Some(running) = all.get(name).filter(is_same) {
+            return Ok(running.clone());
+        }
+        let cluster_id = Some(link.source_cluster_id.clone());
+        let running = Arc::new(Running {
+            name: name.to_owned(),
+            link: link.clone(),
+            source: Source::new(self.make_connector, &link.access, cluster_id).map(Arc::new),
+            progress: Mutex::default(),
+            copied_bytes: AtomicU64::new(0),
+            writers: Mutex::default(),
+            started_ms: time::wall_ms(),
+            sync: SyncState::default(),
+        });
+        all.insert(name.to_owned(), running.clone());
+        Ok(running)
+    }
+}
+
+/// Ends when it is dropped.
+struct Task(JoinHandle<()>);
+
+impl Drop for Task {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+struct LinkTasks {
+    running: Arc<Running>,
+    _copy: Task,
+    sync: Option<Task>,
+}
+
+/// Starts and ends the tasks as links come and go.
+pub(super) async fn supervise(broker: Weak<Broker>) {
+    let Some(mut views) = broker.upgrade().map(|it| it.links.view.subscribe()) else { return };
+    let (mut tasks, mut stopping) = (BTreeMap::<String, LinkTasks>::new(), None);
+    views.mark_changed();
+    while views.changed().await.is_ok() {
+        let (Some(broker), view) = (broker.upgrade(), views.borrow_and_update().clone()) else {
+            return;
+        };
+        let spawn = |task| Task(spawn_on(&broker.data, task));
+        broker.links.running.lock().retain(|name, _| view.mirrors.links.contains_key(name));
+        let is_coordinator = view.image.link_coordinator() == Some(broker.node_id());
+        let mut before = std::mem::take(&mut tasks);
+        for running in
+            view.mirrors.links.keys().filter_map(|it| broker.links.running(&view, it).ok())
+        {
+            let known =
+                before.remove(&running.name).filter(|it| Arc::ptr_eq(&it.running, &running));
+            let mut own = known.unwrap_or_else(|| {
+                let copy = spawn(boxed(copy::run(broker.clone(), running.clone())));
+                LinkTasks { running: running.clone(), _copy: copy, sync: None }
+            });
+            let start = || spawn(boxed(sync::run(broker.clone(), running.clone())));
+            own.sync = is_coordinator.then(|| own.sync.take().unwrap_or_else(start));
+            tasks.insert(running.name.clone(), own);
+        }
+        let start = || spawn(boxed(stop::run(broker.clone())));
+        stopping = (!view.mirrors.topics.is_empty()).then(|| stopping.take().unwrap_or_else(start));
+    }
+}
+
+impl Broker {
+    /// A view with everything that the controller had decided when this was called.
+    async fn current_link_view(&self) -> Result<View, Refusal> {
+        let call = ControllerCall::new("", ControllerRequest::nothing());
+        let caught_up = timeout(CONTROLLER_TIMEOUT, async {
+            let reply = self.control.submit(call, CONTROLLER_TIMEOUT).await.ok()?.ok()?;
+            self.publication.wait_applied(reply_index(&reply)?).await;
+            Some(self.links.view())
+        });
+        caught_up.await.ok().flatten().ok_or_else(|| {
+            let message =
+                format!("broker {} cannot confirm that its metadata is current", self.node_id());
+            Refusal::new(ErrorCode::RequestTimedOut, message)
+        })
+    }
+
+    /// Returns the row of each partition afterwards.
+    async fn update_mirrors(
+        &self,
+        updates: Vec<MirrorUpdate>,
+    ) -> Result<Vec<Option<Mirror>>, Refusal> {
+        let request = UpdateMirrors(updates).to_request();
+        let call = ControllerCall::new(format!("broker-{}", self.node_id()), request);
+        let reply = self.control.submit(call, CONTROLLER_TIMEOUT).await;
+        let reply = reply.map_err(|error| Refusal::new(ErrorCode::RequestTimedOut, error.0))?;
+        UpdateMirrors::read_reply(&reply?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::status::{BrokerReport, ReportLink};
+    use super::sync::CopyOffsets;
+    use crate::codec::testing::Golden;
+    use crate::coordinator::group::linked::Linked;
+
+    #[test]
+    fn the_peer_calls_match_their_golden_bytes() {
+        Golden::new("link-peers")
+            .with::<ReportLink>("ReportLink")
+            .with::<BrokerReport>("LinkReport")
+            .with::<CopyOffsets>("CopyOffsets")
+            .with::<Linked>("Linked")
+            .check();
+    }
+}

@@ -1,0 +1,231 @@
+//! What the commands of a cut-over ask of a link's source. They go through a broker, because only brokers have its
+//! credentials.
+//!
+//! Invariant: a question reaches only the link's own mirror topics, and writes only to those that are rolled back.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::View;
+use crate::broker::Broker;
+use crate::controller::Refusal;
+use crate::link::source::{Bound, Source, SourceRead, WriteLimit};
+use crate::metadata::link::{Intent, MirrorTopic};
+use crate::protocol::ErrorCode;
+use crate::record::batches;
+use crate::types::tasks::timeout;
+use crate::types::{Offset, ProducerId, TopicPartition, time};
+
+/// Shorter than a client waits for one answer.
+const ANSWER_MAX: Duration = Duration::from_secs(8);
+/// After this, a write returns how far it came.
+const WRITE_MAX: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum Question {
+    Ends {
+        topics: Vec<String>,
+    },
+    Read {
+        partition: TopicPartition,
+        offset: Offset,
+    },
+    SetFence {
+        topics: Vec<String>,
+        is_fenced: bool,
+    },
+    /// Whether [`Question::SetFence`] would be allowed.
+    CheckFence,
+    NewProducer,
+    /// Batches of an idempotent producer, the first of which must get `offset`.
+    Write {
+        partition: TopicPartition,
+        offset: Offset,
+        #[serde(with = "crate::codec::byte_string")]
+        batches: Vec<u8>,
+    },
+    Commit {
+        group: String,
+        offsets: Vec<(TopicPartition, Offset)>,
+        dry_run: bool,
+    },
+    WriteLimits {
+        topics: Vec<String>,
+    },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Answer {
+    /// Of every partition that the source has. A topic that cannot be read has an error for partition 0.
+    Ends(BTreeMap<TopicPartition, Result<SourceEnds, Refusal>>),
+    Read(SourceRead),
+    Producer(ProducerId, i16),
+    /// The offset after the last batch that was written.
+    Written(Offset),
+    Done,
+    WriteLimits(BTreeMap<String, WriteLimit>),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SourceEnds {
+    pub start: Offset,
+    pub last_stable: Offset,
+    pub high_watermark: Offset,
+}
+
+impl Question {
+    pub fn topics(&self) -> Vec<&str> {
+        match self {
+            Self::Ends { topics }
+            | Self::WriteLimits { topics }
+            | Self::SetFence { topics, .. } => topics.iter().map(String::as_str).collect(),
+            Self::Read { partition, .. } | Self::Write { partition, .. } => vec![&partition.topic],
+            Self::Commit { offsets, .. } => offsets.iter().map(|(it, _)| &*it.topic).collect(),
+            Self::CheckFence | Self::NewProducer => Vec::new(),
+        }
+    }
+}
+
+fn mirror<'a>(view: &'a View, link: &str, topic: &str) -> Result<&'a MirrorTopic, Refusal> {
+    let row = view.image.topic(topic).and_then(|it| view.mirrors.topics.get(&it.topic_id));
+    row.filter(|it| it.link.as_deref() == Some(link)).map(|it| &**it).ok_or_else(|| {
+        Refusal::new(
+            ErrorCode::UnknownTopicOrPartition,
+            format!("link {link} has no mirror topic {topic:.249?}"),
+        )
+    })
+}
+
+impl Broker {
+    #[doc(hidden)]
+    pub async fn ask_source(&self, link: &str, question: &Question) -> Result<Answer, Refusal> {
+        let view = self.links.view();
+        let running = self.links.running(&view, link)?;
+        let source = running.source.clone()?;
+        let is_write =
+            matches!(question, Question::Write { .. } | Question::Commit { dry_run: false, .. });
+        for topic in question.topics() {
+            if mirror(&view, link, topic)?.intent != Intent::RollBack && is_write {
+                return Err(Refusal::new(
+                    ErrorCode::PolicyViolation,
+                    format!("{topic} is not being rolled back"),
+                ));
+            }
+        }
+        let answer = async {
+            let _turn = match question {
+                Question::Write { partition, .. } => {
+                    let writer =
+                        running.writers.lock().entry(partition.clone()).or_default().clone();
+                    Some(writer.lock_owned().await)
+                }
+                _ => None,
+            };
+            answer(&source, (&view, link), question).await
+        };
+        timeout(ANSWER_MAX, Box::pin(answer)).await.unwrap_or_else(|_| {
+            let message = format!("the source did not answer within {} s", ANSWER_MAX.as_secs());
+            Err(Refusal::new(ErrorCode::NetworkException, message))
+        })
+    }
+}
+
+async fn answer(
+    source: &Source,
+    (view, link): (&View, &str),
+    question: &Question,
+) -> Result<Answer, Refusal> {
+    Ok(match question {
+        Question::Ends { topics } => Answer::Ends(ends(source, (view, link), topics).await?),
+        Question::Read { partition, offset } => {
+            Answer::Read(source.read(partition, *offset).await?)
+        }
+        Question::SetFence { topics, is_fenced } => {
+            source.set_fence(topics, *is_fenced).await.map(|()| Answer::Done)?
+        }
+        Question::CheckFence => source.check_fence("add").await.map(|()| Answer::Done)?,
+        Question::NewProducer => {
+            source.new_producer().await.map(|(id, epoch)| Answer::Producer(id, epoch))?
+        }
+        Question::Write { partition, offset, batches } => {
+            Answer::Written(write(source, partition, *offset, batches).await?)
+        }
+        Question::Commit { group, offsets, dry_run } => {
+            source.commit(group, offsets, *dry_run).await.map(|()| Answer::Done)?
+        }
+        Question::WriteLimits { topics } => Answer::WriteLimits(source.write_limits(topics).await?),
+    })
+}
+
+async fn ends(
+    source: &Source,
+    (view, link): (&View, &str),
+    topics: &[String],
+) -> Result<BTreeMap<TopicPartition, Result<SourceEnds, Refusal>>, Refusal> {
+    let (layout, mut found, mut partitions) =
+        (source.layout(Some(topics)).await?, BTreeMap::new(), Vec::new());
+    for name in topics {
+        let id = |partition| TopicPartition { topic: name.as_str().into(), partition };
+        let mirror = mirror(view, link, name)?;
+        match layout.topic(name) {
+            Ok(it) if !mirror.has_source(it.topic_id) => {
+                let message = format!("{name} was deleted and created again at the source");
+                found.insert(id(0), Err(Refusal::new(ErrorCode::InconsistentTopicId, message)));
+            }
+            Ok(topic) => partitions.extend((0..).take(topic.leaders.len()).map(id)),
+            Err(refusal) => _ = found.insert(id(0), Err(refusal)),
+        }
+    }
+    // In this order, so that equal offsets mean that no transaction was open.
+    let starts = source.offsets(&layout, &partitions, Bound::Start).await;
+    let stable = source.offsets(&layout, &partitions, Bound::LastStable).await;
+    let highest = source.offsets(&layout, &partitions, Bound::HighWatermark).await;
+    for (((id, start), stable), highest) in
+        starts.into_iter().zip(stable.into_values()).zip(highest.into_values())
+    {
+        let ends =
+            || Ok(SourceEnds { start: start?, last_stable: stable?, high_watermark: highest? });
+        found.insert(id, ends());
+    }
+    Ok(found)
+}
+
+async fn write(
+    source: &Source,
+    id: &TopicPartition,
+    mut offset: Offset,
+    bytes: &[u8],
+) -> Result<Offset, Refusal> {
+    let (layout, deadline) =
+        (source.layout(Some(&[id.topic.to_string()])).await?, time::now() + WRITE_MAX);
+    // A rollback that runs beside this one may have written these records. The caller then compares again.
+    for end in
+        source.offsets(&layout, std::slice::from_ref(id), Bound::HighWatermark).await.into_values()
+    {
+        let end = end?;
+        if end != offset {
+            let message = format!(
+                "{id} ends at {end} at the source instead of {offset}; is another rollback running?"
+            );
+            return Err(Refusal::new(ErrorCode::OffsetNotAvailable, message));
+        }
+    }
+    for batch in batches(bytes) {
+        let batch = batch
+            .map_err(|refusal| Refusal::new(ErrorCode::InvalidRequest, refusal.to_string()))?;
+        let written_at = source.write(&layout, id, batch.bytes).await?;
+        if written_at != offset {
+            let message = format!(
+                "another producer writes to {id} at the source: expected offset {offset}, got {written_at}"
+            );
+            return Err(Refusal::new(ErrorCode::PolicyViolation, message));
+        }
+        offset += i64::from(batch.header.record_count);
+        if time::now() >= deadline {
+            break;
+        }
+    }
+    Ok(offset)
+}

@@ -1,0 +1,250 @@
+//! The state of a link, gathered from the leaders of its mirrors and from the link coordinator.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+
+use super::View;
+use super::sync::SyncStatus;
+use crate::broker::Broker;
+use crate::broker::envelope::calls::PeerCall;
+use crate::broker::membership::lifecycle::Phase;
+use crate::controller::Refusal;
+use crate::controller::link::unknown_link;
+use crate::metadata::link::{CutOver, LinkOptions, LinkedAcl, MirrorState, schema};
+use crate::metadata::security::AclBinding;
+use crate::protocol::ErrorCode;
+use crate::protocol::envelope::{Message, Schema};
+use crate::types::{NodeId, Offset, TimestampMs, TopicId, TopicIdPartition, TopicPartition};
+
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What the copy of one partition knows.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Progress {
+    pub source_start: Option<Offset>,
+    pub source_end: Option<Offset>,
+    /// `None` if the last fetch reached the source's end.
+    pub behind_since_ms: Option<TimestampMs>,
+    pub converted: u64,
+    pub problem: Option<String>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct LeaderReport {
+    pub start: Offset,
+    pub last_stable: Offset,
+    pub high_watermark: Offset,
+    pub progress: Progress,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct BrokerReport {
+    pub(super) led: BTreeMap<TopicIdPartition, LeaderReport>,
+    /// Only from the link coordinator.
+    sync: Option<SyncStatus>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(in crate::broker) struct ReportLink(String);
+
+impl Message for ReportLink {
+    const SCHEMA: Schema = schema("ReportLink", 10);
+}
+
+impl PeerCall for ReportLink {
+    type Reply = BrokerReport;
+
+    async fn serve(self, broker: &Broker) -> Result<BrokerReport, Refusal> {
+        broker.report_link(&broker.links.view(), &self.0)
+    }
+}
+
+/// Holds no credentials.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct LinkStatus {
+    pub name: String,
+    pub servers: String,
+    pub security_protocol: String,
+    pub source_cluster_id: String,
+    pub options: LinkOptions,
+    pub is_paused: bool,
+    pub is_cut_over: bool,
+    pub pending: Vec<String>,
+    /// `None` if the link coordinator does not answer, or has not reached the source yet.
+    pub sync: Option<SyncStatus>,
+    /// In the order of their names.
+    pub mirrors: Vec<MirrorStatus>,
+    /// The topics that the caller may not describe.
+    pub hidden_topics: usize,
+    /// The ACLs that were copied, and have been removed here since the cut-over.
+    pub revoked_acls: Vec<AclBinding>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct MirrorStatus {
+    pub name: TopicPartition,
+    pub topic_id: TopicId,
+    pub state: MirrorState,
+    /// `None` without a leader that answers.
+    pub leader: Option<LeaderReport>,
+    pub source_end: Option<Offset>,
+    pub failure: Option<String>,
+    pub skipped: i64,
+    pub converted: u64,
+    pub cut_over: Option<CutOver>,
+    /// After the cut-over, its time.
+    pub current_ms: TimestampMs,
+}
+
+impl Broker {
+    pub(super) fn report_link(&self, view: &View, name: &str) -> Result<BrokerReport, Refusal> {
+        let running = self.links.running(view, name)?;
+        let led = view.partitions_of(name).filter_map(|(id, _)| {
+            let epoch =
+                view.image.partition(id).filter(|it| it.leader == self.node_id())?.leader_epoch;
+            let partition = self.partition(id).filter(|it| !it.is_blocked())?;
+            let high_watermark = partition.committed_under(&(epoch..=epoch)).ok()??;
+            let progress = running.progress.lock().get(&id).and_then(std::sync::Weak::upgrade);
+            let report = LeaderReport {
+                start: partition.log().first_offset(),
+                last_stable: partition.log().last_stable_offset(high_watermark),
+                high_watermark,
+                progress: progress.map(|it| it.lock().clone()).unwrap_or_default(),
+            };
+            Some((id, report))
+        });
+        let is_coordinator = view.image.link_coordinator() == Some(self.node_id());
+        Ok(BrokerReport {
+            led: led.collect(),
+            sync: running.sync.status().filter(|_| is_coordinator),
+        })
+    }
+
+    /// Runs a call on a broker, which may be this one.
+    pub(super) async fn ask_broker<C: PeerCall + Sync>(
+        &self,
+        node_id: NodeId,
+        call: C,
+        within: Duration,
+    ) -> Result<C::Reply, Refusal> {
+        if node_id == self.node_id() {
+            return call.serve(self).await;
+        }
+        let answer = self.ask_peer(node_id, &call, within).await;
+        answer.map_err(|error| {
+            Refusal::new(ErrorCode::NetworkException, format!("broker {node_id}: {error}"))
+        })?
+    }
+
+    /// The reports of all brokers that answer, as one.
+    pub(super) async fn gather_link(&self, view: &View, name: &str) -> BrokerReport {
+        let leaders =
+            view.partitions_of(name).filter_map(|(id, _)| view.image.partition(id)?.leader.known());
+        let nodes: BTreeSet<_> = leaders.chain(view.image.link_coordinator()).collect();
+        let ask = |node| self.ask_broker(node, ReportLink(name.to_owned()), REPORT_TIMEOUT);
+        let mut all = BrokerReport::default();
+        for mut report in join_all(nodes.into_iter().map(ask)).await.into_iter().flatten() {
+            all.led.append(&mut report.led);
+            all.sync = all.sync.or(report.sync);
+        }
+        all
+    }
+
+    /// A broker that is starting may not know a link that exists.
+    #[doc(hidden)]
+    pub fn check_knows_links(&self) -> Result<(), Refusal> {
+        match self.signals.phase() {
+            Phase::Registering { .. } | Phase::CatchingUp => {
+                let message = format!("broker {} is starting", self.node_id());
+                Err(Refusal::new(ErrorCode::CoordinatorLoadInProgress, message))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn link_names(&self) -> Vec<String> {
+        self.links.view().mirrors.links.keys().cloned().collect()
+    }
+
+    #[doc(hidden)]
+    pub fn mirror_partition_count(&self) -> usize {
+        self.links.view().mirrors.partitions.len()
+    }
+
+    #[doc(hidden)]
+    pub async fn link_status(&self, name: &str) -> Result<LinkStatus, Refusal> {
+        let view = self.links.view();
+        let link = view.mirrors.links.get(name).ok_or_else(|| unknown_link(name))?;
+        let BrokerReport { mut led, mut sync } = self.gather_link(&view, name).await;
+        let ends = sync.as_mut().map(|it| std::mem::take(&mut it.source_ends)).unwrap_or_default();
+        let mirrors = view.partitions_of(name).filter_map(|(id, row)| {
+            let leader = led.remove(&id);
+            let progress = leader.as_ref().map(|it| &it.progress);
+            Some(MirrorStatus {
+                name: view.name(id)?,
+                topic_id: id.topic_id,
+                state: view.mirrors.state(id)?,
+                source_end: ends.get(&id).copied().max(progress.and_then(|it| it.source_end)),
+                failure: row.failure.clone(),
+                skipped: row.skipped,
+                converted: row.converted.max(progress.map_or(0, |it| it.converted)),
+                cut_over: row.cut_over.clone(),
+                current_ms: row.current_ms,
+                leader,
+            })
+        });
+        let mut mirrors: Vec<_> = mirrors.collect();
+        mirrors.sort_by(|a, b| a.name.cmp(&b.name));
+        let marks = view.image.rows::<LinkedAcl>();
+        let copied = marks.keys().take_while(|_| link.is_cut_over).filter(|(of, _)| of == name);
+        let revoked = copied.map(|(_, acl)| acl).filter(|acl| view.image.acls().get(acl).is_none());
+        Ok(LinkStatus {
+            name: name.to_owned(),
+            servers: link.access.servers(),
+            security_protocol: link.access.security_protocol(),
+            source_cluster_id: link.source_cluster_id.clone(),
+            options: link.options.clone(),
+            is_paused: link.is_paused,
+            is_cut_over: link.is_cut_over,
+            pending: link.pending.keys().cloned().collect(),
+            sync,
+            mirrors,
+            hidden_topics: 0,
+            revoked_acls: revoked.collect(),
+        })
+    }
+}
+
+impl MirrorStatus {
+    pub fn id(&self) -> TopicIdPartition {
+        TopicIdPartition { topic_id: self.topic_id, partition: self.name.partition }
+    }
+}
+
+impl LinkStatus {
+    /// The named mirror topics, or all, in order.
+    pub fn choose(&self, topics: &[String]) -> Result<Vec<String>, Refusal> {
+        let all: BTreeSet<&str> = self.mirrors.iter().map(|it| &*it.name.topic).collect();
+        if let Some(unknown) = topics.iter().find(|it| !all.contains(it.as_str())) {
+            let message = format!("link {} has no mirror topic {unknown:.249?}", self.name);
+            return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, message));
+        }
+        let chosen =
+            all.into_iter().filter(|it| topics.is_empty() || topics.iter().any(|name| name == it));
+        Ok(chosen.map(str::to_owned).collect())
+    }
+
+    /// `topics` must be in order.
+    pub fn mirrors_of<'a>(
+        &'a self,
+        topics: &'a [String],
+    ) -> impl Iterator<Item = &'a MirrorStatus> + Send {
+        self.mirrors
+            .iter()
+            .filter(|it| topics.binary_search_by(|name| name.as_str().cmp(&it.name.topic)).is_ok())
+    }
+}

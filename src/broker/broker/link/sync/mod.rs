@@ -1,0 +1,298 @@
+//! On the link coordinator: keeps topics, configs, ACLs and group offsets in step with the source, and samples its ends.
+//!
+//! One task makes all passes of a link, so that an older pass never overtakes a newer one. A command asks for a full pass
+//! under a ticket of its own, and asks again until that pass has ended.
+
+mod acls;
+mod offsets;
+mod topics;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::sync::{Notify, watch};
+
+pub(super) use self::acls::wanted_acls;
+pub(in crate::broker) use self::offsets::CopyOffsets;
+pub use self::offsets::HAS_MEMBERS;
+use self::offsets::OffsetSync;
+use super::{Running, View};
+use crate::broker::Broker;
+use crate::broker::envelope::calls::PeerCall;
+use crate::controller::Refusal;
+use crate::controller::envelope::Request;
+use crate::link::source::{Bound, Layout, Source};
+use crate::metadata::link::{Link, schema};
+use crate::protocol::ErrorCode;
+use crate::protocol::envelope::{Message, Schema};
+use crate::types::log::{info, warn};
+use crate::types::tasks::timeout;
+use crate::types::{Offset, TimestampMs, TopicIdPartition, Uuid, time};
+
+/// Between two passes of a link that only watches its source.
+const WATCH_INTERVAL: Duration = Duration::from_secs(2);
+/// How long one call waits for its pass.
+const AWAIT_MAX: Duration = Duration::from_secs(3);
+/// Passes that commands can have asked for at a time.
+const TICKETS_MAX: usize = 8;
+/// Of each kind, so that a status stays small.
+const NOTES_MAX: usize = 200;
+
+/// Something that does not carry over.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Note {
+    pub subject: Subject,
+    pub text: String,
+    /// It should carry over, so it holds up a promotion.
+    pub is_problem: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Subject {
+    Link,
+    Topic(String),
+    Group(String),
+}
+
+impl Subject {
+    pub(super) fn problem(self, text: impl Into<String>) -> Note {
+        Note { subject: self, text: text.into(), is_problem: true }
+    }
+
+    pub(super) fn remark(self, text: impl Into<String>) -> Note {
+        Note { subject: self, text: text.into(), is_problem: false }
+    }
+}
+
+impl std::fmt::Display for Note {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match &self.subject {
+            Subject::Link => f.write_str(&self.text),
+            Subject::Topic(name) => write!(f, "topic {name}: {}", self.text),
+            Subject::Group(name) => write!(f, "group {name:?}: {}", self.text),
+        }
+    }
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct SyncStatus {
+    /// Why the source cannot be read at all.
+    pub source_problem: Option<String>,
+    /// Problems first.
+    pub notes: Vec<Note>,
+    /// The groups with offsets in mirror topics.
+    pub group_count: usize,
+    /// When the offsets that were last committed here had been read.
+    pub offsets_read_ms: Option<TimestampMs>,
+    /// The topic and the reason, while newer offsets wait for a mirror.
+    pub offsets_held_by: Option<(String, String)>,
+    pub(super) source_ends: BTreeMap<TopicIdPartition, Offset>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct SyncState {
+    /// With the topics whose group offsets matter; all if there are none. The first one may be running.
+    wanted: Mutex<VecDeque<(Uuid, Vec<String>)>>,
+    news: Notify,
+    ended: watch::Sender<VecDeque<(Uuid, SyncStatus)>>,
+    status: Mutex<Option<SyncStatus>>,
+}
+
+impl SyncState {
+    pub(super) fn status(&self) -> Option<SyncStatus> {
+        self.status.lock().clone()
+    }
+}
+
+/// Asks for a full pass that begins after the first call with this ticket.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct AwaitSync {
+    pub link: String,
+    pub ticket: Uuid,
+    pub topics: Vec<String>,
+}
+
+impl Message for AwaitSync {
+    const SCHEMA: Schema = schema("AwaitSync", 40);
+}
+
+impl PeerCall for AwaitSync {
+    /// `None` while the pass has not ended.
+    type Reply = Option<SyncStatus>;
+
+    async fn serve(self, broker: &Broker) -> Result<Self::Reply, Refusal> {
+        let running = broker.links.running(&broker.links.view(), &self.link)?;
+        let (state, mut ended) = (&running.sync, running.sync.ended.subscribe());
+        let find = |ended: &VecDeque<(Uuid, SyncStatus)>| {
+            ended.iter().find(|(it, _)| *it == self.ticket).map(|(_, status)| status.clone())
+        };
+        {
+            let mut wanted = state.wanted.lock();
+            let is_known =
+                wanted.iter().any(|(it, _)| *it == self.ticket) || find(&ended.borrow()).is_some();
+            if !is_known && wanted.len() < TICKETS_MAX {
+                wanted.push_back((self.ticket, self.topics.clone()));
+                state.news.notify_one();
+            }
+        }
+        let has_ended =
+            timeout(AWAIT_MAX, async { ended.wait_for(|it| find(it).is_some()).await.is_ok() });
+        Ok(if matches!(has_ended.await, Ok(true)) { find(&ended.borrow()) } else { None })
+    }
+}
+
+impl Broker {
+    #[doc(hidden)]
+    pub async fn await_link_sync(&self, call: AwaitSync) -> Result<Option<SyncStatus>, Refusal> {
+        let Some(coordinator) = self.image().link_coordinator() else { return Ok(None) };
+        match self.ask_broker(coordinator, call, 2 * AWAIT_MAX).await {
+            Err(refusal) if refusal.code == ErrorCode::NetworkException => Ok(None),
+            answer => answer,
+        }
+    }
+}
+
+/// What one pass works with.
+struct Pass<'a> {
+    broker: &'a Broker,
+    name: &'a str,
+    link: &'a Link,
+    source: &'a Source,
+    layout: &'a Layout,
+    /// The topics of a command that asked for a full pass.
+    wanted: Option<&'a [String]>,
+}
+
+impl Pass<'_> {
+    /// Returns once every live broker has the result.
+    async fn submit<R: Request>(&self, request: R) -> Result<R::Reply, Refusal> {
+        let (principal, request) = (format!("link-{}", self.name), request.to_request());
+        R::read_reply(&self.broker.admin(&principal, request, super::CONTROLLER_TIMEOUT).await?)
+    }
+
+    /// Whether a step with this interval must run now. If so, it counts as having run.
+    fn is_due(&self, last: &mut Option<Instant>, interval_ms: u32) -> bool {
+        let (now, interval) = (time::now(), Duration::from_millis(interval_ms.into()));
+        let is_due = self.wanted.is_some() || last.is_none_or(|at| now >= at + interval);
+        if is_due {
+            *last = Some(now);
+        }
+        is_due
+    }
+
+    /// The source's high watermark of each mirror partition.
+    async fn sample_ends(
+        &self,
+        view: &View,
+    ) -> BTreeMap<TopicIdPartition, Result<Offset, Refusal>> {
+        let ids = view.partitions_of(self.name).filter_map(|(id, _)| Some((view.name(id)?, id)));
+        let ids: BTreeMap<_, _> = ids.collect();
+        let names: Vec<_> = ids.keys().cloned().collect();
+        let ends = self.source.offsets(self.layout, &names, Bound::HighWatermark).await;
+        ends.into_iter().filter_map(|(name, end)| Some((*ids.get(&name)?, end))).collect()
+    }
+}
+
+#[derive(Default)]
+struct Syncer {
+    configs_at: Option<Instant>,
+    acls_at: Option<Instant>,
+    /// By topic, from the last time that its configs were read.
+    config_notes: BTreeMap<String, Note>,
+    acl_notes: Vec<Note>,
+    offsets: OffsetSync,
+    status: SyncStatus,
+}
+
+pub(super) async fn run(broker: Arc<Broker>, running: Arc<Running>) {
+    let (mut syncer, state, name) = (Syncer::default(), &running.sync, running.name.as_str());
+    *state.status.lock() = None;
+    loop {
+        let Some(link) = broker.links.view().mirrors.links.get(name).cloned() else {
+            // The supervisor ends this task, unless the link is created again at once.
+            let _ = timeout(WATCH_INTERVAL, state.news.notified()).await;
+            continue;
+        };
+        let wanted = state.wanted.lock().front().cloned();
+        let passed = async {
+            let source = running.source.as_ref().map_err(Clone::clone)?;
+            let (layout, wanted) =
+                (&source.layout(None).await?, wanted.as_ref().map(|it| &it.1[..]));
+            syncer.pass(&Pass { broker: &broker, name, link: &link, source, layout, wanted }).await;
+            Ok(())
+        };
+        let problem = Box::pin(passed).await.err().map(|refusal: Refusal| refusal.message);
+        match (&syncer.status.source_problem, &problem) {
+            (None, Some(problem)) => warn!(link = name, problem, "cannot reach the link's source"),
+            (Some(_), None) => info!(link = name, "the link's source answers again"),
+            _ => {}
+        }
+        syncer.status.source_problem = problem;
+        *state.status.lock() = Some(syncer.status.clone());
+        if let Some((ticket, _)) = wanted {
+            let mut wanted = state.wanted.lock();
+            wanted.pop_front();
+            state.ended.send_modify(|ended| {
+                ended.truncate(TICKETS_MAX - 1);
+                ended.push_front((
+                    ticket,
+                    SyncStatus { source_ends: BTreeMap::new(), ..syncer.status.clone() },
+                ));
+            });
+            continue;
+        }
+        let options = &link.options;
+        let shortest =
+            options.offset_interval_ms.min(options.config_interval_ms).min(options.acl_interval_ms);
+        let is_watching = link.is_paused || link.is_cut_over;
+        let pause =
+            if is_watching { WATCH_INTERVAL } else { Duration::from_millis(shortest.into()) };
+        let _ = timeout(pause, state.news.notified()).await;
+    }
+}
+
+impl Syncer {
+    async fn pass(&mut self, pass: &Pass<'_>) {
+        let (link, mut notes) = (pass.link, Vec::new());
+        let is_copying = !link.is_paused && !link.is_cut_over;
+        if is_copying {
+            let with_configs = pass.is_due(&mut self.configs_at, link.options.config_interval_ms);
+            notes = Box::pin(topics::sync(pass, with_configs, &mut self.config_notes)).await;
+            notes.extend(self.config_notes.values().cloned());
+        }
+        if !is_copying || !link.options.syncs_acls {
+            self.acl_notes.clear();
+        } else if pass.is_due(&mut self.acls_at, link.options.acl_interval_ms) {
+            self.acl_notes = Box::pin(acls::sync(pass)).await;
+        }
+        let ends = if is_copying && link.options.syncs_offsets {
+            Box::pin(self.offsets.sync(pass, &mut self.status)).await
+        } else {
+            (self.offsets, self.status.offsets_held_by) = (OffsetSync::default(), None);
+            pass.sample_ends(&pass.broker.links.view()).await
+        };
+        self.status.source_ends =
+            ends.into_iter().filter_map(|(id, end)| Some((id, end.ok()?))).collect();
+        notes.extend(self.acl_notes.iter().chain(&self.offsets.notes).cloned());
+        self.status.notes = bounded(notes);
+    }
+}
+
+/// Keeps the first problems and remarks, and says how many are left out.
+pub(super) fn bounded(notes: Vec<Note>) -> Vec<Note> {
+    let (problems, remarks): (Vec<_>, Vec<_>) = notes.into_iter().partition(|it| it.is_problem);
+    let mut kept = Vec::new();
+    for (mut notes, is_problem) in [(problems, true), (remarks, false)] {
+        let more = notes.split_off(notes.len().min(NOTES_MAX)).len();
+        kept.append(&mut notes);
+        kept.extend((more > 0).then(|| Note {
+            subject: Subject::Link,
+            text: format!("and {more} more"),
+            is_problem,
+        }));
+    }
+    kept
+}

@@ -1,0 +1,321 @@
+//! Copies the offsets of the source's groups (INV-31).
+//!
+//! Offsets are read first, then the source's ends. They are committed here once every active mirror has passed those ends,
+//! so whatever a group wrote before its commit is here too. After a failover it repeats work, and skips none.
+
+#[cfg(test)]
+mod offsets_test;
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+
+use super::{Note, Pass, Subject, SyncStatus};
+use crate::broker::Broker;
+use crate::broker::envelope::calls::PeerCall;
+use crate::broker::link::View;
+use crate::broker::link::status::LeaderReport;
+use crate::controller::Refusal;
+use crate::coordinator::group::linked::{Linked, LinkedOffset};
+use crate::link::source::{GroupOffsets, SourceGroup};
+use crate::metadata::InternalTopic;
+use crate::metadata::link::{MirrorState, schema};
+use crate::protocol::ErrorCode;
+use crate::protocol::envelope::{Message, Schema};
+use crate::types::tasks::sleep;
+use crate::types::{NodeId, Offset, TimestampMs, TopicIdPartition, TopicPartition, time};
+
+/// How long one pass waits for the mirrors, and between two looks.
+const WAIT_MAX: Duration = Duration::from_millis(500);
+const POLL: Duration = Duration::from_millis(50);
+/// Unchanged offsets are sent again this often, because they expire and can be deleted here.
+const RESEND_INTERVAL: Duration = Duration::from_secs(60);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(6);
+/// Groups of one call.
+const GROUPS_MAX: usize = 200;
+
+type Ends = BTreeMap<TopicIdPartition, Result<Offset, Refusal>>;
+type Reports = BTreeMap<TopicIdPartition, LeaderReport>;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct LinkedGroup {
+    name: String,
+    is_share: bool,
+    offsets: Vec<LinkedOffset>,
+}
+
+/// To the groups' coordinator.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(in crate::broker) struct CopyOffsets(Vec<LinkedGroup>);
+
+impl Message for CopyOffsets {
+    const SCHEMA: Schema = schema("CopyOffsets", 11);
+}
+
+impl PeerCall for CopyOffsets {
+    type Reply = Vec<Linked>;
+
+    async fn serve(self, broker: &Broker) -> Result<Vec<Linked>, Refusal> {
+        let view = broker.links.view();
+        let follows =
+            |it: &LinkedOffset| view.mirrors.state(it.partition).is_some_and(MirrorState::follows);
+        let copies = self.0.into_iter().map(|LinkedGroup { name, is_share, offsets }| {
+            // A late call must not move a group after the cut-over.
+            let queued = offsets.iter().all(follows).then(|| {
+                broker.coordinators.groups.run(&name.clone(), move |shard, turn| match is_share {
+                    true => shard.copy_share_offsets(&name, &offsets, turn),
+                    false => shard.copy_offsets(&name, &offsets, turn),
+                })
+            });
+            async move {
+                let Some(queued) = queued else {
+                    return Linked::Refused(ErrorCode::UnknownTopicOrPartition);
+                };
+                queued.await.unwrap_or_else(Linked::Refused)
+            }
+        });
+        Ok(join_all(copies.collect::<Vec<_>>()).await)
+    }
+}
+
+/// Offsets that wait for the mirrors.
+struct Held {
+    groups: Vec<LinkedGroup>,
+    ends: Ends,
+    read_ms: TimestampMs,
+    notes: Vec<Note>,
+}
+
+#[derive(Default)]
+pub(super) struct OffsetSync {
+    held: Option<Held>,
+    read_at: Option<Instant>,
+    /// What the coordinators are known to have, and since when that is remembered.
+    copied: BTreeMap<String, LinkedGroup>,
+    copied_since: Option<Instant>,
+    pub(super) notes: Vec<Note>,
+}
+
+impl OffsetSync {
+    /// Returns the source's ends.
+    pub(super) async fn sync(&mut self, pass: &Pass<'_>, status: &mut SyncStatus) -> Ends {
+        let view = pass.broker.links.view();
+        self.held.take_if(|_| pass.wanted.is_some());
+        let is_due = self.held.is_none()
+            && pass.is_due(&mut self.read_at, pass.link.options.offset_interval_ms);
+        let read = if is_due { Some(read(pass, &view).await) } else { None };
+        let ends = pass.sample_ends(&view).await;
+        let read = read.map(|held| Held { ends: ends.clone(), ..held });
+        let Some(mut held) = read.or_else(|| self.held.take()) else { return ends };
+        held.ends.retain(|id, _| view.name(*id).is_some_and(|it| is_wanted(pass, &it.topic)));
+        let deadline = time::now() + WAIT_MAX;
+        let reports = loop {
+            let view = pass.broker.links.view();
+            let reports = match held.groups.is_empty() {
+                true => break Reports::new(),
+                false => pass.broker.gather_link(&view, pass.name).await.led,
+            };
+            let Some(holder) = holder(&view, &held.ends, &reports) else { break reports };
+            let is_hopeless =
+                held.ends.iter().any(|(id, end)| end.is_err() && is_active(&view, *id));
+            if is_hopeless || time::now() >= deadline {
+                self.notes.clone_from(&held.notes);
+                status.offsets_held_by = Some(holder);
+                self.held = Some(held).filter(|_| !is_hopeless && pass.wanted.is_none());
+                return ends;
+            }
+            sleep(POLL).await;
+        };
+        if pass.is_due(
+            &mut self.copied_since,
+            RESEND_INTERVAL.as_millis().try_into().unwrap_or(u32::MAX),
+        ) {
+            self.copied.clear();
+        }
+        (status.group_count, status.offsets_held_by) = (held.groups.len(), None);
+        self.notes = held.notes;
+        self.commit(pass.broker, held.groups, &reports).await;
+        if !self.notes.iter().any(|it| it.is_problem) {
+            status.offsets_read_ms = Some(held.read_ms);
+        }
+        ends
+    }
+
+    /// Keeps the offsets of mirrors that take them, up to the reported ends, unless a group is known to have them.
+    fn select(&self, groups: &mut Vec<LinkedGroup>, view: &View, reports: &Reports) {
+        for group in groups.iter_mut() {
+            group.offsets.retain_mut(|it| {
+                let report =
+                    reports.get(&it.partition).filter(|_| takes_offsets(view, it.partition));
+                report.inspect(|report| it.offset = it.offset.min(report.high_watermark)).is_some()
+            });
+        }
+        groups.retain(|it| !it.offsets.is_empty() && self.copied.get(&it.name) != Some(it));
+    }
+
+    async fn commit(&mut self, broker: &Broker, mut groups: Vec<LinkedGroup>, reports: &Reports) {
+        self.select(&mut groups, &broker.links.view(), reports);
+        if groups.is_empty() {
+            return;
+        }
+        // A leader may know of a cut-over before this broker, and then its report counts local writes.
+        match broker.current_link_view().await {
+            Ok(view) => self.select(&mut groups, &view, reports),
+            Err(refusal) => {
+                let text = format!("cannot commit group offsets: {}", refusal.message);
+                return self.notes.push(Subject::Link.problem(text));
+            }
+        }
+        let names: Vec<_> = groups.iter().map(|it| it.name.as_str()).collect();
+        let found = broker.find_coordinators(InternalTopic::ConsumerOffsets, &names).await;
+        let found = found.unwrap_or_else(|refusal| vec![Err(refusal); groups.len()]);
+        let mut by_coordinator = BTreeMap::<NodeId, Vec<LinkedGroup>>::new();
+        for (group, coordinator) in groups.into_iter().zip(found) {
+            match coordinator {
+                Ok(node) => by_coordinator.entry(node).or_default().push(group),
+                Err(refusal) => self.on_copied(group, Linked::Refused(refusal.code)),
+            }
+        }
+        for (node, groups) in by_coordinator {
+            for chunk in groups.chunks(GROUPS_MAX) {
+                let outcomes =
+                    broker.ask_broker(node, CopyOffsets(chunk.to_vec()), COMMIT_TIMEOUT).await;
+                let outcomes =
+                    outcomes.unwrap_or_else(|it| vec![Linked::Refused(it.code); chunk.len()]);
+                chunk
+                    .iter()
+                    .zip(outcomes)
+                    .for_each(|(group, outcome)| self.on_copied(group.clone(), outcome));
+            }
+        }
+    }
+
+    fn on_copied(&mut self, group: LinkedGroup, outcome: Linked) {
+        let subject = Subject::Group(group.name.clone());
+        self.copied.remove(&group.name);
+        match outcome {
+            Linked::Copied => _ = self.copied.insert(group.name.clone(), group),
+            Linked::InUse => {
+                self.notes.push(
+                    subject.remark("it has members or commits here, so it keeps its own offsets"),
+                );
+            }
+            Linked::Refused(code) => {
+                self.notes.push(
+                    subject.problem(format!("cannot commit its offsets here: {}", code.name())),
+                );
+            }
+        }
+    }
+}
+
+fn is_wanted(pass: &Pass<'_>, topic: &str) -> bool {
+    pass.wanted.is_none_or(|wanted| wanted.is_empty() || wanted.iter().any(|it| it == topic))
+}
+
+fn is_active(view: &View, id: TopicIdPartition) -> bool {
+    view.mirrors.state(id) == Some(MirrorState::Active)
+}
+
+/// The source's offsets may not mean the records of a failed mirror.
+fn takes_offsets(view: &View, id: TopicIdPartition) -> bool {
+    matches!(view.mirrors.state(id), Some(MirrorState::Active | MirrorState::Paused))
+}
+
+/// An active mirror that has not passed its end yet, as its topic and the reason.
+fn holder(view: &View, ends: &Ends, reports: &Reports) -> Option<(String, String)> {
+    ends.iter().filter(|(id, _)| is_active(view, **id)).find_map(|(id, end)| {
+        let name = view.name(*id)?;
+        let reason = match (end, reports.get(id)) {
+            (Err(refusal), _) => refusal.message.clone(),
+            (_, None) => format!("{name} has no leader here"),
+            (Ok(end), Some(it)) if it.high_watermark < *end => {
+                format!("{name} has not reached offset {end}")
+            }
+            (Ok(end), Some(it)) if it.last_stable < *end => {
+                format!("{name} has an open transaction at offset {}", it.last_stable)
+            }
+            _ => return None,
+        };
+        Some((name.topic.to_string(), reason))
+    })
+}
+
+/// Leaves the ends empty.
+async fn read(pass: &Pass<'_>, view: &View) -> Held {
+    let mut held =
+        Held { groups: Vec::new(), ends: Ends::new(), read_ms: time::wall_ms(), notes: Vec::new() };
+    let (mut groups, failures) = pass.source.groups(pass.layout).await;
+    held.notes.extend(failures.into_iter().map(|it| Subject::Link.problem(it.message)));
+    groups.retain(|it| pass.link.options.has_group(&it.name));
+    // While a coordinator moves, two brokers can list its groups.
+    groups.sort_by(|a, b| a.name.cmp(&b.name));
+    groups.dedup_by(|a, b| a.name == b.name);
+    let mut offsets = pass.source.group_offsets(pass.layout, &groups).await;
+    for group in &groups {
+        let subject = Subject::Group(group.name.clone());
+        match offsets.remove(&group.name) {
+            Some(Ok(offsets)) => held.add(pass, view, group, offsets).await,
+            Some(Err(refusal)) if refusal.code == ErrorCode::GroupIdNotFound => {}
+            Some(Err(refusal)) => held.notes.push(subject.problem(refusal.message)),
+            None => held.notes.push(subject.problem("the source does not list its offsets")),
+        }
+    }
+    held
+}
+
+/// The mirror of a source partition that takes offsets in this pass, and where it was adopted.
+fn mirror_of(
+    pass: &Pass<'_>,
+    view: &View,
+    name: &TopicPartition,
+) -> Option<(TopicIdPartition, Option<Offset>)> {
+    let topic_id = view.image.topic(&name.topic)?.topic_id;
+    let id = TopicIdPartition { topic_id, partition: name.partition };
+    let row =
+        view.mirrors.topics.get(&topic_id).filter(|it| it.link.as_deref() == Some(pass.name))?;
+    let is_same = row.has_source(pass.layout.topic(&name.topic).ok()?.topic_id);
+    let adopted_at = row.is_adopted.then_some(view.mirrors.partitions.get(&id)?.began_at);
+    (is_same && takes_offsets(view, id) && is_wanted(pass, &name.topic)).then_some((id, adopted_at))
+}
+
+impl Held {
+    async fn add(&mut self, pass: &Pass<'_>, view: &View, group: &SourceGroup, read: GroupOffsets) {
+        let (subject, mut offsets, mut failure) =
+            (Subject::Group(group.name.clone()), Vec::new(), None);
+        for (name, read) in read {
+            let Some((partition, adopted_at)) = mirror_of(pass, view, &name) else {
+                continue;
+            };
+            match read {
+                Ok(it) => offsets.push(LinkedOffset {
+                    partition,
+                    offset: it.offset,
+                    metadata: it.metadata,
+                    adopted_at,
+                }),
+                // A transaction is changing it, so a later pass gets it.
+                Err(it) if it.code == ErrorCode::UnstableOffsetCommit && pass.wanted.is_none() => {}
+                Err(refusal) => failure = Some(refusal.message),
+            }
+        }
+        self.notes.extend(failure.map(|text| subject.clone().problem(text)));
+        if offsets.is_empty() {
+            return;
+        }
+        if pass.wanted.is_some() && pass.source.has_members(pass.layout, group).await == Ok(true) {
+            self.notes.push(subject.remark(HAS_MEMBERS));
+        }
+        self.groups.push(LinkedGroup {
+            name: group.name.clone(),
+            is_share: group.is_share,
+            offsets,
+        });
+    }
+}
+
+/// The remark of a full pass on a group whose consumers have not moved yet.
+pub const HAS_MEMBERS: &str =
+    "it still has members at the source; what they commit after a cut-over is not copied";

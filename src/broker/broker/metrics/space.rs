@@ -1,0 +1,107 @@
+//! The log directories that refuse clients for lack of space, which any node can ask every broker for.
+
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use tokio::task::spawn_blocking;
+
+use super::{Metrics, Observed};
+use crate::broker::Broker;
+use crate::broker::envelope::calls::PeerCall;
+use crate::controller::Refusal;
+use crate::controller::formats::require_level;
+use crate::metadata::{BrokerImage, MetadataImage};
+use crate::net::Peers;
+use crate::protocol::envelope::{FRAME_KIND, Message, Schema, Sealed};
+use crate::storage::LogDirs;
+use crate::types::NodeId;
+use crate::types::tasks::timeout;
+
+/// Bounds the delay that a frozen broker or a hung disk adds.
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::broker) struct ListFullDirectories;
+
+impl Message for ListFullDirectories {
+    const SCHEMA: Schema = Schema { name: "ListFullDirectories", number: 21, version: 1, level: 6 };
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct FullDirectory {
+    pub path: String,
+    pub free_bytes: u64,
+    /// The effective `log.dirs.min.free`.
+    pub min_free_bytes: u64,
+}
+
+impl PeerCall for ListFullDirectories {
+    type Reply = Vec<FullDirectory>;
+
+    async fn serve(self, broker: &Broker) -> Result<Self::Reply, Refusal> {
+        Ok(full_directories(broker.logs.clone()).await.unwrap_or_default())
+    }
+}
+
+async fn full_directories(logs: LogDirs) -> Option<Vec<FullDirectory>> {
+    // Polls must not pile up threads on a hung disk.
+    if logs.stall() > READ_TIMEOUT {
+        return None;
+    }
+    let found = timeout(READ_TIMEOUT, spawn_blocking(move || logs.full())).await.ok()?.ok()?;
+    let full = found.into_iter().map(|(path, shortage)| FullDirectory {
+        path: path.display().to_string(),
+        free_bytes: shortage.free,
+        min_free_bytes: shortage.floor,
+    });
+    Some(full.collect())
+}
+
+/// Asks over the lasting connections between nodes, so that a poll costs no handshake.
+#[derive(Debug)]
+pub struct SpaceReader {
+    node_id: NodeId,
+    /// A node need not have a route to its own advertised address. Weak, so that it does not keep the logs open.
+    own: Weak<OnceLock<Observed>>,
+    peers: Peers,
+}
+
+impl SpaceReader {
+    pub fn new(node_id: NodeId, metrics: &Metrics, peers: Peers) -> Arc<Self> {
+        Arc::new(Self { node_id, own: Arc::downgrade(&metrics.observed), peers })
+    }
+
+    /// `None` if the broker does not answer, or cannot at this format level.
+    pub async fn full_directories(
+        &self,
+        image: &MetadataImage,
+        broker: &BrokerImage,
+    ) -> Option<Vec<FullDirectory>> {
+        if broker.registration.node_id == self.node_id {
+            let logs = self.own.upgrade()?.get()?.logs.clone();
+            return full_directories(logs).await;
+        }
+        require_level(image, ListFullDirectories::SCHEMA.level).ok()?;
+        let (address, call) =
+            (&broker.registration.endpoints.peer, Sealed::new(&ListFullDirectories));
+        let asked = self.peers.call(address, FRAME_KIND, &call, Bytes::new(), READ_TIMEOUT);
+        let (reply, _): (Result<Vec<FullDirectory>, Refusal>, _) = asked.await.ok()?;
+        reply.ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec::testing::Golden;
+
+    #[test]
+    fn the_call_and_its_reply_match_their_golden_bytes() {
+        Golden::new("full-directories")
+            .with::<ListFullDirectories>("ListFullDirectories")
+            .with::<FullDirectory>("FullDirectory")
+            .check();
+    }
+}

@@ -1,0 +1,284 @@
+//! A replica whose older records are in the bucket: where followers begin, and what a new leader must accept.
+//!
+//! Invariant: the tier holds only committed records, so it wins. A replica leads only with a log that continues it.
+
+use std::ops::Range;
+use std::sync::atomic::Ordering;
+
+use serde::{Deserialize, Serialize};
+
+use super::error::{FollowerError, NextStep};
+use super::fetch::{NO_OFFSET, unreadable};
+use super::state::{AfterUnlock, FollowerStream, State};
+use super::{FetchLimits, Partition};
+use crate::broker::envelope::stream::Push;
+use crate::broker::tier::{Miss, Waiting};
+use crate::metadata::PartitionImage;
+use crate::metadata::tier::{Part, Tier, schema};
+use crate::protocol::envelope::{Message, Schema, Sealed};
+use crate::protocol::native::{ListedOffset, PartitionError, Subscription};
+use crate::replication::LogEnds;
+use crate::storage::{Aborted, AppendError, ReadError, Slice, TimestampedOffset};
+use crate::types::log::{error, warn};
+use crate::types::probes::mark;
+use crate::types::{LeaderEpoch, NodeId, Offset, TimestampMs};
+
+/// The offsets of tiered storage that ListOffsets can ask for (KIP-1005, KIP-1023).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TierQuery {
+    EarliestLocal,
+    LatestTiered,
+    EarliestPendingUpload,
+}
+
+/// Tells a follower whether the topic is tiered, ahead of its own metadata.
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::broker) struct Tiered(bool);
+
+impl Message for Tiered {
+    const SCHEMA: Schema = schema("Tiered", 3);
+}
+
+impl Push for Tiered {
+    fn apply(self, partition: &Partition, slot: u32) -> Result<Option<Sealed>, NextStep> {
+        partition.update(|state, _, _| {
+            if state.acks.as_ref().is_some_and(|acks| acks.slot == slot) {
+                partition.log.set_leader_tiered(self.0);
+            }
+        });
+        Ok(None)
+    }
+}
+
+impl Partition {
+    /// The epoch in which this replica leads. Takes no lock.
+    pub(in crate::broker) fn led_epoch(&self) -> Option<LeaderEpoch> {
+        Some(LeaderEpoch(self.led_epoch.load(Ordering::Acquire)))
+            .filter(|it| *it != LeaderEpoch::NONE)
+    }
+
+    pub(in crate::broker) fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Acquire)
+    }
+
+    /// Whether its log can be read and changed now.
+    pub(in crate::broker) fn is_usable(&self) -> bool {
+        !self.is_blocked() && !self.log.is_damaged() && self.log.is_online()
+    }
+
+    pub(in crate::broker) fn is_mirroring(&self) -> bool {
+        self.mirror.load().as_ref().is_some_and(|it| it.topic.intent.follows())
+    }
+
+    /// With the log start offset that followers and clients are told.
+    #[inline]
+    pub(super) fn leader_ends(&self) -> LogEnds {
+        let ends = self.log_ends();
+        LogEnds { start: self.log.first_offset().min(ends.start), ..ends }
+    }
+
+    /// Deletes the local records below `start`, unless the log was cut below that meanwhile.
+    pub(in crate::broker) fn evict(&self, start: Offset) -> Result<(), AppendError> {
+        self.update(|state, _, _| {
+            let is_committed = start <= state.replica.high_watermark();
+            if is_committed { self.log.raise_start_offset(start) } else { Ok(()) }
+        })
+    }
+
+    /// Refuses appends for the rest of the leader epoch. Returns false unless it leads in that, and ends at `end`.
+    pub(in crate::broker) fn seal(&self, epoch: LeaderEpoch, end: Offset) -> bool {
+        self.update(|state, _, _| {
+            let is_unchanged = self.led_epoch() == Some(epoch) && self.log.end_offset() == end;
+            if is_unchanged {
+                state.sealed_epoch = Some(epoch);
+            }
+            is_unchanged
+        })
+    }
+
+    /// As leader. Returns the offset from which on every follower gets this before the records.
+    pub(in crate::broker) fn tell_tiered(&self) -> Offset {
+        self.update(|state, _, _| {
+            state.streams.iter().for_each(|stream| self.tell_tiered_to(stream));
+            self.log.end_offset()
+        })
+    }
+
+    /// As leader: the highest local start offset of a follower. `None` until all have reported theirs.
+    pub(in crate::broker) fn highest_follower_start(&self) -> Option<Offset> {
+        let mut state = self.state.lock();
+        let mut followers = state.replica.leader_mut()?.remotes().iter();
+        followers.try_fold(0, |highest, it| Some(it.start_offset()?.max(highest)))
+    }
+
+    pub(super) fn tell_tiered_to(&self, stream: &FollowerStream) {
+        if let Some(state) = self.log.tier() {
+            self.tell(stream, &Tiered(state.is_enabled));
+        }
+    }
+
+    /// Where a follower is to start again, if it is empty or ends below the local records. It begins with the last
+    /// tiered batch, which gives it a leader epoch.
+    pub(super) fn restart_point(
+        &self,
+        follower: NodeId,
+        subscription: &Subscription,
+    ) -> Option<Offset> {
+        let local = self.log.start_offset();
+        let (state, end) = (self.log.tier()?, subscription.fetch_offset);
+        let root = state
+            .row
+            .live_root()
+            .filter(|_| self.tier.get().is_some_and(|it| it.lets_skip(follower)));
+        let point = root.map_or(local, |root| local.max(root.end - 1).min(self.log.end_offset()));
+        let is_empty = subscription.last_fetched_epoch == LeaderEpoch::NONE;
+        (end < local || (is_empty && end < point)).then_some(point)
+    }
+
+    /// Whether this log has another record at the last offset of `root`.
+    pub(in crate::broker) fn contradicts(&self, root: &Part) -> bool {
+        let is_local = (self.log.start_offset()..self.log.end_offset()).contains(&(root.end - 1));
+        let own = self.log.epoch_of(root.end - 1).filter(|_| is_local);
+        own.is_some_and(|own| own != root.epochs[1] && root.epochs[1] != LeaderEpoch::NONE)
+    }
+
+    /// Before a leadership begins. Returns `image` without a leader if the log cannot be made to continue the tier.
+    pub(super) fn yield_to_tier(
+        &self,
+        state: &mut State,
+        image: &PartitionImage,
+        after: &mut AfterUnlock,
+    ) -> Option<PartitionImage> {
+        if image.leader != self.me || image.leader_epoch <= state.replica.leader_epoch() {
+            return None;
+        }
+        self.log.set_leader_tiered(false);
+        let row = self.log.tier().filter(|_| !self.log.is_damaged())?.row;
+        let error = self.continue_tier(state, &row, after).err()?;
+        error!(partition = %self.name(), %error, "cannot continue the tiered records; requesting a new election");
+        Some(PartitionImage { leader: NodeId::NONE, ..image.clone() })
+    }
+
+    fn continue_tier(
+        &self,
+        state: &mut State,
+        row: &Tier,
+        after: &mut AfterUnlock,
+    ) -> Result<(), FollowerError> {
+        let (end, differs) =
+            (self.log.end_offset(), row.live_root().is_some_and(|it| self.contradicts(it)));
+        if end >= row.end() && !differs {
+            let is_behind = row.start > self.log.start_offset();
+            return if is_behind { Ok(self.log.raise_start_offset(row.start)?) } else { Ok(()) };
+        }
+        mark!("a leader restarts at the end of the tier");
+        let from = state.replica.high_watermark().min(row.end() - 1);
+        let saved = differs.then(|| self.log.save_tail(from)).transpose()?;
+        if end > 0 || !row.is_borrowing() {
+            warn!(partition = %self.name(), end, tiered_end = row.end(), ?saved, "the elected log does not continue the tiered records");
+        }
+        self.led_epoch.store(LeaderEpoch::NONE.0, Ordering::Release);
+        state.replica.resign();
+        state.forget_streams();
+        state.fail_waiters(self.me, after);
+        self.empty_log(state, row.end(), "the bucket has later committed records")
+    }
+
+    /// Batches from the local log or from the bucket. Nothing while those of the bucket are loaded, except that a
+    /// compacted partition fails then: a link would take its silence for a gap.
+    pub(super) fn read_batches(
+        &self,
+        offsets: Range<Offset>,
+        limits: FetchLimits,
+        waiting: &mut Waiting,
+    ) -> Result<(Slice, Vec<Aborted>), PartitionError> {
+        let (from, FetchLimits { bytes_max, at_least_one, .. }) = (offsets.start, limits);
+        loop {
+            if let Some(replica) = self.tier.get()
+                && let local @ 1.. = self.log.local_offset()
+                && let Some(row) = self.log.tier().and_then(|it| it.row.live_root().map(|_| it.row))
+                && (row.start..local).contains(&from)
+            {
+                mark!("a fetch reads the bucket");
+                return match replica.read((&row, local), offsets, limits, waiting) {
+                    Err(Miss::Loading) if !self.log.settings().cleanup_policy.compact => {
+                        Ok((Slice::empty(from), Vec::new()))
+                    }
+                    read => Ok(read?),
+                };
+            }
+            let read = if limits.committed_only {
+                let aborted_max = FetchLimits::ABORTED_MAX;
+                self.log.read_committed_bounded(
+                    offsets.clone(),
+                    bytes_max,
+                    at_least_one,
+                    aborted_max,
+                )
+            } else {
+                self.log.read(from, offsets.end, bytes_max, at_least_one).map(|it| (it, Vec::new()))
+            };
+            match read {
+                // It was evicted just now.
+                Err(ReadError::OutOfRange { start, .. })
+                    if self.tier.get().is_some()
+                        && (self.log.first_offset()..start).contains(&from) => {}
+                read => return read.map_err(|error| unreadable(&error)),
+            }
+        }
+    }
+
+    /// The first record below `upper` at or after `from_ms`, or else the first that has the largest timestamp.
+    pub(super) fn search(
+        &self,
+        from_ms: Option<TimestampMs>,
+        upper: Offset,
+        waiting: &mut Waiting,
+    ) -> Result<Option<TimestampedOffset>, PartitionError> {
+        let local = match from_ms {
+            Some(from_ms) => self.log.find_by_timestamp(from_ms, upper),
+            None => self.log.max_timestamp(upper),
+        };
+        let local = local.map_err(|error| unreadable(&error))?;
+        // After the local search, so that an eviction in between leaves nothing out.
+        let offsets = 0..self.log.start_offset().min(upper);
+        let Some((replica, state)) = self.tier.get().zip(self.log.tier()) else { return Ok(local) };
+        let offsets = state.row.start..offsets.end;
+        Ok(replica.search((&state.row, offsets), from_ms, local, waiting)?)
+    }
+
+    /// The log start offset.
+    pub(super) fn earliest(&self) -> ListedOffset {
+        let offset = self.log.first_offset();
+        let tiered =
+            self.log.tier().filter(|it| it.row.start == offset).map(|it| it.row.start_epoch);
+        let leader_epoch = self.log.epoch_of(offset).or(tiered).unwrap_or(LeaderEpoch::NONE);
+        ListedOffset { offset, leader_epoch, ..NO_OFFSET }
+    }
+
+    pub(in crate::broker) fn tier_offset(
+        &self,
+        query: TierQuery,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<ListedOffset, PartitionError> {
+        let high_watermark = self.served(leader_epoch, false)?.high_watermark;
+        let row = self.log.tier().filter(|it| it.is_enabled).map(|it| it.row);
+        let at = |offset| {
+            let leader_epoch = self.log.epoch_of(offset).unwrap_or(LeaderEpoch::NONE);
+            ListedOffset { offset, leader_epoch, ..NO_OFFSET }
+        };
+        Ok(match (query, row) {
+            (TierQuery::EarliestLocal, _) => at(self.log.local_offset()),
+            (TierQuery::LatestTiered, Some(row)) => ListedOffset {
+                offset: row.uploaded_end - 1,
+                leader_epoch: row.live_root().map_or(LeaderEpoch::NONE, |root| root.epochs[1]),
+                ..NO_OFFSET
+            },
+            (TierQuery::EarliestPendingUpload, Some(row)) => {
+                let offset = row.end().max(self.log.first_offset());
+                if offset < high_watermark { at(offset) } else { NO_OFFSET }
+            }
+            (_, None) => NO_OFFSET,
+        })
+    }
+}

@@ -1,0 +1,297 @@
+//! Acquires records for a share fetch. Batches are sent from the log file as they are; only their headers are read.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::yield_now;
+use tokio::time::{Instant, timeout_at};
+
+use super::partition::{Receipt, SharePartition};
+use super::{ShareConfig, ShareMember};
+use crate::broker::tier::Waiting;
+use crate::broker::{Broker, FetchLimits, FetchWaiter, FetchedSlice, cold_read, disk_watch};
+use crate::coordinator::group::share::window::{Acquired, BatchSpan, Demand, Limits};
+use crate::protocol::ErrorCode;
+use crate::protocol::kafka::AcquiredRecords;
+use crate::protocol::native::PartitionError;
+use crate::record::{BatchHeader, HEADER_SIZE};
+use crate::storage::open_files::slices_per_fetch_max;
+use crate::storage::{ReadError, Slice};
+use crate::types::{LeaderEpoch, Offset, TopicIdPartition, time};
+
+const WAIT_MAX: Duration = Duration::from_secs(60);
+/// Bytes that one fetch takes from one partition, unless a batch is larger.
+const READ_SIZE_MAX: usize = 8 << 20;
+/// Bytes that are read at a time in search of batch headers.
+const SCAN_SIZE: usize = 4096;
+
+#[derive(Debug, Clone, Copy)]
+pub struct ShareQuery {
+    pub wait: Duration,
+    pub bytes_min: usize,
+    pub bytes_max: usize,
+    pub records_max: i64,
+    pub is_strict: bool,
+}
+
+/// Records that may be sent. The slice may hold others too.
+#[derive(Debug)]
+pub struct Delivered {
+    pub slice: Slice,
+    pub ranges: Vec<AcquiredRecords>,
+}
+
+/// Acquired records that may not be sent yet. Dropping this makes them available again, without counting an attempt.
+#[derive(Debug)]
+pub struct Delivery {
+    shared: Arc<SharePartition>,
+    member: Arc<str>,
+    limits: Limits,
+    slice: Slice,
+    acquired: Acquired,
+    receipt: Option<Receipt>,
+}
+
+impl Drop for Delivery {
+    fn drop(&mut self) {
+        if !self.acquired.ranges.is_empty() {
+            let ranges = &self.acquired.ranges;
+            self.shared.change(&self.limits, |window| (true, window.abandon(&self.member, ranges)));
+        }
+    }
+}
+
+type Found = Vec<(TopicIdPartition, Result<Delivery, PartitionError>)>;
+
+/// One look at the partitions of a fetch.
+struct Pass<'a> {
+    broker: &'a Arc<Broker>,
+    member: &'a ShareMember,
+    config: &'a ShareConfig,
+    /// What is left of the query's limits.
+    left: ShareQuery,
+    has_records: bool,
+    /// A load that keeps failing is reported when the wait is over.
+    is_last: bool,
+    waiter: Arc<FetchWaiter>,
+}
+
+/// The batches from which records can be acquired.
+struct Candidate {
+    shared: Arc<SharePartition>,
+    wanted: Range<Offset>,
+    fetched: FetchedSlice,
+}
+
+impl Broker {
+    /// Waits until records are acquired or a partition fails. Returns only those partitions.
+    #[doc(hidden)]
+    pub async fn acquire_shared(
+        self: &Arc<Self>,
+        member: &ShareMember,
+        partitions: &[TopicIdPartition],
+        query: ShareQuery,
+        config: &ShareConfig,
+    ) -> Found {
+        let deadline = Instant::now() + query.wait.min(WAIT_MAX);
+        loop {
+            let (is_last, waiter) = (Instant::now() >= deadline, Arc::default());
+            let mut pass = Pass {
+                broker: self,
+                member,
+                config,
+                left: query,
+                has_records: false,
+                is_last,
+                waiter,
+            };
+            if is_last || query.bytes_min <= 1 || pass.has_enough(partitions).await {
+                let found = pass.acquire_all(partitions).await;
+                if is_last || !found.is_empty() {
+                    return found;
+                }
+            }
+            yield_now().await;
+            let _ = timeout_at(deadline, pass.waiter.woken()).await;
+        }
+    }
+
+    /// Waits until the coordinator has confirmed that this broker still serves the share-partition.
+    #[doc(hidden)]
+    pub async fn confirm_delivery(&self, mut delivery: Delivery) -> Option<Delivered> {
+        delivery.receipt.take()?.stored().await.ok()?;
+        let (acquired, slice) = (std::mem::take(&mut delivery.acquired), delivery.slice.clone());
+        let workload = &self.metrics.workload;
+        self.metrics.fetched_bytes.inc_by(slice.size as u64);
+        workload.traffic(&delivery.shared.partition).on_fetched(slice.size);
+        workload.shares.metrics.count_delivered(acquired.count.unsigned_abs());
+        Some(Delivered { slice, ranges: acquired.ranges })
+    }
+}
+
+impl Pass<'_> {
+    /// Whether `min_bytes` can be had, or waiting would not bring more.
+    async fn has_enough(&self, partitions: &[TopicIdPartition]) -> bool {
+        let mut size = 0;
+        for id in partitions {
+            match self.candidate(*id).await {
+                Err(_) => return true,
+                Ok(None) => {}
+                Ok(Some(Candidate { fetched, wanted, .. })) => {
+                    size += fetched.slice.size;
+                    if size >= self.left.bytes_min || fetched.slice.next_offset >= wanted.end {
+                        return true;
+                    }
+                }
+            }
+        }
+        false
+    }
+
+    async fn acquire_all(&mut self, partitions: &[TopicIdPartition]) -> Found {
+        let (mut found, slices_max) = (Found::new(), slices_per_fetch_max());
+        for &id in partitions {
+            let Some(result) = self.acquire(id).await.transpose() else { continue };
+            if let Ok(Delivery { acquired, slice, .. }) = &result {
+                self.has_records = true;
+                self.left.bytes_max = self.left.bytes_max.saturating_sub(slice.size);
+                self.left.records_max -=
+                    if acquired.is_isolated { self.left.records_max } else { acquired.count };
+            }
+            found.push((id, result));
+            let is_full = self.left.records_max <= 0 || self.left.bytes_max == 0;
+            if is_full || (self.has_records && found.len() >= slices_max) {
+                break;
+            }
+        }
+        found
+    }
+
+    /// Also arranges for the waiter to be woken when there may be another one.
+    async fn candidate(&self, id: TopicIdPartition) -> Result<Option<Candidate>, PartitionError> {
+        let (shared, log_start) = self.broker.share_partition(&self.member.group, id)?;
+        let limits = &self.config.limits;
+        shared.watch(&self.waiter);
+        let wanted = shared.change(limits, |window| {
+            (window.trim(log_start), window.wanted(self.left.records_max, limits))
+        });
+        let Some(wanted) = wanted.map(|(wanted, _)| wanted) else {
+            let failure = shared.state.lock().load_failure.filter(|_| self.is_last);
+            return match failure {
+                Some(ErrorCode::GroupIdNotFound | ErrorCode::UnknownTopicOrPartition) => {
+                    let group = &self.member.group;
+                    let message =
+                        format!("no member of a share group {group} subscribes to the topic");
+                    Err(PartitionError::new(ErrorCode::UnknownTopicOrPartition, message))
+                }
+                _ => Ok(None),
+            };
+        };
+        let Some(wanted) = wanted else { return Ok(None) };
+        let (partition, log) = (&shared.partition, shared.partition.log());
+        // An operator may have set the start beyond the end of the log.
+        let from = wanted.start.min(log.end_offset());
+        let limits = FetchLimits {
+            bytes_max: self.left.bytes_max.min(READ_SIZE_MAX),
+            at_least_one: !self.has_records,
+            committed_only: self.config.committed_only,
+            from_followers: false,
+        };
+        let none = LeaderEpoch::NONE;
+        let mut waiting = Waiting { waiter: Some(self.waiter.clone()), count: 0 };
+        let read = || {
+            disk_watch::on_log(log, || {
+                partition.fetch_waiting(from, [none; 2], limits, &mut waiting)
+            })
+        };
+        let fetched = match cold_read::run(!log.is_recent(from), read).await {
+            // Retention has just moved the start of the log.
+            Err(error) if error.code == ErrorCode::OffsetOutOfRange => {
+                self.waiter.wake();
+                return Ok(None);
+            }
+            Err(_) if waiting.count > 0 && !self.is_last => return Ok(None),
+            fetched => fetched?,
+        };
+        if !partition.register_fetch_waiter(&self.waiter, fetched.high_watermark, false) {
+            self.waiter.wake();
+        }
+        let has_batches = from == wanted.start && !fetched.slice.is_empty();
+        Ok(has_batches.then_some(Candidate { shared, wanted, fetched }))
+    }
+
+    async fn acquire(&self, id: TopicIdPartition) -> Result<Option<Delivery>, PartitionError> {
+        let Some(Candidate { shared, wanted, fetched }) = self.candidate(id).await? else {
+            return Ok(None);
+        };
+        let (batches, ends) = scan(&fetched, wanted.end).await?;
+        let (member, limits) = (&self.member.id, self.config.limits);
+        let ShareQuery { records_max, is_strict, .. } = self.left;
+        let demand = Demand { member, records_max, is_strict, is_first: !self.has_records };
+        let changed = shared.change(&limits, |window| {
+            (true, window.acquire(demand, (wanted.start, &batches), &limits, time::steady_ms()))
+        });
+        let Some((acquired, receipt)) = changed else { return Ok(None) };
+        let (Some(first), Some(last)) = (acquired.ranges.first(), acquired.ranges.last()) else {
+            // Another member was faster, or the batches had nothing to deliver.
+            self.waiter.wake();
+            return Ok(None);
+        };
+        let index_of = |offset| batches.partition_point(|batch| batch.offsets.end <= offset);
+        let (first, last) = (index_of(first.first_offset), index_of(last.last_offset));
+        let start = first.checked_sub(1).map_or(0, |before| ends[before]);
+        let slice = part(&fetched.slice, start..ends[last]);
+        Ok(Some(Delivery {
+            shared,
+            member: member.clone(),
+            limits,
+            slice,
+            acquired,
+            receipt: Some(receipt),
+        }))
+    }
+}
+
+fn part(slice: &Slice, bytes: Range<usize>) -> Slice {
+    let mut part = slice.clone();
+    (part.position, part.size) = (slice.position + bytes.start as u64, bytes.len());
+    part
+}
+
+/// The batches of the slice up to the one that reaches `until`, and where in the slice each ends.
+async fn scan(
+    fetched: &FetchedSlice,
+    until: Offset,
+) -> Result<(Vec<BatchSpan>, Vec<usize>), PartitionError> {
+    let unreadable = |error: ReadError| PartitionError::new(error.code(), error.to_string());
+    let (slice, mut batches, mut ends) = (&fetched.slice, Vec::<BatchSpan>::new(), Vec::new());
+    let (mut buffer, mut buffered, mut at) = (Vec::new(), 0..0, 0);
+    while at < slice.size && batches.last().is_none_or(|last| last.offsets.end < until) {
+        if at + HEADER_SIZE > buffered.end {
+            buffered = at..slice.size.min(at + SCAN_SIZE);
+            buffer.resize(buffered.len(), 0);
+            cold_read::read_slice(&part(slice, buffered.clone()), &mut buffer)
+                .await
+                .map_err(unreadable)?;
+        }
+        let header = BatchHeader::parse(&buffer[at - buffered.start..]).ok();
+        let Some(header) = header.filter(|header| at + header.size <= slice.size) else {
+            return Err(PartitionError::new(
+                ErrorCode::KafkaStorageError,
+                "the log changed during the read",
+            ));
+        };
+        let is_aborted = header.is_transactional()
+            && fetched.aborted.iter().any(|it| {
+                it.producer_id == header.producer_id
+                    && (it.first_offset..=it.last_offset).contains(&header.base_offset)
+            });
+        let is_deliverable = !is_aborted && !header.is_control() && header.record_count > 0;
+        batches
+            .push(BatchSpan { offsets: header.base_offset..header.next_offset(), is_deliverable });
+        at += header.size;
+        ends.push(at);
+    }
+    Ok((batches, ends))
+}

@@ -1,0 +1,170 @@
+//! One share-partition on its leader: the window, and what requests and the partition's task tell each other.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
+use tokio::time::timeout;
+
+use crate::broker::Partition;
+use crate::broker::purgatory::{FetchQueue, FetchWaiter};
+use crate::coordinator::group::share::window::{Limits, Window};
+use crate::protocol::ErrorCode;
+use crate::protocol::native::PartitionError;
+use crate::types::{LeaderEpoch, TimestampMs, time};
+
+/// How long a request waits for the coordinator. The write is retried for longer.
+const STORE_WAIT_MAX: Duration = Duration::from_secs(10);
+
+#[derive(Debug)]
+pub(super) struct SharePartition {
+    pub(super) group: Arc<str>,
+    pub(super) partition: Arc<Partition>,
+    pub(super) state: Mutex<State>,
+    /// The last version that the coordinator has committed, or why no more will be.
+    pub(super) stored: watch::Sender<Result<i64, ErrorCode>>,
+    /// Wakes the partition's task.
+    pub(super) work: Notify,
+}
+
+#[derive(Debug)]
+pub(super) struct State {
+    /// `None` before it is loaded and after the end.
+    pub(super) window: Option<Window>,
+    /// Counts the changes of the window.
+    pub(super) version: i64,
+    pub(super) leader_epoch: LeaderEpoch,
+    pub(super) used_ms: TimestampMs,
+    /// When to ask the coordinator whether this state is still the current one.
+    pub(super) check_ms: TimestampMs,
+    /// Why the last load failed.
+    pub(super) load_failure: Option<ErrorCode>,
+    pub(super) has_ended: bool,
+    waiters: FetchQueue,
+}
+
+impl SharePartition {
+    pub(super) fn new(group: Arc<str>, partition: Arc<Partition>) -> Arc<Self> {
+        let state = State {
+            window: None,
+            version: 0,
+            leader_epoch: partition.leader_epoch(),
+            used_ms: time::steady_ms(),
+            check_ms: TimestampMs::MAX,
+            load_failure: None,
+            has_ended: false,
+            waiters: FetchQueue::default(),
+        };
+        let (state, stored) = (Mutex::new(state), watch::Sender::new(Ok(0)));
+        Arc::new(Self { group, partition, state, stored, work: Notify::new() })
+    }
+
+    /// Whether this state still describes the partition: no other broker can have led it since.
+    pub(super) fn follows(&self, partition: &Arc<Partition>) -> bool {
+        let (epoch, mut state) = (partition.leader_epoch(), self.state.lock());
+        let follows = !state.has_ended
+            && Arc::ptr_eq(&self.partition, partition)
+            && epoch <= state.leader_epoch.next();
+        if follows {
+            state.leader_epoch = state.leader_epoch.max(epoch);
+        }
+        follows
+    }
+
+    /// Wakes `waiter` when other records become available than now.
+    pub(super) fn watch(&self, waiter: &Arc<FetchWaiter>) {
+        let (now_ms, mut state) = (time::steady_ms(), self.state.lock());
+        state.used_ms = now_ms;
+        state.waiters.register(waiter);
+        if state.has_ended {
+            waiter.wake();
+        } else if state.check_ms <= now_ms {
+            self.work.notify_one();
+        }
+    }
+
+    pub(super) fn check_soon(&self) {
+        self.state.lock().check_ms = 0;
+    }
+
+    pub(super) fn look<R>(&self, look: impl FnOnce(&Window) -> R) -> Option<R> {
+        self.state.lock().window.as_ref().map(look)
+    }
+
+    /// Runs `change`, which says whether it changed the window. `None` if there is no window.
+    pub(super) fn change<R>(
+        self: &Arc<Self>,
+        limits: &Limits,
+        change: impl FnOnce(&mut Window) -> (bool, R),
+    ) -> Option<(R, Receipt)> {
+        let mut state = self.state.lock();
+        let window = state.window.as_mut()?;
+        let next = |window: &Window| window.wanted(1, limits).map(|offsets| offsets.start);
+        let before = next(window);
+        let (is_changed, result) = change(window);
+        let has_more = next(window).is_some_and(|next| before.is_none_or(|before| next < before));
+        state.version += i64::from(is_changed);
+        let receipt =
+            Receipt { shared: self.clone(), version: state.version, is_sent: !is_changed };
+        if has_more {
+            state.wake_fetches();
+        }
+        Some((result, receipt))
+    }
+
+    /// Drops the window. The next fetch loads the share-partition again.
+    pub(super) fn end(&self, code: ErrorCode) {
+        self.state.lock().end();
+        self.stored.send_modify(|stored| *stored = stored.and(Err(code)));
+        self.work.notify_one();
+    }
+}
+
+impl State {
+    pub(super) fn wake_fetches(&mut self) {
+        self.waiters.take().iter().filter_map(|it| it.upgrade()).for_each(|it| it.wake());
+    }
+
+    pub(super) fn end(&mut self) {
+        (self.window, self.has_ended) = (None, true);
+        self.wake_fetches();
+    }
+}
+
+/// A change in memory. Its write starts when this is awaited or dropped, so that the changes of a request share one.
+#[derive(Debug)]
+pub struct Receipt {
+    shared: Arc<SharePartition>,
+    version: i64,
+    is_sent: bool,
+}
+
+impl Receipt {
+    /// After an error the change may still become durable.
+    pub async fn stored(mut self) -> Result<(), PartitionError> {
+        self.send();
+        let mut stored = self.shared.stored.subscribe();
+        let is_over = |stored: &Result<i64, _>| !stored.is_ok_and(|it| it < self.version);
+        let stored = timeout(STORE_WAIT_MAX, stored.wait_for(is_over)).await;
+        let stored = stored.ok().and_then(Result::ok).map(|stored| *stored);
+        stored.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable)).map(drop).map_err(|code| {
+            PartitionError::new(
+                code,
+                format!("the share group's state could not be stored: {}", code.name()),
+            )
+        })
+    }
+
+    fn send(&mut self) {
+        if !std::mem::replace(&mut self.is_sent, true) {
+            self.shared.work.notify_one();
+        }
+    }
+}
+
+impl Drop for Receipt {
+    fn drop(&mut self) {
+        self.send();
+    }
+}

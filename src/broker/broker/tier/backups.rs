@@ -1,0 +1,140 @@
+//! The broker's part in scheduled backups: the rows that they note, the objects that their pins keep, and their state.
+//!
+//! Invariant (INV-34): no object of a pinned root is deleted. `storage::remote::pins` has the order of steps.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use super::bucket::corrupt;
+use super::{Error, Result, Tiering};
+use crate::broker::Broker;
+use crate::controller::Refusal;
+use crate::controller::tier::ChangeTiers;
+use crate::metadata::tier::Tier;
+use crate::net::bucket::Location;
+use crate::storage::remote::{BACKUPS, NOTING_MAX, PINS, PinName, Pins};
+use crate::types::probes::regressed;
+use crate::types::tasks::boxed;
+use crate::types::{ClusterId, NodeId, TimestampMs, Uuid, time};
+
+#[derive(Debug, Default)]
+pub(super) struct Backups {
+    /// Pins never change.
+    pins: Mutex<BTreeMap<PinName, Pin>>,
+    /// `None` unless this broker takes the backups now.
+    pub(super) status: Mutex<Option<BackupStatus>>,
+}
+
+#[derive(Debug, Clone)]
+enum Pin {
+    /// When this broker first saw it.
+    Begun(Instant),
+    Whole(Arc<Pins>),
+}
+
+#[derive(Debug, Clone)]
+pub struct Schedule {
+    pub node_id: NodeId,
+    pub cluster_id: ClusterId,
+    /// `remote.storage.url`.
+    pub bucket: Location,
+    pub interval: Duration,
+    pub keep: usize,
+}
+
+/// Frozen with the call that reports it.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct BackupStatus {
+    pub interval_ms: u64,
+    /// When this broker began to take them.
+    pub since_ms: TimestampMs,
+    /// The newest generation, and the time of its cut.
+    pub newest: Option<(u32, TimestampMs)>,
+    /// Of the last attempt.
+    pub problem: Option<String>,
+}
+
+impl BackupStatus {
+    pub(super) fn age_ms(&self) -> u64 {
+        let taken_ms = self.newest.map_or(self.since_ms, |it| it.1);
+        time::wall_ms().saturating_sub(taken_ms).try_into().unwrap_or(0)
+    }
+}
+
+impl Tiering {
+    /// `None` unless this broker is set up to take backups.
+    pub(in crate::broker) fn schedule(&self) -> Option<Schedule> {
+        let settings = self.settings();
+        let bucket = self.bucket.as_ref().filter(|_| !settings.backup_interval.is_zero())?;
+        Some(Schedule {
+            node_id: self.node_id,
+            cluster_id: self.cluster_id,
+            bucket: bucket.location.clone(),
+            interval: settings.backup_interval,
+            keep: settings.backups_kept,
+        })
+    }
+
+    /// All pins in the bucket. `None` while one is being written.
+    pub(super) async fn pins(&self) -> Result<Option<Vec<Arc<Pins>>>> {
+        let (bucket, folder) = (self.bucket()?, format!("{}/{BACKUPS}/{PINS}", self.cluster_id));
+        let listed = BTreeSet::from_iter(bucket.list(&folder).await?.into_iter().map(|it| it.name));
+        let names = BTreeSet::from_iter(listed.iter().filter_map(|it| PinName::of(it)));
+        self.backups.pins.lock().retain(|name, _| names.contains(name));
+        let mut all = Vec::new();
+        for name in names.into_iter().filter(|_| !regressed!(IgnorePins)) {
+            let known =
+                self.backups.pins.lock().entry(name).or_insert(Pin::Begun(time::now())).clone();
+            match known {
+                Pin::Whole(pins) => all.push(pins),
+                Pin::Begun(_) if listed.contains(&name.rows()) => {
+                    let object = format!("{folder}/{}", name.rows());
+                    let pins = match bucket.get(&object, None).await {
+                        // It was just released, and the next listing shows what has taken its place.
+                        Err(Error::Missing(_)) => return Ok(None),
+                        bytes => Arc::new(Pins::decode(&bytes?).map_err(corrupt(&object))?),
+                    };
+                    self.backups.pins.lock().insert(name, Pin::Whole(pins.clone()));
+                    all.push(pins);
+                }
+                Pin::Begun(seen) if time::now() < seen + 2 * NOTING_MAX => return Ok(None),
+                Pin::Begun(_) => {}
+            }
+        }
+        Ok(Some(all))
+    }
+
+    /// The rows with records in the bucket, at least as new as any that was committed before the call.
+    pub(super) async fn current_rows(&self) -> Result<Pins> {
+        self.ask(ChangeTiers::Partitions(Vec::new())).await?;
+        let rows = self.publication.image().rows::<Tier>();
+        Ok(Pins { rows: rows.iter().filter(|it| it.1.live_root().is_some()).collect() })
+    }
+}
+
+impl Broker {
+    #[doc(hidden)]
+    pub fn backup_schedule(&self) -> Option<Schedule> {
+        self.tiering.schedule()
+    }
+
+    #[doc(hidden)]
+    pub fn set_backup_status(&self, status: Option<BackupStatus>) {
+        *self.tiering.backups.status.lock() = status;
+    }
+
+    /// What a backup pins, and the mark of the bucket. Fails unless this broker's bucket is the cluster's.
+    #[doc(hidden)]
+    pub async fn rows_to_pin(&self) -> std::result::Result<(Pins, Uuid), Refusal> {
+        let tiering = self.tiering.clone();
+        self.on_tier(boxed(async move {
+            tiering.confirm_bucket().await?;
+            Ok((tiering.current_rows().await?, tiering.mark().ok_or(Error::Superseded)?))
+        }))
+        .await
+    }
+}

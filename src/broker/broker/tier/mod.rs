@@ -1,0 +1,320 @@
+//! Tiered storage on a broker (`docs/decisions/0034-tiered-storage.md`).
+//!
+//! ```text
+//! each tiered replica:  keeper --> eviction
+//!                  leader too  --> retention --------------------------------> commits --> controller
+//!                              --> lead: recovery, upload, compaction, sweep --> bucket
+//! fetch, ListOffsets:   read, search --> cache --> bucket
+//! the broker:           identity, purge, backups --> bucket
+//! ```
+//! Invariants: produce, replication, start and elections never wait for anything here. A local record is evicted only
+//! after a committed root lists it (INV-32). Without `remote.storage.url` and a tiered topic there is no thread or task.
+
+pub mod backups;
+pub mod bucket;
+mod cache;
+pub mod check;
+mod commits;
+mod compaction;
+mod damage;
+mod draft;
+mod identity;
+mod keeper;
+mod lead;
+pub(super) mod metrics;
+mod purge;
+mod read;
+mod recovery;
+mod restore;
+mod retention;
+mod search;
+#[cfg(feature = "simulation")]
+pub mod simulated;
+pub mod status;
+mod sweep;
+mod upload;
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Instant;
+
+use arc_swap::ArcSwap;
+use parking_lot::Mutex;
+use tokio::runtime::{Handle, Runtime};
+use tokio::sync::{Notify, Semaphore};
+
+use self::backups::Backups;
+use self::bucket::Bucket;
+use self::cache::Cache;
+pub(super) use self::cache::Waiting;
+use self::commits::Commits;
+use self::identity::BucketState;
+use self::lead::Lead;
+pub(super) use self::read::Miss;
+use super::partition::Partition;
+use super::publication::Publication;
+use super::registry::Registry;
+use super::settings::tier::TierSettings;
+use super::{BrokerSetup, ControlPlane};
+use crate::metadata::tier::{ObjectId, Tier};
+use crate::metadata::{MetadataDelta, MetadataImage};
+use crate::net::{BoxFuture, Identity};
+use crate::storage::TierState;
+use crate::storage::remote::{BLOCK_SIZE, Folder};
+use crate::types::tasks::{boxed, spawn_on};
+use crate::types::{ClusterId, NodeId, Offset, TopicIdPartition};
+
+/// Objects that are in memory at a time for uploads.
+const UPLOADS_MAX: usize = 2;
+/// Partitions that list or sweep their folders at a time.
+const LISTINGS_MAX: usize = 8;
+/// Blocks that are read ahead at a time, by the size of the cache.
+const TRANSFERS_MIN: usize = 16;
+const TRANSFERS_MAX: usize = 256;
+
+/// Why a step failed. It is tried again.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    #[error("object {0} is missing from the bucket; see `kontiki tier check`")]
+    Missing(String),
+    #[error("object {name} is corrupt: {reason}; see `kontiki tier check --read`")]
+    Corrupt { name: String, reason: String },
+    #[error("{0}")]
+    Failed(String),
+    #[error("the leader or the row of the partition has changed")]
+    Superseded,
+}
+
+impl Error {
+    fn failed(reason: impl ToString) -> Self {
+        Self::Failed(reason.to_string())
+    }
+}
+
+pub type Result<T> = std::result::Result<T, Error>;
+
+/// What all tiered partitions of a broker share.
+pub(super) struct Tiering {
+    node_id: NodeId,
+    cluster_id: ClusterId,
+    control: Arc<dyn ControlPlane>,
+    publication: Arc<Publication>,
+    settings: ArcSwap<TierSettings>,
+    /// `None` without `remote.storage.url`.
+    bucket: Option<Bucket>,
+    bucket_state: BucketState,
+    backups: Backups,
+    cache: Mutex<Cache>,
+    commits: Mutex<Commits>,
+    uploads: Semaphore,
+    listings: Semaphore,
+    /// Blocks that are being read ahead.
+    transfers: Arc<Semaphore>,
+    /// One pass of compaction has its map in memory at a time.
+    cleaner: Arc<Semaphore>,
+    handle: Handle,
+    runtime: Mutex<Option<Runtime>>,
+    is_stopped: AtomicBool,
+}
+
+impl fmt::Debug for Tiering {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Tiering").field("node_id", &self.node_id).finish_non_exhaustive()
+    }
+}
+
+/// The tiered side of one replica.
+pub(super) struct Replica {
+    tiering: Arc<Tiering>,
+    folder: Folder,
+    /// Its keeper owns it, because it refers to the partition.
+    lead: Weak<tokio::sync::Mutex<Option<Lead>>>,
+    /// The bucket has roots that the metadata does not know, so nothing is deleted.
+    is_held: AtomicBool,
+    /// Of a mirror, by its source.
+    wanted_start: AtomicI64,
+    wake: Notify,
+    problems: Mutex<Problems>,
+}
+
+/// The last failure of each activity, until it succeeds.
+#[derive(Debug, Default)]
+struct Problems {
+    local: Option<String>,
+    lead: Option<String>,
+    /// With its last time, because readers may give up.
+    read: Option<(String, Instant)>,
+    read_logged_at: Option<Instant>,
+    /// For the next check and repair, because a listing does not show them.
+    corrupt: BTreeSet<ObjectId>,
+}
+
+impl Replica {
+    /// Has the log start offset raised, soon.
+    pub(super) fn want_start(&self, start: Offset) {
+        if self.wanted_start.fetch_max(start, Ordering::Relaxed) < start {
+            self.wake.notify_one();
+        }
+    }
+
+    /// Whether a new replica on this broker need not copy what the bucket has.
+    pub(super) fn lets_skip(&self, follower: NodeId) -> bool {
+        let has_bucket = |image: &MetadataImage| {
+            image.broker(follower).is_some_and(|it| it.registration.has_bucket())
+        };
+        self.tiering.settings.load().skips_tiered && self.tiering.publication.with_image(has_bucket)
+    }
+}
+
+impl Tiering {
+    pub(super) fn new(
+        setup: &BrokerSetup,
+        identity: &Identity,
+        control: Arc<dyn ControlPlane>,
+        publication: Arc<Publication>,
+    ) -> std::io::Result<Arc<Self>> {
+        let bucket = setup.bucket.as_ref().map(Bucket::open).transpose();
+        let bucket = bucket.map_err(std::io::Error::other)?;
+        let runtime = (bucket.is_some() && !cfg!(feature = "simulation")).then(|| {
+            let mut builder = tokio::runtime::Builder::new_multi_thread();
+            builder
+                .worker_threads(2)
+                .max_blocking_threads(32)
+                .thread_name("tier")
+                .enable_all()
+                .build()
+        });
+        let runtime = runtime.transpose()?;
+        let settings = setup.settings.tier;
+        // The heap keeps the buffers of requests, beside the cached blocks.
+        let in_transfer = (settings.cache_bytes / 8).min(TRANSFERS_MAX * BLOCK_SIZE);
+        Ok(Arc::new(Self {
+            node_id: identity.node_id,
+            cluster_id: identity.cluster_id().expect("a broker starts in a cluster"),
+            control,
+            publication,
+            settings: ArcSwap::from_pointee(settings),
+            bucket,
+            bucket_state: BucketState::default(),
+            backups: Backups::default(),
+            cache: Mutex::new(Cache::new(settings.cache_bytes - in_transfer)),
+            transfers: Arc::new(Semaphore::new(
+                (in_transfer / BLOCK_SIZE).clamp(TRANSFERS_MIN, TRANSFERS_MAX),
+            )),
+            commits: Mutex::default(),
+            uploads: Semaphore::new(UPLOADS_MAX),
+            listings: Semaphore::new(LISTINGS_MAX),
+            cleaner: Arc::new(Semaphore::new(1)),
+            handle: runtime.as_ref().map_or(&setup.config.data, Runtime::handle).clone(),
+            runtime: Mutex::new(runtime),
+            is_stopped: AtomicBool::new(false),
+        }))
+    }
+
+    pub(super) fn start(self: &Arc<Self>) {
+        if self.has_bucket() {
+            self.spawn(boxed(identity::watch(self.clone())));
+            self.spawn(boxed(purge::run(self.clone())));
+        }
+    }
+
+    /// Abandons the requests in flight.
+    pub(super) fn stop(&self) {
+        self.is_stopped.store(true, Ordering::Release);
+        self.runtime.lock().take().into_iter().for_each(Runtime::shutdown_background);
+    }
+
+    pub(super) fn has_bucket(&self) -> bool {
+        self.bucket.is_some()
+    }
+
+    pub(super) fn settings(&self) -> TierSettings {
+        **self.settings.load()
+    }
+
+    pub(super) fn set_settings(&self, settings: TierSettings) {
+        self.settings.store(Arc::new(settings));
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.is_stopped.load(Ordering::Acquire)
+    }
+
+    fn spawn(&self, task: BoxFuture<'static, ()>) {
+        spawn_on(&self.handle, task);
+    }
+
+    fn bucket(&self) -> Result<&Bucket> {
+        self.bucket.as_ref().ok_or_else(|| {
+            Error::Failed(format!("broker {} has no remote.storage.url", self.node_id))
+        })
+    }
+
+    /// Gives the replicas their rows. Call it before they take new roles. It takes no partition's lock.
+    pub(super) fn follow(
+        self: &Arc<Self>,
+        (old, new): (&MetadataImage, &MetadataImage),
+        delta: &MetadataDelta,
+        registry: &Registry,
+    ) {
+        if old.configs.ptr_eq(&new.configs) {
+            return;
+        }
+        let mut ids = Vec::from_iter(new.rows::<Tier>().changes_since(&old.rows()).map(|it| it.0));
+        let topics = delta.topics_reconfigured.iter().filter_map(|id| new.topic_by_id(*id));
+        for topic in topics.filter(|it| old.is_tiered(&it.name) != new.is_tiered(&it.name)) {
+            ids.extend(topic.partition_ids());
+        }
+        // A deleted partition keeps its row until it is closed.
+        for id in ids.into_iter().filter(|id| new.partition(*id).is_some()) {
+            if let Some(partition) = registry.get(id) {
+                let state = state_of(new, id);
+                if state.is_some() {
+                    self.attach(&partition);
+                }
+                partition.log().set_tier(state);
+            }
+        }
+    }
+
+    /// Starts the keeper of a replica, once.
+    pub(super) fn attach(self: &Arc<Self>, partition: &Arc<Partition>) {
+        let TopicIdPartition { topic_id, partition: number } = partition.id();
+        let lead = Arc::default();
+        let replica = Arc::new(Replica {
+            tiering: self.clone(),
+            folder: Folder { cluster_id: self.cluster_id, topic_id, partition: number },
+            lead: Arc::downgrade(&lead),
+            is_held: AtomicBool::new(false),
+            wanted_start: AtomicI64::new(0),
+            wake: Notify::new(),
+            problems: Mutex::default(),
+        });
+        if partition.tier.set(replica.clone()).is_ok() {
+            self.spawn(boxed(keeper::run(partition.clone(), replica, lead)));
+        }
+    }
+}
+
+impl Drop for Tiering {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+/// `None` for a partition that was never tiered.
+pub(super) fn state_of(image: &MetadataImage, id: TopicIdPartition) -> Option<TierState> {
+    let is_enabled = image.is_tiered(&image.topic_by_id(id.topic_id)?.name);
+    let row = image.rows::<Tier>().get(&id);
+    (is_enabled || row.is_some()).then(|| TierState { is_enabled, row: row.unwrap_or_default() })
+}
+
+/// Runs work that waits for a disk, or takes long, off the runtime's workers.
+async fn off_worker<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
+    let work: Box<dyn FnOnce() -> Result<T> + Send> = Box::new(work);
+    crate::types::tasks::spawn_blocking(work).await.unwrap_or(Err(Error::Superseded))
+}

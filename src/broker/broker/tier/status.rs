@@ -1,0 +1,97 @@
+//! What a broker reports of its bucket and of the tiered partitions that it leads. Frozen with the call.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::Replica;
+use super::backups::BackupStatus;
+use crate::broker::partition::Partition;
+use crate::broker::{Broker, disk_watch};
+use crate::types::{Offset, TopicId, TopicIdPartition, time};
+
+const READ_PROBLEM_FOR: Duration = Duration::from_mins(5);
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct TierReport {
+    pub url: Option<String>,
+    pub problem: Option<String>,
+    pub led: Vec<LedTier>,
+    /// Of the broker that takes the scheduled backups.
+    pub backup: Option<BackupStatus>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct LedTier {
+    pub id: TopicIdPartition,
+    pub start_offset: Offset,
+    pub local_start_offset: Offset,
+    pub tiered_end_offset: Offset,
+    pub high_watermark: Offset,
+    pub remote_bytes: u64,
+    pub local_bytes: u64,
+    /// Of closed segments that are not uploaded.
+    pub lag_bytes: u64,
+    /// Above the end of the tier: what a new replica copies.
+    pub tail_bytes: u64,
+    pub objects: u64,
+    pub is_borrowing: bool,
+    pub problem: Option<String>,
+}
+
+impl Replica {
+    pub(super) fn problem(&self) -> Option<String> {
+        let mut problems = self.problems.lock();
+        problems.read.take_if(|(_, at)| time::now() > *at + READ_PROBLEM_FOR);
+        let read = problems.read.as_ref().map(|it| &it.0);
+        problems.lead.as_ref().or(problems.local.as_ref()).or(read).cloned()
+    }
+}
+
+impl LedTier {
+    /// Counts a segment that is partly uploaded as a whole. Takes no partition's lock.
+    pub(super) fn of(partition: &Partition) -> Option<Self> {
+        let log = partition.log();
+        let state = log.tier().filter(|it| it.is_enabled && partition.led_epoch().is_some())?;
+        let (root, start_offset) = (state.row.live_root(), log.first_offset());
+        let tiered_end_offset = state.row.end().max(start_offset);
+        let spans = log.spans(tiered_end_offset).unwrap_or_default();
+        let is_copied = !log.settings().tier.is_copy_disabled;
+        let replica = partition.tier.get()?;
+        let skips = replica.tiering.settings().skips_tiered;
+        let lag_bytes =
+            spans.iter().filter(|it| !it.is_active && is_copied).map(|it| it.size).sum();
+        let outage = || replica.tiering.bucket_health()?.err().filter(|_| lag_bytes > 0);
+        Some(Self {
+            id: partition.id(),
+            start_offset,
+            local_start_offset: log.local_offset(),
+            tiered_end_offset,
+            high_watermark: log.high_watermark_checkpoint(),
+            remote_bytes: root.map_or(0, |root| root.size),
+            local_bytes: log.size(),
+            lag_bytes,
+            tail_bytes: if skips { spans.iter().map(|it| it.size).sum() } else { log.size() },
+            objects: root.map_or(0, |root| root.count),
+            is_borrowing: state.row.is_borrowing()
+                || root.is_some_and(|it| !replica.folder.owns(&it.id)),
+            problem: replica.problem().or_else(|| outage().map(|it| it.to_string())),
+        })
+    }
+}
+
+impl Broker {
+    #[doc(hidden)]
+    pub fn report_tiers(&self, is_wanted: &dyn Fn(TopicId) -> bool) -> TierReport {
+        let partitions = self.registry.all();
+        let wanted = partitions.values().filter(|it| it.tier.get().is_some() && it.is_usable());
+        let wanted = wanted.filter(|it| is_wanted(it.id().topic_id));
+        let of = |it: &std::sync::Arc<Partition>| disk_watch::on_log(it.log(), || LedTier::of(it));
+        TierReport {
+            url: self.tiering.bucket.as_ref().map(|it| it.location.to_string()),
+            problem: self.tiering.bucket_health().and_then(Result::err).map(|it| it.to_string()),
+            led: wanted.filter_map(of).collect(),
+            backup: self.tiering.backups.status.lock().clone(),
+        }
+    }
+}

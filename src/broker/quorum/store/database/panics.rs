@@ -1,0 +1,61 @@
+//! Turns a panic of sled on a damaged file into an error, so that the node can repair itself.
+//!
+//! A release build cannot unwind. So the server replaces its process image with a new one, whose environment names the file
+//! that it must not open. Other programs that cannot unwind report the damage and exit.
+
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::process::CommandExt;
+use std::panic::{self, AssertUnwindSafe};
+use std::path::Path;
+use std::process::{self, Command};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::{env, fs, io};
+
+use super::files::DATA_FILE;
+use crate::quorum::store::directory::Error;
+use crate::types::log::{error, warn};
+
+const UNREADABLE: &str = "KONTIKI_UNREADABLE_LOG";
+const REASON: &str = "the log cannot be recovered";
+
+static MAY_RESTART: AtomicBool = AtomicBool::new(false);
+
+/// For a process that runs one node and nothing else.
+pub fn allow_restart() {
+    MAY_RESTART.store(true, Ordering::Relaxed);
+}
+
+/// Runs `open` on the database in `path`.
+pub(super) fn guard<T>(path: &Path, open: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    let unreadable = env::var(UNREADABLE).ok();
+    if unreadable.is_some() && unreadable == file_id(path) {
+        return Err(io::Error::other(REASON));
+    }
+    let may_restart = MAY_RESTART.load(Ordering::Relaxed) && unreadable.is_none();
+    let previous_hook = (may_restart || cfg!(panic = "abort")).then(|| {
+        let (previous, path) = (panic::take_hook(), path.to_owned());
+        panic::set_hook(Box::new(move |panic| {
+            if may_restart && let (Some(id), Ok(program)) = (file_id(&path), env::current_exe()) {
+                let cause = panic.payload_as_str();
+                warn!(path = %path.display(), cause, "cannot read the metadata log; restarting");
+                let mut again = Command::new(program);
+                let error = again.args(env::args_os().skip(1)).env(UNREADABLE, id).exec();
+                warn!(%error, "cannot restart");
+            }
+            error!("{}", Error::damaged(&path, REASON));
+            process::exit(1);
+        }));
+        previous
+    });
+    let opened = panic::catch_unwind(AssertUnwindSafe(open));
+    if let Some(hook) = previous_hook {
+        panic::set_hook(hook);
+    }
+    opened.unwrap_or_else(|_| Err(io::Error::other(REASON)))
+}
+
+/// Differs once the data file is replaced.
+fn file_id(path: &Path) -> Option<String> {
+    let file = fs::metadata(path.join(DATA_FILE)).ok()?;
+    Some(format!("{}-{}.{}", file.ino(), file.mtime(), file.mtime_nsec()))
+}

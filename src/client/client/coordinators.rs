@@ -1,0 +1,76 @@
+//! Lists that are complete only if every partition of an internal topic has answered.
+//!
+//! ListGroups and ListTransactions do not say which partitions they cover, so the leaders are read before and after.
+
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::exchange::Exchange;
+use super::retry::Retry;
+use super::{Admin, ClusterView, Error};
+use crate::metadata::InternalTopic;
+use crate::protocol::envelope::{Message, Schema};
+use crate::protocol::kafka::Request;
+use crate::protocol::{ErrorCode, Refusal};
+use crate::types::NodeId;
+use crate::types::text::count;
+
+/// Asks for the leader of each partition of an internal topic, which the caller need not be allowed to describe.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ListCoordinators {
+    pub topic: String,
+}
+
+impl Message for ListCoordinators {
+    const SCHEMA: Schema = Schema { name: "ListCoordinators", number: 14, version: 1, level: 6 };
+}
+
+impl Admin {
+    /// The answers of all brokers. Waits until the deadline for every partition of `topic` to have a leader.
+    pub(super) async fn ask_coordinators<Q: Request>(
+        &self,
+        topic: InternalTopic,
+        version: i16,
+        request: &Q,
+        refused: impl Fn(&Q::Response) -> i16 + Copy,
+    ) -> Result<Vec<Q::Response>, Error> {
+        let mut retry = Retry::until(Instant::now() + self.cluster.deadline);
+        let mut exchange = Exchange::new(self.cluster.clone());
+        loop {
+            let leaders = Box::pin(self.coordinators(topic)).await?;
+            let leaderless = leaders.iter().filter(|leader| **leader == NodeId::NONE).count();
+            let problem = if leaderless > 0 {
+                format!("{} without a leader", count(leaderless, "partition"))
+            } else {
+                let answers = Box::pin(exchange.ask_all(version, request, refused)).await?;
+                if Box::pin(self.coordinators(topic)).await? == leaders {
+                    return Ok(answers);
+                }
+                "changing leaders".to_owned()
+            };
+            if !retry.pause().await {
+                let items = match topic {
+                    InternalTopic::ConsumerOffsets => "groups",
+                    InternalTopic::TransactionState => "transactions",
+                };
+                let message = format!(
+                    "cannot list all {items}: {} has {problem}; see `kontiki cluster status`",
+                    topic.name()
+                );
+                return Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message).into());
+            }
+        }
+    }
+
+    /// By partition. Empty if the topic does not exist or, below format level 6, is hidden from this user.
+    async fn coordinators(&self, topic: InternalTopic) -> Result<Vec<NodeId>, Error> {
+        let call = ListCoordinators { topic: topic.name().to_owned() };
+        if let Ok(leaders) = self.call_enveloped(&call).await {
+            return Ok(leaders);
+        }
+        // Asking for a hidden topic by name would count as a denial.
+        let view = ClusterView::from(self.cluster.fetch(None).await?);
+        let partitions = view.topics.get(topic.name()).into_iter().flat_map(|it| &it.partitions);
+        Ok(partitions.map(|it| it.leader).collect())
+    }
+}

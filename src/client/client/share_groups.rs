@@ -1,0 +1,119 @@
+//! Reads and sets the start offsets of share groups.
+
+use std::collections::BTreeMap;
+
+use super::exchange::first_error;
+use super::group_types::SHARE;
+use super::groups::Commit;
+use super::{Admin, Error};
+use crate::protocol::kafka::{
+    AlterShareGroupOffsetsRequest, AlterShareOffset, AlterShareOffsetsTopic,
+    DescribeShareGroupOffsetsRequest, ShareOffsetsQuery,
+};
+use crate::types::{Offset, TopicPartition};
+
+pub fn is_share(group_type: &str) -> bool {
+    group_type.eq_ignore_ascii_case(SHARE)
+}
+
+/// How far a share group is in one partition.
+#[derive(Debug, Clone, Copy)]
+pub struct ShareProgress {
+    /// Negative until the first fetch.
+    pub start_offset: Offset,
+    /// Offsets from the start on that still need a delivery; `None` if the leader does not answer.
+    pub lag: Option<i64>,
+}
+
+impl Admin {
+    /// Of the partitions that have a start offset.
+    #[doc(hidden)]
+    pub async fn share_progress(
+        &self,
+        group: &str,
+    ) -> Result<BTreeMap<TopicPartition, ShareProgress>, Error> {
+        let mut all = self.share_partitions(group).await?;
+        all.retain(|_, it| it.start_offset >= 0);
+        Ok(all)
+    }
+
+    /// Of all partitions that the group has state for.
+    #[doc(hidden)]
+    pub async fn share_partitions(
+        &self,
+        group: &str,
+    ) -> Result<BTreeMap<TopicPartition, ShareProgress>, Error> {
+        let groups = vec![ShareOffsetsQuery { group_id: group.to_owned().into(), topics: None }];
+        let request = DescribeShareGroupOffsetsRequest { groups };
+        let described = self.ask_group(group, 1, &request, |it| {
+            first_error(it.groups.iter().map(|it| it.error_code))
+        });
+        let mut all = BTreeMap::new();
+        for topic in described.await?.groups.into_iter().flat_map(|group| group.topics) {
+            for row in &topic.partitions {
+                let id = TopicPartition {
+                    topic: topic.topic_name.as_str().into(),
+                    partition: row.partition_index,
+                };
+                all.insert(
+                    id,
+                    ShareProgress {
+                        start_offset: row.start_offset,
+                        lag: (row.lag >= 0).then_some(row.lag),
+                    },
+                );
+            }
+        }
+        Ok(all)
+    }
+
+    /// The start offsets of a share group, or the committed offsets of any other.
+    #[doc(hidden)]
+    pub async fn offsets_by_type(
+        &self,
+        group: &str,
+        is_share: bool,
+    ) -> Result<BTreeMap<TopicPartition, Offset>, Error> {
+        if !is_share {
+            return self.group_offsets(group).await;
+        }
+        Ok(self
+            .share_progress(group)
+            .await?
+            .into_iter()
+            .map(|(id, it)| (id, it.start_offset))
+            .collect())
+    }
+
+    /// As [`Admin::commit_group_offsets`], for a group of any type. A share group has no use for metadata.
+    #[doc(hidden)]
+    pub async fn set_offsets_by_type(
+        &self,
+        group: &str,
+        is_share: bool,
+        topics: &BTreeMap<&str, Vec<Commit<'_>>>,
+    ) -> Result<(), Error> {
+        if !is_share {
+            return self.commit_group_offsets(group, topics).await;
+        }
+        let topics = topics.iter().map(|(&topic, offsets)| {
+            let row = |&(partition_index, start_offset, _)| AlterShareOffset {
+                partition_index,
+                start_offset,
+            };
+            AlterShareOffsetsTopic {
+                topic_name: topic.to_owned().into(),
+                partitions: offsets.iter().map(row).collect(),
+            }
+        });
+        let request = AlterShareGroupOffsetsRequest {
+            group_id: group.to_owned().into(),
+            topics: topics.collect(),
+        };
+        let altered = self.ask_group(group, 0, &request, |it| {
+            let rows = it.responses.iter().flat_map(|it| &it.partitions);
+            first_error([it.error_code].into_iter().chain(rows.map(|it| it.error_code)))
+        });
+        altered.await.map(drop)
+    }
+}

@@ -1,0 +1,245 @@
+//! A client of a source cluster, from Kafka 2.1 on. It addresses topics by name, and retries nothing but a stale
+//! connection. Failures are refusals whose message names the source's broker.
+
+mod groups;
+mod layout;
+mod records;
+mod settings;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use parking_lot::Mutex;
+
+pub use self::groups::{GroupOffsets, SourceGroup};
+pub use self::layout::{Layout, Leader, SourceTopic};
+pub use self::records::{Bound, SourceRead};
+pub use self::settings::{SourceAcls, WriteLimit};
+pub(crate) use self::settings::{SourceConfig, is_fence};
+use crate::metadata::link::SourceAccess;
+use crate::metadata::security::AclOperation;
+use crate::net::BoxFuture;
+use crate::protocol::kafka::{Api, Encoded, Request, decode_response, encode_request};
+use crate::protocol::{ErrorCode, Refusal};
+use crate::types::HostPort;
+use crate::types::tasks::timeout;
+
+pub(crate) type Result<T> = std::result::Result<T, Refusal>;
+
+/// For the TCP and TLS handshakes and the login.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// Unused connections that are kept to each broker.
+const IDLE_MAX: usize = 4;
+const CLIENT_ID: &str = "kontiki-link";
+
+/// Makes the connector of a link. The error names the setting that is wrong.
+pub type MakeConnector = fn(&SourceAccess) -> std::result::Result<Arc<dyn Connector>, String>;
+
+/// Connects and logs in with the credentials of one link.
+pub trait Connector: Send + Sync {
+    fn connect<'a>(
+        &'a self,
+        address: &'a HostPort,
+    ) -> BoxFuture<'a, io::Result<Box<dyn Transport>>>;
+}
+
+/// One connection, with one request at a time.
+pub trait Transport: Send {
+    /// The highest version that both sides know.
+    fn highest(&self, api: Api) -> Option<i16>;
+
+    /// Whether its login expires soon.
+    fn is_expiring(&self) -> bool;
+
+    /// Both frames are without their length.
+    fn exchange<'a>(&'a mut self, request: &'a Encoded) -> BoxFuture<'a, io::Result<BytesMut>>;
+}
+
+/// A connection to a broker of the right cluster. Drop it after an error.
+pub struct Channel {
+    transport: Box<dyn Transport>,
+    pub address: HostPort,
+    correlation_id: i32,
+}
+
+pub struct Source {
+    connector: Arc<dyn Connector>,
+    bootstrap: Vec<HostPort>,
+    /// `None` accepts any cluster.
+    cluster_id: Option<String>,
+    /// Of the last metadata.
+    brokers: Mutex<Vec<HostPort>>,
+    /// Selects the broker that is asked for metadata first.
+    turn: AtomicUsize,
+    idle: Mutex<BTreeMap<String, Vec<Channel>>>,
+}
+
+impl fmt::Debug for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Source").field("bootstrap", &self.bootstrap).finish_non_exhaustive()
+    }
+}
+
+fn failed(address: &HostPort, cause: impl fmt::Display) -> Refusal {
+    Refusal::new(ErrorCode::NetworkException, format!("source broker {address}: {cause}"))
+}
+
+/// An error code of the source as an error. `action` completes "the source refuses to".
+pub fn check(code: i16, action: impl FnOnce() -> String) -> Result<()> {
+    if code == 0 {
+        return Ok(());
+    }
+    let known = ErrorCode::from_code(code);
+    let name = if known.code() == code { known.name().to_owned() } else { format!("error {code}") };
+    Err(Refusal::new(known, format!("the source refuses to {}: {name}", action())))
+}
+
+/// Adds the permission that a denied request needs.
+pub fn needing(permission: &str, mut refusal: Refusal) -> Refusal {
+    if refusal.code.name().ends_with("_AUTHORIZATION_FAILED") {
+        refusal.message += &format!("; grant the link's user {permission}");
+    }
+    refusal
+}
+
+/// `rights` has a bit for each allowed operation. It is negative unless asked for, and before Kafka 2.3.
+fn is_denied(rights: i32, operation: AclOperation) -> bool {
+    rights > 0 && rights & (1 << operation.code()) == 0
+}
+
+impl Channel {
+    pub fn is_expiring(&self) -> bool {
+        self.transport.is_expiring()
+    }
+
+    /// The version in which requests are sent. Later ones name topics only by id.
+    pub fn version(&self, api: Api) -> Result<i16> {
+        let limit = match api {
+            Api::Fetch => 13,
+            Api::Produce => 12,
+            Api::OffsetFetch | Api::OffsetCommit => 9,
+            Api::FindCoordinator => 3,
+            // Later ones do not tell the permissions on a group that does not exist.
+            Api::DescribeGroups => 5,
+            _ => i16::MAX,
+        };
+        self.transport.highest(api).map(|version| version.min(limit)).ok_or_else(|| {
+            let message = format!("source broker {} does not serve {}", self.address, api.name());
+            Refusal::new(ErrorCode::UnsupportedVersion, message)
+        })
+    }
+
+    pub async fn call<Q: Request>(&mut self, request: &Q) -> Result<Q::Response> {
+        self.call_in(self.version(Q::API)?, request, REQUEST_TIMEOUT).await
+    }
+
+    pub async fn call_in<Q: Request>(
+        &mut self,
+        version: i16,
+        request: &Q,
+        within: Duration,
+    ) -> Result<Q::Response> {
+        self.correlation_id = self.correlation_id.wrapping_add(1);
+        let encoded = encode_request(version, self.correlation_id, Some(CLIENT_ID.into()), request);
+        let encoded = encoded.map_err(|error| failed(&self.address, error))?;
+        let frame = self.exchange(&encoded, within).await?;
+        match decode_response::<Q>(version, frame) {
+            Ok((id, response)) if id == self.correlation_id => Ok(response),
+            Ok(_) => Err(failed(&self.address, "it answered another request")),
+            Err(error) => Err(failed(&self.address, format_args!("malformed response: {error}"))),
+        }
+    }
+
+    async fn exchange(&mut self, request: &Encoded, within: Duration) -> Result<BytesMut> {
+        match timeout(within, self.transport.exchange(request)).await {
+            Ok(frame) => frame.map_err(|error| failed(&self.address, error)),
+            Err(_) => Err(silent(&self.address, within)),
+        }
+    }
+}
+
+fn silent(address: &HostPort, within: Duration) -> Refusal {
+    let message = format!("source broker {address}: no answer within {} s", within.as_secs());
+    Refusal::new(ErrorCode::RequestTimedOut, message)
+}
+
+impl Source {
+    pub fn new(
+        make_connector: MakeConnector,
+        access: &SourceAccess,
+        cluster_id: Option<String>,
+    ) -> Result<Self> {
+        let invalid = |problem| Refusal::new(ErrorCode::InvalidConfig, problem);
+        Ok(Self {
+            connector: make_connector(access).map_err(invalid)?,
+            bootstrap: access.bootstrap.clone(),
+            cluster_id,
+            brokers: Mutex::default(),
+            turn: AtomicUsize::new(0),
+            idle: Mutex::default(),
+        })
+    }
+
+    /// Checks the cluster id, because an address can pass to another cluster at any time.
+    pub async fn connect(&self, address: &HostPort) -> Result<Channel> {
+        let transport = timeout(CONNECT_TIMEOUT, self.connector.connect(address)).await;
+        let transport = transport.map_err(|_| silent(address, CONNECT_TIMEOUT))?;
+        let transport = transport.map_err(|error| failed(address, error))?;
+        let mut channel = Channel { transport, address: address.clone(), correlation_id: 0 };
+        // The first versions with leader epochs.
+        if channel.version(Api::Metadata)? < 7 || channel.version(Api::Fetch)? < 9 {
+            let message = format!("source broker {address} is older than Kafka 2.1; upgrade it");
+            return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
+        }
+        if let Some(expected) = &self.cluster_id {
+            let found = channel.cluster_id().await?;
+            if found != *expected {
+                let message = format!(
+                    "{address} belongs to cluster {found}, and the link's source is {expected}; correct the \
+                     address with `kontiki link alter`, or fail over"
+                );
+                return Err(Refusal::new(ErrorCode::InconsistentClusterId, message));
+            }
+        }
+        Ok(channel)
+    }
+
+    /// Sends the request that `make` builds for the broker's version. It may be sent twice.
+    async fn ask<Q: Request>(
+        &self,
+        address: &HostPort,
+        make: impl Fn(i16) -> Q,
+    ) -> Result<Q::Response> {
+        let key = address.to_string();
+        let idle = self.idle.lock().get_mut(&key).and_then(Vec::pop);
+        let mut idle = idle.filter(|channel| !channel.is_expiring());
+        loop {
+            let was_idle = idle.is_some();
+            let mut channel = match idle.take() {
+                Some(channel) => channel,
+                None => Box::pin(self.connect(address)).await?,
+            };
+            let version = channel.version(Q::API);
+            let response = match version {
+                Ok(version) => channel.call(&make(version)).await,
+                Err(refusal) => Err(refusal),
+            };
+            match &response {
+                Err(it) if it.code == ErrorCode::NetworkException && was_idle => continue,
+                Err(it) if it.code != ErrorCode::UnsupportedVersion => {}
+                _ => {
+                    let mut all = self.idle.lock();
+                    let kept = all.entry(key).or_default();
+                    kept.extend((kept.len() < IDLE_MAX).then_some(channel));
+                }
+            }
+            return response;
+        }
+    }
+}

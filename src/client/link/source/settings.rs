@@ -1,0 +1,263 @@
+//! The source's topic configs, ACLs, users, quotas and disk usage.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+
+use super::{Layout, Result, Source, check};
+use crate::metadata::security::{
+    AclBinding, AclOperation, AclPermission, PatternType, ResourceType,
+};
+use crate::protocol::kafka::{
+    AclCreation, CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest,
+    DescribeClientQuotasRequest, DescribeConfigsRequest, DescribeConfigsResource,
+    DescribeLogDirsRequest, DescribeUserScramCredentialsRequest, RESOURCE_TOPIC,
+};
+use crate::protocol::{ErrorCode, Refusal};
+
+/// Topics of one request.
+const TOPICS_MAX: usize = 200;
+/// In an ACL filter, matches every value.
+const ANY: i8 = 1;
+const OF_TOPIC: i8 = 1;
+const BUILT_IN: i8 = 5;
+
+#[derive(Debug, Clone)]
+pub struct SourceConfig {
+    pub key: String,
+    pub value: String,
+    /// Set on the topic itself.
+    pub(crate) is_own: bool,
+    /// Set neither on the topic nor on the brokers.
+    pub(crate) is_built_in: bool,
+}
+
+#[derive(Debug, Default)]
+pub struct SourceAcls {
+    pub known: Vec<AclBinding>,
+    /// ACLs with a resource type or an operation that Kafka itself does not have.
+    pub unknown: usize,
+}
+
+/// What the link's user may write to a topic.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct WriteLimit {
+    /// `None` behind a fence, which hides the permission.
+    pub is_allowed: Option<bool>,
+    /// The topic's `max.message.bytes`.
+    pub batch_size_max: Option<u32>,
+}
+
+impl Source {
+    /// A topic that is missing was not answered.
+    pub async fn configs(
+        &self,
+        layout: &Layout,
+        topics: &[&str],
+    ) -> Result<BTreeMap<String, Result<Vec<SourceConfig>>>> {
+        let mut found = BTreeMap::new();
+        for chunk in topics.chunks(TOPICS_MAX) {
+            let resource = |name: &&str| DescribeConfigsResource {
+                resource_type: RESOURCE_TOPIC,
+                resource_name: (*name).to_owned().into(),
+                configuration_keys: None,
+            };
+            let resources = chunk.iter().map(resource).collect();
+            let request = DescribeConfigsRequest { resources, ..Default::default() };
+            for result in self.ask(&layout.asked, |_| request.clone()).await?.results {
+                let configs = result.configs.iter().filter_map(|it| {
+                    Some(SourceConfig {
+                        key: it.name.to_string(),
+                        value: it.value.as_deref()?.to_owned(),
+                        is_own: it.config_source == OF_TOPIC,
+                        is_built_in: it.config_source == BUILT_IN,
+                    })
+                });
+                let checked = check(result.error_code, || "describe its configs".to_owned());
+                found.insert(result.resource_name.to_string(), checked.map(|()| configs.collect()));
+            }
+        }
+        Ok(found)
+    }
+
+    /// A source without an authorizer has none.
+    pub async fn acls(&self, layout: &Layout) -> Result<SourceAcls> {
+        let request = |_| DescribeAclsRequest {
+            resource_type_filter: ANY,
+            pattern_type_filter: ANY,
+            operation: ANY,
+            permission_type: ANY,
+            ..Default::default()
+        };
+        let (response, mut acls) = (self.ask(&layout.asked, request).await?, SourceAcls::default());
+        if response.error_code != ErrorCode::SecurityDisabled.code() {
+            check(response.error_code, || "list its ACLs".to_owned())?;
+        }
+        for (resource, acl) in
+            response.resources.iter().flat_map(|it| it.acls.iter().map(move |acl| (it, acl)))
+        {
+            let binding = || {
+                Some(AclBinding {
+                    resource_type: ResourceType::from_code(resource.resource_type)?,
+                    resource_name: resource.resource_name.to_string(),
+                    pattern_type: PatternType::from_code(resource.pattern_type)?,
+                    principal: acl.principal.to_string(),
+                    host: acl.host.to_string(),
+                    operation: AclOperation::from_code(acl.operation)?,
+                    permission: AclPermission::from_code(acl.permission_type)?,
+                })
+            };
+            match binding() {
+                Some(binding) => acls.known.push(binding),
+                None => acls.unknown += 1,
+            }
+        }
+        Ok(acls)
+    }
+
+    /// Adds or removes an ACL that denies all users to write, for each topic.
+    pub async fn set_fence(&self, topics: &[String], is_fenced: bool) -> Result<()> {
+        let layout = self.layout(Some(&[])).await?;
+        let address = &layout.asked;
+        let creations = topics.iter().map(|name| AclCreation {
+            resource_type: ResourceType::Topic.code(),
+            resource_name: name.clone().into(),
+            resource_pattern_type: PatternType::Literal.code(),
+            principal: "User:*".into(),
+            host: AclBinding::WILDCARD.into(),
+            operation: AclOperation::Write.code(),
+            permission_type: AclPermission::Deny.code(),
+        });
+        if is_fenced {
+            let request = CreateAclsRequest { creations: creations.collect() };
+            let results = self.ask(address, |_| request.clone()).await?.results;
+            return results.iter().try_for_each(|it| fence_result(it.error_code, "add"));
+        }
+        // Only the fences that exist are removed, so a link that never fenced needs no permission.
+        let fenced = self.fenced_topics(&layout).await?;
+        let is_there = |it: &AclCreation| fenced.contains(&*it.resource_name);
+        let filters = creations.filter(is_there).map(|it| DescribeAclsRequest {
+            resource_type_filter: it.resource_type,
+            resource_name_filter: Some(it.resource_name),
+            pattern_type_filter: it.resource_pattern_type,
+            principal_filter: Some(it.principal),
+            host_filter: Some(it.host),
+            operation: it.operation,
+            permission_type: it.permission_type,
+        });
+        let request = DeleteAclsRequest { filters: filters.collect() };
+        if request.filters.is_empty() {
+            return Ok(());
+        }
+        let results = self.ask(address, |_| request.clone()).await?.filter_results;
+        results.iter().try_for_each(|it| fence_result(it.error_code, "remove"))
+    }
+
+    /// A user that may not list ACLs has set no fence.
+    async fn fenced_topics(&self, layout: &Layout) -> Result<BTreeSet<String>> {
+        let acls = match self.acls(layout).await {
+            Err(refusal) if refusal.code == ErrorCode::ClusterAuthorizationFailed => Vec::new(),
+            acls => acls?.known,
+        };
+        Ok(acls.into_iter().filter(is_fence).map(|it| it.resource_name).collect())
+    }
+
+    /// For each topic that the source has. Fails if one has a fence that the link's user cannot lift.
+    pub async fn write_limits(&self, topics: &[String]) -> Result<BTreeMap<String, WriteLimit>> {
+        let layout = self.layout_with_rights(Some(topics)).await?;
+        let fenced = self.fenced_topics(&layout).await?;
+        if topics.iter().any(|it| fenced.contains(it)) {
+            self.check_fence("remove").await?;
+        }
+        let names = Vec::from_iter(topics.iter().map(String::as_str));
+        let mut limits = BTreeMap::new();
+        for (name, configs) in self.configs(&layout, &names).await? {
+            let Ok(topic) = layout.topic(&name) else { continue };
+            let is_denied = topic.is_denied(AclOperation::Write);
+            let is_allowed = (!(is_denied && fenced.contains(&name))).then_some(!is_denied);
+            let size = configs.iter().flatten().find(|it| it.key == "max.message.bytes");
+            let batch_size_max = size.and_then(|it| it.value.parse().ok());
+            limits.insert(name, WriteLimit { is_allowed, batch_size_max });
+        }
+        Ok(limits)
+    }
+
+    /// Fails as a change of a fence would, and changes nothing: it deletes the ACLs of a name that no topic can have.
+    pub async fn check_fence(&self, verb: &str) -> Result<()> {
+        let filter = DescribeAclsRequest {
+            resource_type_filter: ResourceType::Topic.code(),
+            resource_name_filter: Some("kontiki link dry run".into()),
+            pattern_type_filter: PatternType::Literal.code(),
+            operation: AclOperation::Write.code(),
+            permission_type: AclPermission::Deny.code(),
+            ..Default::default()
+        };
+        let (layout, request) =
+            (self.layout(Some(&[])).await?, DeleteAclsRequest { filters: vec![filter] });
+        let results = self.ask(&layout.asked, |_| request.clone()).await?.filter_results;
+        results.iter().try_for_each(|it| fence_result(it.error_code, verb))
+    }
+
+    pub async fn scram_users(&self, layout: &Layout) -> Result<Vec<String>> {
+        let response =
+            self.ask(&layout.asked, |_| DescribeUserScramCredentialsRequest::default()).await?;
+        check(response.error_code, || "list its SCRAM users".to_owned())?;
+        Ok(response.results.iter().map(|it| it.user.to_string()).collect())
+    }
+
+    pub async fn quota_count(&self, layout: &Layout) -> Result<usize> {
+        let response = self.ask(&layout.asked, |_| DescribeClientQuotasRequest::default()).await?;
+        check(response.error_code, || "list its quotas".to_owned())?;
+        Ok(response.entries.map_or(0, |entries| entries.len()))
+    }
+
+    /// The bytes of each topic's leaders.
+    pub async fn sizes(&self, layout: &Layout) -> Result<BTreeMap<String, u64>> {
+        let describe = |address| self.ask(address, |_| DescribeLogDirsRequest::default());
+        let responses = join_all(layout.brokers.values().map(describe)).await;
+        let mut sizes = BTreeMap::<String, u64>::new();
+        for (broker, response) in layout.brokers.keys().zip(responses) {
+            let response = response?;
+            // Before Kafka 3.2, a denial is an empty list.
+            let denied = ErrorCode::ClusterAuthorizationFailed.code();
+            let code = if response.results.is_empty() { denied } else { response.error_code };
+            check(code, || "describe its log directories".to_owned())?;
+            for topic in response.results.iter().flat_map(|it| &it.topics) {
+                let Ok(known) = layout.topic(&topic.name) else { continue };
+                let is_led = |at| known.leader(at).is_some_and(|it| it.broker == *broker);
+                let led = topic
+                    .partitions
+                    .iter()
+                    .filter(|it| !it.is_future_key && is_led(it.partition_index));
+                let size = sizes.entry(topic.name.to_string()).or_default();
+                led.for_each(|it| {
+                    *size = size.saturating_add(it.partition_size.max(0).cast_unsigned())
+                });
+            }
+        }
+        Ok(sizes)
+    }
+}
+
+/// Whether an ACL stops all users from writing to a topic, as `--fence-source` does.
+pub(crate) fn is_fence(acl: &AclBinding) -> bool {
+    (acl.resource_type, acl.operation, acl.permission)
+        == (ResourceType::Topic, AclOperation::Write, AclPermission::Deny)
+        && (&*acl.principal, &*acl.host) == ("User:*", AclBinding::WILDCARD)
+}
+
+fn fence_result(code: i16, verb: &str) -> Result<()> {
+    check(code, || format!("{verb} the ACL that stops writes")).map_err(|refusal| {
+        let remedy = match refusal.code {
+            ErrorCode::SecurityDisabled => {
+                "; it has no authorizer, so stop the producers and omit --fence-source"
+            }
+            ErrorCode::ClusterAuthorizationFailed => {
+                "; grant the link's user Alter on the source cluster"
+            }
+            _ => "",
+        };
+        Refusal::new(refusal.code, refusal.message + remedy)
+    })
+}

@@ -1,0 +1,141 @@
+//! Objects under one prefix of a bucket in S3, a compatible store, GCS or Azure (`docs/buckets.md`).
+//!
+//! ```text
+//! settings --> providers (object_store: signatures, retries) --> http (connections, TLS, failures)
+//! node: the settings of a broker --> store: a bucket or a directory, for tiered storage
+//! ```
+//! Invariants: every request is idempotent, credentials come only from where the settings say, and no error has a key.
+
+#![cfg_attr(not(feature = "simulation"), allow(unreachable_pub))]
+
+mod blocking;
+mod directory;
+mod http;
+mod node;
+mod providers;
+mod settings;
+#[cfg(test)]
+mod settings_test;
+#[cfg(feature = "simulation")]
+pub mod simulated;
+mod store;
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use object_store::path::Path;
+use object_store::{GetOptions, ObjectMeta, ObjectStore, PutOptions};
+
+pub use self::blocking::{Bucket, Interrupt, Pending, Runner};
+use self::http::Problem;
+pub use self::node::file_path;
+pub use self::settings::{BucketSettings, BucketUrl, CREDENTIALS};
+#[cfg(feature = "simulation")]
+pub use self::store::Answer;
+pub use self::store::Location;
+pub use self::store::Store;
+use crate::types::TimestampMs;
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("the object does not exist")]
+    Missing,
+    /// Says nothing about the objects.
+    #[error("{0}")]
+    Failed(String),
+}
+
+type Result<T> = std::result::Result<T, Error>;
+
+impl From<object_store::Error> for Error {
+    fn from(error: object_store::Error) -> Self {
+        match (Problem::cause_of(&error), &error) {
+            (Some(problem), _) => Self::Failed(problem.to_string()),
+            (None, object_store::Error::NotFound { .. }) => Self::Missing,
+            (None, _) => Self::Failed(format!(
+                "{:.400}; check the URL and {}",
+                error.to_string(),
+                settings::ENDPOINT
+            )),
+        }
+    }
+}
+
+#[derive(Debug)]
+pub struct Entry {
+    /// Relative to the listed folder.
+    pub name: String,
+    pub size: u64,
+    /// By the store's clock.
+    pub modified_ms: TimestampMs,
+}
+
+/// The requests. Names are relative to the prefix, with `/` between folders.
+#[derive(Clone)]
+pub struct Objects {
+    store: Arc<dyn ObjectStore>,
+    prefix: Path,
+}
+
+impl Objects {
+    /// Reads key files and trust stores, and sends nothing.
+    fn open(settings: &BucketSettings) -> std::result::Result<Self, String> {
+        let store = providers::connect(settings, &|name| std::env::var(name).ok())?;
+        Ok(Self { store, prefix: settings.url.prefix.clone() })
+    }
+
+    fn path(&self, name: &str) -> Path {
+        self.prefix.parts().chain(Path::from(name).parts()).collect()
+    }
+
+    /// Replaces the whole object, or nothing.
+    pub async fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
+        self.store.put_opts(&self.path(name), bytes.into(), PutOptions::default()).await?;
+        Ok(())
+    }
+
+    pub async fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes> {
+        let options = GetOptions { range: range.map(Into::into), ..GetOptions::default() };
+        Ok(self.store.get_opts(&self.path(name), options).await?.bytes().await?)
+    }
+
+    /// All objects below `folder`.
+    pub async fn list(&self, folder: &str) -> Result<Vec<Entry>> {
+        let folder = self.path(folder);
+        let found: Vec<ObjectMeta> = self.store.list(Some(&folder)).try_collect().await?;
+        let entry = |it: ObjectMeta| {
+            let (size, modified_ms) = (it.size, it.last_modified.timestamp_millis());
+            Some(Entry { name: relative(&it.location, &folder)?, size, modified_ms })
+        };
+        Ok(found.into_iter().filter_map(entry).collect())
+    }
+
+    /// The objects and folders directly in `folder`.
+    pub async fn children(&self, folder: &str) -> Result<Vec<String>> {
+        let folder = self.path(folder);
+        let found = self.store.list_with_delimiter(Some(&folder)).await?;
+        let paths = found.objects.iter().map(|it| &it.location).chain(&found.common_prefixes);
+        Ok(paths.filter_map(|it| relative(it, &folder)).collect())
+    }
+
+    /// An object that does not exist is no error.
+    pub async fn delete(&self, names: &[String]) -> Result<()> {
+        let paths: Vec<_> = names.iter().map(|name| Ok(self.path(name))).collect();
+        let mut results = self.store.delete_stream(stream::iter(paths).boxed());
+        while let Some(result) = results.next().await {
+            match result.map_err(Error::from) {
+                Ok(_) | Err(Error::Missing) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// `None` for the empty object with which consoles mark a folder.
+fn relative(path: &Path, folder: &Path) -> Option<String> {
+    let rest: Path = path.prefix_match(folder)?.collect();
+    Some(String::from(rest)).filter(|it| !it.is_empty())
+}

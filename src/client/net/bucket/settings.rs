@@ -1,0 +1,267 @@
+//! A bucket's URL and its `remote.storage.*` settings. Keys have the names that Aiven's plug-in for Kafka gives them.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use object_store::path::Path;
+
+use crate::net::fetch::parse_http;
+use crate::net::tls;
+use crate::types::nearest;
+
+pub const CREDENTIALS: &str = "remote.storage.credentials";
+pub(super) const ENDPOINT: &str = "remote.storage.endpoint";
+pub(super) const REGION: &str = "remote.storage.region";
+pub(super) const RETRIES: &str = "remote.storage.retries";
+pub(super) const AWS_KEY_ID: &str = "rsm.config.storage.aws.access.key.id";
+pub(super) const AWS_SECRET: &str = "rsm.config.storage.aws.secret.access.key";
+pub(super) const GCS_KEY: &str = "rsm.config.storage.gcs.credentials.json";
+pub(super) const GCS_KEY_PATH: &str = "rsm.config.storage.gcs.credentials.path";
+pub(super) const AZURE_ACCOUNT: &str = "rsm.config.storage.azure.account.name";
+pub(super) const AZURE_KEY: &str = "rsm.config.storage.azure.account.key";
+pub(super) const AZURE_SAS: &str = "rsm.config.storage.azure.sas.token";
+
+const PREFIX: &str = "remote.storage.";
+const RETRIES_DEFAULT: usize = 10;
+
+/// Each name, the setting that it stands for, and the only provider that has it.
+const NAMES: [(&str, &str, Option<Provider>); 15] = [
+    (CREDENTIALS, CREDENTIALS, None),
+    (ENDPOINT, ENDPOINT, None),
+    (RETRIES, RETRIES, None),
+    (REGION, REGION, Some(Provider::S3)),
+    ("rsm.config.storage.s3.region", REGION, Some(Provider::S3)),
+    ("rsm.config.storage.s3.endpoint.url", ENDPOINT, Some(Provider::S3)),
+    (AWS_KEY_ID, AWS_KEY_ID, Some(Provider::S3)),
+    (AWS_SECRET, AWS_SECRET, Some(Provider::S3)),
+    ("rsm.config.storage.gcs.endpoint.url", ENDPOINT, Some(Provider::Gcs)),
+    (GCS_KEY, GCS_KEY, Some(Provider::Gcs)),
+    (GCS_KEY_PATH, GCS_KEY_PATH, Some(Provider::Gcs)),
+    ("rsm.config.storage.azure.endpoint.url", ENDPOINT, Some(Provider::Azure)),
+    (AZURE_ACCOUNT, AZURE_ACCOUNT, Some(Provider::Azure)),
+    (AZURE_KEY, AZURE_KEY, Some(Provider::Azure)),
+    (AZURE_SAS, AZURE_SAS, Some(Provider::Azure)),
+];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Provider {
+    S3,
+    Gcs,
+    Azure,
+}
+
+impl Provider {
+    const ALL: [Self; 3] = [Self::S3, Self::Gcs, Self::Azure];
+
+    fn scheme(self) -> &'static str {
+        match self {
+            Self::S3 => "s3",
+            Self::Gcs => "gs",
+            Self::Azure => "az",
+        }
+    }
+
+    /// S3 needs both, the others exactly one.
+    fn keys(self) -> [&'static str; 2] {
+        match self {
+            Self::S3 => [AWS_KEY_ID, AWS_SECRET],
+            Self::Gcs => [GCS_KEY_PATH, GCS_KEY],
+            Self::Azure => [AZURE_KEY, AZURE_SAS],
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BucketUrl {
+    pub(super) provider: Provider,
+    /// Of the bucket, or of Azure's container.
+    pub(super) name: String,
+    pub(super) prefix: Path,
+}
+
+impl BucketUrl {
+    /// `None` for another scheme. The prefix is taken literally, without percent-decoding.
+    pub fn parse(url: &str) -> Option<Result<Self, &'static str>> {
+        let (scheme, rest) = url.split_once("://")?;
+        let provider =
+            Provider::ALL.into_iter().find(|it| it.scheme().eq_ignore_ascii_case(scheme))?;
+        let (name, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+        let is_name = name.starts_with(|it: char| it.is_ascii_alphanumeric())
+            && name.bytes().all(|it| it.is_ascii_alphanumeric() || b"._-".contains(&it));
+        Some(match Path::parse(prefix) {
+            _ if !is_name => {
+                Err("expected SCHEME://BUCKET[/PREFIX]; an endpoint and keys are settings")
+            }
+            _ if prefix.contains(['?', '#']) => {
+                Err("a bucket URL has no query; options are settings")
+            }
+            Ok(path) if !prefix.starts_with('/') => {
+                Ok(Self { provider, name: name.to_owned(), prefix: path })
+            }
+            _ => Err("the prefix has a control character, or a part that is empty, . or .."),
+        })
+    }
+}
+
+impl BucketUrl {
+    pub fn child(&self, name: &str) -> Self {
+        Self { prefix: self.prefix.parts().chain([name.into()]).collect(), ..self.clone() }
+    }
+
+    /// With the last part of the prefix. `None` without a prefix.
+    pub fn parent(&self) -> Option<(Self, String)> {
+        let mut parts = Vec::from_iter(self.prefix.parts());
+        let name = parts.pop()?.as_ref().to_owned();
+        Some((Self { prefix: parts.into_iter().collect(), ..self.clone() }, name))
+    }
+}
+
+impl fmt::Display for BucketUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let separator = if self.prefix.as_ref().is_empty() { "" } else { "/" };
+        write!(f, "{}://{}{separator}{}", self.provider.scheme(), self.name, self.prefix)
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Credentials {
+    Static,
+    Environment,
+    /// From the cloud's metadata service.
+    Instance,
+}
+
+#[derive(Clone)]
+pub struct BucketSettings {
+    pub url: BucketUrl,
+    pub(super) credentials: Credentials,
+    pub(super) retries: usize,
+    pub(super) tls: tls::Settings,
+    values: BTreeMap<&'static str, String>,
+}
+
+impl BucketSettings {
+    /// Refuses every property that would have no effect. Errors leave out values that may be secret.
+    pub fn read(url: BucketUrl, properties: &BTreeMap<String, String>) -> Result<Self, String> {
+        let (mut values, mut of_tls) = (BTreeMap::new(), BTreeMap::new());
+        for (key, value) in properties {
+            if let Some(name) = key.strip_prefix(PREFIX).filter(|it| it.starts_with("ssl.")) {
+                of_tls.insert(name.to_owned(), value.clone());
+            } else if !key.starts_with("config.providers") {
+                let setting = setting_of(key, url.provider)?;
+                check_value(key, setting, value)?;
+                let value = if setting == ENDPOINT { value.trim_end_matches('/') } else { value };
+                if values.insert(setting, value.to_owned()).is_some_and(|other| other != value) {
+                    return Err(format!("{key} and {setting} differ; set only one"));
+                }
+            }
+        }
+        let tls = tls::Settings::of_client(&of_tls).map_err(tls_problem)?;
+        let retries = values.get(RETRIES).map_or(Some(RETRIES_DEFAULT), |it| it.parse().ok());
+        let retries = retries.ok_or_else(|| format!("{RETRIES}: expected a number from 0 on"))?;
+        let credentials = credentials(url.provider, &values)?;
+        Ok(Self { url, credentials, retries, tls, values })
+    }
+
+    pub(super) fn get(&self, key: &str) -> Option<&str> {
+        self.values.get(key).map(String::as_str)
+    }
+
+    /// Where the credentials come from, for a message.
+    pub(super) fn credentials_source(&self) -> String {
+        match self.credentials {
+            Credentials::Static => {
+                let keys = self.url.provider.keys().into_iter().filter(|it| self.get(it).is_some());
+                keys.collect::<Vec<_>>().join(" and ")
+            }
+            Credentials::Environment => "the credentials in the environment".to_owned(),
+            Credentials::Instance => "the instance's role".to_owned(),
+        }
+    }
+}
+
+impl fmt::Debug for BucketSettings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BucketSettings").field("url", &self.url).finish_non_exhaustive()
+    }
+}
+
+/// Whether [`BucketSettings::read`] takes this key.
+pub(super) fn is_bucket_key(key: &str) -> bool {
+    NAMES.iter().any(|it| it.0 == key)
+        || key.strip_prefix(PREFIX).is_some_and(|it| it.starts_with("ssl."))
+}
+
+fn setting_of(key: &str, provider: Provider) -> Result<&'static str, String> {
+    match NAMES.iter().find(|(name, ..)| *name == key) {
+        Some((_, setting, only)) if only.is_none_or(|it| it == provider) => Ok(setting),
+        Some(_) => Err(format!("{key} does not apply to {}:// URLs", provider.scheme())),
+        // It may be a stray line of a key.
+        None if !key.contains('.') || key.contains(|it: char| it.is_ascii_uppercase()) => {
+            Err("a line is no setting; expected KEY=VALUE as in docs/buckets.md".to_owned())
+        }
+        None if let Some((name, ..)) = NAMES.iter().find(|it| key.starts_with(it.0)) => {
+            Err(format!("a line begins with {name}, and no = follows"))
+        }
+        None if [".bucket.name", ".container.name", ".key.prefix", ".storage.url"]
+            .iter()
+            .any(|it| key.ends_with(it)) =>
+        {
+            Err(format!(
+                "{key} is not supported; the bucket and the prefix go in the command's URL"
+            ))
+        }
+        None => Err(match nearest(key, NAMES.iter().map(|it| it.0)) {
+            Some(nearest) => format!("{key} is not supported; did you mean {nearest}?"),
+            None => format!("{key} is not supported; see docs/buckets.md"),
+        }),
+    }
+}
+
+/// Values end up in URLs and headers.
+pub(super) fn check_value(key: &str, setting: &str, value: &str) -> Result<(), String> {
+    let is_label = || value.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it));
+    let expected = match setting {
+        _ if value.is_empty() => "a value",
+        ENDPOINT if parse_http(value).is_none() || value.contains(['?', '#', '@']) => {
+            "http[s]://HOST[:PORT][/PATH]"
+        }
+        ENDPOINT if url::Url::parse(value).is_err() => "a valid host name or address",
+        REGION | AZURE_ACCOUNT if !is_label() => "letters, digits and hyphens",
+        GCS_KEY | GCS_KEY_PATH => return Ok(()),
+        _ if value.starts_with(['"', '\'']) => "a value without quotes",
+        _ if value.starts_with("${") => {
+            "config.providers to declare the provider of this placeholder"
+        }
+        _ if !value.bytes().all(|it| it.is_ascii_graphic()) => "ASCII without spaces",
+        _ => return Ok(()),
+    };
+    Err(format!("{key}: expected {expected}"))
+}
+
+fn credentials(provider: Provider, values: &BTreeMap<&str, String>) -> Result<Credentials, String> {
+    let [first, second] = provider.keys();
+    let count = [first, second].into_iter().filter(|it| values.contains_key(it)).count();
+    let (needed, keys) = match provider {
+        Provider::S3 => (2, format!("{first} and {second}")),
+        Provider::Gcs | Provider::Azure => (1, format!("either {first} or {second}")),
+    };
+    match (values.get(CREDENTIALS).map(String::as_str), count) {
+        (None, 0) => Err(format!(
+            "the bucket needs credentials: set {CREDENTIALS} to environment or instance, or set {keys}"
+        )),
+        (None | Some("static"), _) if count == needed => Ok(Credentials::Static),
+        (None | Some("static"), _) => Err(format!("static credentials need {keys}")),
+        (Some("environment"), 0) => Ok(Credentials::Environment),
+        (Some("instance"), 0) => Ok(Credentials::Instance),
+        (Some(mode @ ("environment" | "instance")), _) => {
+            Err(format!("{CREDENTIALS} is {mode}, so remove {first} and {second}"))
+        }
+        (Some(_), _) => Err(format!("{CREDENTIALS}: expected static, environment or instance")),
+    }
+}
+
+/// Gives the keys in the text their prefix back.
+pub(super) fn tls_problem(reason: String) -> String {
+    format!(" {reason}").replace(" ssl.", &format!(" {PREFIX}ssl.")).split_off(1)
+}

@@ -1,0 +1,164 @@
+//! Opens every outgoing connection of nodes and clients: name resolution, time-outs, socket options and TLS.
+
+use std::fmt::Debug;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::net::{TcpSocket, TcpStream};
+use tokio::time::timeout;
+
+use super::Stream;
+use super::login::Credentials;
+use super::on_behalf::OnBehalf;
+use super::resolver::Resolver;
+use super::timeouts::Timeouts;
+use super::tls::{self, Presented, Tls};
+use crate::protocol::native::Purpose;
+use crate::types::HostPort;
+
+/// Cheap to clone. Plaintext unless it is given TLS or routes.
+#[derive(Debug, Clone)]
+pub struct Connector {
+    source: Option<IpAddr>,
+    resolver: Arc<Resolver>,
+    timeouts: Arc<Mutex<Timeouts>>,
+    routes: Arc<dyn Routes>,
+    /// A node's callers may share a thread with Raft.
+    is_node: bool,
+    preamble: Option<Arc<[u8]>>,
+}
+
+/// Chooses the listener to dial, because the listeners of one cluster may differ in protocol and stores.
+pub trait Routes: Debug + Send + Sync {
+    fn route(&self, to: &HostPort, purpose: Purpose) -> io::Result<Route>;
+
+    /// Judges the server's certificate after the TLS handshake, before anything is sent.
+    fn check_server(&self, _route: &Route, _presented: &Presented) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[derive(Debug)]
+pub struct Route {
+    pub address: HostPort,
+    pub dial: Dial,
+}
+
+/// The stores and credentials for a security protocol. The default is plaintext.
+#[derive(Debug, Clone, Default)]
+pub struct Dial {
+    pub tls: Option<Arc<Tls>>,
+    pub login: Option<Arc<dyn Credentials>>,
+}
+
+/// The same protocol for every address.
+impl Routes for Dial {
+    fn route(&self, to: &HostPort, _: Purpose) -> io::Result<Route> {
+        Ok(Route { address: to.clone(), dial: self.clone() })
+    }
+}
+
+impl Connector {
+    pub fn of_client() -> Self {
+        Self {
+            source: None,
+            resolver: Arc::default(),
+            timeouts: Arc::new(Mutex::new(Timeouts::CLIENT)),
+            routes: Arc::new(Dial::default()),
+            is_node: false,
+            preamble: None,
+        }
+    }
+
+    /// `source` is the local address to connect from.
+    pub fn of_node(source: Option<IpAddr>) -> Self {
+        let timeouts = Arc::new(Mutex::new(Timeouts::of_node(Duration::ZERO)));
+        Self { source, timeouts, is_node: true, ..Self::of_client() }
+    }
+
+    #[cfg(any(test, feature = "testing"))]
+    pub fn with_tls(self, tls: Option<Arc<Tls>>) -> Self {
+        self.with_routes(Arc::new(Dial { tls, login: None }))
+    }
+
+    pub fn with_routes(self, routes: Arc<dyn Routes>) -> Self {
+        Self { routes, ..self }
+    }
+
+    /// Names `caller` at the start of each connection that authenticates.
+    pub fn on_behalf_of(self, caller: Option<&OnBehalf>) -> Self {
+        Self { preamble: caller.map(|it| it.encode().into()), ..self }
+    }
+
+    pub(super) fn scale_timeouts(&self, election_timeout: Duration) {
+        *self.timeouts.lock() = Timeouts::of_node(election_timeout);
+    }
+
+    pub(super) fn resolve_ahead(&self, address: &HostPort) {
+        self.resolver.resolve_ahead(&address.host);
+    }
+
+    /// Connects on the caller's runtime, without a SASL login. Cancel safe.
+    pub async fn connect(&self, to: &HostPort, purpose: Purpose) -> io::Result<Stream> {
+        Ok(self.open(to, purpose).await?.0)
+    }
+
+    /// Also returns the route, whose login the caller must run in its own protocol.
+    pub async fn open(&self, to: &HostPort, purpose: Purpose) -> io::Result<(Stream, Route)> {
+        let (mut stream, route) = self.establish(to, purpose).await?;
+        let authenticates = route.dial.tls.is_some() || route.dial.login.is_some();
+        if let Some(preamble) = self.preamble.as_ref().filter(|_| authenticates) {
+            stream.send(preamble).await?;
+        }
+        Ok((stream, route))
+    }
+
+    /// If there is no route to the address, opens only a socket and returns its error, or else that of the route.
+    pub(super) async fn check_listening(&self, to: &HostPort) -> io::Result<()> {
+        let Err(no_route) = self.routes.route(to, Purpose::Probe) else { return Ok(()) };
+        self.open_socket(to).await.and(Err(no_route))
+    }
+
+    async fn establish(&self, to: &HostPort, purpose: Purpose) -> io::Result<(Stream, Route)> {
+        let route = self.routes.route(to, purpose)?;
+        let socket = self.open_socket(&route.address).await?;
+        socket.set_nodelay(true)?;
+        let Some(tls) = route.dial.tls.clone() else { return Ok((socket.into(), route)) };
+        let host = route.address.host.clone();
+        let handshake = Box::pin(async move { tls.connect(socket, host).await });
+        let session =
+            if self.is_node { tls::off_thread(handshake).await } else { handshake.await }?;
+        let presented = session.presented().ok_or(io::ErrorKind::InvalidData)?;
+        self.routes.check_server(&route, &presented)?;
+        Ok((Stream::Tls(session), route))
+    }
+
+    /// Tries the host's addresses in order; with a source address, only those of its family.
+    async fn open_socket(&self, to: &HostPort) -> io::Result<TcpStream> {
+        let timeouts = *self.timeouts.lock();
+        let resolved = self.resolver.resolve(to).await?;
+        let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
+        for address in resolved {
+            if self.source.is_some_and(|source| source.is_ipv4() != address.is_ipv4()) {
+                continue;
+            }
+            match timeout(timeouts.connect, self.open_socket_to(address)).await {
+                Ok(Ok(stream)) => return timeouts.apply(&stream).map(|()| stream),
+                Ok(Err(error)) => last = error,
+                Err(_) => last = io::ErrorKind::TimedOut.into(),
+            }
+        }
+        Err(last)
+    }
+
+    async fn open_socket_to(&self, address: SocketAddr) -> io::Result<TcpStream> {
+        let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+        if let Some(source) = self.source {
+            socket.bind(SocketAddr::new(source, 0))?;
+        }
+        socket.connect(address).await
+    }
+}

@@ -1,0 +1,176 @@
+//! ACLs indexed by resource type, principal, pattern and host. A decision allocates nothing, and visits only the ACLs
+//! that match all four.
+
+use std::collections::BTreeMap;
+use std::iter;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use super::patterns::{ByName, Patterns};
+use super::{AclSettings, Host, covers};
+use crate::metadata::security::{
+    AclBinding, AclOperation, AclPermission, PatternType, ResourceType,
+};
+
+pub const ANY_PRINCIPAL: &str = "User:*";
+
+/// What a client asks for, apart from the name of the resource.
+#[derive(Debug, Clone, Copy)]
+pub struct Access<'a> {
+    pub principal: &'a str,
+    /// With `None`, only ACLs for every host apply.
+    pub address: Option<IpAddr>,
+    pub operation: AclOperation,
+    pub resource_type: ResourceType,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Decision<'a> {
+    SuperUser,
+    Denied(&'a AclBinding),
+    Allowed(&'a AclBinding),
+    /// The resource has no ACL, and `allow.everyone.if.no.acl.found` is true.
+    AllowedByDefault,
+    NotGranted,
+}
+
+impl Decision<'_> {
+    pub fn is_allowed(self) -> bool {
+        !matches!(self, Self::Denied(_) | Self::NotGranted)
+    }
+}
+
+/// A set of ACLs. A copy shares everything that later changes do not touch.
+#[derive(Debug, Clone, Default)]
+pub struct AclIndex(BTreeMap<ResourceType, Arc<OfType>>);
+
+#[derive(Debug, Clone, Default)]
+struct OfType {
+    principals: ByName<Arc<Patterns<Rules>>>,
+    /// The number of ACLs of each pattern, for any principal and host.
+    counts: Patterns<usize>,
+}
+
+/// The ACLs of one principal and pattern, sorted.
+#[derive(Debug, Clone, Default)]
+struct Rules(Arc<Vec<(Host, Arc<AclBinding>)>>);
+
+impl AclIndex {
+    /// Adds an ACL that is absent, or removes one that is present.
+    pub fn set(&mut self, acl: AclBinding, is_present: bool) {
+        let of_type = Arc::make_mut(self.0.entry(acl.resource_type).or_default());
+        of_type.counts.update(&acl, |count| {
+            *count = if is_present { *count + 1 } else { count.saturating_sub(1) };
+            *count > 0
+        });
+        let Some(host) = Host::parse(&acl.host) else { return };
+        let acl = Arc::new(acl);
+        let patterns = of_type.principals.entry(acl.principal.as_str().into()).or_default();
+        Arc::make_mut(patterns).update(&acl, |rules| {
+            let (rules, rule) = (Arc::make_mut(&mut rules.0), (host, acl.clone()));
+            match rules.binary_search(&rule) {
+                Err(at) if is_present => rules.insert(at, rule),
+                Ok(at) if !is_present => _ = rules.remove(at),
+                _ => {}
+            }
+            !rules.is_empty()
+        });
+        if patterns.is_empty() {
+            of_type.principals.remove(acl.principal.as_str());
+        }
+    }
+
+    pub fn decide(&self, settings: &AclSettings, access: Access<'_>, name: &str) -> Decision<'_> {
+        if settings.is_super_user(access.principal) {
+            return Decision::SuperUser;
+        }
+        let mut allowing = None;
+        for acl in self.matching(access, name) {
+            match acl.permission {
+                AclPermission::Deny => return Decision::Denied(acl),
+                AclPermission::Allow => allowing = allowing.or(Some(acl)),
+            }
+        }
+        match allowing {
+            Some(acl) => Decision::Allowed(acl),
+            None if settings.allow_if_no_acl && !self.protects(access.resource_type, name) => {
+                Decision::AllowedByDefault
+            }
+            None => Decision::NotGranted,
+        }
+    }
+
+    /// Whether the operation is allowed on some resource of the type (Kafka's `authorizeByResourceType`).
+    pub fn allows_any(&self, settings: &AclSettings, access: Access<'_>) -> bool {
+        // Only `*` covers the empty name, so it stands for the names that no other pattern covers.
+        match self.decide(settings, access, "") {
+            Decision::NotGranted => {}
+            decision => return decision.is_allowed(),
+        }
+        let is_overruled = |allow: &AclBinding| {
+            self.matching(access, &allow.resource_name).any(|acl| {
+                // Denying one name leaves the rest of a prefix.
+                acl.permission == AclPermission::Deny
+                    && (acl.pattern_type == PatternType::Prefixed
+                        || allow.pattern_type == PatternType::Literal)
+            })
+        };
+        let rules = self.patterns_of(access).flat_map(Patterns::values);
+        let mut acls = rules.flat_map(|rules| rules.matching(access));
+        acls.any(|acl| acl.permission == AclPermission::Allow && !is_overruled(acl))
+    }
+
+    /// Whether any ACL names the resource, for any principal.
+    pub fn protects(&self, resource_type: ResourceType, name: &str) -> bool {
+        self.0.get(&resource_type).is_some_and(|it| it.counts.covering(name).next().is_some())
+    }
+
+    /// Every ACL that allows or denies the access.
+    pub fn matching<'a>(
+        &'a self,
+        access: Access<'_>,
+        name: &str,
+    ) -> impl Iterator<Item = &'a AclBinding> {
+        let rules = self.patterns_of(access).flat_map(move |patterns| patterns.covering(name));
+        rules.flat_map(move |rules| rules.matching(access))
+    }
+
+    fn patterns_of<'a>(&'a self, access: Access<'_>) -> impl Iterator<Item = &'a Patterns<Rules>> {
+        let of_type = self.0.get(&access.resource_type);
+        let principals = [access.principal, ANY_PRINCIPAL].into_iter();
+        principals.filter_map(move |principal| Some(&**of_type?.principals.get(principal)?))
+    }
+}
+
+impl FromIterator<AclBinding> for AclIndex {
+    fn from_iter<I: IntoIterator<Item = AclBinding>>(acls: I) -> Self {
+        let mut index = Self::default();
+        acls.into_iter().for_each(|acl| index.set(acl, true));
+        index
+    }
+}
+
+impl Rules {
+    /// One binary search for each mask in use.
+    fn matching<'a>(&'a self, access: Access<'_>) -> impl Iterator<Item = &'a AclBinding> {
+        let mut rest = self.0.as_slice();
+        iter::from_fn(move || {
+            loop {
+                let (host, acl) = rest.first()?;
+                let skipped = match host.mask.network_of(access.address) {
+                    Some(network) if network == host.network => {
+                        rest = &rest[1..];
+                        return Some(&**acl);
+                    }
+                    Some(network) if network > host.network => {
+                        let wanted = Host { network, ..*host };
+                        rest.partition_point(|(other, _)| *other < wanted)
+                    }
+                    _ => rest.partition_point(|(other, _)| other.mask == host.mask),
+                };
+                rest = &rest[skipped..];
+            }
+        })
+        .filter(move |acl| covers(acl, access.operation))
+    }
+}

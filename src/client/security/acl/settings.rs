@@ -1,0 +1,129 @@
+//! The static settings of the authorizer.
+
+use std::collections::BTreeSet;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::metadata::RegisterBrokerRecord;
+
+const CLASS: &str = "authorizer.class.name";
+const SUPER_USERS: &str = "super.users";
+const ALLOW_IF_NO_ACL: &str = "allow.everyone.if.no.acl.found";
+
+/// Kafka's authorizers of ZooKeeper clusters, which have the same rules as the standard one.
+const OLDER_CLASSES: [&str; 2] =
+    ["kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer"];
+
+/// The settings of a node that has an authorizer.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct AclSettings {
+    /// Principals, as `User:name`.
+    pub super_users: BTreeSet<String>,
+    /// `allow.everyone.if.no.acl.found`
+    pub allow_if_no_acl: bool,
+}
+
+impl AclSettings {
+    pub const KEYS: [&str; 3] = [CLASS, SUPER_USERS, ALLOW_IF_NO_ACL];
+    pub(crate) const FINGERPRINT_PREFIX: &str = "authorizer:";
+    pub const STANDARD_CLASS: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+
+    /// `get` returns the value of a key that is set. `None` means that there is no authorizer.
+    pub fn parse<'a>(get: impl Fn(&str) -> Option<&'a str>) -> Result<Option<Self>, String> {
+        let [class, users, allow] = Self::KEYS.map(|key| get(key).unwrap_or_default().trim());
+        let standard = Self::STANDARD_CLASS;
+        let allow_if_no_acl = allow.eq_ignore_ascii_case("true");
+        if class.is_empty() {
+            let (key, value) = match (users, allow) {
+                ("", _) if allow.is_empty() || allow_if_no_acl => return Ok(None),
+                ("", _) => (ALLOW_IF_NO_ACL, allow),
+                _ => (SUPER_USERS, users),
+            };
+            return Err(format!(
+                "{key}={value}: there is no authorizer, so every client could do everything; \
+                 set {CLASS}={standard}, or remove the setting"
+            ));
+        }
+        if class != standard && !OLDER_CLASSES.contains(&class) {
+            return Err(format!(
+                "{CLASS}={class}: Java plugins cannot be loaded; for ACLs, use {standard}"
+            ));
+        }
+        let super_users =
+            super_users(users).map_err(|reason| format!("{SUPER_USERS}={users}: {reason}"))?;
+        Ok(Some(Self { super_users, allow_if_no_acl }))
+    }
+
+    pub fn is_super_user(&self, principal: &str) -> bool {
+        self.super_users.contains(principal)
+    }
+
+    /// Equal on nodes that decide alike. Brokers list it among the features of their registration.
+    pub fn fingerprint(&self) -> String {
+        let users = Vec::from_iter(self.super_users.iter().cloned()).join(";");
+        let (prefix, users) = (Self::FINGERPRINT_PREFIX, xxh3_64(users.as_bytes()));
+        format!("{prefix}{},{users:x}", self.allow_if_no_acl)
+    }
+
+    /// `None` if the broker has no authorizer.
+    pub fn fingerprint_of(broker: &RegisterBrokerRecord) -> Option<&String> {
+        broker.features.keys().find(|key| key.starts_with(Self::FINGERPRINT_PREFIX))
+    }
+
+    /// Valid settings that are probably mistakes.
+    pub fn warnings(&self) -> Vec<String> {
+        let doubt = |user: &String| {
+            let reason = if user.contains(',') && !user.contains('=') {
+                "is one principal; semicolons separate principals"
+            } else if user.replace("\\,", "").contains(", ") || user.contains(" = ") {
+                "matches no certificate; write the name without spaces around `,` and `=`"
+            } else if user == "User:*" {
+                "is not a wildcard here"
+            } else if user == "User:ANONYMOUS" {
+                "lets every client that does not authenticate do everything"
+            } else if !user.starts_with("User:") {
+                "matches no client; all principals have the type User"
+            } else {
+                return None;
+            };
+            Some(format!("{SUPER_USERS}: {user:?} {reason}"))
+        };
+        let mut warnings: Vec<_> = self.super_users.iter().filter_map(doubt).collect();
+        if self.super_users.is_empty() && !self.allow_if_no_acl {
+            warnings.push(format!("{SUPER_USERS} is empty, so no client can create the first ACL"));
+        }
+        warnings
+    }
+}
+
+/// Semicolons separate principals, because certificate names contain commas.
+fn super_users(text: &str) -> Result<BTreeSet<String>, String> {
+    let check = |user: &str| {
+        let (kind, name) = user.split_once(':').unwrap_or_default();
+        let is_type = !kind.is_empty() && kind.chars().all(char::is_alphanumeric);
+        let is_misspelt = kind != "User" && kind.eq_ignore_ascii_case("User");
+        if !is_type || is_misspelt || name.is_empty() || name.starts_with(char::is_whitespace) {
+            return Err(format!("{user:?} is not a principal; expected User:NAME"));
+        }
+        if name.split([',', ' ', '\t', '\n']).skip(1).any(|part| part.starts_with("User:")) {
+            return Err("separate principals with semicolons, as in User:a;User:b".to_owned());
+        }
+        Ok(user.to_owned())
+    };
+    text.split(';').map(str::trim).filter(|user| !user.is_empty()).map(check).collect()
+}
+
+/// Accepted super users read back unchanged, and an address is in the host that it spells.
+#[cfg(any(test, feature = "testing", fuzzing))]
+pub fn fuzz(data: &[u8]) {
+    let text = String::from_utf8_lossy(data);
+    if let Ok(users) = super_users(&text) {
+        let written = Vec::from_iter(users.iter().cloned()).join(";");
+        assert_eq!(super_users(&written), Ok(users));
+    }
+    let host = super::Host::parse(&text);
+    if let Ok(range) = text.parse::<ipnet::IpNet>() {
+        let host = host.expect("the controller accepts this range");
+        assert_eq!(host.mask.network_of(Some(range.network())), Some(host.network));
+    }
+}

@@ -1,0 +1,101 @@
+//! The position of a replica's log as its broker reports it, and how two positions relate.
+
+use serde::{Deserialize, Serialize};
+
+use crate::types::{BrokerEpoch, LeaderEpoch, NodeId, Offset, TopicIdPartition};
+
+/// An election that could not compare every replica advances the leader epoch by this much. The gap keeps new epochs
+/// apart from any that only an absent replica knows, and tells that replica that its log was not compared.
+pub(crate) const EPOCH_GAP: i32 = 1000;
+
+/// Whether an election that did not compare every replica may lie between two leader epochs.
+pub fn spans_epoch_gap(earlier: LeaderEpoch, later: LeaderEpoch) -> bool {
+    later.0.saturating_sub(earlier.0) >= EPOCH_GAP
+}
+
+/// Log positions of leaderless partitions, repeated until each has a leader. A leader reports a partition to ask for a
+/// new comparison. Needs format level 2.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReportLogsRequest {
+    pub node_id: NodeId,
+    pub broker_epoch: BrokerEpoch,
+    pub logs: Vec<LogPosition>,
+}
+
+/// The extent and history of one replica's log.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogPosition {
+    #[doc(hidden)]
+    pub partition: TopicIdPartition,
+    /// The partition's current leader epoch. A log does not grow during an epoch without a leader.
+    #[doc(hidden)]
+    pub leader_epoch: LeaderEpoch,
+    #[doc(hidden)]
+    pub start_offset: Offset,
+    #[doc(hidden)]
+    pub high_watermark: Offset,
+    #[doc(hidden)]
+    pub end_offset: Offset,
+    /// The most recent leader epochs that have records, each with its first offset, ascending.
+    #[doc(hidden)]
+    pub epochs: Vec<(LeaderEpoch, Offset)>,
+    #[doc(hidden)]
+    pub provenance: Provenance,
+    /// The log is damaged, and the position is the one that it had at the last clean shutdown.
+    #[doc(hidden)]
+    pub is_lost: bool,
+}
+
+/// What the disks of a broker say about a replica's past.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Provenance {
+    /// The replica was in the ISR or the ELR when these disks were last used.
+    pub was_complete: bool,
+    /// The broker's registration at that time.
+    pub broker_epoch: Option<BrokerEpoch>,
+    /// The broker then shut down cleanly, so the log is not a snapshot of a running node.
+    pub stopped_cleanly: bool,
+    /// The log dates from the partition's last leadership.
+    pub is_latest: bool,
+}
+
+impl LogPosition {
+    /// The leader epoch of the last record.
+    #[doc(hidden)]
+    pub fn last_epoch(&self) -> LeaderEpoch {
+        self.epochs.last().map_or(LeaderEpoch::NONE, |(epoch, _)| *epoch)
+    }
+
+    /// Orders logs as KIP-966 does. The later log start breaks a tie, so that deleted records stay deleted.
+    pub(super) fn rank(&self) -> (LeaderEpoch, Offset, Offset) {
+        (self.last_epoch(), self.end_offset, self.start_offset)
+    }
+
+    fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
+        let found = self.epochs.iter().rfind(|(_, first)| *first <= offset);
+        found.filter(|_| offset < self.end_offset).map(|(epoch, _)| *epoch)
+    }
+
+    /// Whether this log has the last record of `other`, and so all before it (INV-13).
+    pub(super) fn covers(&self, other: &Self) -> bool {
+        other.end_offset <= self.start_offset
+            || self.epoch_at(other.end_offset - 1) == Some(other.last_epoch())
+    }
+
+    /// Whether `other` is a proper prefix of this log, so that electing this one instead loses nothing. The start of a
+    /// tiered log says only what was evicted: its trims are in the metadata.
+    pub(super) fn extends(&self, other: &Self, is_tiered: bool) -> bool {
+        self.covers(other)
+            && self.end_offset > other.end_offset
+            && (is_tiered || self.start_offset >= other.start_offset)
+    }
+
+    /// Whether this log has a committed record that `other` lacks.
+    pub(super) fn disproves(&self, other: &Self) -> bool {
+        let last_committed = self.high_watermark - 1;
+        let epochs = self.epoch_at(last_committed).zip(other.epoch_at(last_committed));
+        self.high_watermark > other.high_watermark
+            && (self.high_watermark > other.end_offset
+                || epochs.is_some_and(|(ours, theirs)| ours != theirs))
+    }
+}

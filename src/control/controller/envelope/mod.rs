@@ -1,0 +1,174 @@
+//! Controller requests that travel in an envelope: the place for new requests.
+//!
+//! A request is carried by a `ReportOffline` of no node, which no Kafka API or HTTP route can produce and which older
+//! releases refuse. Its reply is carried by an `Operation` reply, which has a metadata index. So both take the path of
+//! every other request: forwarding, idempotency keys, the format gate and the wait for all brokers.
+//!
+//! Invariant: no other file knows the carriers.
+
+#[cfg(test)]
+mod envelope_test;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::link::{ChangeLink, SyncAcls, SyncTopics, UpdateMirrors};
+use super::request::refuse;
+use super::tier::ChangeTiers;
+use super::{
+    ControllerReply, ControllerRequest, Decision, DecisionContext, OperationReply, RECORDS_MAX,
+    Refusal, ReportOfflineRequest, StopCheck,
+};
+use crate::metadata::security::AclOperation;
+use crate::metadata::{MetadataImage, MetadataRecord, OfflineImage};
+use crate::protocol::ErrorCode;
+use crate::protocol::envelope::{Error, Message, Registry, Schema, Sealed, malformed};
+use crate::types::{BrokerEpoch, NodeId};
+
+/// Every version of every request.
+const REQUESTS: Registry<Handler> = Registry::new(&[
+    request::<ChangeLink>(),
+    request::<UpdateMirrors>(),
+    request::<SyncTopics>(),
+    request::<SyncAcls>(),
+    request::<ChangeTiers>(),
+    #[cfg(any(test, feature = "testing"))]
+    request::<testing::PutNote>(),
+]);
+
+const KEY: &str = "/envelope";
+
+/// Who may send a request to a client listener.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Access {
+    /// No client, whatever its permissions.
+    NodesOnly,
+    /// Every client. The call itself checks what it needs.
+    AnyClient,
+    Cluster(AclOperation),
+    Topic(AclOperation, String),
+    Group(AclOperation, String),
+}
+
+pub trait Request: Message {
+    /// Frozen with the version of the request.
+    type Reply: Serialize + DeserializeOwned;
+
+    fn access(&self) -> Access;
+
+    /// `false` for a query or a dry run, which is not audited and whose records are dropped.
+    fn is_change(&self) -> bool;
+
+    /// For the metadata log and the audit event, so without secrets.
+    fn summary(&self) -> String;
+
+    /// The records are committed together or not at all.
+    fn decide(
+        &self,
+        image: &MetadataImage,
+        context: &DecisionContext<'_>,
+        principal: &str,
+    ) -> Result<(Vec<MetadataRecord>, Self::Reply), Refusal>;
+
+    /// What `Service::submit` and `ControlPlane::submit` take.
+    fn to_request(&self) -> ControllerRequest {
+        carrier_of(&Sealed::new(self))
+    }
+
+    fn read_reply(reply: &ControllerReply) -> Result<Self::Reply, Refusal> {
+        Ok(sealed_reply(reply)?.open_under(Self::SCHEMA)?)
+    }
+}
+
+type Handler = fn(&Sealed) -> Result<Opened, Error>;
+type Decided = Result<(Vec<MetadataRecord>, Sealed), Refusal>;
+type Decide = dyn FnOnce(&MetadataImage, &DecisionContext<'_>, &str) -> Decided + Send;
+
+/// A decoded request of any kind.
+pub struct Opened {
+    pub schema: Schema,
+    pub access: Access,
+    pub is_change: bool,
+    pub summary: String,
+    decide: Box<Decide>,
+}
+
+const fn request<R: Request>() -> (Schema, Handler) {
+    (R::SCHEMA, |sealed| {
+        let request: R = sealed.open()?;
+        Ok(Opened {
+            schema: R::SCHEMA,
+            access: request.access(),
+            is_change: request.is_change(),
+            summary: request.summary(),
+            decide: Box::new(move |image, context, principal| {
+                let (records, reply) = request.decide(image, context, principal)?;
+                Ok((records, Sealed::under(R::SCHEMA, &reply)))
+            }),
+        })
+    })
+}
+
+impl Opened {
+    pub(super) fn decide(
+        self,
+        image: &MetadataImage,
+        context: &DecisionContext<'_>,
+        principal: &str,
+    ) -> Result<Decision, Refusal> {
+        let (records, reply) = (self.decide)(image, context, principal)?;
+        if records.len() > RECORDS_MAX {
+            let message = format!(
+                "the request would create more than {RECORDS_MAX} metadata records; split it"
+            );
+            return refuse(ErrorCode::PolicyViolation, message);
+        }
+        let carrier =
+            StopCheck { safe: false, reasons: vec![reply.to_text()], warnings: Vec::new() };
+        let reply = OperationReply::Stop(carrier);
+        Ok(Decision {
+            records: if self.is_change { records } else { Vec::new() },
+            reply: Ok(ControllerReply::Operation { reply, index: image.index }),
+        })
+    }
+}
+
+impl ControllerRequest {
+    /// `None` for a request that carries no envelope.
+    #[doc(hidden)]
+    pub fn enveloped(&self) -> Option<Result<Opened, Refusal>> {
+        let Self::ReportOffline(ReportOfflineRequest { node_id: NodeId::NONE, offline, .. }) = self
+        else {
+            return None;
+        };
+        let sealed = Sealed::from_text(offline.directories.get(KEY)?);
+        let opened = sealed.and_then(|sealed| (REQUESTS.handler_of(&sealed)?.1)(&sealed));
+        Some(opened.map_err(Refusal::from))
+    }
+}
+
+pub fn carrier_of(sealed: &Sealed) -> ControllerRequest {
+    let directories = BTreeMap::from([(KEY.to_owned(), sealed.to_text())]);
+    ControllerRequest::ReportOffline(ReportOfflineRequest {
+        node_id: NodeId::NONE,
+        broker_epoch: BrokerEpoch::NONE,
+        offline: Arc::new(OfflineImage { directories, replicas: BTreeSet::new() }),
+        lossy: BTreeSet::new(),
+    })
+}
+
+fn sealed_reply(reply: &ControllerReply) -> Result<Sealed, Error> {
+    match reply {
+        ControllerReply::Operation { reply: OperationReply::Stop(carrier), .. }
+            if let [text] = &carrier.reasons[..] =>
+        {
+            Sealed::from_text(text)
+        }
+        _ => Err(malformed("the controller answered another request")),
+    }
+}

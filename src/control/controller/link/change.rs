@@ -1,0 +1,355 @@
+//! What an operator does with a link.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::codec;
+use crate::controller::envelope::{Access, Request};
+use crate::controller::request::{invalid, refuse};
+use crate::controller::{DecisionContext, RECORDS_MAX, Refusal};
+use crate::metadata::link::{
+    Intent, Link, LinkOptions, LinkedAcl, Mirror, MirrorTopic, SourceAccess, Start, schema,
+};
+use crate::metadata::security::AclOperation;
+use crate::metadata::{MetadataImage, MetadataRecord, TopicImage};
+use crate::protocol::ErrorCode;
+use crate::protocol::envelope::{Message, Schema};
+
+const LINKS_MAX: usize = 32;
+const NAME_SIZE_MAX: usize = 100;
+const ROW_SIZE_MAX: usize = 2 << 20;
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ChangeLink {
+    pub name: String,
+    pub change: LinkChange,
+    pub dry_run: bool,
+}
+
+/// An empty list of topics stands for all of the link.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum LinkChange {
+    Create {
+        access: SourceAccess,
+        source_cluster_id: String,
+        options: LinkOptions,
+        pending: BTreeMap<String, Start>,
+    },
+    /// The address changes only together with the credentials, so that stored ones cannot be sent elsewhere.
+    Alter {
+        access: Option<SourceAccess>,
+        options: LinkOptions,
+    },
+    Pause {
+        topics: Vec<String>,
+    },
+    /// Also retries failed mirrors.
+    Resume {
+        topics: Vec<String>,
+    },
+    /// With `ends_link`, no other topic may follow, and none is created afterwards.
+    Stop {
+        topics: Vec<String>,
+        ends_link: bool,
+    },
+    RollBack {
+        topics: Vec<String>,
+    },
+    Resync {
+        topics: Vec<String>,
+    },
+    Delete,
+}
+
+impl Message for ChangeLink {
+    const SCHEMA: Schema = schema("ChangeLink", 1);
+}
+
+impl Request for ChangeLink {
+    type Reply = ();
+
+    fn access(&self) -> Access {
+        Access::Cluster(AclOperation::Alter)
+    }
+
+    fn is_change(&self) -> bool {
+        !self.dry_run
+    }
+
+    fn summary(&self) -> String {
+        let name = &self.name;
+        let (verb, topics) = match &self.change {
+            LinkChange::Create { access, .. } => {
+                return format!("create link {name} to {}", access.servers());
+            }
+            LinkChange::Alter { access: Some(access), .. } => {
+                return format!("alter link {name}, with source {}", access.servers());
+            }
+            LinkChange::Alter { .. } => ("alter", &[][..]),
+            LinkChange::Delete => ("delete", &[][..]),
+            LinkChange::Pause { topics } => ("pause", &topics[..]),
+            LinkChange::Resume { topics } => ("resume", &topics[..]),
+            LinkChange::Stop { topics, .. } => ("cut over", &topics[..]),
+            LinkChange::RollBack { topics } => ("roll back", &topics[..]),
+            LinkChange::Resync { topics } => ("resync", &topics[..]),
+        };
+        match topics {
+            [] => format!("{verb} link {name}"),
+            topics => format!("{verb} link {name}: {:.1000}", topics.join(", ")),
+        }
+    }
+
+    fn decide(
+        &self,
+        image: &MetadataImage,
+        context: &DecisionContext<'_>,
+        _: &str,
+    ) -> Result<(Vec<MetadataRecord>, ()), Refusal> {
+        let name = &self.name;
+        let before = image.rows::<Link>().get(name);
+        let mut edit = Edit { image, name, records: Vec::new() };
+        let link = match (&self.change, before.clone()) {
+            (LinkChange::Create { access, source_cluster_id, options, pending }, _) => {
+                let link = Link {
+                    access: access.clone(),
+                    source_cluster_id: source_cluster_id.clone(),
+                    options: options.clone(),
+                    is_paused: false,
+                    is_cut_over: false,
+                    pending: pending.clone(),
+                    released: BTreeSet::new(),
+                };
+                check_new(image, context, name, &link)?;
+                link
+            }
+            (_, None) => return Err(unknown_link(name)),
+            (change, Some(mut link)) => {
+                edit.apply(change, &mut link)?;
+                link
+            }
+        };
+        if matches!(self.change, LinkChange::Delete) {
+            edit.records.push(MetadataRecord::remove_row::<Link>(name));
+        } else if before.as_ref() != Some(&link) {
+            check_row(&link)?;
+            edit.records.push(MetadataRecord::put_row(name, &link));
+        }
+        Ok((edit.records, ()))
+    }
+}
+
+pub fn unknown_link(name: &str) -> Refusal {
+    Refusal::new(ErrorCode::ResourceNotFound, format!("there is no link {name:.100?}"))
+}
+
+pub fn check_link_name(name: &str) -> Result<(), Refusal> {
+    let is_legal = |it: char| it.is_ascii_alphanumeric() || "._-".contains(it);
+    let begins_well = name.starts_with(|it: char| it.is_ascii_alphanumeric());
+    if name.len() <= NAME_SIZE_MAX && begins_well && name.chars().all(is_legal) {
+        return Ok(());
+    }
+    invalid(format!(
+        "invalid link name {name:.100?}: use up to {NAME_SIZE_MAX} ASCII letters, digits, '.', '_' and '-', \
+         and begin with a letter or digit"
+    ))
+}
+
+fn check_new(
+    image: &MetadataImage,
+    context: &DecisionContext<'_>,
+    name: &String,
+    link: &Link,
+) -> Result<(), Refusal> {
+    check_link_name(name)?;
+    let links = image.rows::<Link>();
+    if links.get(name).is_some() {
+        return refuse(ErrorCode::DuplicateResource, format!("link {name} already exists"));
+    }
+    if links.len() >= LINKS_MAX {
+        return refuse(
+            ErrorCode::PolicyViolation,
+            format!("a cluster has at most {LINKS_MAX} links"),
+        );
+    }
+    if link.source_cluster_id == context.defaults.cluster_id.to_string() {
+        let servers = link.access.servers();
+        return invalid(format!(
+            "{servers} is this cluster; give the address of the source cluster"
+        ));
+    }
+    Ok(())
+}
+
+fn check_row(link: &Link) -> Result<(), Refusal> {
+    link.options.check().or_else(|problem| refuse(ErrorCode::InvalidConfig, problem))?;
+    if link.access.bootstrap.is_empty() {
+        return invalid("a link needs the address of a source broker");
+    }
+    if codec::encode(link).len() > ROW_SIZE_MAX {
+        let message = format!("the settings of a link take at most {} MiB", ROW_SIZE_MAX >> 20);
+        return refuse(ErrorCode::PolicyViolation, message);
+    }
+    Ok(())
+}
+
+/// The changes of a link's mirror topics.
+struct Edit<'a> {
+    image: &'a MetadataImage,
+    name: &'a String,
+    records: Vec<MetadataRecord>,
+}
+
+type Chosen<'a> = Vec<(&'a TopicImage, MirrorTopic)>;
+
+impl<'a> Edit<'a> {
+    fn apply(&mut self, change: &LinkChange, link: &mut Link) -> Result<(), Refusal> {
+        match change {
+            LinkChange::Create { .. } => {}
+            LinkChange::Alter { access, options } => {
+                link.access = access.clone().unwrap_or_else(|| link.access.clone());
+                link.options = options.clone();
+                link.pending.retain(|name, start| *start != Start::New || options.has_topic(name));
+                for (topic, row) in self.choose(&[])? {
+                    self.put(topic, MirrorTopic { follows_start: options.follows_start, ..row });
+                }
+            }
+            LinkChange::Pause { .. } if link.is_cut_over => {
+                return invalid(format!("link {} is cut over, and copies nothing", self.name));
+            }
+            LinkChange::Pause { topics } if topics.is_empty() => link.is_paused = true,
+            LinkChange::Pause { topics } => {
+                for (topic, row) in self.following(topics)? {
+                    self.put(topic, MirrorTopic { intent: Intent::Pause, ..row });
+                }
+            }
+            LinkChange::Resume { topics } => self.resume(topics, link)?,
+            LinkChange::Stop { topics, ends_link } => self.stop(topics, *ends_link, link)?,
+            LinkChange::RollBack { topics } => {
+                for (topic, row) in self.stopped(topics)? {
+                    self.put(topic, MirrorTopic { intent: Intent::RollBack, ..row });
+                }
+            }
+            LinkChange::Resync { topics } => self.resync(topics, link)?,
+            LinkChange::Delete => self.delete()?,
+        }
+        Ok(())
+    }
+
+    fn choose(&self, names: &[String]) -> Result<Chosen<'a>, Refusal> {
+        let (image, link, rows) = (self.image, self.name, self.image.rows::<MirrorTopic>());
+        let is_own = |row: &MirrorTopic| row.link.as_ref() == Some(link);
+        if names.is_empty() {
+            let own = rows.iter().filter(|(_, row)| is_own(row));
+            return Ok(own
+                .filter_map(|(id, row)| Some((&**image.topic_by_id(id)?, row)))
+                .collect());
+        }
+        let find = |name: &String| {
+            let found = image.topic(name).and_then(|it| Some((&**it, rows.get(&it.topic_id)?)));
+            found.filter(|(_, row)| is_own(row)).ok_or_else(|| {
+                let message = format!("link {link} has no mirror topic {name:.249?}");
+                Refusal::new(ErrorCode::ResourceNotFound, message)
+            })
+        };
+        BTreeSet::from_iter(names).into_iter().map(find).collect()
+    }
+
+    /// Refuses a named topic that is cut over.
+    fn following(&self, names: &[String]) -> Result<Chosen<'a>, Refusal> {
+        let (following, stopped): (Chosen<'a>, Chosen<'a>) =
+            self.choose(names)?.into_iter().partition(|(_, row)| row.intent.follows());
+        match stopped.first().filter(|_| !names.is_empty()) {
+            Some((topic, _)) => invalid(format!("{} is cut over, and is no mirror", topic.name)),
+            None => Ok(following),
+        }
+    }
+
+    /// Refuses a topic whose cut-over is not complete.
+    fn stopped(&self, names: &[String]) -> Result<Chosen<'a>, Refusal> {
+        let (chosen, mirrors) = (self.choose(names)?, self.image.rows::<Mirror>());
+        let is_running = |id| mirrors.get(&id).is_some_and(|it| it.own_from().is_none());
+        match chosen.iter().find(|(topic, _)| topic.partition_ids().any(is_running)) {
+            Some((topic, _)) => invalid(format!(
+                "{} is still a mirror; first run `kontiki link promote {1}` or `kontiki link failover {1}`",
+                topic.name, self.name
+            )),
+            None => Ok(chosen),
+        }
+    }
+
+    fn put(&mut self, topic: &TopicImage, row: MirrorTopic) {
+        if self.image.rows::<MirrorTopic>().get(&topic.topic_id).as_ref() != Some(&row) {
+            self.records.push(MetadataRecord::put_row(&topic.topic_id, &row));
+        }
+    }
+
+    fn resume(&mut self, names: &[String], link: &mut Link) -> Result<(), Refusal> {
+        if link.is_paused && !names.is_empty() {
+            return invalid(format!(
+                "all of link {} is paused; resume it without topics",
+                self.name
+            ));
+        }
+        link.is_paused = false;
+        let mirrors = self.image.rows::<Mirror>();
+        for (topic, row) in self.following(names)? {
+            self.put(topic, MirrorTopic { intent: Intent::Follow, ..row });
+            for id in topic.partition_ids() {
+                if let Some(mirror) = mirrors.get(&id).filter(|it| it.failure.is_some()) {
+                    let retried = Mirror { failure: None, ..mirror.next() };
+                    self.records.push(MetadataRecord::put_row(&id, &retried));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn stop(&mut self, names: &[String], ends_link: bool, link: &mut Link) -> Result<(), Refusal> {
+        let chosen = self.choose(names)?;
+        if ends_link {
+            let ids: BTreeSet<_> = chosen.iter().map(|(topic, _)| topic.topic_id).collect();
+            let following = self.following(&[])?;
+            if let Some((new, _)) = following.iter().find(|(it, _)| !ids.contains(&it.topic_id)) {
+                return invalid(format!("{} has just become a mirror; try again", new.name));
+            }
+            (link.is_cut_over, link.is_paused, link.pending) = (true, false, BTreeMap::new());
+        }
+        for (topic, row) in chosen {
+            link.pending.remove(&*topic.name);
+            link.released.insert(topic.name.to_string());
+            self.put(topic, MirrorTopic { intent: Intent::Stop, ..row });
+        }
+        Ok(())
+    }
+
+    fn resync(&self, names: &[String], link: &mut Link) -> Result<(), Refusal> {
+        if names.is_empty() {
+            return invalid("name the topics to copy again");
+        }
+        for (topic, row) in self.choose(names)? {
+            if row.intent == Intent::Stop {
+                return invalid(format!("{} is cut over, and clients write to it", topic.name));
+            }
+            link.is_cut_over = false;
+            link.released.remove(&*topic.name);
+            link.pending
+                .insert(topic.name.to_string(), Start::Replace { topic_id: topic.topic_id });
+        }
+        Ok(())
+    }
+
+    /// The topics and ACLs stay.
+    fn delete(&mut self) -> Result<(), Refusal> {
+        for (topic, row) in self.stopped(&[])? {
+            self.put(topic, MirrorTopic { link: None, intent: Intent::Stop, ..row });
+        }
+        let marks = self.image.rows::<LinkedAcl>();
+        let own = marks.keys().filter(|(link, _)| link == self.name);
+        // A mark that is left behind only lets a later link of this name remove its ACL.
+        let room = (RECORDS_MAX - 1).saturating_sub(self.records.len());
+        self.records
+            .extend(own.take(room).map(|key| MetadataRecord::remove_row::<LinkedAcl>(&key)));
+        Ok(())
+    }
+}

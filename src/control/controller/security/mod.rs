@@ -1,0 +1,118 @@
+//! Decisions about ACLs, SCRAM credentials, quotas and delegation tokens.
+
+mod acls;
+mod quotas;
+mod request;
+#[cfg(test)]
+mod security_test;
+mod tokens;
+mod users;
+
+pub use request::{NewToken, QuotaChange, SecurityReply, SecurityRequest, UserChange, UserSeed};
+
+use super::request::refuse;
+use super::{ControllerReply, Decision, RECORDS_MAX, Refusal};
+use crate::codec;
+use crate::metadata::security::SecurityRecord;
+use crate::metadata::{MetadataImage, MetadataRecord};
+use crate::protocol::ErrorCode;
+use crate::types::TimestampMs;
+use crate::types::repeats::repeated;
+
+/// The longest string that every version of Kafka's responses can hold.
+const TEXT_SIZE_MAX: usize = i16::MAX as usize;
+/// The records of one request.
+const CHANGE_SIZE_MAX: usize = 4 << 20;
+/// Each kind of security metadata. Keeps a snapshot far below its size limit, and a scan short.
+const TABLE_SIZE_MAX: usize = 32 << 20;
+
+type Outcome = (Vec<SecurityRecord>, SecurityReply);
+
+/// `principal` is the caller, as the node that received the request authenticated it.
+pub(super) fn decide(
+    image: &MetadataImage,
+    now_ms: TimestampMs,
+    principal: &str,
+    request: &SecurityRequest,
+) -> Result<Decision, Refusal> {
+    request.check_size()?;
+    let (records, reply) = match request {
+        SecurityRequest::CreateAcls(acls) => acls::create(image, acls),
+        SecurityRequest::DeleteAcls(filters) => acls::delete(image, filters)?,
+        SecurityRequest::AlterUsers(changes) => users::alter(image, changes),
+        SecurityRequest::SeedUsers(seeds) => users::seed(image, seeds),
+        SecurityRequest::AlterQuotas { changes, .. } => quotas::alter(image, changes),
+        SecurityRequest::CreateToken(token) => tokens::create(image, now_ms, principal, token)?,
+        SecurityRequest::RenewToken { token_id, period_ms } => {
+            tokens::renew(image, now_ms, principal, token_id, *period_ms)?
+        }
+        SecurityRequest::ExpireToken { token_id, period_ms } => {
+            tokens::expire(image, now_ms, principal, token_id, *period_ms)?
+        }
+        SecurityRequest::RemoveExpiredTokens => tokens::remove_expired(image, now_ms),
+        SecurityRequest::DescribeAcls(_)
+        | SecurityRequest::DescribeUsers
+        | SecurityRequest::DescribeQuotas
+        | SecurityRequest::DescribeTokens => {
+            return refuse(ErrorCode::InvalidRequest, "send this request to a client listener");
+        }
+    };
+    if codec::encode(&records).len() > CHANGE_SIZE_MAX {
+        return Err(too_large());
+    }
+    if image.would_outgrow(&records, TABLE_SIZE_MAX) {
+        let message = format!(
+            "the cluster stores at most {} MiB each of ACLs, users, quotas and tokens; delete unused ones",
+            TABLE_SIZE_MAX >> 20
+        );
+        return refuse(ErrorCode::PolicyViolation, message);
+    }
+    let records = if request.is_validate_only() { Vec::new() } else { records };
+    Ok(Decision {
+        records: records.into_iter().map(MetadataRecord::Security).collect(),
+        reply: Ok(ControllerReply::Security { reply, index: image.index }),
+    })
+}
+
+impl SecurityRequest {
+    /// Refuses a request that is too large to forward or to decide in one turn.
+    #[doc(hidden)]
+    pub fn check_size(&self) -> Result<(), Refusal> {
+        let items = match self {
+            Self::CreateAcls(items) => items.len(),
+            Self::DeleteAcls(items) => items.len(),
+            Self::AlterUsers(items) => items.len(),
+            Self::SeedUsers(items) => items.len(),
+            Self::AlterQuotas { changes, .. } => changes.len(),
+            _ => 1,
+        };
+        let fits = items <= RECORDS_MAX && codec::encode(self).len() <= CHANGE_SIZE_MAX;
+        if fits { Ok(()) } else { Err(too_large()) }
+    }
+}
+
+fn too_large() -> Refusal {
+    let message = format!(
+        "one request may change at most {RECORDS_MAX} entries and {} MiB; split it",
+        CHANGE_SIZE_MAX >> 20
+    );
+    Refusal::new(ErrorCode::PolicyViolation, message)
+}
+
+/// Decides each item by itself.
+fn each<'a, T, R: IntoIterator<Item = SecurityRecord>>(
+    items: &'a [T],
+    mut decide: impl FnMut(&'a T) -> Result<R, Refusal>,
+) -> Outcome {
+    let mut records = Vec::new();
+    let results = items.iter().map(|item| decide(item).map(|made| records.extend(made))).collect();
+    (records, SecurityReply::Altered(results))
+}
+
+fn check_length(code: ErrorCode, what: &str, text: &str) -> Result<(), Refusal> {
+    match text.len() {
+        0 => refuse(code, format!("the {what} must not be empty")),
+        1..=TEXT_SIZE_MAX => Ok(()),
+        _ => refuse(code, format!("the {what} is longer than {TEXT_SIZE_MAX} bytes")),
+    }
+}

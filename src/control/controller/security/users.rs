@@ -1,0 +1,92 @@
+//! Altering SCRAM credentials, and applying the initial users of a node's settings.
+
+use super::{Outcome, Refusal, UserChange, UserSeed, check_length, each, refuse, repeated};
+use crate::metadata::MetadataImage;
+use crate::metadata::security::{ScramCredential, ScramMechanism, SecurityRecord};
+use crate::protocol::ErrorCode::{DuplicateResource, ResourceNotFound, UnacceptableCredential};
+
+const SALT_SIZE_MAX: usize = 1024;
+
+pub(super) fn alter(image: &MetadataImage, changes: &[UserChange]) -> Outcome {
+    let (users, twice) = (image.scram_users(), repeated(changes.iter().map(|it| &it.name)));
+    each(changes, |UserChange { name, credentials, exists }| {
+        check_length(UnacceptableCredential, "user name", name)?;
+        if twice.contains(name) || !repeated(credentials.iter().map(|it| it.0)).is_empty() {
+            return refuse(DuplicateResource, "the request alters a credential of the user twice");
+        }
+        let current = users.get(name).unwrap_or_default();
+        match (exists, current.is_empty()) {
+            (Some(true), true) => return refuse(ResourceNotFound, "the user does not exist"),
+            (Some(false), false) => return refuse(DuplicateResource, "the user already exists"),
+            _ => {}
+        }
+        let mut records = Vec::new();
+        for (mechanism, credential) in credentials.iter().cloned() {
+            match &credential {
+                Some(credential) => check_credential(mechanism, credential)?,
+                None if current.contains_key(&mechanism) => {}
+                None => {
+                    let message = format!("the {mechanism} credential of the user does not exist");
+                    return refuse(ResourceNotFound, message);
+                }
+            }
+            records.push(SecurityRecord::Scram { user: name.clone(), mechanism, credential });
+        }
+        Ok(records)
+    })
+}
+
+/// Each generation of a user is applied once in the life of a cluster, so a restart never undoes a later change.
+pub(super) fn seed(image: &MetadataImage, seeds: &[UserSeed]) -> Outcome {
+    each(seeds, |seed| {
+        seed.check()?;
+        if seed.is_applied(image) {
+            return Ok(Vec::new());
+        }
+        let UserSeed { name, credentials, generation } = seed;
+        let mut records =
+            vec![SecurityRecord::Seeded { user: name.clone(), generation: *generation }];
+        if *generation > 0 || image.scram_users().get(name).is_none() {
+            // A reset also removes the other mechanism's credential, which has the old password.
+            records.extend(ScramMechanism::VARIANTS.iter().map(|&mechanism| {
+                let credential =
+                    credentials.iter().find(|it| it.0 == mechanism).map(|it| it.1.clone());
+                SecurityRecord::Scram { user: name.clone(), mechanism, credential }
+            }));
+        }
+        Ok(records)
+    })
+}
+
+impl UserSeed {
+    #[doc(hidden)]
+    pub fn is_applied(&self, image: &MetadataImage) -> bool {
+        image.seeded_users().get(&self.name).is_some_and(|applied| applied >= self.generation)
+    }
+
+    #[doc(hidden)]
+    pub fn check(&self) -> Result<(), Refusal> {
+        check_length(UnacceptableCredential, "user name", &self.name)?;
+        self.credentials.iter().try_for_each(|(mechanism, it)| check_credential(*mechanism, it))
+    }
+}
+
+fn check_credential(
+    mechanism: ScramMechanism,
+    credential: &ScramCredential,
+) -> Result<(), Refusal> {
+    let ScramCredential { salt, stored_key, server_key, iterations } = credential;
+    let (min, max) = ScramCredential::ITERATIONS.into_inner();
+    let problem = if *iterations < min {
+        format!("Too few iterations: the minimum is {min}")
+    } else if *iterations > max {
+        format!("Too many iterations: the maximum is {max}")
+    } else if !(1..=SALT_SIZE_MAX).contains(&salt.expose().len()) {
+        format!("the salt must have 1 to {SALT_SIZE_MAX} bytes")
+    } else if [stored_key, server_key].iter().any(|it| it.expose().len() != mechanism.key_size()) {
+        format!("the keys of {mechanism} must have {} bytes", mechanism.key_size())
+    } else {
+        return Ok(());
+    };
+    refuse(UnacceptableCredential, problem)
+}

@@ -1,0 +1,159 @@
+//! Commits a decision that changes many partitions in several batches. Decision 22 has the reasons.
+//!
+//! ```text
+//! partitions whose leader can serve already | the other records | partitions whose leader needs those records
+//! ```
+//! Nothing else is decided between two steps, so they end as a single batch would. A controller that is deposed in between
+//! leaves some partitions changed: the request is repeated, and [`stranded`] finds those that then lack an election.
+//!
+//! Invariant: no step names a leader that is fenced, and a broker is fenced only once it is in no ISR (INV-5, INV-6).
+
+use std::collections::{BTreeSet, VecDeque};
+
+use crate::metadata::{InternalTopic, MetadataImage, MetadataRecord, PartitionChangeRecord};
+use crate::types::{NodeId, TopicIdPartition};
+
+/// Partitions in a step: about 430 KB of records. A decision that changes no more than this takes one batch.
+const STEP_MAX: usize = 4000;
+/// The first step holds only the urgent partitions, but at least this many. Brokers recognise an eviction by it.
+pub const STEP_MIN: usize = 1000;
+
+/// The records of a decision that are not committed yet.
+#[derive(Debug, Default)]
+pub(super) struct Steps {
+    before: VecDeque<PartitionChangeRecord>,
+    /// They take one batch.
+    others: Vec<MetadataRecord>,
+    after: VecDeque<PartitionChangeRecord>,
+    /// A stored answer says that the request is done, so it ends the last step.
+    answers: Vec<MetadataRecord>,
+    step_size: usize,
+}
+
+/// The partition changes on one side of the other records, in the order of their steps.
+#[derive(Default)]
+struct Ranks {
+    /// Of internal topics, or recently written.
+    urgent: Vec<PartitionChangeRecord>,
+    new_leader: Vec<PartitionChangeRecord>,
+    same_leader: Vec<PartitionChangeRecord>,
+    /// Includes the partitions that lose their last leader, which may serve until then.
+    last: Vec<PartitionChangeRecord>,
+}
+
+impl Ranks {
+    fn into_queue(self) -> VecDeque<PartitionChangeRecord> {
+        [self.urgent, self.new_leader, self.same_leader, self.last].into_iter().flatten().collect()
+    }
+}
+
+impl Steps {
+    fn whole(records: Vec<MetadataRecord>) -> Self {
+        Self { others: records, ..Self::default() }
+    }
+
+    /// `image` is the one that `records` were decided on.
+    pub(super) fn plan(
+        image: &MetadataImage,
+        records: Vec<MetadataRecord>,
+        recently_written: impl FnOnce() -> BTreeSet<TopicIdPartition>,
+    ) -> Self {
+        let is_change = |it: &&MetadataRecord| matches!(it, MetadataRecord::PartitionChange(_));
+        if records.iter().filter(is_change).count() <= STEP_MAX || !records.iter().all(may_be_split)
+        {
+            return Self::whole(records);
+        }
+        let recently_written = recently_written();
+        let mut steps = Self::default();
+        let (mut before, mut after) = (Ranks::default(), Ranks::default());
+        let (mut previous, mut may_repeat) = (None, false);
+        for record in records {
+            let change = match record {
+                MetadataRecord::PartitionChange(change) => change,
+                MetadataRecord::Answer { .. } => {
+                    steps.answers.push(record);
+                    continue;
+                }
+                _ => {
+                    steps.others.push(record);
+                    continue;
+                }
+            };
+            let id = TopicIdPartition { topic_id: change.topic_id, partition: change.partition };
+            // A second pass over the partitions may change one again. Its records must stay behind those of the first.
+            may_repeat |= previous.replace(id) >= Some(id);
+            let leader = change.state.leader.known();
+            let is_early = leader.is_none_or(|leader| image.can_serve(leader, id));
+            let side = if is_early { &mut before } else { &mut after };
+            let list = match image.topic_and_partition(id) {
+                _ if may_repeat || leader.is_none() => &mut side.last,
+                _ if recently_written.contains(&id) => &mut side.urgent,
+                Some((topic, _)) if InternalTopic::of_name(&topic.name).is_some() => {
+                    &mut side.urgent
+                }
+                Some((_, old)) if old.leader != change.state.leader => &mut side.new_leader,
+                _ => &mut side.same_leader,
+            };
+            list.push(change);
+        }
+        steps.step_size = (before.urgent.len() + after.urgent.len()).clamp(STEP_MIN, STEP_MAX);
+        (steps.before, steps.after) = (before.into_queue(), after.into_queue());
+        steps
+    }
+
+    /// The records of the next step.
+    pub(super) fn take(&mut self) -> Vec<MetadataRecord> {
+        let size = std::mem::replace(&mut self.step_size, STEP_MAX);
+        let mut records: Vec<_> = take(&mut self.before, size).collect();
+        if self.before.is_empty() {
+            let room = size - records.len();
+            records.append(&mut self.others);
+            records.extend(take(&mut self.after, room));
+            if self.after.is_empty() {
+                records.append(&mut self.answers);
+            }
+        }
+        records
+    }
+
+    pub(super) fn is_done(&self) -> bool {
+        self.before.is_empty() && self.others.is_empty() && self.after.is_empty()
+    }
+}
+
+fn take(
+    changes: &mut VecDeque<PartitionChangeRecord>,
+    count: usize,
+) -> impl Iterator<Item = MetadataRecord> {
+    changes.drain(..count.min(changes.len())).map(MetadataRecord::PartitionChange)
+}
+
+/// Whether a decision with this record may be committed in part, and be decided again.
+fn may_be_split(record: &MetadataRecord) -> bool {
+    matches!(
+        record,
+        MetadataRecord::PartitionChange(_)
+            | MetadataRecord::RegisterBroker(_)
+            | MetadataRecord::UnregisterBroker { .. }
+            | MetadataRecord::BrokerChange(_)
+            | MetadataRecord::Config { .. }
+            | MetadataRecord::Offline { .. }
+            | MetadataRecord::Answer { .. }
+    ) && record.row_change().is_none()
+}
+
+/// The active brokers with a replica of a leaderless partition. After steps that were broken off they may be able to
+/// lead it, and no unfencing is to come that would elect them.
+pub fn stranded(image: &MetadataImage) -> BTreeSet<NodeId> {
+    let partitions = image.topics.values().flat_map(|topic| &topic.partitions);
+    let mut nodes = BTreeSet::new();
+    for partition in partitions.filter(|partition| partition.leader == NodeId::NONE) {
+        nodes.extend(&partition.replicas);
+    }
+    nodes.retain(|node| image.is_active(*node));
+    nodes
+}
+
+#[cfg(test)]
+#[path = "steps_test.rs"]
+mod tests;

@@ -1,0 +1,104 @@
+//! Offsets that a cluster link copies from its source. They never replace what a client has committed on the mirror.
+
+use serde::{Deserialize, Serialize};
+
+use super::GroupShard;
+use super::offsets::COPIED;
+use crate::coordinator::{Changes, Context};
+use crate::protocol::ErrorCode;
+use crate::protocol::kafka::{OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic};
+use crate::types::{Offset, TopicIdPartition};
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkedOffset {
+    pub partition: TopicIdPartition,
+    pub offset: Offset,
+    pub metadata: String,
+    /// Where a local partition ended when it became a mirror. Local commits up to there count as outdated.
+    pub adopted_at: Option<Offset>,
+}
+
+/// What became of one group's offsets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Linked {
+    Copied,
+    /// The group has members or commits of its own here, which were left alone.
+    InUse,
+    Refused(ErrorCode),
+}
+
+impl GroupShard {
+    /// The source's leader epochs mean nothing here, so the commits have none.
+    #[doc(hidden)]
+    pub fn copy_offsets(
+        &mut self,
+        group: &str,
+        offsets: &[LinkedOffset],
+        context: &Context<'_>,
+    ) -> (Changes<Self>, Linked) {
+        let (mut outcome, mut topics) = (Linked::Copied, Vec::new());
+        for it in offsets {
+            let TopicIdPartition { topic_id, partition } = it.partition;
+            let Some(topic) = context.image.topic_by_id(topic_id) else { continue };
+            // Those of a topic that a resync has replaced may not be deleted yet.
+            let known = self.offsets.of(group).and_then(|all| all.get(&*topic.name));
+            let known = known.filter(|known| known.topic_id == topic_id);
+            if let Some(known) = known.and_then(|known| known.partitions.get(&partition)) {
+                let is_same = known.offset == it.offset && *known.metadata == it.metadata;
+                if !known.is_copied() && Some(known.offset) > it.adopted_at {
+                    outcome = if is_same { outcome } else { Linked::InUse };
+                    continue;
+                }
+                // An unchanged offset is written again before it expires.
+                if is_same && context.wall_ms - known.commit_ms < self.config.retention_ms / 2 {
+                    continue;
+                }
+            }
+            let partitions = vec![OffsetCommitPartition {
+                partition_index: partition,
+                committed_offset: it.offset,
+                committed_metadata: Some(it.metadata.clone().into()),
+                ..Default::default()
+            }];
+            topics.push(OffsetCommitTopic { topic_id, partitions, ..Default::default() });
+        }
+        if topics.is_empty() {
+            return (Changes::none(), outcome);
+        }
+        let group_id = group.to_owned().into();
+        let request = OffsetCommitRequest { group_id, topics, ..Default::default() };
+        let (changes, response) = self.commit_until(&request, None, None, COPIED, context);
+        let mut codes =
+            response.topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code);
+        match codes.find(|code| *code != 0).map(ErrorCode::from_code) {
+            None => (changes, outcome),
+            Some(ErrorCode::UnknownMemberId) => (changes, Linked::InUse),
+            Some(code) => (changes, Linked::Refused(code)),
+        }
+    }
+
+    /// A share group's start offsets carry no tag, so they only move forward.
+    #[doc(hidden)]
+    pub fn copy_share_offsets(
+        &mut self,
+        group: &str,
+        offsets: &[LinkedOffset],
+        context: &Context<'_>,
+    ) -> (Changes<Self>, Linked) {
+        let known = self.share_progress(group);
+        let is_ahead = |it: &&LinkedOffset| {
+            known.get(&it.partition).is_none_or(|at| at.start_offset < it.offset)
+        };
+        let ahead: Vec<_> =
+            offsets.iter().filter(is_ahead).map(|it| (it.partition, it.offset)).collect();
+        if ahead.is_empty() {
+            return (Changes::none(), Linked::Copied);
+        }
+        let (changes, results) = self.alter_share_offsets(group, &ahead, context);
+        match results.and_then(|results| results.into_iter().collect()).map_err(|it| it.code) {
+            Ok(()) => (changes, Linked::Copied),
+            Err(ErrorCode::NonEmptyGroup) => (changes, Linked::InUse),
+            Err(code) => (changes, Linked::Refused(code)),
+        }
+    }
+}

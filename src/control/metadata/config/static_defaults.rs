@@ -1,0 +1,165 @@
+//! Topic defaults from the static configuration of nodes.
+//!
+//! A node lists them in the feature map of its registration, as `config:NAME=VALUE`, where older releases store and
+//! ignore them. A broker opens its replicas only with an image that has its current registration, so the defaults apply
+//! from the first moment, and they end with that registration.
+//!
+//! Invariant: for the keys in [`ELECTION_KEYS`], leaders and the controller derive one value from the same image.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use super::defs::{ConfigDef, cluster_defs};
+use super::{StaticConfig, list_items, validate_cluster};
+use crate::metadata::{InternalTopic, MetadataImage, RECOVERY_TIMEOUT, RegisterBrokerRecord};
+use crate::types::{ConfigResource, NodeId};
+
+const PREFIX: &str = "config:";
+
+pub const MIN_ISR: &str = "min.insync.replicas";
+pub(super) const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
+/// Elections depend on these, so they cannot differ between brokers.
+pub(crate) const ELECTION_KEYS: [&str; 3] = [MIN_ISR, UNCLEAN_ELECTION, RECOVERY_TIMEOUT];
+
+const CLEANUP_POLICY: &str = "log.cleanup.policy";
+/// These delete records, and a leader passes its deletions on. One mistaken file must not empty every replica.
+pub(super) const RETENTION_KEYS: [&str; 5] = [
+    "log.retention.ms",
+    "log.retention.bytes",
+    "log.cleaner.delete.retention.ms",
+    "log.cleaner.min.compaction.lag.ms",
+    CLEANUP_POLICY,
+];
+
+impl StaticConfig {
+    /// Adds the topic defaults, and the defaults and bounds of groups, to the features of a registration.
+    pub fn advertise(&self, features: &mut BTreeMap<String, (i16, i16)>) {
+        let names = cluster_defs().filter_map(|def| def.cluster_name);
+        let defaults = names
+            .filter_map(|name| Some((name, validate_cluster(name, self.explicit(name)?).ok()?)));
+        let of_groups = super::group_defs::broker_settings()
+            .filter_map(|name| Some((name, self.explicit(name)?.to_owned())));
+        for (name, value) in defaults.chain(of_groups) {
+            features.insert(format!("{PREFIX}{name}={value}"), (0, 0));
+        }
+    }
+}
+
+impl RegisterBrokerRecord {
+    fn static_defaults(&self) -> impl Iterator<Item = (&str, &str)> {
+        let entries = self.features.range::<str, _>((Bound::Included(PREFIX), Bound::Unbounded));
+        entries.map_while(|(entry, _)| entry.strip_prefix(PREFIX)?.split_once('='))
+    }
+
+    /// The advertised part of the broker's static configuration.
+    #[doc(hidden)]
+    pub fn static_config(&self) -> StaticConfig {
+        let pairs = self.static_defaults().map(|(key, value)| (key.to_owned(), value.to_owned()));
+        StaticConfig::new(&pairs.collect())
+    }
+
+    pub(super) fn static_default(&self, name: &str) -> Option<&str> {
+        self.static_defaults().find(|(key, _)| *key == name).map(|(_, value)| value)
+    }
+}
+
+impl MetadataImage {
+    pub(super) fn static_values(&self, name: &str) -> impl Iterator<Item = &str> {
+        self.brokers.values().filter_map(move |node| node.registration.static_default(name))
+    }
+
+    pub(crate) fn has_static_defaults(&self) -> bool {
+        self.brokers.values().any(|node| node.registration.static_defaults().next().is_some())
+    }
+
+    /// The static value of a broker setting that is in force on a node.
+    pub(crate) fn static_default(&self, name: &str, node_id: NodeId) -> Option<&str> {
+        match ELECTION_KEYS.contains(&name) || RETENTION_KEYS.contains(&name) {
+            true => self.agreed_default(name),
+            false => self.broker(node_id)?.registration.static_default(name),
+        }
+    }
+
+    /// The safest value that any broker has for one of [`ELECTION_KEYS`] or [`RETENTION_KEYS`]. A value less safe than
+    /// the built-in default applies only if every broker sets the key.
+    ///
+    /// Fenced brokers count, so that a failure never changes the rules.
+    #[doc(hidden)]
+    pub fn agreed_default(&self, name: &str) -> Option<&str> {
+        if name == CLEANUP_POLICY {
+            return self.agreed_cleanup_policy();
+        }
+        let safest = self.static_values(name).max_by_key(|value| safety(value))?;
+        let built_in = if name == MIN_ISR { "2" } else { super::cluster_def(name)?.default };
+        let is_set_on_all = || self.static_values(name).count() == self.brokers.len();
+        (safety(safest) >= safety(built_in) || is_set_on_all()).then_some(safest)
+    }
+
+    /// Whether the cluster has a default for `min.insync.replicas`, dynamic or static.
+    #[doc(hidden)]
+    pub fn has_min_isr_default(&self) -> bool {
+        let dynamic = self.configs.get(&ConfigResource::Cluster);
+        dynamic.is_some_and(|it| it.contains_key(MIN_ISR)) || self.agreed_default(MIN_ISR).is_some()
+    }
+
+    /// The policies that every broker has.
+    fn agreed_cleanup_policy(&self) -> Option<&str> {
+        let all_have = |policy: &str| {
+            self.brokers.values().all(|node| {
+                let own = node.registration.static_default(CLEANUP_POLICY).unwrap_or("delete");
+                list_items(own).any(|item| item == policy)
+            })
+        };
+        let any = self.static_values(CLEANUP_POLICY).next()?;
+        Some(match (all_have("compact"), all_have("delete")) {
+            (true, true) => any,
+            (true, false) => "compact",
+            (false, true) => "delete",
+            (false, false) => "",
+        })
+    }
+
+    /// Whether the registrations of other brokers give topics the same configs in both images.
+    pub(crate) fn has_same_agreed_defaults(&self, other: &Self) -> bool {
+        let mut keys = RETENTION_KEYS.into_iter().chain([MIN_ISR]);
+        keys.all(|key| self.agreed_default(key) == other.agreed_default(key))
+    }
+
+    /// The keys for which other brokers' files overrule that of this one.
+    #[doc(hidden)]
+    pub fn overruled_defaults(&self, node_id: NodeId) -> Vec<&'static str> {
+        let Some(broker) = self.broker(node_id) else { return Vec::new() };
+        let is_overruled = |key: &&str| match broker.registration.static_default(key) {
+            Some(own) => self.agreed_default(key) != Some(own),
+            None => {
+                let built_in = super::cluster_def(key).map(|def| def.default);
+                RETENTION_KEYS.contains(key)
+                    && self.agreed_default(key).is_some_and(|it| Some(it) != built_in)
+            }
+        };
+        ELECTION_KEYS.into_iter().chain(RETENTION_KEYS).filter(is_overruled).collect()
+    }
+}
+
+/// Orders the values of an election or retention setting: a higher one risks fewer records.
+fn safety(value: &str) -> i64 {
+    match value {
+        "false" => i64::MAX,
+        unlimited if unlimited.starts_with('-') => i64::MAX,
+        number => number.parse().unwrap_or(0),
+    }
+}
+
+/// Whether a static default applies to a topic. Internal topics ignore those that could drop or refuse their records.
+pub(super) fn is_inherited(topic: &str, def: &ConfigDef, value: &str) -> bool {
+    let Some(internal) = InternalTopic::of_name(topic) else { return true };
+    match def.name {
+        "retention.ms" | "retention.bytes" | "delete.retention.ms" | UNCLEAN_ELECTION => {
+            safety(value) >= safety(def.default)
+        }
+        "max.message.bytes" | "max.decompressed.message.bytes" | "compression.type" => false,
+        // The transaction log has `transaction.state.log.min.isr`.
+        MIN_ISR => internal == InternalTopic::ConsumerOffsets,
+        name => !name.starts_with("message.timestamp."),
+    }
+}

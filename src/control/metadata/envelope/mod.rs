@@ -1,0 +1,181 @@
+//! Tables whose rows are envelopes: the place for new kinds of metadata.
+//!
+//! A record that writes a row is a `Config` record of the topic `/table/NUMBER`, a name that no topic can have. Its key
+//! is the row's key and its value the row's envelope, both in Base64. The image keeps them like its other
+//! [tables](super::tables), so snapshots and clones carry them.
+//!
+//! Invariant: every row of an image was decoded once, by replay or when its snapshot was read.
+
+#[cfg(test)]
+mod envelope_test;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::link::{Link, LinkedAcl, Mirror, MirrorTopic};
+use super::tables::{self, Configs, Table};
+use super::tier::{BucketMark, OnceCompacted, Purge, Tier};
+use super::{FORMAT_LEVEL_MAX, MetadataImage, MetadataRecord};
+use crate::protocol::envelope::{Error, Message, Registry, Schema, Sealed, malformed};
+use crate::types::ConfigResource;
+
+/// Every version of every table.
+const TABLES: Registry<Handler> = Registry::new(&[
+    table::<Link>(),
+    table::<MirrorTopic>(),
+    table::<Mirror>(),
+    table::<LinkedAcl>(),
+    table::<Tier>(),
+    table::<Purge>(),
+    table::<BucketMark>(),
+    table::<OnceCompacted>(),
+    #[cfg(any(test, feature = "testing"))]
+    table::<testing::NoteV1>(),
+    #[cfg(any(test, feature = "testing"))]
+    table::<testing::Note>(),
+]);
+
+const PREFIX: &str = "/table/";
+
+/// The value of a row. Its kind's number names the table.
+pub trait Row: Message {
+    /// The same in all versions.
+    type Key: Serialize + DeserializeOwned;
+
+    /// The change for `kontiki metadata log`, without secrets. `row` is `None` for a removal. Returns `None` for
+    /// bookkeeping.
+    fn describe(image: &MetadataImage, key: &Self::Key, row: Option<&Self>) -> Option<String>;
+}
+
+struct Handler {
+    check: fn(&str, Option<&Sealed>) -> Result<(), Error>,
+    describe: fn(&MetadataImage, &str, Option<&Sealed>) -> Option<String>,
+}
+
+const fn table<R: Row>() -> (Schema, Handler) {
+    let handler = Handler {
+        check: |key, row| decode::<R>(key, row).map(drop),
+        describe: |image, key, row| match decode::<R>(key, row) {
+            Ok((key, row)) => R::describe(image, &key, row.as_ref()),
+            Err(error) => Some(error.to_string()),
+        },
+    };
+    (R::SCHEMA, handler)
+}
+
+fn decode<R: Row>(key: &str, row: Option<&Sealed>) -> Result<(R::Key, Option<R>), Error> {
+    let key = tables::try_decode(key).ok_or_else(|| malformed("invalid row key"))?;
+    Ok((key, row.map(Sealed::open).transpose()?))
+}
+
+fn resource_of(number: u16) -> ConfigResource {
+    ConfigResource::Topic(format!("{PREFIX}{number}").into())
+}
+
+fn number_of(resource: &ConfigResource) -> Option<u16> {
+    let ConfigResource::Topic(name) = resource else { return None };
+    name.strip_prefix(PREFIX)?.parse().ok()
+}
+
+/// The tables among the configs of an image.
+pub(super) fn tables_in(configs: &Configs) -> impl Iterator<Item = &ConfigResource> {
+    let from = configs.range(ConfigResource::Topic(PREFIX.into())..);
+    from.map(|(resource, _)| resource).take_while(|it| number_of(it).is_some())
+}
+
+/// A record that writes or removes a row, not decoded yet.
+pub struct RowChange<'a> {
+    number: u16,
+    key: &'a str,
+    value: Option<&'a str>,
+}
+
+impl MetadataRecord {
+    #[doc(hidden)]
+    pub fn put_row<R: Row>(key: &R::Key, row: &R) -> Self {
+        let (resource, key) = (resource_of(R::SCHEMA.number), tables::encode(key));
+        Self::Config { resource, key, value: Some(Sealed::new(row).to_text()) }
+    }
+
+    #[doc(hidden)]
+    pub fn remove_row<R: Row>(key: &R::Key) -> Self {
+        let (resource, key) = (resource_of(R::SCHEMA.number), tables::encode(key));
+        Self::Config { resource, key, value: None }
+    }
+
+    #[doc(hidden)]
+    pub fn row_change(&self) -> Option<RowChange<'_>> {
+        let Self::Config { resource, key, value } = self else { return None };
+        Some(RowChange { number: number_of(resource)?, key, value: value.as_deref() })
+    }
+}
+
+impl RowChange<'_> {
+    /// An unreadable change passes the controller's gate at the newest level. Replay then refuses it with the reason.
+    pub(super) fn format_level(&self) -> i16 {
+        self.look_up().map_or(FORMAT_LEVEL_MAX, |((schema, _), _)| schema.level)
+    }
+
+    /// See [`Row::describe`].
+    pub fn describe(&self, image: &MetadataImage) -> Option<String> {
+        match self.look_up() {
+            Ok(((_, handler), row)) => (handler.describe)(image, self.key, row.as_ref()),
+            Err(error) => Some(error.to_string()),
+        }
+    }
+
+    fn look_up(&self) -> Result<(&'static (Schema, Handler), Option<Sealed>), Error> {
+        let first_version = TABLES.first_version(self.number)?;
+        let Some(value) = self.value else { return Ok((first_version, None)) };
+        let row = Sealed::from_text(value)?;
+        if row.number() != self.number {
+            return Err(malformed("the row belongs to another table"));
+        }
+        Ok((TABLES.handler_of(&row)?, Some(row)))
+    }
+
+    /// `Err` says why an image at `level` cannot hold the change.
+    fn check(&self, level: i16) -> Result<(), String> {
+        let unreadable = |error| format!("cannot read metadata table {}: {error}", self.number);
+        let ((schema, handler), row) = self.look_up().map_err(unreadable)?;
+        if schema.level > level {
+            let Schema { name, level: needed, .. } = schema;
+            return Err(format!(
+                "{name} needs format level {needed} and the cluster is at level {level}"
+            ));
+        }
+        (handler.check)(self.key, row.as_ref()).map_err(unreadable)
+    }
+}
+
+impl MetadataImage {
+    /// `R` must be the newest version of its kind: it converts the rows of earlier ones.
+    #[doc(hidden)]
+    pub fn rows<R: Row>(&self) -> Table<R::Key, R> {
+        Table::new(self.configs.get(&resource_of(R::SCHEMA.number)), |text| {
+            let row = Sealed::from_text(text).and_then(|row| row.open());
+            row.expect("rows are checked when they enter the image")
+        })
+    }
+
+    pub(super) fn replay_row(&mut self, change: &RowChange<'_>) -> Result<(), String> {
+        change.check(self.format_level())?;
+        let value = change.value.map(str::to_owned);
+        self.set_encoded_row(&resource_of(change.number), change.key.to_owned(), value);
+        Ok(())
+    }
+
+    /// Holds the rows of a snapshot to the rules of replay.
+    pub(super) fn check_rows(&self) -> Result<(), String> {
+        let level = self.format_level();
+        for (resource, rows) in &self.configs {
+            let Some(number) = number_of(resource) else { continue };
+            for (key, value) in rows {
+                RowChange { number, key, value: Some(value) }.check(level)?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,85 @@
+//! The format level: which records, messages and files the nodes of a cluster may write.
+//!
+//! Each registration advertises the levels that its binary supports. The cluster's level is a feature in the image;
+//! it only grows, and only to a level that every node supports. See `docs/upgrades.md`.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use super::{MetadataImage, MetadataRecord, RegisterBrokerRecord};
+
+/// The feature that holds the format level, in images and registrations.
+pub const FORMAT_FEATURE: &str = "metadata.version";
+/// The same feature in Kafka's protocol, where the levels of `metadata.version` stand for Kafka's own releases.
+pub const KAFKA_FORMAT_FEATURE: &str = "kontiki.format.version";
+/// The oldest format level that this build reads and writes.
+pub const FORMAT_LEVEL_MIN: i16 = 1;
+/// The newest format level that this build reads and writes.
+pub const FORMAT_LEVEL_MAX: i16 = 6;
+/// The level of share groups, streams groups, their group configs, and client metrics subscriptions.
+pub const GROUP_TYPES_LEVEL: i16 = 5;
+
+/// What this build advertises in [`RegisterBrokerRecord::features`].
+pub fn supported_features() -> BTreeMap<String, (i16, i16)> {
+    BTreeMap::from([(FORMAT_FEATURE.to_owned(), (FORMAT_LEVEL_MIN, FORMAT_LEVEL_MAX))])
+}
+
+impl MetadataImage {
+    /// The finalised format level. Formats of a higher level must not be sent or replicated.
+    pub fn format_level(&self) -> i16 {
+        self.features.get(FORMAT_FEATURE).map_or(1, |level| (*level).max(1))
+    }
+
+    /// Whether every node can coordinate share groups and streams groups.
+    #[doc(hidden)]
+    pub fn has_all_group_types(&self) -> bool {
+        self.format_level() >= GROUP_TYPES_LEVEL
+    }
+}
+
+impl RegisterBrokerRecord {
+    /// The format levels that the registered binary supports.
+    #[doc(hidden)]
+    pub fn format_levels(&self) -> RangeInclusive<i16> {
+        self.features.get(FORMAT_FEATURE).map_or(1..=1, |(min, max)| *min..=*max)
+    }
+}
+
+impl MetadataRecord {
+    /// The format level that introduced this record.
+    #[doc(hidden)]
+    pub fn format_level(&self) -> i16 {
+        match self {
+            Self::Config { .. } if let Some(change) = self.row_change() => change.format_level(),
+            Self::Config { resource, .. } if resource.is_reserved() => GROUP_TYPES_LEVEL,
+            Self::RegisterBroker(_)
+            | Self::UnregisterBroker { .. }
+            | Self::BrokerChange(_)
+            | Self::Topic(_)
+            | Self::RemoveTopic { .. }
+            | Self::Partition(_)
+            | Self::PartitionChange(_)
+            | Self::Config { .. }
+            | Self::ProducerIds { .. }
+            | Self::FeatureLevel { .. }
+            | Self::BrokerSequence { .. }
+            | Self::Digest { .. }
+            | Self::Offline { .. }
+            | Self::Answer { .. } => 1,
+            Self::Security(_) => super::security::SECURITY_LEVEL,
+            Self::Operation(_) => super::operations::OPERATIONS_LEVEL,
+        }
+    }
+}
+
+/// The version of a batch of `records` on top of `image`: the format level once the batch is applied.
+///
+/// A binary stops at the first batch whose version it does not know, so it cannot become the active controller of a
+/// cluster that has moved past it.
+pub fn batch_version(image: &MetadataImage, records: &[MetadataRecord]) -> u16 {
+    let finalized = records.iter().filter_map(|record| match record {
+        MetadataRecord::FeatureLevel { name, level } if name == FORMAT_FEATURE => Some(*level),
+        _ => None,
+    });
+    finalized.fold(image.format_level(), i16::max).min(FORMAT_LEVEL_MAX).unsigned_abs()
+}

@@ -1,0 +1,172 @@
+//! Cluster links and their mirror topics, as rows of private tables (format level 6).
+//!
+//! An operator changes a [`Link`] and the [`Intent`] of a [`MirrorTopic`]. Only the leader of a partition changes its
+//! [`Mirror`]. The rows of a topic outlive its link, because the cut-over offset stays in force.
+
+mod mirror;
+mod options;
+mod view;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+pub use self::mirror::{CutOver, Intent, Mirror, MirrorState, MirrorTopic, SourceEpochs};
+pub use self::options::LinkOptions;
+pub use self::view::Mirrors;
+use super::MetadataImage;
+use super::envelope::Row;
+use super::security::{AclBinding, SecretBytes};
+use crate::protocol::envelope::{Message, Schema};
+use crate::types::{HostPort, NodeId, Offset, TimestampMs, TopicId};
+
+/// The format level of links.
+pub const LINK_LEVEL: i16 = 6;
+
+/// The first version of a message or row of links.
+pub const fn schema(name: &'static str, number: u16) -> Schema {
+    Schema { name, number, version: 1, level: LINK_LEVEL }
+}
+
+/// How to reach a source cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SourceAccess {
+    pub bootstrap: Vec<HostPort>,
+    /// Kafka's `security.protocol`, `ssl.*` and `sasl.*` client settings. They name no files.
+    pub security: BTreeMap<String, SecretBytes>,
+}
+
+impl SourceAccess {
+    pub fn servers(&self) -> String {
+        Vec::from_iter(self.bootstrap.iter().map(ToString::to_string)).join(",")
+    }
+
+    pub fn security_protocol(&self) -> String {
+        let given = self.security.get("security.protocol").map(SecretBytes::expose);
+        String::from_utf8_lossy(given.unwrap_or(b"PLAINTEXT")).trim().to_uppercase()
+    }
+}
+
+/// Keyed by its name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Link {
+    pub access: SourceAccess,
+    /// Not every Kafka has a UUID here.
+    pub source_cluster_id: String,
+    pub options: LinkOptions,
+    pub is_paused: bool,
+    /// All its topics were cut over, so it creates and synchronises nothing.
+    pub is_cut_over: bool,
+    /// Topics that an operator asked for and that are no mirrors yet.
+    pub pending: BTreeMap<String, Start>,
+    /// Topics that were cut over. If one is deleted here, it does not come back as a mirror.
+    pub released: BTreeSet<String>,
+}
+
+/// How a mirror topic begins.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Start {
+    New,
+    /// A local topic becomes the mirror. Its partitions must end at `ends`, as the source's did at `since_ms`.
+    Adopt {
+        topic_id: TopicId,
+        ends: Vec<Offset>,
+        since_ms: TimestampMs,
+    },
+    /// A new topic takes the place of a local one, whose logs are set aside.
+    Replace {
+        topic_id: TopicId,
+    },
+}
+
+impl Link {
+    /// Whether a source topic of this name is to become a mirror.
+    pub fn wants(&self, topic: &str) -> bool {
+        let options = &self.options;
+        let is_automatic = options.creates_topics || options.topics.iter().any(|it| it == topic);
+        let is_open = !self.is_cut_over && !self.released.contains(topic);
+        self.pending.contains_key(topic) || (is_open && is_automatic && options.has_topic(topic))
+    }
+
+    /// Whether the configs that the link sets on a mirror topic are `wanted`.
+    pub fn has_configs(
+        &self,
+        image: &MetadataImage,
+        topic: &str,
+        wanted: &BTreeMap<String, String>,
+    ) -> bool {
+        let present = image.topic_configs(topic).into_iter().flatten();
+        present
+            .filter(|(key, _)| !LinkOptions::is_local_config(key, self.options.follows_start))
+            .eq(wanted)
+    }
+}
+
+impl Message for Link {
+    const SCHEMA: Schema = schema("Link", 1);
+}
+
+impl Row for Link {
+    type Key = String;
+
+    fn describe(_: &MetadataImage, name: &String, link: Option<&Self>) -> Option<String> {
+        Some(match link {
+            None => format!("link {name} deleted"),
+            Some(link) if link.is_cut_over => format!("link {name} is cut over"),
+            Some(link) if link.is_paused => format!("link {name} is paused"),
+            Some(link) => format!("link {name} mirrors {}", link.access.servers()),
+        })
+    }
+}
+
+/// Marks an ACL that the named link created or adopted, and may therefore remove.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkedAcl;
+
+impl Message for LinkedAcl {
+    const SCHEMA: Schema = schema("LinkedAcl", 4);
+}
+
+impl Row for LinkedAcl {
+    type Key = (String, AclBinding);
+
+    fn describe(_: &MetadataImage, _: &Self::Key, _: Option<&Self>) -> Option<String> {
+        None
+    }
+}
+
+impl MetadataImage {
+    pub(crate) fn mirror_topic(&self, topic: &str) -> Option<MirrorTopic> {
+        self.rows::<MirrorTopic>().get(self.topic_ids.get(topic)?)
+    }
+
+    /// The row of a topic that its link still writes.
+    #[doc(hidden)]
+    pub fn following_mirror(&self, topic: &str) -> Option<MirrorTopic> {
+        self.mirror_topic(topic).filter(|row| row.intent.follows())
+    }
+
+    /// The broker that synchronises the topics, configs, ACLs and group offsets of all links.
+    #[doc(hidden)]
+    pub fn link_coordinator(&self) -> Option<NodeId> {
+        let live = self.brokers.iter().filter(|(_, broker)| !broker.fenced);
+        live.min_by_key(|(id, broker)| (broker.in_controlled_shutdown, **id)).map(|(id, _)| *id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec::testing::Golden;
+
+    #[test]
+    fn the_rows_match_their_golden_bytes() {
+        Golden::new("link-rows")
+            .with::<Link>("Link")
+            .with::<MirrorTopic>("MirrorTopic")
+            .with::<Mirror>("Mirror")
+            .with::<LinkedAcl>("LinkedAcl")
+            .with::<<LinkedAcl as Row>::Key>("LinkedAclKey")
+            .check();
+    }
+}

@@ -1,0 +1,208 @@
+//! What a link mirrors and how often, under the setting names of Confluent's Cluster Linking.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::metadata::InternalTopic;
+use crate::types::nearest;
+use crate::types::units::parse_bytes;
+
+const CREATES_TOPICS: &str = "auto.create.mirror.topics.enable";
+const SYNCS_OFFSETS: &str = "consumer.offset.sync.enable";
+const SYNCS_ACLS: &str = "acl.sync.enable";
+const ADOPTS_ACLS: &str = "acl.sync.adopt";
+const OFFSET_INTERVAL: &str = "consumer.offset.sync.ms";
+const ACL_INTERVAL: &str = "acl.sync.ms";
+const CONFIG_INTERVAL: &str = "topic.config.sync.ms";
+const RETENTION: &str = "mirror.retention";
+const RATE: &str = "link.max.bytes.per.second";
+
+const INTERVALS_MS: std::ops::RangeInclusive<u32> = 100..=3_600_000;
+const PATTERNS_MAX: usize = 10_000;
+const PATTERN_SIZE_MAX: usize = 1000;
+
+/// A pattern is a name, or a prefix followed by `*`. An empty list of wanted names selects all.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkOptions {
+    pub topics: Vec<String>,
+    pub excluded_topics: Vec<String>,
+    pub groups: Vec<String>,
+    pub creates_topics: bool,
+    pub syncs_offsets: bool,
+    pub syncs_acls: bool,
+    /// A local ACL that the source has too counts as copied, so it goes when the source removes it.
+    pub adopts_acls: bool,
+    pub offset_interval_ms: u32,
+    pub acl_interval_ms: u32,
+    pub config_interval_ms: u32,
+    /// Mirrors follow the source's log start, and run no retention.
+    pub follows_start: bool,
+    /// Of all brokers together.
+    pub bytes_per_second: Option<u64>,
+}
+
+impl Default for LinkOptions {
+    fn default() -> Self {
+        Self {
+            topics: Vec::new(),
+            excluded_topics: Vec::new(),
+            groups: Vec::new(),
+            creates_topics: true,
+            syncs_offsets: true,
+            syncs_acls: true,
+            adopts_acls: false,
+            offset_interval_ms: 1000,
+            acl_interval_ms: 5000,
+            config_interval_ms: 5000,
+            follows_start: true,
+            bytes_per_second: None,
+        }
+    }
+}
+
+impl LinkOptions {
+    pub const RATE: &str = RATE;
+    pub const KEYS: [&str; 9] = [
+        CREATES_TOPICS,
+        SYNCS_OFFSETS,
+        SYNCS_ACLS,
+        ADOPTS_ACLS,
+        OFFSET_INTERVAL,
+        ACL_INTERVAL,
+        CONFIG_INTERVAL,
+        RETENTION,
+        RATE,
+    ];
+
+    pub fn matches(pattern: &str, name: &str) -> bool {
+        pattern.strip_suffix('*').map_or(pattern == name, |prefix| name.starts_with(prefix))
+    }
+
+    pub fn has_topic(&self, name: &str) -> bool {
+        let any = |patterns: &[String]| patterns.iter().any(|it| Self::matches(it, name));
+        (self.topics.is_empty() || any(&self.topics))
+            && !any(&self.excluded_topics)
+            && InternalTopic::of_name(name).is_none()
+    }
+
+    pub fn has_group(&self, name: &str) -> bool {
+        self.groups.is_empty() || self.groups.iter().any(|it| Self::matches(it, name))
+    }
+
+    pub fn set(&mut self, key: &str, value: &str) -> Result<(), String> {
+        let value = value.trim();
+        let invalid = |expected: &str| format!("{key}={value}: must be {expected}");
+        let flag = || value.to_lowercase().parse().map_err(|_| invalid("true or false"));
+        let interval = || {
+            let ms = value.parse().ok().filter(|ms| INTERVALS_MS.contains(ms));
+            ms.ok_or_else(|| invalid("between 100 and 3600000"))
+        };
+        match key {
+            CREATES_TOPICS => self.creates_topics = flag()?,
+            SYNCS_OFFSETS => self.syncs_offsets = flag()?,
+            SYNCS_ACLS => self.syncs_acls = flag()?,
+            ADOPTS_ACLS => self.adopts_acls = flag()?,
+            OFFSET_INTERVAL => self.offset_interval_ms = interval()?,
+            ACL_INTERVAL => self.acl_interval_ms = interval()?,
+            CONFIG_INTERVAL => self.config_interval_ms = interval()?,
+            RETENTION if ["source", "own"].contains(&value) => {
+                self.follows_start = value == "source"
+            }
+            RETENTION => return Err(invalid("source or own")),
+            RATE if ["-1", "none"].contains(&value) => self.bytes_per_second = None,
+            RATE => {
+                let rate = parse_bytes(value).filter(|rate| *rate > 0);
+                let expected = || invalid("a positive size such as 50MB, or none");
+                self.bytes_per_second = Some(rate.ok_or_else(expected)?);
+            }
+            _ => {
+                let hint = nearest(key, Self::KEYS).map_or_else(
+                    || format!("the settings are {}", Self::KEYS.join(", ")),
+                    |meant| format!("did you mean {meant}?"),
+                );
+                return Err(format!("{key:?} is not a link setting; {hint}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// The values of [`Self::KEYS`].
+    pub fn settings(&self) -> BTreeMap<String, String> {
+        let values = [
+            self.creates_topics.to_string(),
+            self.syncs_offsets.to_string(),
+            self.syncs_acls.to_string(),
+            self.adopts_acls.to_string(),
+            self.offset_interval_ms.to_string(),
+            self.acl_interval_ms.to_string(),
+            self.config_interval_ms.to_string(),
+            (if self.follows_start { "source" } else { "own" }).to_owned(),
+            self.bytes_per_second.map_or_else(|| "none".to_owned(), |rate| rate.to_string()),
+        ];
+        Self::KEYS.into_iter().map(str::to_owned).zip(values).collect()
+    }
+
+    pub fn check(&self) -> Result<(), String> {
+        let topics = self.topics.iter().chain(&self.excluded_topics);
+        if topics.clone().count() + self.groups.len() > PATTERNS_MAX {
+            return Err(format!("a link takes at most {PATTERNS_MAX} topic and group patterns"));
+        }
+        let is_topic = |pattern: &str| {
+            let name = pattern.strip_suffix('*').unwrap_or(pattern);
+            name.chars().all(|it| it.is_ascii_alphanumeric() || "._-".contains(it))
+        };
+        let is_sized = |pattern: &str| (1..=PATTERN_SIZE_MAX).contains(&pattern.len());
+        let invalid = topics.clone().find(|it| !is_topic(it) || !is_sized(it));
+        if let Some(pattern) = invalid.or(self.groups.iter().find(|it| !is_sized(it))) {
+            return Err(format!("{pattern:.60?} is neither a name nor a prefix followed by *"));
+        }
+        self.settings().iter().try_for_each(|(key, value)| Self::default().set(key, value))
+    }
+
+    /// Whether the operator sets a topic config of a mirror. The link sets all others.
+    pub fn is_local_config(key: &str, follows_start: bool) -> bool {
+        const LOCAL: [&str; 5] = [
+            "min.insync.replicas",
+            "unclean.leader.election.enable",
+            "log.durability",
+            "leader.replication.throttled.replicas",
+            "follower.replication.throttled.replicas",
+        ];
+        LOCAL.contains(&key)
+            || ["remote.", "local.retention."].iter().any(|prefix| key.starts_with(prefix))
+            || (!follows_start && key.starts_with("retention."))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_setting_is_read_back() {
+        let values = ["false", "false", "false", "true", "200", "300", "400", "own", "5000"];
+        let mut options = LinkOptions::default();
+        for (key, value) in LinkOptions::KEYS.into_iter().zip(values) {
+            let before = options.clone();
+            assert!(options.set(key, "x").unwrap_err().starts_with(key));
+            options.set(key, value).unwrap();
+            assert_ne!(options, before, "{key}");
+            assert_eq!(options.settings()[key], value);
+        }
+        assert!(options.set("acl.sync.enabled", "true").unwrap_err().contains("did you mean"));
+    }
+
+    #[test]
+    fn patterns_select_topics() {
+        let list = |names: &[&str]| names.iter().map(|it| (*it).to_owned()).collect();
+        let (topics, excluded_topics) = (list(&["a*", "b", "_*"]), list(&["ax"]));
+        let options = LinkOptions { topics, excluded_topics, ..LinkOptions::default() };
+        let names = ["a", "ab", "ax", "b", "bb", "_schemas", "__consumer_offsets"];
+        let selected: Vec<_> = names.into_iter().filter(|it| options.has_topic(it)).collect();
+        assert_eq!(selected, ["a", "ab", "b", "_schemas"]);
+        for pattern in ["", "a.*b", "a,b"] {
+            assert!(LinkOptions { topics: list(&[pattern]), ..options.clone() }.check().is_err());
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! The link tables of an image, decoded once.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use imbl::OrdMap;
+
+use super::{Link, Mirror, MirrorState, MirrorTopic};
+use crate::metadata::MetadataImage;
+use crate::metadata::envelope::Row;
+use crate::types::{TopicId, TopicIdPartition};
+
+/// Cheap to clone.
+#[derive(Debug, Clone, Default)]
+pub struct Mirrors {
+    pub links: OrdMap<String, Arc<Link>>,
+    pub topics: OrdMap<TopicId, Arc<MirrorTopic>>,
+    pub partitions: OrdMap<TopicIdPartition, Arc<Mirror>>,
+}
+
+impl Mirrors {
+    pub fn is_empty(&self) -> bool {
+        self.links.is_empty() && self.topics.is_empty()
+    }
+
+    /// Moves from the tables of `old` to those of `new`. Returns the partitions whose row or topic row changed.
+    pub fn follow(
+        &mut self,
+        old: &MetadataImage,
+        new: &MetadataImage,
+    ) -> BTreeSet<TopicIdPartition> {
+        if old.configs.ptr_eq(&new.configs) {
+            return BTreeSet::new();
+        }
+        update(&mut self.links, old, new);
+        let mut changed = BTreeSet::from_iter(update(&mut self.partitions, old, new));
+        for topic_id in update(&mut self.topics, old, new) {
+            changed.extend(self.partitions_of(topic_id).map(|(id, _)| *id));
+        }
+        changed
+    }
+
+    pub fn partitions_of(
+        &self,
+        topic_id: TopicId,
+    ) -> impl Iterator<Item = (&TopicIdPartition, &Arc<Mirror>)> {
+        let id = |partition| TopicIdPartition { topic_id, partition };
+        self.partitions.range(id(0)..=id(i32::MAX))
+    }
+
+    pub fn topics_of<'a>(
+        &'a self,
+        link: &'a str,
+    ) -> impl Iterator<Item = (TopicId, &'a Arc<MirrorTopic>)> {
+        let own = self.topics.iter().filter(move |(_, topic)| topic.link.as_deref() == Some(link));
+        own.map(|(id, topic)| (*id, topic))
+    }
+
+    pub fn state(&self, id: TopicIdPartition) -> Option<MirrorState> {
+        let topic = self.topics.get(&id.topic_id)?;
+        let link = topic.link.as_ref().and_then(|name| self.links.get(name));
+        Some(self.partitions.get(&id)?.state(topic.intent, link.is_some_and(|it| it.is_paused)))
+    }
+
+    /// The deleted topics whose logs must be kept.
+    pub fn replaced(&self) -> BTreeSet<TopicId> {
+        self.topics.values().flat_map(|topic| &topic.replaces).copied().collect()
+    }
+}
+
+fn update<R: Row<Key: Ord + Clone>>(
+    decoded: &mut OrdMap<R::Key, Arc<R>>,
+    old: &MetadataImage,
+    new: &MetadataImage,
+) -> Vec<R::Key> {
+    let changes = new.rows::<R>().changes_since(&old.rows());
+    let keys = changes.map(|(key, row)| {
+        match row {
+            Some(row) => decoded.insert(key.clone(), Arc::new(row)),
+            None => decoded.remove(&key),
+        };
+        key
+    });
+    keys.collect()
+}

@@ -1,0 +1,47 @@
+//! Cluster metadata: the records of its log, the immutable image they make, and config definitions.
+//!
+//! `MetadataImage::replay` is the only thing that mutates metadata. Images are cheap to clone (persistent maps), are
+//! shared by `Arc` and never locked. A snapshot is an image; what changed between two images is a `MetadataDelta`,
+//! however many batches lie between them.
+//!
+//! Invariant: no tokio, no clock, no randomness, no `HashMap` iteration, no I/O.
+
+pub mod config;
+mod delta;
+pub mod envelope;
+mod explain;
+mod format_level;
+mod frozen;
+#[cfg(test)]
+mod golden_test;
+mod image;
+mod internal_topic;
+pub mod link;
+mod listeners;
+pub mod operations;
+pub mod partition_limit;
+mod record;
+mod recovery;
+mod replay;
+pub mod security;
+mod shared_states;
+mod snapshot;
+mod stop_impact;
+mod tables;
+#[cfg(any(test, feature = "testing"))]
+pub mod test_support;
+pub mod tier;
+mod well_formed;
+
+pub use config::{Durability, TimestampType, TopicConfig};
+pub use delta::{BrokerDelta, MetadataDelta, PartitionDelta};
+pub use explain::{Explanation, PartitionState, ReplicaVerdict};
+pub use format_level::GROUP_TYPES_LEVEL;
+pub use format_level::{FORMAT_FEATURE, FORMAT_LEVEL_MAX, FORMAT_LEVEL_MIN, supported_features};
+pub use format_level::{KAFKA_FORMAT_FEATURE, batch_version};
+pub use image::{Absence, BrokerImage, MetadataImage, TopicImage};
+pub use internal_topic::{InternalTopic, partition_of};
+pub use record::*;
+pub use recovery::COMPARISON_LEVEL;
+pub(crate) use recovery::RECOVERY_TIMEOUT;
+pub use replay::{ReplayError, Replayed};

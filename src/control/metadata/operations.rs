@@ -1,0 +1,249 @@
+//! Long-running operations that move replicas: the metadata of format level 4. See `docs/decisions/0024-operations.md`.
+//!
+//! Invariant: at most one operation runs, and all that a new controller needs to continue it is in the image.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::tables::{Name, Table};
+use super::{BrokerImage, MetadataImage};
+use crate::types::probes::regressed;
+use crate::types::{NodeId, RaftNodeId, TimestampMs, TopicId, TopicIdPartition};
+
+/// The format level that introduced this metadata.
+pub(crate) const OPERATIONS_LEVEL: i16 = 4;
+/// Operations that are kept after their end.
+const ENDED_MAX: u64 = 50;
+
+/// What an operation is for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OperationGoal {
+    Balance,
+    Decommission {
+        brokers: Vec<NodeId>,
+    },
+    ReplicationFactor {
+        topic_id: TopicId,
+        factor: u16,
+    },
+    /// Assignments that the operator chose.
+    Reassignment,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OperationState {
+    Running,
+    Done,
+    Cancelled,
+    Failed { reason: String },
+}
+
+/// New replicas for one partition, the preferred leader first.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlannedMove {
+    pub partition: TopicIdPartition,
+    pub from: Vec<NodeId>,
+    pub to: Vec<NodeId>,
+    /// Bytes of one replica when the move was planned.
+    pub size: u64,
+}
+
+impl PlannedMove {
+    #[doc(hidden)]
+    pub fn adding(&self) -> impl Iterator<Item = NodeId> {
+        self.to.iter().copied().filter(|node| !self.from.contains(node))
+    }
+
+    /// Bytes to copy.
+    #[doc(hidden)]
+    pub fn bytes(&self) -> u64 {
+        self.size.saturating_mul(self.adding().count() as u64)
+    }
+}
+
+/// Bytes that these moves copy.
+pub fn total_bytes(moves: &[PlannedMove]) -> u64 {
+    moves.iter().map(PlannedMove::bytes).fold(0, u64::saturating_add)
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Operation {
+    /// Counts from 1.
+    pub id: u64,
+    pub goal: OperationGoal,
+    pub state: OperationState,
+    pub principal: String,
+    pub started_ms: TimestampMs,
+    pub ended_ms: Option<TimestampMs>,
+    /// Bytes per second and broker.
+    pub throttle: Option<u64>,
+    pub moves_total: usize,
+    pub moves_done: usize,
+    /// Their partition was deleted, or reassigned by another request.
+    pub moves_skipped: usize,
+    /// So many moves at the end of the plan have not started.
+    pub moves_queued: usize,
+    /// After a cancel: the moves that could not be reverted.
+    pub active: Vec<PlannedMove>,
+    pub bytes_total: u64,
+    /// Of the queued and the active moves.
+    pub bytes_left: u64,
+}
+
+/// The settings of continuous balancing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Balancer {
+    pub interval_seconds: u32,
+    pub throttle: Option<u64>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OperationRecord {
+    /// The whole state of a new or running operation. Its end also removes its plan.
+    State(Operation),
+    /// Replaces the plan of the running operation.
+    Plan(Vec<PlannedMove>),
+    /// The broker is decommissioned, and must not register again with this metadata directory.
+    Removed { node_id: NodeId, disk: Option<RaftNodeId> },
+    /// A new node has taken the id of a decommissioned one.
+    Readmitted { node_id: NodeId },
+    /// `None` turns continuous balancing off.
+    Balancer(Option<Balancer>),
+    /// An operator has set the replication factor of this internal topic, so brokers no longer raise it.
+    FactorChosen { topic_id: TopicId },
+}
+
+impl MetadataImage {
+    #[doc(hidden)]
+    pub fn running_operation(&self) -> Option<Operation> {
+        self.table(Name::RunningOperation).get(&())
+    }
+
+    pub(crate) fn operation_plan(&self) -> Vec<PlannedMove> {
+        self.table(Name::OperationPlan).get(&()).unwrap_or_default()
+    }
+
+    /// Newest first.
+    #[doc(hidden)]
+    pub fn operations(&self) -> Vec<Operation> {
+        let ended = self.table::<u64, Operation>(Name::EndedOperations);
+        let mut all: Vec<_> =
+            ended.iter().map(|(_, it)| it).chain(self.running_operation()).collect();
+        all.sort_unstable_by_key(|it| std::cmp::Reverse(it.id));
+        all
+    }
+
+    #[doc(hidden)]
+    pub fn balancer(&self) -> Option<Balancer> {
+        self.table(Name::Balancer).get(&())
+    }
+
+    #[doc(hidden)]
+    pub fn has_chosen_factor(&self, topic_id: TopicId) -> bool {
+        self.table::<_, ()>(Name::ChosenFactors).get(&topic_id).is_some()
+    }
+
+    /// Decommissioned brokers, each with its metadata directory if it was registered.
+    #[doc(hidden)]
+    pub fn removed_brokers(&self) -> Table<NodeId, Option<RaftNodeId>> {
+        self.table(Name::RemovedBrokers)
+    }
+
+    #[doc(hidden)]
+    pub fn is_removed(&self, node_id: NodeId, disk: RaftNodeId) -> bool {
+        self.removed_brokers().get(&node_id) == Some(Some(disk))
+    }
+
+    /// The brokers that the running operation decommissions.
+    #[doc(hidden)]
+    pub fn decommissioning(&self) -> Vec<NodeId> {
+        match self.running_operation().map(|it| it.goal) {
+            Some(OperationGoal::Decommission { brokers }) => brokers,
+            _ => Vec::new(),
+        }
+    }
+
+    /// Those of `nodes` that hold no replica.
+    #[doc(hidden)]
+    pub fn emptied(&self, nodes: &[NodeId]) -> BTreeSet<NodeId> {
+        let holds = |node| {
+            let mut partitions = self.topics.values().flat_map(|topic| &topic.partitions);
+            partitions.any(|it| it.replicas.contains(node))
+        };
+        nodes.iter().filter(|node| !holds(node)).copied().collect()
+    }
+
+    /// The brokers that may get new partitions: all but those that are being decommissioned. A stopped broker counts,
+    /// because a partition keeps its replicas long after the broker is back.
+    #[doc(hidden)]
+    pub fn placeable_brokers(&self) -> impl Iterator<Item = &BrokerImage> {
+        let leaving = self.decommissioning();
+        self.brokers.values().map(|broker| &**broker).filter(move |broker| {
+            let is_left_out =
+                regressed!(FactorFromLiveBrokers) && broker.in_controlled_shutdown && broker.fenced;
+            !is_left_out && !leaving.contains(&broker.registration.node_id)
+        })
+    }
+
+    pub(super) fn replay_operation(&mut self, record: &OperationRecord) {
+        match record {
+            OperationRecord::State(operation) if operation.state == OperationState::Running => {
+                self.set_row(Name::RunningOperation, &(), Some(operation));
+            }
+            OperationRecord::State(operation) => {
+                self.set_row(Name::RunningOperation, &(), None::<()>);
+                self.set_row(Name::OperationPlan, &(), None::<()>);
+                self.set_row(Name::EndedOperations, &operation.id, Some(operation));
+                let expired = operation.id.saturating_sub(ENDED_MAX);
+                self.set_row(Name::EndedOperations, &expired, None::<()>);
+            }
+            OperationRecord::Plan(moves) => self.set_row(Name::OperationPlan, &(), Some(moves)),
+            OperationRecord::Removed { node_id, disk } => {
+                self.set_row(Name::RemovedBrokers, node_id, Some(disk));
+            }
+            OperationRecord::Readmitted { node_id } => {
+                self.set_row(Name::RemovedBrokers, node_id, None::<()>);
+            }
+            OperationRecord::FactorChosen { topic_id } => {
+                self.set_row(Name::ChosenFactors, topic_id, Some(()))
+            }
+            OperationRecord::Balancer(balancer) => self.set_row(Name::Balancer, &(), *balancer),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec::testing::{Golden, samples};
+    use crate::metadata::FORMAT_FEATURE;
+
+    #[test]
+    fn a_snapshot_with_operations_matches_its_golden_bytes() {
+        let mut image = MetadataImage::default();
+        image.features.insert(FORMAT_FEATURE.to_owned(), OPERATIONS_LEVEL);
+        let samples = samples::<OperationRecord>("r");
+        for label in
+            ["r/2.Done", "r", "r/0.Plan", "r/0.Removed", "r/0.Balancer", "r/0.FactorChosen"]
+        {
+            image.replay_operation(&samples.iter().find(|it| it.label == label).unwrap().value);
+        }
+        assert_eq!(image.configs.len(), 6);
+        let bytes = image.to_snapshot();
+        assert_eq!(MetadataImage::from_snapshot(&bytes).unwrap().operations(), image.operations());
+        Golden::new("operations").with_bytes("Snapshot", "one row in each table", &bytes).check();
+    }
+
+    #[test]
+    fn only_the_latest_ended_operations_are_kept() {
+        let mut image = MetadataImage::default();
+        let sample = samples::<Operation>("o").remove(0).value;
+        for id in 1..=60 {
+            let ended = Operation { id, state: OperationState::Done, ..sample.clone() };
+            image.replay_operation(&OperationRecord::State(ended));
+        }
+        let ids: Vec<_> = image.operations().iter().map(|it| it.id).collect();
+        assert_eq!(ids, Vec::from_iter((11..=60).rev()));
+    }
+}

@@ -1,0 +1,35 @@
+//! What the metadata says about elections that compare logs (`docs/recovery.md`).
+
+use std::time::Duration;
+
+use super::{MetadataImage, PartitionImage};
+use crate::types::{ConfigResource, NodeId};
+
+/// How long an election that rests on one replica's disk waits for the other replicas.
+pub(crate) const RECOVERY_TIMEOUT: &str = "unclean.recovery.timeout.ms";
+pub(super) const RECOVERY_TIMEOUT_DEFAULT: &str = "20000";
+/// The format level from which elections compare logs.
+pub const COMPARISON_LEVEL: i16 = 2;
+
+impl MetadataImage {
+    /// Whether replicas of restarted brokers lead only after a comparison of logs.
+    #[doc(hidden)]
+    pub fn compares_logs(&self) -> bool {
+        self.format_level() >= COMPARISON_LEVEL
+    }
+
+    /// Whether the replica was complete until its broker restarted, and has not been compared since.
+    #[doc(hidden)]
+    pub fn is_unverified(&self, state: &PartitionImage, node: NodeId) -> bool {
+        state.last_known_elr.contains(&node) && self.compares_logs()
+    }
+
+    /// [`Duration::MAX`] where the config is -1.
+    pub(crate) fn recovery_timeout(&self) -> Duration {
+        let configs = self.configs.get(&ConfigResource::Cluster);
+        let value = configs.and_then(|configs| configs.get(RECOVERY_TIMEOUT));
+        let value = value.map(String::as_str).or_else(|| self.agreed_default(RECOVERY_TIMEOUT));
+        let value = value.unwrap_or(RECOVERY_TIMEOUT_DEFAULT);
+        value.parse().map_or(Duration::MAX, Duration::from_millis)
+    }
+}

@@ -1,0 +1,103 @@
+//! The tables of the security metadata, and how its records change them.
+
+use std::collections::BTreeMap;
+
+use super::{
+    AclBinding, DelegationToken, QuotaEntity, QuotaValues, ScramCredential, ScramMechanism,
+    SecurityRecord,
+};
+use crate::metadata::MetadataImage;
+use crate::metadata::tables::{Name, Table, without_tables};
+
+impl MetadataImage {
+    #[doc(hidden)]
+    pub fn acls(&self) -> Table<AclBinding, ()> {
+        self.table(Name::Acls)
+    }
+
+    #[doc(hidden)]
+    pub fn quotas(&self) -> Table<QuotaEntity, QuotaValues> {
+        self.table(Name::Quotas)
+    }
+
+    /// By user name. Each user has at least one credential.
+    #[doc(hidden)]
+    pub fn scram_users(&self) -> Table<String, BTreeMap<ScramMechanism, ScramCredential>> {
+        self.table(Name::Users)
+    }
+
+    /// By token id, including expired tokens that are not removed yet.
+    #[doc(hidden)]
+    pub fn delegation_tokens(&self) -> Table<String, DelegationToken> {
+        self.table(Name::Tokens)
+    }
+
+    /// The stored tokens that this principal requested. Decodes none of them.
+    pub(crate) fn token_count(&self, requester: &str) -> u32 {
+        self.table(Name::TokenCounts).get(&requester.to_owned()).unwrap_or(0)
+    }
+
+    /// The last applied generation of each initial user.
+    pub(crate) fn seeded_users(&self) -> Table<String, u32> {
+        self.table(Name::Seeds)
+    }
+
+    #[doc(hidden)]
+    pub fn scram_credential(
+        &self,
+        user: &str,
+        mechanism: ScramMechanism,
+    ) -> Option<ScramCredential> {
+        self.scram_users().get(&user.to_owned())?.remove(&mechanism)
+    }
+
+    #[doc(hidden)]
+    pub fn delegation_token(&self, token_id: &str) -> Option<DelegationToken> {
+        self.delegation_tokens().get(&token_id.to_owned())
+    }
+
+    /// A copy without ACLs, credentials, quotas, tokens and the other tables.
+    #[doc(hidden)]
+    pub fn without_security(&self) -> Self {
+        Self { configs: without_tables(&self.configs), ..self.clone() }
+    }
+
+    /// Whether the records would make a table grow beyond `size_max` bytes.
+    pub(crate) fn would_outgrow(&self, records: &[SecurityRecord], size_max: usize) -> bool {
+        let mut after = self.clone();
+        records.iter().for_each(|record| after.replay_security(record));
+        self.is_outgrown_in(&after, size_max)
+    }
+
+    pub(in crate::metadata) fn replay_security(&mut self, record: &SecurityRecord) {
+        match record {
+            SecurityRecord::Acl(acl) => self.set_row(Name::Acls, acl, Some(())),
+            SecurityRecord::RemoveAcl(acl) => self.set_row(Name::Acls, acl, None::<()>),
+            SecurityRecord::Scram { user, mechanism, credential } => {
+                let mut credentials = self.scram_users().get(user).unwrap_or_default();
+                match credential {
+                    Some(credential) => credentials.insert(*mechanism, credential.clone()),
+                    None => credentials.remove(mechanism),
+                };
+                self.set_row(Name::Users, user, (!credentials.is_empty()).then_some(credentials));
+            }
+            SecurityRecord::Quota { entity, values } => {
+                self.set_row(Name::Quotas, entity, (!values.is_empty()).then_some(values));
+            }
+            SecurityRecord::Token(token) => self.set_token(&token.token_id, Some(token)),
+            SecurityRecord::RemoveToken { token_id } => self.set_token(token_id, None),
+            SecurityRecord::Seeded { user, generation } => {
+                self.set_row(Name::Seeds, user, Some(generation));
+            }
+        }
+    }
+
+    fn set_token(&mut self, token_id: &str, token: Option<&DelegationToken>) {
+        let old = self.delegation_token(token_id);
+        for (token, change) in old.iter().map(|it| (it, -1)).chain(token.map(|it| (it, 1))) {
+            let count = self.token_count(&token.requester).saturating_add_signed(change);
+            self.set_row(Name::TokenCounts, &token.requester, (count > 0).then_some(count));
+        }
+        self.set_row(Name::Tokens, &token_id, token);
+    }
+}

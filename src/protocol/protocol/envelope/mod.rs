@@ -1,0 +1,200 @@
+//! The private envelope: a numbered, versioned message that travels inside a released type.
+//!
+//! Public enums take no new variant, so new metadata, controller requests, calls and pushes are [`Message`]s. Each
+//! place that receives them has a [`Registry`] of the kinds that it knows. See
+//! `docs/decisions/0027-private-envelope.md`.
+//!
+//! Invariant: an unknown kind or version is an error. It is never skipped or read with another layout.
+
+#[cfg(test)]
+mod envelope_test;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::native::{Frame, Kind};
+use crate::codec;
+
+const MAGIC: [u8; 4] = *b"KTev";
+const WHAT: &str = "envelope";
+
+/// A hello has no other meaning after the handshake. Older releases answer such a call with `WireError::Unexpected`.
+pub const FRAME_KIND: Kind = Kind::Hello;
+
+/// Releases up to level 5 read no envelope. The kinds of unit tests use level 5, so that it can be finalised.
+const LEVEL_MIN: i16 = if cfg!(any(test, feature = "testing")) { 5 } else { 6 };
+
+/// One version of one kind of message.
+#[derive(Debug, Clone, Copy)]
+pub struct Schema {
+    /// For errors and audit events.
+    pub name: &'static str,
+    /// Unique within its registry, and never reused.
+    pub number: u16,
+    /// Counts from 1.
+    pub version: u16,
+    /// The format level that the cluster must have finalised.
+    pub level: i16,
+}
+
+/// A frozen layout. A changed layout is a new type with the same number and the next version.
+pub trait Message: Serialize + DeserializeOwned + Send + 'static {
+    const SCHEMA: Schema;
+
+    /// Converts an earlier version of this kind. A stored kind needs this from its second version on.
+    fn from_older(older: &Sealed) -> Result<Self, Error> {
+        Err(older.unknown_version(Self::SCHEMA))
+    }
+}
+
+/// Why an envelope cannot be read.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    #[error("envelope kind {0} is unknown to this release; upgrade this node")]
+    UnknownKind(u16),
+    #[error("version {version} of {name} is unknown to this release; upgrade this node")]
+    UnknownVersion { name: &'static str, version: u16 },
+    #[error(transparent)]
+    Malformed(#[from] codec::Error),
+}
+
+/// An encoded message: `"KTev" | number u16 | version u16 | body length u64 | body`, little endian.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sealed {
+    magic: [u8; 4],
+    number: u16,
+    version: u16,
+    #[serde(with = "codec::byte_string")]
+    body: Vec<u8>,
+}
+
+impl Sealed {
+    pub fn new<M: Message>(message: &M) -> Self {
+        Self::under(M::SCHEMA, message)
+    }
+
+    /// Seals a value that has no schema of its own, such as a reply under that of its request.
+    pub fn under(schema: Schema, value: &impl Serialize) -> Self {
+        let Schema { number, version, .. } = schema;
+        Self { magic: MAGIC, number, version, body: codec::encode(value) }
+    }
+
+    /// Reads the version of `M`, or converts an earlier one.
+    pub fn open<M: Message>(&self) -> Result<M, Error> {
+        if self.number == M::SCHEMA.number && self.version < M::SCHEMA.version {
+            return M::from_older(self);
+        }
+        self.open_under(M::SCHEMA)
+    }
+
+    /// Reads what [`Sealed::under`] sealed.
+    pub fn open_under<T: DeserializeOwned>(&self, schema: Schema) -> Result<T, Error> {
+        if self.number != schema.number {
+            return Err(Error::UnknownKind(self.number));
+        }
+        if self.version != schema.version {
+            return Err(self.unknown_version(schema));
+        }
+        Ok(codec::decode(schema.name, &self.body, self.body.len() as u64)?)
+    }
+
+    pub fn number(&self) -> u16 {
+        self.number
+    }
+
+    /// For carriers that hold only text.
+    pub fn to_text(&self) -> String {
+        BASE64.encode(codec::encode(self))
+    }
+
+    pub fn from_text(text: &str) -> Result<Self, Error> {
+        Self::from_bytes(&BASE64.decode(text).map_err(|error| malformed(&error.to_string()))?)
+    }
+
+    /// Whether the frame claims to hold an envelope. The body of a real hello begins with 0 or 1.
+    pub fn is_in(frame: &Frame) -> bool {
+        frame.kind == FRAME_KIND && frame.body.starts_with(&MAGIC)
+    }
+
+    pub fn from_frame(frame: &Frame) -> Result<Self, Error> {
+        if !frame.payload.is_empty() {
+            return Err(malformed("its frame has a payload"));
+        }
+        Self::from_bytes(&frame.body)
+    }
+
+    fn from_bytes(bytes: &[u8]) -> Result<Self, Error> {
+        if !bytes.starts_with(&MAGIC) {
+            return Err(malformed("wrong magic number"));
+        }
+        Ok(codec::decode(WHAT, bytes, bytes.len() as u64)?)
+    }
+
+    fn unknown_version(&self, known: Schema) -> Error {
+        Error::UnknownVersion { name: known.name, version: self.version }
+    }
+}
+
+pub fn malformed(reason: &str) -> Error {
+    Error::Malformed(codec::Error::Malformed { what: WHAT, reason: reason.to_owned() })
+}
+
+/// The kinds that one receiver knows, with a handler for each version.
+pub struct Registry<H: 'static>(&'static [(Schema, H)]);
+
+impl<H> Registry<H> {
+    /// # Panics
+    /// If a kind needs a level that older releases support, its versions are not listed in order from 1, or its number
+    /// is taken. In a constant this is a compile error.
+    pub const fn new(entries: &'static [(Schema, H)]) -> Self {
+        let mut at = 0;
+        while at < entries.len() {
+            let schema = entries[at].0;
+            assert!(schema.level >= LEVEL_MIN, "released binaries support this format level");
+            let (mut earlier, mut version) = (0, 1);
+            while earlier < at {
+                if entries[earlier].0.number == schema.number {
+                    version += 1;
+                }
+                earlier += 1;
+            }
+            assert!(schema.version == version, "a number is taken, or a version is missing");
+            at += 1;
+        }
+        Self(entries)
+    }
+
+    pub fn handler_of(&self, sealed: &Sealed) -> Result<&'static (Schema, H), Error> {
+        let first = self.first_version(sealed.number)?;
+        let is_it = |it: &Schema| (it.number, it.version) == (sealed.number, sealed.version);
+        let found = self.0.iter().find(|(schema, _)| is_it(schema));
+        found.ok_or_else(|| sealed.unknown_version(first.0))
+    }
+
+    pub fn first_version(&self, number: u16) -> Result<&'static (Schema, H), Error> {
+        self.0.iter().find(|(schema, _)| schema.number == number).ok_or(Error::UnknownKind(number))
+    }
+}
+
+#[cfg(any(test, feature = "testing"))]
+pub mod testing {
+    //! Envelopes that no release knows.
+
+    use super::{Schema, Sealed};
+
+    pub const fn schema(name: &'static str, number: u16) -> Schema {
+        Schema { name, number, version: 1, level: 5 }
+    }
+
+    /// An unknown kind, an unknown version of `known` and a truncated body, each with words of its error.
+    pub fn unreadable(known: Schema) -> [(Sealed, String); 3] {
+        let name = known.name;
+        [
+            (Sealed::under(Schema { number: 999, ..known }, &()), "kind 999 is unknown".into()),
+            (Sealed::under(Schema { version: 9, ..known }, &()), format!("version 9 of {name} is")),
+            (Sealed::under(known, &()), format!("{name}: malformed")),
+        ]
+    }
+}

@@ -1,0 +1,40 @@
+//! Messages that read the metadata log.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::types::{MetadataIndex, TimestampMs};
+
+pub const METADATA_LOG_LIMIT_MAX: u32 = 1000;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MetadataLogRequest {
+    /// The `next` of the previous page; `None` begins with the newest batch.
+    pub from: Option<MetadataIndex>,
+    /// The page ends with the batch that reaches this many entries.
+    pub limit: u32,
+    /// Empty for all entries.
+    pub contains: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MetadataLogPage {
+    /// Newest first. A page of a search may be empty although `next` is set.
+    pub entries: Vec<MetadataLogEntry>,
+    /// Where older entries continue; null at the start of the retained log.
+    pub next: Option<MetadataIndex>,
+}
+
+/// One request to the controller, and what it changed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MetadataLogEntry {
+    pub index: MetadataIndex,
+    pub time_ms: TimestampMs,
+    pub controller_epoch: u64,
+    /// A user, `controller` or `broker-ID`.
+    pub principal: String,
+    pub request: String,
+    pub changes: Vec<String>,
+    /// Changes that are left out of `changes`.
+    pub more_changes: u64,
+}

@@ -1,0 +1,37 @@
+//! The answer to a request that was understood and not carried out.
+
+use serde::{Deserialize, Serialize};
+
+use super::ErrorCode;
+use super::envelope::Error;
+use crate::types::quota::Exceeded;
+
+/// A refusal: the exact Kafka error code and a sentence for a human.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("{code:?}: {message}")]
+pub struct Refusal {
+    pub code: ErrorCode,
+    pub message: String,
+}
+
+impl Refusal {
+    pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
+        Self { code, message: message.into() }
+    }
+}
+
+impl From<Exceeded> for Refusal {
+    fn from(limit: Exceeded) -> Self {
+        Self::new(ErrorCode::PolicyViolation, limit.to_string())
+    }
+}
+
+impl From<Error> for Refusal {
+    fn from(error: Error) -> Self {
+        let code = match error {
+            Error::UnknownKind(_) | Error::UnknownVersion { .. } => ErrorCode::UnsupportedVersion,
+            Error::Malformed(_) => ErrorCode::InvalidRequest,
+        };
+        Self::new(code, error.to_string())
+    }
+}

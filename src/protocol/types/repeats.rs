@@ -1,0 +1,9 @@
+//! Finds the keys that a request names more than once.
+
+use std::collections::BTreeSet;
+
+/// The keys that occur more than once.
+pub fn repeated<K: Ord + Copy>(keys: impl Iterator<Item = K>) -> BTreeSet<K> {
+    let mut seen = BTreeSet::new();
+    keys.filter(|key| !seen.insert(*key)).collect()
+}

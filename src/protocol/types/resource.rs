@@ -1,0 +1,95 @@
+//! Addresses, and the things that configs belong to.
+
+use std::fmt;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::NodeId;
+
+/// Where a node listens, as `host:port`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Endpoints {
+    pub client: HostPort,
+    pub peer: HostPort,
+    pub admin: HostPort,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct HostPort {
+    pub host: String,
+    pub port: u16,
+}
+
+/// What a dynamic config belongs to.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum ConfigResource {
+    Topic(Arc<str>),
+    Broker(NodeId),
+    /// All brokers.
+    Cluster,
+    /// A group of consumers, whether it is there yet or not.
+    Group(Arc<str>),
+}
+
+/// [`ConfigResource`] is public and stored, so newer kinds are topics with names that no topic can have.
+const SUBSCRIPTION_PREFIX: &str = "/client-metrics/";
+const KEPT_THROTTLES: &str = "/kept-throttles";
+
+impl ConfigResource {
+    /// A client metrics subscription (KIP-714).
+    #[doc(hidden)]
+    pub fn subscription(name: &str) -> Self {
+        Self::Topic(format!("{SUBSCRIPTION_PREFIX}{name}").into())
+    }
+
+    #[doc(hidden)]
+    pub fn subscription_name(&self) -> Option<&str> {
+        let Self::Topic(name) = self else { return None };
+        name.strip_prefix(SUBSCRIPTION_PREFIX)
+    }
+
+    /// Its keys are the topics whose replication throttles stay set after their moves have ended.
+    #[doc(hidden)]
+    pub fn kept_throttles() -> Self {
+        Self::Topic(KEPT_THROTTLES.into())
+    }
+
+    /// Whether it is one of the above, which belong to the cluster and not to a topic.
+    #[doc(hidden)]
+    pub fn is_reserved(&self) -> bool {
+        self.subscription_name().is_some()
+            || matches!(self, Self::Topic(name) if **name == *KEPT_THROTTLES)
+    }
+}
+
+impl fmt::Display for HostPort {
+    /// IPv6 addresses in brackets.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.host.contains(':') {
+            write!(f, "[{}]:{}", self.host, self.port)
+        } else {
+            write!(f, "{}:{}", self.host, self.port)
+        }
+    }
+}
+
+/// A text that is not `host:port`.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0:?} is not HOST:PORT")]
+pub struct InvalidHostPort(String);
+
+impl FromStr for HostPort {
+    type Err = InvalidHostPort;
+
+    fn from_str(text: &str) -> Result<Self, InvalidHostPort> {
+        let invalid = || InvalidHostPort(text.to_owned());
+        let (host, port) = text.rsplit_once(':').ok_or_else(invalid)?;
+        let host = host.strip_prefix('[').and_then(|h| h.strip_suffix(']')).unwrap_or(host);
+        if host.is_empty() {
+            return Err(invalid());
+        }
+        Ok(Self { host: host.to_owned(), port: port.parse().map_err(|_| invalid())? })
+    }
+}

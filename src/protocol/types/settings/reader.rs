@@ -1,0 +1,121 @@
+//! Parses settings from text into typed values, and collects what is wrong with them.
+//!
+//! Invariant: a method that cannot parse a value records a problem that names the key and the value. It then returns a
+//! placeholder, so that all problems are found in one pass; the caller must discard the result if there are any.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::ops::RangeInclusive;
+use std::str::FromStr;
+use std::time::Duration;
+
+use super::keys::KEYS;
+use super::{EXPLICIT, Kind, find};
+
+pub const INT_MAX: i64 = i32::MAX as i64;
+
+/// Has no `Debug`, because the values include passwords.
+pub struct Reader<'a> {
+    /// The settings that were given. The others have their defaults.
+    pub set: BTreeMap<&'a str, &'a str>,
+    pub problems: Vec<String>,
+}
+
+impl<'a> Reader<'a> {
+    /// Reads a node's setting texts. An entry counts as given if [`EXPLICIT`] lists it, if it differs from its default,
+    /// or if there is no such list.
+    pub fn new(texts: &'a BTreeMap<String, String>) -> Self {
+        let mut set = BTreeMap::new();
+        set.extend(texts.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+        if let Some(listed) = set.remove(EXPLICIT) {
+            let listed: BTreeSet<&str> = listed.split(',').collect();
+            for key in KEYS.iter().filter(|key| !listed.contains(key.name)) {
+                if set.get(key.name) == Some(&key.default) {
+                    set.remove(key.name);
+                }
+            }
+        }
+        Self { set, problems: Vec::new() }
+    }
+
+    /// The result of `read`, or every problem that it found.
+    pub fn read<T>(
+        texts: &'a BTreeMap<String, String>,
+        read: impl FnOnce(&mut Self) -> T,
+    ) -> Result<T, Vec<String>> {
+        let mut reader = Self::new(texts);
+        let value = read(&mut reader);
+        if reader.problems.is_empty() { Ok(value) } else { Err(reader.problems) }
+    }
+
+    /// The given value, else Kontiki's default, else Kafka's.
+    pub fn text(&self, name: &str) -> &'a str {
+        let default = || match KEYS.iter().find(|key| key.name == name) {
+            Some(key) => key.default,
+            None => find(name).and_then(|setting| setting.default).unwrap_or(""),
+        };
+        self.set.get(name).copied().unwrap_or_else(default)
+    }
+
+    pub fn parsed<T: FromStr<Err: fmt::Display>>(&mut self, name: &str, otherwise: T) -> T {
+        let text = self.text(name);
+        text.trim().parse().unwrap_or_else(|error| {
+            let missing = text.is_empty() && !self.set.contains_key(name);
+            self.problems.push(if missing {
+                format!("{name} must be set")
+            } else {
+                format!("{name}={text}: {error}")
+            });
+            otherwise
+        })
+    }
+
+    /// `true` or `false`, in any case.
+    pub fn boolean(&mut self, name: &str) -> bool {
+        let text = self.text(name);
+        let canonical = Kind::Boolean.canonical(text);
+        self.problems.extend(canonical.as_ref().err().map(|it| format!("{name}={text}: {it}")));
+        canonical.is_ok_and(|value| value == "true")
+    }
+
+    /// Bounds are inclusive and fit the type.
+    pub fn number<T: TryFrom<i64> + Default>(
+        &mut self,
+        name: &str,
+        bounds: RangeInclusive<i64>,
+    ) -> T {
+        let problems = self.problems.len();
+        let number = self.parsed(name, *bounds.start());
+        let inside = Some(number).filter(|number| bounds.contains(number));
+        if inside.is_none() && problems == self.problems.len() {
+            let (low, high) = (bounds.start(), bounds.end());
+            self.problems.push(format!("{name}={number}: must be between {low} and {high}"));
+        }
+        inside.and_then(|number| T::try_from(number).ok()).unwrap_or_default()
+    }
+
+    /// As [`Reader::number`]; `None` if the setting was not given.
+    pub fn optional<T: TryFrom<i64> + Default>(
+        &mut self,
+        name: &str,
+        bounds: RangeInclusive<i64>,
+    ) -> Option<T> {
+        self.set.contains_key(name).then(|| self.number(name, bounds))
+    }
+
+    /// Any number from `lowest`, moved to the nearest end of `usable`.
+    pub fn clamped<T: TryFrom<i64> + Default>(
+        &mut self,
+        name: &str,
+        lowest: i64,
+        usable: RangeInclusive<i64>,
+    ) -> T {
+        let number: i64 = self.number(name, lowest..=i64::MAX);
+        T::try_from(number.clamp(*usable.start(), *usable.end())).unwrap_or_default()
+    }
+
+    /// In milliseconds, at least 1.
+    pub fn duration(&mut self, name: &str) -> Duration {
+        Duration::from_millis(self.clamped(name, 1, 1..=INT_MAX))
+    }
+}

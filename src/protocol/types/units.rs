@@ -1,0 +1,194 @@
+//! Sizes, rates and durations with units, for the CLI and HTTP. Files and Kafka's protocol take plain numbers.
+
+use std::fmt;
+use std::num::NonZeroU64;
+
+use serde::de::Error;
+use serde::{Deserialize, Deserializer};
+use serde_json::Value;
+
+/// Largest first.
+const SIZES: &[(&str, u64)] = &[
+    ("TiB", 1 << 40),
+    ("TB", 1_000_000_000_000),
+    ("GiB", 1 << 30),
+    ("GB", 1_000_000_000),
+    ("MiB", 1 << 20),
+    ("MB", 1_000_000),
+    ("KiB", 1 << 10),
+    ("kB", 1000),
+    ("B", 1),
+];
+/// Largest first, then those that are accepted but never shown.
+const DURATIONS: &[(&str, u64)] = &[
+    ("d", 86_400_000),
+    ("h", 3_600_000),
+    ("m", 60_000),
+    ("s", 1000),
+    ("ms", 1),
+    ("min", 60_000),
+    ("w", 604_800_000),
+];
+
+/// What a plain number counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Unit {
+    Milliseconds,
+    Bytes,
+    BytesPerSecond,
+}
+
+impl Unit {
+    /// Of a config or quota, by Kafka's naming conventions.
+    pub fn of(key: &str) -> Option<Self> {
+        let ends = |suffixes: &[&str]| suffixes.iter().any(|it| key.ends_with(it));
+        if ends(&[".ms"]) {
+            Some(Self::Milliseconds)
+        } else if ends(&[".bytes", ".buffer.size", ".min.free"]) {
+            Some(Self::Bytes)
+        } else {
+            ends(&[".bytes.per.second", ".throttled.rate", "_byte_rate"])
+                .then_some(Self::BytesPerSecond)
+        }
+    }
+
+    fn multiples(self) -> &'static [(&'static str, u64)] {
+        if self == Self::Milliseconds { DURATIONS } else { SIZES }
+    }
+
+    fn suffix(self) -> &'static str {
+        if self == Self::BytesPerSecond { "/s" } else { "" }
+    }
+
+    /// A decimal number with an optional unit. It must come to a whole number.
+    pub fn parse(self, text: &str) -> Result<u64, &'static str> {
+        self.amount(text.strip_suffix(self.suffix()).unwrap_or(text)).ok_or(match self {
+            Self::Milliseconds => {
+                "expected whole milliseconds, or a duration such as 30s, 15m, 12h or 7d"
+            }
+            Self::Bytes => "expected whole bytes, or a size such as 500kB, 64MiB or 1.5GB",
+            Self::BytesPerSecond => {
+                "expected whole bytes per second, or a rate such as 50MB or 64MiB/s"
+            }
+        })
+    }
+
+    fn amount(self, text: &str) -> Option<u64> {
+        let digits = text.bytes().take_while(|byte| byte.is_ascii_digit() || *byte == b'.').count();
+        let (number, name) = (&text[..digits], text[digits..].trim_start());
+        // `1M` may mean a month.
+        let is_named = |known: &str| {
+            known == name || (self != Self::Milliseconds && known.eq_ignore_ascii_case(name))
+        };
+        let factor = match name {
+            "" => 1,
+            _ => self.multiples().iter().find(|(known, _)| is_named(known))?.1,
+        };
+        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+        let scale = 10_u64.checked_pow(fraction.len().try_into().ok()?)?;
+        let scaled = format!("{whole}{fraction}").parse::<u64>().ok()?.checked_mul(factor)?;
+        (scaled.is_multiple_of(scale) && (factor > 1 || scale == 1)).then_some(scaled / scale)
+    }
+}
+
+pub fn parse_bytes(text: &str) -> Option<u64> {
+    Unit::Bytes.amount(text)
+}
+
+/// The value of a config or quota in Kafka's syntax. One that has no unit is left for the controller to judge.
+pub fn without_unit(key: &str, value: &str) -> Result<String, String> {
+    let text = value.trim();
+    let has_unit =
+        text.starts_with(|c: char| c.is_ascii_digit()) && text.ends_with(char::is_alphabetic);
+    let Some(unit) = Unit::of(key).filter(|_| has_unit) else { return Ok(value.to_owned()) };
+    let amount =
+        unit.parse(text).map_err(|why| format!("{value:?} is not valid for {key}: {why}"))?;
+    Ok(amount.to_string())
+}
+
+/// The value of a config or quota in the largest unit that is exact. [`without_unit`] reverses it.
+pub fn with_unit(key: &str, value: &str) -> Option<String> {
+    let (unit, amount) = (Unit::of(key)?, value.parse::<NonZeroU64>().ok()?.get());
+    let (name, factor) = unit.multiples().iter().find(|it| amount.is_multiple_of(it.1))?;
+    (*factor > 1).then(|| format!("{}{name}{}", amount / factor, unit.suffix()))
+}
+
+/// Reads a throttle from JSON: null, bytes per second, or a text such as `50MB`.
+pub fn throttle<'de, D: Deserializer<'de>>(from: D) -> Result<Option<NonZeroU64>, D::Error> {
+    let value = match Value::deserialize(from)? {
+        Value::String(text) => Unit::BytesPerSecond.parse(&text).map_err(D::Error::custom)?.into(),
+        other => other,
+    };
+    serde_json::from_value(value).map_err(D::Error::custom)
+}
+
+/// Measured bytes, shown with three significant digits as in the console.
+#[derive(Debug, Clone, Copy)]
+pub struct Size(pub u64);
+
+impl fmt::Display for Size {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (mut amount, mut name) = (self.0 as f64, "B");
+        for larger in ["kB", "MB", "GB", "TB", "PB"] {
+            if amount >= 999.5 {
+                (amount, name) = (amount / 1000.0, larger);
+            }
+        }
+        let scale = 10_f64.powi(i32::from(amount < 10.0) + i32::from(amount < 100.0));
+        write!(f, "{} {name}", (amount * scale).round() / scale)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn what_is_shown_reads_back_as_the_same_number() {
+        for (key, typed, plain, shown) in [
+            ("retention.ms", "1w", "604800000", Some("7d")),
+            ("retention.ms", " 1.5 h", "5400000", Some("90m")),
+            ("retention.ms", "7ms", "7", None),
+            ("retention.ms", "0d", "0", None),
+            ("retention.ms", "-1", "-1", None),
+            ("retention.bytes", "1gb", "1000000000", Some("1GB")),
+            ("segment.bytes", "1024MiB", "1073741824", Some("1GiB")),
+            ("producer_byte_rate", "2.5MB", "2500000", Some("2500kB/s")),
+            ("log.cleaner.io.max.bytes.per.second", "1.0E7", "1.0E7", None),
+            ("flush.messages", "1000", "1000", None),
+            ("ssl.key.password", "7d", "7d", None),
+        ] {
+            assert_eq!(without_unit(key, typed).unwrap(), plain);
+            assert_eq!(with_unit(key, plain).as_deref(), shown);
+            assert_eq!(without_unit(key, shown.unwrap_or(plain)).unwrap(), plain);
+        }
+    }
+
+    #[test]
+    fn wrong_ambiguous_and_inexact_units_are_refused() {
+        for text in ["1GB", "1M", "1h30m", "0.5ms", "1s/s", "1é", "9999999999999999d"] {
+            assert!(without_unit("retention.ms", text).unwrap_err().contains("7d"), "{text}");
+        }
+        for text in ["7d", "1G", "1,5GB", "1MB/s", "0.1KiB"] {
+            assert!(without_unit("retention.bytes", text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_throttle_is_a_positive_number_or_a_rate() {
+        for (given, rate) in [(json!(null), 0), (json!(5), 5), (json!("2kB/s"), 2000)] {
+            assert_eq!(throttle(given).unwrap(), NonZeroU64::new(rate));
+        }
+        for given in [json!(0), json!("0MB"), json!("fast"), json!(true)] {
+            assert!(throttle(given).is_err());
+        }
+    }
+
+    #[test]
+    fn sizes_have_three_digits() {
+        let shown = [0, 999, 1234, 45_670, 999_999].map(|bytes| Size(bytes).to_string());
+        assert_eq!(shown, ["0 B", "999 B", "1.23 kB", "45.7 kB", "1 MB"]);
+    }
+}

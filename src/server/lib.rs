@@ -1,0 +1,18 @@
+//! Kontiki's request layer, and its Kafka and native front ends.
+//!
+//! An internal crate without a stable interface: programs depend on `kontiki` or `kontiki-client`.
+
+pub mod logging;
+pub mod schema;
+
+pub mod service;
+
+pub mod server;
+
+use kontiki_broker::{broker, quorum};
+use kontiki_client::{client, net, security};
+use kontiki_control::{controller, coordinator, metadata};
+#[cfg(test)]
+use kontiki_protocol::codec;
+use kontiki_protocol::{protocol, record, types};
+use kontiki_storage::storage;

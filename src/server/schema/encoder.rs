@@ -1,0 +1,88 @@
+//! Encodes JSON with a schema.
+
+use std::sync::Arc;
+
+use prost_reflect::MessageDescriptor;
+
+use super::compiled::Compiled;
+use super::limits::Budget;
+use super::output::Output;
+use super::protobuf::{self, Protobuf};
+use super::registry::Downloaded;
+use super::{Error, Format, Registry, Result, SchemaFile, Selector, json, wire};
+
+#[derive(Debug)]
+pub struct Encoder {
+    file: SchemaFile,
+    prefix: Vec<u8>,
+}
+
+impl Encoder {
+    /// Writes Confluent's wire format. `message` defaults to the first one of a Protobuf schema.
+    pub async fn from_registry(
+        registry: &Arc<Registry>,
+        selector: &Selector,
+        message: Option<&str>,
+    ) -> Result<Self> {
+        Self::selected(registry.select(selector).await, selector, message)
+    }
+
+    /// As [`Self::from_registry`], but refuses JSON Schema, whose validation has no bound on its work.
+    pub async fn for_node(
+        registry: &Arc<Registry>,
+        selector: &Selector,
+        message: Option<&str>,
+    ) -> Result<Self> {
+        let found = match registry.select(selector).await {
+            Ok((_, found)) if found.format == Format::JsonSchema => Err(Error::invalid(
+                "a node does not validate JSON Schema; use `kontiki produce --schema`",
+            )),
+            found => found,
+        };
+        Self::selected(found, selector, message)
+    }
+
+    fn selected(
+        found: Result<(u32, Downloaded)>,
+        selector: &Selector,
+        message: Option<&str>,
+    ) -> Result<Self> {
+        let encoder = found.and_then(|(id, found)| {
+            let encoder = Self::from_file(SchemaFile::new(found.format, &found.sources, message)?);
+            let indexes = match &*encoder.file.schema {
+                Compiled::Protobuf(file) => protobuf::indexes(&encoder.message(file)?),
+                _ => Vec::new(),
+            };
+            Ok(Self { prefix: wire::prefix(id, &indexes), ..encoder })
+        });
+        encoder.map_err(|error| error.within(selector))
+    }
+
+    /// Writes no schema id.
+    pub fn from_file(file: SchemaFile) -> Self {
+        Self { file, prefix: Vec::new() }
+    }
+
+    pub fn encode(&self, text: &[u8]) -> Result<Vec<u8>> {
+        Budget::default().spend_on_json(text)?;
+        let value = serde_json::from_slice::<serde_json::Value>(text);
+        let value = value.map_err(|error| json::json_error(error).within("invalid JSON"))?;
+        if let Some(validator) = &self.file.validator {
+            validator.check(&value)?;
+        }
+        let payload = match &*self.file.schema {
+            Compiled::Avro(avro) => avro.encode(&value)?,
+            Compiled::Protobuf(file) => protobuf::encode(self.message(file)?, text)?,
+            Compiled::Json => {
+                let mut output = Output::default();
+                json::compact(text, &mut output)?;
+                output.finish()?.into_bytes()
+            }
+        };
+        Ok([self.prefix.as_slice(), &payload].concat())
+    }
+
+    fn message(&self, file: &Protobuf) -> Result<MessageDescriptor> {
+        self.file.message.clone().map_or_else(|| file.message_at(&[0]), Ok)
+    }
+}

@@ -1,0 +1,78 @@
+//! A schema that a user of a command chose, such as a local file.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use prost_reflect::MessageDescriptor;
+use serde_json::Value;
+
+use super::compiled::{Compiled, Sources};
+use super::json::Validator;
+use super::limits::Budget;
+use super::{Error, Format, Result};
+use crate::types::text_file::read_text;
+
+#[derive(Debug, Clone)]
+pub struct SchemaFile {
+    pub(super) schema: Arc<Compiled>,
+    /// The Protobuf message, if one was named.
+    pub(super) message: Option<MessageDescriptor>,
+    /// Of a JSON Schema.
+    pub(super) validator: Option<Arc<Validator>>,
+}
+
+impl SchemaFile {
+    /// Whether the name has the extension of a schema file.
+    pub fn is_path(name: &str) -> bool {
+        format_by_extension(name).is_some()
+    }
+
+    /// Also reads the files that the schema imports. Blocks.
+    pub fn load(path: &Path, message: Option<&str>) -> Result<Self> {
+        let root = read_schema(path)?;
+        let loaded = format_of(path, &root).and_then(|format| {
+            let path = Some(path.canonicalize().map_err(Error::invalid)?);
+            Self::new(format, &Sources { root, references: Vec::new(), path }, message)
+        });
+        loaded.map_err(|error| error.within(path.display()))
+    }
+
+    pub(super) fn new(format: Format, sources: &Sources, message: Option<&str>) -> Result<Self> {
+        let schema = Arc::new(Compiled::new(format, sources, &mut Budget::default())?);
+        let message = message.map(|name| schema.message(name)).transpose()?;
+        let validator = (format == Format::JsonSchema).then(|| Validator::new(sources));
+        Ok(Self { schema, message, validator: validator.transpose()?.map(Arc::new) })
+    }
+}
+
+/// Normalizes line endings, because only a line feed ends a Protobuf comment.
+pub(super) fn read_schema(path: &Path) -> Result<String> {
+    Ok(read_text(path).map_err(Error::invalid)?.replace("\r\n", "\n").replace('\r', "\n"))
+}
+
+fn format_by_extension(name: &str) -> Option<Format> {
+    match name.rsplit_once('.')?.1.to_ascii_lowercase().as_str() {
+        "avsc" => Some(Format::Avro),
+        "proto" => Some(Format::Protobuf),
+        "json" => Some(Format::JsonSchema),
+        _ => None,
+    }
+}
+
+fn format_of(path: &Path, text: &str) -> Result<Format> {
+    match format_by_extension(&path.to_string_lossy()) {
+        Some(Format::JsonSchema) => {
+            let json: Value = serde_json::from_str(text).map_err(Error::invalid)?;
+            // It would pass as a JSON Schema that allows everything.
+            if json["schema"].is_string() {
+                return Err(Error::invalid(
+                    "this is a registry's response; save the text of its \"schema\" field instead",
+                ));
+            }
+            let is_avro = json.is_array() || json.is_string() || json["type"] == "record";
+            Ok(if is_avro { Format::Avro } else { Format::JsonSchema })
+        }
+        Some(format) => Ok(format),
+        None => Err(Error::invalid("a schema file's name must end in .avsc, .proto or .json")),
+    }
+}

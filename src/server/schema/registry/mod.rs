@@ -1,0 +1,100 @@
+//! The read-only client of a schema registry with Confluent's REST API.
+//!
+//! One schema at a time is downloaded and compiled, on a thread that exists only for that long.
+
+mod cache;
+mod download;
+#[cfg(test)]
+mod registry_test;
+mod selector;
+mod settings;
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use self::cache::{Cache, Outcome};
+pub(super) use self::download::Downloaded;
+use self::download::{download, id_path, subject_path};
+pub use self::selector::Selector;
+pub use self::settings::RegistrySettings;
+use super::compiled::Compiled;
+use super::limits::Budget;
+use super::wire::SchemaId;
+use super::{Error, Result, STACK_SIZE};
+use crate::types::time;
+
+#[derive(Debug)]
+pub struct Registry {
+    settings: RegistrySettings,
+    cache: Mutex<Cache>,
+    /// The index of the server to ask first. The thread holds this lock, so a cancelled caller cannot start another.
+    server: Arc<tokio::sync::Mutex<usize>>,
+}
+
+impl Registry {
+    pub fn new(settings: RegistrySettings) -> Arc<Self> {
+        Arc::new(Self { settings, cache: Mutex::default(), server: Arc::default() })
+    }
+
+    pub(super) async fn schema(self: &Arc<Self>, id: SchemaId) -> Outcome {
+        if let Some(outcome) = self.cached(id) {
+            return outcome;
+        }
+        let load = move |this: &Self, server: &mut usize| {
+            this.cached(id).unwrap_or_else(|| this.load(id, server))
+        };
+        Box::pin(self.in_turn(load)).await
+    }
+
+    /// The id and text of a schema. Not cached.
+    pub(super) async fn select(self: &Arc<Self>, selector: &Selector) -> Result<(u32, Downloaded)> {
+        let (id, path) = match selector {
+            Selector::Id(id) => (Some(*id), id_path(SchemaId::Number(*id))),
+            Selector::Subject { name, version } => (None, subject_path(name, *version)?),
+        };
+        let found =
+            self.in_turn(move |this, server| download(&this.settings, server, &path)).await?;
+        Ok((id.or(found.id).ok_or_else(|| Error::invalid("the response has no id"))?, found))
+    }
+
+    fn cached(&self, id: SchemaId) -> Option<Outcome> {
+        self.cache.lock().find(id, time::now())
+    }
+
+    fn load(&self, id: SchemaId, server: &mut usize) -> Outcome {
+        let (started, mut budget) = (time::now(), Budget::default());
+        let outcome = download(&self.settings, server, &id_path(id))
+            .and_then(|found| Compiled::new(found.format, &found.sources, &mut budget))
+            .map(Arc::new);
+        let (mut cache, now) = (self.cache.lock(), time::now());
+        if let Err(error) = &outcome {
+            cache.on_failure(error, started, now, self.settings.timeout);
+        }
+        cache.insert(id, outcome.clone(), budget.spent, now);
+        outcome
+    }
+
+    async fn in_turn<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Self, &mut usize) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let this = self.clone();
+        let outcome = async move {
+            let mut server = this.server.clone().lock_owned().await;
+            let (sender, receiver) = oneshot::channel();
+            let thread = std::thread::Builder::new().name("schema-registry".to_owned());
+            let run = move || _ = sender.send(work(&this, &mut server));
+            thread.stack_size(STACK_SIZE).spawn(run).map_err(Error::unavailable)?;
+            receiver.await.map_err(Error::unavailable)?
+        };
+        let outcome = tokio::time::timeout(self.settings.timeout, outcome).await;
+        outcome.unwrap_or_else(|_| Err(timed_out(&self.settings)))
+    }
+}
+
+fn timed_out(settings: &RegistrySettings) -> Error {
+    let ms = settings.timeout.as_millis();
+    Error::unavailable(format!("the schema registry timed out after {ms} ms"))
+}

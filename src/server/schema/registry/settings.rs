@@ -1,0 +1,116 @@
+//! The `schema.registry.*` settings of a node or a command.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use hyper::Uri;
+use hyper::header::HeaderValue;
+
+use crate::net::fetch::parse_http;
+use crate::net::tls::{self, Tls};
+use crate::types::{HostPort, nearest};
+
+const PREFIX: &str = "schema.registry.";
+const URL: &str = "schema.registry.url";
+pub(super) const USER_INFO: &str = "schema.registry.basic.auth.user.info";
+pub(super) const TOKEN: &str = "schema.registry.bearer.auth.token";
+const TIMEOUT: &str = "schema.registry.timeout.ms";
+const KEYS: [&str; 4] = [URL, USER_INFO, TOKEN, TIMEOUT];
+
+const TIMEOUT_MS: u64 = 5000;
+const TIMEOUT_MS_MAX: u64 = 60_000;
+
+#[derive(Clone, PartialEq, Eq)]
+pub struct RegistrySettings {
+    /// The servers of one registry; at least one.
+    pub(super) servers: Vec<(Uri, HostPort)>,
+    pub(super) authorization: Option<HeaderValue>,
+    /// For one schema with its references.
+    pub(super) timeout: Duration,
+    tls: Option<tls::Settings>,
+}
+
+impl RegistrySettings {
+    /// `None` without a URL. Reads the TLS stores, so it blocks. Errors leave out values that may be secret.
+    pub fn read(properties: &BTreeMap<String, String>) -> Result<Option<Self>, String> {
+        let get = |key: &str| properties.get(key).map(|it| it.trim()).filter(|it| !it.is_empty());
+        let timeout_ms = get(TIMEOUT).map_or(Some(TIMEOUT_MS), |text| text.parse().ok());
+        let timeout_ms =
+            timeout_ms.filter(|ms| (1..=TIMEOUT_MS_MAX).contains(ms)).ok_or_else(|| {
+                let text = get(TIMEOUT).unwrap_or_default();
+                format!("{TIMEOUT}={text}: expected a number from 1 to {TIMEOUT_MS_MAX}")
+            })?;
+        let tls = tls_settings(properties)?;
+        let authorization = authorization(get(USER_INFO), get(TOKEN))?;
+        let Some(urls) = get(URL) else {
+            if authorization.is_some() || tls.has_stores() {
+                return Err(format!("{URL} must be set, because a login or store for it is"));
+            }
+            return Ok(None);
+        };
+        let server = |url: &str| parse_http(url.trim()).filter(|_| !url.contains(['?', '#', '@']));
+        let servers = urls.split(',').map(server).collect::<Option<Vec<_>>>().ok_or_else(|| {
+            format!("{URL}: expected http[s]://HOST[:PORT][/PATH]; a login goes in {USER_INFO}")
+        })?;
+        let is_https = |(uri, _): &(Uri, HostPort)| uri.scheme_str() == Some("https");
+        let uses_tls = tls.has_stores() || servers.iter().any(is_https);
+        if uses_tls && !servers.iter().all(is_https) {
+            return Err(format!("{URL}: with TLS, every URL must start with https://"));
+        }
+        let timeout = Duration::from_millis(timeout_ms);
+        let settings = Self { servers, authorization, timeout, tls: uses_tls.then_some(tls) };
+        settings.load_tls()?;
+        Ok(Some(settings))
+    }
+
+    /// Blocks. Reads the stores again, so that replacing them needs no restart.
+    pub(super) fn load_tls(&self) -> Result<Option<Arc<Tls>>, String> {
+        let tls = self.tls.clone().map(|it| Tls::load(it, tls::Metrics::default()));
+        tls.transpose().map_err(tls_problem)
+    }
+}
+
+impl fmt::Debug for RegistrySettings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RegistrySettings").field("servers", &self.servers).finish_non_exhaustive()
+    }
+}
+
+/// Also refuses unknown keys.
+fn tls_settings(properties: &BTreeMap<String, String>) -> Result<tls::Settings, String> {
+    let mut options = BTreeMap::new();
+    for (key, value) in properties.iter().filter(|(key, _)| !KEYS.contains(&key.as_str())) {
+        let Some(name) = key.strip_prefix(PREFIX) else { continue };
+        if !name.starts_with("ssl.") {
+            return Err(match nearest(key, KEYS.iter().copied()) {
+                Some(nearest) => format!("{key} is not supported; did you mean {nearest}?"),
+                None => format!("{key} is not supported; see docs/schemas.md"),
+            });
+        }
+        options.insert(name.to_owned(), value.clone());
+    }
+    tls::Settings::of_client(&options).map_err(tls_problem)
+}
+
+/// Gives the keys in the text their prefix back.
+pub(super) fn tls_problem(reason: String) -> String {
+    format!(" {reason}").replace(" ssl.", &format!(" {PREFIX}ssl.")).split_off(1)
+}
+
+fn authorization(user: Option<&str>, token: Option<&str>) -> Result<Option<HeaderValue>, String> {
+    let text = match (user, token) {
+        (None, None) => return Ok(None),
+        (Some(_), Some(_)) => return Err(format!("set only one of {USER_INFO} and {TOKEN}")),
+        (Some(user), None) if user.contains(':') => format!("Basic {}", STANDARD.encode(user)),
+        (Some(_), None) => return Err(format!("{USER_INFO}: expected USER:PASSWORD")),
+        (None, Some(token)) => format!("Bearer {token}"),
+    };
+    let value = HeaderValue::try_from(text);
+    let mut value = value.map_err(|_| format!("{TOKEN}: contains a control character"))?;
+    value.set_sensitive(true);
+    Ok(Some(value))
+}

@@ -1,0 +1,193 @@
+//! The authorization point, with Kafka's ACL operations and resources.
+//!
+//! Invariant: [`Policy::allows`] is the only caller of the [`Authorizer`].
+
+use std::fmt;
+
+use super::{Policy, RequestContext, Service};
+use crate::controller::Refusal;
+pub use crate::metadata::security::AclOperation;
+use crate::metadata::security::{AclBinding, ResourceType};
+use crate::protocol::ErrorCode;
+use crate::security::acl::operations_of;
+use crate::types::ConfigResource;
+use crate::types::log::debug;
+
+/// The object of an operation. It need not exist.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Resource<'a> {
+    Cluster,
+    Topic(&'a str),
+    /// At least one topic name (Kafka's `authorizeByResourceType`).
+    AnyTopic,
+    Group(&'a str),
+    TransactionalId(&'a str),
+    /// By token id.
+    DelegationToken(&'a str),
+    /// The owner of delegation tokens, as `User:name`.
+    User(&'a str),
+}
+
+impl<'a> Resource<'a> {
+    /// The error code of a denial.
+    pub fn denial_code(self) -> ErrorCode {
+        match self {
+            Self::Cluster => ErrorCode::ClusterAuthorizationFailed,
+            Self::Topic(_) | Self::AnyTopic => ErrorCode::TopicAuthorizationFailed,
+            Self::Group(_) => ErrorCode::GroupAuthorizationFailed,
+            Self::TransactionalId(_) => ErrorCode::TransactionalIdAuthorizationFailed,
+            Self::DelegationToken(_) | Self::User(_) => {
+                ErrorCode::DelegationTokenAuthorizationFailed
+            }
+        }
+    }
+
+    /// Without the name, which a caller that passed a topic id must not learn.
+    fn kind(self) -> &'static str {
+        match self {
+            Self::Cluster => "cluster",
+            Self::Topic(_) | Self::AnyTopic => "topic",
+            Self::Group(_) => "group",
+            Self::TransactionalId(_) => "transactional id",
+            Self::DelegationToken(_) => "delegation token",
+            Self::User(_) => "user",
+        }
+    }
+
+    /// As ACLs name it. [`Resource::AnyTopic`] has no name.
+    pub(crate) fn type_and_name(self) -> (ResourceType, Option<&'a str>) {
+        match self {
+            Self::Cluster => (ResourceType::Cluster, Some(AclBinding::CLUSTER_NAME)),
+            Self::Topic(name) => (ResourceType::Topic, Some(name)),
+            Self::AnyTopic => (ResourceType::Topic, None),
+            Self::Group(name) => (ResourceType::Group, Some(name)),
+            Self::TransactionalId(id) => (ResourceType::TransactionalId, Some(id)),
+            Self::DelegationToken(id) => (ResourceType::DelegationToken, Some(id)),
+            Self::User(name) => (ResourceType::User, Some(name)),
+        }
+    }
+}
+
+/// Decides what a principal may do. Called on the data path, so it must not block.
+pub trait Authorizer: fmt::Debug + Send + Sync {
+    /// Implied operations (Read implies Describe, and so on) are the authorizer's concern.
+    fn allows(
+        &self,
+        context: &RequestContext,
+        operation: AclOperation,
+        resource: Resource<'_>,
+    ) -> bool;
+
+    /// False while the rules for this caller are not loaded.
+    fn is_ready_for(&self, _context: &RequestContext) -> bool {
+        true
+    }
+}
+
+impl Policy {
+    /// Whether the operation is allowed. Call it directly only where a denial is no error, as in a listing.
+    pub fn allows(
+        &self,
+        context: &RequestContext,
+        operation: AclOperation,
+        resource: Resource<'_>,
+    ) -> bool {
+        self.authorizer.as_ref().is_none_or(|it| match context.principal().as_str() {
+            super::Principal::BACKUP => matches!(
+                operation,
+                AclOperation::Read | AclOperation::Describe | AclOperation::DescribeConfigs
+            ),
+            _ => it.allows(context, operation, resource),
+        })
+    }
+
+    /// Requires a permission. Every denial that a client sees as an error is logged here.
+    pub(super) fn require(
+        &self,
+        context: &RequestContext,
+        operation: AclOperation,
+        resource: Resource<'_>,
+    ) -> Result<(), ErrorCode> {
+        if self.allows(context, operation, resource) {
+            return Ok(());
+        }
+        debug!(
+            principal = context.principal().as_str(),
+            address = %context.address(),
+            listener = %context.listener(),
+            ?operation,
+            ?resource,
+            "authorization denied"
+        );
+        self.audit_denial(context, operation, resource);
+        Err(if context.knows_denial_codes() {
+            resource.denial_code()
+        } else {
+            ErrorCode::PolicyViolation
+        })
+    }
+
+    /// [`Policy::require`], with a message.
+    pub fn authorize(
+        &self,
+        context: &RequestContext,
+        operation: AclOperation,
+        resource: Resource<'_>,
+    ) -> Result<(), Refusal> {
+        self.require(context, operation, resource).map_err(|code| {
+            let (principal, kind) = (context.principal().as_str(), resource.kind());
+            let message =
+                format!("authorization failed: {principal} needs {operation:?} on the {kind}");
+            Refusal::new(code, message)
+        })
+    }
+
+    /// Kafka's `authorized_operations` field: one bit for each allowed operation.
+    pub(super) fn authorized_operations(
+        &self,
+        context: &RequestContext,
+        resource: Resource<'_>,
+    ) -> i32 {
+        let operations = operations_of(resource.type_and_name().0);
+        let allowed = operations.iter().filter(|it| self.allows(context, **it, resource));
+        allowed.fold(0, |bits, operation| bits | (1 << *operation as i32))
+    }
+
+    /// Whether nothing can be denied, so that work which only prepares a decision can be skipped.
+    pub(crate) fn allows_all(&self) -> bool {
+        self.authorizer.is_none()
+    }
+}
+
+impl Service {
+    /// See [`Policy::authorize`].
+    pub fn authorize(
+        &self,
+        context: &RequestContext,
+        operation: AclOperation,
+        resource: Resource<'_>,
+    ) -> Result<(), Refusal> {
+        self.policy.authorize(context, operation, resource)
+    }
+
+    /// See [`Policy::allows`].
+    pub fn allows(
+        &self,
+        context: &RequestContext,
+        operation: AclOperation,
+        resource: Resource<'_>,
+    ) -> bool {
+        self.policy.allows(context, operation, resource)
+    }
+}
+
+impl<'a> From<&'a ConfigResource> for Resource<'a> {
+    fn from(resource: &'a ConfigResource) -> Self {
+        match resource {
+            _ if resource.is_reserved() => Self::Cluster,
+            ConfigResource::Topic(name) => Self::Topic(name),
+            ConfigResource::Group(name) => Self::Group(name),
+            ConfigResource::Broker(_) | ConfigResource::Cluster => Self::Cluster,
+        }
+    }
+}

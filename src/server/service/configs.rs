@@ -1,0 +1,196 @@
+//! Operations on the configs of topics, brokers and groups.
+
+use super::{AclOperation, BrokerService, RequestContext, Resource, Service};
+use crate::controller::formats::require_level;
+use crate::controller::{ConfigChange, ConfigOperation, CreatedTopic, Refusal};
+use crate::metadata::GROUP_TYPES_LEVEL;
+use crate::metadata::config::{
+    ConfigEntry, ConfigSource, IO_THREADS, InvalidConfig, MIN_ISR, MinIsr, cluster_def,
+    needs_restart, read_only, validate_topic,
+};
+use crate::net::ConnectionLimits;
+use crate::protocol::ErrorCode;
+use crate::protocol::native::ConfigView;
+use crate::types::{ConfigResource, NodeId, settings};
+
+impl Service {
+    /// Every config of a resource with its effective value.
+    pub fn describe_configs(
+        &self,
+        context: &RequestContext,
+        resource: &ConfigResource,
+    ) -> Result<Vec<ConfigView>, Refusal> {
+        self.authorize_config(context, AclOperation::DescribeConfigs, resource)?;
+        self.node.describe_configs(resource)
+    }
+
+    /// Extends a change so that it deletes every dynamic config that it does not name.
+    pub(crate) fn replacement(
+        &self,
+        context: &RequestContext,
+        mut change: ConfigChange,
+    ) -> Result<ConfigChange, Refusal> {
+        self.authorize_config(context, AclOperation::AlterConfigs, &change.resource)?;
+        let image = self.node.image().without_security();
+        let mut unnamed = image.configs.get(&change.resource).cloned().unwrap_or_default();
+        for (key, _) in &change.operations {
+            unnamed.remove(key);
+        }
+        change
+            .operations
+            .extend(unnamed.into_iter().map(|(key, _)| (key, ConfigOperation::Delete)));
+        Ok(change)
+    }
+
+    /// Authorizes a change, and makes the checks that need this node's static configuration.
+    pub(super) fn admit_config_change(
+        &self,
+        context: &RequestContext,
+        change: &mut ConfigChange,
+    ) -> Result<(), Refusal> {
+        self.authorize_config(context, AclOperation::AlterConfigs, &change.resource)?;
+        if change.resource.subscription_name().is_some() {
+            // A controller of an older release would answer that there is no such topic.
+            require_level(&self.node.image(), GROUP_TYPES_LEVEL)?;
+        }
+        if matches!(change.resource, ConfigResource::Topic(_) | ConfigResource::Group(_))
+            || change.operations.iter().all(|(key, _)| cluster_def(key).is_some())
+        {
+            return Ok(());
+        }
+        let this_node = ConfigResource::Broker(self.node.quorum_status().node_id);
+        let in_force = self.node.describe_configs(&this_node)?;
+        if change.resource == this_node {
+            change.operations.retain(|(key, operation)| !is_restated(&in_force, key, operation));
+            self.drop_restated_passwords(change);
+        }
+        self.check_broker_change(change, &in_force)
+            .and_then(|()| check_thread_step(change, &this_node, &in_force))
+            .and_then(|()| self.check_stores(change))
+            .map_err(|invalid| Refusal::new(ErrorCode::InvalidConfig, invalid.0))
+    }
+
+    /// The controller validates values too, but one of an older release calls every new key unknown.
+    fn check_broker_change(
+        &self,
+        change: &ConfigChange,
+        in_force: &[ConfigView],
+    ) -> Result<(), InvalidConfig> {
+        let image = self.node.image();
+        for (key, operation) in &change.operations {
+            if let ConfigOperation::Set(value) = operation {
+                if find(in_force, key).is_some_and(|config| config.read_only) {
+                    return Err(read_only(key));
+                }
+                image.validate_broker(&change.resource, key, value)?;
+            }
+        }
+        // Connection limits depend on each other, so they are checked as they will be after the change.
+        let after = |key: &str| match change.operations.iter().find(|(name, _)| name == key) {
+            Some((_, ConfigOperation::Set(value))) => Some(value.as_str()),
+            Some(_) => None,
+            None => {
+                let dynamic = image.configs.get(&change.resource).and_then(|it| it.get(key));
+                let inherited = find(in_force, key).filter(|config| config.source != "broker");
+                dynamic.or_else(|| inherited?.value.as_ref()).map(String::as_str)
+            }
+        };
+        ConnectionLimits::parse(&[], after).map(drop).map_err(InvalidConfig)
+    }
+
+    pub(super) fn authorize_config(
+        &self,
+        context: &RequestContext,
+        operation: AclOperation,
+        resource: &ConfigResource,
+    ) -> Result<(), Refusal> {
+        self.authorize(context, operation, resource.into())
+    }
+}
+
+fn find<'a>(configs: &'a [ConfigView], key: &str) -> Option<&'a ConfigView> {
+    configs.iter().find(|config| config.name == key)
+}
+
+/// Kafka's rule, with the words that tools match on: one change may at most halve or double this broker's value.
+fn check_thread_step(
+    change: &ConfigChange,
+    this_node: &ConfigResource,
+    in_force: &[ConfigView],
+) -> Result<(), InvalidConfig> {
+    let applies = |config: &&ConfigView| match &change.resource {
+        ConfigResource::Cluster => config.source != "broker",
+        resource => resource == this_node,
+    };
+    let number = |text: &str| text.trim().parse::<u64>().ok();
+    let current =
+        find(in_force, IO_THREADS).filter(applies).and_then(|it| number(it.value.as_ref()?));
+    let wanted = change.operations.iter().find_map(|(key, operation)| match operation {
+        ConfigOperation::Set(value) if key == IO_THREADS => number(value),
+        _ => None,
+    });
+    let (Some(current), Some(wanted)) = (current, wanted) else { return Ok(()) };
+    if (current / 2..=current * 2).contains(&wanted) {
+        return Ok(());
+    }
+    let rule = if wanted < current { "be at least half" } else { "not be greater than double" };
+    Err(InvalidConfig(format!(
+        "{IO_THREADS}={wanted}: value should {rule} the current value {current}; \
+         change it in steps, then restart the broker"
+    )))
+}
+
+/// Whether the operation gives a setting that needs a restart the value it has.
+fn is_restated(in_force: &[ConfigView], key: &str, operation: &ConfigOperation) -> bool {
+    let ConfigOperation::Set(value) = operation else { return false };
+    let unprefixed = || find(in_force, settings::split_listener_prefix(key)?.1);
+    let current = || find(in_force, key).or_else(unprefixed)?.value.as_deref();
+    needs_restart(key) && current() == Some(value.trim())
+}
+
+impl BrokerService {
+    /// All topics and live brokers, and the groups and client metrics subscriptions that have a config.
+    pub(crate) fn config_resources(
+        &self,
+        context: &RequestContext,
+    ) -> Result<Vec<ConfigResource>, Refusal> {
+        self.authorize(context, AclOperation::DescribeConfigs, Resource::Cluster)?;
+        let image = self.broker.image();
+        let configured = image.configs.keys().filter(|resource| {
+            matches!(resource, ConfigResource::Group(_)) || resource.subscription_name().is_some()
+        });
+        let brokers = self.listed_brokers(&self.view(context)).into_iter();
+        let brokers = brokers.map(|broker| ConfigResource::Broker(NodeId(broker.node_id)));
+        let topics = image.topic_ids.keys().cloned().map(ConfigResource::Topic);
+        Ok(configured.cloned().chain(brokers).chain(topics).collect())
+    }
+
+    /// The configs of a topic that the controller has accepted. It may have been only validated.
+    pub(crate) fn new_topic_configs<'a>(
+        &self,
+        context: &RequestContext,
+        topic: &CreatedTopic,
+        own: impl Fn(&str) -> Option<&'a str>,
+    ) -> Result<Vec<ConfigEntry>, Refusal> {
+        let (broker, resource) = (&self.broker, ConfigResource::Topic(topic.name.as_str().into()));
+        self.authorize_config(context, AclOperation::DescribeConfigs, &resource)?;
+        let mut entries =
+            broker.image().config_entries(&resource, broker.node_id(), broker.static_config());
+        for entry in &mut entries {
+            if let Some(value) = own(&entry.name) {
+                entry.value = validate_topic(&entry.name, value).ok();
+                entry.source = ConfigSource::Topic;
+            } else if entry.name == MIN_ISR && entry.source == ConfigSource::Default {
+                let replicas = topic.replication_factor.unsigned_abs().into();
+                entry.value = Some(MinIsr(None).of(replicas).to_string());
+            }
+        }
+        Ok(entries)
+    }
+
+    /// Partition count and replication factor of an auto-created topic: this broker's if set, else -1 for the controller's.
+    pub(crate) fn auto_create_defaults(&self) -> (i32, i16) {
+        let settings = self.broker.settings();
+        (settings.partition_count.unwrap_or(-1), settings.replication_factor.unwrap_or(-1))
+    }
+}

@@ -1,0 +1,215 @@
+//! The origin of a request: principal, listener, address and client id.
+
+use std::net::IpAddr;
+use std::sync::{Arc, OnceLock};
+
+use super::Claim;
+use crate::protocol::kafka::Text;
+use crate::security::quota::Meter;
+use crate::security::sasl::{Authenticated, Mechanism};
+use crate::types::listener::ListenerName;
+use crate::types::metrics::shortened;
+
+/// An identity in Kafka's form, `User:name`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Principal(Arc<str>);
+
+impl Principal {
+    /// The principal of a connection that did not authenticate.
+    pub fn anonymous() -> Self {
+        Self::user("ANONYMOUS")
+    }
+
+    /// The task of scheduled backups, which may read everything.
+    pub(super) const BACKUP: &str = "backup";
+
+    /// For a task of the node itself. Every user's principal has a prefix, so none can be taken for it.
+    pub fn own(task: &str) -> Self {
+        Self(task.into())
+    }
+
+    pub fn user(name: &str) -> Self {
+        Self(format!("User:{name}").into())
+    }
+
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+/// How a connection got its principal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Authentication {
+    None,
+    Certificate,
+    Sasl(Mechanism),
+    /// A SCRAM credential in the metadata, with a password that is not in this node's settings.
+    StoredUser(Mechanism),
+    /// A delegation token, over this SCRAM mechanism.
+    Token(Mechanism),
+}
+
+/// The origin of a request. Created once per connection; a copy for a request allocates nothing.
+#[derive(Debug, Clone)]
+pub struct RequestContext {
+    connection: Arc<Connection>,
+    client_id: Option<Text>,
+    throttling: Throttling,
+}
+
+#[derive(Debug, Clone, Default)]
+struct Throttling {
+    meter: Option<Arc<Meter>>,
+    is_permissive: bool,
+}
+
+#[derive(Debug, Clone)]
+struct Connection {
+    authentication: Authentication,
+    claim: Option<Arc<Claim>>,
+    principal: Principal,
+    listener: ListenerName,
+    address: IpAddr,
+    knows_denial_codes: bool,
+    socket: Option<Arc<ClientSocket>>,
+}
+
+/// What client metrics subscriptions can match of a Kafka connection. It outlives a login.
+#[derive(Debug)]
+pub(crate) struct ClientSocket {
+    pub(super) port: u16,
+    /// Name and version, from ApiVersions.
+    pub(super) software: OnceLock<(String, String)>,
+}
+
+impl ClientSocket {
+    pub(crate) fn new(port: u16) -> Arc<Self> {
+        Arc::new(Self { port, software: OnceLock::new() })
+    }
+}
+
+impl RequestContext {
+    pub fn new(principal: Principal, listener: ListenerName, address: IpAddr) -> Self {
+        let connection = Connection {
+            authentication: Authentication::None,
+            claim: None,
+            principal,
+            listener,
+            address,
+            knows_denial_codes: true,
+            socket: None,
+        };
+        Self {
+            connection: Arc::new(connection),
+            client_id: None,
+            throttling: Throttling::default(),
+        }
+    }
+
+    pub fn of_login(login: &Authenticated, listener: ListenerName, address: IpAddr) -> Self {
+        let authentication = match login.token_id {
+            Some(_) => Authentication::Token(login.mechanism),
+            None if login.is_stored_user => Authentication::StoredUser(login.mechanism),
+            None => Authentication::Sasl(login.mechanism),
+        };
+        Self::new(Principal::user(&login.user), listener, address).authenticated_by(authentication)
+    }
+
+    pub fn authenticated_by(mut self, authentication: Authentication) -> Self {
+        Arc::make_mut(&mut self.connection).authentication = authentication;
+        self
+    }
+
+    pub(crate) fn on_socket(mut self, socket: Arc<ClientSocket>) -> Self {
+        Arc::make_mut(&mut self.connection).socket = Some(socket);
+        self
+    }
+
+    pub(super) fn socket(&self) -> Option<&ClientSocket> {
+        self.connection.socket.as_deref()
+    }
+
+    /// Remembers the first software that the client names.
+    pub(crate) fn note_software(&self, name: &str, version: &str) {
+        if let Some(socket) = self.socket().filter(|_| !name.is_empty()) {
+            socket.software.get_or_init(|| (shortened(name).into(), shortened(version).into()));
+        }
+    }
+
+    /// Carries a claim until the login, when `Service::apply_claim` judges it.
+    pub(crate) fn claiming(mut self, claim: Claim) -> Self {
+        Arc::make_mut(&mut self.connection).claim = Some(Arc::new(claim));
+        self
+    }
+
+    pub(crate) fn claim(&self) -> Option<Arc<Claim>> {
+        self.connection.claim.clone()
+    }
+
+    /// For a native client of format level 1, which cannot decode a reply with Kafka's authorization errors.
+    pub(crate) fn without_denial_codes(mut self) -> Self {
+        Arc::make_mut(&mut self.connection).knows_denial_codes = false;
+        self
+    }
+
+    pub(super) fn knows_denial_codes(&self) -> bool {
+        self.connection.knows_denial_codes
+    }
+
+    pub(crate) fn authentication(&self) -> Authentication {
+        self.connection.authentication
+    }
+
+    /// An anonymous client on loopback and the default listener.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn for_test() -> Self {
+        Self::new(Principal::anonymous(), ListenerName::default(), [127, 0, 0, 1].into())
+    }
+
+    /// The context of one request on this connection.
+    pub(crate) fn with_client_id(&self, client_id: Option<Text>) -> Self {
+        Self { connection: self.connection.clone(), client_id, throttling: Throttling::default() }
+    }
+
+    pub(crate) fn with_meter(mut self, meter: Option<Arc<Meter>>) -> Self {
+        self.throttling.meter = meter;
+        self
+    }
+
+    /// `None` if no quota applies to this request.
+    pub(crate) fn meter(&self) -> Option<&Arc<Meter>> {
+        self.throttling.meter.as_ref()
+    }
+
+    /// A permissive request over `controller_mutation_rate` is delayed instead of refused.
+    pub(crate) fn permissive(mut self, is_permissive: bool) -> Self {
+        self.throttling.is_permissive = is_permissive;
+        self
+    }
+
+    pub(super) fn is_permissive(&self) -> bool {
+        self.throttling.is_permissive
+    }
+
+    /// Drops the client id, which is a slice of the request and keeps all of it in memory.
+    pub(crate) fn release_client_id(&mut self) {
+        self.client_id = None;
+    }
+
+    pub fn principal(&self) -> &Principal {
+        &self.connection.principal
+    }
+
+    /// The listener that accepted the connection. Broker addresses in a response are those of this listener.
+    pub fn listener(&self) -> &ListenerName {
+        &self.connection.listener
+    }
+
+    pub fn address(&self) -> IpAddr {
+        self.connection.address
+    }
+
+    pub(crate) fn client_id(&self) -> Option<&Text> {
+        self.client_id.as_ref()
+    }
+}

@@ -1,0 +1,241 @@
+//! Requests that clients send to the active controller, and the permission that each needs.
+//!
+//! The node that receives a request authorizes it and forwards the allowed items under the caller's principal.
+
+use std::mem;
+use std::time::Duration;
+
+use super::AclOperation::{Alter, Create, Delete, Describe};
+use super::denied::Denied;
+use super::{Policy, RequestContext, Resource, Service};
+use crate::controller::{
+    ControllerCall, ControllerReply, ControllerRequest, OperationRequest, Refusal, TopicSelector,
+};
+use crate::protocol::ErrorCode;
+use crate::protocol::native::{Frame, Kind};
+use crate::types::{MetadataIndex, random};
+
+impl Policy {
+    pub(super) fn require_deletion_enabled(&self) -> Result<(), Refusal> {
+        if self.delete_topic_enable { Ok(()) } else { Err(deletion_disabled()) }
+    }
+
+    /// Checks a frame from another node. Kafka reads `delete.topic.enable` on the controller, so brokers may not have it.
+    pub fn refuse_forwarded(&self, frame: &Frame) -> Option<Refusal> {
+        if self.delete_topic_enable || frame.kind != Kind::Controller {
+            return None;
+        }
+        let call: ControllerCall = frame.body().ok()?;
+        matches!(call.request, ControllerRequest::DeleteTopics { .. }).then(deletion_disabled)
+    }
+}
+
+fn deletion_disabled() -> Refusal {
+    let message = "topic deletion is disabled by delete.topic.enable=false";
+    Refusal::new(ErrorCode::TopicDeletionDisabled, message)
+}
+
+pub(super) fn for_nodes_only() -> Refusal {
+    let message = "only nodes may send this request, on the controller listener";
+    Refusal::new(ErrorCode::InvalidRequest, message)
+}
+
+impl Service {
+    /// Has the active controller decide, and waits until every live broker serves the result. Denied items have their
+    /// errors among the results. REQUEST_TIMED_OUT means that the request may have been applied.
+    pub async fn submit(
+        &self,
+        context: &RequestContext,
+        request: ControllerRequest,
+        timeout: Duration,
+    ) -> Result<ControllerReply, Refusal> {
+        self.submit_call(context, ControllerCall::new("", request), timeout).await
+    }
+
+    /// As [`Service::submit`], with the client's idempotency key. The principal that the client claims is ignored.
+    pub(crate) async fn submit_call(
+        &self,
+        context: &RequestContext,
+        mut call: ControllerCall,
+        timeout: Duration,
+    ) -> Result<ControllerReply, Refusal> {
+        if let Some(described) = self.describe_security(context, &call.request).await {
+            return described;
+        }
+        if let ControllerRequest::Operation(request) = &call.request
+            && request.is_describe()
+        {
+            return Box::pin(self.describe_operations(context, request)).await;
+        }
+        context.principal().as_str().clone_into(&mut call.principal);
+        let mut trail = self.trail(context, || self.changes_of(&call.request));
+        let denied = trail.admitted(self.admit(context, &mut call.request))?;
+        let empty_reply = reply_without_items(&call.request, self.node.image().index);
+        if empty_reply.is_some() || !call.request.must_happen_once() {
+            // The controller would store the answer, and such a request may have needed no permission.
+            call.once = None;
+        }
+        let mut reply = match empty_reply {
+            Some(reply) if !denied.is_empty() => reply,
+            _ => trail
+                .decided(Box::pin(self.forward_within_quota(context, call, timeout)).await)
+                .map_err(|refusal| self.hide_last_replica(context, refusal))?,
+        };
+        match &mut reply {
+            ControllerReply::Security { reply, .. } => self.sign_created(context, reply),
+            ControllerReply::CreateTopics { results, .. } => {
+                for refusal in results.iter_mut().filter_map(|it| it.as_mut().err()) {
+                    self.hide_colliding_topic(context, refusal);
+                }
+                *results = denied.merge(mem::take(results))
+            }
+            ControllerReply::DeleteTopics { results, .. } => {
+                *results = denied.merge(mem::take(results))
+            }
+            ControllerReply::CreatePartitions { results, .. }
+            | ControllerReply::AlterConfigs { results, .. } => {
+                *results = denied.merge(mem::take(results))
+            }
+            _ => {}
+        }
+        Ok(reply)
+    }
+
+    /// Removes the denied items of a request, or refuses all of it. No wildcard arm: a new request needs a rule.
+    fn admit(
+        &self,
+        context: &RequestContext,
+        request: &mut ControllerRequest,
+    ) -> Result<Denied<Refusal>, Refusal> {
+        let on_cluster = |operation| {
+            self.authorize(context, operation, Resource::Cluster).map(|()| Denied::none())
+        };
+        if let Some(opened) = request.enveloped() {
+            return self.require_access(context, &opened?.access).map(|()| Denied::none());
+        }
+        match request {
+            ControllerRequest::CreateTopics { topics, .. } => {
+                // A client must not choose an id: that of a deleted topic could bring its records back.
+                for topic in topics.iter_mut() {
+                    topic.topic_id = random::uuid();
+                }
+                if self.allows(context, Create, Resource::Cluster) {
+                    return Ok(Denied::none());
+                }
+                Ok(Denied::remove(topics, |it| {
+                    self.authorize(context, Create, Resource::Topic(&it.name))
+                }))
+            }
+            ControllerRequest::DeleteTopics { topics } => {
+                self.policy.require_deletion_enabled()?;
+                if self.allows(context, Delete, Resource::Cluster) {
+                    return Ok(Denied::none());
+                }
+                Ok(Denied::remove(topics, |it| self.authorize_deletion(context, it)))
+            }
+            ControllerRequest::CreatePartitions { topics, .. } => {
+                Ok(Denied::remove(topics, |it| {
+                    self.authorize(context, Alter, Resource::Topic(&it.name))
+                }))
+            }
+            ControllerRequest::AlterConfigs { changes, .. } => {
+                Ok(Denied::remove(changes, |it| self.admit_config_change(context, it)))
+            }
+            ControllerRequest::Drain { .. }
+            | ControllerRequest::FinalizeFormat { .. }
+            | ControllerRequest::UnregisterBroker { .. }
+            | ControllerRequest::ElectLeaders { .. }
+            | ControllerRequest::ElectUnclean { .. }
+            | ControllerRequest::Reassign { .. }
+            | ControllerRequest::AddVoter { .. }
+            | ControllerRequest::RemoveVoter { .. }
+            | ControllerRequest::TransferController { .. } => on_cluster(Alter),
+            ControllerRequest::DescribeQuorum => on_cluster(Describe),
+            ControllerRequest::Security(request) => {
+                self.admit_security(context, request).map(|()| Denied::none())
+            }
+            ControllerRequest::Operation(OperationRequest::Advance { .. }) => Err(for_nodes_only()),
+            ControllerRequest::Operation(_) => on_cluster(Alter),
+            // No permission makes a client a node.
+            ControllerRequest::RegisterBroker(_)
+            | ControllerRequest::Heartbeat(_)
+            | ControllerRequest::AlterPartition(_)
+            | ControllerRequest::ReportOffline(_)
+            | ControllerRequest::ReportLogs(_)
+            | ControllerRequest::AllocateProducerIds { .. } => Err(for_nodes_only()),
+        }
+    }
+
+    /// The controller names the topic that a new name collides with, and does not know the caller's permissions.
+    fn hide_colliding_topic(&self, context: &RequestContext, refusal: &mut Refusal) {
+        if let Some((name, rest)) = refusal.message.split_once(" collides with existing topic ")
+            && let Some((other, reason)) = rest.split_once(':')
+            && !self.allows(context, Describe, Resource::Topic(other))
+        {
+            refusal.message = format!("{name} collides with another name:{reason}");
+        }
+    }
+
+    /// A refused drain names a partition, whose topic the caller may not be allowed to describe.
+    fn hide_last_replica(&self, context: &RequestContext, mut refusal: Refusal) -> Refusal {
+        const WORDS: &str = " is the only in-sync replica of ";
+        if let Some((node, rest)) = refusal.message.split_once(WORDS)
+            && let Some((partition, advice)) = rest.split_once(',')
+            && let Some((topic, _)) = partition.rsplit_once('-')
+            && !self.allows(context, Describe, Resource::Topic(topic))
+        {
+            refusal.message = format!("{node}{WORDS}a partition,{advice}");
+        }
+        refusal
+    }
+
+    fn authorize_deletion(
+        &self,
+        context: &RequestContext,
+        topic: &TopicSelector,
+    ) -> Result<(), Refusal> {
+        let image = self.node.image();
+        match topic {
+            // An id that is unknown here is not forwarded: the controller may know it, and would delete it unchecked.
+            TopicSelector::Id(id) => match image.topic_by_id(*id) {
+                Some(topic) => self.authorize(context, Delete, Resource::Topic(&topic.name)),
+                None => Err(Refusal::new(
+                    ErrorCode::UnknownTopicId,
+                    format!("there is no topic with id {id}"),
+                )),
+            },
+            TopicSelector::Name(name) => {
+                self.authorize(context, Describe, Resource::Topic(name))?;
+                match self.authorize(context, Delete, Resource::Topic(name)) {
+                    Err(_) if image.topic(name).is_none() => {
+                        let message = format!("there is no topic {name}");
+                        Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, message))
+                    }
+                    decided => decided,
+                }
+            }
+        }
+    }
+}
+
+/// The reply to a request that has no items left.
+fn reply_without_items(
+    request: &ControllerRequest,
+    index: MetadataIndex,
+) -> Option<ControllerReply> {
+    match request {
+        ControllerRequest::CreateTopics { topics, .. } if topics.is_empty() => {
+            Some(ControllerReply::CreateTopics { results: Vec::new(), index })
+        }
+        ControllerRequest::DeleteTopics { topics } if topics.is_empty() => {
+            Some(ControllerReply::DeleteTopics { results: Vec::new(), index })
+        }
+        ControllerRequest::CreatePartitions { topics, .. } if topics.is_empty() => {
+            Some(ControllerReply::CreatePartitions { results: Vec::new(), index })
+        }
+        ControllerRequest::AlterConfigs { changes, .. } if changes.is_empty() => {
+            Some(ControllerReply::AlterConfigs { results: Vec::new(), index })
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,149 @@
+//! Envelopes from clients: their permissions, and the place for new native calls.
+//!
+//! A call is answered with `Result<Reply, Refusal>`. A change of this cluster is a controller request, which is audited
+//! as such. A call that acts on a link's source writes its own audit event.
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::broker_probes::ProbeBrokers;
+use super::command_checks::{CheckAccess, CheckDeletion, CountHiddenPartitions};
+use super::content_calls::{ReportDisks, ReportGroups, ReportTopics};
+use super::controller::for_nodes_only;
+use super::hidden_offsets::CountHiddenOffsets;
+use super::hidden_topics::CountHiddenTopics;
+use super::link_calls::{AskSource, DescribeLinks};
+use super::share_lag::MeasureShareLag;
+use super::streams_readiness::ExplainStreamsGroup;
+use super::tier_calls::{CheckTier, FindRoot, RepairTier, ReportTiers, RestoreTier};
+use super::{BrokerService, RequestContext, Resource, Service};
+use crate::broker::link::inspect::InspectSource;
+use crate::broker::link::sync::AwaitSync;
+use crate::client::coordinators::ListCoordinators;
+use crate::controller::Refusal;
+use crate::controller::envelope::Access;
+use crate::controller::formats::require_level;
+use crate::net::{BoxFuture, Reply};
+use crate::protocol::envelope::{Message, Registry, Schema, Sealed};
+use crate::protocol::native::Frame;
+
+/// Every version of every call.
+const CALLS: Registry<Handler> = Registry::new(&[
+    call::<CountHiddenTopics>(),
+    call::<CountHiddenOffsets>(),
+    call::<ProbeBrokers>(),
+    call::<ListCoordinators>(),
+    call::<CheckAccess>(),
+    call::<CheckDeletion>(),
+    call::<CountHiddenPartitions>(),
+    call::<ExplainStreamsGroup>(),
+    call::<ReportTopics>(),
+    call::<ReportGroups>(),
+    call::<ReportDisks>(),
+    call::<MeasureShareLag>(),
+    call::<AwaitSync>(),
+    call::<DescribeLinks>(),
+    call::<InspectSource>(),
+    call::<AskSource>(),
+    call::<ReportTiers>(),
+    call::<CheckTier>(),
+    call::<RepairTier>(),
+    call::<FindRoot>(),
+    call::<RestoreTier>(),
+    #[cfg(test)]
+    call::<testing::CountPartitions>(),
+]);
+
+pub trait ClientCall: Message {
+    /// Frozen with the version of the call.
+    type Reply: Serialize + DeserializeOwned;
+
+    fn access(&self) -> Access;
+
+    /// Runs only if the caller has that access.
+    fn serve(
+        self,
+        service: &BrokerService,
+        context: &RequestContext,
+    ) -> impl Future<Output = Result<Self::Reply, Refusal>> + Send;
+}
+
+type Served<'a> = BoxFuture<'a, Result<Reply, Refusal>>;
+type Handler = for<'a> fn(&'a BrokerService, &'a RequestContext, Sealed) -> Served<'a>;
+
+const fn call<C: ClientCall>() -> (Schema, Handler) {
+    (C::SCHEMA, |service, context, sealed| {
+        Box::pin(async move {
+            let call: C = sealed.open()?;
+            service.require_access(context, &call.access())?;
+            require_level(&service.node.image(), C::SCHEMA.level)?;
+            Ok(Reply::new(&call.serve(service, context).await))
+        })
+    })
+}
+
+impl Service {
+    pub(super) fn require_access(
+        &self,
+        context: &RequestContext,
+        access: &Access,
+    ) -> Result<(), Refusal> {
+        match access {
+            Access::NodesOnly => Err(for_nodes_only()),
+            Access::AnyClient => Ok(()),
+            Access::Cluster(operation) => self.authorize(context, *operation, Resource::Cluster),
+            Access::Group(operation, name) => {
+                self.authorize(context, *operation, Resource::Group(name))
+            }
+            Access::Topic(operation, name) => {
+                self.authorize(context, *operation, Resource::Topic(name))
+            }
+        }
+    }
+}
+
+impl BrokerService {
+    pub(crate) async fn enveloped_call(&self, context: &RequestContext, frame: &Frame) -> Reply {
+        let served = async {
+            let sealed = Sealed::from_frame(frame)?;
+            let (_, serve) = CALLS.handler_of(&sealed)?;
+            serve(self, context, sealed).await
+        };
+        served.await.unwrap_or_else(|refusal| Reply::new(&Err::<(), _>(refusal)))
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod testing {
+    //! A call that exists only in unit tests.
+
+    use serde::Deserialize;
+
+    use super::*;
+    use crate::protocol::envelope::testing::schema;
+    use crate::service::AclOperation;
+
+    /// Names a topic.
+    #[derive(Serialize, Deserialize)]
+    pub(crate) struct CountPartitions(pub(crate) String);
+
+    impl Message for CountPartitions {
+        const SCHEMA: Schema = schema("CountPartitions", 60_000);
+    }
+
+    impl ClientCall for CountPartitions {
+        type Reply = Option<usize>;
+
+        fn access(&self) -> Access {
+            Access::Topic(AclOperation::Describe, self.0.clone())
+        }
+
+        async fn serve(
+            self,
+            service: &BrokerService,
+            _: &RequestContext,
+        ) -> Result<Option<usize>, Refusal> {
+            Ok(service.node.image().topic(&self.0).map(|topic| topic.partitions.len()))
+        }
+    }
+}

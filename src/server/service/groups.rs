@@ -1,0 +1,226 @@
+//! Membership and administration of the consumer groups that this broker coordinates.
+//!
+//! An operation that returns a future without being `async` is queued at the coordinator before it returns.
+
+use futures_util::future::{Either, Ready, ready};
+use serde_json::json;
+
+use super::AclOperation::{self, Delete, Describe, Read};
+use super::{BrokerService, RequestContext, Resource};
+use crate::broker::{Pending, Shards};
+use crate::controller::Refusal;
+use crate::coordinator::Changes;
+use crate::coordinator::group::consumer::RegexScope;
+use crate::coordinator::group::{Caller, GroupShard, Late};
+use crate::protocol::ErrorCode;
+use crate::protocol::kafka::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, DescribedConsumerGroup,
+    DescribedGroup, HeartbeatRequest, JoinGroupRequest, LeavingMember, ListGroupsRequest,
+    ListedGroup, SyncGroupRequest, Text,
+};
+use crate::security::audit::Change;
+
+/// The answer of a group's coordinator, or the denial. It does not keep the request in memory.
+pub(crate) type GroupAnswer<R> = Either<Pending<R>, Ready<Result<R, ErrorCode>>>;
+
+impl BrokerService {
+    /// Calls `ask` if the caller has the permission on the group.
+    pub(super) fn on_group<R>(
+        &self,
+        context: &RequestContext,
+        operation: AclOperation,
+        group: Text,
+        ask: impl FnOnce(&Shards<GroupShard>, &str) -> Pending<R>,
+    ) -> GroupAnswer<R> {
+        match self.policy.require(context, operation, Resource::Group(&group)) {
+            Ok(()) => Either::Left(ask(&self.broker.coordinators().groups, &group)),
+            Err(code) => Either::Right(ready(Err(code))),
+        }
+    }
+
+    /// `reservation` accounts for the request's memory, and is dropped together with the request.
+    pub(crate) fn join_group(
+        &self,
+        context: &RequestContext,
+        version: i16,
+        request: JoinGroupRequest,
+        reservation: impl Send + 'static,
+    ) -> GroupAnswer<Late> {
+        let member = member(context, version);
+        self.on_group(context, Read, request.group_id.clone(), |shards, group| {
+            shards.run_late(group, move |shard, ticket, turn| {
+                let _reservation = reservation;
+                shard.join(ticket, &request, &member, turn)
+            })
+        })
+    }
+
+    /// For `reservation`, see [`BrokerService::join_group`].
+    pub(crate) fn sync_group(
+        &self,
+        context: &RequestContext,
+        request: SyncGroupRequest,
+        reservation: impl Send + 'static,
+    ) -> GroupAnswer<Late> {
+        self.on_group(context, Read, request.group_id.clone(), |shards, group| {
+            shards.run_late(group, move |shard, ticket, turn| {
+                let _reservation = reservation;
+                shard.sync(ticket, &request, turn)
+            })
+        })
+    }
+
+    pub(crate) fn group_heartbeat(
+        &self,
+        context: &RequestContext,
+        request: HeartbeatRequest,
+    ) -> GroupAnswer<Result<(), ErrorCode>> {
+        self.on_group(context, Read, request.group_id.clone(), |shards, group| {
+            shards.run(group, move |shard, turn| (Changes::none(), shard.heartbeat(&request, turn)))
+        })
+    }
+
+    pub(crate) async fn leave_group(
+        &self,
+        context: &RequestContext,
+        id: Text,
+        members: Vec<LeavingMember>,
+    ) -> Result<Vec<Result<(), ErrorCode>>, ErrorCode> {
+        // A member that leaves by itself gives its member id.
+        let is_removal = members.iter().any(|it| it.member_id.is_empty());
+        let mut trail = self.trail(context, || {
+            members.iter().filter(|_| is_removal).map(|it| {
+                let details = json!({ "instance_id": it.group_instance_id.as_deref() });
+                Change::new("RemoveStaticMember", "Group", &id).with(details).routine()
+            })
+        });
+        let answer = self.on_group(context, Read, id.clone(), |shards, group| {
+            shards.run(group, move |shard, turn| shard.leave(&id, &members, turn))
+        });
+        let results = answer.await.inspect_err(|code| trail.finish(Some(*code)))?;
+        trail.finish_each(results.iter().map(|it| it.err()));
+        Ok(results)
+    }
+
+    pub(crate) async fn consumer_group_heartbeat(
+        &self,
+        context: &RequestContext,
+        version: i16,
+        request: ConsumerGroupHeartbeatRequest,
+    ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+        let group = request.group_id.clone();
+        self.authorize(context, Read, Resource::Group(&group))?;
+        for topic in request.subscribed_topic_names.iter().flatten() {
+            self.authorize(context, Describe, Resource::Topic(topic))?;
+        }
+        let (shards, member) = (&self.broker.coordinators().groups, member(context, version));
+        let viewer = (!self.policy.allows_all()).then(|| (self.policy.clone(), context.clone()));
+        let answer = shards.run(&group, move |shard, turn| {
+            let Some((policy, context)) = viewer else {
+                return shard.consumer_heartbeat(&request, &member, turn);
+            };
+            let is_visible = |name: &str| policy.allows(&context, Describe, Resource::Topic(name));
+            shard.scoped_consumer_heartbeat(&request, &member, RegexScope::Own(&is_visible), turn)
+        });
+        let response = answer.await.map_err(refusal)??;
+        // Members with the same regular expression share its topics, even if their principals differ. A filtered
+        // assignment would never be completed; after an error, clients ask for all of it again.
+        if let Some(assignment) = &response.assignment.0 {
+            let view = self.view(context);
+            let mut topics = (assignment.topic_partitions.iter())
+                .filter_map(|assigned| view.image.topic_by_id(assigned.topic_id));
+            if topics.any(|topic| !view.is_visible(&topic.name)) {
+                let message = "the member was assigned a topic that it may not describe; give members with the \
+                    same subscription the same topic ACLs";
+                return Err(Refusal::new(ErrorCode::TopicAuthorizationFailed, message));
+            }
+        }
+        Ok(response)
+    }
+
+    /// The refusal says that there is no classic group with this id.
+    pub(crate) fn describe_classic_group(
+        &self,
+        context: &RequestContext,
+        id: Text,
+    ) -> GroupAnswer<Result<DescribedGroup, Refusal>> {
+        self.on_group(context, Describe, id.clone(), |shards, group| {
+            shards.read(group, move |shard, _| shard.describe(&id))
+        })
+    }
+
+    /// As in Kafka, the caller must also be allowed to describe every assigned topic.
+    pub(crate) fn describe_consumer_group(
+        &self,
+        context: &RequestContext,
+        id: Text,
+    ) -> impl Future<Output = Result<DescribedConsumerGroup, Refusal>> {
+        let answer = self.on_group(context, Describe, id.clone(), |shards, group| {
+            shards.read(group, move |shard, turn| shard.describe_consumer_group(&id, turn))
+        });
+        async move {
+            let group = answer.await.map_err(refusal)??;
+            let assignments =
+                group.members.iter().flat_map(|it| [&it.assignment, &it.target_assignment]);
+            for topic in assignments.flat_map(|it| &it.topic_partitions) {
+                self.authorize(context, Describe, Resource::Topic(&topic.topic_name))?;
+            }
+            Ok(group)
+        }
+    }
+
+    /// The groups of each local coordinator: all with Describe on the cluster, else those that may be described.
+    pub async fn list_groups(
+        &self,
+        context: &RequestContext,
+        request: &ListGroupsRequest,
+    ) -> Vec<Result<Vec<ListedGroup>, ErrorCode>> {
+        let shards = &self.broker.coordinators().groups;
+        let list = |partition| {
+            let request = request.clone();
+            shards.read_on(Some(partition), move |shard, _| shard.list(&request))
+        };
+        let asked: Vec<_> = shards.led().into_iter().map(list).collect();
+        let mut answers = Vec::with_capacity(asked.len());
+        for answer in asked {
+            answers.push(answer.await);
+        }
+        if !self.allows(context, Describe, Resource::Cluster) {
+            for groups in answers.iter_mut().flatten() {
+                groups.retain(|it| self.allows(context, Describe, Resource::Group(&it.group_id)));
+            }
+        }
+        answers
+    }
+
+    pub fn delete_group<'a>(
+        &'a self,
+        context: &'a RequestContext,
+        id: Text,
+    ) -> impl Future<Output = Result<Result<(), ErrorCode>, ErrorCode>> {
+        let mut trail = self.trail(context, || [Change::new("DeleteGroup", "Group", &id)]);
+        let answer = self.on_group(context, Delete, id.clone(), |shards, group| {
+            shards.run(group, move |shard, _| shard.delete(&id))
+        });
+        if matches!(answer, Either::Right(_)) {
+            trail.finish(Some(ErrorCode::GroupAuthorizationFailed));
+        }
+        async move {
+            let answer = answer.await;
+            trail.finish(answer.flatten().err());
+            answer
+        }
+    }
+}
+
+pub(super) fn member(context: &RequestContext, version: i16) -> Caller {
+    Caller {
+        version,
+        client_id: context.client_id().cloned().unwrap_or_default(),
+        client_host: format!("/{}", context.address()).into(),
+    }
+}
+
+pub(super) fn refusal(code: ErrorCode) -> Refusal {
+    Refusal::new(code, code.name())
+}

@@ -1,0 +1,34 @@
+//! The caller as this node sees it.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::AclOperation::{Alter, Describe};
+use super::{RequestContext, Resource, Service};
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Identity {
+    /// `User:ANONYMOUS` without a login.
+    principal: String,
+    /// The node that answered.
+    node_id: i32,
+    /// The release of that node.
+    version: String,
+    /// Whether the caller has Describe on the cluster.
+    pub may_describe_cluster: bool,
+    /// Whether the caller has Alter on the cluster.
+    pub may_alter_cluster: bool,
+}
+
+impl Service {
+    /// Needs no permission.
+    pub fn identity(&self, context: &RequestContext) -> Identity {
+        Identity {
+            principal: context.principal().as_str().to_owned(),
+            node_id: self.node.quorum_status().node_id.0,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            may_describe_cluster: self.allows(context, Describe, Resource::Cluster),
+            may_alter_cluster: self.allows(context, Alter, Resource::Cluster),
+        }
+    }
+}

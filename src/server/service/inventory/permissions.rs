@@ -1,0 +1,37 @@
+//! The caller's own permissions, so that the console offers only the actions that would be allowed.
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::security::acl::operations_of;
+use crate::service::{AclOperation, RequestContext, Resource, Service};
+
+/// The operations that this node allows the caller, by Kafka's names, with the implied ones.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct Permissions {
+    cluster: Vec<AclOperation>,
+    /// On the named topic. Without a name, on at least one topic name.
+    topic: Vec<AclOperation>,
+    /// On the named group; null without a name.
+    group: Option<Vec<AclOperation>>,
+}
+
+impl Service {
+    /// Needs no permission. The answer does not depend on whether the topic or group exists.
+    pub fn permissions(
+        &self,
+        context: &RequestContext,
+        topic: Option<&str>,
+        group: Option<&str>,
+    ) -> Permissions {
+        let allowed = |resource: Resource<'_>| -> Vec<AclOperation> {
+            let operations = operations_of(resource.type_and_name().0).iter().copied();
+            operations.filter(|operation| self.allows(context, *operation, resource)).collect()
+        };
+        Permissions {
+            cluster: allowed(Resource::Cluster),
+            topic: allowed(topic.map_or(Resource::AnyTopic, Resource::Topic)),
+            group: group.map(|name| allowed(Resource::Group(name))),
+        }
+    }
+}

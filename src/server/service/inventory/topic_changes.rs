@@ -1,0 +1,110 @@
+//! Creates, reconfigures and deletes one topic through [`Service::submit`].
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::CHANGE_TIMEOUT;
+use super::topics::TopicView;
+use crate::controller::{
+    ConfigChange, ConfigOperation, ControllerReply, ControllerRequest, CreatableTopic, Refusal,
+    TopicSelector,
+};
+use crate::protocol::ErrorCode;
+use crate::service::{AclOperation, RequestContext, Resource, Service};
+use crate::types::ConfigResource;
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct CreatedView {
+    pub name: String,
+    /// Absent if the request was only validated.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    topic_id: Option<String>,
+    partition_count: i32,
+    pub replication_factor: i16,
+    /// Values of the request that are legal, but probably a mistake.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
+impl Service {
+    pub async fn create_topic(
+        &self,
+        context: &RequestContext,
+        topic: CreatableTopic,
+        validate_only: bool,
+    ) -> Result<CreatedView, Refusal> {
+        let request = ControllerRequest::CreateTopics { topics: vec![topic], validate_only };
+        let reply = self.submit(&self.metered(context), request, CHANGE_TIMEOUT).await?;
+        let ControllerReply::CreateTopics { results, .. } = reply else {
+            return Err(unexpected_reply());
+        };
+        let created = only(results)?;
+        Ok(CreatedView {
+            name: created.name,
+            topic_id: (!validate_only).then(|| created.topic_id.to_string()),
+            partition_count: created.partition_count,
+            replication_factor: created.replication_factor,
+            warnings: Vec::new(),
+        })
+    }
+
+    /// `None` if the caller may change the topic's configs, but not describe the topic.
+    pub async fn alter_topic(
+        &self,
+        context: &RequestContext,
+        name: &str,
+        operations: Vec<(String, ConfigOperation)>,
+        validate_only: bool,
+    ) -> Result<Option<TopicView>, Refusal> {
+        let change = ConfigChange { resource: ConfigResource::Topic(name.into()), operations };
+        let request = ControllerRequest::AlterConfigs { changes: vec![change], validate_only };
+        let reply = self.submit(&self.metered(context), request, CHANGE_TIMEOUT).await?;
+        let ControllerReply::AlterConfigs { results, .. } = reply else {
+            return Err(unexpected_reply());
+        };
+        only(results).map_err(|refusal| self.with_suggestion(context, name, refusal))?;
+        let is_visible = self.allows(context, AclOperation::Describe, Resource::Topic(name));
+        is_visible.then(|| self.topic_view(context, name)).transpose()
+    }
+
+    pub async fn delete_topic(&self, context: &RequestContext, name: &str) -> Result<(), Refusal> {
+        let topics = vec![TopicSelector::Name(name.to_owned())];
+        let request = ControllerRequest::DeleteTopics { topics };
+        let reply = self.submit(&self.metered(context), request, CHANGE_TIMEOUT).await?;
+        let ControllerReply::DeleteTopics { results, .. } = reply else {
+            return Err(unexpected_reply());
+        };
+        only(results).map(drop).map_err(|refusal| self.with_suggestion(context, name, refusal))
+    }
+
+    /// The refusal that [`Service::delete_topic`] would get on this node.
+    pub fn check_deletion(&self, context: &RequestContext, name: &str) -> Result<(), Refusal> {
+        self.policy.require_deletion_enabled()?;
+        if !self.allows(context, AclOperation::Delete, Resource::Cluster) {
+            self.authorize(context, AclOperation::Delete, Resource::Topic(name))?;
+        }
+        match self.node.image().topic(name) {
+            Some(_) => Ok(()),
+            None => self.find_topic(context, name).map(drop),
+        }
+    }
+
+    /// The controller decides whether a topic exists, as this node may lag. A name that neither knows gets a suggestion.
+    fn with_suggestion(&self, context: &RequestContext, name: &str, refusal: Refusal) -> Refusal {
+        match refusal.code {
+            ErrorCode::UnknownTopicOrPartition => {
+                self.find_topic(context, name).err().unwrap_or(refusal)
+            }
+            _ => refusal,
+        }
+    }
+}
+
+pub(super) fn only<T>(results: Vec<Result<T, Refusal>>) -> Result<T, Refusal> {
+    results.into_iter().next().ok_or_else(unexpected_reply)?
+}
+
+/// The active controller may run another version, so this is an error and not a broken invariant.
+pub(super) fn unexpected_reply() -> Refusal {
+    Refusal::new(ErrorCode::UnknownServerError, "unexpected reply from the active controller")
+}

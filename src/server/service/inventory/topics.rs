@@ -1,0 +1,194 @@
+//! Topics and their partitions.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::CONFIGS_HIDDEN;
+use crate::controller::Refusal;
+use crate::metadata::TopicImage;
+use crate::protocol::{ErrorCode, native};
+use crate::service::counts::PartitionCounts;
+use crate::service::inventory::{PartitionContents, TopicConsumers, TopicContents};
+use crate::service::{AclOperation, RequestContext, Resource, Service};
+use crate::types::units::with_unit;
+use crate::types::{ConfigResource, LeaderEpoch, NodeId, PartitionEpoch, TopicId, nearest};
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct TopicSummary {
+    pub name: String,
+    #[serde(skip)]
+    pub id: TopicId,
+    topic_id: String,
+    pub partition_count: usize,
+    pub replication_factor: usize,
+    leaderless_partitions: usize,
+    pub under_replicated_partitions: usize,
+    /// Present only if it was asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub contents: Option<TopicContents>,
+}
+
+impl TopicSummary {
+    fn new(name: &str, id: TopicId, counts: &PartitionCounts, replication_factor: usize) -> Self {
+        Self {
+            name: name.to_owned(),
+            id,
+            topic_id: id.to_string(),
+            partition_count: counts.total,
+            replication_factor,
+            leaderless_partitions: counts.leaderless,
+            under_replicated_partitions: counts.under_replicated,
+            contents: None,
+        }
+    }
+}
+
+impl From<&native::TopicView> for TopicSummary {
+    fn from(topic: &native::TopicView) -> Self {
+        let factor = topic.partitions.first().map_or(0, |it| it.replicas.len() - it.removing.len());
+        Self::new(&topic.name, topic.topic_id, &PartitionCounts::of(&topic.partitions), factor)
+    }
+}
+
+/// A topic with its partitions.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct TopicDetail {
+    #[serde(flatten)]
+    pub summary: TopicSummary,
+    pub partitions: Vec<PartitionView>,
+    /// Present with `contents`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub consumers: Option<TopicConsumers>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct TopicView {
+    #[serde(flatten)]
+    pub detail: TopicDetail,
+    /// Effective values, defaults included; empty without DescribeConfigs on the topic.
+    configs: BTreeMap<String, ConfigValue>,
+    /// Why `configs` is not shown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    configs_hidden: Option<&'static str>,
+    /// Only in the response to a change of configs that loses groups or transactions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
+    /// Values of the request that are legal, but probably a mistake.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+struct ConfigValue {
+    value: Option<String>,
+    /// The value with a unit, such as `7d` or `1MB/s`, if one is exact.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    display: Option<String>,
+    source: String,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct PartitionView {
+    pub partition: i32,
+    pub leader: Option<NodeId>,
+    pub leader_epoch: LeaderEpoch,
+    partition_epoch: PartitionEpoch,
+    pub replicas: Vec<NodeId>,
+    pub isr: Vec<NodeId>,
+    pub elr: Vec<NodeId>,
+    /// Present only if it was asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub contents: Option<PartitionContents>,
+}
+
+impl From<native::PartitionView> for PartitionView {
+    fn from(view: native::PartitionView) -> Self {
+        Self {
+            partition: view.partition,
+            leader: view.leader.known(),
+            leader_epoch: view.leader_epoch,
+            partition_epoch: view.partition_epoch,
+            replicas: view.replicas,
+            isr: view.isr,
+            elr: view.elr,
+            contents: None,
+        }
+    }
+}
+
+impl Service {
+    /// Sorted by name.
+    pub fn topics_view(&self, context: &RequestContext) -> Vec<TopicSummary> {
+        let image = self.visible_image(context);
+        let topics = image.topic_ids.values().filter_map(|id| image.topic_by_id(*id));
+        topics.map(|topic| summary(topic)).collect()
+    }
+
+    pub fn topic_view(&self, context: &RequestContext, name: &str) -> Result<TopicView, Refusal> {
+        let topic = self.find_topic(context, name)?;
+        let mut configs = BTreeMap::new();
+        let is_shown = self.allows(context, AclOperation::DescribeConfigs, Resource::Topic(name));
+        if is_shown {
+            for it in self.describe_configs(context, &ConfigResource::Topic(topic.name.clone()))? {
+                let display = it.value.as_deref().and_then(|value| with_unit(&it.name, value));
+                configs
+                    .insert(it.name, ConfigValue { value: it.value, display, source: it.source });
+            }
+        }
+        Ok(TopicView {
+            warning: None,
+            warnings: Vec::new(),
+            detail: detail(&topic),
+            configs,
+            configs_hidden: (!is_shown).then_some(CONFIGS_HIDDEN),
+        })
+    }
+
+    pub fn topic_detail(
+        &self,
+        context: &RequestContext,
+        name: &str,
+    ) -> Result<TopicDetail, Refusal> {
+        let topic = self.find_topic(context, name)?;
+        Ok(detail(&topic))
+    }
+
+    /// For an unknown name, the error suggests the nearest that the caller may describe.
+    pub fn find_topic(
+        &self,
+        context: &RequestContext,
+        name: &str,
+    ) -> Result<Arc<TopicImage>, Refusal> {
+        self.authorize(context, AclOperation::Describe, Resource::Topic(name))?;
+        self.node.image().topic(name).cloned().ok_or_else(|| {
+            let image = self.visible_image(context);
+            let detail = match nearest(name, image.topic_ids.keys().map(|known| &**known)) {
+                Some(known) => format!("there is no topic {name:?}; did you mean {known:?}?"),
+                None => format!("there is no topic {name:?}"),
+            };
+            Refusal::new(ErrorCode::UnknownTopicOrPartition, detail)
+        })
+    }
+}
+
+fn detail(topic: &TopicImage) -> TopicDetail {
+    let views = (0..).zip(&topic.partitions).map(|(partition, image)| PartitionView {
+        partition,
+        leader: image.leader.known(),
+        leader_epoch: image.leader_epoch,
+        partition_epoch: image.partition_epoch,
+        replicas: image.replicas.clone(),
+        isr: image.isr.clone(),
+        elr: image.elr.clone(),
+        contents: None,
+    });
+    TopicDetail { summary: summary(topic), partitions: views.collect(), consumers: None }
+}
+
+fn summary(topic: &TopicImage) -> TopicSummary {
+    let counts = PartitionCounts::of(&topic.partitions);
+    TopicSummary::new(&topic.name, topic.topic_id, &counts, topic.replication_factor())
+}

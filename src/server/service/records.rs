@@ -1,0 +1,252 @@
+//! The data path: produce, fetch, offset look-ups and record deletion.
+//!
+//! Invariant: without an authorizer, produce and fetch add no allocation and no metadata look-up to the broker's work.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use futures_util::FutureExt;
+use serde_json::json;
+
+use super::AclOperation::{self, ClusterAction, Delete, Describe, Read, Write};
+use super::denied::Denied;
+use super::metadata_view::broker_address;
+use super::{BrokerService, RequestContext, Resource};
+use crate::broker::{FetchQuery, FetchedSlice, Search, TierQuery, TransactionProtocol, TrimResult};
+use crate::metadata::{BrokerImage, InternalTopic};
+use crate::protocol::ErrorCode;
+use crate::protocol::native::{ListedOffset, OffsetQuery, PartitionError, Produced};
+use crate::record::BatchHeader;
+use crate::types::{LeaderEpoch, Offset, TopicIdPartition};
+
+type Batches = Vec<(TopicIdPartition, BytesMut)>;
+
+/// Completes with one result for each batch, once all are acknowledged or have failed.
+pub trait Acknowledgement:
+    Future<Output = Vec<Result<Produced, PartitionError>>> + Send + 'static
+{
+}
+
+impl<F: Future<Output = Vec<Result<Produced, PartitionError>>> + Send + 'static> Acknowledgement
+    for F
+{
+}
+
+/// How far a transactional write got without waiting.
+pub(crate) enum TransactionalWrite<A, E> {
+    Appended(A),
+    /// The transaction coordinator is asked first. The batches are appended when this future completes.
+    Enlisting(E),
+}
+
+impl BrokerService {
+    /// Appends the batches before it returns, so calls keep their order.
+    pub fn produce(
+        &self,
+        context: &RequestContext,
+        mut batches: Batches,
+        acks: i16,
+        timeout: Duration,
+    ) -> impl Acknowledgement + use<> {
+        let denied = self.remove_denied_batches(context, None, &mut batches);
+        self.broker.produce(batches, acks, timeout).map(|results| denied.merge(results))
+    }
+
+    /// As [`BrokerService::produce`], for a producer with a transactional id.
+    pub(crate) fn produce_in_transaction(
+        &self,
+        context: &RequestContext,
+        id: Arc<str>,
+        protocol: TransactionProtocol,
+        mut batches: Batches,
+        acks: i16,
+        timeout: Duration,
+    ) -> TransactionalWrite<
+        impl Acknowledgement + use<>,
+        impl Future<Output = impl Acknowledgement + use<>> + Send + use<>,
+    > {
+        let denied = self.remove_denied_batches(context, Some(&id), &mut batches);
+        let merge = |results| denied.merge(results);
+        let Some(enlisting) = self.broker.enlist(id, &batches, protocol) else {
+            return TransactionalWrite::Appended(
+                self.broker.produce(batches, acks, timeout).map(merge),
+            );
+        };
+        let broker = self.broker.clone();
+        let append =
+            move |guards| broker.produce_enlisted(batches, guards, acks, timeout).map(merge);
+        TransactionalWrite::Enlisting(enlisting.map(append))
+    }
+
+    /// A request with a transactional batch needs Write on its transactional id, before any topic is considered.
+    pub(crate) fn authorize_transactional_batches<'a>(
+        &self,
+        context: &RequestContext,
+        id: Option<&str>,
+        mut batches: impl Iterator<Item = &'a BytesMut>,
+    ) -> Result<(), ErrorCode> {
+        let is_transactional =
+            |batch: &BytesMut| BatchHeader::parse(batch).is_ok_and(|it| it.is_transactional());
+        if self.policy.allows_all() || !batches.any(is_transactional) {
+            return Ok(());
+        }
+        let id = id.ok_or(ErrorCode::TransactionalIdAuthorizationFailed)?;
+        self.policy.require(context, Write, Resource::TransactionalId(id))
+    }
+
+    fn remove_denied_batches(
+        &self,
+        context: &RequestContext,
+        id: Option<&str>,
+        batches: &mut Batches,
+    ) -> Denied<PartitionError> {
+        let transaction =
+            self.authorize_transactional_batches(context, id, batches.iter().map(|it| &it.1));
+        let mut check = self.partition_check(context, Write);
+        Denied::remove(batches, |(partition, _)| {
+            transaction.map_err(|code| PartitionError::new(code, code.name()))?;
+            check(*partition)
+        })
+    }
+
+    /// One result for each entry. A preferred read replica is one that has the caller's listener.
+    pub async fn fetch(
+        &self,
+        context: &RequestContext,
+        mut query: FetchQuery,
+    ) -> Vec<Result<FetchedSlice, PartitionError>> {
+        let mut check = self.partition_check(context, Read);
+        let denied = Denied::remove(&mut query.entries, |it| check(it.partition));
+        if !denied.is_empty() {
+            query.wait = Duration::ZERO;
+        }
+        let is_reachable = |broker: &BrokerImage| broker_address(context, broker).is_some();
+        let mut results = self.broker.fetch_for(&query, &is_reachable).await;
+        // The client chooses how long a fetch waits, so the permission may have been revoked meanwhile.
+        let mut check = self.partition_check(context, Read);
+        for (entry, result) in query.entries.iter().zip(&mut results) {
+            if result.is_ok()
+                && let Err(denial) = check(entry.partition)
+            {
+                *result = Err(denial);
+            }
+        }
+        denied.merge(results)
+    }
+
+    /// Kafka requires ClusterAction of a fetch that claims to come from a replica.
+    pub(crate) fn authorize_follower(&self, context: &RequestContext) -> Result<(), ErrorCode> {
+        let allowed = self.policy.require(context, ClusterAction, Resource::Cluster);
+        allowed.map_err(|_| ErrorCode::TopicAuthorizationFailed)
+    }
+
+    /// [`BrokerService::authorize_partition`] with one decision for consecutive partitions of an allowed topic.
+    fn partition_check(
+        &self,
+        context: &RequestContext,
+        operation: AclOperation,
+    ) -> impl FnMut(TopicIdPartition) -> Result<(), PartitionError> {
+        let mut allowed = None;
+        move |id| {
+            if allowed != Some(id.topic_id) {
+                self.authorize_partition(context, operation, id)?;
+                allowed = Some(id.topic_id);
+            }
+            Ok(())
+        }
+    }
+
+    pub fn list_offset(
+        &self,
+        context: &RequestContext,
+        id: TopicIdPartition,
+        query: OffsetQuery,
+        leader_epoch: LeaderEpoch,
+        committed_only: bool,
+    ) -> Result<Search, PartitionError> {
+        self.authorize_partition(context, Describe, id)?;
+        Ok(self.broker.find_offset(id, query, leader_epoch, committed_only))
+    }
+
+    pub(crate) fn tier_offset(
+        &self,
+        context: &RequestContext,
+        id: TopicIdPartition,
+        query: TierQuery,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<ListedOffset, PartitionError> {
+        self.authorize_partition(context, Describe, id)?;
+        self.broker.tier_offset(id, query, leader_epoch)
+    }
+
+    /// The end offset of the last leader epoch up to `asked`; `None` if the log has no such epoch.
+    pub(crate) fn end_offset_for_epoch(
+        &self,
+        context: &RequestContext,
+        topic: &str,
+        partition: i32,
+        asked: LeaderEpoch,
+        current: LeaderEpoch,
+    ) -> Result<Option<(LeaderEpoch, Offset)>, ErrorCode> {
+        if !self.allows(context, ClusterAction, Resource::Cluster) {
+            self.policy.require(context, Describe, Resource::Topic(topic))?;
+        }
+        let image = self.broker.image();
+        let topic = image.topic(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        match self.broker.partition(TopicIdPartition { topic_id: topic.topic_id, partition }) {
+            Some(replica) => replica.end_offset_for_epoch(asked, current).map_err(|it| it.code),
+            // librdkafka would give the topic up if it were reported as unknown.
+            None if topic.partition(partition).is_some() => Err(ErrorCode::NotLeaderOrFollower),
+            None => Err(ErrorCode::UnknownTopicOrPartition),
+        }
+    }
+
+    /// Deletes the records before each offset, and returns the low watermarks.
+    pub async fn delete_records(
+        &self,
+        context: &RequestContext,
+        mut entries: Vec<(TopicIdPartition, Offset)>,
+        timeout: Duration,
+    ) -> Vec<TrimResult> {
+        let mut trail = self.trail(context, || {
+            entries.iter().map(|(id, offset)| {
+                self.partition_change("DeleteRecords", *id, json!({ "offset": offset }))
+            })
+        });
+        let image = self.broker.image();
+        let denied = Denied::remove(&mut entries, |(id, _)| {
+            self.authorize_partition(context, Delete, *id)?;
+            match image.topic_by_id(id.topic_id).and_then(|it| InternalTopic::of_name(&it.name)) {
+                Some(_) => {
+                    let message = "cannot delete records of an internal topic";
+                    Err(PartitionError::new(ErrorCode::InvalidTopicException, message))
+                }
+                None => Ok(()),
+            }
+        });
+        trail.refuse(&denied, |error| error.code);
+        let results = self.broker.delete_records(entries, timeout).await;
+        trail.finish_each(results.iter().map(|it| it.as_ref().err().map(|error| error.code)));
+        denied.merge(results)
+    }
+
+    /// Requires a permission on the topic of a partition. An id without a name cannot be authorized, and is refused.
+    pub(super) fn authorize_partition(
+        &self,
+        context: &RequestContext,
+        operation: AclOperation,
+        id: TopicIdPartition,
+    ) -> Result<(), PartitionError> {
+        if self.policy.allows_all() {
+            return Ok(());
+        }
+        let image = self.broker.image();
+        let Some(topic) = image.topic_by_id(id.topic_id) else {
+            let message = format!("no topic has the id {}", id.topic_id);
+            return Err(PartitionError::new(ErrorCode::UnknownTopicId, message));
+        };
+        self.authorize(context, operation, Resource::Topic(&topic.name))
+            .map_err(|it| PartitionError::new(it.code, it.message))
+    }
+}

@@ -1,0 +1,90 @@
+//! The [`Authorizer`] of a node with `authorizer.class.name`.
+//!
+//! Invariant: ACLs that a node finds on its disk decide nothing until it has caught up with the active controller.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use super::{AclOperation, Authorizer, RequestContext, Resource, Service};
+use crate::controller::Refusal;
+use crate::metadata::MetadataImage;
+use crate::protocol::ErrorCode;
+use crate::security::acl::{Access, AclFollower, AclSettings};
+
+/// How long a new client waits for a starting node, before it is sent to another.
+const LOAD_WAIT: Duration = Duration::from_secs(2);
+const LOAD_POLL: Duration = Duration::from_millis(20);
+
+#[derive(Debug)]
+pub struct StandardAuthorizer {
+    settings: AclSettings,
+    acls: OnceLock<AclFollower>,
+}
+
+impl StandardAuthorizer {
+    /// Allows only super users until [`StandardAuthorizer::follow`] is called.
+    pub fn new(settings: AclSettings) -> Arc<Self> {
+        Arc::new(Self { settings, acls: OnceLock::new() })
+    }
+
+    pub fn settings(&self) -> &AclSettings {
+        &self.settings
+    }
+
+    fn is_super_user(&self, context: &RequestContext) -> bool {
+        self.settings.is_super_user(context.principal().as_str())
+    }
+
+    /// Call this once the images are known to be current.
+    pub fn follow(&self, images: watch::Receiver<Arc<MetadataImage>>) {
+        self.acls.get_or_init(|| AclFollower::new(images));
+    }
+}
+
+impl Authorizer for StandardAuthorizer {
+    fn allows(
+        &self,
+        context: &RequestContext,
+        operation: AclOperation,
+        resource: Resource<'_>,
+    ) -> bool {
+        let Some(acls) = self.acls.get() else { return self.is_super_user(context) };
+        let (principal, address) = (context.principal().as_str(), Some(context.address()));
+        let (resource_type, name) = resource.type_and_name();
+        let access = Access { principal, address, operation, resource_type };
+        acls.read(|index| match name {
+            Some(name) => index.decide(&self.settings, access, name).is_allowed(),
+            None => index.allows_any(&self.settings, access),
+        })
+    }
+
+    fn is_ready_for(&self, context: &RequestContext) -> bool {
+        self.acls.get().is_some() || self.is_super_user(context)
+    }
+}
+
+impl Service {
+    /// Front ends call this before a client's first request. Clients treat a denial as fatal, so a node that cannot
+    /// decide yet must not answer.
+    pub async fn wait_for_acls(&self, context: &RequestContext) -> Result<(), Refusal> {
+        if let Some(guard) = self.policy.acl_guard.as_ref().filter(|it| it.admit().is_err()) {
+            let _ = Box::pin(timeout(LOAD_WAIT, guard.stops_node())).await;
+            return guard.admit();
+        }
+        let Some(authorizer) = &self.policy.authorizer else { return Ok(()) };
+        let loaded = async {
+            while !authorizer.is_ready_for(context) {
+                sleep(LOAD_POLL).await;
+            }
+        };
+        // Boxed, so that the timers do not enlarge the task of every connection.
+        Box::pin(timeout(LOAD_WAIT, loaded)).await.map_err(|_| {
+            let message =
+                "this node has not loaded the current ACLs yet, and serves only super.users";
+            Refusal::new(ErrorCode::LeaderNotAvailable, message)
+        })
+    }
+}

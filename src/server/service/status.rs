@@ -1,0 +1,60 @@
+//! The state of this node, the quorum and single partitions, as this node knows it.
+
+use super::AclOperation::Describe;
+use super::{RequestContext, Resource, Service};
+use crate::controller::Refusal;
+use crate::metadata::Explanation;
+use crate::protocol::native::QuorumStatus;
+use crate::types::{ClusterId, NodeId};
+
+/// The cause and the remedy, for an operation that failed without a quorum.
+pub const NO_CONTROLLER: &str = "no active controller answers; start a majority of the voters, or check the network \
+    between them (`kontiki quorum status` lists them)";
+
+impl Service {
+    /// Whether this node has lost contact with the active controller. Asks no other node.
+    pub fn lacks_controller(&self) -> bool {
+        let readiness = self.policy.quorum.as_ref().map(|quorum| quorum.readiness());
+        readiness.is_some_and(|it| it.is_err_and(|why| why.contains("no active controller")))
+    }
+
+    /// Whether clients can be sent here. Needs no permission, as probes have no credentials.
+    pub fn readiness(&self) -> Result<(), String> {
+        self.node.readiness()?;
+        self.policy.acl_guard.as_ref().map_or(Ok(()), |guard| guard.readiness())?;
+        self.policy.awaited_users.readiness(&self.node.image())
+    }
+
+    /// The permission for this node's metrics and diagnostics.
+    pub fn authorize_monitoring(&self, context: &RequestContext) -> Result<(), Refusal> {
+        self.authorize(context, Describe, Resource::Cluster)
+    }
+
+    /// For leaving a name out of a listing.
+    pub fn may_describe(&self, context: &RequestContext, resource: Resource<'_>) -> bool {
+        self.allows(context, Describe, resource)
+    }
+
+    /// The cluster id and the active controller. As in Kafka, every client may know them.
+    pub(crate) fn cluster_identity(&self) -> (ClusterId, Option<NodeId>) {
+        let status = self.node.quorum_status();
+        (status.cluster_id, status.leader_id)
+    }
+
+    pub fn quorum_status(&self, context: &RequestContext) -> Result<QuorumStatus, Refusal> {
+        self.authorize(context, Describe, Resource::Cluster)?;
+        Ok(self.node.quorum_status())
+    }
+
+    /// Why a partition is in its current state; `None` if it does not exist.
+    pub fn explain(
+        &self,
+        context: &RequestContext,
+        topic: &str,
+        partition: i32,
+    ) -> Result<Option<Explanation>, Refusal> {
+        self.authorize(context, Describe, Resource::Topic(topic))?;
+        let voters = self.node.quorum_status().voter_ids();
+        Ok(self.node.image().explain(topic, partition, &voters))
+    }
+}

@@ -1,0 +1,102 @@
+//! Changes to SCRAM users. Passwords are hashed here, so only the derived keys are sent.
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::client::Error;
+use crate::controller::{Refusal, UserChange};
+use crate::metadata::security::{ScramCredential, ScramMechanism, ScramUser, SecretBytes};
+use crate::protocol::ErrorCode::{DuplicateResource, ResourceNotFound};
+use crate::security::sasl::scram::random_salt;
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct UserView {
+    pub name: String,
+    /// The name in ACLs and `super.users`.
+    pub principal: String,
+    /// Empty after a deletion.
+    pub credentials: Vec<CredentialView>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct CredentialView {
+    pub mechanism: &'static str,
+    pub iterations: u32,
+}
+
+#[derive(Debug)]
+pub struct NewPassword {
+    pub password: SecretBytes,
+    /// `None`: the mechanisms that the user has, or both for a new user.
+    pub mechanism: Option<ScramMechanism>,
+    /// `None` keeps the current count.
+    pub iterations: Option<u32>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub enum UserEdit<'a> {
+    Create(&'a NewPassword),
+    SetPassword(&'a NewPassword),
+    /// One credential, or all.
+    Delete(Option<ScramMechanism>),
+}
+
+impl From<ScramUser> for UserView {
+    fn from(ScramUser { name, iterations }: ScramUser) -> Self {
+        let credentials = iterations.into_iter().map(|(mechanism, iterations)| CredentialView {
+            mechanism: mechanism.name(),
+            iterations,
+        });
+        Self { principal: format!("User:{name}"), name, credentials: credentials.collect() }
+    }
+}
+
+pub fn check_new_name(text: &str) -> Result<(), &'static str> {
+    if text.starts_with("User:") {
+        Err("give the name without `User:`")
+    } else if text == "*" {
+        Err("in ACLs, * stands for every user; choose another name")
+    } else if text == "ANONYMOUS" {
+        Err("ANONYMOUS is the user of clients that do not authenticate; choose another name")
+    } else if text.is_empty() || text.trim() != text || text.contains(char::is_control) {
+        Err("a name must not be empty, have spaces around it, or contain control characters")
+    } else {
+        Ok(())
+    }
+}
+
+/// The request for the controller, and the user after it.
+pub fn plan_change(mut user: ScramUser, edit: UserEdit<'_>) -> (UserChange, ScramUser) {
+    let (mechanism, new) = match edit {
+        UserEdit::Create(new) | UserEdit::SetPassword(new) => (new.mechanism, Some(new)),
+        UserEdit::Delete(mechanism) => (mechanism, None),
+    };
+    let exists = !user.iterations.is_empty();
+    let mechanisms = match mechanism {
+        Some(mechanism) => vec![mechanism],
+        None if exists => user.iterations.keys().copied().collect(),
+        None => ScramMechanism::VARIANTS.to_vec(),
+    };
+    let mut credentials = Vec::new();
+    for mechanism in mechanisms {
+        let current = user.iterations.remove(&mechanism);
+        let credential = new.map(|new| {
+            let count = new.iterations.or(current).unwrap_or(ScramCredential::DEFAULT_ITERATIONS);
+            user.iterations.insert(mechanism, count);
+            ScramCredential::from_password(mechanism, new.password.expose(), &random_salt(), count)
+        });
+        credentials.push((mechanism, credential));
+    }
+    (UserChange { name: user.name.clone(), credentials, exists: Some(exists) }, user)
+}
+
+pub fn not_found(name: &str) -> Error {
+    let message = format!("user {name} does not exist; `kontiki user list` shows the SCRAM users");
+    Refusal::new(ResourceNotFound, message).into()
+}
+
+pub fn already_exists(name: &str) -> Error {
+    let message =
+        format!("user {name} already exists; `kontiki user set-password` changes its password");
+    Refusal::new(DuplicateResource, message).into()
+}

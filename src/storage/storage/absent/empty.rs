@@ -1,0 +1,89 @@
+//! `kontiki-empty`: the replicas and log directories that held no record at the last clean stop.
+//!
+//! A log directory that is gone at the next start may have held any replica that has no files elsewhere, except these.
+//!
+//! Invariant: a start removes the file, and believes it only for the registration that wrote it.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::super::StorageConfig;
+use super::super::fs::{self, Durable};
+use super::super::start::OpenedDir;
+use crate::codec::Envelope;
+use crate::types::log::warn;
+use crate::types::probes::regressed;
+use crate::types::{BrokerEpoch, DirectoryId, TopicIdPartition};
+
+pub(in crate::storage) const EMPTY: &str = "kontiki-empty";
+const ENVELOPE: Envelope =
+    Envelope { what: "list of empty replicas", magic: *b"KTle", version: 1, size_max: 1 << 30 };
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EmptyAtStop {
+    broker_epoch: BrokerEpoch,
+    pub dirs: BTreeSet<DirectoryId>,
+    pub replicas: BTreeSet<TopicIdPartition>,
+}
+
+impl Default for EmptyAtStop {
+    fn default() -> Self {
+        Self { broker_epoch: BrokerEpoch::NONE, dirs: BTreeSet::new(), replicas: BTreeSet::new() }
+    }
+}
+
+impl EmptyAtStop {
+    /// Reads and removes the files. `clean_epoch` is what the clean-shutdown marks agree on.
+    pub(in crate::storage) fn take(
+        dirs: &[OpenedDir],
+        clean_epoch: BrokerEpoch,
+        config: &StorageConfig,
+    ) -> Self {
+        // The node may have run on other directories since, which only its metadata knows.
+        let registered = config.metadata.broker(config.owner.node_id);
+        let last_epoch = registered.map_or(clean_epoch, |broker| broker.broker_epoch);
+        let mut found = Self::default();
+        for OpenedDir { dir, .. } in dirs.iter().filter(|it| it.dir.offline().is_none()) {
+            let path = dir.path.join(EMPTY);
+            let Some(list) = super::read::<Self>(&path, &ENVELOPE) else { continue };
+            let removed = fs::remove_if_exists(&path).and_then(|()| fs::sync_dir(&dir.path));
+            if removed.is_ok()
+                && list.broker_epoch == last_epoch
+                && [BrokerEpoch::NONE, last_epoch].contains(&clean_epoch)
+                && !regressed!(LoseEmptyReplicas)
+            {
+                found = list;
+            }
+        }
+        found
+    }
+
+    /// After all logs were closed. `self` is the list of the stop before, which holds until the broker registers again.
+    pub(in crate::storage) fn write_next(&self, dirs: &[OpenedDir], broker_epoch: BrokerEpoch) {
+        let has_registered = ![BrokerEpoch::NONE, self.broker_epoch].contains(&broker_epoch);
+        let list = match has_registered {
+            true if dirs.len() > 1 => Self::of(dirs, broker_epoch),
+            false if self.broker_epoch != BrokerEpoch::NONE => self.clone(),
+            _ => return,
+        };
+        let content = ENVELOPE.seal(&list);
+        for OpenedDir { dir, .. } in dirs.iter().filter(|it| it.dir.offline().is_none()) {
+            if let Err(error) = fs::replace(&dir.path.join(EMPTY), &content, Durable::Now) {
+                warn!(%error, "cannot write the list of empty replicas");
+            }
+        }
+    }
+
+    fn of(dirs: &[OpenedDir], broker_epoch: BrokerEpoch) -> Self {
+        let mut list = Self { broker_epoch, ..Self::default() };
+        for OpenedDir { dir, id, .. } in dirs.iter().filter(|it| it.dir.offline().is_none()) {
+            let has_absent = dir.manifest.lock().as_ref().is_some_and(|it| !it.absent.is_empty());
+            let logs = dir.logs.lock();
+            let empty = || logs.values().filter(|log| !log.is_damaged() && log.end_offset() == 0);
+            list.dirs.extend(id.filter(|_| !has_absent && empty().count() == logs.len()));
+            list.replicas.extend(empty().map(|log| log.id()));
+        }
+        list
+    }
+}

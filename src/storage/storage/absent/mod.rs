@@ -1,0 +1,28 @@
+//! What a broker knows about replicas that have no files, so that it can tell an empty one from a lost one.
+//!
+//! `deleted` lists those that it has deleted, and `empty` those that had no record at its last clean stop. Each list is
+//! kept in every log directory, so it outlives any one of them. Releases that do not know the files ignore them.
+
+#[cfg(test)]
+mod absent_test;
+mod deleted;
+mod empty;
+
+use std::path::Path;
+
+use serde::de::DeserializeOwned;
+
+pub(super) use self::deleted::DELETED;
+pub(crate) use self::deleted::DeletedReplicas;
+pub(super) use self::empty::EMPTY;
+pub use self::empty::EmptyAtStop;
+use super::fs;
+use crate::codec::Envelope;
+use crate::types::log::warn;
+
+/// `None` if the file is missing or unreadable.
+fn read<T: DeserializeOwned>(path: &Path, envelope: &Envelope) -> Option<T> {
+    let content = fs::read_if_exists(path).map_err(|error| error.to_string()).transpose()?;
+    let opened = content.and_then(|it| envelope.open(&it).map_err(|error| error.to_string()));
+    opened.inspect_err(|error| warn!(path = %path.display(), error, "file ignored")).ok()
+}

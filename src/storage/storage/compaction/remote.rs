@@ -1,0 +1,103 @@
+//! One pass over the objects of a tiered partition, by the same rules as a pass over segments.
+//!
+//! The caller shows the dirty objects to [`RemotePass::map`], then all objects in order to [`RemotePass::rewrite`].
+
+use std::ops::Range;
+
+use super::offset_map::OffsetMap;
+use super::pass::add_keys;
+use super::rules::{Fate, Rules};
+use super::transactions::Outcomes;
+use crate::record::{Batch, Refusal, batches};
+use crate::storage::PartitionLog;
+use crate::storage::remote::{AbortedRanges, Object, ObjectBuilder};
+use crate::types::{Offset, TimestampMs};
+
+#[derive(Debug)]
+pub struct RemotePass {
+    rules: Rules,
+    dirty_start: Offset,
+}
+
+impl RemotePass {
+    /// `None` if the broker's cleaner is off.
+    pub fn new(log: &PartitionLog, dirty: Range<Offset>, now_ms: TimestampMs) -> Option<Self> {
+        let compaction = Some(log.dir().compaction.clone()).filter(|it| it.is_enabled())?;
+        let records_max = u64::try_from(dirty.end - dirty.start).unwrap_or_default();
+        let map = OffsetMap::new(dirty.start, records_max, compaction.map_bytes_max());
+        let mut rules = Rules::new(map, dirty.start, now_ms);
+        rules.delete_retention_ms = log.settings().delete_retention_ms;
+        rules.copied_end = log.end_of_removable_tombstones();
+        Some(Self { rules, dirty_start: dirty.start })
+    }
+
+    /// Batches from here on stay as they are.
+    pub fn clean_end(&self) -> Offset {
+        self.rules.clean_end
+    }
+
+    /// When a later pass can remove a tombstone or marker that this one has left.
+    pub fn horizon_ms(&self) -> Option<TimestampMs> {
+        self.rules.seen.next_horizon_ms
+    }
+
+    /// Notes the keys of the next dirty object. Returns false when the map is full.
+    pub fn map(&mut self, object: &Object) -> Result<bool, Refusal> {
+        for (bytes, aborted) in object.blocks() {
+            self.rules.outcomes = Outcomes::of_aborted(&aborted.within(0..Offset::MAX));
+            for batch in batches(bytes) {
+                let batch = batch?;
+                if add_keys(&batch, self.dirty_start, &mut self.rules)? {
+                    self.rules.clean_end = self.rules.clean_end.max(batch.header.next_offset());
+                } else if self.rules.clean_end == self.dirty_start {
+                    return Err(Refusal::Corrupt(
+                        "the keys do not fit in log.cleaner.dedupe.buffer.size",
+                    ));
+                } else {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    /// Adds what stays of the next object to `output`, which is to end at `end`. Returns whether a batch changed.
+    pub fn rewrite(
+        &mut self,
+        object: &Object,
+        end: Offset,
+        output: &mut ObjectBuilder,
+    ) -> Result<bool, Refusal> {
+        let (mut is_changed, mut trace) = (false, None::<Vec<u8>>);
+        let mut push = |bytes: &[u8], aborted: &AbortedRanges| {
+            Batch::split_first(bytes).map(|(batch, _)| output.push(&batch, aborted))
+        };
+        for (bytes, aborted) in object.blocks() {
+            self.rules.outcomes = Outcomes::of_aborted(&aborted.within(0..Offset::MAX));
+            for batch in batches(bytes) {
+                let batch = batch?;
+                let replacement =
+                    match self.rules.judge(&batch, batch.header.next_offset() == end)? {
+                        Fate::Keep => None,
+                        Fate::Replace(bytes) => Some(bytes),
+                        Fate::Drop => {
+                            is_changed = true;
+                            continue;
+                        }
+                        Fate::Trace(bytes) => {
+                            is_changed |= trace.is_some() || bytes != batch.bytes;
+                            trace = Some(bytes);
+                            continue;
+                        }
+                    };
+                is_changed |= replacement.is_some();
+                trace.take().map_or(Ok(()), |trace| push(&trace, aborted))?;
+                push(replacement.as_deref().unwrap_or(batch.bytes), aborted)?;
+            }
+        }
+        trace.map_or(Ok(()), |trace| push(&trace, &AbortedRanges::default()))?;
+        // Only a segment's index needs them.
+        self.rules.needed_aborts.clear();
+        Ok(is_changed)
+    }
+}

@@ -1,0 +1,204 @@
+//! Producer state in a copy of a log. The batches do not say when their producers last wrote, and those below the log
+//! start are gone, so a follower takes both from its leader. An import goes by timestamps.
+//!
+//! Invariant: a producer that has expired stays expired in a copy and after a restart.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::super::fs::{self, Durable};
+use super::super::producers::Producers;
+use super::super::{AppendError, Result};
+use super::{PartitionLog, Writer};
+use crate::record::{BatchHeader, batches};
+use crate::types::probes::regressed;
+use crate::types::time::{now, steady_ms, wall_ms};
+use crate::types::{Offset, ProducerId, TimestampMs};
+
+/// From the expiry of a producer to the snapshot without it. Expiries in between share that snapshot.
+const SNAPSHOT_DELAY: Duration = Duration::from_millis(200);
+
+/// When the producers of a leader's batches last wrote.
+#[derive(Debug)]
+pub struct ProducerAges {
+    /// Later batches are new.
+    end_offset: Offset,
+    /// By this process's steady clock. A producer that is not listed has expired.
+    seen_ms: BTreeMap<ProducerId, TimestampMs>,
+}
+
+impl ProducerAges {
+    /// From the result of the leader's [`PartitionLog::idle_producers`].
+    pub fn new(end_offset: Offset, idle_ms: &[(ProducerId, i64)]) -> Self {
+        let now_ms = steady_ms();
+        let seen_ms = idle_ms.iter().map(|&(id, idle_ms)| (id, now_ms.saturating_sub(idle_ms)));
+        Self { end_offset, seen_ms: seen_ms.collect() }
+    }
+
+    pub fn end_offset(&self) -> Offset {
+        self.end_offset
+    }
+
+    pub(super) fn idle_ms(&self, header: &BatchHeader, now_ms: TimestampMs) -> i64 {
+        if header.base_offset >= self.end_offset {
+            return 0;
+        }
+        let seen_ms = self.seen_ms.get(&header.producer_id);
+        seen_ms.map_or(i64::MAX, |seen_ms| now_ms.saturating_sub(*seen_ms))
+    }
+}
+
+/// The age of a batch by its timestamp, if it has one.
+pub(super) fn age_ms(header: &BatchHeader, _steady_ms: TimestampMs) -> i64 {
+    match header.max_timestamp_ms {
+        ..0 => 0,
+        timestamp_ms => wall_ms().saturating_sub(timestamp_ms).max(0),
+    }
+}
+
+impl PartitionLog {
+    /// Whether it holds no batch, not even below its start, and no open transaction.
+    #[doc(hidden)]
+    pub fn is_blank(&self) -> bool {
+        self.size() == 0 && self.writer.lock().producers.first_open().is_none()
+    }
+
+    /// The end offset, and for each producer the milliseconds since it last wrote.
+    #[doc(hidden)]
+    pub fn idle_producers(&self) -> (Offset, Vec<(ProducerId, i64)>) {
+        let writer = self.writer.lock();
+        (self.end_offset(), writer.producers.idle_ms(steady_ms()))
+    }
+
+    /// A snapshot of the producer state that a copy from `start` on cannot learn from the batches.
+    #[doc(hidden)]
+    pub fn producers_below(&self, start: Offset) -> Option<Vec<u8>> {
+        let below = self.writer.lock().producers.below(start);
+        (below.count() > 0).then(|| below.encode())
+    }
+
+    /// Adopts the result of the leader's [`PartitionLog::producers_below`], if this log is empty at `start` and knows
+    /// no producer.
+    #[doc(hidden)]
+    pub fn inherit_producers(&self, start: Offset, snapshot: &[u8]) -> Result<(), AppendError> {
+        let mut writer = self.writer.lock();
+        self.check_writable(&writer)?;
+        let is_empty_at_start = matches!(&self.segments.load()[..], [only] if only.base_offset == start && only.size() == 0);
+        if !is_empty_at_start || writer.producers.count() > 0 {
+            return Ok(());
+        }
+        let producers = Producers::decode(snapshot, start, steady_ms())
+            .ok_or(crate::record::Refusal::Corrupt("invalid producer snapshot"))?;
+        Ok(self.begin_with(&mut writer, producers)?)
+    }
+
+    /// Makes `producers` the state of an empty log, durably.
+    pub(super) fn begin_with(&self, writer: &mut Writer, producers: Producers) -> Result<()> {
+        if producers.count() == 0 {
+            return Ok(());
+        }
+        let mut store = || -> Result<()> {
+            // To recovery, a snapshot at a first segment above the log start means that an earlier segment was lost.
+            if self.durable_start_offset() < self.start_offset() {
+                self.dir().write_log_starts()?;
+            }
+            self.replace_last_snapshot(writer, &producers.encode(), Durable::Now)
+        };
+        store().map_err(|error| self.on_write_failed(error))?;
+        writer.producers = producers;
+        Ok(())
+    }
+
+    /// Forgets the producers that the leader does not have. A replay after a crash may have brought them back.
+    #[doc(hidden)]
+    pub fn expire_producers_by(&self, ages: &ProducerAges) {
+        if regressed!(RefreshCopiedProducers) {
+            return;
+        }
+        let mut writer = self.writer.lock();
+        writer.producers.expire_unless(|id| ages.seen_ms.contains_key(&id));
+        self.snapshot_if_expired(&mut writer);
+    }
+
+    /// After old batches were written: backdates their producers, and forgets those that have expired.
+    pub(super) fn backdate_producers(
+        &self,
+        writer: &mut Writer,
+        bytes: &[u8],
+        idle_ms: &dyn Fn(&BatchHeader, TimestampMs) -> i64,
+    ) {
+        if regressed!(RefreshCopiedProducers) {
+            return;
+        }
+        let now_ms = steady_ms();
+        let headers = batches(bytes).map_while(std::result::Result::ok).map(|batch| batch.header);
+        // The last batch of each producer counts.
+        let idle: BTreeMap<_, _> =
+            headers.map(|it| (it.producer_id, idle_ms(&it, now_ms))).collect();
+        let expiration_ms = self.dir().producer_expiration_ms.load(Ordering::Relaxed);
+        for (producer_id, idle_ms) in idle {
+            writer.producers.backdate(producer_id, now_ms, idle_ms, expiration_ms);
+        }
+        self.snapshot_if_expired(writer);
+    }
+
+    /// When no more old batches are known to come, so that a crash from now on brings none of their producers back.
+    pub(super) fn end_backdating(&self, writer: &mut Writer) {
+        if writer.is_snapshot_outdated {
+            // The batches are written all the same, and the housekeeper tries again.
+            let _ = self.rewrite_snapshot(writer);
+        }
+    }
+
+    /// Has the housekeeper write a snapshot if producers have expired. A replay would bring them back.
+    pub(super) fn snapshot_if_expired(&self, writer: &mut Writer) {
+        if writer.producers.take_has_expired() {
+            writer.is_snapshot_outdated = true;
+            let due = now() + SNAPSHOT_DELAY;
+            self.dir().chores.add(|chores| chores.snapshots.bring_forward(&self.name, due));
+        }
+    }
+
+    /// Writes the producer state at the end offset, in place of an earlier snapshot within the active segment.
+    pub(in super::super) fn write_present_snapshot(&self) -> Result<(), AppendError> {
+        let mut writer = self.writer.lock();
+        self.check_writable(&writer)?;
+        if writer.is_snapshot_outdated {
+            self.rewrite_snapshot(&mut writer)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn rewrite_snapshot(&self, writer: &mut Writer) -> Result<()> {
+        let Some(active_base) = self.segments.load().last().map(|active| active.base_offset) else {
+            return Ok(());
+        };
+        let end = self.end_offset();
+        // A snapshot that is rewritten may be the only one with the producers of deleted segments.
+        let is_rewritten = writer.snapshots.last() == Some(&end);
+        let durable = if is_rewritten { Durable::Now } else { Durable::Later };
+        let mut store = || -> Result<()> {
+            let content = writer.producers.encode();
+            self.replace_last_snapshot(writer, &content, durable)?;
+            let outdated =
+                writer.snapshots.extract_if(.., |it| (active_base + 1..end).contains(it));
+            let outdated: Vec<Offset> = outdated.collect();
+            outdated.into_iter().try_for_each(|it| fs::remove_if_exists(&self.snapshot_path(it)))
+        };
+        store().map_err(|error| self.on_write_failed(error))
+    }
+
+    /// Writes the snapshot at the end offset, whether or not there is one, and has the manifest list it.
+    fn replace_last_snapshot(
+        &self,
+        writer: &mut Writer,
+        content: &[u8],
+        durable: Durable,
+    ) -> Result<()> {
+        self.store_snapshot(writer, self.end_offset(), content, durable)?;
+        writer.changed = true;
+        self.dir().chores.add(|chores| chores.clean_ends = true);
+        Ok(())
+    }
+}

@@ -1,0 +1,104 @@
+//! The log of a mirror partition: batches of another cluster, and their producers after the cut-over.
+
+use std::sync::atomic::Ordering;
+
+use super::super::{AppendError, TransactionMarker, room};
+use super::copied::age_ms;
+use super::replay::Replay;
+use super::{Appended, PartitionLog, Producers, Writer};
+use crate::record::{self, BatchHeader, Refusal};
+use crate::types::probes::regressed;
+use crate::types::time::wall_ms;
+use crate::types::{LeaderEpoch, Offset, ProducerId};
+
+impl PartitionLog {
+    /// Appends checked batches at their offsets, if the log ends at `expected_end`. Only their leader epoch changes.
+    /// Unlike an import, it opens no batch.
+    #[doc(hidden)]
+    pub fn append_mirrored(
+        &self,
+        bytes: &mut [u8],
+        expected_end: Offset,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<Appended, AppendError> {
+        let (mut next, mut first, mut position) = (expected_end, None, 0);
+        while position < bytes.len() {
+            let header = BatchHeader::parse(&bytes[position..])?;
+            if header.base_offset < next {
+                return Err(AppendError::NotNext { expected: next, found: header.base_offset });
+            }
+            record::assign_offset(&mut bytes[position..], header.base_offset, leader_epoch);
+            first.get_or_insert(header.base_offset);
+            (next, position) = (header.next_offset(), position + header.size);
+        }
+        let base_offset = first.ok_or(Refusal::Corrupt("no batch"))?;
+        let mut writer = self.writer.lock();
+        self.check_writable(&writer)?;
+        self.check_whole()?;
+        let end = self.end_offset();
+        if end != expected_end {
+            return Err(AppendError::OtherEnd { end, expected: expected_end });
+        }
+        self.dir().room.take(&self.dir().path, bytes.len() as u64, room::Writer::Client)?;
+        self.write(&mut writer, bytes, &self.config.load(), wall_ms())?;
+        self.backdate_producers(&mut writer, bytes, &age_ms);
+        drop(writer);
+        Ok(Appended {
+            base_offset,
+            last_offset: next - 1,
+            log_append_time_ms: -1,
+            log_start_offset: self.first_offset(),
+            duplicate: false,
+        })
+    }
+
+    /// The producers of batches below `offset` belong to another cluster, which may have handed out the same ids. It is 0
+    /// before the cut-over, and `None` for a log that was never a mirror.
+    #[doc(hidden)]
+    pub fn set_mirrored_end(&self, offset: Option<Offset>) {
+        self.mirrored_end.store(offset.unwrap_or(0), Ordering::Relaxed);
+        self.is_mirror.store(offset.is_some(), Ordering::Relaxed);
+    }
+
+    /// Ends the mirrored transactions that have no record left. A leader that was reset to the log start does not know
+    /// them, so it would write no marker for them.
+    pub(super) fn end_deleted_transactions(&self, writer: &mut Writer) {
+        if self.is_mirror.load(Ordering::Relaxed) {
+            let (start, end) = (self.start_offset(), self.mirrored_end.load(Ordering::Relaxed));
+            writer.producers.end_transactions_within(if end > 0 { start.min(end) } else { start });
+            self.unstable.lock().first_open = writer.producers.first_open();
+        }
+    }
+
+    /// Call it before a producer's state decides about a write.
+    pub(super) fn forget_mirrored(&self, writer: &mut Writer, producer_id: ProducerId) {
+        let end = self.mirrored_end.load(Ordering::Relaxed);
+        if end > 0 && !regressed!(TrustMirroredProducers) {
+            if writer.producers.first_open().is_some_and(|first| first < end) {
+                self.end_deleted_transactions(writer);
+            }
+            writer.producers.forget_below(producer_id, end);
+        }
+    }
+
+    /// Decides about a marker. The epoch of another cluster's coordinator does not fence it.
+    pub(super) fn check_marker(
+        &self,
+        writer: &mut Writer,
+        marker: &TransactionMarker,
+    ) -> Result<(), AppendError> {
+        self.forget_mirrored(writer, marker.producer_id);
+        let end = self.mirrored_end.load(Ordering::Relaxed);
+        match writer.producers.check_marker(marker) {
+            // Only the log tells on which side of the cut-over the last marker lies.
+            Err(AppendError::CoordinatorFenced { producer_id, .. })
+                if end > 0 && !writer.producers.knows_marker_offset(producer_id) =>
+            {
+                let mut own = Replay::at(end, Producers::default(), 0);
+                own.read(&self.segments.load())?;
+                own.producers.check_marker(marker)
+            }
+            checked => checked,
+        }
+    }
+}

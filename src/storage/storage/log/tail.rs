@@ -1,0 +1,67 @@
+//! The end of a log, as elections need it: its recent leader epochs, and a copy of records about to be truncated.
+
+use std::path::{Path, PathBuf};
+
+use super::super::dirs::put_away_name;
+use super::super::segment::file_name;
+use super::super::{ReadError, Result, fs, ownership};
+use super::PartitionLog;
+use crate::types::{LeaderEpoch, Offset};
+
+/// Size of the files of a copy, each of which passes through memory.
+const COPY_FILE_SIZE: usize = 16 << 20;
+
+impl PartitionLog {
+    /// The last `count_max` leader epochs that have records, each with its first offset, ascending.
+    #[doc(hidden)]
+    pub fn recent_epochs(&self, count_max: usize) -> Vec<(LeaderEpoch, Offset)> {
+        let (epochs, end) = (self.epochs.lock(), self.end_offset());
+        let count = epochs.entries().partition_point(|(_, first)| *first < end);
+        epochs.entries()[count.saturating_sub(count_max)..count].to_vec()
+    }
+
+    /// The last leader epoch and the end offset of a log that was closed cleanly, or deleted, and has lost records since.
+    #[doc(hidden)]
+    pub fn end_before_damage(&self) -> Option<(LeaderEpoch, Offset)> {
+        let state = self.entry_state.lock();
+        if state.deleted_at.is_some() {
+            return state.deleted_at;
+        }
+        let entry = state.frozen.as_ref().filter(|entry| entry.is_closed)?;
+        let (epochs, end) = (&entry.derived.as_ref()?.leader_epochs, entry.offsets.recovery_point);
+        epochs.iter().rfind(|(_, first)| *first < end).map(|(epoch, _)| (*epoch, end))
+    }
+
+    /// Copies the records from `offset` on into a new `-stray` directory, durably.
+    #[doc(hidden)]
+    pub fn save_tail(&self, offset: Offset) -> Result<PathBuf> {
+        let parent = self.dir().path.clone();
+        let target = parent.join(put_away_name(&self.name, "stray"));
+        fs::create_dir(&target)?;
+        let copied = self.copy_records(offset, &target).and_then(|()| fs::sync_dir(&parent));
+        if copied.is_err() {
+            ownership::remove(&target)?;
+        }
+        copied.map(|()| target)
+    }
+
+    fn copy_records(&self, offset: Offset, target: &Path) -> Result<()> {
+        let (mut next, end) = (offset.max(self.start_offset()), self.end_offset());
+        let mut bytes = Vec::new();
+        while next < end {
+            let slice =
+                self.read(next, end, COPY_FILE_SIZE, true).map_err(ReadError::into_storage)?;
+            if slice.is_empty() {
+                break;
+            }
+            bytes.clear();
+            slice.read_into(&mut bytes).map_err(ReadError::into_storage)?;
+            let path = target.join(file_name(next, "log"));
+            let file = fs::create(&path)?;
+            fs::write(&file, &path, &bytes, 0)?;
+            fs::sync(&file, &path)?;
+            next = slice.next_offset;
+        }
+        fs::sync_dir(target)
+    }
+}

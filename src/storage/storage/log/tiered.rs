@@ -1,0 +1,199 @@
+//! The local part of a tiered log.
+//!
+//! ```text
+//! first_offset <= start_offset <= end of the tier <= end_offset
+//! |  only in the bucket  |       in both        |  only here  |
+//! ```
+//! The log's own start offset stays the start of its files, so recovery knows nothing of tiering. Each replica evicts by
+//! raising it. The offset that clients see is in the partition's row of the metadata.
+//!
+//! Invariant: the local cleaner of a tiered log removes no tombstone or marker, because older records may be in the bucket.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::PartitionLog;
+use crate::metadata::tier::Tier;
+use crate::record::batches;
+use crate::storage::remote::{AbortedRanges, BLOCK_SIZE, OBJECT_SIZE, ObjectBuilder};
+use crate::storage::{AppendError, ReadError};
+use crate::types::probes::regressed;
+use crate::types::time::now;
+use crate::types::{Offset, TimestampMs};
+
+/// What the metadata says of a partition that is tiered, or was.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TierState {
+    pub is_enabled: bool,
+    pub row: Tier,
+}
+
+/// A segment with batches.
+#[derive(Debug, Clone)]
+pub struct Span {
+    pub offsets: Range<Offset>,
+    pub size: u64,
+    /// -1 if no record has one.
+    pub max_timestamp_ms: TimestampMs,
+    /// When this process created or opened it.
+    pub(crate) opened_ms: TimestampMs,
+    pub is_active: bool,
+}
+
+impl Span {
+    /// For uploads and eviction, which a timestamp in the future must not hold up (KAFKA-20609).
+    pub fn local_age_ms(&self, now_ms: TimestampMs) -> TimestampMs {
+        let is_usable = (0..=now_ms).contains(&self.max_timestamp_ms);
+        now_ms.saturating_sub(if is_usable { self.max_timestamp_ms } else { self.opened_ms })
+    }
+
+    /// For retention.
+    pub fn age_ms(&self, now_ms: TimestampMs) -> TimestampMs {
+        let is_usable = self.max_timestamp_ms >= 0;
+        now_ms.saturating_sub(if is_usable { self.max_timestamp_ms } else { self.opened_ms })
+    }
+}
+
+impl PartitionLog {
+    /// Takes no lock of the log. A recovered log needs it before its configs, which start retention and compaction.
+    #[doc(hidden)]
+    pub fn set_tier(&self, state: Option<TierState>) {
+        let was_tiered = self.is_tiered();
+        self.tier.store(state.map(Arc::new));
+        if was_tiered && !self.is_tiered() {
+            self.retain_by(now());
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn tier(&self) -> Option<TierState> {
+        self.tier.load().as_deref().copied()
+    }
+
+    #[doc(hidden)]
+    pub fn is_tiered(&self) -> bool {
+        self.tier.load().as_ref().is_some_and(|it| it.is_enabled)
+    }
+
+    /// The log start offset for clients and followers.
+    #[inline]
+    #[doc(hidden)]
+    pub fn first_offset(&self) -> Offset {
+        let local = self.start_offset();
+        match self.tier.load().as_ref() {
+            None => local,
+            Some(state) if state.row.live_root().is_some() => state.row.start,
+            Some(state) => local.max(state.row.start),
+        }
+    }
+
+    /// Offsets below are read from the bucket.
+    #[doc(hidden)]
+    pub fn local_offset(&self) -> Offset {
+        let local = self.start_offset();
+        match self.tier.load().as_ref().map(|it| &it.row) {
+            None => local,
+            // A complete copy needs no bucket.
+            Some(row) if local <= row.start => row.start,
+            Some(row) => local.max(row.cleaned),
+        }
+    }
+
+    /// On a follower, whose metadata may not know yet that the topic is tiered.
+    #[doc(hidden)]
+    pub fn set_leader_tiered(&self, is_tiered: bool) {
+        let _no_swap = is_tiered.then(|| self.writer.lock());
+        self.is_leader_tiered.store(is_tiered, Ordering::Release);
+    }
+
+    pub(in super::super) fn keeps_tombstones(&self) -> bool {
+        (self.is_tiered() || self.is_leader_tiered.load(Ordering::Acquire))
+            && !regressed!(CleanTieredTombstones)
+    }
+
+    #[doc(hidden)]
+    pub fn has_been_compacted(&self) -> bool {
+        self.clean_end.load(Ordering::Acquire) > 0
+    }
+
+    #[doc(hidden)]
+    pub fn is_online(&self) -> bool {
+        self.dir.load().offline().is_none()
+    }
+
+    /// Whether its disk is close to `log.dirs.min.free`.
+    #[doc(hidden)]
+    pub fn is_short_of_space(&self) -> bool {
+        let dir = self.dir();
+        dir.room.is_short(&dir.path)
+    }
+
+    /// The segments that end after `offset`. Reads an index only once after a start.
+    #[doc(hidden)]
+    pub fn spans(&self, offset: Offset) -> Result<Vec<Span>, ReadError> {
+        self.with_segments(|segments| {
+            let mut spans = Vec::new();
+            let first = segments.partition_point(|it| it.base_offset <= offset).saturating_sub(1);
+            for (index, segment) in segments.iter().enumerate().skip(first) {
+                let (size, end) = segment.end();
+                if size > 0 && end > offset {
+                    spans.push(Span {
+                        offsets: segment.base_offset..end,
+                        size,
+                        max_timestamp_ms: segment.largest_timestamp_ms()?,
+                        opened_ms: segment.created_ms(),
+                        is_active: index + 1 == segments.len(),
+                    });
+                }
+            }
+            Ok(spans)
+        })
+    }
+
+    /// Bytes of the batches from `offset` on.
+    pub(crate) fn size_from(&self, offset: Offset) -> Result<u64, ReadError> {
+        self.with_segments(|segments| {
+            let mut size = 0;
+            for segment in segments.iter().filter(|it| it.next_offset() > offset) {
+                self.keep_warm();
+                size += segment.size().saturating_sub(segment.position_of(offset)?);
+            }
+            Ok(size)
+        })
+    }
+
+    /// Ends the active segment, if it has records.
+    #[doc(hidden)]
+    pub fn close_segment(&self) -> Result<(), AppendError> {
+        self.check_writable(&self.writer.lock())?;
+        Ok(self.roll_active()?)
+    }
+
+    /// The next object, with the first batches of `offsets`. Their transactions must have ended.
+    #[doc(hidden)]
+    pub fn read_object(&self, offsets: Range<Offset>) -> Result<ObjectBuilder, ReadError> {
+        let size = usize::try_from(self.size_from(offsets.start)?).unwrap_or(usize::MAX);
+        let mut object = ObjectBuilder::new(offsets.start, size.min(OBJECT_SIZE));
+        let mut bytes = Vec::new();
+        while object.end() < offsets.end {
+            let size_max = OBJECT_SIZE.saturating_sub(object.size()).min(BLOCK_SIZE);
+            let (slice, aborted) =
+                self.read_committed(object.end(), offsets.end, size_max, object.size() == 0)?;
+            if slice.is_empty() {
+                break;
+            }
+            bytes.clear();
+            slice.read_into(&mut bytes)?;
+            let aborted = if regressed!(UploadWithoutAborts) { &[][..] } else { &aborted };
+            let aborted = AbortedRanges::new(aborted);
+            for batch in batches(&bytes) {
+                let batch = batch?;
+                // The next read then verifies the segment, and marks the log as damaged.
+                batch.check_crc().inspect_err(|_| self.look_again_from(offsets.start))?;
+                object.push(&batch, &aborted);
+            }
+        }
+        Ok(object)
+    }
+}

@@ -1,0 +1,40 @@
+//! What the broker's limits need to know of a log: its producers, and whether its directory blocks callers.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::PartitionLog;
+use crate::types::ProducerId;
+use crate::types::time::steady_ms;
+
+impl PartitionLog {
+    /// Waits for a write that is in progress.
+    #[doc(hidden)]
+    pub fn knows_producer(&self, producer_id: ProducerId) -> bool {
+        self.writer.lock().producers.contains(producer_id)
+    }
+
+    /// Expires idle producers and counts the others. `None` while a write is in progress.
+    #[doc(hidden)]
+    pub fn try_count_producers(&self) -> Option<usize> {
+        let mut writer = self.writer.try_lock()?;
+        let expiration_ms = self.dir.load().producer_expiration_ms.load(Ordering::Relaxed);
+        writer.producers.expire(steady_ms(), expiration_ms);
+        self.snapshot_if_expired(&mut writer);
+        Some(writer.producers.count())
+    }
+
+    /// Identifies its log directory within this process. Never 0.
+    #[doc(hidden)]
+    pub fn dir_key(&self) -> usize {
+        Arc::as_ptr(&self.dir.load()).addr()
+    }
+
+    /// As last given to [`LogDirs::set_blocked`](crate::storage::LogDirs::set_blocked) for its directory.
+    #[inline]
+    #[doc(hidden)]
+    pub fn blocked_for(&self) -> Duration {
+        Duration::from_millis(self.dir.load().blocked_ms.load(Ordering::Relaxed))
+    }
+}

@@ -1,0 +1,164 @@
+//! Options of every command that talks to a cluster.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::{ArgMatches, Args, Command, FromArgMatches};
+use tokio::time::timeout;
+
+use super::error::Failure;
+use super::output::{Output, say};
+use super::schemas::{Properties, REGISTRY_PREFIX};
+use crate::client::{Client, ClientConfig, Security};
+use crate::config::read_properties;
+
+const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
+/// Bounds the check of the quorum after a failed command. An election takes less.
+const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(3);
+
+#[derive(Debug, Clone, Args)]
+pub struct Connect {
+    /// Client listener of any broker, or a comma-separated list
+    /// [env: KONTIKI_BOOTSTRAP] [default: 127.0.0.1:9092]
+    // With clap's `env`, every complaint about another argument would show this one as if it were missing.
+    #[arg(
+        long,
+        visible_alias = "bootstrap-server",
+        global = true,
+        value_name = "HOST:PORT",
+        help_heading = "Connection"
+    )]
+    bootstrap: Option<String>,
+
+    /// Kafka client properties file with security.protocol, ssl.* and sasl.* settings
+    /// [env: KONTIKI_COMMAND_CONFIG]
+    #[arg(long, global = true, value_name = "FILE", help_heading = "Connection")]
+    command_config: Option<PathBuf>,
+
+    /// Seconds to try before giving up
+    #[arg(
+        long,
+        global = true,
+        value_name = "SECONDS",
+        default_value_t = 30,
+        help_heading = "Connection"
+    )]
+    timeout: u64,
+
+    /// Output format
+    #[arg(long, global = true, value_enum, default_value_t = Output::Table)]
+    pub output: Output,
+}
+
+impl Connect {
+    /// The options of the subcommand that was chosen, if it or a parent has them.
+    pub fn find(mut command: &Command, mut matches: &ArgMatches) -> Option<Self> {
+        while command.get_groups().all(|group| Some(group.get_id()) != Self::group_id().as_ref()) {
+            let (name, inner) = matches.subcommand()?;
+            (command, matches) = (command.find_subcommand(name)?, inner);
+        }
+        Self::from_arg_matches(matches).ok()
+    }
+
+    /// True if a broker answers and no active controller does.
+    pub async fn finds_no_controller(&self) -> bool {
+        // A pipe cannot be read again.
+        if self.command_config().is_some_and(|path| !path.is_file()) {
+            return false;
+        }
+        let Ok((mut config, security, _)) = self.settings_with(drop) else { return false };
+        config.deadline = config.deadline.min(DIAGNOSIS_TIMEOUT);
+        let deadline = config.deadline;
+        let Ok(Ok(client)) = timeout(deadline, Client::connect_secured(config, &security)).await else {
+            return false;
+        };
+        match timeout(deadline, client.admin().check_quorum()).await {
+            Ok(checked) => checked.is_err_and(|error| error.may_be_outage()),
+            Err(_) => true,
+        }
+    }
+
+    pub fn timeout(&self) -> Duration {
+        Duration::from_secs(self.timeout)
+    }
+
+    pub async fn client(&self) -> Result<Client, Failure> {
+        Ok(self.client_and_security().await?.0)
+    }
+
+    pub async fn client_and_security(&self) -> Result<(Client, Security), Failure> {
+        let (config, security) = self.settings()?;
+        Ok((connect(config, &security).await?, security))
+    }
+
+    pub(super) async fn client_and_properties(&self) -> Result<(Client, Properties), Failure> {
+        let (config, security, properties) = self.settings_with(say)?;
+        Ok((connect(config, &security).await?, properties))
+    }
+
+    /// Reads `--command-config` and the environment, without connecting.
+    pub fn settings(&self) -> Result<(ClientConfig, Security), Failure> {
+        self.settings_with(say).map(|(config, security, _)| (config, security))
+    }
+
+    fn command_config(&self) -> Option<PathBuf> {
+        let from_variable = std::env::var_os("KONTIKI_COMMAND_CONFIG").filter(|it| !it.is_empty());
+        self.command_config.clone().or(from_variable.map(Into::into))
+    }
+
+    fn settings_with(
+        &self,
+        warn: fn(String),
+    ) -> Result<(ClientConfig, Security, Properties), Failure> {
+        let (security, servers, properties) = match self.command_config() {
+            Some(path) => read_command_config_with(&path, warn)
+                .map_err(|problem| Failure::usage(format!("--command-config: {problem}")))?,
+            None => Default::default(),
+        };
+        let bootstrap = self.bootstrap.clone().or_else(|| std::env::var("KONTIKI_BOOTSTRAP").ok());
+        let bootstrap = bootstrap.as_deref().or(servers.as_deref()).unwrap_or("127.0.0.1:9092");
+        let mut config = ClientConfig::new(&[without_schemes(bootstrap)])?;
+        config.deadline = self.timeout();
+        Ok((config, security, properties))
+    }
+}
+
+async fn connect(config: ClientConfig, security: &Security) -> Result<Client, Failure> {
+    Client::connect_secured(config, security).await.map_err(Failure::of_first_contact)
+}
+
+/// Returns the file's security settings and its `bootstrap.servers`.
+pub fn read_command_config(path: &Path) -> Result<(Security, Option<String>), String> {
+    read_command_config_with(path, say).map(|(security, servers, _)| (security, servers))
+}
+
+fn read_command_config_with(
+    path: &Path,
+    warn: fn(String),
+) -> Result<(Security, Option<String>, Properties), String> {
+    let mut properties = read_properties(path)?;
+    let security = Security::from_properties(&properties).map_err(|error| error.to_string())?;
+    let servers = properties.remove(BOOTSTRAP_SERVERS);
+    // A key with other characters may be a stray line of a private key.
+    let is_name = |key: &str| key.bytes().all(|it| matches!(it, b'a'..=b'z' | b'.' | b'_' | b'-'));
+    let unused: Vec<_> = (properties.keys())
+        .filter(|key| !security.uses(key) && !key.starts_with("config.providers"))
+        .filter(|key| !key.starts_with(REGISTRY_PREFIX))
+        .map(|key| if is_name(key) { key.as_str() } else { "(malformed key)" })
+        .collect();
+    if !unused.is_empty() {
+        let unused = unused.join(", ");
+        warn(format!("warning: settings in {} with no effect: {unused}", path.display()));
+    }
+    Ok((security, servers.as_deref().map(without_schemes), properties))
+}
+
+/// Kafka's clients ignore the name of a protocol or listener before an address. A URL stays, and is refused.
+fn without_schemes(list: &str) -> String {
+    let is_url = |scheme: &str| scheme.trim().to_lowercase().starts_with("http");
+    let bare = list.split(',').map(|address| match address.split_once("://") {
+        Some((scheme, bare)) if !is_url(scheme) => bare,
+        _ => address,
+    });
+    Vec::from_iter(bare).join(",")
+}

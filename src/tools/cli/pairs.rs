@@ -1,0 +1,16 @@
+//! Arguments of the form `KEY=VALUE`.
+
+use crate::types::units::without_unit;
+
+pub fn parse_pair(text: &str) -> Result<(String, String), String> {
+    match text.split_once('=') {
+        Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
+        _ => Err(format!("{text:?} is not KEY=VALUE")),
+    }
+}
+
+/// A topic config in Kafka's syntax, from one that may have a unit.
+pub fn parse_config(text: &str) -> Result<(String, String), String> {
+    let (key, value) = parse_pair(text)?;
+    without_unit(&key, &value).map(|value| (key, value))
+}
