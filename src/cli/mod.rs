@@ -47,17 +47,15 @@ mod upgrade;
 mod user;
 mod utc;
 
-use std::future::Future;
 use std::process::ExitCode;
 use std::sync::LazyLock;
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
-use kontiki_tools::cli::{bench, connect, consume, error, escape, output, pairs, produce};
+use kontiki_tools::cli::{bench, block_on, connect, consume, error, escape, output, pairs, produce};
 
 use self::connect::Connect;
 use crate::client::moment;
 use crate::metadata::FORMAT_LEVEL_MAX;
-use crate::types::tasks::boxed_local;
 
 /// Scripts take the second word of `kontiki --version` as the version.
 static VERSION: LazyLock<String> =
@@ -123,8 +121,8 @@ pub fn run() -> ExitCode {
         Command::Config(args) => config_check::run(&args),
         Command::Dev(args) => dev::run(args),
         Command::Topic(args) => block_on(topic::run(args)),
-        Command::Produce(args) => block_on(produce::run(args)),
-        Command::Consume(args) => block_on(consume::run(args)),
+        Command::Produce(args) => produce::run(args),
+        Command::Consume(args) => consume::run(args),
         Command::Partition(args) => block_on(partition::run(args)),
         Command::Group(args) => block_on(group::run(args)),
         Command::Txn(args) => block_on(txn::run(args)),
@@ -166,20 +164,6 @@ fn is_quorum_lost(matches: &ArgMatches) -> bool {
         Ok(())
     });
     asked.is_ok() && is_lost
-}
-
-/// Runs a command that is a client.
-#[inline]
-fn block_on(command: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .enable_all()
-        .build()
-        .map_err(|error| Failure::refused(format!("cannot start threads: {error}")))?;
-    let done = runtime.block_on(boxed_local(command));
-    // A thread that still reads standard input must not hold up the exit.
-    runtime.shutdown_background();
-    done
 }
 
 #[cfg(test)]

@@ -27,7 +27,6 @@ pub(super) struct Route {
     pub(super) describe: fn(&mut Description<'_>),
 }
 
-#[inline]
 fn serve<I: Input, O: Output, F: Future<Output = Result<O, Problem>> + Send + 'static>(
     handler: fn(Call, I) -> F,
     call: Call,

@@ -285,12 +285,12 @@ impl Start<'_> {
                 self.clients.on_controller_listener(listener, self.data.clone())
             });
             let server = server.behind(self.gate(&listener)).beside(clients);
-            tokio::spawn(boxed(server.serve(self.acceptor(listener, self.control.handle())?)));
+            tokio::spawn(server.serve(self.acceptor(listener, self.control.handle())?));
         }
         if let Some(listener) = shared {
             let server = server.behind(self.gate(&listener));
             let acceptor = self.acceptor(listener, &self.data)?;
-            self.data.spawn(boxed(self.clients.clone().serve(acceptor, Some(server))));
+            self.data.spawn(self.clients.clone().serve(acceptor, Some(server)));
         }
         Ok(server)
     }
@@ -412,9 +412,8 @@ impl Start<'_> {
                 && listener.0.name == self.topology.inter_broker.0;
             let peers =
                 replicates.then(|| peer_server.replication_only().behind(self.gate(&listener)));
-            self.data.spawn(boxed(
-                self.clients.clone().serve(self.acceptor(listener, &self.data)?, peers),
-            ));
+            self.data
+                .spawn(self.clients.clone().serve(self.acceptor(listener, &self.data)?, peers));
         }
         // Only now: `/readyz` sends clients here from then on.
         parts.broker.set(broker.clone()).expect("set once, here");

@@ -8,6 +8,7 @@ use tokio::time::{Instant, timeout_at};
 use super::Broker;
 use super::membership::visibility::{VISIBLE_WAIT_MAX, reply_index};
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
+use crate::net::BoxFuture;
 use crate::net::Reply;
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::Sealed;
@@ -70,39 +71,46 @@ impl Broker {
 
     /// Serves the kinds of calls between nodes that are a broker's.
     pub async fn on_peer_call(self: &Arc<Self>, frame: Frame) -> Result<Reply, WireError> {
-        match frame.kind {
-            Kind::WaitApplied => {
-                let request =
-                    frame.body().map_err(|error| WireError::Malformed(error.to_string()))?;
-                Ok(Reply::new(&self.visibility.on_wait_applied(request).await))
+        self.serve_peer_call(frame).await
+    }
+
+    /// Boxed, so that it is compiled once, with the optimisation of this crate.
+    fn serve_peer_call(self: &Arc<Self>, frame: Frame) -> BoxFuture<'_, Result<Reply, WireError>> {
+        Box::pin(async move {
+            match frame.kind {
+                Kind::WaitApplied => {
+                    let request =
+                        frame.body().map_err(|error| WireError::Malformed(error.to_string()))?;
+                    Ok(Reply::new(&self.visibility.on_wait_applied(request).await))
+                }
+                // Partitions are no business of the control runtime.
+                Kind::Enlist | Kind::WriteMarkers => {
+                    let broker = self.clone();
+                    let served = spawn_on(
+                        &self.data,
+                        boxed(async move { broker.on_transaction_call(frame).await }),
+                    );
+                    served.await.map_err(|error| WireError::Failed(error.to_string()))?
+                }
+                Kind::ShareState | Kind::DeadLetters => {
+                    let served = spawn_on(&self.data, boxed(self.clone().on_share_call(frame)));
+                    served.await.map_err(|error| WireError::Failed(error.to_string()))?
+                }
+                Kind::ClientListOffsets => {
+                    let request =
+                        frame.body().map_err(|error| WireError::Malformed(error.to_string()))?;
+                    let broker = self.clone();
+                    let served =
+                        spawn_on(&self.data, boxed(async move { broker.led_offsets(&request).await }));
+                    let reply = served.await.map_err(|error| WireError::Failed(error.to_string()))?;
+                    Ok(Reply::new(&reply?))
+                }
+                _ if Sealed::is_in(&frame) => {
+                    let served = spawn_on(&self.data, boxed(self.clone().on_enveloped_call(frame)));
+                    served.await.map_err(|error| WireError::Failed(error.to_string()))
+                }
+                _ => Err(WireError::Unexpected),
             }
-            // Partitions are no business of the control runtime.
-            Kind::Enlist | Kind::WriteMarkers => {
-                let broker = self.clone();
-                let served = spawn_on(
-                    &self.data,
-                    boxed(async move { broker.on_transaction_call(frame).await }),
-                );
-                served.await.map_err(|error| WireError::Failed(error.to_string()))?
-            }
-            Kind::ShareState | Kind::DeadLetters => {
-                let served = spawn_on(&self.data, boxed(self.clone().on_share_call(frame)));
-                served.await.map_err(|error| WireError::Failed(error.to_string()))?
-            }
-            Kind::ClientListOffsets => {
-                let request =
-                    frame.body().map_err(|error| WireError::Malformed(error.to_string()))?;
-                let broker = self.clone();
-                let served =
-                    spawn_on(&self.data, boxed(async move { broker.led_offsets(&request).await }));
-                let reply = served.await.map_err(|error| WireError::Failed(error.to_string()))?;
-                Ok(Reply::new(&reply?))
-            }
-            _ if Sealed::is_in(&frame) => {
-                let served = spawn_on(&self.data, boxed(self.clone().on_enveloped_call(frame)));
-                served.await.map_err(|error| WireError::Failed(error.to_string()))
-            }
-            _ => Err(WireError::Unexpected),
-        }
+        })
     }
 }

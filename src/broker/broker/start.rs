@@ -18,7 +18,7 @@ use super::ticks::Ticks;
 use super::wiring::Wiring;
 use super::{Broker, BrokerConfig, BrokerSetup, ControlPlane, link};
 use crate::metadata::MetadataImage;
-use crate::net::{Identity, Peers};
+use crate::net::{BoxFuture, Identity, Peers};
 use crate::storage::{self, LogDirs};
 use crate::types::BrokerEpoch;
 use crate::types::log::{error, info};
@@ -54,35 +54,37 @@ impl Broker {
 
     /// As [`Broker::start`], with settings that are parsed already.
     #[doc(hidden)]
-    pub async fn start_with(
+    pub fn start_with(
         setup: BrokerSetup,
         identity: Arc<Identity>,
         control: Arc<dyn ControlPlane>,
         peers: Peers,
-    ) -> Result<Arc<Self>, Error> {
-        let (wiring, recovered) = Wiring::open(&setup, identity, control.clone(), peers).await?;
-        let work = wiring.partition_work(recovered);
-        let live_settings = work.reconciler.settings.subscribe();
-        let thread = PartitionsThread::start(work, control.images())?;
-        let broker = Arc::new(wiring.broker(thread, live_settings));
-        let control = &setup.config.control;
-        broker.metrics.workload.start(&broker);
-        broker.tiering.start();
-        spawn_on(control, boxed(wiring.lifecycle().run()));
-        spawn_on(control, boxed(wiring.offline_reporter().run()));
-        spawn_on(control, boxed(keep_producer_ids(Arc::downgrade(&broker))));
-        spawn_on(&broker.data, boxed(wiring.markers.run(Arc::downgrade(&broker))));
-        spawn_on(&broker.data, boxed(link::supervise(Arc::downgrade(&broker))));
-        spawn_on(control, boxed(keep_replicated(Arc::downgrade(&broker))));
-        if let Some(quotas) = broker.quotas.clone() {
-            let (registry, metrics) = (Arc::downgrade(&broker.registry), broker.metrics.clone());
-            spawn_on(
-                &broker.data,
-                boxed(keep_counted(quotas.producer_ids.clone(), registry, metrics)),
-            );
-            spawn_on(control, boxed(quotas.report_refusals()));
-        }
-        Ok(broker)
+    ) -> BoxFuture<'static, Result<Arc<Self>, Error>> {
+        Box::pin(async move {
+            let (wiring, recovered) = Wiring::open(&setup, identity, control.clone(), peers).await?;
+            let work = wiring.partition_work(recovered);
+            let live_settings = work.reconciler.settings.subscribe();
+            let thread = PartitionsThread::start(work, control.images())?;
+            let broker = Arc::new(wiring.broker(thread, live_settings));
+            let control = &setup.config.control;
+            broker.metrics.workload.start(&broker);
+            broker.tiering.start();
+            spawn_on(control, boxed(wiring.lifecycle().run()));
+            spawn_on(control, boxed(wiring.offline_reporter().run()));
+            spawn_on(control, boxed(keep_producer_ids(Arc::downgrade(&broker))));
+            spawn_on(&broker.data, boxed(wiring.markers.run(Arc::downgrade(&broker))));
+            spawn_on(&broker.data, boxed(link::supervise(Arc::downgrade(&broker))));
+            spawn_on(control, boxed(keep_replicated(Arc::downgrade(&broker))));
+            if let Some(quotas) = broker.quotas.clone() {
+                let (registry, metrics) = (Arc::downgrade(&broker.registry), broker.metrics.clone());
+                spawn_on(
+                    &broker.data,
+                    boxed(keep_counted(quotas.producer_ids.clone(), registry, metrics)),
+                );
+                spawn_on(control, boxed(quotas.report_refusals()));
+            }
+            Ok(broker)
+        })
     }
 
     /// Moves leaderships away, then closes the logs cleanly. Partitions are served until they have moved, or until the

@@ -68,7 +68,7 @@ use self::network::Moved;
 use self::transport::Transport;
 use crate::controller::{ControllerCall, ControllerReply, Refusal};
 use crate::metadata::{MetadataBatch, MetadataImage};
-use crate::net::{Identity, Peers, Reply};
+use crate::net::{BoxFuture, Identity, Peers, Reply};
 use crate::protocol::native::{
     FormRequest, Frame, JoinRequest, Kind, NodeHello, QuorumStatus, WireError,
 };
@@ -179,49 +179,60 @@ impl Quorum {
         identity: Arc<Identity>,
         transport: Transport,
     ) -> Result<Self, Error> {
-        let stores = Stores::open(config.directory.path()).await?;
-        let cluster_id = config.directory.cluster_id();
-        if let Some(cluster_id) = cluster_id {
-            identity.set_cluster_id(cluster_id);
-        }
-        let gate = Arc::new(Gate::new(cluster_id.is_none() && stores.is_unused()));
-        let contacts = Arc::new(Contacts::new(config.broker_session, config.peer.clone()));
-        let (moved, images) = (Moved::default(), ImageSender::default());
-        let recent_writes = Arc::default();
-        let wiring = Wiring {
-            config: &config,
-            identity: &identity,
-            transport: &transport,
-            moved: &moved,
-            gate: &gate,
-            contacts: &contacts,
-            recent_writes: &recent_writes,
-            images: &images,
-        };
-        let first = Engine::start(wiring, stores).await?;
-        let inner = Arc::new(Inner {
-            me: identity.directory_id.raft_node_id(),
-            peer: config.peer.clone(),
-            identity,
-            transport,
-            gate: gate.clone(),
-            contacts,
-            recent_writes,
-            images: images.subscribe(),
-            seeds: Mutex::default(),
-            plan: OnceLock::new(),
-            silent: Mutex::default(),
-            introductions: Mutex::default(),
-            moved,
-            stopping: watch::Sender::new(false),
-            tasks: Mutex::default(),
-            first,
-            replacement: OnceLock::new(),
-            config,
-        });
-        let admitting = admission::run(Arc::downgrade(&inner), gate, images);
-        inner.tasks.lock().push(spawn_until(&inner.stopping, admitting));
-        Ok(Self { inner })
+        Self::start(config, identity, transport).await
+    }
+
+    /// Boxed, so that it is compiled once, with the optimisation of this crate.
+    fn start(
+        config: QuorumConfig,
+        identity: Arc<Identity>,
+        transport: Transport,
+    ) -> BoxFuture<'static, Result<Self, Error>> {
+        Box::pin(async move {
+            let stores = Stores::open(config.directory.path()).await?;
+            let cluster_id = config.directory.cluster_id();
+            if let Some(cluster_id) = cluster_id {
+                identity.set_cluster_id(cluster_id);
+            }
+            let gate = Arc::new(Gate::new(cluster_id.is_none() && stores.is_unused()));
+            let contacts = Arc::new(Contacts::new(config.broker_session, config.peer.clone()));
+            let (moved, images) = (Moved::default(), ImageSender::default());
+            let recent_writes = Arc::default();
+            let wiring = Wiring {
+                config: &config,
+                identity: &identity,
+                transport: &transport,
+                moved: &moved,
+                gate: &gate,
+                contacts: &contacts,
+                recent_writes: &recent_writes,
+                images: &images,
+            };
+            let first = Engine::start(wiring, stores).await?;
+            let inner = Arc::new(Inner {
+                me: identity.directory_id.raft_node_id(),
+                peer: config.peer.clone(),
+                identity,
+                transport,
+                gate: gate.clone(),
+                contacts,
+                recent_writes,
+                images: images.subscribe(),
+                seeds: Mutex::default(),
+                plan: OnceLock::new(),
+                silent: Mutex::default(),
+                introductions: Mutex::default(),
+                moved,
+                stopping: watch::Sender::new(false),
+                tasks: Mutex::default(),
+                first,
+                replacement: OnceLock::new(),
+                config,
+            });
+            let admitting = admission::run(Arc::downgrade(&inner), gate, images);
+            inner.tasks.lock().push(spawn_until(&inner.stopping, admitting));
+            Ok(Self { inner })
+        })
     }
 
     /// Returns once this node is a member of a cluster: of the one that it forms with `seeds`, or of the one that they
@@ -265,48 +276,59 @@ impl Quorum {
         from: Option<NodeHello>,
         frame: Frame,
     ) -> Result<Reply, WireError> {
-        let inner = &self.inner;
-        let malformed = |error: crate::codec::Error| WireError::Malformed(error.to_string());
-        if *inner.stopping.borrow() {
-            return Err(WireError::NotReady("it is shutting down".to_owned()));
-        }
-        inner.gate.on_reached();
-        if frame.kind != Kind::Form {
-            inner.gate.admit_frame().await?;
-        }
-        if !matches!(frame.kind, Kind::Form | Kind::Join) {
-            inner.check_sender(from.as_ref()).await?;
-        }
-        match frame.kind {
-            Kind::Form if membership::introduction::is_introduction(&frame) => {
-                inner.on_introduction(from, &frame)
+        self.serve_frame(from, frame).await
+    }
+
+    /// Boxed, so that it is compiled once, with the optimisation of this crate.
+    fn serve_frame(
+        &self,
+        from: Option<NodeHello>,
+        frame: Frame,
+    ) -> BoxFuture<'_, Result<Reply, WireError>> {
+        Box::pin(async move {
+            let inner = &self.inner;
+            let malformed = |error: crate::codec::Error| WireError::Malformed(error.to_string());
+            if *inner.stopping.borrow() {
+                return Err(WireError::NotReady("it is shutting down".to_owned()));
             }
-            Kind::Form if !frame.payload.is_empty() => inner.on_survey(from, &frame).await,
-            Kind::Form if inner.is_broker_only() && inner.identity.cluster_id().is_none() => {
-                Err(WireError::Failed(format!(
-                    "node {} has process.roles=broker; remove it from controller.quorum.voters",
-                    inner.identity.node_id
-                )))
+            inner.gate.on_reached();
+            if frame.kind != Kind::Form {
+                inner.gate.admit_frame().await?;
             }
-            Kind::Form => {
-                let request: FormRequest = frame.body().map_err(malformed)?;
-                Ok(Reply::new(&inner.on_form(&request)?))
+            if !matches!(frame.kind, Kind::Form | Kind::Join) {
+                inner.check_sender(from.as_ref()).await?;
             }
-            // Only who has written down its cluster takes part in it.
-            _ if inner.config.directory.cluster_id().is_none() => {
-                Err(WireError::NotReady("it has not joined a cluster yet".to_owned()))
+            match frame.kind {
+                Kind::Form if membership::introduction::is_introduction(&frame) => {
+                    inner.on_introduction(from, &frame)
+                }
+                Kind::Form if !frame.payload.is_empty() => inner.on_survey(from, &frame).await,
+                Kind::Form if inner.is_broker_only() && inner.identity.cluster_id().is_none() => {
+                    Err(WireError::Failed(format!(
+                        "node {} has process.roles=broker; remove it from controller.quorum.voters",
+                        inner.identity.node_id
+                    )))
+                }
+                Kind::Form => {
+                    let request: FormRequest = frame.body().map_err(malformed)?;
+                    Ok(Reply::new(&inner.on_form(&request)?))
+                }
+                // Only who has written down its cluster takes part in it.
+                _ if inner.config.directory.cluster_id().is_none() => {
+                    Err(WireError::NotReady("it has not joined a cluster yet".to_owned()))
+                }
+                Kind::Join => {
+                    let request: JoinRequest = frame.body().map_err(malformed)?;
+                    Ok(Reply::new(&inner.on_join(from.as_ref(), request).await?))
+                }
+                Kind::Controller if !frame.payload.is_empty() => inner.on_inquiry(&frame).await,
+                Kind::Controller => {
+                    let call: ControllerCall = frame.body().map_err(malformed)?;
+                    Ok(Reply::new(&inner.on_call(call).await?))
+                }
+                _ => inner.service.on_frame(frame).await,
             }
-            Kind::Join => {
-                let request: JoinRequest = frame.body().map_err(malformed)?;
-                Ok(Reply::new(&inner.on_join(from.as_ref(), request).await?))
-            }
-            Kind::Controller if !frame.payload.is_empty() => inner.on_inquiry(&frame).await,
-            Kind::Controller => {
-                let call: ControllerCall = frame.body().map_err(malformed)?;
-                Ok(Reply::new(&inner.on_call(call).await?))
-            }
-            _ => inner.service.on_frame(frame).await,
-        }
+        })
     }
 
     /// While this node is the active controller, these partitions fail over first. Later calls have no effect.

@@ -16,6 +16,7 @@ use super::{Error, Inner};
 use crate::controller::formats::require_level;
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
 use crate::metadata::security::SECURITY_LEVEL;
+use crate::net::BoxFuture;
 use crate::net;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{Kind, QuorumMember, QuorumStatus, WireError};
@@ -92,48 +93,50 @@ impl Inner {
         Some((id, server.membership_config.get_node(&id)?.clone()))
     }
 
-    pub(super) async fn submit(
+    pub(super) fn submit(
         &self,
         call: ControllerCall,
         within: Duration,
-    ) -> Result<Reply, Error> {
-        let deadline = time::now() + within;
-        let registration_deadline = time::now() + REGISTRATION_WAIT_MAX.min(within / 2);
-        let level = call.request.format_level();
-        if level >= SECURITY_LEVEL {
-            self.wait_until_formed(within).await;
-        }
-        if let Err(refusal) = require_level(&self.images.borrow(), level) {
-            return Ok(Err(refusal));
-        }
-        // Such a request is never applied, so the next controller can be asked when one freezes or dies.
-        let changes_nothing =
-            call.request.is_validate_only() || call.request == ControllerRequest::DescribeQuorum;
-        loop {
-            let left = deadline.saturating_duration_since(time::now());
-            if left.is_zero() {
-                return Err(Error::NoController(within));
+    ) -> BoxFuture<'_, Result<Reply, Error>> {
+        Box::pin(async move {
+            let deadline = time::now() + within;
+            let registration_deadline = time::now() + REGISTRATION_WAIT_MAX.min(within / 2);
+            let level = call.request.format_level();
+            if level >= SECURITY_LEVEL {
+                self.wait_until_formed(within).await;
             }
-            if *self.stopping.borrow() {
-                return Err(Error::ShutDown);
+            if let Err(refusal) = require_level(&self.images.borrow(), level) {
+                return Ok(Err(refusal));
             }
-            let attempt = match self.leader().filter(|_| self.gate.is_confirmed()) {
-                Some((id, _)) if id == self.me => self.ask_here(call.clone(), left).await,
-                Some((id, member)) => self.ask_there(id, &member.peer, &call, left).await,
-                None => Attempt::NotApplied,
-            };
-            match attempt {
-                Attempt::Answered(Err(refusal))
-                    if refusal.code == ErrorCode::NotEnoughReplicas
-                        && time::now() < registration_deadline =>
-                {
-                    sleep(REGISTRATION_RETRY).await;
+            // Such a request is never applied, so the next controller can be asked when one freezes or dies.
+            let changes_nothing =
+                call.request.is_validate_only() || call.request == ControllerRequest::DescribeQuorum;
+            loop {
+                let left = deadline.saturating_duration_since(time::now());
+                if left.is_zero() {
+                    return Err(Error::NoController(within));
                 }
-                Attempt::Answered(reply) => return Ok(reply),
-                Attempt::Unknown if !changes_nothing => return Err(Error::Unknown(within)),
-                Attempt::Unknown | Attempt::NotApplied => sleep(RETRY.min(left)).await,
+                if *self.stopping.borrow() {
+                    return Err(Error::ShutDown);
+                }
+                let attempt = match self.leader().filter(|_| self.gate.is_confirmed()) {
+                    Some((id, _)) if id == self.me => self.ask_here(call.clone(), left).await,
+                    Some((id, member)) => self.ask_there(id, &member.peer, &call, left).await,
+                    None => Attempt::NotApplied,
+                };
+                match attempt {
+                    Attempt::Answered(Err(refusal))
+                        if refusal.code == ErrorCode::NotEnoughReplicas
+                            && time::now() < registration_deadline =>
+                    {
+                        sleep(REGISTRATION_RETRY).await;
+                    }
+                    Attempt::Answered(reply) => return Ok(reply),
+                    Attempt::Unknown if !changes_nothing => return Err(Error::Unknown(within)),
+                    Attempt::Unknown | Attempt::NotApplied => sleep(RETRY.min(left)).await,
+                }
             }
-        }
+        })
     }
 
     async fn ask_here(&self, call: ControllerCall, within: Duration) -> Attempt {

@@ -18,6 +18,7 @@ use crate::controller::{
 };
 use crate::metadata::Explanation;
 use crate::metadata::config::IO_THREADS;
+use crate::net::BoxFuture;
 use crate::net;
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{FRAME_KIND, Message, Sealed};
@@ -497,82 +498,84 @@ impl Admin {
     }
 
     /// As [`Admin::submit`], asking only `node` if there is one.
-    pub(super) async fn submit_through(
+    pub(super) fn submit_through(
         &self,
         node: Option<HostPort>,
         request: ControllerRequest,
-    ) -> Result<Answer, Error> {
-        // Who asks, the node that takes the call knows better than we do.
-        let once = request.must_happen_once().then(random::uuid);
-        let call = ControllerCall { once, ..ControllerCall::new("", request) };
-        let within = self.cluster.deadline;
-        let deadline = Instant::now() + within;
-        let mut retry = Retry::until(deadline);
-        let mut is_uncertain = false;
-        let mut is_there = false;
-        loop {
-            let tried = node.clone().map_or_else(|| self.cluster.candidates(), |it| vec![it]);
-            let mut last_cause = "no broker is available".to_owned();
-            let mut refused_login = None;
-            let mut not_understood = 0;
-            for address in &tried {
-                let left = deadline.saturating_duration_since(Instant::now()).min(ANSWER_MAX);
-                let asked = self.cluster.peers.call::<_, Result<ControllerReply, Refusal>>(
-                    address,
-                    Kind::Controller,
-                    &call,
-                    Bytes::new(),
-                    left,
-                );
-                match asked.await {
-                    Ok((Ok(reply), _)) => {
-                        // Copies of a change are one, where they can be told to be copies.
-                        let is_uncertain = is_uncertain && !self.cluster.knows_copies;
-                        return Ok(Answer { reply, is_uncertain });
-                    }
-                    Ok((Err(refusal), _)) if is_retriable(refusal.code) => {
-                        is_there = true;
-                        is_uncertain |= refusal.code != ErrorCode::NotController;
-                        last_cause = Error::Refused(refusal).to_string();
-                    }
-                    Ok((Err(refusal), _)) => return Err(refusal.into()),
-                    Err(error) => {
-                        let refused = matches!(
-                            error,
-                            net::Error::Remote(WireError::NotReady(_) | WireError::Unexpected)
-                        );
-                        not_understood += usize::from(matches!(
-                            error,
-                            net::Error::Remote(WireError::Malformed(_))
-                        ));
-                        is_there |= matches!(error, net::Error::Remote(_));
-                        is_uncertain |= !error.certainly_not_delivered() && !refused;
-                        last_cause = cause(&error);
-                        refused_login = refused_login.or(login_failure(&error));
+    ) -> BoxFuture<'_, Result<Answer, Error>> {
+        Box::pin(async move {
+            // Who asks, the node that takes the call knows better than we do.
+            let once = request.must_happen_once().then(random::uuid);
+            let call = ControllerCall { once, ..ControllerCall::new("", request) };
+            let within = self.cluster.deadline;
+            let deadline = Instant::now() + within;
+            let mut retry = Retry::until(deadline);
+            let mut is_uncertain = false;
+            let mut is_there = false;
+            loop {
+                let tried = node.clone().map_or_else(|| self.cluster.candidates(), |it| vec![it]);
+                let mut last_cause = "no broker is available".to_owned();
+                let mut refused_login = None;
+                let mut not_understood = 0;
+                for address in &tried {
+                    let left = deadline.saturating_duration_since(Instant::now()).min(ANSWER_MAX);
+                    let asked = self.cluster.peers.call::<_, Result<ControllerReply, Refusal>>(
+                        address,
+                        Kind::Controller,
+                        &call,
+                        Bytes::new(),
+                        left,
+                    );
+                    match asked.await {
+                        Ok((Ok(reply), _)) => {
+                            // Copies of a change are one, where they can be told to be copies.
+                            let is_uncertain = is_uncertain && !self.cluster.knows_copies;
+                            return Ok(Answer { reply, is_uncertain });
+                        }
+                        Ok((Err(refusal), _)) if is_retriable(refusal.code) => {
+                            is_there = true;
+                            is_uncertain |= refusal.code != ErrorCode::NotController;
+                            last_cause = Error::Refused(refusal).to_string();
+                        }
+                        Ok((Err(refusal), _)) => return Err(refusal.into()),
+                        Err(error) => {
+                            let refused = matches!(
+                                error,
+                                net::Error::Remote(WireError::NotReady(_) | WireError::Unexpected)
+                            );
+                            not_understood += usize::from(matches!(
+                                error,
+                                net::Error::Remote(WireError::Malformed(_))
+                            ));
+                            is_there |= matches!(error, net::Error::Remote(_));
+                            is_uncertain |= !error.certainly_not_delivered() && !refused;
+                            last_cause = cause(&error);
+                            refused_login = refused_login.or(login_failure(&error));
+                        }
                     }
                 }
+                if let Some(error) = refused_login.filter(|_| !is_there && !is_uncertain) {
+                    return Err(error);
+                }
+                let feature = match call.request {
+                    ControllerRequest::Security(_) => Some("users, ACLs and quotas"),
+                    ControllerRequest::Operation(_) => Some("this operation"),
+                    _ => None,
+                };
+                if let Some(feature) = feature.filter(|_| not_understood == tried.len().max(1)) {
+                    let message = format!("the brokers run a release without {feature}; upgrade them");
+                    return Err(Refusal::new(ErrorCode::UnsupportedVersion, message).into());
+                }
+                let is_there = is_there || is_uncertain || !self.cluster.view().brokers.is_empty();
+                if !is_there {
+                    return Err(Error::Unreachable { tried, cause: last_cause });
+                }
+                if !retry.pause().await {
+                    return Err(Error::Deadline { what: "the request", within, cause: last_cause });
+                }
+                self.cluster.find_returned_broker().await;
             }
-            if let Some(error) = refused_login.filter(|_| !is_there && !is_uncertain) {
-                return Err(error);
-            }
-            let feature = match call.request {
-                ControllerRequest::Security(_) => Some("users, ACLs and quotas"),
-                ControllerRequest::Operation(_) => Some("this operation"),
-                _ => None,
-            };
-            if let Some(feature) = feature.filter(|_| not_understood == tried.len().max(1)) {
-                let message = format!("the brokers run a release without {feature}; upgrade them");
-                return Err(Refusal::new(ErrorCode::UnsupportedVersion, message).into());
-            }
-            let is_there = is_there || is_uncertain || !self.cluster.view().brokers.is_empty();
-            if !is_there {
-                return Err(Error::Unreachable { tried, cause: last_cause });
-            }
-            if !retry.pause().await {
-                return Err(Error::Deadline { what: "the request", within, cause: last_cause });
-            }
-            self.cluster.find_returned_broker().await;
-        }
+        })
     }
 }
 

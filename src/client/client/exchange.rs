@@ -10,6 +10,7 @@ use tokio::time::{Instant, timeout};
 use super::metadata::{Cluster, ClusterView};
 use super::retry::{Retry, first_answer, is_retriable};
 use super::{Error, KafkaConnection};
+use crate::net::BoxFuture;
 use crate::protocol::kafka::{FindCoordinatorRequest, Request};
 use crate::protocol::native::TopicView;
 use crate::protocol::{ErrorCode, Refusal};
@@ -118,42 +119,44 @@ impl Exchange {
         refused_as(refused(&response), whom).map(|()| response)
     }
 
-    async fn find(&mut self, whom: &Whom) -> Result<HostPort, Error> {
-        let (key, key_type) = match whom {
-            Whom::Broker(address) => return Ok(address.clone()),
-            Whom::Leader(topic, partition) => {
-                self.cluster.topic(topic).await?;
-                let leader = self.cluster.view().leader(topic, *partition);
-                let nobody = || refusal(ErrorCode::LeaderNotAvailable, whom);
-                return leader.map(|it| it.address).ok_or_else(nobody);
+    fn find<'a>(&'a mut self, whom: &'a Whom) -> BoxFuture<'a, Result<HostPort, Error>> {
+        Box::pin(async move {
+            let (key, key_type) = match whom {
+                Whom::Broker(address) => return Ok(address.clone()),
+                Whom::Leader(topic, partition) => {
+                    self.cluster.topic(topic).await?;
+                    let leader = self.cluster.view().leader(topic, *partition);
+                    let nobody = || refusal(ErrorCode::LeaderNotAvailable, whom);
+                    return leader.map(|it| it.address).ok_or_else(nobody);
+                }
+                Whom::Group(name) => (name, 0),
+                Whom::Transactions(id) => (id, 1),
+            };
+            if let Some(address) = self.coordinators.get(whom) {
+                return Ok(address.clone());
             }
-            Whom::Group(name) => (name, 0),
-            Whom::Transactions(id) => (id, 1),
-        };
-        if let Some(address) = self.coordinators.get(whom) {
-            return Ok(address.clone());
-        }
-        let coordinator_keys = vec![key.to_string().into()];
-        let request = FindCoordinatorRequest { coordinator_keys, key_type, ..Default::default() };
-        // Any broker knows.
-        let brokers = self.cluster.view().serving()?;
-        let asks = (brokers.into_iter()).map(|address| {
-            let (cluster, request) = (self.cluster.clone(), request.clone());
-            let idle = self.idle.remove(&address);
-            async move { call(&cluster, idle, &address, FIND_VERSION, &request).await }
-        });
-        let answer = first_answer(asks).await;
-        // A silent broker fails last, and must not hide a refused login.
-        let (connection, found) = answer.map_err(|errors| {
-            errors.into_iter().max_by_key(Error::is_access_denied).unwrap_or(Error::Closed)
-        })?;
-        self.idle.insert(connection.address().clone(), connection);
-        let found = found.coordinators.into_iter().next().ok_or_else(no_row)?;
-        refused_as(found.error_code, whom)?;
-        let port = u16::try_from(found.port).map_err(|_| no_row())?;
-        let address = HostPort { host: found.host.to_string(), port };
-        self.coordinators.insert(whom.clone(), address.clone());
-        Ok(address)
+            let coordinator_keys = vec![key.to_string().into()];
+            let request = FindCoordinatorRequest { coordinator_keys, key_type, ..Default::default() };
+            // Any broker knows.
+            let brokers = self.cluster.view().serving()?;
+            let asks = (brokers.into_iter()).map(|address| {
+                let (cluster, request) = (self.cluster.clone(), request.clone());
+                let idle = self.idle.remove(&address);
+                async move { call(&cluster, idle, &address, FIND_VERSION, &request).await }
+            });
+            let answer = first_answer(asks).await;
+            // A silent broker fails last, and must not hide a refused login.
+            let (connection, found) = answer.map_err(|errors| {
+                errors.into_iter().max_by_key(Error::is_access_denied).unwrap_or(Error::Closed)
+            })?;
+            self.idle.insert(connection.address().clone(), connection);
+            let found = found.coordinators.into_iter().next().ok_or_else(no_row)?;
+            refused_as(found.error_code, whom)?;
+            let port = u16::try_from(found.port).map_err(|_| no_row())?;
+            let address = HostPort { host: found.host.to_string(), port };
+            self.coordinators.insert(whom.clone(), address.clone());
+            Ok(address)
+        })
     }
 }
 

@@ -20,7 +20,7 @@ use super::kafka::KafkaDialect;
 use super::retry::{Retry, first_answer};
 use super::{ClientConfig, Error, Protocol, denial};
 use crate::controller::{ControllerCall, ControllerReply, ControllerRequest, Refusal};
-use crate::net::{self, Connector, Limits, Peers};
+use crate::net::{self, BoxFuture, Connector, Limits, Peers};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{
     BrokerView, Kind, MetadataReply, MetadataRequest, PartitionError, PartitionView, TopicView,
@@ -202,43 +202,45 @@ impl Cluster {
 
     /// A topic that the node which was asked does not have, from one in touch with the active controller: who is cut off
     /// has heard neither of new topics nor of those that are gone. That node is asked first from then on.
-    pub(super) async fn find_elsewhere(&self, name: &str) -> Result<TopicView, Error> {
-        // Kafka's protocol cannot tell who is in touch: whoever has the topic is believed.
-        let is_decisive = self.knows_copies;
-        if is_decisive {
-            // A second round: in the first, everybody may have asked a controller that has just died.
-            let within = (2 * ROUND_MAX).min(self.deadline);
-            let checked = self.check_quorum(Instant::now() + within).await;
-            checked.map_err(|error| match error {
-                Error::Unreachable { cause, .. } => {
-                    Error::Deadline { what: "the controller request", within, cause }
+    pub(super) fn find_elsewhere<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<TopicView, Error>> {
+        Box::pin(async move {
+            // Kafka's protocol cannot tell who is in touch: whoever has the topic is believed.
+            let is_decisive = self.knows_copies;
+            if is_decisive {
+                // A second round: in the first, everybody may have asked a controller that has just died.
+                let within = (2 * ROUND_MAX).min(self.deadline);
+                let checked = self.check_quorum(Instant::now() + within).await;
+                checked.map_err(|error| match error {
+                    Error::Unreachable { cause, .. } => {
+                        Error::Deadline { what: "the controller request", within, cause }
+                    }
+                    other => other,
+                })?;
+            }
+            let mut asked = self.candidates();
+            if is_decisive {
+                // Who had the confirmation.
+                asked.truncate(1);
+            }
+            let question = MetadataRequest { topics: Some(vec![name.to_owned()]) };
+            let found = move |mut reply: MetadataReply| match reply.topics.pop() {
+                None if reply.has_denial() => Ok(Err(denial::of_topic(&reply.unknown[0]))),
+                None if !is_decisive => Err("the broker does not know the topic".to_owned()),
+                topic => Ok(Ok(topic)),
+            };
+            match self.ask_each(&asked, Kind::ClientMetadata, &question, found).await {
+                Ok(Ok(Some(topic))) => Ok(topic),
+                Ok(Err(denial)) => {
+                    self.wanted.lock().remove(name);
+                    Err(denial.into())
                 }
-                other => other,
-            })?;
-        }
-        let mut asked = self.candidates();
-        if is_decisive {
-            // Who had the confirmation.
-            asked.truncate(1);
-        }
-        let question = MetadataRequest { topics: Some(vec![name.to_owned()]) };
-        let found = move |mut reply: MetadataReply| match reply.topics.pop() {
-            None if reply.has_denial() => Ok(Err(denial::of_topic(&reply.unknown[0]))),
-            None if !is_decisive => Err("the broker does not know the topic".to_owned()),
-            topic => Ok(Ok(topic)),
-        };
-        match self.ask_each(&asked, Kind::ClientMetadata, &question, found).await {
-            Ok(Ok(Some(topic))) => Ok(topic),
-            Ok(Err(denial)) => {
-                self.wanted.lock().remove(name);
-                Err(denial.into())
+                Err(Failure { login: Some(error), .. }) => Err(error),
+                Err(Failure { cause, answered, .. }) if is_decisive || !answered => {
+                    Err(Error::Unreachable { tried: asked, cause })
+                }
+                Ok(Ok(None)) | Err(_) => Err(self.unknown_topic(name).await),
             }
-            Err(Failure { login: Some(error), .. }) => Err(error),
-            Err(Failure { cause, answered, .. }) if is_decisive || !answered => {
-                Err(Error::Unreachable { tried: asked, cause })
-            }
-            Ok(Ok(None)) | Err(_) => Err(self.unknown_topic(name).await),
-        }
+        })
     }
 
     /// Returns when an active controller has confirmed with its quorum that it is one. The node that had this from it
@@ -261,37 +263,39 @@ impl Cluster {
     }
 
     /// A view newer than `seen`.
-    pub(super) async fn refresh(&self, seen: &Arc<ClusterView>) -> Result<Arc<ClusterView>, Error> {
-        // Also for those who wait while somebody else asks in vain.
-        let deadline = Instant::now() + self.deadline;
-        let Ok(_refreshing) = timeout_at(deadline, self.refreshing.lock()).await else {
-            let (tried, cause) = (self.candidates(), "no answer".to_owned());
-            return Err(Error::Unreachable { tried, cause });
-        };
-        let current = self.view();
-        if !Arc::ptr_eq(&current, seen) {
-            return Ok(current);
-        }
-        let wanted = || self.wanted.lock().iter().cloned().collect();
-        let topics = (!self.wants_all.load(Ordering::Relaxed)).then(wanted);
-        let question = MetadataRequest { topics };
-        let reply: MetadataReply =
-            self.ask_until(deadline, Kind::ClientMetadata, question, Ok).await?;
-        let mut view = ClusterView::from(reply);
-        for (name, topic) in &mut view.topics {
-            if let Some(known) = current.topics.get(name) {
-                keep_newer_leaders(topic, known);
+    pub(super) fn refresh<'a>(&'a self, seen: &'a Arc<ClusterView>) -> BoxFuture<'a, Result<Arc<ClusterView>, Error>> {
+        Box::pin(async move {
+            // Also for those who wait while somebody else asks in vain.
+            let deadline = Instant::now() + self.deadline;
+            let Ok(_refreshing) = timeout_at(deadline, self.refreshing.lock()).await else {
+                let (tried, cause) = (self.candidates(), "no answer".to_owned());
+                return Err(Error::Unreachable { tried, cause });
+            };
+            let current = self.view();
+            if !Arc::ptr_eq(&current, seen) {
+                return Ok(current);
             }
-        }
-        let mut partitions = view.topics.values().flat_map(|topic| &topic.partitions);
-        if view == *current || partitions.any(|partition| partition.leader.known().is_none()) {
-            // Nothing new, or no leader: this node may be cut off from the others. Somebody else is asked next time.
-            *self.preferred.lock() = None;
-        }
-        let view = Arc::new(view);
-        self.view.store(view.clone());
-        *self.viewed_at.lock() = Instant::now();
-        Ok(view)
+            let wanted = || self.wanted.lock().iter().cloned().collect();
+            let topics = (!self.wants_all.load(Ordering::Relaxed)).then(wanted);
+            let question = MetadataRequest { topics };
+            let reply: MetadataReply =
+                self.ask_until(deadline, Kind::ClientMetadata, question, Ok).await?;
+            let mut view = ClusterView::from(reply);
+            for (name, topic) in &mut view.topics {
+                if let Some(known) = current.topics.get(name) {
+                    keep_newer_leaders(topic, known);
+                }
+            }
+            let mut partitions = view.topics.values().flat_map(|topic| &topic.partitions);
+            if view == *current || partitions.any(|partition| partition.leader.known().is_none()) {
+                // Nothing new, or no leader: this node may be cut off from the others. Somebody else is asked next time.
+                *self.preferred.lock() = None;
+            }
+            let view = Arc::new(view);
+            self.view.store(view.clone());
+            *self.viewed_at.lock() = Instant::now();
+            Ok(view)
+        })
     }
 
     /// Uses what a refusal says about the leader. False when it says nothing new.

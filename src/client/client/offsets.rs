@@ -12,6 +12,7 @@ use super::Error;
 use super::error::retriable_cause;
 use super::metadata::{Cluster, Leader};
 use super::retry::{Retry, is_retriable};
+use crate::net::BoxFuture;
 use crate::protocol::native::{
     DeleteRecordsRequest, Kind, ListOffsetsRequest, ListedOffset, OffsetQuery, PartitionError,
 };
@@ -36,20 +37,22 @@ struct Results<R> {
 }
 
 impl Cluster {
-    pub(super) async fn list_offsets(
-        &self,
-        topic: &str,
-        partitions: &[i32],
+    pub(super) fn list_offsets<'a>(
+        &'a self,
+        topic: &'a str,
+        partitions: &'a [i32],
         query: OffsetQuery,
-    ) -> Result<BTreeMap<i32, ListedOffset>, Error> {
-        let request = |leaders: &[Leader]| ListOffsetsRequest {
-            entries: leaders
-                .iter()
-                .map(|it| (it.topic_id, it.partition.partition, query))
-                .collect(),
-        };
-        let (what, kind) = ("looking up offsets", Kind::ClientListOffsets);
-        self.ask_leaders(topic, partitions, &Question { what, kind, request }).await
+    ) -> BoxFuture<'a, Result<BTreeMap<i32, ListedOffset>, Error>> {
+        Box::pin(async move {
+            let request = |leaders: &[Leader]| ListOffsetsRequest {
+                entries: leaders
+                    .iter()
+                    .map(|it| (it.topic_id, it.partition.partition, query))
+                    .collect(),
+            };
+            let (what, kind) = ("looking up offsets", Kind::ClientListOffsets);
+            self.ask_leaders(topic, partitions, &Question { what, kind, request }).await
+        })
     }
 
     /// Deletes what is before the offset of each partition; answers with where they start then.

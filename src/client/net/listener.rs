@@ -182,29 +182,31 @@ impl PeerServer {
     }
 
     /// Offers a controller a connection to this node at `own`, and serves its calls until it ends. False if it is declined.
-    pub async fn serve_offered(
-        &self,
-        peers: &Peers,
-        controller: &HostPort,
+    pub fn serve_offered<'a>(
+        &'a self,
+        peers: &'a Peers,
+        controller: &'a HostPort,
         own: HostPort,
-    ) -> io::Result<bool> {
-        let opened = peers.open_stream(controller, Purpose::Probe).await;
-        let (mut reader, mut writer, reply) = opened.map_err(io::Error::other)?;
-        let offered = offers::make(&mut reader, &mut writer, own);
-        if !tokio::time::timeout(self.limits.hello_timeout, offered).await?? {
-            return Ok(false);
-        }
-        let node = NodeHello {
-            node_id: reply.node_id,
-            directory_id: reply.directory_id,
-            incarnation: reply.incarnation,
-            broker_epoch: BrokerEpoch::NONE,
-        };
-        let mut shutdown = self.shutdown.clone();
-        tokio::select! {
-            _ = shutdown.wait_for(|stop| *stop) => Ok(false),
-            _ = self.serve_control(reader, writer, node) => Ok(true),
-        }
+    ) -> BoxFuture<'a, io::Result<bool>> {
+        Box::pin(async move {
+            let opened = peers.open_stream(controller, Purpose::Probe).await;
+            let (mut reader, mut writer, reply) = opened.map_err(io::Error::other)?;
+            let offered = offers::make(&mut reader, &mut writer, own);
+            if !tokio::time::timeout(self.limits.hello_timeout, offered).await?? {
+                return Ok(false);
+            }
+            let node = NodeHello {
+                node_id: reply.node_id,
+                directory_id: reply.directory_id,
+                incarnation: reply.incarnation,
+                broker_epoch: BrokerEpoch::NONE,
+            };
+            let mut shutdown = self.shutdown.clone();
+            tokio::select! {
+                _ = shutdown.wait_for(|stop| *stop) => Ok(false),
+                _ = self.serve_control(reader, writer, node) => Ok(true),
+            }
+        })
     }
 
     async fn serve_control(
@@ -222,13 +224,15 @@ impl PeerServer {
     }
 
     /// Serves a listener for nodes until shutdown.
-    pub async fn serve(mut self, acceptor: Acceptor) {
-        while let Some(incoming) = acceptor.accept(&mut self.shutdown).await {
-            let address = incoming.address();
-            if let Some(place) = self.admit(address).await {
-                self.spawn(open(incoming, self.clients.clone(), self.limits), address, place);
+    pub fn serve(mut self, acceptor: Acceptor) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            while let Some(incoming) = acceptor.accept(&mut self.shutdown).await {
+                let address = incoming.address();
+                if let Some(place) = self.admit(address).await {
+                    self.spawn(open(incoming, self.clients.clone(), self.limits), address, place);
+                }
             }
-        }
+        })
     }
 
     /// A place among the peer connections. It can be evicted until a node has said hello on it.

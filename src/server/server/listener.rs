@@ -18,7 +18,7 @@ use super::memory::work::MemoryMetrics;
 use super::sniff::Opening;
 use super::{ServerConfig, kafka, native};
 use crate::net::on_behalf::OnBehalf;
-use crate::net::{
+use crate::net::{BoxFuture, 
     Acceptor, Admission, Admitted, Caller, ConnectionLimits, Incoming, LogLimit, PeerServer, Place,
     Stream,
 };
@@ -111,35 +111,37 @@ impl ClientServer {
     }
 
     /// Serves one listener until shutdown. With `peers`, other nodes use it too, and client limits do not apply to them.
-    pub async fn serve(self: Arc<Self>, acceptor: Acceptor, peers: Option<PeerServer>) {
-        let mut shutdown = self.shutdown.clone();
-        let login_deadline = self.authenticator(acceptor.name()).map(|it| it.limits().deadline);
-        let silence_max = login_deadline.unwrap_or(self.config.idle_max);
-        while let Some(incoming) = acceptor.accept(&mut shutdown).await {
-            let address = incoming.address();
-            match (self.admission.admit(acceptor.name(), address.ip()), peers.clone()) {
-                (Ok(admitted), peers) => {
-                    if peers.is_none() {
-                        throttle(&admitted).await;
+    pub fn serve(self: Arc<Self>, acceptor: Acceptor, peers: Option<PeerServer>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let mut shutdown = self.shutdown.clone();
+            let login_deadline = self.authenticator(acceptor.name()).map(|it| it.limits().deadline);
+            let silence_max = login_deadline.unwrap_or(self.config.idle_max);
+            while let Some(incoming) = acceptor.accept(&mut shutdown).await {
+                let address = incoming.address();
+                match (self.admission.admit(acceptor.name(), address.ip()), peers.clone()) {
+                    (Ok(admitted), peers) => {
+                        if peers.is_none() {
+                            throttle(&admitted).await;
+                        }
+                        tokio::spawn(boxed(self.clone().serve_admitted(
+                            incoming,
+                            admitted,
+                            peers,
+                            silence_max,
+                        )));
                     }
-                    tokio::spawn(boxed(self.clone().serve_admitted(
-                        incoming,
-                        admitted,
-                        peers,
-                        silence_max,
-                    )));
+                    (Err(limit), Some(peers)) => match peers.admit(address).await {
+                        Some(place) => {
+                            tokio::spawn(boxed(
+                                self.clone().serve_if_peer(incoming, limit, peers, place),
+                            ));
+                        }
+                        None => self.report_refusal(address, &limit),
+                    },
+                    (Err(limit), None) => self.report_refusal(address, &limit),
                 }
-                (Err(limit), Some(peers)) => match peers.admit(address).await {
-                    Some(place) => {
-                        tokio::spawn(boxed(
-                            self.clone().serve_if_peer(incoming, limit, peers, place),
-                        ));
-                    }
-                    None => self.report_refusal(address, &limit),
-                },
-                (Err(limit), None) => self.report_refusal(address, &limit),
             }
-        }
+        })
     }
 
     async fn serve_admitted(

@@ -11,6 +11,7 @@ use super::{Policy, RequestContext, Resource, Service};
 use crate::controller::{
     ControllerCall, ControllerReply, ControllerRequest, OperationRequest, Refusal, TopicSelector,
 };
+use crate::net::BoxFuture;
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{Frame, Kind};
 use crate::types::{MetadataIndex, random};
@@ -53,52 +54,54 @@ impl Service {
     }
 
     /// As [`Service::submit`], with the client's idempotency key. The principal that the client claims is ignored.
-    pub(crate) async fn submit_call(
-        &self,
-        context: &RequestContext,
+    pub(crate) fn submit_call<'a>(
+        &'a self,
+        context: &'a RequestContext,
         mut call: ControllerCall,
         timeout: Duration,
-    ) -> Result<ControllerReply, Refusal> {
-        if let Some(described) = self.describe_security(context, &call.request).await {
-            return described;
-        }
-        if let ControllerRequest::Operation(request) = &call.request
-            && request.is_describe()
-        {
-            return Box::pin(self.describe_operations(context, request)).await;
-        }
-        context.principal().as_str().clone_into(&mut call.principal);
-        let mut trail = self.trail(context, || self.changes_of(&call.request));
-        let denied = trail.admitted(self.admit(context, &mut call.request))?;
-        let empty_reply = reply_without_items(&call.request, self.node.image().index);
-        if empty_reply.is_some() || !call.request.must_happen_once() {
-            // The controller would store the answer, and such a request may have needed no permission.
-            call.once = None;
-        }
-        let mut reply = match empty_reply {
-            Some(reply) if !denied.is_empty() => reply,
-            _ => trail
-                .decided(Box::pin(self.forward_within_quota(context, call, timeout)).await)
-                .map_err(|refusal| self.hide_last_replica(context, refusal))?,
-        };
-        match &mut reply {
-            ControllerReply::Security { reply, .. } => self.sign_created(context, reply),
-            ControllerReply::CreateTopics { results, .. } => {
-                for refusal in results.iter_mut().filter_map(|it| it.as_mut().err()) {
-                    self.hide_colliding_topic(context, refusal);
+    ) -> BoxFuture<'a, Result<ControllerReply, Refusal>> {
+        Box::pin(async move {
+            if let Some(described) = self.describe_security(context, &call.request).await {
+                return described;
+            }
+            if let ControllerRequest::Operation(request) = &call.request
+                && request.is_describe()
+            {
+                return Box::pin(self.describe_operations(context, request)).await;
+            }
+            context.principal().as_str().clone_into(&mut call.principal);
+            let mut trail = self.trail(context, || self.changes_of(&call.request));
+            let denied = trail.admitted(self.admit(context, &mut call.request))?;
+            let empty_reply = reply_without_items(&call.request, self.node.image().index);
+            if empty_reply.is_some() || !call.request.must_happen_once() {
+                // The controller would store the answer, and such a request may have needed no permission.
+                call.once = None;
+            }
+            let mut reply = match empty_reply {
+                Some(reply) if !denied.is_empty() => reply,
+                _ => trail
+                    .decided(Box::pin(self.forward_within_quota(context, call, timeout)).await)
+                    .map_err(|refusal| self.hide_last_replica(context, refusal))?,
+            };
+            match &mut reply {
+                ControllerReply::Security { reply, .. } => self.sign_created(context, reply),
+                ControllerReply::CreateTopics { results, .. } => {
+                    for refusal in results.iter_mut().filter_map(|it| it.as_mut().err()) {
+                        self.hide_colliding_topic(context, refusal);
+                    }
+                    *results = denied.merge(mem::take(results))
                 }
-                *results = denied.merge(mem::take(results))
+                ControllerReply::DeleteTopics { results, .. } => {
+                    *results = denied.merge(mem::take(results))
+                }
+                ControllerReply::CreatePartitions { results, .. }
+                | ControllerReply::AlterConfigs { results, .. } => {
+                    *results = denied.merge(mem::take(results))
+                }
+                _ => {}
             }
-            ControllerReply::DeleteTopics { results, .. } => {
-                *results = denied.merge(mem::take(results))
-            }
-            ControllerReply::CreatePartitions { results, .. }
-            | ControllerReply::AlterConfigs { results, .. } => {
-                *results = denied.merge(mem::take(results))
-            }
-            _ => {}
-        }
-        Ok(reply)
+            Ok(reply)
+        })
     }
 
     /// Removes the denied items of a request, or refuses all of it. No wildcard arm: a new request needs a rule.

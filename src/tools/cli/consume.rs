@@ -100,7 +100,11 @@ enum IsolationLevel {
     ReadCommitted,
 }
 
-pub async fn run(args: ConsumeArgs) -> Result<(), Failure> {
+pub fn run(args: ConsumeArgs) -> Result<(), Failure> {
+    super::block_on(execute(args))
+}
+
+async fn execute(args: ConsumeArgs) -> Result<(), Failure> {
     let filter = args.search.filter()?;
     args.check_range()?;
     let (client, properties) = args.connect.client_and_properties().await?;

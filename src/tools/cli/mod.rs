@@ -10,4 +10,20 @@ pub mod pairs;
 pub mod produce;
 mod schemas;
 
+use self::error::Failure;
 use crate::client::moment;
+use crate::types::tasks::boxed_local;
+
+/// Runs a command that is a client.
+#[inline]
+pub fn block_on(command: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()
+        .map_err(|error| Failure::refused(format!("cannot start threads: {error}")))?;
+    let done = runtime.block_on(boxed_local(command));
+    // A thread that still reads standard input must not hold up the exit.
+    runtime.shutdown_background();
+    done
+}

@@ -100,7 +100,11 @@ enum AcksArg {
     None,
 }
 
-pub async fn run(args: ProduceArgs) -> Result<(), Failure> {
+pub fn run(args: ProduceArgs) -> Result<(), Failure> {
+    super::block_on(execute(args))
+}
+
+async fn execute(args: ProduceArgs) -> Result<(), Failure> {
     let (client, properties) = args.connect.client_and_properties().await?;
     let encoders = args.schemas.encoders(&properties).await?;
     let (input, size) = open(&args)?;

@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use super::{DecodedRecord, Filter};
 use crate::client::ConsumedRecord;
+use crate::net::BoxFuture;
 use crate::record::{self, Batch, Record, Refusal};
 use crate::schema::{Decoded, Decoder, looks_framed};
 use crate::types::{Offset, time};
@@ -74,33 +75,35 @@ impl Page {
     }
 
     /// Scans the records of `batches` that lie in `offsets`. Returns the first offset that was not scanned.
-    pub async fn scan(
-        &mut self,
-        scan: &Scan<'_>,
+    pub fn scan<'a>(
+        &'a mut self,
+        scan: &'a Scan<'a>,
         partition: i32,
-        batches: &[Bytes],
+        batches: &'a [Bytes],
         mut offsets: Range<Offset>,
-    ) -> Result<Offset, Refusal> {
-        for bytes in batches {
-            let (batch, _) = Batch::split_first(bytes)?;
-            self.pass(&mut offsets, batch.header.base_offset);
-            if offsets.is_empty() || self.is_complete(scan) {
-                return Ok(offsets.start);
+    ) -> BoxFuture<'a, Result<Offset, Refusal>> {
+        Box::pin(async move {
+            for bytes in batches {
+                let (batch, _) = Batch::split_first(bytes)?;
+                self.pass(&mut offsets, batch.header.base_offset);
+                if offsets.is_empty() || self.is_complete(scan) {
+                    return Ok(offsets.start);
+                }
+                match self.scan_batch(scan, partition, &batch, &mut offsets).await {
+                    Ok(true) => {}
+                    Ok(false) => return Ok(offsets.start),
+                    Err(reason) if scan.batch_size_max.is_none() => return Err(reason),
+                    Err(reason) => self.warnings.push(format!(
+                        "skipped offsets {} to {} of partition {partition}: {reason}; use `kontiki consume`",
+                        offsets.start,
+                        batch.header.last_offset()
+                    )),
+                }
+                self.pass(&mut offsets, batch.header.next_offset());
             }
-            match self.scan_batch(scan, partition, &batch, &mut offsets).await {
-                Ok(true) => {}
-                Ok(false) => return Ok(offsets.start),
-                Err(reason) if scan.batch_size_max.is_none() => return Err(reason),
-                Err(reason) => self.warnings.push(format!(
-                    "skipped offsets {} to {} of partition {partition}: {reason}; use `kontiki consume`",
-                    offsets.start,
-                    batch.header.last_offset()
-                )),
-            }
-            self.pass(&mut offsets, batch.header.next_offset());
-        }
-        self.pass(&mut offsets, Offset::MAX);
-        Ok(offsets.start)
+            self.pass(&mut offsets, Offset::MAX);
+            Ok(offsets.start)
+        })
     }
 
     fn pass(&mut self, offsets: &mut Range<Offset>, to: Offset) {
