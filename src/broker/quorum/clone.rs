@@ -25,6 +25,7 @@ use super::store::marker::Marker;
 use super::store::snapshot_store::SnapshotStore;
 use super::{check, recover};
 use crate::storage::{self, CopiedLogDir};
+use crate::types::gather::Gather;
 use crate::types::random::Seeded;
 use crate::types::{ClusterId, FileLock, HostPort, NodeId, RaftNodeId};
 
@@ -84,7 +85,7 @@ impl ClonePlan {
         let members = (recover::last_membership(&mut store).await.map_err(io_error)?)
             .or(snapshot.map(|(meta, _)| meta.last_membership.membership().clone()))
             .ok_or_else(|| refuse("the metadata log is empty"))?;
-        let known: BTreeSet<_> = members.nodes().map(|(_, member)| member.node_id).collect();
+        let known: BTreeSet<_> = members.nodes().map(|(_, member)| member.node_id).gather();
         if let Some(unknown) = peers.keys().find(|node_id| !known.contains(node_id)) {
             return Err(refuse(&format!("--peers lists node {unknown}, which is not a member")));
         }
@@ -169,10 +170,9 @@ fn readdress(members: &Members, peers: &NewPeers) -> Option<Members> {
     let nodes = members.nodes().filter_map(|(disk, Member { node_id, .. })| {
         Some((*disk, Member { node_id: *node_id, peer: peers.get(node_id)?.clone() }))
     });
-    let nodes: BTreeMap<_, _> = nodes.collect();
+    let nodes: BTreeMap<_, _> = nodes.gather();
     let configs = members.get_joint_config().iter().map(|voters| {
-        let kept: BTreeSet<_> =
-            voters.iter().copied().filter(|it| nodes.contains_key(it)).collect();
+        let kept: BTreeSet<_> = voters.iter().copied().filter(|it| nodes.contains_key(it)).gather();
         (!kept.is_empty()).then_some(kept)
     });
     Membership::new(configs.collect::<Option<_>>()?, nodes).ok()

@@ -16,6 +16,7 @@ use super::propose::RETRY;
 use crate::controller::{DecisionRequest, LivenessEffect, ProbeVerdict, misplaced};
 use crate::metadata::{MetadataBatch, MetadataImage, MetadataRecord};
 use crate::net::ProbeOutcome;
+use crate::types::gather::Gather;
 use crate::types::log::{info, warn};
 use crate::types::probes::mark;
 use crate::types::tasks::boxed;
@@ -202,7 +203,7 @@ impl ControllerLoop {
             .and_then(|leader| members.get_node(&leader))
             .is_some_and(|member| member.node_id == dead);
         let others = members.voter_ids().filter(|voter| Some(*voter) != leader);
-        let rank = others.collect::<BTreeSet<_>>().iter().position(|voter| *voter == server.id);
+        let rank = others.gather::<BTreeSet<_>>().iter().position(|voter| *voter == server.id);
         let (true, Some(rank)) = (is_leader, rank.and_then(|rank| u32::try_from(rank).ok())) else {
             return;
         };

@@ -17,6 +17,7 @@ use crate::controller::{ControllerCall, ControllerRequest, DecisionRequest, Refu
 use crate::metadata::security::SECURITY_LEVEL;
 use crate::metadata::{FORMAT_LEVEL_MAX, MetadataImage};
 use crate::protocol::ErrorCode;
+use crate::types::gather::Gather;
 use crate::types::log::{info, warn};
 use crate::types::roles::Roles;
 use crate::types::tasks::boxed;
@@ -37,7 +38,7 @@ fn log_readers(raft: &Raft) -> BTreeSet<NodeId> {
         members.voter_ids().any(|voter| voter == id)
             || acked.is_some_and(|acked| acked.elapsed() < LEARNER_SILENCE_MAX)
     };
-    members.nodes().filter(|(id, _)| reads(**id)).map(|(_, member)| member.node_id).collect()
+    members.nodes().filter(|(id, _)| reads(**id)).map(|(_, member)| member.node_id).gather()
 }
 
 impl ControllerLoop {
@@ -49,7 +50,7 @@ impl ControllerLoop {
         profiles.retain(|(_, it)| {
             it.roles == Roles::Controller && it.format_level_max >= FORMAT_LEVEL_MAX
         });
-        profiles.into_iter().map(|(node_id, _)| node_id).collect()
+        profiles.into_iter().map(|(node_id, _)| node_id).gather()
     }
 
     /// The readers of the log that hold back a format level until a broker registration shows their support.

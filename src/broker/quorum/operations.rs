@@ -18,6 +18,7 @@ use crate::controller::{
 };
 use crate::metadata::MetadataImage;
 use crate::metadata::operations::OperationGoal;
+use crate::types::gather::Gather;
 use crate::types::log::{debug, info};
 use crate::types::tasks::boxed;
 use crate::types::{NodeId, RaftNodeId, tasks};
@@ -83,8 +84,8 @@ impl ControllerLoop {
         let OperationGoal::Decommission { brokers } = &new.goal else { return Vec::new() };
         let (image, present) = (self.image(), self.present());
         let voters = present.members.nodes().filter(|(id, _)| present.voters.contains(id));
-        let voters: BTreeSet<NodeId> = voters.map(|(_, it)| it.node_id).collect();
-        let members: BTreeSet<NodeId> = present.members.nodes().map(|(_, it)| it.node_id).collect();
+        let voters: BTreeSet<NodeId> = voters.map(|(_, it)| it.node_id).gather();
+        let members: BTreeSet<NodeId> = present.members.nodes().map(|(_, it)| it.node_id).gather();
         let is_spare = |node: &NodeId| !brokers.contains(node) && self.may_take_vote(&image, *node);
         let spares = members.difference(&voters).copied().filter(is_spare).count();
         vote_warnings(&Vec::from_iter(voters), brokers, spares)
@@ -135,7 +136,7 @@ impl ControllerLoop {
                 && !present.is_heard(**id)
                 && removed.get(&member.node_id).is_some_and(is_meant)
         });
-        let gone: BTreeSet<_> = gone.map(|(id, _)| *id).collect();
+        let gone: BTreeSet<_> = gone.map(|(id, _)| *id).gather();
         if gone.is_empty() {
             self.removal_due = None;
             return;

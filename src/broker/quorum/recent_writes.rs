@@ -7,6 +7,7 @@ use std::collections::{BTreeSet, VecDeque};
 use parking_lot::Mutex;
 
 use crate::types::TopicIdPartition;
+use crate::types::gather::Gather;
 
 const NOTES_MAX: usize = 8192;
 
@@ -25,7 +26,7 @@ impl RecentWrites {
 
     pub fn partitions(&self) -> BTreeSet<TopicIdPartition> {
         let notes = self.0.lock().clone();
-        notes.into_iter().collect()
+        notes.into_iter().gather()
     }
 }
 

@@ -21,6 +21,7 @@ use super::store::log_store::LogStore;
 use super::store::snapshot_store::SnapshotStore;
 use crate::controller::next_producer_id_era;
 use crate::metadata::{Cause, MetadataBatch, MetadataImage, batch_version};
+use crate::types::gather::Gather;
 use crate::types::{ClusterId, NodeId, RaftNodeId};
 
 /// What a survivor knows, and what becomes of the others.
@@ -67,7 +68,7 @@ pub async fn recover(path: &Path, dry_run: bool) -> Result<Survivor, Error> {
     if members.get_node(&me).is_none() {
         return Err(refuse("this disk is not a member of the cluster"));
     }
-    let voters: BTreeSet<RaftNodeId> = members.voter_ids().collect();
+    let voters: BTreeSet<RaftNodeId> = members.voter_ids().gather();
     let names = |votes: bool| {
         let those = members.nodes().filter(|(id, _)| voters.contains(id) == votes);
         those.map(|(_, member)| member.node_id).collect()

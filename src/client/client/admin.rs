@@ -27,6 +27,7 @@ use crate::protocol::native::{
     MetadataLogRequest, MetadataReply, MetadataRequest, OffsetQuery, QuorumStatus,
     QuorumStatusRequest, TopicView, WireError,
 };
+use crate::types::gather::Gather;
 use crate::types::settings::is_listener_store;
 use crate::types::{ConfigResource, HostPort, NodeId, Offset, TopicId, TopicIdPartition, random};
 
@@ -428,7 +429,7 @@ impl Admin {
                 let moved = results.iter().filter(|(_, result)| result.is_ok()).count();
                 let view = self.cluster.view();
                 let names: BTreeMap<_, _> =
-                    view.topics.values().map(|it| (it.topic_id, &it.name)).collect();
+                    view.topics.values().map(|it| (it.topic_id, &it.name)).gather();
                 let refusals = results.into_iter().filter_map(|(id, result)| {
                     let mut refusal = result.err()?;
                     if let Some(name) = names.get(&id.topic_id) {

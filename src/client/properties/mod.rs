@@ -10,6 +10,7 @@ use std::path::Path;
 pub use self::providers::Providers;
 pub use self::syntax::parse;
 use crate::metadata::config::list_items;
+use crate::types::gather::Gather;
 use crate::types::settings::keys::{DATA_DIR, LOG_DIRS};
 use crate::types::text_file::read_text;
 
@@ -74,7 +75,7 @@ fn names_directory_with_backslash(line: &str) -> bool {
 pub fn read_properties(path: &Path) -> Result<BTreeMap<String, String>, String> {
     let entries = read_file(path, &mut Vec::new())?;
     let providers = Providers::declared_in(&entries);
-    let last: BTreeMap<_, _> = entries.iter().map(|entry| (&entry.key, &entry.value)).collect();
+    let last: BTreeMap<_, _> = entries.iter().map(|entry| (&entry.key, &entry.value)).gather();
     let resolved = last.into_iter().map(|(key, value)| match providers.resolve(value) {
         Ok(value) => Ok((key.clone(), value.trim().to_owned())),
         Err(reason) => Err(format!("{key}: {reason}")),

@@ -12,6 +12,7 @@ use crate::metadata::{
 };
 use crate::protocol::ErrorCode;
 use crate::types::NodeId;
+use crate::types::gather::Gather;
 
 /// The feature's value while the founding nodes of a new cluster register. It counts as level 1, and level-1 binaries
 /// ignore it.
@@ -155,7 +156,7 @@ pub fn check_finalize(
 }
 
 fn blockers(image: &MetadataImage, members: &BTreeSet<NodeId>, level: i16) -> Vec<String> {
-    let nodes: BTreeSet<_> = image.brokers.keys().chain(members).collect();
+    let nodes: BTreeSet<_> = image.brokers.keys().chain(members).gather();
     let blocker = |id: &NodeId| {
         let Some(broker) = image.broker(*id) else {
             return Some(format!(

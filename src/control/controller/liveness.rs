@@ -12,6 +12,7 @@ use super::HeartbeatRequest;
 use super::comparison::LogReports;
 use super::heartbeat::DISK_STALL_MAX_MS;
 use crate::metadata::{BrokerImage, MetadataImage};
+use crate::types::gather::Gather;
 use crate::types::{BrokerEpoch, IncarnationId, MetadataIndex, NodeId};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -284,7 +285,7 @@ impl Liveness {
                     .unfenced_since
                     .is_some_and(|since| self.now.saturating_sub(since) >= time)
         };
-        self.brokers.iter().filter(|(_, c)| is_settled(c)).map(|(node_id, _)| *node_id).collect()
+        self.brokers.iter().filter(|(_, c)| is_settled(c)).map(|(node_id, _)| *node_id).gather()
     }
 
     /// Whether that life of the broker was heard of within its session.

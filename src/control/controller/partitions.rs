@@ -18,6 +18,7 @@ use crate::metadata::{
     LeaderRecovery, MetadataImage, MetadataRecord, PartitionChangeRecord, PartitionImage,
 };
 use crate::protocol::ErrorCode;
+use crate::types::gather::Gather;
 use crate::types::probes::{mark, mutated};
 use crate::types::{BrokerEpoch, NodeId};
 
@@ -131,7 +132,7 @@ fn members(proposal: &AlterPartition) -> impl Iterator<Item = NodeId> {
 /// The proposal took effect, and the leader did not hear of it.
 fn is_done_already(current: &PartitionImage, sender: NodeId, proposal: &AlterPartition) -> bool {
     let recovered = current.recovery == LeaderRecovery::Recovered;
-    let isr: BTreeSet<NodeId> = members(proposal).collect();
+    let isr: BTreeSet<NodeId> = members(proposal).gather();
     current.partition_epoch.0.checked_sub(1) == Some(proposal.partition_epoch.0)
         && current.leader_epoch == proposal.leader_epoch
         && current.leader == sender
@@ -157,7 +158,7 @@ fn check(
     fail(proposal.leader_epoch < current.leader_epoch, ErrorCode::FencedLeaderEpoch)?;
     fail(sender != current.leader, ErrorCode::InvalidRequest)?;
     fail(proposal.partition_epoch < current.partition_epoch, ErrorCode::InvalidUpdateVersion)?;
-    let isr: BTreeSet<NodeId> = members(proposal).collect();
+    let isr: BTreeSet<NodeId> = members(proposal).gather();
     let well_formed = isr.len() == proposal.isr.len()
         && isr.contains(&current.leader)
         && isr.iter().all(|member| current.replicas.contains(member));

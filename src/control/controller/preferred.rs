@@ -10,6 +10,7 @@ use super::sweep::{Sweep, Unclean};
 use super::{ControllerReply, Decision, Refusal};
 use crate::metadata::{FORMAT_FEATURE, MetadataImage, MetadataRecord, PartitionImage, TopicImage};
 use crate::protocol::ErrorCode;
+use crate::types::gather::Gather;
 use crate::types::{NodeId, TopicIdPartition};
 
 /// Partitions that a broker of `settled` should lead, and may, and does not; at most `count_max`.
@@ -107,7 +108,7 @@ fn elect_each(
             }
         }
         Some(asked) => {
-            for &id in asked.iter().collect::<BTreeSet<_>>() {
+            for &id in asked.iter().gather::<BTreeSet<_>>() {
                 let result = match image.topic_and_partition(id) {
                     Some((topic, partition)) => elect_one(id, topic, partition),
                     None => {

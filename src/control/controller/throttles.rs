@@ -9,6 +9,7 @@ use super::brokers::provisional_index;
 use super::{ConfigChange, Reassignment};
 use crate::metadata::config::{KEEP_THROTTLE, THROTTLED_RATES, THROTTLED_REPLICAS, list_items};
 use crate::metadata::{GROUP_TYPES_LEVEL, MetadataImage, MetadataRecord};
+use crate::types::gather::Gather;
 use crate::types::{ConfigResource, TopicId, TopicIdPartition};
 
 /// The record that says whether a topic keeps its throttles after `change`, if that changes. The last writer decides.
@@ -55,7 +56,7 @@ pub(super) fn cleared(
     let moved = |id| image.partition(id).is_some_and(|before| before.is_moving());
     // Of each move that was under way or asked for: whether it is under way now.
     let mut states: BTreeMap<TopicIdPartition, bool> =
-        asked.iter().map(|asked| (asked.partition, moved(asked.partition))).collect();
+        asked.iter().map(|asked| (asked.partition, moved(asked.partition))).gather();
     for record in records {
         let MetadataRecord::PartitionChange(change) = record else { continue };
         let id = TopicIdPartition { topic_id: change.topic_id, partition: change.partition };

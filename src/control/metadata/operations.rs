@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::tables::{Name, Table};
 use super::{BrokerImage, MetadataImage};
+use crate::types::gather::Gather;
 use crate::types::probes::regressed;
 use crate::types::{NodeId, RaftNodeId, TimestampMs, TopicId, TopicIdPartition};
 
@@ -171,7 +172,7 @@ impl MetadataImage {
             let mut partitions = self.topics.values().flat_map(|topic| &topic.partitions);
             partitions.any(|it| it.replicas.contains(node))
         };
-        nodes.iter().filter(|node| !holds(node)).copied().collect()
+        nodes.iter().filter(|node| !holds(node)).copied().gather()
     }
 
     /// The brokers that may get new partitions: all but those that are being decommissioned. A stopped broker counts,

@@ -7,6 +7,7 @@ mod agenda;
 mod backoff;
 mod epoch;
 mod file_lock;
+pub mod gather;
 pub mod hashing;
 mod ids;
 pub mod java_double;

@@ -11,6 +11,7 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::Directive;
 
 use crate::security::audit::LOG_TARGET as AUDIT;
+use crate::types::gather::Gather;
 use crate::types::nearest;
 
 /// The logger that all others inherit from.
@@ -110,7 +111,7 @@ impl Levels {
 
     pub(super) fn describe(&self) -> BTreeMap<String, String> {
         let level = |name: &str| self.effective(name).to_string().to_uppercase();
-        self.names().map(|name| (name.to_owned(), level(name))).collect()
+        self.names().map(|name| (name.to_owned(), level(name))).gather()
     }
 
     pub(super) fn filter(&self) -> EnvFilter {

@@ -19,6 +19,7 @@ use crate::metadata::InternalTopic;
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
 use crate::protocol::kafka::ListGroupsRequest;
+use crate::types::gather::Gather;
 use crate::types::{ClusterId, NodeId, Offset, TopicId};
 
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(1);
@@ -132,7 +133,7 @@ impl ClientCall for ReportGroups {
             let read = shards.read_on(Some(number), move |shard, turn| {
                 let positions = shard.positions_in(turn.image, |id| id == topic_id).into_iter();
                 let mut offsets: BTreeMap<_, _> =
-                    positions.map(|it| (it.group.clone(), it)).collect();
+                    positions.map(|it| (it.group.clone(), it)).gather();
                 if offsets.is_empty() {
                     return Vec::new();
                 }

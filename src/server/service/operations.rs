@@ -16,6 +16,7 @@ use crate::metadata::MetadataImage;
 use crate::metadata::operations::{Operation, OperationState};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{QuorumMember, QuorumStatus};
+use crate::types::gather::Gather;
 use crate::types::text::{count, nodes};
 use crate::types::{NodeId, time};
 
@@ -161,11 +162,11 @@ fn waits_for(
     let unable = moving().flat_map(|(planned, _)| {
         planned.to.iter().filter(|node| !image.can_serve(**node, planned.partition))
     });
-    let unable = Vec::from_iter(unable.copied().collect::<BTreeSet<_>>());
+    let unable = Vec::from_iter(unable.copied().gather::<BTreeSet<_>>());
     let leaderless: Vec<_> = moving().filter(|(_, state)| state.leader == NodeId::NONE).collect();
     if !leaderless.is_empty() {
         let holders: BTreeSet<_> =
-            leaderless.iter().flat_map(|(planned, _)| planned.from.iter().copied()).collect();
+            leaderless.iter().flat_map(|(planned, _)| planned.from.iter().copied()).gather();
         return Some(format!(
             "waiting for broker {} to lead {}; see `kontiki cluster status` and `kontiki explain partition`",
             nodes(&Vec::from_iter(holders)),

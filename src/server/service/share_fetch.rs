@@ -19,6 +19,7 @@ use crate::protocol::kafka::{
 };
 use crate::protocol::native::PartitionError;
 use crate::types::TopicIdPartition;
+use crate::types::gather::Gather;
 
 /// Bytes. Clients send a UUID.
 const MEMBER_ID_SIZE_MAX: usize = 255;
@@ -66,7 +67,7 @@ impl ShareRequest {
         errors: Vec<(TopicIdPartition, PartitionError)>,
     ) -> ShareOutcome {
         let named = self.partitions().map(|(id, _)| (id, PartitionOutcome::default()));
-        let mut partitions: BTreeMap<_, _> = named.collect();
+        let mut partitions: BTreeMap<_, _> = named.gather();
         for (id, error) in errors {
             partitions.entry(id).or_default().acknowledge_error = Some(error);
         }

@@ -18,6 +18,7 @@ use super::ownership::{self, Contents, find_topic_id, parse_generation, parse_pu
 use super::segment::{file_name, first_batch};
 use super::start::Opener;
 use super::{Result, StorageConfig};
+use crate::types::gather::Gather;
 use crate::types::log::warn;
 use crate::types::time::now;
 use crate::types::{TopicId, TopicIdPartition, TopicPartition};
@@ -81,7 +82,7 @@ impl Lister<'_> {
             let entry = self.expected.find_entry(name).filter(|_| !self.expected.is_complete());
             entry.is_some_and(|entry| deleted.contains(&(name.clone(), entry.topic_id)))
         };
-        let mut unfound: BTreeSet<&TopicPartition> = self.expected.names().into_iter().collect();
+        let mut unfound: BTreeSet<&TopicPartition> = self.expected.names().into_iter().gather();
         for name in &names {
             let path = partition_dir(&self.dir.path, name);
             match self.judge(name, &path, is_deleted(name))? {
@@ -106,7 +107,7 @@ impl Lister<'_> {
                 None => set_aside(self.dir, name)?,
             }
         }
-        let held: BTreeSet<&TopicPartition> = listing.logs.iter().map(|log| &log.name).collect();
+        let held: BTreeSet<&TopicPartition> = listing.logs.iter().map(|log| &log.name).gather();
         let outdated = self.expected.checkpointed().filter(|name| !held.contains(name));
         self.dir.outdated.lock().extend(outdated.cloned());
         Ok(listing)

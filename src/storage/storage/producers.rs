@@ -10,6 +10,7 @@ use super::AppendError;
 use super::inspect::ProducerEntry;
 use super::transactions::{Aborted, Admission, Ended, TransactionMarker, Verification};
 use crate::record::{BatchHeader, EndMarker};
+use crate::types::gather::Gather;
 use crate::types::{Offset, ProducerId, RESTORED_PRODUCER, TimestampMs};
 
 /// Batches of a producer that a retry is compared with.
@@ -334,7 +335,7 @@ impl Producers {
     /// Epoch and newest batch of each.
     pub(super) fn last_batches(&self) -> BTreeMap<ProducerId, (i16, Option<Offset>)> {
         let last = |producer: &Producer| producer.batches.last().map(|batch| batch.last_offset);
-        self.by_id.iter().map(|(&id, it)| (id, (it.epoch, last(it)))).collect()
+        self.by_id.iter().map(|(&id, it)| (id, (it.epoch, last(it)))).gather()
     }
 
     /// The last sequence of each producer.

@@ -23,6 +23,7 @@ use super::{
     ownership, syncer,
 };
 use crate::metadata::config::TopicSettings;
+use crate::types::gather::Gather;
 use crate::types::log::{info, warn};
 use crate::types::time::now;
 use crate::types::{BrokerEpoch, DirectoryId, FileLock};
@@ -203,7 +204,7 @@ pub(super) fn take_over(
 ) -> Result<Vec<(Arc<LogDir>, FoundLog)>> {
     let has_unread = dirs.iter().any(|opened| opened.dir.offline().is_some());
     let id = |log: &FoundLog| (log.name.clone(), log.entry.topic_id);
-    let mut held: BTreeSet<_> = listings.iter().flat_map(|it| &it.logs).map(id).collect();
+    let mut held: BTreeSet<_> = listings.iter().flat_map(|it| &it.logs).map(id).gather();
     let mut found = Vec::new();
     for (OpenedDir { dir, .. }, Listing { mut logs, lost, .. }) in dirs.iter().zip(listings) {
         if dir.offline().is_some() {
@@ -252,7 +253,7 @@ fn make_bare(dir: &LogDir, lost: &FoundLog) -> Result<()> {
 /// Of a log that was moved when the process ended there may be two copies: the marked one does not count then.
 fn finish_moves(found: &mut Vec<(Arc<LogDir>, FoundLog)>) -> Result<()> {
     let is_home = |log: &FoundLog| (!log.is_moving).then(|| (log.name.clone(), log.entry.topic_id));
-    let homes: BTreeSet<_> = found.iter().filter_map(|(_, log)| is_home(log)).collect();
+    let homes: BTreeSet<_> = found.iter().filter_map(|(_, log)| is_home(log)).gather();
     for (dir, log) in found.extract_if(.., |(_, log)| {
         log.is_moving && homes.contains(&(log.name.clone(), log.entry.topic_id))
     }) {

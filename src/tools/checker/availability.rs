@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::history::{Fault, Leader, Outcome, Send};
+use crate::types::gather::Gather;
 
 /// A longer time without an acknowledgement is listed.
 const GAP_MIN_US: u64 = 1_000_000;
@@ -148,7 +149,7 @@ impl AvailabilityBuilder {
         self.faults.sort_by_key(|fault| fault.begin_us);
         let mut availability = Availability::default();
         let keys = std::mem::take(&mut self.keys).into_iter();
-        let keys: BTreeMap<u32, _> = keys.map(|(key, times)| (key, times.into_moments())).collect();
+        let keys: BTreeMap<u32, _> = keys.map(|(key, times)| (key, times.into_moments())).gather();
         availability.disturbances = self.disturbances(&keys);
         for (key, moments) in &keys {
             self.find_gaps(*key, moments, &mut availability);

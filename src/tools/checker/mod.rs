@@ -40,6 +40,8 @@ use map::MapHistory;
 use report::Findings;
 use share::ShareHistory;
 
+use crate::types::gather::Gather;
+
 /// The key of an [`Event::Replicas`] whose problems concern a whole node.
 pub const CLUSTER_KEY: u32 = u32::MAX;
 
@@ -137,7 +139,7 @@ impl Checker {
         self.share.judge(&self.keys, &mut findings);
         self.map.judge(&mut findings);
         let ends: BTreeMap<u32, i64> =
-            self.end.into_iter().flatten().map(|end| (end.key, end.offset)).collect();
+            self.end.into_iter().flatten().map(|end| (end.key, end.offset)).gather();
         for (key, history) in &self.keys {
             let end = ends.get(key).copied();
             is_read_to_end &= end.is_some_and(|end| history.is_read_to(end));

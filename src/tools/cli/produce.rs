@@ -26,6 +26,7 @@ use super::output::{Progress, count, say};
 use super::schemas::{EncodeArgs, Encoders};
 use crate::client::{Acks, Compression, Delivery, Error, Producer, ProducerConfig, Record};
 use crate::types::Offset;
+use crate::types::gather::Gather;
 use crate::types::tasks::boxed;
 
 /// Bytes that are read at once.
@@ -373,7 +374,7 @@ impl Summary {
             .map(|(partition, (first, last))| {
                 (partition.to_string(), json!({ "first_offset": first, "last_offset": last }))
             })
-            .collect();
+            .gather();
         let json = json!({
             "topic": args.topic,
             "records": self.records,

@@ -11,6 +11,7 @@ use crate::controller::{
 use crate::coordinator::{BATCH_SIZE_MAX, InternalTopic, partition_of};
 use crate::metadata::MetadataImage;
 use crate::protocol::ErrorCode;
+use crate::types::gather::Gather;
 use crate::types::log::{info, warn};
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
@@ -189,7 +190,7 @@ fn raise(image: &MetadataImage, topic: &str, factor: i16) -> Vec<Reassignment> {
         .iter()
         .filter(|(node, broker)| broker.is_active() && !leaving.contains(node))
         .map(|(node, _)| (*node, 0))
-        .collect();
+        .gather();
     let factor = usize::try_from(factor).unwrap_or(0).min(held.len());
     for node in topic.partitions.iter().flat_map(|partition| &partition.replicas) {
         held.entry(*node).and_modify(|count| *count += 1);

@@ -41,6 +41,7 @@ use crate::coordinator::{Changes, Context, InternalTopic, StateMachine, Ticket, 
 use crate::metadata::{MetadataDelta, MetadataImage, PartitionDelta};
 use crate::protocol::ErrorCode;
 use crate::storage::{TransactionMarker, VerificationGuard};
+use crate::types::gather::Gather;
 use crate::types::tasks::{boxed, spawn_on};
 use crate::types::{LeaderEpoch, NodeId, TopicId, TopicIdPartition, time};
 
@@ -315,7 +316,7 @@ impl<M: StateMachine> Shards<M> {
             })
             .filter(|(_, _, state)| state.leader == me)
             .map(|(topic_id, partition, state)| (partition, (topic_id, state.leader_epoch)))
-            .collect();
+            .gather();
         let mut led = self.led.write();
         led.retain(|partition, shard| {
             now.get(partition).is_some_and(|(topic_id, epoch)| shard.goes_on(*topic_id, *epoch))

@@ -17,6 +17,7 @@ use crate::metadata::link::{CutOver, LinkOptions, LinkedAcl, MirrorState, schema
 use crate::metadata::security::AclBinding;
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
+use crate::types::gather::Gather;
 use crate::types::{NodeId, Offset, TimestampMs, TopicId, TopicIdPartition, TopicPartition};
 
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -143,7 +144,7 @@ impl Broker {
     pub(super) async fn gather_link(&self, view: &View, name: &str) -> BrokerReport {
         let leaders =
             view.partitions_of(name).filter_map(|(id, _)| view.image.partition(id)?.leader.known());
-        let nodes: BTreeSet<_> = leaders.chain(view.image.link_coordinator()).collect();
+        let nodes: BTreeSet<_> = leaders.chain(view.image.link_coordinator()).gather();
         let ask = |node| self.ask_broker(node, ReportLink(name.to_owned()), REPORT_TIMEOUT);
         let mut all = BrokerReport::default();
         for mut report in join_all(nodes.into_iter().map(ask)).await.into_iter().flatten() {
@@ -228,7 +229,7 @@ impl MirrorStatus {
 impl LinkStatus {
     /// The named mirror topics, or all, in order.
     pub fn choose(&self, topics: &[String]) -> Result<Vec<String>, Refusal> {
-        let all: BTreeSet<&str> = self.mirrors.iter().map(|it| &*it.name.topic).collect();
+        let all: BTreeSet<&str> = self.mirrors.iter().map(|it| &*it.name.topic).gather();
         if let Some(unknown) = topics.iter().find(|it| !all.contains(it.as_str())) {
             let message = format!("link {} has no mirror topic {unknown:.249?}", self.name);
             return Err(Refusal::new(ErrorCode::UnknownTopicOrPartition, message));

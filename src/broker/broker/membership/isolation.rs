@@ -23,6 +23,7 @@ use super::visibility::Visibility;
 use crate::broker::partition::Partition;
 use crate::broker::registry::Registry;
 use crate::metadata::{MetadataImage, PartitionImage};
+use crate::types::gather::Gather;
 use crate::types::log::{info, warn};
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
@@ -103,7 +104,7 @@ impl Isolation {
         }
         let is_recent = |at: &Instant| now.saturating_duration_since(*at) < self.session;
         let vouching: BTreeSet<NodeId> =
-            self.vouched.lock().iter().filter(|(_, at)| is_recent(at)).map(|(id, _)| *id).collect();
+            self.vouched.lock().iter().filter(|(_, at)| is_recent(at)).map(|(id, _)| *id).gather();
         self.hears_nobody.store(asked > 0 && vouching.is_empty(), Ordering::Relaxed);
         if self.vouching.load().as_deref() != Some(&vouching) {
             warn!(?silence, reachable_brokers = ?vouching, "lost contact with the active controller; serving only partitions with a reachable ISR");

@@ -14,6 +14,7 @@ use crate::metadata::config::{
     CLEANER_MEMORY, CLEANER_RATE, PRODUCER_EXPIRATION, ResolvedGroup, StaticConfig,
 };
 use crate::storage::{CompactionConfig, LogDirs};
+use crate::types::gather::Gather;
 use crate::types::log::{info, warn};
 use crate::types::settings::is_secret;
 use crate::types::{NodeId, java_double};
@@ -102,7 +103,7 @@ impl SettingsFollower {
         let expiration = dynamic(&settings, PRODUCER_EXPIRATION, |it| it.parse().ok());
         self.logs.set_producer_expiration(expiration.unwrap_or(self.static_producer_expiration_ms));
         self.tiering.set_settings(self.static_tier.with_dynamic(&settings));
-        let shown: BTreeMap<_, _> = settings.iter().filter(|(key, _)| !is_secret(key)).collect();
+        let shown: BTreeMap<_, _> = settings.iter().filter(|(key, _)| !is_secret(key)).gather();
         info!(settings = ?shown, "dynamic broker settings changed");
         self.live.send_replace(Arc::new(settings));
     }

@@ -32,6 +32,7 @@ use crate::protocol::native::{
     AckedPartition, Frame, FrameHeader, Kind, NodeHello, PushEntry, PushEvent, ReplicaAck,
     ReplicaPush, ReplicaSubscribe, Subscription,
 };
+use crate::types::gather::Gather;
 use crate::types::hashing::HashMap;
 use crate::types::log::{debug, info, warn};
 #[cfg(feature = "simulation")]
@@ -219,7 +220,7 @@ impl Stream {
                 self.unsubscribe(&partition, slot);
             }
         }
-        let dropped: BTreeSet<_> = request.drop.iter().collect();
+        let dropped: BTreeSet<_> = request.drop.iter().gather();
         self.early.lock().retain(|early| !dropped.contains(&early.slot));
         for subscription in &request.add {
             self.admit(subscription);

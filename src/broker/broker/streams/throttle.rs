@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use crate::broker::partition::Partition;
 use crate::broker::publication::Publication;
 use crate::metadata::MetadataImage;
+use crate::types::gather::Gather;
 use crate::types::{NodeId, time};
 
 /// How long it is held for true how many brokers feed a follower.
@@ -128,7 +129,7 @@ fn feeders_of(follower: NodeId, known: &mut Feeders, image: &MetadataImage, now:
             let behind = partitions.filter(|partition| {
                 partition.replicas.contains(&follower) && !partition.isr.contains(&follower)
             });
-            let leaders: BTreeSet<NodeId> = behind.map(|partition| partition.leader).collect();
+            let leaders: BTreeSet<NodeId> = behind.map(|partition| partition.leader).gather();
             let count = leaders.len().max(1) as u64;
             *known = Some((count, now));
             count

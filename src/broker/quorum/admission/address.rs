@@ -10,6 +10,7 @@ use super::View;
 use super::survey::Found;
 use super::voting::GRACE;
 use crate::quorum::membership::members::GONE_AFTER;
+use crate::types::gather::Gather;
 use crate::types::{HostPort, RaftNodeId};
 
 /// A message that arrives this long after this process started was not sent by its dead predecessor.
@@ -97,7 +98,7 @@ impl AddressCheck {
         let cluster_runs = view.cluster_runs();
         // Without a running member to ask, any silent voter may be the original cluster.
         let voters = view.seats().values().filter(|seat| seat.is_voter && !cluster_runs);
-        let mut watched: BTreeSet<_> = voters.map(|seat| &seat.peer).chain([listed]).collect();
+        let mut watched: BTreeSet<_> = voters.map(|seat| &seat.peer).chain([listed]).gather();
         watched.remove(view.address);
         let is_silent = |at: &&HostPort| matches!(view.round.get(*at), None | Some(Found::Silent));
         let silent = watched.into_iter().find(is_silent);
@@ -149,5 +150,5 @@ pub(super) fn relocations(view: &View<'_>) -> BTreeMap<RaftNodeId, (HostPort, Ho
         let new = if *disk == view.disk { view.address } else { view.seeds.get(&seat.node_id)? };
         (*new != seat.peer).then(|| (*disk, (seat.peer.clone(), new.clone())))
     });
-    moves.collect()
+    moves.gather()
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use super::survey::{Found, Peer, Report, Round, Seats};
+use crate::types::gather::Gather;
 use crate::types::{HostPort, MetadataIndex, NodeId, RaftNodeId};
 
 #[derive(Debug)]
@@ -50,7 +51,7 @@ impl View<'_> {
     /// Whether most voters answered. Counts node ids, because disks may have been replaced.
     pub(super) fn has_majority(&self) -> bool {
         let voters = self.seats().values().filter(|seat| seat.is_voter);
-        let voters: BTreeSet<_> = voters.map(|seat| seat.node_id).collect();
+        let voters: BTreeSet<_> = voters.map(|seat| seat.node_id).gather();
         let present = self.peers().map(|peer| peer.node_id).chain([self.node_id]).collect();
         voters.intersection(&present).count() > voters.len() / 2
     }

@@ -21,6 +21,7 @@ use crate::protocol::native::{FormedCluster, Refused};
 use crate::quorum::engine::spawn_until;
 use crate::quorum::recover::RECOVERY_ADVICE;
 use crate::quorum::{Error, Inner, Quorum};
+use crate::types::gather::Gather;
 use crate::types::log::{info, warn};
 use crate::types::roles::Roles;
 use crate::types::{ClusterId, HostPort, NodeId, tasks, time};
@@ -54,7 +55,7 @@ impl Plan {
     }
 
     fn addresses(&self) -> BTreeSet<HostPort> {
-        self.seeds().into_iter().map(|(_, address)| address).collect()
+        self.seeds().into_iter().map(|(_, address)| address).gather()
     }
 
     /// As [`Plan::seeds`], with the id and advertised address of each bootstrap server that answered.
@@ -65,7 +66,7 @@ impl Plan {
             }
             _ => (id, address),
         };
-        self.seeds().into_iter().map(identify).collect()
+        self.seeds().into_iter().map(identify).gather()
     }
 
     pub(in crate::quorum) fn check_cluster_id(
@@ -249,7 +250,7 @@ impl Inner {
                 ));
             }
         }
-        let founders: BTreeSet<_> = seeds.keys().copied().collect();
+        let founders: BTreeSet<_> = seeds.keys().copied().gather();
         self.contacts.own_profile.lock().founders.clone_from(&founders);
         let differs =
             |it: &&Introduced| it.profile.as_ref().is_some_and(|it| it.founders != founders);

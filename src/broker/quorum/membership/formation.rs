@@ -27,6 +27,7 @@ use crate::quorum::engine::spawn_until;
 use crate::quorum::raft::Member;
 use crate::quorum::recover::RECOVERY_ADVICE;
 use crate::quorum::{Error, Inner, set_aside};
+use crate::types::gather::Gather;
 use crate::types::log::{debug, info, warn};
 use crate::types::{HostPort, NodeId, random, tasks, time};
 
@@ -155,7 +156,7 @@ impl Inner {
         seeds: &[(NodeId, HostPort)],
     ) -> Result<BTreeMap<NodeId, HostPort>, Error> {
         let me = self.identity.node_id;
-        let checked: BTreeMap<_, _> = seeds.iter().cloned().collect();
+        let checked: BTreeMap<_, _> = seeds.iter().cloned().gather();
         if checked.len() != seeds.len() {
             return Err(Error::Formation(
                 "the list of peers names a node id twice; give each node its own".to_owned(),
@@ -299,8 +300,8 @@ impl Inner {
     pub(in crate::quorum) fn on_form(&self, request: &FormRequest) -> Result<FormReply, WireError> {
         let failed = |error: Error| WireError::Failed(error.to_string());
         if let (None, Some(decided)) = (self.config.directory.cluster(), &request.decided) {
-            let expected: BTreeSet<NodeId> = self.seeds.lock().keys().copied().collect();
-            let named: BTreeSet<NodeId> = decided.voters.iter().map(|v| v.node_id).collect();
+            let expected: BTreeSet<NodeId> = self.seeds.lock().keys().copied().gather();
+            let named: BTreeSet<NodeId> = decided.voters.iter().map(|v| v.node_id).gather();
             if !expected.is_empty() && expected != named {
                 return Err(WireError::Failed(format!(
                     "node {} was started with the peers {named:?} and node {} with {expected:?}; start all initial \

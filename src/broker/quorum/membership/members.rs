@@ -25,6 +25,7 @@ use crate::protocol::native::{JoinReply, JoinRequest, NodeHello, WireError};
 use crate::quorum::Inner;
 use crate::quorum::controller_loop::{Answer, Answering, ControllerLoop, Unanswered};
 use crate::quorum::raft::{Member, Raft, TypeConfig};
+use crate::types::gather::Gather;
 use crate::types::log::{debug, info, warn};
 use crate::types::tasks::boxed;
 use crate::types::{NodeId, RaftNodeId, tasks, time};
@@ -69,7 +70,7 @@ impl Inner {
             let leader = self.leader().map(|(_, member)| member.peer);
             return Ok(JoinReply::NotLeader { leader });
         }
-        let voters: BTreeSet<RaftNodeId> = known.voter_ids().collect();
+        let voters: BTreeSet<RaftNodeId> = known.voter_ids().gather();
         let mut former_learners = BTreeSet::new();
         for (id, former) in known.nodes() {
             if former.node_id != member.node_id || *id == raft_node_id {
@@ -377,7 +378,7 @@ impl Present {
     fn voters_without(&self, node_id: NodeId) -> BTreeSet<RaftNodeId> {
         let is_of_node =
             |id: &RaftNodeId| self.members.get_node(id).is_some_and(|m| m.node_id == node_id);
-        self.voters.iter().copied().filter(|id| !is_of_node(id)).collect()
+        self.voters.iter().copied().filter(|id| !is_of_node(id)).gather()
     }
 }
 
@@ -419,7 +420,7 @@ fn why_unchanged(error: &RaftError<TypeConfig, ClientWriteError<TypeConfig>>) ->
 fn node_ids(raft: &Raft, disks: &BTreeSet<RaftNodeId>) -> String {
     let members = raft.server_metrics().borrow_watched().membership_config.clone();
     let ids: BTreeSet<_> =
-        disks.iter().filter_map(|id| Some(members.get_node(id)?.node_id)).collect();
+        disks.iter().filter_map(|id| Some(members.get_node(id)?.node_id)).gather();
     ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 

@@ -16,6 +16,7 @@ use crate::protocol::kafka::{
     ACKNOWLEDGE_ACCEPT, ACKNOWLEDGE_GAP, ACKNOWLEDGE_RENEW, Records, ShareFetchPartitionResponse,
 };
 use crate::protocol::{ErrorCode, Refusal};
+use crate::types::gather::Gather;
 use crate::types::{HostPort, Offset, TopicId, TopicPartition};
 
 const RECORDS_MAX: i32 = 500;
@@ -245,7 +246,7 @@ impl Held {
         succeeded(row.error_code, row.error_message.as_ref())?;
         let ranges = row.acquired_records.iter().map(|it| it.first_offset..=it.last_offset);
         let mut kinds: BTreeMap<Offset, i8> =
-            ranges.flatten().map(|offset| (offset, ACKNOWLEDGE_GAP)).collect();
+            ranges.flatten().map(|offset| (offset, ACKNOWLEDGE_GAP)).gather();
         let Some(&last_offset) = kinds.keys().next_back() else { return Ok(()) };
         let mut records = match &row.records {
             Records::Bytes(bytes) => decode_records(bytes)?,

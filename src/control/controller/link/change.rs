@@ -15,6 +15,7 @@ use crate::metadata::security::AclOperation;
 use crate::metadata::{MetadataImage, MetadataRecord, TopicImage};
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
+use crate::types::gather::Gather;
 
 const LINKS_MAX: usize = 32;
 const NAME_SIZE_MAX: usize = 100;
@@ -308,7 +309,7 @@ impl<'a> Edit<'a> {
     fn stop(&mut self, names: &[String], ends_link: bool, link: &mut Link) -> Result<(), Refusal> {
         let chosen = self.choose(names)?;
         if ends_link {
-            let ids: BTreeSet<_> = chosen.iter().map(|(topic, _)| topic.topic_id).collect();
+            let ids: BTreeSet<_> = chosen.iter().map(|(topic, _)| topic.topic_id).gather();
             let following = self.following(&[])?;
             if let Some((new, _)) = following.iter().find(|(it, _)| !ids.contains(&it.topic_id)) {
                 return invalid(format!("{} has just become a mirror; try again", new.name));

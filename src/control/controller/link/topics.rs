@@ -18,6 +18,7 @@ use crate::metadata::link::{Intent, Link, LinkOptions, Mirror, MirrorTopic, Star
 use crate::metadata::{MetadataImage, MetadataRecord, TopicImage};
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
+use crate::types::gather::Gather;
 use crate::types::random::Seeded;
 use crate::types::{
     ConfigResource, LeaderEpoch, NodeId, Offset, TimestampMs, TopicId, TopicIdPartition,
@@ -259,7 +260,7 @@ impl Draft<'_> {
 
     fn configure(&mut self) -> Result<(), Refusal> {
         let present = self.image.topic_configs(&self.wanted.name).cloned().unwrap_or_default();
-        let mut changes: BTreeMap<_, _> = present.keys().map(|key| (key, None)).collect();
+        let mut changes: BTreeMap<_, _> = present.keys().map(|key| (key, None)).gather();
         for (key, value) in &self.wanted.configs {
             let value = validate_topic(key, value)
                 .or_else(|error| refuse(ErrorCode::InvalidConfig, error.to_string()))?;

@@ -6,6 +6,7 @@ use super::{BrokerLoad, BrokerOutlook, DiskUsage};
 use crate::controller::reassignment::without;
 use crate::metadata::operations::PlannedMove;
 use crate::metadata::{MetadataImage, PartitionImage};
+use crate::types::gather::Gather;
 use crate::types::probes::regressed;
 use crate::types::{NodeId, TopicIdPartition};
 
@@ -72,9 +73,9 @@ impl<'a> Layout<'a> {
     pub(super) fn new(image: &'a MetadataImage, usage: &DiskUsage, leaving: &[NodeId]) -> Self {
         let holders =
             image.topics.values().flat_map(|it| &it.partitions).flat_map(|it| &it.replicas);
-        let mut ids: BTreeSet<NodeId> = image.brokers.keys().copied().collect();
+        let mut ids: BTreeSet<NodeId> = image.brokers.keys().copied().gather();
         ids.extend(holders);
-        let places: BTreeMap<_, _> = ids.iter().copied().zip(0..).collect();
+        let places: BTreeMap<_, _> = ids.iter().copied().zip(0..).gather();
         let brokers = ids.into_iter().map(|id| Broker {
             id,
             rack: image.broker(id).and_then(|it| it.registration.rack.as_deref()),

@@ -6,6 +6,7 @@ use super::{Outcome, RECORDS_MAX, Refusal, SecurityReply, check_length, each, re
 use crate::metadata::MetadataImage;
 use crate::metadata::security::{AclBinding, AclFilter, ResourceType, SecurityRecord};
 use crate::protocol::ErrorCode::{InvalidRequest, PolicyViolation};
+use crate::types::gather::Gather;
 
 /// Filters times stored ACLs: bounds the time for which one deletion holds up the controller.
 const COMPARISONS_MAX: usize = 20_000_000;
@@ -71,7 +72,7 @@ pub(super) fn delete(image: &MetadataImage, filters: &[AclFilter]) -> Result<Out
         Ok(found.into_iter().cloned().collect::<Vec<_>>())
     };
     let results: Vec<_> = filters.iter().map(&mut delete).collect();
-    let deleted: BTreeSet<_> = results.iter().flatten().flatten().collect();
+    let deleted: BTreeSet<_> = results.iter().flatten().flatten().gather();
     let records = deleted.into_iter().cloned().map(SecurityRecord::RemoveAcl).collect();
     Ok((records, SecurityReply::DeletedAcls(results)))
 }

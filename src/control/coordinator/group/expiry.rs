@@ -8,6 +8,7 @@ use super::classic::Phase;
 use super::record::group_record;
 use super::typed::TypedGroups;
 use crate::coordinator::{Changes, Context, CoordinatorRecord};
+use crate::types::gather::Gather;
 
 /// Records that one look writes. More are left to the next, a moment later.
 const RECORDS_MAX: usize = 5_000;
@@ -34,7 +35,7 @@ impl GroupShard {
 
     pub(super) fn ids(&self) -> BTreeSet<Arc<str>> {
         let modern = self.consumer.iter().map(|(id, _)| id).chain(self.typed_ids());
-        self.groups.keys().chain(modern).chain(self.offsets.groups()).cloned().collect()
+        self.groups.keys().chain(modern).chain(self.offsets.groups()).cloned().gather()
     }
 
     fn expired(&self, id: &str, context: &Context<'_>) -> Vec<CoordinatorRecord> {

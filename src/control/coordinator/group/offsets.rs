@@ -9,6 +9,7 @@ use super::footprint::{pending_group_size, pending_offset_size};
 use super::record::offset_record;
 use crate::coordinator::{CoordinatorRecord, Producer};
 use crate::protocol::kafka::{OffsetCommitKey, OffsetCommitValue, Text};
+use crate::types::gather::Gather;
 use crate::types::{ProducerId, TimestampMs, TopicId};
 
 /// Instead of a time: offsets are kept as long as the cluster is configured to keep them.
@@ -128,7 +129,7 @@ impl Offsets {
         let pending = self.pending.values().flatten().filter(|(_, offsets)| {
             offsets.iter().any(|((topic, _), it)| wanted(topic, it.topic_id))
         });
-        committed.map(|(group, _)| &**group).chain(pending.map(|(group, _)| &**group)).collect()
+        committed.map(|(group, _)| &**group).chain(pending.map(|(group, _)| &**group)).gather()
     }
 
     /// The metadata of every committed offset, and of every pending one that will add to them.

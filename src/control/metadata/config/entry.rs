@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{ConfigKind, ConfigSource, DescribedConfig, StaticConfig, cluster_def};
 use crate::metadata::MetadataImage;
 use crate::protocol::native::ConfigView;
+use crate::types::gather::Gather;
 use crate::types::settings::{self, Kind, Support, Update};
 use crate::types::{ConfigResource, NodeId};
 
@@ -66,7 +67,7 @@ impl MetadataImage {
         }
         let dynamic = [resource, &ConfigResource::Cluster].map(|it| self.configs.get(it));
         let dynamic = dynamic.into_iter().flatten().flat_map(|configs| configs.keys());
-        let mut names: BTreeSet<&str> = dynamic.map(String::as_str).collect();
+        let mut names: BTreeSet<&str> = dynamic.map(String::as_str).gather();
         if *resource != ConfigResource::Cluster {
             names.extend(settings::all().iter().map(|setting| setting.name));
             names.extend(statics.values().keys().map(String::as_str));

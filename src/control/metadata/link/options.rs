@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::metadata::InternalTopic;
+use crate::types::gather::Gather;
 use crate::types::nearest;
 use crate::types::units::parse_bytes;
 
@@ -140,7 +141,7 @@ impl LinkOptions {
             (if self.follows_start { "source" } else { "own" }).to_owned(),
             self.bytes_per_second.map_or_else(|| "none".to_owned(), |rate| rate.to_string()),
         ];
-        Self::KEYS.into_iter().map(str::to_owned).zip(values).collect()
+        Self::KEYS.into_iter().map(str::to_owned).zip(values).gather()
     }
 
     pub fn check(&self) -> Result<(), String> {

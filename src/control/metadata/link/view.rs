@@ -8,6 +8,7 @@ use imbl::OrdMap;
 use super::{Link, Mirror, MirrorState, MirrorTopic};
 use crate::metadata::MetadataImage;
 use crate::metadata::envelope::Row;
+use crate::types::gather::Gather;
 use crate::types::{TopicId, TopicIdPartition};
 
 /// Cheap to clone.
@@ -64,7 +65,7 @@ impl Mirrors {
 
     /// The deleted topics whose logs must be kept.
     pub fn replaced(&self) -> BTreeSet<TopicId> {
-        self.topics.values().flat_map(|topic| &topic.replaces).copied().collect()
+        self.topics.values().flat_map(|topic| &topic.replaces).copied().gather()
     }
 }
 

@@ -12,6 +12,7 @@ use crate::protocol::kafka::{
     ReassignedPartitionResult, ReassignedTopicResult,
 };
 use crate::service::AclOperation::Alter;
+use crate::types::gather::Gather;
 use crate::types::{NodeId, TopicIdPartition, Uuid};
 
 pub(super) async fn handle(
@@ -47,12 +48,12 @@ pub(super) async fn handle(
     let count = asked.len();
     let results = if request.allow_replication_factor_change || !changes_factor {
         // As in Kafka, the last entry of a repeated partition counts. All of its entries get that result.
-        let last: BTreeMap<_, _> = asked.iter().map(|it| (it.partition, it)).collect();
+        let last: BTreeMap<_, _> = asked.iter().map(|it| (it.partition, it)).gather();
         let partitions = last.values().map(|it| Reassignment::clone(it)).collect();
         let reassign = ControllerRequest::Reassign { partitions };
         let results = results_of!(call.submit(reassign, request.timeout_ms).await, Reassign);
         let results = each(results, last.len()).into_iter().map(outcome);
-        let outcomes: BTreeMap<_, _> = last.into_keys().zip(results).collect();
+        let outcomes: BTreeMap<_, _> = last.into_keys().zip(results).gather();
         asked.iter().map(|it| outcomes[&it.partition].clone()).collect::<Vec<_>>()
     } else {
         let sentence = "the request disallows a replication factor change; nothing was moved";

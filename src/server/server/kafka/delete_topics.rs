@@ -11,6 +11,7 @@ use crate::protocol::kafka::{
 };
 use crate::service::AclOperation::Delete;
 use crate::types::Uuid;
+use crate::types::gather::Gather;
 use crate::types::repeats::repeated;
 
 /// From here on, a request may name topics by id.
@@ -60,7 +61,7 @@ fn rows(
 ) -> Vec<(DeleteTopicState, Result<TopicSelector, Refusal>)> {
     let twice = repeated(asked.iter().map(key));
     let ids: BTreeSet<Uuid> =
-        asked.iter().filter(|it| it.name.is_none()).map(|it| it.topic_id).collect();
+        asked.iter().filter(|it| it.name.is_none()).map(|it| it.topic_id).gather();
     let invalid = |message: &str| Err(Refusal::new(ErrorCode::InvalidRequest, message));
     let (mut seen, mut aliased, mut rows) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
     for topic in asked.iter().filter(|it| seen.insert(key(it))) {

@@ -9,6 +9,7 @@ use crate::metadata::security::{DelegationToken, SecretBytes};
 use crate::protocol::kafka::{
     DescribeDelegationTokenRequest, DescribeDelegationTokenResponse, DescribedToken, TokenPrincipal,
 };
+use crate::types::gather::Gather;
 
 pub(super) async fn handle(
     call: Call,
@@ -18,7 +19,7 @@ pub(super) async fn handle(
     match call.service().describe_tokens(&call.context).await {
         Ok(mut tokens) => {
             if let Some(owners) = request.owners {
-                let owners: BTreeSet<_> = owners.iter().map(TokenPrincipal::joined).collect();
+                let owners: BTreeSet<_> = owners.iter().map(TokenPrincipal::joined).gather();
                 tokens.retain(|(token, _)| token.principals().any(|it| owners.contains(it)));
             }
             response.tokens = tokens.into_iter().map(described).collect();

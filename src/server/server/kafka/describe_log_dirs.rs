@@ -11,6 +11,7 @@ use crate::protocol::kafka::{
 };
 use crate::storage::{DescribedDir, DescribedLog};
 use crate::types::TopicPartition;
+use crate::types::gather::Gather;
 
 pub(super) async fn handle(
     call: Call,
@@ -35,7 +36,7 @@ fn partitions(asked: &[TopicPartitions]) -> BTreeSet<(&str, i32)> {
     let of_topics = asked
         .iter()
         .flat_map(|topic| topic.partitions.iter().map(|partition| (&*topic.topic, *partition)));
-    of_topics.collect()
+    of_topics.gather()
 }
 
 fn describe(

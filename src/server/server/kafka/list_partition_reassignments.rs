@@ -12,6 +12,7 @@ use crate::protocol::kafka::{
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };
 use crate::service::AclOperation::Describe;
+use crate::types::gather::Gather;
 
 pub(super) async fn handle(
     call: AdminCall,
@@ -31,7 +32,7 @@ pub(super) async fn handle(
             view::merge_topics(&mut asked, |it| (it.name.as_str(), &mut it.partition_indexes));
             let ongoing = asked.iter().filter_map(|asked| {
                 let topic = image.topic(Describe, &asked.name).ok()?;
-                let numbers: BTreeSet<i32> = asked.partition_indexes.iter().copied().collect();
+                let numbers: BTreeSet<i32> = asked.partition_indexes.iter().copied().gather();
                 ongoing(topic, |partition| numbers.contains(&partition))
             });
             ongoing.collect()

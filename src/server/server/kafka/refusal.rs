@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use crate::controller::Refusal;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{STRING_SIZE_MAX, Text};
+use crate::types::gather::Gather;
 use crate::types::repeats::repeated;
 
 /// Kafka's message, which the test suites of clients match on.
@@ -83,7 +84,7 @@ pub(super) fn refuse_repeats<T>(
     name: impl Fn(&T) -> &str,
 ) -> Vec<Result<(), Refusal>> {
     let twice = repeated(items.iter().map(&name));
-    let twice: BTreeSet<String> = twice.into_iter().map(str::to_owned).collect();
+    let twice: BTreeSet<String> = twice.into_iter().map(str::to_owned).gather();
     let mut seen = BTreeSet::new();
     items.retain(|item| twice.get(name(item)).is_none_or(|name| seen.insert(name)));
     let check = |item: &T| match twice.contains(name(item)) {

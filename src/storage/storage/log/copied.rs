@@ -12,6 +12,7 @@ use super::super::producers::Producers;
 use super::super::{AppendError, Result};
 use super::{PartitionLog, Writer};
 use crate::record::{BatchHeader, batches};
+use crate::types::gather::Gather;
 use crate::types::probes::regressed;
 use crate::types::time::{now, steady_ms, wall_ms};
 use crate::types::{Offset, ProducerId, TimestampMs};
@@ -135,7 +136,7 @@ impl PartitionLog {
         let headers = batches(bytes).map_while(std::result::Result::ok).map(|batch| batch.header);
         // The last batch of each producer counts.
         let idle: BTreeMap<_, _> =
-            headers.map(|it| (it.producer_id, idle_ms(&it, now_ms))).collect();
+            headers.map(|it| (it.producer_id, idle_ms(&it, now_ms))).gather();
         let expiration_ms = self.dir().producer_expiration_ms.load(Ordering::Relaxed);
         for (producer_id, idle_ms) in idle {
             writer.producers.backdate(producer_id, now_ms, idle_ms, expiration_ms);

@@ -28,6 +28,7 @@ use super::super::{Error, Result};
 use super::flush::FlushState;
 use super::{EPOCHS, PARTITION_METADATA, PartitionLog};
 use crate::types::Offset;
+use crate::types::gather::Gather;
 use crate::types::time::{now, wall_ms};
 
 /// In the copy that does not count as long as there is another one.
@@ -155,7 +156,7 @@ impl Copies {
             fs::create_dir(dir)?;
         } else {
             let paths = held.iter().flat_map(|copied| copied.segment.paths());
-            let kept: BTreeSet<PathBuf> = paths.map(|path| beside(dir, &path)).collect();
+            let kept: BTreeSet<PathBuf> = paths.map(|path| beside(dir, &path)).gather();
             for path in Contents::list(dir)?.own {
                 if !kept.contains(&path) {
                     remove_if_exists(&path)?;

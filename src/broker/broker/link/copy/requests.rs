@@ -13,6 +13,7 @@ use crate::protocol::kafka::{
     Api, FetchPartition, FetchRequest, FetchTopic, OffsetForLeaderEpochRequest,
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
+use crate::types::gather::Gather;
 use crate::types::{TopicId, TopicIdPartition, time};
 
 /// Between two looks while nothing waits, and while a partition waits for its followers or the controller.
@@ -85,7 +86,7 @@ impl Copier {
             return;
         }
         let names: BTreeSet<_> =
-            self.cursors.values().map(|it| &it.partition.name().topic).collect();
+            self.cursors.values().map(|it| &it.partition.name().topic).gather();
         let names: Vec<_> = names.into_iter().map(ToString::to_string).collect();
         let source = self.running.source.clone();
         self.routed = None;

@@ -28,6 +28,7 @@ use crate::link::source::{Bound, Layout, Source};
 use crate::metadata::link::{Link, schema};
 use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{Message, Schema};
+use crate::types::gather::Gather;
 use crate::types::log::{info, warn};
 use crate::types::tasks::timeout;
 use crate::types::{Offset, TimestampMs, TopicIdPartition, Uuid, time};
@@ -189,7 +190,7 @@ impl Pass<'_> {
         view: &View,
     ) -> BTreeMap<TopicIdPartition, Result<Offset, Refusal>> {
         let ids = view.partitions_of(self.name).filter_map(|(id, _)| Some((view.name(id)?, id)));
-        let ids: BTreeMap<_, _> = ids.collect();
+        let ids: BTreeMap<_, _> = ids.gather();
         let names: Vec<_> = ids.keys().cloned().collect();
         let ends = self.source.offsets(self.layout, &names, Bound::HighWatermark).await;
         ends.into_iter().filter_map(|(name, end)| Some((*ids.get(&name)?, end))).collect()

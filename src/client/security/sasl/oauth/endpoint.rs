@@ -17,6 +17,7 @@ use crate::net::tls::{self, Tls};
 use crate::security::sasl::renewal::millis;
 use crate::security::sasl::{Settings, java_property};
 use crate::types::HostPort;
+use crate::types::gather::Gather;
 use crate::types::text_file::read_text;
 
 const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
@@ -130,7 +131,7 @@ fn tls_settings(settings: &Settings) -> Result<tls::Settings, String> {
     let entry = settings.jaas()?;
     let options = entry.iter().flat_map(|entry| entry.options());
     let mut options: BTreeMap<_, _> =
-        options.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        options.map(|(name, value)| (name.to_owned(), value.to_owned())).gather();
     if !options.keys().any(|name| name.starts_with("ssl.truststore.")) {
         for (key, suffix) in [("location", ""), ("password", "Password"), ("type", "Type")] {
             let value = java_property(&format!("javax.net.ssl.trustStore{suffix}"));

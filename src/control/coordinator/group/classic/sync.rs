@@ -9,6 +9,7 @@ use crate::coordinator::Ticket;
 use crate::coordinator::group::rebalance::Cause;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{HeartbeatRequest, SyncGroupRequest, SyncGroupResponse};
+use crate::types::gather::Gather;
 
 impl Classic {
     /// The answer comes under the ticket: followers wait for the leader.
@@ -68,7 +69,7 @@ impl Classic {
     /// The leader has said who does what. Everybody hears of it once that is written down.
     fn assign(&mut self, request: &SyncGroupRequest, turn: &mut Turn<'_>) {
         let assignments = request.assignments.iter().map(|it| (&*it.member_id, &it.assignment));
-        let assignments: BTreeMap<&str, &Bytes> = assignments.collect();
+        let assignments: BTreeMap<&str, &Bytes> = assignments.gather();
         for (id, member) in &mut self.members {
             let assigned = assignments.get(&**id).map_or(&[][..], |assigned| assigned);
             member.assignment = Bytes::copy_from_slice(assigned);

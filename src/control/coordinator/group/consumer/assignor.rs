@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 use std::sync::Arc;
 
+use crate::types::gather::Gather;
 use crate::types::{TopicId, TopicIdPartition};
 
 /// An assignor, by Kafka's name.
@@ -105,7 +106,7 @@ fn uniform(members: &Subscribers, counts: &BTreeMap<TopicId, i32>) -> Assignment
             loads[*member] += owned.len();
         }
         // All of the pool's members by what they have; other pools do not change that meanwhile.
-        let mut by_load: BTreeSet<_> = pool.members.iter().map(|m| (loads[*m], *m)).collect();
+        let mut by_load: BTreeSet<_> = pool.members.iter().map(|m| (loads[*m], *m)).gather();
         for partition in unowned {
             let Some((_, least)) = by_load.pop_first() else { break };
             pool.owned.entry(least).or_default().push(partition);
@@ -163,8 +164,8 @@ impl Pool {
     ) -> BTreeSet<TopicIdPartition> {
         let topics = self.topics.iter();
         let mut unowned: BTreeSet<TopicIdPartition> =
-            topics.flat_map(|topic| partitions(*topic, counts[topic])).collect();
-        let is_member: BTreeSet<usize> = self.members.iter().copied().collect();
+            topics.flat_map(|topic| partitions(*topic, counts[topic])).gather();
+        let is_member: BTreeSet<usize> = self.members.iter().copied().gather();
         for (position, member) in members.values().enumerate() {
             if is_member.contains(&position) {
                 let kept = member.target.iter().filter(|partition| unowned.remove(partition));
@@ -176,9 +177,9 @@ impl Pool {
 
     /// Moves partitions of these topics from who has most to who has least, while that makes them more even.
     fn balance(&mut self, loads: &mut [usize]) -> bool {
-        let mut takers: BTreeSet<_> = self.members.iter().map(|m| (loads[*m], *m)).collect();
+        let mut takers: BTreeSet<_> = self.members.iter().map(|m| (loads[*m], *m)).gather();
         let owners = self.owned.iter().filter(|(_, owned)| !owned.is_empty());
-        let mut givers: BTreeSet<_> = owners.map(|(m, _)| (loads[*m], *m)).collect();
+        let mut givers: BTreeSet<_> = owners.map(|(m, _)| (loads[*m], *m)).gather();
         let mut moved = false;
         while let (Some(&(most, giver)), Some(&(least, taker))) = (givers.last(), takers.first()) {
             if most <= least + 1 {

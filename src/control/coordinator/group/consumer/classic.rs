@@ -22,6 +22,7 @@ use crate::protocol::kafka::{
     JoinGroupResponse, Reader, SyncGroupRequest, Text, TopicPartitions, Wire, encode_stored,
 };
 use crate::types::TopicIdPartition;
+use crate::types::gather::Gather;
 
 /// The type of protocols that consumers speak among themselves.
 pub(in crate::coordinator::group) const CONSUMER_PROTOCOL: &str = "consumer";
@@ -60,7 +61,7 @@ pub(super) fn assignment(current: &Current, image: &MetadataImage) -> Bytes {
 pub(super) fn partitions(topics: &[TopicPartitions], image: &MetadataImage) -> Partitions {
     let of = |topic: &TopicPartitions| {
         let topic_id = image.topic(&topic.topic)?.topic_id;
-        let numbers: BTreeSet<i32> = topic.partitions.iter().copied().collect();
+        let numbers: BTreeSet<i32> = topic.partitions.iter().copied().gather();
         Some(numbers.into_iter().map(move |partition| TopicIdPartition { topic_id, partition }))
     };
     topics.iter().filter_map(of).flatten().collect()

@@ -17,6 +17,7 @@ use crate::protocol::kafka::{
     LEAVE_EPOCH, Nullable, STATIC_LEAVE_EPOCH, Text, TopicIdPartitions,
 };
 use crate::types::TopicIdPartition;
+use crate::types::gather::Gather;
 
 /// From this version on, members make their ids.
 const OWN_ID_FROM: i16 = 1;
@@ -377,7 +378,7 @@ fn subscription(
 fn partitions(topics: &[TopicIdPartitions]) -> Partitions {
     let of = |topic: &TopicIdPartitions| {
         let topic_id = topic.topic_id;
-        let numbers: BTreeSet<i32> = topic.partitions.iter().copied().collect();
+        let numbers: BTreeSet<i32> = topic.partitions.iter().copied().gather();
         numbers.into_iter().map(move |partition| TopicIdPartition { topic_id, partition })
     };
     topics.iter().flat_map(of).collect()

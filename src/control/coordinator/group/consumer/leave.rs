@@ -11,6 +11,7 @@ use super::{
 use crate::controller::Refusal;
 use crate::coordinator::Context;
 use crate::protocol::kafka::{ConsumerGroupHeartbeatRequest, STATIC_LEAVE_EPOCH};
+use crate::types::gather::Gather;
 
 impl ConsumerGroup {
     /// Time-outs of members are over.
@@ -26,7 +27,7 @@ impl ConsumerGroup {
             Timer::Session | Timer::Join | Timer::Sync => true,
             Timer::Rebalance => self.current(member).state == MemberState::UnrevokedPartitions,
         };
-        let members: BTreeSet<_> = expired.iter().filter(is_over).map(|it| it.0.clone()).collect();
+        let members: BTreeSet<_> = expired.iter().filter(is_over).map(|it| it.0.clone()).gather();
         plan.remove(&Vec::from_iter(members));
         plan.done(())
     }

@@ -17,6 +17,7 @@ use crate::protocol::kafka::{
     decode_stored,
 };
 use crate::types::TimestampMs;
+use crate::types::gather::Gather;
 
 /// Assignors whose members need no data in their assignments. Some clients put some there all the same: as leader,
 /// librdkafka returns what a member has said in its subscription.
@@ -104,7 +105,7 @@ impl ConsumerGroup {
     /// Facts that make all of it forgotten.
     pub fn dissolved(&self) -> Vec<ConsumerRecord> {
         let ids: BTreeSet<&Arc<str>> =
-            self.members.keys().chain(self.currents.keys()).chain(self.targets.keys()).collect();
+            self.members.keys().chain(self.currents.keys()).chain(self.targets.keys()).gather();
         let of_members = ids.into_iter().flat_map(|id| {
             [
                 ConsumerRecord::Current(id.clone(), None),

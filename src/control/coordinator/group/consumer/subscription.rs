@@ -14,6 +14,7 @@ use crate::controller::Refusal;
 use crate::metadata::MetadataImage;
 use crate::protocol::ErrorCode;
 use crate::types::TopicId;
+use crate::types::gather::Gather;
 
 /// Most bytes of a compiled regular expression.
 const REGEX_SIZE_MAX: usize = 1 << 20;
@@ -58,13 +59,13 @@ impl ConsumerGroup {
     ) -> BTreeSet<TopicId> {
         let matched = member.regex.as_ref().and_then(|regex| self.regexes.get(regex));
         let names = member.topics.iter().chain(matched.into_iter().flat_map(|it| &it.topics));
-        names.filter_map(|name| Some(image.topic(name)?.topic_id)).collect()
+        names.filter_map(|name| Some(image.topic(name)?.topic_id)).gather()
     }
 
     /// Of what an assignor is told about topics: another value means another assignment.
     pub(super) fn metadata_hash(&self, image: &MetadataImage) -> i64 {
         let matched = self.regexes.values().flat_map(|regex| &regex.topics);
-        let names: BTreeSet<&Arc<str>> = self.topics_named.keys().chain(matched).collect();
+        let names: BTreeSet<&Arc<str>> = self.topics_named.keys().chain(matched).gather();
         let mut described = Vec::new();
         for topic in names.into_iter().filter_map(|name| image.topic(name)) {
             described.extend_from_slice(&topic.topic_id.0);

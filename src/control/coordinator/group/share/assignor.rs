@@ -10,6 +10,7 @@ use super::ShareGroup;
 use crate::metadata::MetadataImage;
 use crate::protocol::kafka::TopicIdPartitions;
 use crate::types::TimestampMs;
+use crate::types::gather::Gather;
 
 pub(super) const NAME: &str = "simple";
 
@@ -66,7 +67,7 @@ impl ShareGroup {
     /// Changes when a subscribed topic is created, deleted or grown.
     pub(super) fn topics_hash(&self, image: &MetadataImage) -> i64 {
         let names = self.members.values().flat_map(|it| &it.metadata.subscribed_topic_names);
-        let names: BTreeSet<&str> = names.map(|name| name.as_str()).collect();
+        let names: BTreeSet<&str> = names.map(|name| name.as_str()).gather();
         let mut hash = Xxh3::new();
         for topic in names.into_iter().filter_map(|name| image.topic(name)) {
             hash.update(&topic.topic_id.0);

@@ -19,6 +19,7 @@ use crate::protocol::kafka::{
     TopicIdPartitions,
 };
 use crate::types::TimestampMs;
+use crate::types::gather::Gather;
 use crate::types::quota::Asker;
 
 /// Bytes of the stored form of one member.
@@ -323,7 +324,7 @@ fn stated(
     known: Option<&ShareGroupMemberMetadataValue>,
 ) -> ShareGroupMemberMetadataValue {
     let topics = request.subscribed_topic_names.as_ref().map(|names| {
-        let names: BTreeSet<&str> = names.iter().map(Text::as_str).collect();
+        let names: BTreeSet<&str> = names.iter().map(Text::as_str).gather();
         names.into_iter().map(|name| name.to_owned().into()).collect()
     });
     let rack_id = request.rack_id.as_ref().map(Text::detached);

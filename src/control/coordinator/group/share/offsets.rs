@@ -13,6 +13,7 @@ use crate::coordinator::{Changes, Context};
 use crate::metadata::MetadataImage;
 use crate::protocol::ErrorCode;
 use crate::protocol::kafka::SharePartitionValue;
+use crate::types::gather::Gather;
 use crate::types::{Offset, TopicId, TopicIdPartition};
 
 /// One result for each item of a request, unless all of it is refused.
@@ -91,7 +92,7 @@ impl GroupShard {
     #[doc(hidden)]
     pub fn share_progress(&self, name: &str) -> BTreeMap<TopicIdPartition, Progress> {
         let partitions = self.share.groups.get(name).into_iter().flat_map(|it| &it.partitions);
-        partitions.map(|(id, stored)| (*id, Progress::of(stored))).collect()
+        partitions.map(|(id, stored)| (*id, Progress::of(stored))).gather()
     }
 
     /// Creates the group if needed, so that its start offsets can be set before any consumer runs.

@@ -11,6 +11,7 @@ use crate::controller::Refusal;
 use crate::coordinator::group::GroupShard;
 use crate::coordinator::{Context, CoordinatorRecord};
 use crate::protocol::kafka::SharePartitionValue;
+use crate::types::gather::Gather;
 use crate::types::{TopicId, TopicIdPartition};
 
 impl GroupShard {
@@ -43,7 +44,7 @@ impl GroupShard {
     ) -> Vec<CoordinatorRecord> {
         let group = self.share.entry(name);
         let names = group.members.values().flat_map(|it| &it.metadata.subscribed_topic_names);
-        let names: BTreeSet<&str> = names.map(|name| name.as_str()).collect();
+        let names: BTreeSet<&str> = names.map(|name| name.as_str()).gather();
         let unstarted = names.into_iter().filter_map(|name| {
             let topic = context.image.topic(name)?;
             let partition = i32::try_from(topic.partitions.len()).ok()? - 1;

@@ -10,6 +10,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::tasks::{Role, Task, Tasks};
+use crate::types::gather::Gather;
 
 pub(super) const NAME: &str = "sticky";
 
@@ -74,8 +75,8 @@ struct Quota {
 
 impl<'a> Board<'a> {
     fn new(members: &'a [Candidate<'a>]) -> Self {
-        let names: BTreeSet<&str> = members.iter().map(|member| member.process).collect();
-        let positions: BTreeMap<&str, usize> = names.into_iter().zip(0..).collect();
+        let names: BTreeSet<&str> = members.iter().map(|member| member.process).gather();
+        let positions: BTreeMap<&str, usize> = names.into_iter().zip(0..).gather();
         let process_of: Vec<usize> = members.iter().map(|it| positions[it.process]).collect();
         let mut processes: Vec<Process> = positions.iter().map(|_| Process::default()).collect();
         let mut copies = BTreeMap::<_, Vec<_>>::new();

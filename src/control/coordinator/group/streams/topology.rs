@@ -9,6 +9,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::kafka::{
     StreamsCopartitionGroup, StreamsSubtopology, StreamsTopicInfo, StreamsTopology,
 };
+use crate::types::gather::Gather;
 
 /// The topics that the tasks of a subtopology read.
 pub(super) fn inputs(subtopology: &StreamsSubtopology) -> impl Iterator<Item = &str> {
@@ -28,7 +29,7 @@ pub(super) fn internal_topics(
 pub fn topic_names(topology: &StreamsTopology) -> BTreeSet<&str> {
     let all = topology.subtopologies.iter();
     let named = all.flat_map(|it| it.source_topics.iter().chain(&it.repartition_sink_topics));
-    named.chain(internal_topics(topology).map(|it| &it.name)).map(|name| name.as_str()).collect()
+    named.chain(internal_topics(topology).map(|it| &it.name)).map(|name| name.as_str()).gather()
 }
 
 /// The topics of a copartition group; `None` if an index is out of range.

@@ -1,0 +1,14 @@
+//! Builds B-trees from iterators with less machine code.
+//!
+//! `collect` into a `BTreeMap` or `BTreeSet` sorts first, and so compiles a stable sort for every call.
+
+pub trait Gather: Iterator + Sized {
+    /// As `collect`, by inserting one item after the other.
+    fn gather<C: Default + Extend<Self::Item> + FromIterator<Self::Item>>(self) -> C {
+        let mut all = C::default();
+        all.extend(self);
+        all
+    }
+}
+
+impl<I: Iterator> Gather for I {}
