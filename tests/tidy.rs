@@ -239,18 +239,20 @@ fn invariant_numbers(document: &str, files: &[File]) -> Findings {
     findings
 }
 
-/// Dependencies are pinned exactly, and each has its line in the decision about them.
+/// A dependency is pinned only with a reason, and each has its line in the decision about them.
 fn dependencies(manifest: &str, decision: &str) -> Findings {
     let mut section = "";
     let mut findings = Vec::new();
-    for line in manifest.lines() {
+    for (above, line) in [""].into_iter().chain(manifest.lines()).zip(manifest.lines()) {
         if line.starts_with('[') {
             section = line;
         } else if section.ends_with("dependencies]")
             && let Some((name, requirement)) = line.split_once(" = ")
+            && !name.starts_with("kontiki-")
+            && !line.contains("workspace = true")
         {
-            if !requirement.contains("\"=") {
-                findings.push(format!("`{name}` is not pinned"));
+            if requirement.contains("\"=") && !above.starts_with("# Pinned: ") {
+                findings.push(format!("`{name}` is pinned without a reason"));
             }
             let names = |line: &str| lines_with_word(line, name).next().is_some();
             if !decision.lines().any(names) {
@@ -322,10 +324,12 @@ fn invariants_are_numbered_and_used() {
 }
 
 #[test]
-fn dependencies_are_pinned_and_explained() {
+fn dependencies_and_pins_are_explained() {
     let decision = read("docs/decisions/0001-dependencies.md");
-    let findings = dependencies(&read("Cargo.toml"), &decision);
-    assert!(findings.is_empty(), "\n{}", findings.join("\n"));
+    let mut manifests = files_under("src");
+    manifests.extend(other_files());
+    manifests.retain(|file| file.path.ends_with("Cargo.toml"));
+    check(&manifests, |_, text| dependencies(text, &decision));
 }
 
 // ---- Each rule can fail ---------------------------------------------------------------------------------------------
@@ -402,9 +406,10 @@ fn self_test_invariants() {
 #[test]
 fn self_test_dependencies() {
     let check = |manifest: &str| dependencies(manifest, "| known | for | why |").len();
-    assert_eq!(check("[dependencies]\nknown = \"=1.0.0\"\n[lints]\nx = \"deny\""), 0);
-    assert_eq!(check("[dependencies]\nknown = \"1\""), 1);
-    assert_eq!(check("[dev-dependencies]\nunknown = { version = \"=1.0.0\" }"), 1);
+    assert_eq!(check("[dependencies]\n# Pinned: why\nknown = \"=1.0.0\"\n[lints]\nx = \"deny\""), 0);
+    assert_eq!(check("[dependencies]\nknown = \"1\""), 0);
+    assert_eq!(check("[dependencies]\nknown = \"=1.0.0\""), 1);
+    assert_eq!(check("[dev-dependencies]\nunknown = { version = \"1.0.0\" }"), 1);
 }
 
 #[test]
