@@ -1,12 +1,29 @@
 # Needs Rust (see rust-version in Cargo.toml) and a C compiler, nothing else. ARGS goes to the command that a target runs.
 
-.PHONY: run toolchain test unit-lower portable-test lint check fix raft-test cluster chaos docs doc clean
+.PHONY: run toolchain help test test-all test-slow unit portable-test lint check fix raft-test cluster chaos docs doc clean
+
+# The memory of this machine, or the limit of its container. `make run MEMORY_MB=4096` uses less.
+MEMORY_MB ?= $(shell { cat /sys/fs/cgroup/memory.max /sys/fs/cgroup/memory/memory.limit_in_bytes; sysctl -n hw.memsize; \
+  awk '/^MemTotal/ { printf "%.0f\n", $$2 * 1024 }' /proc/meminfo; } 2>/dev/null | \
+  awk '/^[0-9]+$$/ && (!least || $$1 < least) { least = $$1 } END { printf "%d", least ? least / 1048576 : 8192 }')
+CORES ?= $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN 2>/dev/null || echo 2)
+# $(call jobs,WANTED,MB): how many of the wanted jobs fit, if each takes MB and 1 GB stays free.
+jobs = $(shell fit=$$((($(MEMORY_MB) - 1024) / $(2))); echo $$((fit < 1 ? 1 : fit < $(1) ? fit : $(1))))
+export CARGO_BUILD_JOBS := $(or $(CARGO_BUILD_JOBS),$(call jobs,$(CORES),2048))
+# Many tests wait for a disk or a time-out, so two more run at a time than there are cores.
+export RUST_TEST_THREADS := $(or $(RUST_TEST_THREADS),$(call jobs,$(CORES) + 2,768))
 
 # Three nodes on localhost, in the foreground. Ctrl-C stops them. `make run ARGS="--ephemeral"`.
 run: toolchain
 	@[ -x '$(or $(CARGO_TARGET_DIR),target)/release/kontiki' ] || \
 	echo 'The first build takes about 11 to 22 minutes on two cores, and 5 GB of memory. Later starts take a second.' >&2
 	cargo run --release --locked -- dev $(ARGS)
+
+# Lists the targets.
+help:
+	@awk 'FNR == 1 { print (NR == 1 ? "Everyday targets." : "\n" substr($$0, 3)) } /^$$/ { text = "" } \
+	  /^# / { text = text substr($$0, 3) " " } /^[a-z-]+:/ && text { sub(/\. .*/, "", text); sub(/:.*/, ""); \
+	  printf "  %-20s %s\n", $$0, text; text = "" }' $(MAKEFILE_LIST)
 
 # Stops with one sentence if Rust is missing or too old, or the C compiler is missing.
 RUST_MIN = $(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
@@ -17,17 +34,25 @@ toolchain:
 	$(if $(filter $(RUST_MIN),$(RUST_OLDER)),,$(error Kontiki needs Rust $(RUST_MIN) or later and found $(RUST_FOUND): run 'rustup update stable'))
 	$(if $(shell $(CC) --version 2>/dev/null),,$(error Kontiki needs a C compiler and '$(CC)' does not run: install build-essential or Xcode's command line tools))
 
-# Many tests wait for a disk or a time-out, so two more run at a time than there are cores.
-export RUST_TEST_THREADS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN 2>/dev/null || echo 2) + 2)))
-
-# Every test: units, properties, tidy, raft-tests, the cluster of real processes, examples, doc tests, and some seeds.
+# The tests to run after a change: unit, property, Raft, protocol and format tests, and a real cluster for each feature.
+# With ARGS, it runs `cargo test ARGS`, which selects from all scenarios.
 test: toolchain
-	cargo test --locked --no-fail-fast $(ARGS)
-	cargo test --locked --features simulation --test sim
+	$(if $(ARGS),cargo test --locked --no-fail-fast $(ARGS),tests/run quick)
 
-# The unit tests of `storage` and the layers below it, without compiling the rest. `make unit-lower ARGS=storage::journal`.
-unit-lower:
-	cargo test --locked --lib --features lower-layers $(ARGS)
+# `make test`, and then `make test-slow`.
+test-all: test
+	$(MAKE) test-slow
+
+# The other cluster scenarios, the README's commands, examples, doc tests, and some seeds of the simulator. Needs curl.
+test-slow: toolchain
+	tests/run slow
+	cargo test --locked --examples
+	cargo test --locked --doc
+	cargo test --locked --workspace --features simulation --test sim
+
+# The unit tests of one crate, without building those above it. `make unit CRATE=storage ARGS=journal`; the default is the CLI's.
+unit:
+	cargo test --locked --lib --package kontiki$(if $(CRATE),-$(CRATE)) $(ARGS)
 
 # The unit tests of the modules that have code for systems other than Linux, with that code.
 portable-test:
@@ -45,10 +70,9 @@ check:
 	cargo fmt --all --check
 	cargo clippy --locked --all-targets -- -D warnings
 	cargo clippy --locked --features long-tests --test disk -- -D warnings
-	cargo clippy --locked --features simulation --lib --test sim -- -D warnings
-	RUSTDOCFLAGS="-D warnings" cargo doc --locked --no-deps
-	cargo test --locked --no-fail-fast
-	cargo test --locked --features simulation --test sim
+	cargo clippy --locked --workspace --features simulation --lib --test sim -- -D warnings
+	RUSTDOCFLAGS="-D warnings" cargo doc --locked --no-deps --package kontiki --package kontiki-client
+	$(MAKE) test-all
 	@if cargo deny --version >/dev/null 2>&1; then cargo deny --locked check; \
 	else echo "make check: cargo-deny is not installed, licences and advisories were NOT checked (cargo install cargo-deny)"; fi
 
@@ -75,9 +99,11 @@ chaos:
 docs:
 	KONTIKI_DOCS=write cargo test --locked --lib generated_docs_
 
+# The reference of the Rust API, in target/doc.
 doc:
-	cargo doc --locked --no-deps
+	cargo doc --locked --no-deps --package kontiki --package kontiki-client
 
+# Removes all builds.
 clean:
 	cargo clean
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Output};
 
 use tempfile::TempDir;
 
@@ -16,7 +16,7 @@ impl Machine {
     fn without_compilers() -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let path = std::env::var_os("PATH").expect("PATH is set");
-        for tool in ["make", "sed", "cut", "sort", "head"] {
+        for tool in ["make", "sed", "cut", "sort", "head", "awk"] {
             let found = std::env::split_paths(&path).map(|it| it.join(tool)).find(|it| it.exists());
             symlink(found.expect(tool), directory.path().join(tool)).expect("linked");
         }
@@ -25,7 +25,8 @@ impl Machine {
 
     fn with_rust(version: &str) -> Self {
         let machine = Self::without_compilers();
-        machine.install("cargo", "echo \"called with $*\"");
+        machine
+            .install("cargo", "echo \"called with $*, jobs $CARGO_BUILD_JOBS $RUST_TEST_THREADS\"");
         machine.install("rustc", &format!("echo 'rustc {version} (0000000 2026-01-01)'"));
         machine.install("cc", "echo cc 12");
         machine
@@ -38,15 +39,19 @@ impl Machine {
         fs::set_permissions(path, fs::Permissions::from_mode(0o755)).expect("executable");
     }
 
-    /// The standard error of `make run`: `Ok` if cargo was run, `Err` if make failed before that.
-    fn make_run(&self) -> Result<String, String> {
-        let output = Command::new(self.0.path().join("make"))
-            .arg("run")
+    fn make(&self, arguments: &[&str]) -> Output {
+        Command::new(self.0.path().join("make"))
+            .args(arguments)
             .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")))
             .env_clear()
             .envs([("PATH", self.0.path()), ("CARGO_TARGET_DIR", self.0.path())])
             .output()
-            .expect("make starts");
+            .expect("make starts")
+    }
+
+    /// The standard error of `make run`: `Ok` if cargo was run, `Err` if make failed before that.
+    fn make_run(&self) -> Result<String, String> {
+        let output = self.make(&["run"]);
         let has_built = String::from_utf8_lossy(&output.stdout).contains("called with run");
         assert_eq!(has_built, output.status.success(), "{output:?}");
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -82,5 +87,15 @@ fn make_run_checks_the_toolchain_and_announces_a_first_build() {
         assert!(said.starts_with("The first build takes about"), "{said}");
         machine.install("release/kontiki", "true");
         assert_eq!(machine.make_run(), Ok(String::new()));
+    }
+
+    let machine = Machine::with_rust("1.200.0");
+    for (cores, memory, jobs) in [(16, 7800, "3 8"), (2, 24000, "2 4"), (4, 1000, "1 1")] {
+        let output =
+            machine.make(&["run", &format!("CORES={cores}"), &format!("MEMORY_MB={memory}")]);
+        assert!(
+            String::from_utf8_lossy(&output.stdout).ends_with(&format!("jobs {jobs}\n")),
+            "{output:?}"
+        );
     }
 }
