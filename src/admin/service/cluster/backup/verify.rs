@@ -44,13 +44,15 @@ impl FileReader {
                 false => Err(Error::damaged(path, "its checksum does not match")),
             };
         }
-        let mut bytes = vec![0; HEADER_SIZE];
-        self.input.read_exact(&mut bytes).map_err(|error| read_error(path, error))?;
-        let header = BatchHeader::parse(&bytes).map_err(|error| Error::damaged(path, error))?;
+        let mut start = [0; HEADER_SIZE];
+        self.input.read_exact(&mut start).map_err(|error| read_error(path, error))?;
+        let header = BatchHeader::parse(&start).map_err(|error| Error::damaged(path, error))?;
         if header.size > STORED_SIZE_MAX || header.size as u64 > self.left {
             return Err(Error::damaged(path, "a batch has an impossible length"));
         }
-        bytes.resize(header.size, 0);
+        // Without optimisation, `resize` would write one byte at a time.
+        let mut bytes = vec![0; header.size];
+        bytes[..HEADER_SIZE].copy_from_slice(&start);
         self.input.read_exact(&mut bytes[HEADER_SIZE..]).map_err(|it| read_error(path, it))?;
         Batch { header, bytes: &bytes }.check_crc().map_err(|error| Error::damaged(path, error))?;
         self.hasher.update(&bytes);
