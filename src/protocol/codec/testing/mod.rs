@@ -17,6 +17,8 @@ pub use self::sampler::samples;
 /// The directories under `tests/golden`, oldest first.
 pub(crate) const LEVELS: [&str; 6] =
     ["level-1", "level-2", "level-3", "level-4", "level-5", "level-6"];
+/// These take no new samples.
+const RELEASED_LEVELS: usize = 6;
 
 pub(crate) fn golden_root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/golden")
@@ -73,6 +75,7 @@ impl Golden {
             "no golden bytes for {:?}; run this test with KONTIKI_GOLDEN=add",
             self.lines.keys()
         );
+        assert!(LEVELS.len() > RELEASED_LEVELS, "the newest level is released; open the next first");
         let path = file(LEVELS[LEVELS.len() - 1], self.group);
         let mut text = fs::read_to_string(&path).unwrap_or_default();
         text.extend(self.lines.iter().map(|(label, rest)| format!("{label}\t{rest}\n")));
