@@ -16,7 +16,7 @@ export RUST_TEST_THREADS := $(or $(RUST_TEST_THREADS),$(call jobs,$(CORES) + 2,7
 # Three nodes on localhost, in the foreground. Ctrl-C stops them. `make run ARGS="--ephemeral"`.
 run: toolchain
 	@[ -x '$(or $(CARGO_TARGET_DIR),target)/release/kontiki' ] || \
-	echo 'The first build takes about 11 to 22 minutes on two cores, and 5 GB of memory. Later starts take a second.' >&2
+	echo 'The first build takes about 15 minutes on two slow cores, and 3 GB of memory. Later starts take a second.' >&2
 	cargo run --release --locked -- dev $(ARGS)
 
 # Lists the targets.
@@ -50,9 +50,9 @@ test-slow: toolchain
 	cargo test --locked --doc
 	cargo test --locked --workspace --features simulation --test sim
 
-# The unit tests of one crate, without building those above it. `make unit CRATE=storage ARGS=journal`; the default is the CLI's.
+# Only unit tests. `make unit CRATE=storage ARGS=journal` builds none of the crates above that one.
 unit:
-	cargo test --locked --lib --package kontiki$(if $(CRATE),-$(CRATE)) $(ARGS)
+	cargo test --locked --lib $(if $(CRATE),--package kontiki-$(CRATE)) $(ARGS)
 
 # The unit tests of the modules that have code for systems other than Linux, with that code.
 portable-test:
