@@ -75,7 +75,10 @@ impl Golden {
             "no golden bytes for {:?}; run this test with KONTIKI_GOLDEN=add",
             self.lines.keys()
         );
-        assert!(LEVELS.len() > RELEASED_LEVELS, "the newest level is released; open the next first");
+        assert!(
+            LEVELS.len() > RELEASED_LEVELS,
+            "the newest level is released; open the next first"
+        );
         let path = file(LEVELS[LEVELS.len() - 1], self.group);
         let mut text = fs::read_to_string(&path).unwrap_or_default();
         text.extend(self.lines.iter().map(|(label, rest)| format!("{label}\t{rest}\n")));
