@@ -52,6 +52,57 @@ groups:
           summary: "{{ $labels.job }} keeps electing controllers"
           description: Check the voters for slow metadata disks, packet loss and CPU throttling.
 
+  # docs/troubleshooting.md#conditions explains each code.
+  - name: kontiki-conditions
+    rules:
+      - alert: KontikiConditionError
+        # Without those that every restart raises.
+        expr: >-
+          max by (job, code, nodes)
+          (kontiki_conditions{severity="error", code!~"under-replicated|broker-fenced|voter-unresponsive"}) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} is unhealthy: {{ $labels.code }}"
+          description: "`kontiki cluster status` gives the cause and the remedy."
+      - alert: KontikiCondition
+        expr: max by (job, code, nodes) (kontiki_conditions) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} needs attention: {{ $labels.code }}"
+          description: "`kontiki cluster status` gives the cause and the remedy."
+
+  - name: kontiki-security
+    rules:
+      - alert: KontikiCertificateExpiring
+        # Lower the threshold for certificates that are renewed later than this.
+        expr: kontiki_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of listener {{ $labels.listener }} on {{ $labels.instance }} has {{ $value | humanizeDuration }} left"
+          description: New connections fail after that. Replace the key store; no restart is needed.
+      - alert: KontikiTlsReloadFailing
+        expr: kontiki_tls_reload_failing == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot load the changed stores of listener {{ $labels.listener }}"
+          description: It uses the previous ones, and may not start again. Its log gives the error.
+      - alert: KontikiOAuthKeysMissing
+        expr: kontiki_oauth_jwks_keys == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Listener {{ $labels.listener }} on {{ $labels.instance }} has no keys to verify tokens"
+          description: OAuth logins fail. Check sasl.oauthbearer.jwks.endpoint.url and the identity provider.
+      - alert: KontikiAuditEventsDropped
+        expr: increase(kontiki_audit_dropped_events_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has lost audit events"
+          description: Look for a flood of refused requests, and check the disk of the audit log.
+
   - name: kontiki-resources
     rules:
       - alert: KontikiDiskFilling

@@ -53,7 +53,8 @@ use crate::types::settings::keys::{self, *};
 use crate::types::settings::INT_MAX;
 use crate::types::{HostPort, NodeId};
 
-pub(crate) use self::listeners::{NamedListener, Topology};
+pub(crate) use self::listeners::NamedListener;
+pub use self::listeners::Topology;
 pub(crate) use self::peers::{PeerListener, PeerSecurity};
 pub use self::review::{Review, Status};
 pub(crate) use self::sasl::NodeSasl;

@@ -20,6 +20,7 @@ mod authorizer;
 mod backups;
 mod balancer;
 mod certificates;
+mod conditions;
 mod control_thread;
 mod controller;
 mod controller_metrics;

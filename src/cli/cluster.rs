@@ -9,6 +9,7 @@ use super::output::{count, escape, table};
 use super::plan::{self, BalanceArgs};
 use super::session::Session;
 use super::upgrade::{self, UpgradeCommand};
+use crate::service::cluster::conditions::{Condition, Severity};
 use crate::service::cluster::health::Health;
 
 /// Check health, balance load, finalize upgrades and clone clusters
@@ -53,6 +54,19 @@ pub(super) async fn run(args: ClusterArgs) -> Result<(), Failure> {
     if health.healthy { Ok(()) } else { Err(Failure::unhealthy()) }
 }
 
+/// The messages of each code, and then the code with its remedy.
+pub(super) fn condition_lines(conditions: &[Condition]) -> Vec<String> {
+    let mut lines = Vec::new();
+    for group in conditions.chunk_by(|a, b| a.code == b.code) {
+        for it in group {
+            let prefix = if it.severity == Severity::Warning { "warning: " } else { "" };
+            lines.push(format!("{prefix}{}", escape(&it.message)));
+        }
+        lines.push(escape(&format!("  [{}] {}", group[0].code, group[0].remedy)));
+    }
+    lines
+}
+
 fn to_text(health: &Health) -> String {
     let brokers = health.brokers.iter().map(|it| (it.id, it.state, &it.kafka, ""));
     let controllers =
@@ -62,8 +76,7 @@ fn to_text(health: &Health) -> String {
         [id.to_string(), state.to_owned(), address.clone(), role.to_owned()]
     });
     let mut verdict = vec![if health.healthy { "healthy" } else { "UNHEALTHY" }.to_owned()];
-    verdict.extend(health.problems.iter().map(|problem| escape(problem)));
-    verdict.extend(health.warnings.iter().map(|it| format!("warning: {}", escape(it))));
+    verdict.extend(condition_lines(&health.conditions));
     verdict.extend(health.remark.iter().map(|remark| format!("remark: {remark}")));
     format!(
         "{}\n\n{}, {}\n\n{}",

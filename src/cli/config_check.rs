@@ -63,6 +63,9 @@ pub(super) fn check_start(config: &Config, warnings: &mut Vec<String>) -> Result
     let sasl = config.sasl(&topology).map_err(|problems| problems.to_string())?;
     let peers =
         config.peer_security(&topology, &tls, &sasl).map_err(|problems| problems.to_string())?;
+    warnings.extend(
+        tls.all().filter_map(|it| Some(format!("{}; replace the key store", it.expiry()?.1))),
+    );
     warnings.extend([tls.notes, sasl.notes, peers.notes].concat());
     warnings.extend(topology.notes);
     warnings.extend(config.check_directories()?);

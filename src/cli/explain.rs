@@ -3,6 +3,7 @@
 use clap::{Args, Subcommand};
 
 use super::acl::explain::{self as access, AccessArgs};
+use super::cluster::condition_lines;
 use super::connect::Connect;
 use super::error::Failure;
 use super::output::{escape, table, warn};
@@ -44,7 +45,13 @@ pub(super) async fn run(args: ExplainArgs) -> Result<(), Failure> {
     let Session { service, context, output } = &Session::open(&args.connect).await?;
     let diagnosis = service.explain_partition(context, topic, *partition).await?;
     warn(&diagnosis.warning);
-    output.print(&diagnosis, || to_text(&diagnosis.explanation))?;
+    output.print(&diagnosis, || {
+        let text = to_text(&diagnosis.explanation);
+        match condition_lines(&diagnosis.conditions).join("\n  ") {
+            lines if lines.is_empty() => text,
+            lines => format!("{text}\n\nconditions:\n  {lines}"),
+        }
+    })?;
     match diagnosis.explanation.state {
         PartitionState::Healthy => Ok(()),
         _ => Err(Failure::unhealthy()),
@@ -72,7 +79,7 @@ fn to_text(explanation: &Explanation) -> String {
         "{}-{}: {}\n\n{}",
         explanation.topic,
         explanation.partition,
-        explanation.summary,
+        escape(&explanation.summary),
         table(["node", "in sync", "may lead", "reason"], rows)
     );
     for (heading, sentences) in

@@ -50,9 +50,30 @@ pub struct Topology {
     pub(crate) quorum: QuorumSettings,
     /// Warnings about settings that are valid but probably not intended.
     pub notes: Vec<String>,
+    /// The listeners beyond loopback that accept unauthenticated connections.
+    pub unauthenticated: Vec<String>,
 }
 
 impl Topology {
+    /// The advertised address of the first client listener with this protocol, or else of the first.
+    pub fn client_address(&self, protocol: SecurityProtocol) -> Option<&HostPort> {
+        let fitting = self.clients.iter().find(|it| it.protocol == protocol);
+        fitting.or(self.clients.first()).map(|it| &it.addresses.advertised)
+    }
+
+    /// Whether a listener for clients or nodes is beyond loopback.
+    pub fn is_exposed(&self) -> bool {
+        self.clients.iter().chain(&self.peers).any(|it| !is_loopback(&it.addresses.bind.host))
+    }
+
+    /// The listeners beyond loopback that take logins without TLS.
+    pub fn unencrypted_logins(&self) -> Vec<String> {
+        let exposed = self.clients.iter().chain(&self.peers).filter(|it| {
+            it.protocol == SecurityProtocol::SaslPlaintext && !is_loopback(&it.addresses.bind.host)
+        });
+        exposed.map(|it| format!("{}://{}", it.name, it.addresses.bind)).collect()
+    }
+
     /// Whether other nodes connect to this client listener.
     pub(crate) fn is_shared(&self, listener: &NamedListener) -> bool {
         self.peers.is_empty() && listener.name == self.inter_broker.0
@@ -163,10 +184,11 @@ impl<'a> Reader<'a> {
                 && self.given(ADMIN_LISTENER).or(self.given(ADVERTISED_ADMIN_LISTENER)).is_none(),
             quorum,
             notes: Vec::new(),
+            unauthenticated: Vec::new(),
         };
         self.check_ports(&topology);
         self.check_controller_addresses(node_id, &topology);
-        self.check_security(&topology);
+        topology.unauthenticated = self.check_security(&topology);
         topology.notes = self.topology_notes(node_id, &topology);
         topology
     }

@@ -1,4 +1,4 @@
-//! Applies this node's policy to client requests that other nodes forward to its controller.
+//! Applies this node's policy to client requests that other nodes forward to its controller, and reports its conditions.
 
 use std::sync::Arc;
 
@@ -21,6 +21,9 @@ impl PeerService for WithPolicy {
     ) -> BoxFuture<'static, Result<Reply, WireError>> {
         if frame.kind == Kind::ChargeMutations {
             return Box::pin(async move { super::quotas::on_charge(&self.policy, &frame) });
+        }
+        if let Some(reply) = self.policy.monitor.as_ref().and_then(|it| it.serve(&frame)) {
+            return Box::pin(async move { Ok(reply.await) });
         }
         match self.policy.refuse_forwarded(&frame) {
             Some(refusal) => {

@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
 
+use super::conditions::Raised;
 use super::control_thread::ControlThread;
 use super::controller::DedicatedController;
 use super::descriptors::Connections;
@@ -34,6 +35,7 @@ use crate::security::acl::AclGuard;
 use crate::security::audit::Audit;
 use crate::server::{self, ClientServer, ControllerListener};
 use crate::service::cluster::BrokerAccess;
+use crate::service::conditions::Monitor;
 use crate::service::{AdminService, BrokerService, NodeRule, Policy, Service, StandardAuthorizer};
 use crate::storage::home_properties;
 use crate::types::log::{info, warn};
@@ -171,6 +173,9 @@ impl Start<'_> {
         self.policy.broker_peers =
             (self.topology.roles != Roles::Controller).then(|| self.peers.clone());
         let (node_id, peers) = (self.config.node_id, self.peers.clone());
+        let monitor =
+            Monitor::new(node_id, &self.policy, quorum.clone(), &peers, self.data.clone());
+        self.policy.monitor = Some(monitor);
         self.policy.space = Some(broker::SpaceReader::new(node_id, &self.metrics, peers.clone()));
         self.policy.traffic = Some(broker::TrafficReader::new(node_id, &self.metrics, peers));
         if let Some((name, _)) = &self.topology.controller {
@@ -196,7 +201,7 @@ impl Start<'_> {
         tokio::select! {
             biased; // A node that is told to stop opens no logs.
             _ = cancelled => return Ok(false),
-            () = super::decommission::wait(&parts.quorum, &self.identity) => {
+            () = parts.quorum.decommissioned() => {
                 return Err(super::decommission::refusal());
             }
             joined = parts.quorum.enter(&self.config.voters) => joined?,
@@ -210,6 +215,9 @@ impl Start<'_> {
             return Ok(true);
         }
         let broker = self.start_broker(parts, metadata_at_start).await?;
+        if let Some(monitor) = &self.policy.monitor {
+            monitor.set_broker(&broker);
+        }
         if let Some(watch) = self.disk_watch.clone() {
             tokio::spawn(boxed(watch.run(Arc::downgrade(&broker))));
         }
@@ -325,6 +333,12 @@ impl Start<'_> {
             node.clone(),
             Policy { audit: self.policy.audit.clone(), ..Policy::default() },
         );
+        if let Some(monitor) = self.policy.monitor.clone() {
+            let raised = Raised::default();
+            registry.register_collector(Box::new(raised.clone()));
+            let following = raised.follow(monitor, parts.quorum.clone(), unrestricted.clone());
+            self.control.admin_api().spawn(boxed(following));
+        }
         self.control.admin_api().spawn(boxed(super::balancer::run(
             parts.quorum.clone(),
             unrestricted,
@@ -383,14 +397,16 @@ impl Start<'_> {
         });
         let broker =
             Broker::start_with(setup, self.identity.clone(), quorum, self.peers.clone()).await?;
-        parts.quorum.prioritize(broker.recent_writes.clone());
+        broker.report_to(&parts.quorum);
         Ok(broker)
     }
 
     fn broker_access(&self) -> Arc<BrokerAccess> {
         let routes = Arc::new(self.settings.listeners.peers.to_brokers.clone());
+        let own = self.topology.clients.iter().map(|it| &it.addresses);
+        let own = own.map(|it| (it.advertised.clone(), it.bind.clone())).collect();
         BrokerAccess::new(
-            Connector::of_client().with_routes(routes),
+            Connector::of_client().with_routes(routes).with_own_listeners(own),
             self.topology.inter_broker.0.clone(),
         )
     }

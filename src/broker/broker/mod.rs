@@ -17,6 +17,7 @@ pub mod client_metrics;
 #[cfg(test)]
 mod cluster_test;
 pub mod cold_read;
+pub mod conditions;
 mod config;
 pub mod contents;
 mod control_plane;
@@ -84,7 +85,7 @@ pub use tier::simulated as simulated_tier;
 pub use serving::Search;
 pub use start::Error;
 pub use streams::outbox::Outbox;
-pub use transactions::{Enlisting, TransactionProtocol};
+pub use transactions::{Enlisting, HangingTransaction, TransactionProtocol};
 
 use self::membership::departures::Departures;
 use self::membership::isolation::Isolation;
@@ -118,6 +119,7 @@ pub struct Broker {
     #[doc(hidden)]
     pub recent_writes: Arc<RecentWrites>,
     isolation: Arc<Isolation>,
+    work: Arc<membership::work::Work>,
     signals: Arc<Signals>,
     producer_ids: Arc<ProducerIds>,
     /// Connections of the data runtime to other brokers.
@@ -199,7 +201,14 @@ impl Broker {
         if self.publication.with_image(has_others) && !self.isolation.is_suspected() {
             self.departures.settled(&self.publication).await;
         }
+        self.departures.arrivals.settled(&self.publication, self.node_id()).await;
         self.isolation.as_told_to_clients(self.image())
+    }
+
+    /// Whether this broker is out of touch with the active controller, so that others may have newer metadata.
+    #[doc(hidden)]
+    pub fn may_be_outdated(&self) -> bool {
+        self.isolation.is_suspected()
     }
 
     /// Whether clients may be told of the broker: it is live, or was until a moment ago.
@@ -243,8 +252,16 @@ impl Broker {
             }
             Phase::CatchingUp => Err("catching up with the cluster's metadata".to_owned()),
             Phase::Fenced => Err("fenced by the active controller".to_owned()),
+            Phase::Running if self.isolation.has_stale_metadata() => {
+                Err("new metadata does not reach this broker".to_owned())
+            }
             Phase::Running if !self.is_unfenced() => {
                 Err("waiting for the metadata that unfences this broker".to_owned())
+            }
+            Phase::Running
+                if self.departures.arrivals.awaits_election(&self.image(), self.node_id()) =>
+            {
+                Err("waiting for the election of its partitions' leaders".to_owned())
             }
             Phase::Running => Ok(()),
             Phase::Unheard => Err("no active controller answers heartbeats".to_owned()),
@@ -259,6 +276,6 @@ impl Broker {
 
     /// Takes over the connection of a follower.
     pub fn on_replica_stream(&self, node: NodeHello, reader: FrameReader, writer: FrameWriter) {
-        spawn_on(&self.data, boxed(self.leader_streams.clone().serve(node, reader, writer)));
+        spawn_on(&self.data, boxed(self.leader_streams.clone().accept(node, reader, writer)));
     }
 }

@@ -44,7 +44,7 @@ impl Quotas {
         [&self.members, &self.transaction_partitions].into_iter().any(|it| it.used() > it.max)
     }
 
-    fn counted(&self) -> [&Quota; 6] {
+    pub fn counted(&self) -> [&Quota; 6] {
         [
             &self.groups,
             &self.offsets,

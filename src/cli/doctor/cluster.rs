@@ -14,10 +14,13 @@ use crate::cli::error::Failure;
 use crate::cli::output::{count, nodes};
 use crate::cli::session::Session;
 use crate::client::{self, Admin, Client, ClusterView};
+use crate::config::Topology;
 use crate::metadata::config::{MIN_ISR, MinIsr};
 use crate::protocol::native::{BrokerView, PartitionView, TopicView};
+use crate::service::cluster::conditions::Severity;
 use crate::service::cluster::health::Health;
 use crate::service::cluster::tiers::TieredStorage;
+use crate::service::conditions::kinds;
 use crate::types::{ConfigResource, NodeId};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -26,8 +29,13 @@ const NAMES_MAX: usize = 5;
 /// Requests for topic configs that are in flight at a time.
 const REQUESTS_MAX: usize = 32;
 
-pub(super) async fn check(connect: &Connect) -> Result<Vec<Finding>, Failure> {
-    let (config, security) = connect.settings()?;
+/// Connects to `node` unless the options name a broker.
+pub(super) async fn check(
+    connect: &Connect,
+    node: Option<&Topology>,
+) -> Result<Vec<Finding>, Failure> {
+    let (config, security) =
+        connect.settings_or(&|protocol| Some(node?.client_address(protocol)?.to_string()))?;
     let mut findings = Vec::new();
     let examined = match Client::connect_secured(config, &security).await {
         Ok(client) => examine(&client, connect, &mut findings).await,
@@ -59,7 +67,7 @@ async fn examine(
     findings.extend(failing);
     let found = service.health(&context).await?;
     findings.extend(health(&found).into_iter().filter(|it| all_answer || it.status != Status::Ok));
-    if found.problems.iter().any(|it| is_lost_quorum(it)) {
+    if found.conditions.iter().any(|it| it.is(&kinds::NO_CONTROLLER)) {
         findings.push(Finding::new("quorum", Status::Problem, "no active controller answers"));
         let checks = ["addresses", "replication", "racks", "balance"];
         findings.extend(checks.map(|check| unknown(check, "the metadata may be old")));
@@ -100,10 +108,6 @@ fn tiered_storage(found: &TieredStorage) -> Option<Finding> {
         false => Finding::ok("tiering", listed(&problems))
             .advising(Status::Problem, "`kontiki tier describe` shows every broker and partition"),
     })
-}
-
-fn is_lost_quorum(problem: &str) -> bool {
-    problem.contains("no active controller") || problem.contains("has no leader")
 }
 
 fn quorum(health: &Health, voters: &[NodeId]) -> Finding {
@@ -183,24 +187,14 @@ fn layout(
 }
 
 fn health(health: &Health) -> Vec<Finding> {
-    let problem = |text: &String| {
-        let advice = if is_lost_quorum(text) {
-            "start a majority of the voters; `kontiki quorum status` lists them"
-        } else if text.contains("without a leader") || text.contains("out of sync") {
-            "`kontiki explain partition TOPIC NUMBER` names the broker to start or wait for"
-        } else if text.contains("is fenced") {
-            "start the broker, check its network, or remove it from the cluster"
-        } else if text.contains("log directory") {
-            "repair or replace the disk, and restart the broker"
-        } else {
-            return Finding::new("health", Status::Problem, text);
-        };
-        Finding::ok("health", text).advising(Status::Problem, advice)
-    };
+    let conditions = health.conditions.iter().map(|it| {
+        let status = if it.severity == Severity::Error { Status::Problem } else { Status::Warning };
+        Finding { code: Some(it.code.clone()), ..Finding::ok("health", &it.message) }
+            .advising(status, &it.remedy)
+    });
     let sizes = [count(health.brokers.len(), "broker"), count(health.partitions, "partition")];
     let healthy = health.healthy.then(|| Finding::ok("health", sizes.join(", ")));
-    let warnings = health.warnings.iter().map(|it| Finding::new("health", Status::Warning, it));
-    healthy.into_iter().chain(health.problems.iter().map(problem)).chain(warnings).collect()
+    healthy.into_iter().chain(conditions).collect()
 }
 
 fn live(view: &ClusterView) -> impl Iterator<Item = &BrokerView> {

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use rustix::process::{Resource, getrlimit};
 
-use super::{Finding, Status};
+use super::{Finding, Status, security};
 use crate::cli::config_check::check_start;
 use crate::cli::error::Failure;
 use crate::cli::server::SettingsArgs;
-use crate::config::Config;
+use crate::config::{Config, Topology};
 use crate::metadata::config::Durability;
 use crate::storage::Space;
 use crate::types::time;
@@ -22,7 +22,8 @@ const CONNECTIONS_DEFAULT: usize = 10_000;
 const SYNCS: usize = 9;
 const SYNC_SLOW: Duration = Duration::from_millis(20);
 
-pub(super) fn check(settings: &SettingsArgs) -> Result<Vec<Finding>, Failure> {
+/// Also returns the node's listeners, if valid settings were given.
+pub(super) fn check(settings: &SettingsArgs) -> Result<(Vec<Finding>, Option<Topology>), Failure> {
     let (review, loaded) = settings.review()?;
     // Variables may describe a node without any flag.
     let config = loaded.as_ref().ok().filter(|it| !settings.is_empty() || it.is_set("node.id"));
@@ -32,9 +33,11 @@ pub(super) fn check(settings: &SettingsArgs) -> Result<Vec<Finding>, Failure> {
     findings.extend(proc("sys/kernel/osrelease").map(|release| kernel(release.trim())));
     let swappiness = proc("sys/vm/swappiness").and_then(|it| it.trim().parse().ok());
     findings.extend(proc("swaps").zip(swappiness).map(|(swaps, value)| swap(&swaps, value)));
+    let topology = config.and_then(|it| it.topology().ok());
     match (config, &loaded) {
         (Some(config), _) => {
             findings.extend(node_settings(config, review.warnings));
+            findings.extend(topology.iter().flat_map(|it| security::check(config, it)));
             findings.extend(disks(config, &proc("self/mounts").unwrap_or_default()));
         }
         (None, Err(problems)) if !settings.is_empty() => {
@@ -46,7 +49,7 @@ pub(super) fn check(settings: &SettingsArgs) -> Result<Vec<Finding>, Failure> {
                 .advising(Status::Skipped, "on a node, run `kontiki doctor FILE`"),
         ),
     }
-    Ok(findings)
+    Ok((findings, topology))
 }
 
 /// A node raises its soft limit to the hard one, and gives clients at most half of it.

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod host;
+mod security;
 
 use clap::{Args, ValueEnum};
 use serde::Serialize;
@@ -54,6 +55,9 @@ enum Status {
 struct Finding {
     /// A stable name for scripts.
     check: &'static str,
+    /// Of a condition of the cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    code: Option<String>,
     status: Status,
     found: String,
     /// What to change, unless `found` says it.
@@ -62,7 +66,7 @@ struct Finding {
 
 impl Finding {
     fn new(check: &'static str, status: Status, found: impl Into<String>) -> Self {
-        Self { check, status, found: found.into(), advice: None }
+        Self { check, code: None, status, found: found.into(), advice: None }
     }
 
     fn ok(check: &'static str, found: impl Into<String>) -> Self {
@@ -89,12 +93,12 @@ pub(super) async fn run(args: DoctorArgs) -> Result<(), Failure> {
     if args.only == Some(Scope::Cluster) && !args.settings.is_empty() {
         return Err(Failure::usage("a node's settings are not checked with --only cluster"));
     }
-    let mut findings = Vec::new();
+    let (mut findings, mut topology) = (Vec::new(), None);
     if args.only != Some(Scope::Cluster) {
-        findings.extend(host::check(&args.settings)?);
+        (findings, topology) = host::check(&args.settings)?;
     }
     if args.only != Some(Scope::Host) {
-        findings.extend(Box::pin(cluster::check(&args.connect)).await?);
+        findings.extend(Box::pin(cluster::check(&args.connect, topology.as_ref())).await?);
     }
     let with = |status| findings.iter().filter(|it| it.status == status).count();
     let (problems, warnings) = (with(Status::Problem), with(Status::Warning));
@@ -105,14 +109,15 @@ pub(super) async fn run(args: DoctorArgs) -> Result<(), Failure> {
 
 fn to_text(report: &Report) -> String {
     let mut text = String::new();
-    for Finding { check, status, found, advice } in &report.findings {
+    for Finding { check, code, status, found, advice } in &report.findings {
         let status = match status {
             Status::Ok => "ok",
             Status::Skipped => "skipped",
             Status::Warning => "WARNING",
             Status::Problem => "PROBLEM",
         };
-        text += &format!("{status:<9}{check:<13}{}\n", escape(found));
+        let code = code.as_ref().map(|it| format!(" [{}]", escape(it))).unwrap_or_default();
+        text += &format!("{status:<9}{check:<13}{}{code}\n", escape(found));
         if let Some(advice) = advice {
             text += &format!("{:22}-> {}\n", "", escape(advice));
         }

@@ -17,8 +17,17 @@ pub(super) async fn list(session: &Session) -> Result<(), Failure> {
     session.service.add_contents(summaries).await;
     session.output.print(&topics, || {
         warn_of_unknown(topics.iter().map(|it| &it.summary));
-        let heading =
-            ["name", "partitions", "replicas", "under-replicated", "records", "size", "in", "out"];
+        let heading = [
+            "name",
+            "partitions",
+            "replicas",
+            "under-replicated",
+            "records",
+            "size",
+            "in",
+            "out",
+            "",
+        ];
         table(heading, topics.iter().map(|it| topic_row(&it.summary)))
     })
 }
@@ -42,9 +51,11 @@ fn warn_of_unknown<'a>(topics: impl Iterator<Item = &'a TopicSummary>) {
     warn(topics.filter_map(|it| it.contents.as_ref()?.unknown.as_ref()).collect::<BTreeSet<_>>());
 }
 
-fn topic_row(topic: &TopicSummary) -> [String; 8] {
+fn topic_row(topic: &TopicSummary) -> [String; 9] {
     let unknown = TopicContents::default();
     let contents = topic.contents.as_ref().unwrap_or(&unknown);
+    let remote = contents.remote_bytes.map(|it| format!("{} in the bucket", Size(it)));
+    let mirror = topic.mirrored_by.as_ref().map(|link| format!("mirror of link {link}"));
     [
         topic.name.clone(),
         topic.partition_count.to_string(),
@@ -54,6 +65,7 @@ fn topic_row(topic: &TopicSummary) -> [String; 8] {
         or_unknown(contents.size_bytes.map(Size)),
         rate(contents.produced_bytes_per_second),
         rate(contents.fetched_bytes_per_second),
+        Vec::from_iter(remote.into_iter().chain(mirror)).join(", "),
     ]
 }
 

@@ -33,12 +33,17 @@ fn entry_size(key: &str, value: Option<&String>) -> usize {
     value.map_or(0, |value| ENTRY_SIZE + key.len() + value.len())
 }
 
-fn size(image: &MetadataImage) -> usize {
+pub fn size(image: &MetadataImage) -> usize {
     let sizes = image.configs.iter().filter_map(|(resource, configs)| {
         let entries = configs.iter().map(|(key, value)| entry_size(key, Some(value)));
         Some(resource_size(resource)? + entries.sum::<usize>())
     });
     sizes.sum()
+}
+
+pub fn size_max(image: &MetadataImage) -> usize {
+    let partitions = image.partition_limit().map_or(usize::MAX, |(max, _)| max);
+    partitions.saturating_mul(BYTES_PER_PARTITION).clamp(SIZE_MIN, SIZE_MAX)
 }
 
 /// The records of one resource are adjacent.
@@ -62,8 +67,7 @@ pub(super) fn check(image: &MetadataImage, records: &[MetadataRecord]) -> Result
     if growth == 0 {
         return Ok(());
     }
-    let partitions = image.partition_limit().map_or(usize::MAX, |(max, _)| max);
-    let max = partitions.saturating_mul(BYTES_PER_PARTITION).clamp(SIZE_MIN, SIZE_MAX);
+    let max = size_max(image);
     if size(image) + growth <= max {
         return Ok(());
     }

@@ -8,7 +8,7 @@
 
 mod brokers;
 mod comparison;
-mod config_limit;
+pub mod config_limit;
 mod configs;
 mod create_partitions;
 mod drain;
@@ -19,6 +19,7 @@ mod golden_test;
 mod heartbeat;
 #[cfg(test)]
 mod history_test;
+pub mod judge;
 pub mod link;
 mod liveness;
 mod offline;
@@ -47,6 +48,7 @@ pub use comparison::{LogPosition, ReportLogsRequest};
 pub use comparison::{Provenance, spans_epoch_gap};
 pub use heartbeat::heartbeat_reply;
 pub use liveness::{Liveness, LivenessConfig, LivenessEffect, ProbeVerdict};
+pub use operations::CheckRemoval;
 pub use operations::{
     BrokerLoad, BrokerOutlook, DiskUsage, NewOperation, OperationPlan, OperationReply,
     OperationRequest, StopCheck,

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
+use super::settings::keys;
+
 /// One limit of a broker and its current use.
 #[derive(Debug)]
 pub struct Quota {
@@ -28,11 +30,25 @@ pub enum Asker {
 /// A request would exceed a quota.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "this broker has reached {setting}={max}; raise it with `kontiki server --set {setting}=N`"
+    "this broker has reached {setting}={max}; {}, or restart it with `--set {setting}=N`",
+    way_to_make_room(setting)
 )]
 pub struct Exceeded {
     setting: &'static str,
     max: u64,
+}
+
+/// What helps without a restart.
+fn way_to_make_room(setting: &str) -> &'static str {
+    match setting {
+        keys::MAX_PRODUCER_IDS => {
+            "expire idle producers with `kontiki broker config --set producer.id.expiration.ms=3600000`"
+        }
+        keys::MAX_GROUPS | keys::MAX_OFFSETS => "delete unused groups with `kontiki group delete`",
+        keys::MAX_TRANSACTIONAL_IDS => "reuse transactional ids",
+        keys::MAX_TRANSACTION_PARTITIONS => "end the open transactions in `kontiki txn list`",
+        _ => "stop unused clients",
+    }
 }
 
 impl Quota {

@@ -212,6 +212,9 @@ impl ClientServer {
 
     fn report_refusal(&self, peer: SocketAddr, limit: &str) {
         self.config.metrics.connections_refused.inc();
+        if let Some(front) = self.front.get() {
+            front.service().policy.note_refusal(limit);
+        }
         if self.refusal_warnings.is_due() {
             warn!(%peer, "refused a client's connection: {limit} reached");
         }

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures_util::future::{join, join_all};
 use serde::{Deserialize, Serialize};
 
+use super::conditions::{Observation, kinds};
 use super::envelope::ClientCall;
 use super::{AclOperation, BrokerService, RequestContext, Service};
 use crate::broker::FullDirectory;
@@ -22,6 +23,10 @@ use crate::protocol::native::{Kind, WhoAmI, WhoAmIReply};
 use crate::types::{HostPort, NodeId};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Larger than a jumbo frame, so that it takes packets of full size.
+static PADDING: [u8; 16 << 10] = [0; 16 << 10];
+/// The frozen reply tells a full disk from a failed connection only by these words.
+const OUT_OF_SPACE: &str = "is out of disk space";
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ProbeBrokers;
@@ -49,6 +54,17 @@ impl BrokerProbes {
         }
         all.silent.retain(|id, _| !all.failed.contains_key(id));
         all
+    }
+
+    pub fn into_observations(self) -> impl Iterator<Item = Observation> {
+        let failed = self.failed.into_iter().map(|(id, text)| {
+            let kind =
+                if text.contains(OUT_OF_SPACE) { &kinds::DISK_FULL } else { &kinds::PROBE_FAILED };
+            Observation::new(kind, text).on(id)
+        });
+        let silent = self.silent.into_iter();
+        failed
+            .chain(silent.map(|(id, text)| Observation::new(&kinds::PROBE_UNANSWERED, text).on(id)))
     }
 }
 
@@ -89,13 +105,20 @@ impl Service {
 
     /// Leaves out this broker, which need not have a route to its own advertised address.
     async fn probe_connections(&self) -> BrokerProbes {
-        let Some(peers) = &self.policy.broker_peers else { return BrokerProbes::default() };
+        let (Some(peers), Some(monitor)) = (&self.policy.broker_peers, &self.policy.monitor) else {
+            return BrokerProbes::default();
+        };
         let (own, image) = (self.node.quorum_status().node_id, self.node.image());
         let mut probes = Vec::new();
         for broker in image.brokers.values() {
             let other = &broker.registration;
             if !broker.fenced && other.node_id != own {
-                probes.push(probe(peers, own, other.node_id, &other.endpoints.peer));
+                probes.push(probe(
+                    [peers, &monitor.peers],
+                    own,
+                    other.node_id,
+                    &other.endpoints.peer,
+                ));
             }
         }
         BrokerProbes::merged(join_all(probes).await)
@@ -106,18 +129,35 @@ fn out_of_space(id: NodeId, full: &[FullDirectory]) -> Option<String> {
     let min_free = full.iter().map(|it| it.min_free_bytes).max()?;
     let paths = full.iter().map(|it| format!("{} ({} bytes free)", it.path, it.free_bytes));
     Some(format!(
-        "broker {id} is out of disk space: it refuses writes to {} that would leave less than \
+        "broker {id} {OUT_OF_SPACE}: it refuses writes to {} that would leave less than \
          log.dirs.min.free ({min_free}); add space, or delete topics or old segments",
         Vec::from_iter(paths).join(", ")
     ))
 }
 
-async fn probe(peers: &Peers, own: NodeId, other: NodeId, address: &HostPort) -> BrokerProbes {
-    let asked =
-        peers.call::<_, WhoAmIReply>(address, Kind::WhoAmI, &WhoAmI, Bytes::new(), PROBE_TIMEOUT);
+/// The padded call takes the connection `aside`. If its packets are dropped, it blocks all that follows it.
+async fn probe(
+    [main, aside]: [&Peers; 2],
+    own: NodeId,
+    other: NodeId,
+    address: &HostPort,
+) -> BrokerProbes {
+    let (kind, padding) = (Kind::WhoAmI, Bytes::from_static(&PADDING));
+    let small = main.call::<_, WhoAmIReply>(address, kind, &WhoAmI, Bytes::new(), PROBE_TIMEOUT);
+    let padded = aside.call::<_, WhoAmIReply>(address, kind, &WhoAmI, padding, PROBE_TIMEOUT);
+    let (small, padded) = join(small, padded).await;
     let mut found = BrokerProbes::default();
-    let cause = match asked.await {
-        Ok((reply, _)) if reply.node_id == other => return found,
+    let cause = match small {
+        Ok((reply, _)) if reply.node_id == other => {
+            found.silent.extend(padded.err().map(|error| {
+                let text = format!(
+                    "broker {other} answers small requests of broker {own}, but not a large one on a second \
+                     connection: {error}; check the MTU and the firewall between them"
+                );
+                (other, text)
+            }));
+            return found;
+        }
         Ok((reply, _)) => format!("node {} answers there", reply.node_id),
         Err(net::Error::Refused { refused, .. }) => refused.to_string(),
         Err(net::Error::Connect { source, .. }) if source.kind() != ErrorKind::TimedOut => {
@@ -141,6 +181,40 @@ async fn probe(peers: &Peers, own: NodeId, other: NodeId, address: &HostPort) ->
 mod tests {
     use super::*;
     use crate::codec::testing::Golden;
+    use crate::net::{BoxFuture, Dialect, Limits, Line};
+    use crate::protocol::native::Frame;
+    use crate::types::Uuid;
+
+    /// Broker 2, behind a path on which a connection breaks at its first frame above this size.
+    #[derive(Debug)]
+    struct Path(usize);
+
+    impl Dialect for Path {
+        fn open<'a>(&'a self, _: &'a HostPort) -> BoxFuture<'a, Result<Line, net::Error>> {
+            let (requests, mut received) = tokio::sync::mpsc::channel::<Frame>(1);
+            let ((answer, replies), size_max) = (tokio::sync::mpsc::channel(1), self.0);
+            tokio::spawn(async move {
+                while let Some(frame) =
+                    received.recv().await.filter(|it| it.payload.len() <= size_max)
+                {
+                    let reply = WhoAmIReply { node_id: NodeId(2), incarnation: Uuid([1; 16]) };
+                    answer.send(Frame::new(frame.kind, frame.request_id, &reply)).await.unwrap();
+                }
+            });
+            Box::pin(async move { Ok((requests, replies)) })
+        }
+    }
+
+    #[tokio::test]
+    async fn a_path_that_drops_large_frames_is_found_without_sending_one_on_the_main_connection() {
+        let over =
+            |size_max| Peers::in_dialect(std::sync::Arc::new(Path(size_max)), Limits::DEFAULT);
+        let address = "127.0.0.1:1".parse().unwrap();
+        let sound = probe([&over(0), &over(usize::MAX)], NodeId(1), NodeId(2), &address).await;
+        assert_eq!(sound.into_observations().count(), 0);
+        let found = probe([&over(0), &over(9000)], NodeId(1), NodeId(2), &address).await;
+        assert!(found.silent[&NodeId(2)].contains("check the MTU"), "{found:?}");
+    }
 
     #[test]
     fn the_call_and_its_reply_match_their_golden_bytes() {

@@ -8,11 +8,13 @@ use serde::de::DeserializeOwned;
 
 use super::broker_probes::ProbeBrokers;
 use super::command_checks::{CheckAccess, CheckDeletion, CountHiddenPartitions};
+use super::conditions::ObserveCluster;
 use super::content_calls::{ReportDisks, ReportGroups, ReportTopics};
 use super::controller::for_nodes_only;
+use super::hanging_calls::{AbortHanging, ListHanging};
 use super::hidden_offsets::CountHiddenOffsets;
 use super::hidden_topics::CountHiddenTopics;
-use super::link_calls::{AskSource, DescribeLinks};
+use super::link_calls::{AskSource, DescribeLinks, ListMirrorTopics};
 use super::share_lag::MeasureShareLag;
 use super::streams_readiness::ExplainStreamsGroup;
 use super::tier_calls::{CheckTier, FindRoot, RepairTier, ReportTiers, RestoreTier};
@@ -32,6 +34,7 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<CountHiddenTopics>(),
     call::<CountHiddenOffsets>(),
     call::<ProbeBrokers>(),
+    call::<ObserveCluster>(),
     call::<ListCoordinators>(),
     call::<CheckAccess>(),
     call::<CheckDeletion>(),
@@ -43,6 +46,7 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<MeasureShareLag>(),
     call::<AwaitSync>(),
     call::<DescribeLinks>(),
+    call::<ListMirrorTopics>(),
     call::<InspectSource>(),
     call::<AskSource>(),
     call::<ReportTiers>(),
@@ -50,6 +54,8 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<RepairTier>(),
     call::<FindRoot>(),
     call::<RestoreTier>(),
+    call::<ListHanging>(),
+    call::<AbortHanging>(),
     #[cfg(test)]
     call::<testing::CountPartitions>(),
 ]);

@@ -1,23 +1,25 @@
 //! What a client asks one broker about links. `cluster::links` builds the commands from these calls.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::AclOperation::{Alter, Describe, Read};
 use super::envelope::ClientCall;
-use super::{BrokerService, RequestContext, Resource};
+use super::{BrokerService, RequestContext, Resource, Service};
 use crate::broker::link::inspect::{InspectSource, Inspection};
 use crate::broker::link::questions::{Answer, Question};
 use crate::broker::link::status::LinkStatus;
 use crate::broker::link::sync::{AwaitSync, Subject, SyncStatus};
 use crate::controller::Refusal;
 use crate::controller::envelope::Access;
-use crate::metadata::link::schema;
+use crate::metadata::link::{MirrorTopic, schema};
 use crate::metadata::security::AclBinding;
 use crate::protocol::envelope::{Message, Schema};
 use crate::security::audit::Change;
+use crate::types::TopicId;
+use crate::types::gather::Gather;
 
 /// Names one link, or asks for all.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -50,6 +52,46 @@ impl ClientCall for DescribeLinks {
             links.push(status);
         }
         Ok(links)
+    }
+}
+
+/// Asks for [`Service::mirror_topics`].
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ListMirrorTopics;
+
+impl Message for ListMirrorTopics {
+    const SCHEMA: Schema = Schema { name: "ListMirrorTopics", number: 82, version: 1, level: 7 };
+}
+
+impl ClientCall for ListMirrorTopics {
+    type Reply = BTreeMap<TopicId, String>;
+
+    fn access(&self) -> Access {
+        Access::AnyClient
+    }
+
+    async fn serve(
+        self,
+        service: &BrokerService,
+        context: &RequestContext,
+    ) -> Result<Self::Reply, Refusal> {
+        Ok(service.mirror_topics(context))
+    }
+}
+
+impl Service {
+    /// The link of each visible topic that follows one. Empty without Describe on the cluster.
+    pub fn mirror_topics(&self, context: &RequestContext) -> BTreeMap<TopicId, String> {
+        if !self.allows(context, Describe, Resource::Cluster) {
+            return BTreeMap::new();
+        }
+        let image = self.node.image();
+        let link_of = |id: TopicId| {
+            let name = &image.topic_by_id(id)?.name;
+            let link = image.following_mirror(name)?.link?;
+            self.allows(context, Describe, Resource::Topic(name)).then_some((id, link))
+        };
+        image.rows::<MirrorTopic>().keys().filter_map(link_of).gather()
     }
 }
 
@@ -187,5 +229,6 @@ mod tests {
             .with::<AskSource>("AskSource")
             .with::<Answer>("SourceAnswer")
             .check();
+        Golden::new("mirror-topics").with::<ListMirrorTopics>("ListMirrorTopics").check();
     }
 }

@@ -14,6 +14,7 @@ mod authorization;
 pub mod broker_probes;
 mod client_metrics;
 pub mod command_checks;
+pub mod conditions;
 mod configs;
 pub mod content_calls;
 mod context;
@@ -24,6 +25,7 @@ mod denied;
 mod dry_run;
 pub mod envelope;
 mod groups;
+pub mod hanging_calls;
 pub mod hidden_offsets;
 pub mod hidden_topics;
 mod history;
@@ -112,6 +114,7 @@ pub struct Policy {
     pub quorum: Option<Quorum>,
     /// A broker's connections to other nodes, for health checks.
     pub broker_peers: Option<Peers>,
+    pub monitor: Option<Arc<conditions::Monitor>>,
     pub traffic: Option<Arc<TrafficReader>>,
     pub space: Option<Arc<SpaceReader>>,
     /// The first of `controller.listener.names`.
@@ -139,6 +142,7 @@ impl Default for Policy {
             mutation_ledger: None,
             quorum: None,
             broker_peers: None,
+            monitor: None,
             traffic: None,
             space: None,
             controller_listener: ListenerName::new("CONTROLLER"),

@@ -33,6 +33,11 @@ impl Service {
         self.metadata_of(context, &self.view(context), None, Addresses::Main)
     }
 
+    /// As [`Service::admin_metadata`], without topics.
+    pub fn broker_metadata(&self, context: &RequestContext) -> MetadataReply {
+        self.metadata_of(context, &self.view(context), Some(Vec::new()), Addresses::Main)
+    }
+
     fn metadata_of(
         &self,
         context: &RequestContext,

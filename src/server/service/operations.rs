@@ -73,7 +73,24 @@ impl Service {
                 format!("there is no node {node}"),
             ));
         }
-        Ok(stop_check(&image, &quorum, node))
+        let mut check = stop_check(&image, &quorum, node);
+        check.reasons.extend(Box::pin(self.faulty_node_beside(node)).await);
+        check.safe = check.reasons.is_empty();
+        Ok(check)
+    }
+
+    /// A half-working node is not fenced, so the metadata counts it as a replica and a voter that can stand in.
+    async fn faulty_node_beside(&self, node: NodeId) -> Option<String> {
+        match self.policy.quorum.as_ref()?.findings(FRESHNESS_TIMEOUT).await {
+            Ok(findings) if findings.iter().any(|it| it.is_blamed && it.node == node) => None,
+            Ok(findings) => {
+                let faulty = findings.into_iter().find(|it| it.is_blamed)?;
+                Some(format!("repair or stop node {} first: {}", faulty.node, faulty.cause))
+            }
+            Err(error) => {
+                Some(format!("the controller's judgement of the nodes is unknown: {error}"))
+            }
+        }
     }
 
     /// The active controller's view, once the local image is as new.

@@ -101,8 +101,14 @@ impl BrokerService {
             return invalid("a request that opens a share session cannot acknowledge records");
         }
         let added: Vec<_> = request.partitions().map(|(id, _)| id).collect();
-        let mut partitions =
-            self.broker.update_share_session((&member, epoch), (&added, forgotten), connection)?;
+        let mut partitions = self
+            .broker
+            .update_share_session((&member, epoch), (&added, forgotten), connection)
+            .inspect_err(|refusal| {
+                if refusal.code == ErrorCode::ShareSessionLimitReached {
+                    self.policy.note_refusal(&refusal.message);
+                }
+            })?;
         if epoch == SHARE_SESSION_CLOSE || query.records_max <= 0 || query.bytes_max == 0 {
             partitions.clear();
         }

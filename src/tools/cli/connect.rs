@@ -11,6 +11,7 @@ use super::output::{Output, say};
 use super::schemas::{Properties, REGISTRY_PREFIX};
 use crate::client::{Client, ClientConfig, Security};
 use crate::config::read_properties;
+use crate::types::listener::SecurityProtocol;
 
 const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 /// Bounds the check of the quorum after a failed command. An election takes less.
@@ -101,6 +102,14 @@ impl Connect {
         self.settings_with(say).map(|(config, security, _)| (config, security))
     }
 
+    /// As [`Connect::settings`]. If no broker is named, `fallback` may name one for the client's security protocol.
+    pub fn settings_or(
+        &self,
+        fallback: &dyn Fn(SecurityProtocol) -> Option<String>,
+    ) -> Result<(ClientConfig, Security), Failure> {
+        self.read_settings(say, fallback).map(|(config, security, _)| (config, security))
+    }
+
     fn command_config(&self) -> Option<PathBuf> {
         let from_variable = std::env::var_os("KONTIKI_COMMAND_CONFIG").filter(|it| !it.is_empty());
         self.command_config.clone().or(from_variable.map(Into::into))
@@ -110,11 +119,21 @@ impl Connect {
         &self,
         warn: fn(String),
     ) -> Result<(ClientConfig, Security, Properties), Failure> {
+        self.read_settings(warn, &|_| None)
+    }
+
+    fn read_settings(
+        &self,
+        warn: fn(String),
+        fallback: &dyn Fn(SecurityProtocol) -> Option<String>,
+    ) -> Result<(ClientConfig, Security, Properties), Failure> {
         let (security, servers, properties) = match self.command_config() {
             Some(path) => read_command_config_with(&path, warn)
                 .map_err(|problem| Failure::usage(format!("--command-config: {problem}")))?,
             None => Default::default(),
         };
+        let protocol = properties.get("security.protocol").and_then(|it| it.trim().parse().ok());
+        let servers = servers.or_else(|| fallback(protocol.unwrap_or(SecurityProtocol::Plaintext)));
         let bootstrap = self.bootstrap.clone().or_else(|| std::env::var("KONTIKI_BOOTSTRAP").ok());
         let bootstrap = bootstrap.as_deref().or(servers.as_deref()).unwrap_or("127.0.0.1:9092");
         let mut config = ClientConfig::new(&[without_schemes(bootstrap)])?;

@@ -9,6 +9,7 @@ mod site;
 mod bad_input;
 mod bad_sources;
 mod beside;
+mod conditions;
 mod cut_over;
 mod following;
 mod http;

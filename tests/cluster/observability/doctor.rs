@@ -39,6 +39,14 @@ fn settings_and_disks_are_checked_without_leaving_a_file() {
         "{findings:?}"
     );
 
+    assert!(!has(&doctor(&node).1, "security", "warning", ""));
+    let open = "--set listeners=0.0.0.0:9092 --set advertised.listeners=localhost:9092";
+    let (_, findings) =
+        doctor(&format!("{node} {open} --set allow.unauthenticated.listeners=true"));
+    for text in ["0.0.0.0:9092", "authorizer.class.name"] {
+        assert!(has(&findings, "security", "warning", text), "{findings:?}");
+    }
+
     let ports = Ports::reserve();
     let (code, findings) = doctor(&format!("--timeout 1 --bootstrap 127.0.0.1:{}", ports.port(0)));
     assert!(

@@ -76,6 +76,7 @@ async fn metrics_follow_traffic_lag_and_the_loss_of_the_quorum() {
     becomes(&cluster, "kontiki_controller_offline_partitions", |it| it == 1.0).await;
     becomes(&cluster, r#"kontiki_controller_brokers{state="fenced"}"#, |it| it == 1.0).await;
     becomes(&cluster, r#"kontiki_group_lag_omitted{reason="unavailable"}"#, |it| it == 2.0).await;
+    becomes(&cluster, r#"kontiki_conditions{code="partition-offline""#, |it| it == 1.0).await;
     cluster.kill(2);
     becomes(&cluster, "kontiki_quorum_metadata_stale", |it| it == 1.0).await;
     eventually("no cluster-wide gauge is reported", || {
@@ -102,7 +103,9 @@ fn rules_and_dashboard_name_only_documented_metrics() {
                 Some(histogram) => format!("| `{histogram}` | histogram |"),
                 None => format!("| `{name}` |"),
             };
-            assert!(page.contains(&row), "{name} is not a metric");
+            // Those that exist only with a security feature are in a list.
+            let is_listed = page.contains(&format!(" `{name}`: "));
+            assert!(is_listed || page.contains(&row), "{name} is not a metric");
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Logs, metrics and `kontiki doctor` of real nodes.
 
+pub(crate) mod conditions;
 mod doctor;
 mod lag;
 #[cfg(target_os = "linux")]

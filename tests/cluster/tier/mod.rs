@@ -1,6 +1,7 @@
 //! Tiered storage, with a directory as the bucket.
 
 mod backups;
+mod conditions;
 mod copies;
 mod damage;
 mod failures;

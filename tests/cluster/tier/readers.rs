@@ -40,8 +40,11 @@ async fn an_open_transaction_stays_local_and_an_aborted_one_stays_hidden() {
     site.produce(5..10);
     let row = site.until("a segment waits", |it| it["lag_bytes"].as_u64() > Some(0)).await;
     assert_eq!(row["tiered_end_offset"], 5);
+    let reason = "transaction that is open from offset 5";
+    site.until(reason, |it| it["problem"].to_string().contains(reason)).await;
+    site.until_printed("cluster status", |it| it["warnings"].to_string().contains(reason)).await;
     open.abort().await.unwrap();
-    site.until_evicted(12).await;
+    assert_eq!(site.until_evicted(12).await["problem"], Value::Null);
     assert_eq!(site.run("consume t --until-end --isolation-level read_committed"), lines(0..10));
     let all = site.run("consume t --until-end --isolation-level read_uncommitted");
     assert_eq!(all, format!("{}aborted\n{}", lines(0..5), lines(5..10)));

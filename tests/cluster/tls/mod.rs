@@ -4,6 +4,7 @@
 pub(crate) mod authority;
 mod client_logins;
 mod clients;
+mod conditions;
 mod listener_changes;
 mod mistakes;
 mod node_logins;

@@ -49,6 +49,12 @@ const readPage = ({ topic, partitions, key }, query, signal) =>
   get(path`v1/topics/${topic}/records`, signal, { partition: partitions, key, decode: true, ...query });
 
 /**
+ * Such a page has all that the other partitions hold, and the next would fail alike.
+ * @param {RecordPage} page
+ */
+const hasReadError = ({ warnings = [] }) => warnings.some((it) => /^partition \d+ cannot be read/.test(it));
+
+/**
  * One partition keeps the order of its offsets, whatever its timestamps are.
  * @param {Selection} selection
  * @param {StoredRecord[]} records
@@ -61,7 +67,7 @@ const newestFirst = ({ partitionCount }, records) =>
 /**
  * @param {Selection} selection
  * @param {AbortSignal} signal
- * @returns {Promise<{records: StoredRecord[], back: number}>} `back` is how many offsets of each partition were read.
+ * @returns {Promise<{records: StoredRecord[], back: number, warnings: string[]}>} `back` is how many offsets of each partition were read.
  */
 export async function readNewest(selection, signal) {
   const { key, limit, partitionCount } = selection;
@@ -70,12 +76,16 @@ export async function readNewest(selection, signal) {
   let records = [];
   /** @type {Query} */
   let position = { from: "latest", back };
+  /** @type {Set<string>} */
+  const warnings = new Set();
   for (let read = 0; ;) {
     const page = await readPage(selection, { ...position, limit: 2 * NEWEST_BUDGET }, signal);
     records = newestFirst(selection, [...records, ...page.records]).slice(0, limit);
+    page.warnings?.forEach((it) => warnings.add(it));
     read += page.records.length;
     // A busy topic has no end to reach.
-    if (page.at_end || read >= back * partitionCount) return { records, back };
+    if (page.at_end || read >= back * partitionCount || hasReadError(page))
+      return { records, back, warnings: [...warnings] };
     position = { cursor: page.cursor };
   }
 }
@@ -90,7 +100,7 @@ export async function readNewest(selection, signal) {
 export async function readForward(selection, position, signal) {
   for (;;) {
     const page = await readPage(selection, { ...position, limit: selection.limit }, signal);
-    if (page.at_end || page.records.length > 0) return page;
+    if (page.at_end || page.records.length > 0 || page.warnings?.length) return page;
     position = { cursor: page.cursor };
   }
 }
@@ -99,7 +109,7 @@ export async function readForward(selection, position, signal) {
  * Follows the end of the topic until the signal aborts, also across a failover.
  * @param {Selection} selection
  * @param {AbortSignal} signal
- * @param {(news: {records: StoredRecord[], hasSkipped?: boolean, error?: ApiError}) => void} onNews Newest first.
+ * @param {(news: {records: StoredRecord[], hasSkipped?: boolean, warnings?: string[], error?: ApiError}) => void} onNews Newest first.
  */
 export async function tail(selection, signal, onNews) {
   /** @type {Query} */
@@ -110,7 +120,7 @@ export async function tail(selection, signal, onNews) {
       // A browser cannot keep up with a busy topic, and should show the present.
       const hasSkipped = !page.at_end && page.records.length === NEWEST_BUDGET;
       position = hasSkipped ? { from: "latest" } : { cursor: page.cursor, wait_ms: TAIL_WAIT_MS };
-      onNews({ records: newestFirst(selection, page.records), hasSkipped });
+      onNews({ records: newestFirst(selection, page.records), hasSkipped, warnings: page.warnings });
       await rest(TAIL_REST_MS, signal);
     } catch (error) {
       if (!(error instanceof ApiError) || (400 <= error.status && error.status < 500)) throw error;

@@ -15,6 +15,7 @@ import { quotasPage } from "./pages/quotas.js";
 import { recordsPage } from "./pages/records.js";
 import { replicasPage } from "./pages/replicas.js";
 import { searchPage } from "./pages/search.js";
+import { tiersPage } from "./pages/tiers.js";
 import { topicConfigsPage } from "./pages/topic.js";
 import { topicsPage } from "./pages/topics.js";
 import { usersPage } from "./pages/users.js";
@@ -33,6 +34,7 @@ export const SECTIONS = [
   { route: "/groups", name: "Groups", symbol: "groups", key: "g" },
   { route: "/moves", name: "Moves", symbol: "moves", key: "m", needs: "Describe" },
   { route: "/links", name: "Links", symbol: "links", key: "l", needs: "Describe" },
+  { route: "/tiers", name: "Tiered storage", symbol: "tiers", key: "s", needs: "Describe" },
   { route: "/security", name: "Users and ACLs", symbol: "security", key: "u", needs: "Describe" },
   { route: "/quotas", name: "Quotas", symbol: "quotas", key: "q", needs: "DescribeConfigs" },
   { route: "/history", name: "History", symbol: "history", key: "h", needs: "Alter" },
@@ -55,6 +57,7 @@ export const PAGES = {
   "/moves": movesPage,
   "/links": linksPage,
   "/links/*": linkPage,
+  "/tiers": tiersPage,
   "/security": usersPage,
   "/security/acls": aclsPage,
   "/quotas": quotasPage,

@@ -3,7 +3,8 @@
 /**
  * @typedef {{principal: string, node_id: number, version: string, may_describe_cluster: boolean, may_alter_cluster: boolean}} Identity
  * @typedef {{cluster_id: string, node_id: number, controller_id: number | null, stale: boolean, brokers: {registered: number, active: number}, topics: number, internal_topics: number, partitions: number, leaderless_partitions: number, under_replicated_partitions: number, under_min_isr_partitions: number}} Cluster
- * @typedef {{healthy: boolean, problems: string[], warnings?: string[], remark: string | null}} Health
+ * @typedef {{code: string, severity: "error" | "warning", topics: string[], message: string, remedy: string}} Condition
+ * @typedef {{healthy: boolean, conditions: Condition[], remark: string | null}} Health
  * @typedef {{log_bytes: number | null, free_bytes: number | null, total_bytes: number | null, unknown: string | null}} DiskUse
  * @typedef {{node_id: number, status: string, disk?: DiskUse, rack: string | null, client: string, peer: string, admin: string, broker_epoch: number, leaders: number, replicas: number, offline_replicas: number, offline_directories: Record<string, string>}} Broker
  * @typedef {{node_id: number, peer: string, lag: number | null}} QuorumMember
@@ -18,10 +19,10 @@
 /**
  * @typedef {{size_bytes: number | null, remote_bytes: number | null, record_count: number | null, overcounts: string[], produced_bytes_per_second: number | null, fetched_bytes_per_second: number | null, unknown: string | null}} TopicContents
  * @typedef {{start_offset: number | null, end_offset: number | null, record_count: number | null, size_bytes: number | null}} PartitionContents
- * @typedef {{name: string, topic_id: string, contents?: TopicContents, partition_count: number, replication_factor: number, leaderless_partitions: number, under_replicated_partitions: number}} Topic
+ * @typedef {{name: string, topic_id: string, mirrored_by?: string, contents?: TopicContents, partition_count: number, replication_factor: number, leaderless_partitions: number, under_replicated_partitions: number}} Topic
  * @typedef {{partition: number, leader: number | null, leader_epoch: number, replicas: number[], isr: number[], elr: number[], contents?: PartitionContents}} Partition
  * @typedef {{node_id: number, is_leader: boolean, in_sync: boolean, may_lead: boolean, away_since_ms: number | null, reasons: string[]}} ReplicaVerdict
- * @typedef {{state: string, summary: string, replicas: ReplicaVerdict[], waits_for: string[], advice: string[]}} Explanation
+ * @typedef {{state: string, summary: string, replicas: ReplicaVerdict[], waits_for: string[], advice: string[], conditions: Condition[]}} Explanation
  * @typedef {{name: string, value?: string, value_base64?: string}} Header
  * @typedef {{format: string, schema_id: number | null, json: string}} Decoded
  * @typedef {{partition: number, offset: number, timestamp_ms: number, key: string | null, key_base64?: string, value: string | null, value_base64?: string, key_decoded?: Decoded, key_error?: string, value_decoded?: Decoded, value_error?: string, headers: Header[]}} StoredRecord
@@ -58,6 +59,13 @@
  * @typedef {{entity: Record<string, string | null>, key: string, value: number, display?: string}} Quota
  * @typedef {{index: number, time_ms: number, principal: string, request: string, changes: string[], more_changes: number}} LogEntry
  * @typedef {{entries: LogEntry[], next: number | null}} LogPage
+ */
+
+/**
+ * @typedef {{node_id: number, url: string | null, problem: string | null}} BrokerBucket
+ * @typedef {{topic: string, partition: number, remote_bytes: number | null, local_bytes: number | null, lag_bytes: number | null, objects: number | null, problem: string | null}} TieredPartition
+ * @typedef {{node_id: number, interval_ms: number, generation: number | null, taken_ms: number | null, problem: string | null}} ScheduledBackups
+ * @typedef {{brokers: BrokerBucket[], partitions: TieredPartition[], backups: ScheduledBackups | null}} TieredStorage
  */
 
 export {};

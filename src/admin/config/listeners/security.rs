@@ -86,7 +86,8 @@ impl Reader<'_> {
         })
     }
 
-    pub(super) fn check_security(&mut self, topology: &Topology) {
+    /// Returns the listeners beyond loopback that accept unauthenticated connections.
+    pub(super) fn check_security(&mut self, topology: &Topology) -> Vec<String> {
         let listeners = || topology.clients.iter().chain(&topology.peers);
         let mut open: Vec<_> = listeners()
             .filter(|it| !is_loopback(&it.addresses.bind.host))
@@ -111,6 +112,7 @@ impl Reader<'_> {
                 open.join(", ")
             ));
         }
+        open
     }
 
     fn authenticates(&self, listener: &NamedListener) -> bool {

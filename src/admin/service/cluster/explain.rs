@@ -1,15 +1,18 @@
-//! Explains a partition, including what the brokers of damaged replicas report.
+//! Explains a partition, including its conditions and what the brokers of damaged replicas report.
 
 use std::time::Duration;
 
+use futures_util::future::join;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::timeout;
 
+use super::conditions::{Condition, diagnosis};
 use super::{ClusterService, Result, refused};
 use crate::client::{Admin, ReadReplicaRequest};
 use crate::metadata::{Explanation, PartitionState};
 use crate::protocol::ErrorCode;
+use crate::service::broker_probes::BrokerProbes;
 use crate::service::{AclOperation, RequestContext, Resource};
 use crate::types::{NodeId, TopicIdPartition};
 
@@ -20,6 +23,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 pub struct Diagnosis {
     #[serde(flatten)]
     pub explanation: Explanation,
+    /// What the metadata does not show: faults of its brokers, its tiered storage, its mirror and its transactions.
+    pub conditions: Vec<Condition>,
     #[serde(skip)]
     pub warning: Option<String>,
 }
@@ -48,25 +53,33 @@ impl ClusterService {
                 }
             }
         }
+        let mut conditions = Vec::new();
         if warning.is_none() {
-            Box::pin(self.add_broker_problems(context, &mut explanation)).await;
+            conditions = Box::pin(self.add_conditions(context, &mut explanation)).await?;
             let tier = Box::pin(self.explain_tier(context, topic, partition));
             explanation.advice.extend(timeout(ANSWER_TIMEOUT, tier).await.unwrap_or_default());
         }
-        Ok(Diagnosis { explanation, warning })
+        Ok(Diagnosis { explanation, conditions, warning })
     }
 
-    /// Problems that the metadata does not show, such as a full disk.
-    async fn add_broker_problems(&self, context: &RequestContext, explanation: &mut Explanation) {
-        if !self.policy.allows(context, AclOperation::Describe, Resource::Cluster) {
-            return;
-        }
-        let Ok(view) = self.visible_metadata(context).await else { return };
-        let probes = timeout(ANSWER_TIMEOUT, self.source.probe_brokers(&view)).await;
-        let mut failed = probes.unwrap_or_default().failed;
-        for replica in &mut explanation.replicas {
-            replica.reasons.extend(failed.remove(&replica.node_id));
-        }
+    async fn add_conditions(
+        &self,
+        context: &RequestContext,
+        explanation: &mut Explanation,
+    ) -> Result<Vec<Condition>> {
+        let view = self.visible_metadata(context).await?;
+        let probes = Box::pin(async {
+            if !self.may_describe(context, Resource::Cluster) {
+                return BrokerProbes::default();
+            }
+            timeout(ANSWER_TIMEOUT, self.source.probe_brokers(&view)).await.unwrap_or_default()
+        });
+        let observed = Box::pin(self.source.observe(context, &view, Some(&explanation.topic)));
+        let (mut found, probes) = join(observed, probes).await;
+        found.extend(probes.into_observations());
+        let topic = view.topics.get(&explanation.topic);
+        let partition = topic.and_then(|it| super::find_partition(it, explanation.partition).ok());
+        Ok(diagnosis::amend(explanation, partition.map_or(&[], |it| &it.elr), found))
     }
 
     /// The metadata only says that a replica is offline; its broker knows why.

@@ -11,8 +11,10 @@ pub mod access;
 pub mod acls;
 pub mod backup;
 mod blockers;
+mod broker_access;
 pub mod brokers;
 pub mod compare;
+pub mod conditions;
 pub mod configs;
 pub(crate) mod contents;
 mod difference;
@@ -49,7 +51,7 @@ use std::sync::Arc;
 
 use tokio::sync::OnceCell;
 
-pub(crate) use self::source::BrokerAccess;
+pub(crate) use self::broker_access::BrokerAccess;
 use self::source::Source;
 use super::hidden_topics::HiddenTopics;
 use super::{AclOperation, Policy, Principal, RequestContext, Resource, Service};

@@ -159,9 +159,10 @@ async fn fill(
             consumer.unassign(scan.topic, partition);
         }
     }
-    if let Some((partition, cause)) =
-        consumer.failures().next().filter(|_| !page.is_complete(scan) || page.records.is_empty())
-    {
+    // A search often runs out of time. A plain read does so only if it waits for a partition.
+    let has_waited = !is_search && time::now() >= scan.deadline;
+    let is_short = has_waited || !page.is_complete(scan) || page.records.is_empty();
+    if let Some((partition, cause)) = consumer.failures().next().filter(|_| is_short) {
         page.warnings.push(format!("partition {partition} cannot be read now: {cause}"));
     }
     Ok(page)

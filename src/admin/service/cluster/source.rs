@@ -3,121 +3,36 @@
 //! The CLI asks brokers for everything. A node reads metadata and the quorum itself, and connects to brokers only when
 //! an operation needs their partitions or coordinators.
 
-use std::net::Ipv4Addr;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OnceCell, OwnedSemaphorePermit};
 use tokio::time::timeout;
 
-use super::{Error, Result, refused};
-use crate::client::{Admin, Client, ClientConfig, ClusterView, Protocol};
+use super::broker_access::{BrokerAccess, Connection, unavailable};
+use super::{Error, Result};
+use crate::client::{Admin, ClusterView};
 use crate::controller::{ControllerReply, ControllerRequest, Refusal};
 use crate::metadata::Explanation;
-use crate::metadata::security::SECURITY_LEVEL;
-use crate::net::Connector;
-use crate::net::on_behalf::OnBehalf;
-use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{FRAME_KIND, Sealed};
 use crate::protocol::native::{BrokerView, QuorumStatus};
 use crate::service::broker_probes::{BrokerProbes, ProbeBrokers};
+use crate::service::conditions::{Observation, ObserveCluster, kinds};
 use crate::service::hidden_topics::{CountHiddenTopics, HiddenTopics};
+use crate::service::link_calls::ListMirrorTopics;
 use crate::service::{RequestContext, Service};
-use crate::types::listener::ListenerName;
+use crate::types::TopicId;
 
 /// An active controller answers within milliseconds, and an election takes less than this.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a change may wait for the controller and for the other brokers.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long a node retries one call to a broker.
-const BROKER_TIMEOUT: Duration = Duration::from_secs(5);
 /// For a broker's answer, which may wait for its own probes of the others.
 const PROBES_TIMEOUT: Duration = Duration::from_secs(3);
 /// No broker probes itself, so it takes two to cover all.
 const PROBING_BROKERS: usize = 2;
-/// Operations of one node that hold broker connections at a time. This bounds their file descriptors.
-const CONNECTED_MAX: usize = 4;
-/// Of those, the ones that may wait for new records. The rest stay free for other requests.
-const WAITING_MAX: usize = 2;
-
-/// How a node connects to brokers.
-#[derive(Debug, Clone)]
-pub(crate) struct BrokerAccess {
-    connector: Connector,
-    /// The inter-broker listener. A broker without that name is reached at its main address.
-    listener: ListenerName,
-    slots: Arc<Semaphore>,
-    waits: Arc<Semaphore>,
-    caller: Option<OnBehalf>,
-}
-
-#[derive(Debug)]
-pub(super) struct Connection {
-    admin: Admin,
-    _slot: OwnedSemaphorePermit,
-}
-
-impl BrokerAccess {
-    pub(crate) fn new(connector: Connector, listener: ListenerName) -> Arc<Self> {
-        Arc::new(Self {
-            connector,
-            listener,
-            slots: Arc::new(Semaphore::new(CONNECTED_MAX)),
-            waits: Arc::new(Semaphore::new(WAITING_MAX)),
-            caller: None,
-        })
-    }
-
-    /// Has brokers authorize and audit the requests as the caller's. The limit of connections stays shared.
-    pub(crate) fn on_behalf_of(&self, context: &RequestContext) -> Arc<Self> {
-        let user = context.principal().as_str().strip_prefix("User:");
-        let caller =
-            user.map(|user| OnBehalf { user: Some(user.to_owned()), address: context.address() });
-        Arc::new(Self { caller, ..self.clone() })
-    }
-
-    /// Has brokers allow every read, if they know the sender as a node.
-    pub(crate) fn for_backups(&self) -> Arc<Self> {
-        let caller = Some(OnBehalf { user: None, address: Ipv4Addr::LOCALHOST.into() });
-        Arc::new(Self { caller, ..self.clone() })
-    }
-
-    async fn connect(&self, service: &Service) -> Result<Connection> {
-        let slot = self.slots.clone().acquire_owned().await.map_err(|_| Error::Closed)?;
-        Ok(Connection { admin: self.client(service, BROKER_TIMEOUT).await?, _slot: slot })
-    }
-
-    /// A client that retries each call until `deadline`, and does not count towards the limit of connections.
-    pub(crate) async fn client(&self, service: &Service, deadline: Duration) -> Result<Admin> {
-        let bootstrap: Vec<_> = (service.node.image().brokers.values())
-            .filter(|broker| !broker.fenced)
-            .map(|broker| &broker.registration)
-            .map(|it| {
-                // A controller may not know the listener's name, but a broker-only node's peer address is that listener.
-                let mut addresses = it.listeners().into_iter().map(|(_, address)| address);
-                let shared = addresses.find(|address| *address == it.endpoints.peer);
-                let found = shared.or_else(|| it.endpoint(&self.listener));
-                found.unwrap_or_else(|| it.endpoints.client.clone())
-            })
-            .collect();
-        if bootstrap.is_empty() {
-            return Err(unavailable("no broker is available; see /v1/health"));
-        }
-        let config = ClientConfig { bootstrap, deadline, protocol: Protocol::Native };
-        // Below that level there are no ACLs, and brokers may not know the preamble.
-        let is_understood = service.node.image().format_level() >= SECURITY_LEVEL;
-        let connector =
-            self.connector.clone().on_behalf_of(self.caller.as_ref().filter(|_| is_understood));
-        let admin = Client::over(config, connector).admin();
-        if admin.refresh().await?.cluster_id != Some(service.node.quorum_status().cluster_id) {
-            return Err(unavailable(
-                "a broker's advertised address leads to another cluster; check advertised.listeners",
-            ));
-        }
-        Ok(admin)
-    }
-}
 
 #[derive(Debug)]
 pub(super) enum Source {
@@ -144,7 +59,7 @@ impl Source {
     /// Permission to hold the connection while waiting. `None`: answer at once.
     pub(super) fn begin_wait(&self) -> Option<OwnedSemaphorePermit> {
         let Self::Local { access: Some(access), .. } = self else { return None };
-        access.waits.clone().try_acquire_owned().ok()
+        access.begin_wait()
     }
 
     pub(super) async fn is_current(&self, context: &RequestContext) -> bool {
@@ -192,6 +107,19 @@ impl Source {
         matches!(Box::pin(admin.may_hide_topics()).await, Ok(false)).then(HiddenTopics::default)
     }
 
+    /// The link of each mirror topic. Brokers list none below format level 7.
+    pub(super) async fn mirror_topics(
+        &self,
+        context: &RequestContext,
+    ) -> BTreeMap<TopicId, String> {
+        match self {
+            Self::Remote(admin) => {
+                Box::pin(admin.call_enveloped(&ListMirrorTopics)).await.unwrap_or_default()
+            }
+            Self::Local { service, .. } => service.mirror_topics(context),
+        }
+    }
+
     /// The live brokers that do not answer other brokers, or a remote caller. Checks no permission.
     pub(super) async fn probe_brokers(&self, view: &ClusterView) -> BrokerProbes {
         let admin = match self {
@@ -207,6 +135,19 @@ impl Source {
         let nearest = Box::pin(admin.call_enveloped::<BrokerProbes>(&ProbeBrokers));
         let (found, nearest) = join(join_all(asked), nearest).await;
         BrokerProbes::merged(found.into_iter().chain([nearest.unwrap_or_default()]))
+    }
+
+    /// What the nodes and the controller observe. The caller must have checked the access of [`ObserveCluster`].
+    pub(super) async fn observe(
+        &self,
+        context: &RequestContext,
+        view: &ClusterView,
+        topic: Option<&str>,
+    ) -> Vec<Observation> {
+        match self {
+            Self::Remote(admin) => observe_through_brokers(admin, view, topic).await,
+            Self::Local { service, .. } => service.observe_cluster(context, topic).await,
+        }
     }
 
     /// The leader's view if it answers, else that of another node.
@@ -241,6 +182,40 @@ impl Source {
     }
 }
 
+/// Any one broker may be the faulty one, so several are asked, and the most complete answer counts.
+async fn observe_through_brokers(
+    admin: &Admin,
+    view: &ClusterView,
+    topic: Option<&str>,
+) -> Vec<Observation> {
+    let call = ObserveCluster { topic: topic.map(str::to_owned) };
+    let (sealed, mut asked) = (Sealed::new(&call), Vec::new());
+    for broker in view.brokers.values().filter(|it| !it.fenced).take(PROBING_BROKERS) {
+        let answer = admin.call_enveloped_at::<Vec<Observation>>(&broker.endpoints.client, &sealed);
+        asked.push(timeout(PROBES_TIMEOUT, answer));
+    }
+    // The caller may reach only its bootstrap address.
+    let nearest = timeout(PROBES_TIMEOUT, Box::pin(admin.call_enveloped(&call)));
+    let (answers, nearest) = join(join_all(asked), nearest).await;
+    let mut answers = Vec::from_iter(answers.into_iter().filter_map(|it| it.ok()?.ok()?.ok()));
+    match nearest.map_or_else(
+        |_| Err("no broker answered in time".to_owned()),
+        |it| it.map_err(|it| it.to_string()),
+    ) {
+        Ok(answer) => answers.push(answer),
+        Err(cause) if answers.is_empty() => {
+            let cause = format!("the conditions that only the nodes know are unknown: {cause}");
+            return vec![Observation::new(&kinds::NOT_CHECKED, cause)];
+        }
+        Err(_) => {}
+    }
+    answers.sort_by_key(|all| all.iter().filter(|it| it.kind.is(&kinds::NOT_CHECKED)).count());
+    let mut best = answers.remove(0);
+    // These come from each broker's own metadata, which may be old.
+    best.extend(answers.into_iter().flatten().filter(|it| it.kind.is(&kinds::BELOW_MIN_ISR)));
+    best
+}
+
 async fn ask_broker(admin: &Admin, broker: &BrokerView, probes_others: bool) -> BrokerProbes {
     type Answer = std::result::Result<BrokerProbes, Refusal>;
     let (id, address) = (broker.node_id, &broker.endpoints.client);
@@ -260,8 +235,4 @@ async fn ask_broker(admin: &Admin, broker: &BrokerView, probes_others: bool) -> 
     };
     let text = format!("this client cannot use broker {id} at {address}: {cause}");
     BrokerProbes { silent: [(id, text)].into(), ..BrokerProbes::default() }
-}
-
-fn unavailable(message: &str) -> Error {
-    refused(ErrorCode::LeaderNotAvailable, message)
 }

@@ -146,8 +146,10 @@ impl ClusterService {
 
     pub async fn list_topics(&self, context: &RequestContext) -> Result<Vec<ListedTopic>> {
         let view = self.visible_metadata(context).await?;
+        let mut mirrors = self.source.mirror_topics(context).await;
         let summaries = view.topics.values().map(|topic| {
-            let summary = TopicSummary::from(&**topic);
+            let mut summary = TopicSummary::from(&**topic);
+            summary.mirrored_by = mirrors.remove(&topic.topic_id);
             ListedTopic {
                 partitions: summary.partition_count,
                 under_replicated: summary.under_replicated_partitions,

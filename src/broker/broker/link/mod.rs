@@ -7,6 +7,7 @@
 //! ```
 //! Invariant: without a link or a mirror topic, the reconciler publishes no view and no task wakes.
 
+mod conditions;
 mod copy;
 pub mod inspect;
 pub(super) mod metrics;

@@ -16,6 +16,7 @@ mod cache;
 pub mod check;
 mod commits;
 mod compaction;
+mod conditions;
 mod damage;
 mod draft;
 mod identity;
@@ -146,6 +147,8 @@ struct Problems {
     lead: Option<String>,
     /// With its last time, because readers may give up.
     read: Option<(String, Instant)>,
+    /// The first offset of the open transaction that holds uploads back, and since when.
+    transaction: Option<(Offset, Instant)>,
     read_logged_at: Option<Instant>,
     /// For the next check and repair, because a listing does not show them.
     corrupt: BTreeSet<ObjectId>,

@@ -11,6 +11,8 @@ use crate::broker::{Broker, disk_watch};
 use crate::types::{Offset, TopicId, TopicIdPartition, time};
 
 const READ_PROBLEM_FOR: Duration = Duration::from_mins(5);
+/// In task intervals. Shorter waits for a transaction are normal.
+const TRANSACTION_PATIENCE: u32 = 10;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct TierReport {
@@ -46,6 +48,20 @@ impl Replica {
         let read = problems.read.as_ref().map(|it| &it.0);
         problems.lead.as_ref().or(problems.local.as_ref()).or(read).cloned()
     }
+
+    pub(super) fn note_held_at(&self, offset: Option<Offset>) {
+        let known = &mut self.problems.lock().transaction;
+        if known.map(|it| it.0) != offset {
+            *known = offset.map(|it| (it, time::now()));
+        }
+    }
+
+    pub(super) fn upload_obstacle(&self) -> Option<String> {
+        let (offset, since) = self.problems.lock().transaction?;
+        (time::now() - since >= self.tiering.settings().interval.saturating_mul(TRANSACTION_PATIENCE)).then(|| {
+            format!("uploads wait for the transaction that is open from offset {offset}; see `kontiki txn list`")
+        })
+    }
 }
 
 impl LedTier {
@@ -75,7 +91,10 @@ impl LedTier {
             objects: root.map_or(0, |root| root.count),
             is_borrowing: state.row.is_borrowing()
                 || root.is_some_and(|it| !replica.folder.owns(&it.id)),
-            problem: replica.problem().or_else(|| outage().map(|it| it.to_string())),
+            problem: replica
+                .problem()
+                .or_else(|| outage().map(|it| it.to_string()))
+                .or_else(|| replica.upload_obstacle()),
         })
     }
 }

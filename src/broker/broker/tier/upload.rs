@@ -27,7 +27,8 @@ impl Lead {
             return self.skip_gap(from).await.map(|()| true);
         }
         let spans = log.spans(from).map_err(Error::failed)?;
-        let stable = log.last_stable_offset(log.high_watermark_checkpoint());
+        let committed = log.high_watermark_checkpoint();
+        let stable = log.last_stable_offset(committed);
         let mut until = self.due_end(&spans, stable);
         // Below, replicas may have removed different tombstones. So one replica uploads all of it, for one commit, and
         // from then on only that copy is read.
@@ -35,6 +36,8 @@ impl Lead {
         let cleaned = if is_first && self.may_be_compacted() { self.told_at } else { 0 };
         let whole_end =
             if is_first { self.deleted_end(from, &spans).await?.max(cleaned) } else { 0 };
+        let is_held = stable < committed && self.due_end(&spans, committed).max(whole_end) > stable;
+        self.replica.note_held_at(is_held.then_some(stable));
         if until <= from || whole_end > stable {
             // Objects that wait for a commit hold up all other steps.
             if !std::mem::take(&mut self.staged).is_empty() {

@@ -47,6 +47,7 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 
 use self::context::Context;
+pub use self::expiry::Expiry;
 pub(super) use self::handshake::off_thread;
 pub use self::metrics::Metrics;
 pub use self::presented::Presented;

@@ -105,6 +105,16 @@ impl Watch {
 }
 
 impl Tls {
+    /// A sentence for the operator, while the stores on disk are invalid.
+    pub fn reload_failure(&self) -> Option<String> {
+        (self.metric(|all| &all.reload_failing).get() > 0).then(|| {
+            let name = &self.settings.name;
+            format!(
+                "listener {name} cannot load its changed TLS stores, and uses the previous ones"
+            )
+        })
+    }
+
     pub(super) fn install(&self, next: Context) {
         self.context.store(Arc::new(next));
         self.report_loaded();

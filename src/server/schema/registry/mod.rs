@@ -10,6 +10,7 @@ mod selector;
 mod settings;
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -25,17 +26,32 @@ use super::wire::SchemaId;
 use super::{Error, Result, STACK_SIZE};
 use crate::types::time;
 
+/// Without a further look-up, an outage is forgotten after this time.
+const OUTAGE_LIFETIME: Duration = Duration::from_mins(5);
+
 #[derive(Debug)]
 pub struct Registry {
     settings: RegistrySettings,
     cache: Mutex<Cache>,
+    outage: Mutex<Option<(Error, Instant)>>,
     /// The index of the server to ask first. The thread holds this lock, so a cancelled caller cannot start another.
     server: Arc<tokio::sync::Mutex<usize>>,
 }
 
 impl Registry {
     pub fn new(settings: RegistrySettings) -> Arc<Self> {
-        Arc::new(Self { settings, cache: Mutex::default(), server: Arc::default() })
+        Arc::new(Self {
+            settings,
+            cache: Mutex::default(),
+            outage: Mutex::default(),
+            server: Arc::default(),
+        })
+    }
+
+    /// The error of the last look-up, if the registry did not serve it.
+    pub fn outage(&self) -> Option<Error> {
+        let (error, at) = self.outage.lock().clone()?;
+        (time::now() < at + OUTAGE_LIFETIME).then_some(error)
     }
 
     pub(super) async fn schema(self: &Arc<Self>, id: SchemaId) -> Outcome {
@@ -90,7 +106,10 @@ impl Registry {
             receiver.await.map_err(Error::unavailable)?
         };
         let outcome = tokio::time::timeout(self.settings.timeout, outcome).await;
-        outcome.unwrap_or_else(|_| Err(timed_out(&self.settings)))
+        let outcome = outcome.unwrap_or_else(|_| Err(timed_out(&self.settings)));
+        let outage = outcome.as_ref().err().filter(|it| it.is_unavailable());
+        *self.outage.lock() = outage.map(|it| (it.clone(), time::now()));
+        outcome
     }
 }
 

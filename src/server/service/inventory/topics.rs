@@ -26,6 +26,9 @@ pub struct TopicSummary {
     pub replication_factor: usize,
     leaderless_partitions: usize,
     pub under_replicated_partitions: usize,
+    /// The link that copies it, while it is a read-only mirror. Only in lists, and with Describe on the cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mirrored_by: Option<String>,
     /// Present only if it was asked for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub contents: Option<TopicContents>,
@@ -41,6 +44,7 @@ impl TopicSummary {
             replication_factor,
             leaderless_partitions: counts.leaderless,
             under_replicated_partitions: counts.under_replicated,
+            mirrored_by: None,
             contents: None,
         }
     }
@@ -124,7 +128,10 @@ impl Service {
     pub fn topics_view(&self, context: &RequestContext) -> Vec<TopicSummary> {
         let image = self.visible_image(context);
         let topics = image.topic_ids.values().filter_map(|id| image.topic_by_id(*id));
-        topics.map(|topic| summary(topic)).collect()
+        let mut mirrors = self.mirror_topics(context);
+        topics
+            .map(|it| TopicSummary { mirrored_by: mirrors.remove(&it.topic_id), ..summary(it) })
+            .collect()
     }
 
     pub fn topic_view(&self, context: &RequestContext, name: &str) -> Result<TopicView, Refusal> {

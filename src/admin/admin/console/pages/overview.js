@@ -10,11 +10,12 @@ import { chart } from "../ui/chart.js";
 import { h, patch } from "../ui/dom.js";
 import { options } from "../ui/fields.js";
 import { card, failure, heading, link, list, live, loading, muted, notice, prose, stats } from "../ui/widgets.js";
+import { conditionText } from "./conditions.js";
 import { historyTable } from "./history.js";
 import { nodesCard } from "./nodes.js";
 
 /** @import {Child} from "../ui/dom.js" */
-/** @import {Health, LogPage} from "../views.js" */
+/** @import {Condition, Health, LogPage} from "../views.js" */
 
 const SPANS_MIN = [1, 5, HISTORY_MS / 60_000].map(String);
 const RECENT_CHANGES = 6;
@@ -23,18 +24,24 @@ const RECENT_CHANGES = 6;
  * The summary is newer than the health check, which waits for a controller.
  * @param {Health} health
  */
-function verdict({ healthy, problems, warnings = [], remark }) {
+function verdict({ healthy, conditions, remark }) {
   const { summary, error } = state;
   if (!summary || error) return null;
-  if (summary.stale) return healthy ? null : notice("bad", h("strong", {}, "Unhealthy. "), list(problems.map(prose)));
+  if (summary.stale)
+    return healthy
+      ? null
+      : notice("bad", h("strong", {}, "Unhealthy. "), list(conditions.map((it) => prose(it.message))));
   const isDown = summary.leaderless_partitions + summary.under_min_isr_partitions > 0;
-  const isWell = healthy && !isDown && summary.under_replicated_partitions === 0;
+  const isWell = conditions.length === 0 && !isDown && summary.under_replicated_partitions === 0;
   // A broker that is down is the cause of the other problems.
-  const isCause = (/** @type {string} */ problem) => Number(/^(broker|node) /.test(problem));
-  const ordered = problems.toSorted((left, right) => isCause(right) - isCause(left));
-  const notes = [...ordered, ...warnings, ...(remark ? [remark] : [])].map((note) => [prose(note), ". "]);
+  const isCause = (/** @type {Condition} */ it) =>
+    Number(it.severity === "error" && /^(broker|node) /.test(it.message));
+  /** @type {Child[]} */
+  const notes = conditions.toSorted((left, right) => isCause(right) - isCause(left)).map(conditionText);
+  if (remark) notes.push([prose(remark), "."]);
   if (isWell && notes.length === 0) notes.push(["Every broker is active and every replica is in sync."]);
-  const title = h("strong", {}, isWell ? "Healthy. " : isDown ? "Unhealthy. " : "Degraded. ");
+  const lesser = healthy && conditions.length > 0 ? "Needs attention. " : "Degraded. ";
+  const title = h("strong", {}, isWell ? "Healthy. " : isDown ? "Unhealthy. " : lesser);
   return notice(isWell ? "good" : isDown ? "bad" : "warn", title, notes.length > 2 ? list(notes) : notes);
 }
 

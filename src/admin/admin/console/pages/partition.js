@@ -22,6 +22,7 @@ import {
   toneOf,
   warnings,
 } from "../ui/widgets.js";
+import { conditionNotice } from "./conditions.js";
 import { throttleField, throttleOf } from "./plan.js";
 
 /** @import {Values} from "../ui/dialog.js" */
@@ -48,8 +49,9 @@ const COLUMNS = [
 ];
 
 /** @param {Explanation} explanation */
-const explanationView = ({ state, summary, replicas, waits_for, advice }) => [
+const explanationView = ({ state, summary, replicas, waits_for, advice, conditions }) => [
   notice(toneOf(state) ?? "warn", h("strong", {}, `${state[0].toUpperCase()}${state.slice(1)}. `), prose(summary)),
+  conditions.map(conditionNotice),
   card(
     "Replicas",
     null,

@@ -6,7 +6,7 @@ import { parsePartitions, PARTITIONS_MAX, readForward, readNewest, tail } from "
 import { parameter, setParameters } from "../router.js";
 import { h, patch } from "../ui/dom.js";
 import { input, select, valuesOf } from "../ui/fields.js";
-import { badge, button, empty, failure, loading, muted, row } from "../ui/widgets.js";
+import { badge, button, empty, failure, loading, muted, row, warnings as notices } from "../ui/widgets.js";
 import { PRODUCED } from "./produce.js";
 import { recordTable, showRecord } from "./record.js";
 import { topicFrame } from "./topic.js";
@@ -15,7 +15,7 @@ import { topicFrame } from "./topic.js";
 /** @import {Selection} from "../reader.js" */
 /** @import {Child} from "../ui/dom.js" */
 /** @import {StoredRecord} from "../views.js" */
-/** @typedef {(records: StoredRecord[], ...footer: Child[]) => void} Show */
+/** @typedef {(records: StoredRecord[], warnings: string[] | undefined, ...footer: Child[]) => void} Show */
 
 const LIMITS = ["50", "200", "500"];
 /** Of a topic that has too many to read all. */
@@ -26,13 +26,14 @@ async function showTail(selection, signal, show) {
   /** @type {StoredRecord[]} */
   let shown = [];
   let [total, hasEverSkipped] = [0, false];
-  await tail(selection, signal, ({ records, hasSkipped, error }) => {
+  await tail(selection, signal, ({ records, hasSkipped, warnings, error }) => {
     shown = [...records, ...shown].slice(0, selection.limit);
     total += records.length;
     hasEverSkipped ||= hasSkipped ?? false;
     const skipped = hasEverSkipped && " Some were skipped to keep up.";
     show(
       shown,
+      warnings,
       row(
         error ? badge("reconnecting", "warn") : badge("live", "good"),
         muted(error?.message ?? `${count(total, "new record")}, newest first.`, skipped),
@@ -43,13 +44,14 @@ async function showTail(selection, signal, show) {
 
 /** @type {(selection: Selection, position: Query, signal: AbortSignal, show: Show) => Promise<void>} */
 async function showForward(selection, position, signal, show) {
-  const { records, cursor, at_end } = await readForward(selection, position, signal);
+  const { records, cursor, at_end, warnings } = await readForward(selection, position, signal);
   const next = button("Next page", () => showForward(selection, { cursor }, signal, show), {
     kind: "small",
     disabled: at_end,
   });
   show(
     records,
+    warnings,
     muted(`${count(records.length, "record")}, in the order of each partition.`, at_end && " This is the end."),
     next,
   );
@@ -65,9 +67,9 @@ async function showSelection(selection, signal, show) {
   const start = parameter("start");
   if (start === "oldest") return showForward(selection, { from: "earliest" }, signal, show);
   if (start === "offset" || start === "time") return showForward(selection, { from: parameter(start) }, signal, show);
-  const { records, back } = await readNewest(selection, signal);
+  const { records, back, warnings } = await readNewest(selection, signal);
   const depth = back !== selection.limit && ` From the last ${number(back)} offsets of each partition.`;
-  return show(records, muted(`${count(records.length, "record")}, newest first.`, depth));
+  return show(records, warnings, muted(`${count(records.length, "record")}, newest first.`, depth));
 }
 
 /** @param {() => void} onsubmit */
@@ -131,12 +133,13 @@ export function recordsPage(pageSignal, topic) {
   pageSignal.addEventListener("abort", () => reading.abort());
 
   /** @type {Show} */
-  const show = (records, ...footer) => {
+  const show = (records, warnings = [], ...footer) => {
     const nothing = parameter("tail") ? "Waiting for new records…" : "No records here.";
     patch(
       results,
       h("div", { class: "summary" }, footer),
-      records.length > 0 ? recordTable(topic, records) : empty(nothing),
+      warnings.length > 0 && h("div", { class: "stack" }, notices(warnings)),
+      records.length > 0 ? recordTable(topic, records) : warnings.length === 0 && empty(nothing),
     );
   };
 

@@ -9,6 +9,7 @@ import { confirmChange } from "../ui/dialog.js";
 import { patch } from "../ui/dom.js";
 import { input } from "../ui/fields.js";
 import { button, code, heading, live, notice, row, stats, tabs, warnings } from "../ui/widgets.js";
+import { conditionNotice, watchTopicConditions } from "./conditions.js";
 import { configsCard } from "./configs.js";
 import { mirrorNotice, watchMirror } from "./mirrors.js";
 import { confirmPlan } from "./plan.js";
@@ -124,6 +125,7 @@ function remove({ name, partition_count }) {
 export function topicFrame(signal, name) {
   const [actions, id] = [row(), code("…")];
   const more = supplement(signal, async () => (await findTopic(name, signal, true)).contents);
+  const conditionsOf = watchTopicConditions(signal, () => more.onchange());
   const mirror = watchMirror(signal, name, () => more.onchange());
   /** @param {Topic} topic */
   const offerActions = (topic) => {
@@ -146,7 +148,7 @@ export function topicFrame(signal, name) {
       offerActions(topic);
       return [
         stats([
-          ["Health", topicHealth(topic)],
+          ["Health", topicHealth(topic, conditionsOf(name))],
           ["Partitions", number(topic.partition_count)],
           ["Replication factor", number(topic.replication_factor)],
           ["Records", recordCount(more.value)],
@@ -155,6 +157,7 @@ export function topicFrame(signal, name) {
           ["Produced", byteRate(more.value?.produced_bytes_per_second)],
           ["Fetched", byteRate(more.value?.fetched_bytes_per_second)],
         ]),
+        conditionsOf(name).map(conditionNotice),
         mirror.value && mirrorNotice(mirror.value),
         more.value?.unknown && warnings([more.value.unknown]),
       ];

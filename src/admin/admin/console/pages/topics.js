@@ -10,18 +10,23 @@ import { h, patch } from "../ui/dom.js";
 import { input, optionalNumber, select, toggle } from "../ui/fields.js";
 import { listing, numberColumn } from "../ui/table.js";
 import { badge, button, heading, link, muted, stats } from "../ui/widgets.js";
+import { conditionTone, watchTopicConditions } from "./conditions.js";
 
 /** @import {Values} from "../ui/dialog.js" */
 /** @import {Column} from "../ui/table.js" */
-/** @import {Topic, TopicContents} from "../views.js" */
+/** @import {Condition, Topic, TopicContents} from "../views.js" */
 /** @typedef {(topic: Topic) => TopicContents | undefined} ContentsOf */
 
 /** @param {string} name */
 export const isInternal = (name) => name === "__consumer_offsets" || name === "__transaction_state";
 
-/** @param {Topic} topic */
-export function topicHealth({ leaderless_partitions: offline, under_replicated_partitions: behind }) {
+/**
+ * @param {Topic} topic
+ * @param {Condition[]} conditions
+ */
+export function topicHealth({ leaderless_partitions: offline, under_replicated_partitions: behind }, [worst]) {
   if (offline > 0) return badge(`${number(offline)} offline`, "bad");
+  if (worst) return badge(worst.code, conditionTone(worst));
   return behind > 0 ? badge(`${number(behind)} under-replicated`, "warn") : badge("healthy");
 }
 
@@ -49,18 +54,22 @@ function sizes(contents) {
  */
 const largestSize = (contents) => Math.max(contents?.size_bytes ?? -1, contents?.remote_bytes ?? -1);
 
-/** @type {(contentsOf: ContentsOf) => Column<Topic>[]} */
-const columns = (contentsOf) => [
+/** @type {(contentsOf: ContentsOf, conditionsOf: (topic: string) => Condition[]) => Column<Topic>[]} */
+const columns = (contentsOf, conditionsOf) => [
   {
     title: "Name",
     kind: "wide",
-    cell: (it) => [link(path`/topics/${it.name}`, it.name), isInternal(it.name) && [" ", badge("internal")]],
+    cell: (it) => [
+      link(path`/topics/${it.name}`, it.name),
+      isInternal(it.name) && [" ", badge("internal")],
+      it.mirrored_by && [" ", badge("mirror", "info")],
+    ],
     order: (it) => it.name,
   },
   {
     title: "Health",
-    cell: topicHealth,
-    order: (it) => -(it.leaderless_partitions * 1e6 + it.under_replicated_partitions),
+    cell: (it) => topicHealth(it, conditionsOf(it.name)),
+    order: (it) => -(it.leaderless_partitions * 1e6 + it.under_replicated_partitions + conditionsOf(it.name).length),
   },
   numberColumn("Partitions", (it) => it.partition_count),
   numberColumn("Replication factor", (it) => it.replication_factor),
@@ -122,6 +131,11 @@ function createTopic() {
         input("Replication factor", "replicas", optional),
         input("Retention time", "retention.ms", { placeholder }, "Such as 7d or 12h; -1 for no limit."),
         input("Retention size", "retention.bytes", { placeholder }, "Per partition, such as 10GB."),
+        select("Tiered storage", "remote.storage.enable", [
+          ["", "Off"],
+          ["true", "On"],
+        ]),
+        input("Local retention", "local.retention.ms", { placeholder }, "With tiered storage, such as 1h."),
       ),
       select("Cleanup policy", "cleanup.policy", [["", placeholder], "delete", "compact", "compact,delete"]),
     ],
@@ -138,9 +152,14 @@ function createTopic() {
 export function topicsPage(signal) {
   const figures = h("div", { class: "stack" });
   /** @type {(contents: boolean) => Promise<Topic[]>} */
-  const list = async (contents) =>
-    (await get("v1/topics", signal, { under_replicated: parameter("problems"), contents })).topics;
-  const load = async () => (await list(false)).filter(({ name }) => parameter("internal") || !isInternal(name));
+  const list = async (contents) => (await get("v1/topics", signal, { contents })).topics;
+  const conditionsOf = watchTopicConditions(signal, () => more.onchange());
+  /** @param {Topic} it */
+  const isShown = (it) =>
+    (parameter("internal") || !isInternal(it.name)) &&
+    (!parameter("problems") ||
+      it.leaderless_partitions + it.under_replicated_partitions + conditionsOf(it.name).length > 0);
+  const load = async () => (await list(false)).filter(isShown);
   const more = supplement(signal, async () => new Map((await list(true)).map((it) => [it.topic_id, it.contents])));
   /** @type {ContentsOf} */
   const contentsOf = (topic) => more.value?.get(topic.topic_id);
@@ -153,7 +172,7 @@ export function topicsPage(signal) {
     figures,
     listing(signal, {
       noun: "topics",
-      columns: columns(contentsOf),
+      columns: columns(contentsOf, conditionsOf),
       key: (it) => it.name,
       load,
       more,

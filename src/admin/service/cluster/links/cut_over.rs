@@ -295,6 +295,11 @@ impl ClusterService {
             });
             (it, before.ok().map(|index| &status.mirrors[index]))
         }) {
+            let failed = before.filter(|it| it.state == MirrorState::Failed);
+            let failure = failed.and_then(|it| it.failure.as_ref());
+            warnings.extend(
+                failure.map(|cause| (it.name(), format!("the mirror had failed: {cause}"))),
+            );
             let end = it.cut_over_offset.or(it.end_offset);
             match it.source_end_offset.max(before.and_then(|it| it.source_end)).zip(end) {
                 Some((source, end)) if source > end => {

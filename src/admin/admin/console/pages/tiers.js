@@ -1,0 +1,76 @@
+// Tiered storage, as `kontiki tier describe` shows it: the bucket, upload lag and scheduled backups.
+
+import { get, path } from "../api.js";
+import { bytes, duration, number, time } from "../format.js";
+import { h, patch } from "../ui/dom.js";
+import { listing, numberColumn, table } from "../ui/table.js";
+import { badge, card, heading, link, muted, notice, partitionLink, prose, stats } from "../ui/widgets.js";
+
+/** @import {Column} from "../ui/table.js" */
+/** @import {BrokerBucket, TieredPartition, TieredStorage} from "../views.js" */
+
+/** @param {{problem: string | null}} it */
+const stateOf = ({ problem }) => (problem ? [badge("problem", "bad"), " ", prose(problem)] : badge("healthy"));
+
+/** @type {Column<BrokerBucket>[]} */
+const BROKERS = [
+  { title: "Broker", cell: (it) => link(path`/brokers/${it.node_id}`, `Broker ${it.node_id}`) },
+  { title: "Bucket", cell: (it) => it.url ?? muted("None") },
+  { title: "State", kind: "wide", cell: (it) => (it.url || it.problem) && stateOf(it) },
+];
+
+/** @type {Column<TieredPartition>[]} */
+const PARTITIONS = [
+  { title: "Partition", cell: (it) => partitionLink(it.topic, it.partition), order: (it) => it.topic },
+  numberColumn("In the bucket", (it) => it.remote_bytes, bytes),
+  numberColumn("Local", (it) => it.local_bytes, bytes),
+  numberColumn("Upload lag", (it) => it.lag_bytes, bytes),
+  numberColumn("Objects", (it) => it.objects),
+  { title: "State", kind: "wide", cell: stateOf, order: (it) => Number(!it.problem) },
+];
+
+/** @param {TieredStorage} storage */
+function summary({ brokers, partitions, backups }) {
+  /** @param {"remote_bytes" | "lag_bytes"} field */
+  const total = (field) => {
+    const sum = partitions.reduce((sum, it) => sum + (it[field] ?? NaN), 0);
+    return bytes(Number.isNaN(sum) ? null : sum);
+  };
+  return [
+    stats([
+      ["Tiered partitions", number(partitions.length)],
+      ["In the bucket", total("remote_bytes")],
+      ["Upload lag", total("lag_bytes")],
+      ["Scheduled backups", backups ? `Every ${duration(backups.interval_ms)}` : "None"],
+      ["Newest backup", backups?.taken_ms ? time(backups.taken_ms) : "None"],
+    ]),
+    backups?.problem && notice("bad", "The last scheduled backup failed. ", prose(backups.problem)),
+    card(
+      "Brokers",
+      null,
+      table(BROKERS, brokers, (it) => it.node_id),
+    ),
+  ];
+}
+
+/** @param {AbortSignal} signal */
+export function tiersPage(signal) {
+  const figures = h("div", { class: "stack" });
+  const load = async () => {
+    /** @type {TieredStorage} */
+    const storage = await get("v1/tiered-storage", signal);
+    patch(figures, summary(storage));
+    return storage.partitions;
+  };
+  return [
+    heading("Tiered storage"),
+    figures,
+    listing(signal, {
+      noun: "tiered partitions",
+      columns: PARTITIONS,
+      key: (it) => `${it.topic}-${it.partition}`,
+      load,
+      hint: "Give the brokers remote.storage.url, and a topic remote.storage.enable=true.",
+    }),
+  ];
+}

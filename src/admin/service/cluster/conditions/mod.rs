@@ -1,0 +1,155 @@
+//! The one list of conditions. Status, `doctor`, `explain`, the console, the metric and the log all render it.
+
+#[cfg(test)]
+mod conditions_test;
+pub(super) mod diagnosis;
+pub(crate) mod metadata;
+
+use std::collections::BTreeSet;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::metadata::InternalTopic;
+use crate::service::conditions::{ConditionKind, Observation, Scope, is_finding, kinds};
+use crate::types::NodeId;
+use crate::types::text::count;
+
+/// The partitions that a message names.
+const NAMES_MAX: usize = 5;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Severity {
+    Error,
+    Warning,
+}
+
+impl Severity {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Error => "error",
+            Self::Warning => "warning",
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct Condition {
+    /// Stable; docs/troubleshooting.md lists the codes.
+    pub code: String,
+    /// An error makes the cluster unhealthy.
+    pub severity: Severity,
+    /// The nodes at fault, if that is known. Of a broken link, both ends.
+    pub nodes: Vec<NodeId>,
+    /// The affected topics that the caller may describe.
+    pub topics: Vec<String>,
+    /// What is wrong, and why.
+    pub message: String,
+    pub remedy: String,
+    /// Stopping a node that is not at fault may stop writes or the quorum. `safe-to-stop` decides for one node.
+    pub blocks_stop: bool,
+}
+
+impl Condition {
+    pub fn is(&self, kind: &ConditionKind) -> bool {
+        self.code == kind.code
+    }
+
+    /// Worst first. The partitions of one code become one condition.
+    pub(crate) fn list(mut found: Vec<Observation>) -> Vec<Self> {
+        found.sort_by_cached_key(|it| {
+            // Internal topics have many partitions, which would fill the message.
+            let topic =
+                it.topic().map(|name| (InternalTopic::of_name(name).is_some(), name.to_owned()));
+            let first = numbers(it).first().copied();
+            (
+                rank(&it.kind),
+                it.kind.code.clone(),
+                has_partitions(it),
+                it.nodes.clone(),
+                topic,
+                first,
+            )
+        });
+        let groups =
+            found.chunk_by(|a, b| a.kind.is(&b.kind) && has_partitions(a) && has_partitions(b));
+        let mut conditions = Vec::from_iter(groups.map(Self::of));
+        conditions.dedup();
+        conditions
+    }
+
+    fn of(group: &[Observation]) -> Self {
+        let Observation { kind, nodes, cause, .. } = &group[0];
+        // A call can fail because of either end.
+        let is_of_a_call = [&kinds::PROBE_FAILED, &kinds::PROBE_UNANSWERED, &kinds::NOT_CHECKED]
+            .iter()
+            .any(|it| it.is(kind));
+        let topics = BTreeSet::from_iter(group.iter().filter_map(Observation::topic));
+        Self {
+            code: kind.code.to_string(),
+            severity: if kind.is_error { Severity::Error } else { Severity::Warning },
+            nodes: if is_of_a_call { Vec::new() } else { nodes.clone() },
+            topics: topics.into_iter().map(str::to_owned).collect(),
+            message: if has_partitions(&group[0]) { partitions_line(group) } else { cause.clone() },
+            remedy: kind.remedy.to_string(),
+            blocks_stop: kind.blocks_stop,
+        }
+    }
+}
+
+/// A faulty node is the cause of what follows, so only a lost quorum precedes it.
+fn rank(kind: &ConditionKind) -> (bool, usize) {
+    let listed = kinds::ALL.iter().position(|it| it.is(kind));
+    (!kind.is_error, if is_finding(kind) { 1 } else { listed.map_or(usize::MAX, |it| 2 * it) })
+}
+
+fn has_partitions(found: &Observation) -> bool {
+    matches!(found.scope, Scope::Partitions { .. } | Scope::HiddenPartitions(_))
+}
+
+fn numbers(found: &Observation) -> &[i32] {
+    if let Scope::Partitions { numbers, .. } = &found.scope { numbers } else { &[] }
+}
+
+fn partitions_line(group: &[Observation]) -> String {
+    let (mut total, mut shown) = (0, Vec::new());
+    for found in group {
+        total += if let Scope::HiddenPartitions(hidden) = found.scope {
+            hidden
+        } else {
+            numbers(found).len()
+        };
+        let (topic, room) = (found.topic().unwrap_or_default(), NAMES_MAX - shown.len());
+        shown.extend(numbers(found).iter().take(room).map(|number| format!("{topic}-{number}")));
+    }
+    let which = match total - shown.len() {
+        _ if shown.is_empty() => "in topics that this user may not describe".to_owned(),
+        0 => shown.join(", "),
+        more => format!("{} and {more} more", shown.join(", ")),
+    };
+    let cause = group.iter().find(|it| !it.cause.is_empty()).map(|it| match total {
+        1 => format!(": {}", it.cause),
+        _ => format!("; the first: {}", it.cause),
+    });
+    format!(
+        "{} {}: {which}{}",
+        count(total, "partition"),
+        state_of_partitions(&group[0].kind),
+        cause.unwrap_or_default()
+    )
+}
+
+fn state_of_partitions(kind: &ConditionKind) -> &'static str {
+    let states = [
+        (&kinds::PARTITION_OFFLINE, "without a leader (unavailable)"),
+        (&kinds::BELOW_MIN_ISR, "below min.insync.replicas (acks=all writes are refused)"),
+        (&kinds::UNDER_REPLICATED, "with replicas out of sync"),
+        (&kinds::TRANSACTION_HANGING, "with a hanging transaction"),
+        (&kinds::TIER_FAILING, "with failing tiered storage"),
+        (&kinds::TIER_UPLOAD_HELD, "with uploads held back"),
+        (&kinds::MIRROR_FAILED, "no longer mirrored"),
+        (&kinds::MIRROR_STALLED, "with a stalled mirror"),
+    ];
+    states.iter().find(|(known, _)| known.is(kind)).map_or("affected", |it| it.1)
+}

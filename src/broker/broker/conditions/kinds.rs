@@ -1,0 +1,124 @@
+//! The codes of conditions, beside those of the controller's findings. Each has a row in `docs/troubleshooting.md`.
+//!
+//! Rolling restarts wait for `healthy`. So the failure of an outside system, such as a bucket, is only a warning.
+
+use std::borrow::Cow;
+
+use serde::{Deserialize, Serialize};
+
+/// Sent as a whole, so that a command can show the codes of a newer node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConditionKind {
+    /// Stable.
+    pub code: Cow<'static, str>,
+    /// It makes the cluster unhealthy.
+    pub is_error: bool,
+    /// Stopping a node that is not at fault may stop writes or the quorum.
+    pub blocks_stop: bool,
+    pub remedy: Cow<'static, str>,
+}
+
+impl ConditionKind {
+    pub const fn warning(code: &'static str, remedy: &'static str) -> Self {
+        Self {
+            code: Cow::Borrowed(code),
+            is_error: false,
+            blocks_stop: false,
+            remedy: Cow::Borrowed(remedy),
+        }
+    }
+
+    const fn error(code: &'static str, remedy: &'static str) -> Self {
+        let mut kind = Self::warning(code, remedy);
+        kind.is_error = true;
+        kind
+    }
+
+    pub const fn blocking_error(code: &'static str, remedy: &'static str) -> Self {
+        let mut kind = Self::error(code, remedy);
+        kind.blocks_stop = true;
+        kind
+    }
+
+    /// By code, because another release may word the remedy differently.
+    pub fn is(&self, other: &Self) -> bool {
+        self.code == other.code
+    }
+}
+
+macro_rules! kinds {
+    ($($name:ident = $severity:ident $code:literal, $remedy:literal;)*) => {
+        $(pub static $name: ConditionKind = ConditionKind::$severity($code, $remedy);)*
+        /// Worst first.
+        pub static ALL: &[&ConditionKind] = &[$(&$name),*];
+    };
+}
+
+kinds! {
+    NO_CONTROLLER = blocking_error "no-controller",
+        "start a majority of the voters; `kontiki quorum status` lists them";
+    NO_BROKER = error "no-broker",
+        "start a node with the broker role";
+    LISTENER_MISMATCH = error "listener-mismatch",
+        "give every broker the same listener names, and addresses of its own";
+    PARTITION_OFFLINE = blocking_error "partition-offline",
+        "`kontiki explain partition TOPIC NUMBER` names the broker to start or wait for";
+    BELOW_MIN_ISR = blocking_error "below-min-isr",
+        "`kontiki explain partition TOPIC NUMBER` names the replicas to bring back";
+    UNDER_REPLICATED = blocking_error "under-replicated",
+        "`kontiki explain partition TOPIC NUMBER` names the broker to start or wait for";
+    BROKER_FENCED = blocking_error "broker-fenced",
+        "start the broker, check its network, or remove it from the cluster";
+    VOTER_UNRESPONSIVE = blocking_error "voter-unresponsive",
+        "check its process and its route to the active controller";
+    DISK_FAILED = blocking_error "disk-failed",
+        "repair or replace the disk, and restart the broker";
+    REPLICA_DAMAGED = blocking_error "replica-damaged",
+        "wait for its repair from the leader; `kontiki explain partition TOPIC NUMBER` names the file";
+    DISK_FULL = error "disk-full",
+        "`kontiki topic list` shows the large topics; never delete segment files by hand";
+    PROBE_FAILED = blocking_error "probe-failed",
+        "check the firewall, advertised.listeners and the inter-broker credentials";
+    TOPICS_UNKNOWN = blocking_error "topics-unknown",
+        "ask as a user that may describe all topics";
+    LIMIT_REACHED = error "limit-reached",
+        "make room under the limit, or raise it";
+    CERTIFICATE_EXPIRED = blocking_error "certificate-expired",
+        "replace the key store; the node loads it without a restart";
+    PROBE_UNANSWERED = warning "probe-unanswered",
+        "check the load of both ends, and the network between them";
+    NOT_CHECKED = warning "not-checked",
+        "remove the named cause and ask again; other conditions may be missing until then";
+    BROKER_DRAINED = warning "broker-drained",
+        "restart or undrain the broker when its maintenance is over";
+    AUTHORIZER_MISMATCH = warning "authorizer-mismatch",
+        "correct the settings files, and restart those nodes";
+    LIMIT_NEAR = warning "limit-near",
+        "delete what is unused, or raise the limit";
+    CLIENTS_REFUSED = warning "clients-refused",
+        "find the clients that use the limit up, or raise it";
+    CERTIFICATE_EXPIRING = warning "certificate-expiring",
+        "replace the key store; the node loads it without a restart";
+    TLS_RELOAD_FAILING = warning "tls-reload-failing",
+        "repair the files before the node restarts; its log has the error";
+    TRANSACTION_HANGING = warning "transaction-hanging",
+        "find its id with `kontiki txn list`, and end it with `kontiki txn abort ID`";
+    BUCKET_UNUSABLE = warning "bucket-unusable",
+        "restore access to the bucket; `kontiki tier describe` shows every broker and partition";
+    TIER_FAILING = warning "tier-failing",
+        "`kontiki tier describe` shows every error, and `kontiki tier check` finds missing objects";
+    TIER_UPLOAD_HELD = warning "tier-upload-held",
+        "let the transaction end, or find it with `kontiki txn list` and abort it";
+    BACKUP_FAILING = warning "backup-failing",
+        "`kontiki tier describe` gives the error; the backup is repeated by itself";
+    MIRROR_FAILED = warning "mirror-failed",
+        "`kontiki mirror resync TOPIC` copies the topic again; `kontiki link failover NAME --topic TOPIC` keeps its records";
+    MIRROR_STALLED = warning "mirror-stalled",
+        "`kontiki link describe NAME` shows every error; the link keeps retrying";
+    LINK_SOURCE_DOWN = warning "link-source-down",
+        "check the source and the link's credentials; if the source is lost, run `kontiki link failover NAME`";
+    LINK_INCOMPLETE = warning "link-incomplete",
+        "`kontiki link describe NAME` lists all that is not copied";
+    SCHEMA_REGISTRY_DOWN = warning "schema-registry-down",
+        "check the registry, and the node's schema.registry.* settings";
+}

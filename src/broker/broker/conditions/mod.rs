@@ -1,0 +1,122 @@
+//! Observations: what one source finds wrong, before `service` filters them by ACLs and merges them into conditions.
+//!
+//! Invariant: a cause names no topic or group but that of its scope, and no transactional id.
+
+pub mod kinds;
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::kinds::ConditionKind;
+use super::Broker;
+use crate::types::NodeId;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Observation {
+    pub kind: ConditionKind,
+    /// The nodes that it is about.
+    pub nodes: Vec<NodeId>,
+    pub scope: Scope,
+    /// Of several partitions, that of the first. Empty if the kind says it all.
+    pub cause: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Scope {
+    Cluster,
+    Topic(String),
+    Group(String),
+    Partitions {
+        topic: String,
+        numbers: Vec<i32>,
+    },
+    /// So many, in topics that the caller may not describe.
+    HiddenPartitions(usize),
+}
+
+impl Observation {
+    pub fn new(kind: &ConditionKind, cause: impl Into<String>) -> Self {
+        Self { kind: kind.clone(), nodes: Vec::new(), scope: Scope::Cluster, cause: cause.into() }
+    }
+
+    #[must_use]
+    pub fn on(mut self, node: NodeId) -> Self {
+        self.nodes.push(node);
+        self
+    }
+
+    #[must_use]
+    pub fn about(self, scope: Scope) -> Self {
+        Self { scope, ..self }
+    }
+
+    pub fn topic(&self) -> Option<&str> {
+        match &self.scope {
+            Scope::Topic(topic) | Scope::Partitions { topic, .. } => Some(topic),
+            Scope::Cluster | Scope::Group(_) | Scope::HiddenPartitions(_) => None,
+        }
+    }
+
+    pub fn covers(&self, name: &str, partition: i32) -> bool {
+        matches!(&self.scope, Scope::Partitions { topic, numbers } if topic == name && numbers.contains(&partition))
+    }
+}
+
+/// Keeps one observation for each kind and topic, however many partitions are affected.
+#[derive(Debug, Default)]
+pub struct Observations {
+    all: Vec<Observation>,
+    positions: BTreeMap<(&'static str, String), usize>,
+}
+
+impl Observations {
+    pub fn add(&mut self, observation: Observation) {
+        self.all.push(observation);
+    }
+
+    pub fn add_partition(
+        &mut self,
+        kind: &'static ConditionKind,
+        topic: &str,
+        number: i32,
+        cause: &str,
+    ) {
+        let position = *self.positions.entry((&kind.code, topic.to_owned())).or_insert_with(|| {
+            let scope = Scope::Partitions { topic: topic.to_owned(), numbers: Vec::new() };
+            self.all.push(Observation::new(kind, cause).about(scope));
+            self.all.len() - 1
+        });
+        if let Scope::Partitions { numbers, .. } = &mut self.all[position].scope
+            && numbers.last() != Some(&number)
+        {
+            numbers.push(number);
+        }
+    }
+
+    pub fn into_vec(self) -> Vec<Observation> {
+        self.all
+    }
+}
+
+impl Broker {
+    /// Tiers, backups, links and transactions. Call it on the data runtime.
+    #[doc(hidden)]
+    pub async fn observe(&self, found: &mut Observations) {
+        self.observe_tiers(found);
+        self.observe_links(found);
+        for it in self.hanging_transactions().await {
+            let cause = format!(
+                "no coordinator will end the transaction of producer {}, so read_committed consumers stop at offset {}",
+                it.producer_id, it.first_offset
+            );
+            found.add_partition(&kinds::TRANSACTION_HANGING, &it.topic, it.partition, &cause);
+        }
+    }
+
+    /// As last measured; asks no disk.
+    #[doc(hidden)]
+    pub fn has_full_directory(&self) -> bool {
+        self.logs.full_count() > 0
+    }
+}

@@ -1,0 +1,74 @@
+//! What is wrong with links. A leader reports its stalled copies, and the link coordinator all the rest.
+
+use std::sync::Weak;
+
+use super::View;
+use super::sync::{Subject, SyncStatus};
+use crate::broker::Broker;
+use crate::broker::conditions::{Observation, Observations, Scope, kinds};
+use crate::metadata::link::MirrorState;
+
+/// For each link. `kontiki link describe` has the others.
+const NOTES_MAX: usize = 5;
+
+impl Broker {
+    pub(in crate::broker) fn observe_links(&self, found: &mut Observations) {
+        let view = self.links.view();
+        let is_coordinator = view.image.link_coordinator() == Some(self.node_id());
+        for (link, settings) in &view.mirrors.links {
+            let Ok(running) = self.links.running(&view, link) else { continue };
+            for (id, row) in view.partitions_of(link) {
+                let (kind, cause) = match view.mirrors.state(id) {
+                    Some(MirrorState::Failed) if is_coordinator => {
+                        (&kinds::MIRROR_FAILED, row.failure.clone())
+                    }
+                    Some(MirrorState::Active) => {
+                        let progress = running.progress.lock().get(&id).and_then(Weak::upgrade);
+                        (&kinds::MIRROR_STALLED, progress.and_then(|it| it.lock().problem.clone()))
+                    }
+                    _ => continue,
+                };
+                if let Some((cause, name)) = cause.zip(view.name(id)) {
+                    found.add_partition(
+                        kind,
+                        &name.topic,
+                        name.partition,
+                        &format!("link {link}: {cause}"),
+                    );
+                }
+            }
+            let Some(sync) = is_coordinator.then(|| running.sync.status()).flatten() else {
+                continue;
+            };
+            // After the cut-over, the source may well be gone.
+            if let Some(cause) = sync.source_problem.as_ref().filter(|_| !settings.is_cut_over) {
+                let cause = format!("link {link} cannot read its source: {cause}");
+                found.add(Observation::new(&kinds::LINK_SOURCE_DOWN, cause));
+            }
+            observe_omissions(&view, link, &sync, found);
+        }
+    }
+}
+
+fn observe_omissions(view: &View, link: &str, sync: &SyncStatus, found: &mut Observations) {
+    for note in sync.notes.iter().filter(|it| it.is_problem).take(NOTES_MAX) {
+        let scope = match note.subject.clone() {
+            Subject::Link => Scope::Cluster,
+            Subject::Topic(name) => Scope::Topic(name),
+            Subject::Group(name) => Scope::Group(name),
+        };
+        found.add(
+            Observation::new(&kinds::LINK_INCOMPLETE, format!("link {link}: {note}")).about(scope),
+        );
+    }
+    for (id, row) in view.partitions_of(link) {
+        if let Some(cut_over) = &row.cut_over
+            && view.mirrors.state(id) == Some(MirrorState::Stopped)
+            && sync.source_ends.get(&id).is_some_and(|end| *end > cut_over.offset)
+            && let Some(name) = view.name(id)
+        {
+            let cause = format!("link {link}: the source has records beyond the cut-over");
+            found.add_partition(&kinds::LINK_INCOMPLETE, &name.topic, name.partition, &cause);
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! What is wrong with this broker's bucket, its scheduled backups and the tiered partitions that it leads.
+
+use super::backups::BackupStatus;
+use crate::broker::Broker;
+use crate::broker::conditions::{Observation, Observations, kinds};
+
+/// In addition to two intervals.
+const BACKUP_GRACE_MS: u64 = 600_000;
+
+impl Broker {
+    /// Asks neither a disk nor the bucket.
+    pub(in crate::broker) fn observe_tiers(&self, found: &mut Observations) {
+        let (tiering, node) = (&self.tiering, self.node_id());
+        if tiering.bucket.is_none() && tiering.mark().is_none() {
+            return;
+        }
+        let outage = tiering.bucket_health().and_then(Result::err);
+        if let Some(error) = &outage {
+            let cause = format!("broker {node} cannot use the bucket of tiered storage: {error}");
+            found.add(Observation::new(&kinds::BUCKET_UNUSABLE, cause).on(node));
+        }
+        if let Some(cause) = tiering.backups.status.lock().as_ref().and_then(backup_failure) {
+            found.add(Observation::new(&kinds::BACKUP_FAILING, cause));
+        }
+        let of_all = match tiering.bucket {
+            Some(_) => outage.map(|_| format!("broker {node} cannot use the bucket")),
+            None => Some(format!("broker {node} has no remote.storage.url")),
+        };
+        for partition in self.registry.all().values() {
+            let Some(replica) = partition.tier.get() else { continue };
+            if partition.led_epoch().is_none()
+                || !partition.log().tier().is_some_and(|it| it.is_enabled)
+            {
+                continue;
+            }
+            let name = partition.name();
+            if let Some(cause) = replica.problem().or_else(|| of_all.clone()) {
+                found.add_partition(&kinds::TIER_FAILING, &name.topic, name.partition, &cause);
+            } else if let Some(cause) = replica.upload_obstacle() {
+                found.add_partition(&kinds::TIER_UPLOAD_HELD, &name.topic, name.partition, &cause);
+            }
+        }
+    }
+}
+
+/// Without the error, which may name any topic or group.
+fn backup_failure(status: &BackupStatus) -> Option<String> {
+    if status.problem.is_some() {
+        return Some("the last scheduled backup failed".to_owned());
+    }
+    let age_ms = status.age_ms();
+    (age_ms > status.interval_ms.saturating_mul(2).saturating_add(BACKUP_GRACE_MS))
+        .then(|| format!("no scheduled backup was taken for {} minutes", age_ms / 60_000))
+}

@@ -1,0 +1,116 @@
+//! Limits that refuse clients, or soon will. The texts hold no current figure, so that the log has each once.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use super::{Observation, Observations, kinds};
+use crate::controller::config_limit;
+use crate::metadata::{MetadataImage, partition_limit};
+use crate::types::NodeId;
+use crate::types::quota::Quota;
+
+const REMEMBERED_FOR: Duration = Duration::from_mins(1);
+/// Limits per address can have any number of values.
+const LIMITS_MAX: usize = 16;
+
+/// The recent refusals of one node.
+#[derive(Debug, Default)]
+pub(super) struct Refusals {
+    /// When each limit, as `SETTING=VALUE`, last refused a client.
+    last: BTreeMap<String, Instant>,
+    /// The refusals of each quota, and when that count last rose.
+    counted: BTreeMap<&'static str, (u64, Option<Instant>)>,
+}
+
+impl Refusals {
+    pub(super) fn note(&mut self, limit: &str, now: Instant) {
+        if let Some(last) = self.last.get_mut(limit) {
+            *last = now;
+        } else if self.last.len() < LIMITS_MAX {
+            self.last.insert(limit.to_owned(), now);
+        }
+    }
+
+    pub(super) fn observe(
+        &mut self,
+        node: NodeId,
+        quotas: &[&Quota],
+        now: Instant,
+        found: &mut Observations,
+    ) {
+        let is_recent = |at: Instant| now < at + REMEMBERED_FOR;
+        let refused =
+            |limit: &str| format!("node {node} refused clients in the last minute: {limit}");
+        for quota in quotas {
+            let (count, last) = self.counted.entry(quota.setting).or_default();
+            if quota.refusals() > *count {
+                (*count, *last) = (quota.refusals(), Some(now));
+            }
+            let limit = || format!("{}={}", quota.setting, quota.max);
+            let (kind, cause) =
+                match (last.is_some_and(is_recent), is_near(quota.used(), quota.max)) {
+                    (true, true) => (
+                        &kinds::LIMIT_REACHED,
+                        format!("broker {node} refuses clients: {}", quota.exceeded()),
+                    ),
+                    (true, false) => (&kinds::CLIENTS_REFUSED, refused(&limit())),
+                    (false, true) => (
+                        &kinds::LIMIT_NEAR,
+                        format!("broker {node} uses 90% or more of {}", limit()),
+                    ),
+                    (false, false) => continue,
+                };
+            found.add(Observation::new(kind, cause).on(node));
+        }
+        self.last.retain(|_, at| is_recent(*at));
+        for limit in self.last.keys() {
+            found.add(Observation::new(&kinds::CLIENTS_REFUSED, refused(limit)).on(node));
+        }
+    }
+}
+
+/// These refuse only administrative changes, so they stay warnings.
+pub(super) fn observe_cluster(image: &MetadataImage, found: &mut Observations) {
+    let mut check = |used: usize, max: usize, limit: String| {
+        if is_near(used as u64, max as u64) {
+            let share = if used >= max { "all" } else { "90% or more" };
+            found.add(Observation::new(
+                &kinds::LIMIT_NEAR,
+                format!("the cluster uses {share} of {limit}"),
+            ));
+        }
+    };
+    if let Some((max, _)) = image.partition_limit() {
+        check(image.user_partition_count(), max, format!("{}={max}", partition_limit::NAME));
+    }
+    let max = config_limit::size_max(image);
+    check(config_limit::size(image), max, format!("its {max} bytes for dynamic configs"));
+}
+
+fn is_near(used: u64, max: u64) -> bool {
+    used >= max - max / 10
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::time;
+
+    #[test]
+    fn a_limit_is_an_error_only_while_it_is_full_and_refuses() {
+        let (quota, now) = (Quota::new("max.things", 10), time::now());
+        let mut refusals = Refusals::default();
+        let mut codes = |at| {
+            let mut found = Observations::default();
+            refusals.observe(NodeId(1), &[&quota], at, &mut found);
+            Vec::from_iter(found.into_vec().into_iter().map(|it| it.kind.code)).join(" ")
+        };
+        quota.try_add(8).unwrap();
+        assert_eq!(codes(now), "");
+        quota.try_add(3).unwrap_err();
+        assert_eq!(codes(now), "clients-refused");
+        quota.try_add(2).unwrap();
+        assert_eq!(codes(now), "limit-reached");
+        assert_eq!(codes(now + REMEMBERED_FOR), "limit-near");
+    }
+}

@@ -1,0 +1,174 @@
+//! Gathers the observations of all nodes, and hides the names that the caller may not describe.
+//!
+//! `cluster::conditions` turns them into the list that status, `doctor`, `explain`, the metric and the log show.
+//!
+//! Invariant: a source that does not answer yields `not-checked`, never an empty list.
+
+mod limits;
+mod monitor;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::monitor::Monitor;
+use super::AclOperation::Describe;
+use super::counts::ReplicaSet;
+use super::envelope::ClientCall;
+use super::{BrokerService, RequestContext, Resource, Service};
+pub use crate::broker::conditions::{ConditionKind, Observation, Observations, Scope, kinds};
+use crate::controller::Refusal;
+use crate::controller::envelope::Access;
+use crate::controller::judge::Finding;
+use crate::metadata::MetadataImage;
+use crate::metadata::demotion::Symptom;
+use crate::protocol::envelope::{Message, Schema};
+use crate::types::text::nodes;
+
+/// From a client to any broker.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ObserveCluster {
+    /// Limits the answer to this topic, the controller's findings, and what was not checked.
+    pub topic: Option<String>,
+}
+
+impl Message for ObserveCluster {
+    const SCHEMA: Schema = Schema { name: "ObserveCluster", number: 80, version: 1, level: 7 };
+}
+
+impl ClientCall for ObserveCluster {
+    type Reply = Vec<Observation>;
+
+    fn access(&self) -> Access {
+        self.topic.clone().map_or(Access::Cluster(Describe), |name| Access::Topic(Describe, name))
+    }
+
+    async fn serve(
+        self,
+        service: &BrokerService,
+        context: &RequestContext,
+    ) -> Result<Self::Reply, Refusal> {
+        Ok(Box::pin(service.observe_cluster(context, self.topic.as_deref())).await)
+    }
+}
+
+impl Service {
+    /// What a client's metadata does not show. The caller must have checked the access of [`ObserveCluster`].
+    pub async fn observe_cluster(
+        &self,
+        context: &RequestContext,
+        topic: Option<&str>,
+    ) -> Vec<Observation> {
+        let Some(monitor) = &self.policy.monitor else { return Vec::new() };
+        let mut all = monitor.gather().await;
+        let is_visible = |resource: Resource<'_>| self.allows(context, Describe, resource);
+        if topic.is_some() {
+            all.retain(|it| {
+                it.topic() == topic || is_finding(&it.kind) || it.kind.is(&kinds::NOT_CHECKED)
+            });
+            if !is_visible(Resource::Cluster) {
+                all.iter_mut().for_each(hide_cause);
+            }
+        } else {
+            all.extend(
+                observe_metadata(&self.node.image())
+                    .into_iter()
+                    .filter(|it| it.scope == Scope::Cluster || it.kind.is(&kinds::BELOW_MIN_ISR)),
+            );
+            all.iter_mut().for_each(|it| hide_names(it, is_visible));
+        }
+        all
+    }
+}
+
+/// Partitions, and the limits of the whole cluster.
+pub fn observe_metadata(image: &MetadataImage) -> Vec<Observation> {
+    let mut found = Observations::default();
+    for topic in image.topics.values() {
+        for (number, state) in (0..).zip(&topic.partitions) {
+            if state.leader.known().is_none() {
+                found.add_partition(&kinds::PARTITION_OFFLINE, &topic.name, number, "");
+            } else if ReplicaSet::from(state).is_under_replicated() {
+                found.add_partition(&kinds::UNDER_REPLICATED, &topic.name, number, "");
+                if state.isr.len() < image.min_isr(&topic.name).of(state.settled_count()) {
+                    found.add_partition(&kinds::BELOW_MIN_ISR, &topic.name, number, "");
+                }
+            }
+        }
+    }
+    limits::observe_cluster(image, &mut found);
+    found.into_vec()
+}
+
+/// Whether it is the active controller's judgement. As an error, it blames its node.
+pub fn is_finding(kind: &ConditionKind) -> bool {
+    Symptom::ALL.iter().any(|it| it.code() == kind.code)
+}
+
+fn of_finding(finding: Finding) -> Observation {
+    let Finding { node, symptom, peers, is_blamed, is_demoted, mut cause } = finding;
+    let make = if is_blamed { ConditionKind::blocking_error } else { ConditionKind::warning };
+    if is_demoted {
+        cause += "; it is demoted, and leads only what no other broker can";
+    }
+    let mut found = Observation::new(&make(symptom.code(), symptom.remedy()), cause).on(node);
+    if !is_blamed && symptom == Symptom::BrokenLink {
+        found.nodes.extend(peers);
+    }
+    found
+}
+
+fn hide_names(found: &mut Observation, is_visible: impl Fn(Resource<'_>) -> bool) {
+    let hidden =
+        |noun| (Scope::Cluster, format!("a {noun} that this user may not describe is affected"));
+    (found.scope, found.cause) = match &found.scope {
+        Scope::Partitions { topic, numbers } if !is_visible(Resource::Topic(topic)) => {
+            (Scope::HiddenPartitions(numbers.len()), String::new())
+        }
+        Scope::Topic(name) if !is_visible(Resource::Topic(name)) => hidden("topic"),
+        Scope::Group(name) if !is_visible(Resource::Group(name)) => hidden("group"),
+        _ => return,
+    };
+}
+
+/// Causes have addresses, paths and the names of links.
+fn hide_cause(found: &mut Observation) {
+    let of = if found.nodes.is_empty() {
+        String::new()
+    } else {
+        format!(" at node {}", nodes(&found.nodes))
+    };
+    found.cause = format!("{}{of}; the cause needs Describe on the cluster", found.kind.code);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::monitor::ObserveNode;
+    use super::*;
+    use crate::codec::testing::Golden;
+
+    #[test]
+    fn the_calls_and_their_replies_match_their_golden_bytes() {
+        Golden::new("conditions")
+            .with::<ObserveCluster>("ObserveCluster")
+            .with::<ObserveNode>("ObserveNode")
+            .with::<Observation>("Observation")
+            .with::<Scope>("Scope")
+            .check();
+    }
+
+    #[test]
+    fn a_hidden_name_leaves_the_scope_and_the_cause() {
+        let name = || "payroll".to_owned();
+        let partitions = Scope::Partitions { topic: name(), numbers: vec![0] };
+        for scope in [Scope::Topic(name()), Scope::Group(name()), partitions] {
+            let whole = Observation::new(&kinds::LINK_INCOMPLETE, "payroll failed").about(scope);
+            let mut seen = whole.clone();
+            hide_names(&mut seen, |_| true);
+            assert_eq!(seen, whole);
+            hide_names(&mut seen, |_| false);
+            assert!(
+                seen.kind == whole.kind && !format!("{seen:?}").contains("payroll"),
+                "{seen:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,215 @@
+//! Observes this node, and asks the other nodes for their observations.
+//!
+//! Invariant: observing runs on the data runtime, because it may wait for a partition's lock.
+
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::{join_all, join3};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::runtime::Handle;
+use tokio::time::timeout;
+
+use super::limits::Refusals;
+use super::{Observation, Observations, kinds, of_finding};
+use crate::broker::Broker;
+use crate::controller::Refusal;
+use crate::controller::formats::require_level;
+use crate::net::tls::{Expiry, Tls};
+use crate::net::{BoxFuture, Peers, Reply};
+use crate::protocol::envelope::{FRAME_KIND, Message, Schema, Sealed};
+use crate::protocol::native::Frame;
+use crate::quorum::Quorum;
+use crate::schema::Registry;
+use crate::service::Policy;
+use crate::types::{HostPort, NodeId, time};
+
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Between nodes. Dedicated controllers serve it too, so it is not in the brokers' registry, whose numbers it shares.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct ObserveNode;
+
+impl Message for ObserveNode {
+    const SCHEMA: Schema = Schema { name: "ObserveNode", number: 81, version: 1, level: 7 };
+}
+
+/// Names its sender, because an advertised address can lead to another node.
+type Answer = Result<(NodeId, Vec<Observation>), Refusal>;
+
+#[derive(Debug)]
+pub struct Monitor {
+    node_id: NodeId,
+    quorum: Quorum,
+    /// Connections of its own, opened on first use: a large frame that is lost must not hold up Raft and heartbeats.
+    pub(in crate::service) peers: Peers,
+    data: Handle,
+    /// Held while observing, so that polls do not pile up threads on a hung disk.
+    turn: Arc<tokio::sync::Mutex<()>>,
+    broker: OnceLock<Weak<Broker>>,
+    tls: Arc<[Arc<Tls>]>,
+    schema_registry: Option<Arc<Registry>>,
+    refusals: Mutex<Refusals>,
+}
+
+impl Monitor {
+    pub fn new(
+        node_id: NodeId,
+        policy: &Policy,
+        quorum: Quorum,
+        peers: &Peers,
+        data: Handle,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            node_id,
+            quorum,
+            peers: peers.on(data.clone()),
+            data,
+            turn: Arc::default(),
+            broker: OnceLock::new(),
+            tls: policy.tls.clone(),
+            schema_registry: policy.schema_registry.clone(),
+            refusals: Mutex::default(),
+        })
+    }
+
+    pub fn set_broker(&self, broker: &Arc<Broker>) {
+        self.broker.get_or_init(|| Arc::downgrade(broker));
+    }
+
+    fn broker(&self) -> Option<Arc<Broker>> {
+        self.broker.get()?.upgrade()
+    }
+
+    /// `None` if the frame is another call.
+    pub fn serve(self: &Arc<Self>, frame: &Frame) -> Option<BoxFuture<'static, Reply>> {
+        Sealed::is_in(frame)
+            .then(|| Sealed::from_frame(frame))?
+            .ok()?
+            .open::<ObserveNode>()
+            .ok()?;
+        let this = self.clone();
+        Some(Box::pin(async move { Reply::new(&Answer::Ok((this.node_id, this.observe().await))) }))
+    }
+
+    /// For this node's log and metric. It includes what a health check learns from probes and from the controller.
+    pub async fn observe_alone(self: &Arc<Self>) -> Vec<Observation> {
+        let mut found = self.observe().await;
+        found.extend(self.quorum.own_findings().into_iter().map(of_finding));
+        if self.broker().is_some_and(|it| it.has_full_directory()) {
+            let cause = format!("broker {} is out of disk space, and refuses writes", self.node_id);
+            found.push(Observation::new(&kinds::DISK_FULL, cause).on(self.node_id));
+        }
+        found
+    }
+
+    /// Of the live brokers and the dedicated voters, with the controller's findings.
+    pub(super) async fn gather(self: &Arc<Self>) -> Vec<Observation> {
+        let (image, voters) = (self.quorum.image(), self.quorum.status().voters);
+        if let Err(refusal) = require_level(&image, ObserveNode::SCHEMA.level) {
+            let mut found = self.observe().await;
+            let cause =
+                format!("the conditions of the other nodes are unknown: {}", refusal.message);
+            found.push(Observation::new(&kinds::NOT_CHECKED, cause));
+            return found;
+        }
+        let mut asked = Vec::new();
+        for (id, broker) in &image.brokers {
+            if !broker.fenced && *id != self.node_id {
+                asked.push(self.ask(*id, &broker.registration.endpoints.peer));
+            }
+        }
+        for voter in &voters {
+            if image.broker(voter.node_id).is_none() && voter.node_id != self.node_id {
+                asked.push(self.ask(voter.node_id, &voter.peer));
+            }
+        }
+        let findings = Box::pin(self.quorum.findings(ANSWER_TIMEOUT));
+        let (mut found, others, findings) = join3(self.observe(), join_all(asked), findings).await;
+        found.extend(others.into_iter().flatten());
+        match findings {
+            Ok(findings) => found.extend(findings.into_iter().map(of_finding)),
+            Err(error) => {
+                let cause = format!("the controller's judgement of the nodes is unknown: {error}");
+                found.push(Observation::new(&kinds::NOT_CHECKED, cause));
+            }
+        }
+        found
+    }
+
+    async fn ask(&self, node: NodeId, address: &HostPort) -> Vec<Observation> {
+        let call = Sealed::new(&ObserveNode);
+        let asked =
+            self.peers.call::<_, Answer>(address, FRAME_KIND, &call, Bytes::new(), ANSWER_TIMEOUT);
+        let cause = match asked.await {
+            Ok((Ok((sender, found)), _)) if sender == node => return found,
+            Ok((Ok((sender, _)), _)) => format!("node {sender} answers at its address"),
+            Ok((Err(refusal), _)) => refusal.message,
+            Err(error) => error.to_string(),
+        };
+        let cause =
+            format!("node {} did not get the conditions of node {node}: {cause}", self.node_id);
+        vec![Observation::new(&kinds::NOT_CHECKED, cause).on(node)]
+    }
+
+    async fn observe(self: &Arc<Self>) -> Vec<Observation> {
+        let of_partitions = async {
+            let Some(broker) = self.broker() else { return Some(Observations::default()) };
+            let turn = self.turn.clone().lock_owned().await;
+            let observed = self.data.spawn(async move {
+                let mut found = Observations::default();
+                broker.observe(&mut found).await;
+                drop(turn);
+                found
+            });
+            observed.await.ok()
+        };
+        let observed = timeout(ANSWER_TIMEOUT * 3 / 4, of_partitions).await.ok().flatten();
+        let mut found = observed.unwrap_or_else(|| {
+            let (mut found, node) = (Observations::default(), self.node_id);
+            let cause = format!("broker {node} could not examine its partitions in time: it is overloaded, or a disk hangs");
+            found.add(Observation::new(&kinds::NOT_CHECKED, cause).on(node));
+            found
+        });
+        self.observe_node(&mut found);
+        found.into_vec()
+    }
+
+    /// Limits, certificates and the schema registry.
+    fn observe_node(&self, found: &mut Observations) {
+        let (node, broker) = (self.node_id, self.broker());
+        let quotas =
+            Vec::from_iter(broker.iter().filter_map(|it| it.quotas()).flat_map(|it| it.counted()));
+        self.refusals.lock().observe(node, &quotas, time::now(), found);
+        let mut add = |kind, cause: String| {
+            found.add(Observation::new(kind, format!("node {node}: {cause}")).on(node))
+        };
+        for tls in self.tls.iter() {
+            match tls.expiry() {
+                Some((Expiry::Near, cause)) => add(&kinds::CERTIFICATE_EXPIRING, cause),
+                Some((Expiry::Past, cause)) => add(&kinds::CERTIFICATE_EXPIRED, cause),
+                None => {}
+            }
+            if let Some(cause) = tls.reload_failure() {
+                add(&kinds::TLS_RELOAD_FAILING, cause);
+            }
+        }
+        if let Some(error) = self.schema_registry.as_ref().and_then(|it| it.outage()) {
+            add(
+                &kinds::SCHEMA_REGISTRY_DOWN,
+                format!("the last look-up of a schema failed: {error}"),
+            );
+        }
+    }
+}
+
+impl Policy {
+    /// For a limit that is not a quota of the broker.
+    pub(crate) fn note_refusal(&self, limit: &str) {
+        if let Some(monitor) = &self.monitor {
+            monitor.refusals.lock().note(limit, time::now());
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! A bucket's outage in the verdicts on the cluster.
+
+use std::fs;
+
+use serde_json::json;
+
+use super::{SETTINGS, Site, URL};
+use crate::acls::{self, User};
+use crate::harness::eventually;
+use crate::observability::conditions::condition;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_outage_is_named_everywhere_and_blocks_no_restart() {
+    let mut site = Site::without_topic(&[("remote.backup.interval.ms", "1000")]).await;
+    site.create("");
+    site.write(0..10).await;
+    assert!(site.run("topic list").contains(" B in the bucket"));
+    let away = site.bucket.with_extension("away");
+    fs::rename(&site.bucket, &away).unwrap();
+    let codes = ["bucket-unusable", "tier-failing", "backup-failing"];
+    let status = site
+        .until_printed("cluster status", |it| {
+            it["healthy"] == true
+                && codes.iter().all(|code| condition(it, code)["blocks_stop"] == false)
+        })
+        .await;
+    assert_eq!(condition(&status, "tier-failing")["topics"], json!(["t"]));
+    site.run("broker safe-to-stop 2 --wait");
+    let (code, text) = site.attempt("explain partition t 0", "");
+    assert!(code == 10 && text.contains("[tier-failing]"), "{text}");
+
+    fs::rename(&away, &site.bucket).unwrap();
+    site.until_printed("cluster status", |it| it["conditions"] == json!([])).await;
+    site.cluster.expect_errors("cannot use the bucket");
+    site.cluster.finish();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_user_learns_only_the_names_and_causes_that_it_may_describe() {
+    let home = tempfile::tempdir().unwrap();
+    let url = format!("file://{}/unmounted", home.path().display());
+    let mut cluster = acls::start_with("false", |_, node| {
+        SETTINGS.iter().chain(&[(URL, url.as_str())]).for_each(|(key, value)| node.set(key, value));
+    })
+    .await;
+    let [admin, alice, bob] = ["admin", "alice", "bob"].map(|name| User::new(&cluster, name, 1));
+    admin.run("acl add --user bob --operation describe --cluster", 0, "added");
+    admin.run("acl add --user alice --operation describe --topic payroll", 0, "added");
+    admin.run("topic create payroll --assign 0=3 -c remote.storage.enable=true", 0, "");
+    let status = eventually("the partition is counted", || async {
+        let status = bob.run("cluster status --output json", 0, "");
+        if status.contains("1 partition with failing tiered storage") {
+            Ok(status)
+        } else {
+            Err(status)
+        }
+    })
+    .await;
+    assert!(!status.contains("payroll") && status.contains("unmounted"), "{status}");
+    let told =
+        alice.run("explain partition payroll 0", 10, "the cause needs Describe on the cluster");
+    assert!(!told.contains("unmounted"), "{told}");
+    cluster.expect_errors("cannot use the bucket");
+    cluster.finish();
+}
