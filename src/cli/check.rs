@@ -8,9 +8,9 @@ use clap::Args;
 
 use super::chaos::{FIRST_REGISTER_KEY, FIRST_SHARE_KEY};
 use super::error::Failure;
-use super::output::{Output, table};
+use super::output::{Output, escape, table};
 use super::report_html::{self, milliseconds};
-use crate::checker::{self, Report, Verdict};
+use crate::checker::{self, Judgement, Report, Verdict};
 
 /// Check a recorded history for lost, duplicated, reordered, phantom and diverging records
 #[derive(Debug, Args)]
@@ -40,7 +40,7 @@ pub(super) fn run(args: &CheckArgs) -> Result<(), Failure> {
         Box::new(BufReader::new(file))
     };
     let report =
-        checker::check(lines).map_err(|error| Failure::refused(format!("{name}: {error}")))?;
+        checker::judge(lines).map_err(|error| Failure::refused(format!("{name}: {error}")))?;
     if let Some(path) = &args.html {
         fs::write(path, report_html::page(&report)).map_err(|error| {
             Failure::refused(format!("cannot write {}: {error}", path.display()))
@@ -50,25 +50,29 @@ pub(super) fn run(args: &CheckArgs) -> Result<(), Failure> {
 }
 
 /// Prints the report. Anything but clean is bad news.
-pub(super) fn show(report: &Report, output: Output) -> Result<(), Failure> {
-    let json = serde_json::to_value(report).expect("a report has only string keys");
-    output.print(&json, || to_text(report))?;
-    match report.verdict {
+pub(super) fn show(judgement: &Judgement, output: Output) -> Result<(), Failure> {
+    let json = serde_json::to_value(judgement).expect("a report has only string keys");
+    output.print(&json, || to_text(judgement))?;
+    match judgement.report.verdict {
         Verdict::Clean => Ok(()),
         Verdict::Violated | Verdict::Unknown => Err(Failure::unhealthy()),
     }
 }
 
 /// The verdict in a sentence.
-pub(super) fn sentence(report: &Report) -> &'static str {
-    match report.verdict {
+pub(super) fn sentence(Judgement { report, findings }: &Judgement) -> String {
+    if let (Verdict::Unknown, Some(cause)) = (report.verdict, findings.first()) {
+        return format!("unknown: the run is inconclusive: {}", cause.text);
+    }
+    let sentence = match report.verdict {
         Verdict::Clean => "clean: everything that was acknowledged was read back, once, in order",
         Verdict::Violated => "VIOLATED: the history contains anomalies",
         Verdict::Unknown if !report.counts.has_evidence() => {
             "unknown: no record was acknowledged, so nothing is proved"
         }
         Verdict::Unknown => "unknown: not everything could be read back",
-    }
+    };
+    sentence.to_owned()
 }
 
 /// What was counted and measured, and its names.
@@ -118,7 +122,8 @@ fn partition_name(key: u32) -> String {
     }
 }
 
-fn to_text(report: &Report) -> String {
+fn to_text(judgement: &Judgement) -> String {
+    let Judgement { report, findings } = judgement;
     let availability = &report.availability;
     let seconds = |us: u64| format!("{}.{:03}", us / 1_000_000, us % 1_000_000 / 1000);
     let mut text = table(["measure", "value"], figures(report));
@@ -140,6 +145,10 @@ fn to_text(report: &Report) -> String {
         });
         text += &format!("\n\n{}", table(["anomaly", "count", "examples"], rows));
     }
+    if report.verdict == Verdict::Violated && !findings.is_empty() {
+        let rows = findings.iter().map(|it| [report_html::kind_name(it.kind), it.text.clone()]);
+        text += &format!("\n\n{}", table(["finding", "detail"], rows));
+    }
     if !availability.windows.is_empty() {
         let rows = availability.windows.iter().map(|window| {
             let length = window.end_us - window.begin_us;
@@ -148,7 +157,7 @@ fn to_text(report: &Report) -> String {
         });
         text += &format!("\n\n{}", table(["partition", "gap starts (s)", "for", "during"], rows));
     }
-    format!("{text}\n\n{}", sentence(report))
+    format!("{text}\n\n{}", escape(&sentence(judgement)))
 }
 
 #[cfg(test)]

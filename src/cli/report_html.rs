@@ -5,7 +5,7 @@ use std::fmt::Write;
 use super::chaos::{FIRST_REGISTER_KEY, FIRST_SHARE_KEY};
 use super::check::{figures, sentence};
 use super::report_timeline;
-use crate::checker::{AnomalyKind, Availability, Report, Verdict};
+use crate::checker::{Availability, Judgement, Verdict};
 
 const STYLE: &str = "body{font:14px/1.5 system-ui,sans-serif;margin:2em auto;max-width:70em;color:#222}\
     table{border-collapse:collapse;margin:1em 0}td,th{text-align:left;padding:.2em 1em .2em 0;vertical-align:top}\
@@ -18,19 +18,20 @@ const KEYS: &str = "<p>Hover over a bar or mark for its figures. The history nam
     key N is partition N of the queue topic, key 10000+N of the register topic, and key 20000+N of the share topic.";
 
 /// The whole page.
-pub(super) fn page(report: &Report) -> String {
+pub(super) fn page(judgement: &Judgement) -> String {
     let mut out = String::new();
-    write_page(report, &mut out).expect("writing to a string cannot fail");
+    write_page(judgement, &mut out).expect("writing to a string cannot fail");
     out
 }
 
 /// As JSON names it.
-pub(super) fn kind_name(kind: AnomalyKind) -> String {
+pub(super) fn kind_name(kind: impl serde::Serialize) -> String {
     let name = serde_json::to_value(kind).expect("an enum of names");
     name.as_str().unwrap_or_default().to_owned()
 }
 
-fn write_page(report: &Report, out: &mut String) -> std::fmt::Result {
+fn write_page(judgement: &Judgement, out: &mut String) -> std::fmt::Result {
+    let Judgement { report, findings } = judgement;
     let begin = &report.begin;
     let class = match report.verdict {
         Verdict::Clean => "clean",
@@ -43,7 +44,7 @@ fn write_page(report: &Report, out: &mut String) -> std::fmt::Result {
         out,
         "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><title>{title}</title><style>{STYLE}</style>\
          <h1>{title}</h1><h2 class=\"{class}\">{}</h2>",
-        escape(sentence(report))
+        escape(&sentence(judgement))
     )?;
     let availability = &report.availability;
     out.push_str("<table>");
@@ -55,8 +56,11 @@ fn write_page(report: &Report, out: &mut String) -> std::fmt::Result {
     out.push_str(KEYS);
     write_faults(availability, out)?;
     out.push_str("<h3>Anomalies</h3>");
-    if report.anomalies.is_empty() {
+    if report.anomalies.is_empty() && findings.is_empty() {
         out.push_str("<p>None.");
+    }
+    for finding in findings {
+        write!(out, "<p><b>{}</b> {}", kind_name(finding.kind), escape(&finding.text))?;
     }
     for anomaly in &report.anomalies {
         write!(out, "<h4>{}: {}</h4><ul>", kind_name(anomaly.kind), anomaly.count)?;
@@ -136,7 +140,7 @@ mod tests {
             r#"{"event":"end","keys":[{"key":0,"offset":0}]}"#,
             "\n",
         );
-        let page = page(&checker::check(history.as_bytes()).unwrap());
+        let page = page(&checker::judge(history.as_bytes()).unwrap());
         for expected in
             ["class=\"violated\"", "kill node 2", "lost: 1", "a&lt;b", "node 3 leads in epoch 4"]
         {

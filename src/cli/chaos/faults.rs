@@ -5,10 +5,13 @@ use std::time::Duration;
 use clap::ValueEnum;
 
 use super::act::{Act, Means, name_of};
+use super::barrier::Rule;
 use super::mishaps::Mishap;
+use super::partial::Partial;
 use super::recorder::Recorder;
 use super::replicas::wait_for_all_copies;
 use super::victim::{Ground, Victim};
+use super::witness::{Observation, Witness};
 use crate::checker::{Event, Fault};
 use crate::cli::error::Failure;
 use crate::cli::output::say;
@@ -80,6 +83,24 @@ pub(super) enum FaultKind {
     CloneNodeKillAll,
     /// A running node's key and certificate are replaced; it must serve the new ones
     RotateCertificate,
+    /// Connections to a node's peer port hang; its own connections work
+    ClosePort,
+    /// Connections to a node's peer port are refused; its own connections work
+    RefusePort,
+    /// A node's connections to other nodes hang; theirs to it work
+    NoDialling,
+    /// A node's connections to other nodes are closed at once; theirs to it work
+    RefuseDialling,
+    /// Only the replica streams of a node's followers hang
+    CutReplication,
+    /// A node's peer connections hang at the first write above 1500 bytes
+    DropLarge,
+    /// Only the connections that bring a node the metadata log hang
+    NoMetadata,
+    /// Each disk sync of a node takes 0.4 s longer
+    SlowSync,
+    /// A node is paused for 1.5 s in every 3.5 s
+    Stalls,
 }
 
 /// Each mishap, its fault, and that fault combined with kill-all.
@@ -94,6 +115,21 @@ impl FaultKind {
     pub(super) fn mishap(self) -> Option<Mishap> {
         let found = MISHAPS.iter().find(|(_, alone, combined)| [alone, combined].contains(&&self));
         found.map(|(mishap, ..)| *mishap)
+    }
+
+    pub(super) fn partial(self) -> Option<Partial> {
+        Some(match self {
+            Self::ClosePort => Partial::Network(Rule::Inbound { refuses: false }),
+            Self::RefusePort => Partial::Network(Rule::Inbound { refuses: true }),
+            Self::NoDialling => Partial::Network(Rule::Outbound { refuses: false }),
+            Self::RefuseDialling => Partial::Network(Rule::Outbound { refuses: true }),
+            Self::CutReplication => Partial::Network(Rule::Replication),
+            Self::DropLarge => Partial::Network(Rule::DropLarge),
+            Self::NoMetadata => Partial::Network(Rule::Metadata),
+            Self::SlowSync => Partial::SlowSync,
+            Self::Stalls => Partial::Stalls,
+            _ => return None,
+        })
     }
 
     pub(super) fn with_kill_all(self) -> Option<Self> {
@@ -135,6 +171,16 @@ impl FaultKind {
             | Self::LoseFileKillAll
             | Self::WrongCheckpointKillAll
             | Self::CloneNodeKillAll => (Act::Wipe, Act::Start),
+            // `partial` makes these. Like a pause, they need no volume and accompany no other fault.
+            Self::ClosePort
+            | Self::RefusePort
+            | Self::NoDialling
+            | Self::RefuseDialling
+            | Self::CutReplication
+            | Self::DropLarge
+            | Self::NoMetadata
+            | Self::SlowSync
+            | Self::Stalls => (Act::Pause, Act::Resume),
         }
     }
 
@@ -145,7 +191,9 @@ impl FaultKind {
 
     /// Nodes have to get ready while it lasts, so the network must be well.
     fn is_alone(self) -> bool {
-        self.needs_all_copies() || matches!(self, Self::Membership | Self::RollingRestart)
+        self.needs_all_copies()
+            || self.partial().is_some()
+            || matches!(self, Self::Membership | Self::RollingRestart)
     }
 
     pub(super) fn needs_volumes(self) -> bool {
@@ -158,6 +206,9 @@ impl FaultKind {
 
     /// Why the victim cannot suffer it.
     pub(super) fn cannot(self, victim: &Victim) -> Option<String> {
+        if let Some(partial) = self.partial() {
+            return partial.cannot(victim).map(str::to_owned);
+        }
         if self.mishap().is_some() && matches!(victim.ground, Ground::Foreign { .. }) {
             return Some("it needs the nodes' files; leave --bootstrap out".to_owned());
         }
@@ -185,48 +236,73 @@ impl Drawn {
         victim: &Victim,
         client: &Client,
         recorder: &Recorder,
+        witness: Option<&Witness>,
     ) -> Result<(), Failure> {
         let network = self.network.as_ref().map(|(kind, targets)| (*kind, &targets[..]));
-        let begin_us = recorder.now_us();
-        for (kind, targets) in network.into_iter().chain([(self.kind, &self.targets[..])]) {
+        // The network comes first, also in healing: a node that starts again must be able to get ready.
+        let parts: Vec<_> = network.into_iter().chain([(self.kind, &self.targets[..])]).collect();
+        for (kind, targets) in &parts {
             let at = Duration::from_micros(recorder.now_us()).as_secs_f64();
-            say(format_args!("{at:>7.1} s  {} {}", name_of(&kind), nodes(targets)));
+            say(format_args!("{at:>7.1} s  {} {}", name_of(kind), nodes(targets)));
         }
-        let (begin, heal) = self.kind.acts();
         if self.kind == FaultKind::RollingRestart {
-            for id in &self.targets {
-                let stopped = victim.act_on_all(begin, &[*id], client).await;
-                let started = victim.act_on_all(heal, &[*id], client).await;
-                stopped.and(started)?;
+            let ((begin, heal), begin_us) = (self.kind.acts(), recorder.now_us());
+            for id in self.targets.chunks(1) {
+                let mut observation = Observation::prepare(witness, begin, id).await?;
+                let stopped =
+                    observation.confirm(Box::pin(victim.act_on_all(begin, id, client))).await;
+                let started = victim.act_on_all(heal, id, client).await;
+                stopped.and(started.map_err(not_undone(self.kind, id)))?;
+                observation.confirm_undone().await.map_err(not_undone(self.kind, id))?;
                 // As anybody does who restarts a cluster.
                 wait_for_all_copies(&client.admin(), victim, None).await?;
             }
             record(recorder, self.kind, &self.targets, begin_us);
             return Ok(());
         }
+        let mut observations = Vec::new();
+        for &(kind, targets) in &parts {
+            observations.push(Observation::prepare(witness, kind.acts().0, targets).await?);
+        }
+        let (begin_us, mut happened) = (recorder.now_us(), 0);
         let breaking = async {
-            if let Some((kind, targets)) = network {
-                victim.act_on_all(kind.acts().0, targets, client).await?;
+            for (&(kind, targets), observation) in parts.iter().zip(&mut observations) {
+                let acting = Box::pin(victim.act_on_all(kind.acts().0, targets, client));
+                observation.confirm(acting).await?;
+                happened += 1;
             }
-            victim.act_on_all(begin, &self.targets, client).await?;
             tokio::time::sleep(self.lasts).await;
             Ok(())
         };
         // What failed may have been done in part: all is healed, whatever happens.
         let mut done = breaking.await;
-        // Who starts again must be able to get ready.
-        if let Some((kind, targets)) = network {
-            done = done.and(victim.act_on_all(kind.acts().1, targets, client).await);
-            record(recorder, kind, targets, begin_us);
+        let mut all_healed = Ok(());
+        for (index, &(kind, targets)) in parts.iter().enumerate() {
+            let heal = kind.acts().1;
+            let healed = victim.act_on_all(heal, targets, client).await;
+            if let (Act::CheckCertificate, Ok(()), Err(failure)) = (heal, &done, &healed) {
+                recorder.record_violation(&format!("after {}: {failure}", name_of(&kind)));
+                done = healed;
+            } else {
+                all_healed = all_healed.and(healed.map_err(not_undone(kind, targets)));
+            }
+            if index < happened {
+                record(recorder, kind, targets, begin_us);
+            }
         }
-        let healed = victim.act_on_all(heal, &self.targets, client).await;
-        if let (Act::CheckCertificate, Ok(()), Err(failure)) = (heal, &done, &healed) {
-            recorder.record_violation(&format!("after {}: {failure}", name_of(&self.kind)));
+        if all_healed.is_ok() {
+            for ((kind, targets), observation) in parts.into_iter().zip(observations) {
+                done =
+                    done.and(observation.confirm_undone().await.map_err(not_undone(kind, targets)));
+            }
         }
-        done = done.and(healed);
-        record(recorder, self.kind, &self.targets, begin_us);
-        done
+        done.and(all_healed)
     }
+}
+
+fn not_undone(kind: FaultKind, targets: &[i32]) -> impl Fn(Failure) -> Failure {
+    let fault = format!("{} of {}", name_of(&kind), nodes(targets));
+    move |why| Failure::refused(format!("{fault} could not be undone: {why}"))
 }
 
 fn record(recorder: &Recorder, kind: FaultKind, targets: &[i32], begin_us: u64) {
@@ -338,7 +414,7 @@ mod tests {
         let (lasts, rest) = (Duration::ZERO, Duration::ZERO);
         let drawn = Drawn { kind, targets: vec![2, 3], network: None, lasts, rest };
         let recorder = Recorder::create(&path("history")).unwrap();
-        drawn.inflict(&victim, &Client::of_nobody(), &recorder).await.unwrap_err();
+        drawn.inflict(&victim, &Client::of_nobody(), &recorder, None).await.unwrap_err();
         assert!(path("resumed-2").exists() && path("resumed-3").exists());
     }
 

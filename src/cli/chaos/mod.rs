@@ -9,6 +9,7 @@
 
 mod act;
 mod audit;
+mod barrier;
 mod clone;
 mod disks;
 mod faults;
@@ -16,6 +17,8 @@ mod load;
 mod mishaps;
 mod mixed;
 mod network;
+mod partial;
+mod probe;
 mod recorder;
 mod replicas;
 mod rotation;
@@ -23,6 +26,7 @@ mod tamper;
 mod victim;
 mod volume;
 mod watch;
+mod witness;
 
 use std::fs::{self, File};
 use std::io::BufReader;
@@ -42,18 +46,20 @@ use self::load::{FINISH_MAX, Load, Plan, Workload};
 pub(super) use self::load::{FIRST_REGISTER_KEY, FIRST_SHARE_KEY};
 use self::mishaps::Mishaps;
 use self::network::Network;
+use self::partial::Inquiry;
 use self::recorder::Recorder;
 use self::replicas::{Target, compare_replicas, wait_for_all_copies};
 use self::victim::{Dev, Ground, Own, Victim, blocking};
+use self::witness::Witness;
 use super::check;
-use super::pairs::parse_pair;
 use super::connect::read_command_config;
 use super::dev::Secrets;
 use super::error::Failure;
 use super::moment::age_ms;
 use super::output::{Output, Progress, count, say};
+use super::pairs::parse_pair;
 use super::report_html;
-use crate::checker::{self, Begin, Event};
+use crate::checker::{self, Begin, Event, FindingKind, Judgement, Verdict};
 use crate::client::{Client, ClientConfig, Protocol, Security};
 use crate::types::tasks::boxed;
 use crate::types::{random, time};
@@ -61,7 +67,7 @@ use crate::types::{random, time};
 /// Inject faults into a cluster under load and check the clients' history
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  kontiki chaos --duration 2m\n  kontiki chaos --workload mixed --duration 10m\n  kontiki chaos --secure --faults kill,rotate-certificate\n  kontiki chaos --faults kill,pause --seed 7 --out chaos-7\n  kontiki chaos --times 30 --faults kill,pause --target leader\n  kontiki chaos --faults restore-old-copy,lose-file,wrong-checkpoint,clone-node,kill-all\n  kontiki chaos --bootstrap db1:9092 --node 1 --node 2 --node 3 --command 'kill=ssh db{} pkill -9 kontiki' --command 'start=ssh db{} systemctl start kontiki'\n\nCtrl-C stops the faults; a second Ctrl-C stops the final read.\nExit codes: 0 clean, 10 anomalies found or the final read is incomplete."
+    after_help = "Examples:\n  kontiki chaos --duration 2m\n  kontiki chaos --workload mixed --duration 10m\n  kontiki chaos --secure --faults kill,rotate-certificate\n  kontiki chaos --faults kill,pause --seed 7 --out chaos-7\n  kontiki chaos --times 30 --faults kill,pause --target leader\n  kontiki chaos --faults restore-old-copy,lose-file,wrong-checkpoint,clone-node,kill-all\n  kontiki chaos --bootstrap db1:9092 --node 1 --node 2 --node 3 --command 'kill=ssh db{} pkill -9 kontiki' --command 'start=ssh db{} systemctl start kontiki'\n\nCtrl-C stops the faults; a second Ctrl-C stops the final read.\nExit codes: 0 clean, 10 anomalies found or the final read is incomplete, 1 a fault did not happen or could not be undone."
 )]
 pub(super) struct ChaosArgs {
     /// How long to inject faults: 90s, 30m, 2h
@@ -76,9 +82,12 @@ pub(super) struct ChaosArgs {
     /// Faults to inject, such as kill,pause,cut; --help lists them all
     #[arg(long, value_name = "FAULT,...", value_delimiter = ',', default_value = "all", value_parser = parse_fault, long_help = faults_help())]
     faults: Vec<Option<FaultKind>>,
-    /// How long a damaged or cloned node, or the cluster of --workload mixed, may take for each step of healing before that is a violation; at most 5m
+    /// How long a node or the cluster may take for each step of healing after a fault; at most 5m
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = parse_heal_timeout)]
     heal_timeout: Duration,
+    /// How long after a partial fault begins all partitions must take writes and the status must name the node
+    #[arg(long, value_name = "TIME", default_value = PROGRESS_TIMEOUT, value_parser = parse_duration, conflicts_with = "bootstrap")]
+    progress_timeout: Duration,
     /// Random seed; the same seed repeats the same faults
     #[arg(long)]
     seed: Option<u64>,
@@ -142,6 +151,7 @@ pub(super) struct ChaosArgs {
     output: Output,
 }
 
+const PROGRESS_TIMEOUT: &str = "30s";
 /// Between two changes of the bar.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a node that was cut off may take to learn what it missed.
@@ -181,6 +191,12 @@ pub(super) async fn run(args: ChaosArgs) -> Result<(), Failure> {
         torment(&args, seed, workloads, &mut victim, &kinds, access, &recorder).await
     };
     let done = running.await;
+    if let Err(why) = &done
+        && recorder.has_begun()
+        && !recorder.has_violation()
+    {
+        recorder.record_finding(FindingKind::Inconclusive, &why.to_string());
+    }
     recorder.finish().map_err(cannot)?;
     if done.is_err() && fs::metadata(&history).is_ok_and(|history| history.len() == 0) {
         // It never began, and shall not keep the next run from this directory.
@@ -188,7 +204,13 @@ pub(super) async fn run(args: ChaosArgs) -> Result<(), Failure> {
         return done;
     }
     // Also when the run broke off: what its clients saw until then counts.
-    match (judge(&history, &out.join("report.html"), args.output), done) {
+    let judgement = judge(&history, &out.join("report.html"))?;
+    let report = &judgement.report;
+    let is_history_clean = report.verdict != Verdict::Violated
+        && report.is_read_to_end
+        && report.counts.has_evidence();
+    match (check::show(&judgement, args.output), done) {
+        (_, Err(why)) if is_history_clean => Err(why),
         (Err(verdict), Err(why)) => {
             why.report();
             Err(verdict)
@@ -296,17 +318,17 @@ fn peers(nodes: u16, base_port: u16) -> Vec<(i32, SocketAddr)> {
     (1..=nodes).map(|id| (i32::from(id), (Ipv4Addr::LOCALHOST, port(id)).into())).collect()
 }
 
-fn judge(history: &Path, page: &Path, output: Output) -> Result<(), Failure> {
+fn judge(history: &Path, page: &Path) -> Result<Judgement, Failure> {
     let cannot = |path: &Path| {
         let name = path.display().to_string();
         move |error: String| Failure::refused(format!("{name}: {error}"))
     };
     let file = File::open(history).map_err(|error| cannot(history)(error.to_string()))?;
     let report =
-        checker::check(BufReader::new(file)).map_err(|error| cannot(history)(error.to_string()))?;
+        checker::judge(BufReader::new(file)).map_err(|error| cannot(history)(error.to_string()))?;
     fs::write(page, report_html::page(&report)).map_err(|error| cannot(page)(error.to_string()))?;
     say(format_args!("history {}\nreport  {}", history.display(), page.display()));
-    check::show(&report, output)
+    Ok(report)
 }
 
 fn foreign(args: &ChaosArgs) -> Result<Victim, Failure> {
@@ -409,7 +431,7 @@ async fn torment(
     let watching = tokio::spawn(boxed(watch::watch(watcher, watched.collect(), recorder.clone())));
     let broken = break_until_end(args, seed, victim, kinds, &load, &client, &mut interrupts).await;
     victim.calm();
-    say("healed; reading everything back");
+    say(if broken.is_ok() { "healed; reading everything back" } else { "reading everything back" });
     let admin = client.admin();
     let last_look = async {
         tokio::time::sleep(SETTLE).await;
@@ -417,7 +439,11 @@ async fn torment(
         if broken.is_ok() {
             done = wait_for_all_copies(&admin, victim, Some(&topics)).await;
         }
-        let within = if recorder.has_violation() { FINISH_VIOLATED_MAX } else { FINISH_MAX };
+        let within = match (recorder.has_violation(), &broken) {
+            (true, _) => FINISH_VIOLATED_MAX,
+            (false, Err(_)) => args.heal_timeout.max(FINISH_VIOLATED_MAX),
+            (false, Ok(())) => FINISH_MAX,
+        };
         if let Err(why) = load.finish(within).await {
             say(format_args!("the final read is incomplete: {why}"));
         } else if victim.is_native && broken.is_ok() && done.is_ok() {
@@ -453,6 +479,11 @@ async fn break_until_end(
         mishaps = Mishaps::prepare(args, seed, victim, &load.plan, &load.recorder).await?;
     }
     let admin = client.admin();
+    let mut witness = None;
+    if args.bootstrap.is_some() {
+        let (security, voters) = (load.plan.security.clone(), victim.voters.clone());
+        witness = Some(Witness::new(admin.clone(), security, voters, args.heal_timeout).await?);
+    }
     let progress = async {
         let progress = Progress::start(None, "records acknowledged");
         let mut shown = 0;
@@ -465,7 +496,7 @@ async fn break_until_end(
     };
     let mut turns = args.times.map(|times| by_turns(kinds, &victim.ids, times).into_iter());
     let faults = async {
-        let mut rest = Duration::ZERO;
+        let (mut rest, mut has_injected) = (Duration::ZERO, false);
         loop {
             tokio::select! {
                 biased; // No fault comes after it.
@@ -481,6 +512,11 @@ async fn break_until_end(
                 None => None,
             };
             let Some(mut drawn) = drawn else { break };
+            rest = drawn.rest;
+            // All nodes but one, of a single node.
+            if drawn.targets.is_empty() {
+                continue;
+            }
             let is_careful = drawn.kind.needs_all_copies() || args.times.is_some();
             if is_careful {
                 wait_for_all_copies(&admin, victim, None).await?;
@@ -489,16 +525,22 @@ async fn break_until_end(
                 let found = args.target.find(&admin, &load.first_topic(), victim).await?;
                 *target = found.unwrap_or(*target);
             }
-            match mishaps.as_mut().zip(drawn.kind.mishap()) {
-                Some((mishaps, mishap)) => Box::pin(mishaps.inflict(mishap, &drawn)).await?,
-                None => drawn.inflict(victim, client, &load.recorder).await?,
+            if let Some((mishaps, mishap)) = mishaps.as_mut().zip(drawn.kind.mishap()) {
+                Box::pin(mishaps.inflict(mishap, &drawn)).await?;
+            } else if let (Some(partial), Ground::Own(own)) = (drawn.kind.partial(), &victim.ground)
+            {
+                Box::pin(Inquiry::run(args, own, load, partial, &drawn)).await?;
+            } else {
+                Box::pin(drawn.inflict(victim, client, &load.recorder, witness.as_ref())).await?;
             }
             if is_careful {
                 wait_for_all_copies(&admin, victim, None).await?;
             }
-            rest = drawn.rest;
+            has_injected = true;
         }
-        Ok(())
+        // `--times 0` asks for a run without faults.
+        let is_done = has_injected || args.times == Some(0);
+        is_done.then_some(()).ok_or_else(|| Failure::refused("no fault was injected"))
     };
     tokio::select! {
         done = faults => done,

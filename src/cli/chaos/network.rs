@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use super::barrier::{Barrier, Flow, Rule};
 use crate::cli::dev::apart;
 use crate::cli::error::Failure;
 use crate::types::tasks::boxed;
@@ -36,11 +37,13 @@ struct Link {
 
 /// Directions: from a node, to a node.
 type Links = BTreeMap<(i32, i32), watch::Sender<Link>>;
+type Barriers = watch::Receiver<Vec<Barrier>>;
 
 /// The proxies end with it. Clones act on the same network.
 #[derive(Debug, Clone)]
 pub(super) struct Network {
     links: Arc<Links>,
+    barriers: watch::Sender<Vec<Barrier>>,
     _proxies: Arc<JoinSet<()>>,
 }
 
@@ -55,11 +58,12 @@ impl Network {
             }
         }
         let links = Arc::new(links);
+        let barriers = watch::Sender::new(Vec::new());
         let mut proxies = JoinSet::new();
         for &(id, node) in peers {
             let seen_at = apart::seen_at(u16::try_from(id).unwrap_or(u16::MAX));
-            let proxy =
-                Proxy { id, seen_at: (seen_at, node.port()).into(), node, links: links.clone() };
+            let (links, barriers) = (links.clone(), barriers.subscribe());
+            let proxy = Proxy { id, seen_at: (seen_at, node.port()).into(), node, links, barriers };
             // Now, so that an address in use is said at once.
             let listener = proxy.listen().map_err(|error| {
                 Failure::refused(format!(
@@ -69,7 +73,7 @@ impl Network {
             })?;
             proxies.spawn(boxed(proxy.run(listener)));
         }
-        Ok(Self { links, _proxies: Arc::new(proxies) })
+        Ok(Self { links, barriers, _proxies: Arc::new(proxies) })
     }
 
     /// Nothing passes from any of `from` to any of `to`.
@@ -82,7 +86,17 @@ impl Network {
         self.change(from, to, |link| link.delay = delay);
     }
 
+    pub(super) fn bar(&self, node: i32, rule: Rule) {
+        self.barriers.send_modify(|barriers| barriers.push(Barrier::new(node, rule)));
+    }
+
+    /// Whether every barrier has stopped some traffic.
+    pub(super) fn has_barred(&self) -> bool {
+        self.barriers.borrow().iter().all(Barrier::has_matched)
+    }
+
     pub(super) fn heal(&self) {
+        self.barriers.send_modify(Vec::clear);
         for link in self.links.values() {
             link.send_replace(Link::default());
         }
@@ -104,6 +118,7 @@ struct Proxy {
     seen_at: SocketAddr,
     node: SocketAddr,
     links: Arc<Links>,
+    barriers: Barriers,
 }
 
 impl Proxy {
@@ -117,10 +132,12 @@ impl Proxy {
     async fn run(self, listener: TcpListener) {
         let mut open = Some(listener);
         let mut connections = JoinSet::new();
+        let mut barriers = self.barriers.clone();
+        let is_closed = |all: &Vec<Barrier>| all.iter().any(|it| it.closes_port_of(self.id));
         loop {
             let Some(listener) = &open else {
                 sleep(RETRY).await;
-                if TcpStream::connect(self.node).await.is_ok() {
+                if !is_closed(&barriers.borrow()) && TcpStream::connect(self.node).await.is_ok() {
                     // The address was ours a moment ago. If it is not now, the next look tries again.
                     open = self.listen().ok();
                 }
@@ -133,6 +150,7 @@ impl Proxy {
                 },
                 // A connection that ended may have ended with the node.
                 Some(_) = connections.join_next() => TcpStream::connect(self.node).await.is_err(),
+                () = async { drop(barriers.wait_for(is_closed).await) } => true,
             };
             if is_gone {
                 open = None;
@@ -159,11 +177,14 @@ impl Proxy {
         }
         let (read, write) = stream.into_split();
         let (node_read, node_write) = node.into_split();
+        let (to, barriers) = (self.id, self.barriers.clone());
         connections.spawn(boxed(async move {
+            let (flow, mut refusals) = (Flow::new(from, to), barriers.clone());
             // Either end ends both.
             tokio::select! {
-                () = pump(read, node_write, there) => {}
-                () = pump(node_read, write, back) => {}
+                () = pump(read, node_write, there, barriers.clone(), &flow, to) => {}
+                () = pump(node_read, write, back, barriers.clone(), &flow, from) => {}
+                _ = refusals.wait_for(|all| all.iter().any(|it| it.refuses(&flow))) => {}
             }
         }));
         false
@@ -177,13 +198,26 @@ fn node_of(source: IpAddr) -> Option<i32> {
 }
 
 /// Until one end closes. Nothing is read while the link is cut, and what was read then is kept.
-async fn pump(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut link: watch::Receiver<Link>) {
+async fn pump(
+    mut from: OwnedReadHalf,
+    mut to: OwnedWriteHalf,
+    mut link: watch::Receiver<Link>,
+    mut barriers: Barriers,
+    flow: &Flow,
+    receiver: i32,
+) {
     let mut chunk = vec![0; CHUNK_SIZE];
     loop {
         if link.wait_for(|link| !link.is_cut).await.is_err() {
             return;
         }
-        let Ok(size @ 1..) = from.read(&mut chunk).await else { return };
+        let size = from.read(&mut chunk).await.unwrap_or(0);
+        flow.inspect(receiver, &chunk[..size]);
+        // A barrier also holds back the end of a connection.
+        let is_open = |all: &Vec<Barrier>| !all.iter().any(|it| it.holds(flow, size));
+        if barriers.wait_for(is_open).await.is_err() || size == 0 {
+            return;
+        }
         let delay = link.borrow().delay;
         if !delay.is_zero() {
             sleep(delay).await;

@@ -9,7 +9,7 @@ use std::time::Instant;
 use parking_lot::Mutex;
 use serde::Serialize;
 
-use crate::checker::{CLUSTER_KEY, Event, ShareEvent};
+use crate::checker::{CLUSTER_KEY, Event, FindingKind, ShareEvent};
 use crate::types::time;
 
 /// Share it by cloning. Times are microseconds since it was made.
@@ -25,12 +25,13 @@ struct State {
     /// The first failure: a history with holes must not be judged.
     failed: Option<io::Error>,
     has_violation: bool,
+    has_begun: bool,
 }
 
 impl Recorder {
     pub(super) fn create(path: &Path) -> io::Result<Self> {
         let file = BufWriter::new(File::create(path)?);
-        let state = State { file, failed: None, has_violation: false };
+        let state = State { file, failed: None, has_violation: false, has_begun: false };
         Ok(Self { started: time::now(), file: Arc::new(Mutex::new(state)) })
     }
 
@@ -48,6 +49,7 @@ impl Recorder {
 
     fn write(&self, event: &impl Serialize) {
         let mut state = self.file.lock();
+        state.has_begun = true;
         let written = serde_json::to_writer(&mut state.file, event).map_err(io::Error::from);
         let written = written.and_then(|()| state.file.write_all(b"\n"));
         if let Err(error) = written {
@@ -59,6 +61,15 @@ impl Recorder {
     pub(super) fn record_violation(&self, problem: &str) {
         self.record(&Event::Replicas { key: CLUSTER_KEY, problems: vec![problem.to_owned()] });
         self.file.lock().has_violation = true;
+    }
+
+    pub(super) fn record_finding(&self, kind: FindingKind, text: &str) {
+        self.write(&serde_json::json!({ "event": "finding", "kind": kind, "text": text }));
+        self.file.lock().has_violation |= kind != FindingKind::Inconclusive;
+    }
+
+    pub(super) fn has_begun(&self) -> bool {
+        self.file.lock().has_begun
     }
 
     pub(super) fn has_violation(&self) -> bool {

@@ -188,6 +188,17 @@ impl Own {
         }
     }
 
+    pub(super) async fn delay_syncs(&self, id: i32, delay_ms: u64) -> Result<(), Failure> {
+        self.ask(Request::new(Verb::DelaySyncs { delay_ms }, Some(id))).await.map(drop)
+    }
+
+    pub(super) async fn pid(&self, id: i32) -> Result<Pid, Failure> {
+        let status = self.ask(Request::new(Verb::Status, None)).await?;
+        let node = status["nodes"].as_array().into_iter().flatten().find(|node| node["id"] == id);
+        let pid = node.and_then(|node| Pid::from_raw(node["pid"].as_u64()?.try_into().ok()?));
+        pid.ok_or_else(|| Failure::refused(format!("node {id} is not running")))
+    }
+
     async fn act_on_disk(&self, act: Act, id: i32) -> Result<(), Failure> {
         let disks = self.disks.clone().map_err(Failure::refused)?;
         blocking(move || {
@@ -312,6 +323,8 @@ fn run(command: &str) -> Result<(), Failure> {
     let mut shell = Command::new("sh");
     // Ctrl-C ends the faults, not the command that heals one.
     shell.args(["-c", command]).stdin(Stdio::null()).process_group(0);
+    // Standard output is for the report.
+    shell.stdout(io::stderr());
     match shell.status() {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(Failure::refused(format!("`{command}` failed with {status}"))),

@@ -106,9 +106,17 @@ impl Child {
 
     /// Of its wall clock, in seconds.
     pub(super) fn shift_clock(&mut self, shift_s: i64) -> io::Result<()> {
+        self.tell(&shift_s.saturating_mul(1000).to_string())
+    }
+
+    pub(super) fn delay_syncs(&mut self, delay_ms: u64) -> io::Result<()> {
+        self.tell(&format!("{}{delay_ms}", crate::cli::lifeline::SYNC_DELAY))
+    }
+
+    fn tell(&mut self, line: &str) -> io::Result<()> {
         let lifeline = self.process.as_mut().and_then(|process| process.stdin.as_mut());
         let lifeline = lifeline.ok_or(io::ErrorKind::BrokenPipe)?;
-        writeln!(lifeline, "{}", shift_s.saturating_mul(1000))
+        writeln!(lifeline, "{line}")
     }
 
     pub(super) fn stop(&mut self) {

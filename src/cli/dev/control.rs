@@ -29,6 +29,7 @@ pub(in crate::cli) enum Command {
     Start,
     Stop,
     Clock,
+    DelaySyncs { delay_ms: u64 },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

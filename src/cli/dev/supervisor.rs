@@ -245,6 +245,7 @@ impl Supervisor {
             Command::Resume => state == State::Paused,
             Command::Pause => matches!(state, State::Starting | State::Running),
             Command::Kill | Command::Stop | Command::Clock => child.is_alive(),
+            Command::DelaySyncs { .. } => child.is_alive(),
         };
         if !can {
             return Err(match state {
@@ -258,6 +259,9 @@ impl Supervisor {
             Command::Resume => child.resume(),
             Command::Kill => child.kill(),
             Command::Stop => child.stop(),
+            Command::DelaySyncs { delay_ms } => child
+                .delay_syncs(delay_ms)
+                .map_err(|error| format!("cannot reach node {id}: {error}"))?,
             Command::Clock => child
                 .shift_clock(request.shift_s)
                 .map_err(|error| format!("cannot reach node {id}: {error}"))?,

@@ -30,6 +30,7 @@ mod schema;
 pub mod settings;
 #[cfg(feature = "simulation")]
 pub mod simulation;
+pub mod sync_delay;
 pub mod tasks;
 pub mod text;
 pub mod text_file;

@@ -13,6 +13,7 @@ use std::path::Path;
 
 use super::{Error, Result};
 use crate::types::metrics::LOG_SYNCS;
+use crate::types::sync_delay;
 
 #[cfg(any(test, feature = "testing", feature = "simulation"))]
 #[expect(clippy::unwrap_used, clippy::len_without_is_empty, reason = "it serves tests only")]
@@ -160,7 +161,7 @@ pub(super) fn copy_time(original: &File, path: &Path) -> Result<()> {
 /// Makes the content of the file at `path` durable; its name is [`sync_dir`]'s.
 pub(super) fn sync(file: &File, path: &Path) -> Result<()> {
     LOG_SYNCS
-        .time(|| door(path, Op::Sync(file), || file.sync_data()))
+        .time(|| door(path, Op::Sync(file), || sync_delay::before(|| file.sync_data())))
         .map_err(Error::io("sync", path))
 }
 
@@ -175,7 +176,7 @@ pub(super) fn sync_if_exists(path: &Path) -> Result<()> {
 
 /// Makes the names in a directory durable.
 pub(super) fn sync_dir(path: &Path) -> Result<()> {
-    door(path, Op::SyncDir, || File::open(path).and_then(|dir| dir.sync_all()))
+    door(path, Op::SyncDir, || File::open(path).and_then(|dir| sync_delay::before(|| dir.sync_all())))
         .map_err(Error::io("sync directory", path))
 }
 
@@ -192,7 +193,7 @@ pub(super) fn sync_file_system(dir: &File, path: &Path) -> Result<bool> {
     // Without a journal, ext4 may write inodes after the call's flush of the disk's cache, so a second flush must follow.
     let act = || rustix::fs::syncfs(dir).map_err(io::Error::from).and_then(|()| dir.sync_all());
     LOG_SYNCS
-        .time(|| door(path, Op::SyncFileSystem, act))
+        .time(|| door(path, Op::SyncFileSystem, || sync_delay::before(act)))
         .map_err(Error::io("sync the file system of", path))?;
     Ok(true)
 }

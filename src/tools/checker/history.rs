@@ -24,6 +24,7 @@ use std::io::{self, BufRead};
 
 use serde::{Deserialize, Serialize};
 
+use super::finding::Finding;
 use super::share::ShareEvent;
 
 /// Of the format.
@@ -220,31 +221,40 @@ pub enum HistoryError {
 
 /// The events of a file. A last line without an end was cut off with the process that wrote it, and is left out.
 /// The `share-` lines of a share group are not [`Event`]s: only [`check`](super::check) takes them.
+/// `finding` lines are skipped here, and count only there.
 pub fn read(lines: impl BufRead) -> impl Iterator<Item = Result<Event, HistoryError>> {
-    read_with(lines, parse)
+    let events = read_with(lines, |line, number| match parse(line, number) {
+        Err(_) if tag(line) == "finding" => Ok(None),
+        parsed => parsed.map(Some),
+    });
+    events.filter_map(Result::transpose)
 }
 
 pub(super) enum Line {
     Event(Event),
     Share(ShareEvent),
+    Finding(Finding),
 }
 
-/// As [`read`], with the lines of a share group.
+/// As [`read`], with the lines of a share group and the findings.
 pub(super) fn read_all(lines: impl BufRead) -> impl Iterator<Item = Result<Line, HistoryError>> {
+    read_with(lines, |line, number| {
+        let other = match parse(line, number) {
+            Err(_) if tag(line).starts_with("share-") => serde_json::from_str(line).map(Line::Share),
+            Err(_) if tag(line) == "finding" => serde_json::from_str(line).map(Line::Finding),
+            parsed => return parsed.map(Line::Event),
+        };
+        other.map_err(|source| HistoryError::Malformed { line: number, source })
+    })
+}
+
+/// Empty if the line has none.
+fn tag(line: &str) -> String {
     #[derive(Deserialize)]
     struct Tag {
         event: String,
     }
-    read_with(lines, |line, number| {
-        let is_share =
-            || serde_json::from_str::<Tag>(line).is_ok_and(|it| it.event.starts_with("share-"));
-        match parse(line, number) {
-            Err(_) if is_share() => serde_json::from_str(line)
-                .map(Line::Share)
-                .map_err(|source| HistoryError::Malformed { line: number, source }),
-            parsed => parsed.map(Line::Event),
-        }
-    })
+    serde_json::from_str::<Tag>(line).map(|it| it.event).unwrap_or_default()
 }
 
 fn read_with<T>(

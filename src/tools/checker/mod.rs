@@ -10,6 +10,7 @@
 
 mod admin;
 mod availability;
+mod finding;
 mod history;
 mod key;
 #[cfg(test)]
@@ -25,6 +26,7 @@ use std::collections::BTreeMap;
 use std::io::BufRead;
 
 pub use availability::{Availability, Disturbance, Second, Window};
+pub use finding::{Finding, FindingKind, Judgement};
 pub use history::{
     AdminOp, Balance, Begin, Event, Fault, HistoryError, KeyEnd, Leader, Outcome, Poll, Put, Read,
     Send, TopicState, VERSION, read,
@@ -47,14 +49,20 @@ pub const CLUSTER_KEY: u32 = u32::MAX;
 
 /// Judges a whole history. Needs memory for each record, about a hundred bytes.
 pub fn check(lines: impl BufRead) -> Result<Report, HistoryError> {
-    let mut checker = Checker::default();
+    judge(lines).map(|judgement| judgement.report)
+}
+
+/// As [`check`], with the findings of the run.
+pub fn judge(lines: impl BufRead) -> Result<Judgement, HistoryError> {
+    let (mut checker, mut findings) = (Checker::default(), Vec::new());
     for line in history::read_all(lines) {
         match line? {
             Line::Event(event) => checker.add(event),
             Line::Share(event) => checker.add_share(event),
+            Line::Finding(finding) => findings.push(finding),
         }
     }
-    checker.finish()
+    Ok(Judgement::new(checker.finish()?, findings))
 }
 
 /// Takes the events of a history as they come.

@@ -144,7 +144,7 @@ fn run(database: &Db, file: &File, waiters: &Receiver<Waiter>, mut latency: Late
 fn sync(database: &Db, file: &File, latency: &mut Latency) -> io::Result<()> {
     let mut start = time::now();
     database.write_out(|| {
-        file.sync_data()?;
+        crate::types::sync_delay::before(|| file.sync_data())?;
         let end = time::now();
         latency.record(std::mem::replace(&mut start, end), end);
         Ok(())

@@ -13,6 +13,8 @@ use super::admin::items;
 use super::site::RESERVE;
 use super::trial::{Done, Miss, RETRY, Trial};
 use crate::cli::chaos::act::Act;
+use crate::cli::chaos::barrier::Rule;
+use crate::cli::chaos::partial::SYNC_DELAY_MS;
 use crate::cli::chaos::victim::disturb;
 use crate::model::{Anomaly, Fault, FaultKind, Finding, Partition};
 use crate::types::{NodeId, time};
@@ -47,6 +49,17 @@ fn network_act(kind: FaultKind) -> Option<Act> {
         FaultKind::Mute => Act::Mute,
         FaultKind::Deaf => Act::Deaf,
         FaultKind::SlowLink => Act::SlowLink,
+        _ => return None,
+    })
+}
+
+fn barrier_rule(kind: FaultKind, refuses: bool) -> Option<Rule> {
+    Some(match kind {
+        FaultKind::ClosePort => Rule::Inbound { refuses },
+        FaultKind::NoDialling => Rule::Outbound { refuses },
+        FaultKind::CutReplication => Rule::Replication,
+        FaultKind::DropLarge => Rule::DropLarge,
+        FaultKind::NoMetadata => Rule::Metadata,
         _ => return None,
     })
 }
@@ -89,8 +102,9 @@ impl Trial {
             FaultKind::SmallDisk => {
                 for &id in ids {
                     fill(&self.site.data(id), RESERVE + SMALL_ROOM)?;
-                    let explained = self.stored_bytes(id).await?;
-                    self.squeezes.insert(id, Squeeze { explained });
+                    if let Ok(explained) = self.stored_bytes(id).await {
+                        self.squeezes.insert(id, Squeeze { explained });
+                    }
                 }
             }
             FaultKind::ClockAhead => {
@@ -111,7 +125,16 @@ impl Trial {
                 self.restart(ids).await?;
                 copied?;
             }
-            FaultKind::Isolate
+            FaultKind::SlowSyncs => {
+                ids.iter().for_each(|id| self.site.delay_syncs(*id, SYNC_DELAY_MS))
+            }
+            FaultKind::Stalls => ids.iter().try_for_each(|id| self.site.stall(*id))?,
+            FaultKind::ClosePort
+            | FaultKind::NoDialling
+            | FaultKind::CutReplication
+            | FaultKind::DropLarge
+            | FaultKind::NoMetadata
+            | FaultKind::Isolate
             | FaultKind::CutPair
             | FaultKind::Mute
             | FaultKind::Deaf
@@ -127,6 +150,10 @@ impl Trial {
         self.set_links();
         match fault.kind {
             FaultKind::Pause => ids.iter().for_each(|id| self.site.signal(*id, Signal::CONT)),
+            FaultKind::SlowSyncs => ids.iter().for_each(|id| self.site.delay_syncs(*id, 0)),
+            FaultKind::Stalls => {
+                ids.iter().for_each(|id| self.site.update(*id, |it| it.stalls = None))
+            }
             FaultKind::ClockAhead | FaultKind::ClockBehind => {
                 ids.iter().for_each(|id| self.site.shift_clock(*id, 0))
             }
@@ -184,6 +211,9 @@ impl Trial {
         network.heal();
         for fault in &self.faults {
             let targets: Vec<i32> = fault.nodes.iter().map(|id| id.0).collect();
+            if let Some(rule) = barrier_rule(fault.kind, self.setup.seed % 2 == 1) {
+                targets.iter().for_each(|id| network.bar(*id, rule));
+            }
             network_act(fault.kind)
                 .into_iter()
                 .for_each(|act| disturb(network, act, &targets, &all));
@@ -243,7 +273,11 @@ fn free_bytes(directory: &Path) -> io::Result<u64> {
 fn fill(data: &Path, left: u64) -> io::Result<()> {
     let filler = File::create(data.join(FILLER))?;
     let size = free_bytes(data)?.saturating_sub(left);
-    Ok(rustix::fs::fallocate(&filler, rustix::fs::FallocateFlags::empty(), 0, size)?)
+    match rustix::fs::fallocate(&filler, rustix::fs::FallocateFlags::empty(), 0, size.max(1)) {
+        // The node has taken the rest meanwhile.
+        Err(rustix::io::Errno::NOSPC) => Ok(()),
+        done => Ok(done?),
+    }
 }
 
 /// For good: a power loss must not bring the filler back.

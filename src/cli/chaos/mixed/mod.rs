@@ -59,7 +59,9 @@ pub(super) async fn run(args: &ChaosArgs, first_seed: u64, out: &Path) -> Result
         .map_err(|error| Failure::refused(format!("cannot install the Ctrl-C handler: {error}")))?;
     let end = time::now() + args.duration;
     let (mut coverage, mut seeds, mut explanations) = (Coverage::default(), Vec::new(), Vec::new());
-    let mut is_interrupted = false;
+    let (abandon, mut abandoned) = tokio::sync::mpsc::channel(1);
+    // Why the run ended early.
+    let mut cause: Option<String> = None;
     for seed in (0..).map(|turn| first_seed.wrapping_add(turn)) {
         let directory = out.join(format!("seed-{seed}"));
         if directory.exists() {
@@ -75,6 +77,7 @@ pub(super) async fn run(args: &ChaosArgs, first_seed: u64, out: &Path) -> Result
             base_port: args.base_port,
             set: [set.unwrap_or_default(), args.set.clone()].concat(),
             heal_timeout: args.heal_timeout,
+            abandon: abandon.clone(),
         };
         let mut trial = Box::pin(Trial::start(&setup, &directory, options)).await?;
         trial.tiering = tiering;
@@ -84,7 +87,8 @@ pub(super) async fn run(args: &ChaosArgs, first_seed: u64, out: &Path) -> Result
         };
         tokio::select! {
             () = Box::pin(trial.run(link.as_mut())) => {}
-            _ = interrupts.recv() => is_interrupted = true,
+            _ = interrupts.recv() => cause = Some("interrupted".to_owned()),
+            why = abandoned.recv() => cause = why,
         }
         let Trial { model, findings, steps, reads, site, .. } = trial;
         drop((link, site));
@@ -92,8 +96,7 @@ pub(super) async fn run(args: &ChaosArgs, first_seed: u64, out: &Path) -> Result
         coverage.merge(model.coverage());
         let verdict = match findings.first() {
             Some(finding) => finding.to_string(),
-            None if is_interrupted => "interrupted".to_owned(),
-            None => "clean".to_owned(),
+            None => cause.clone().unwrap_or_else(|| "clean".to_owned()),
         };
         let (subject, seconds) = (setup.subject, began.elapsed().as_secs());
         say(format_args!(
@@ -108,14 +111,14 @@ pub(super) async fn run(args: &ChaosArgs, first_seed: u64, out: &Path) -> Result
         }
         let findings: Vec<String> = findings.iter().map(ToString::to_string).collect();
         seeds.push(json!({ "seed": seed, "subject": subject, "steps": steps, "replicas_read": reads, "findings": findings }));
-        if is_interrupted || time::now() >= end {
+        if cause.is_some() || time::now() >= end {
             break;
         }
         tokio::time::sleep(BETWEEN_SEEDS).await;
     }
     let (report, report_file) = (coverage.report(&capabilities), out.join("coverage.txt"));
     fs::write(&report_file, format!("{report}\n")).map_err(cannot)?;
-    let verdict = match (explanations.is_empty(), is_interrupted) {
+    let verdict = match (explanations.is_empty(), cause.is_some()) {
         (false, _) => "violated",
         (true, true) => "unknown",
         (true, false) => "clean",
@@ -126,12 +129,14 @@ pub(super) async fn run(args: &ChaosArgs, first_seed: u64, out: &Path) -> Result
         .map(|(op, fault)| [format!("{op:?}"), format!("{fault:?}")])
         .collect();
     args.output.print(
-        &json!({ "verdict": verdict, "seeds": seeds, "never_met": never_met }),
+        &json!({ "verdict": verdict, "inconclusive": cause, "seeds": seeds, "never_met": never_met }),
         || {
             let totals = report.lines().next().unwrap_or_default();
             let (failed, all) = (explanations.len(), count(seeds.len(), "seed"));
+            let cause = cause.as_ref().map(|it| format!("; the last is inconclusive: {it}"));
+            let cause = cause.unwrap_or_default();
             format!(
-                "{}\n{totals}: {}\n{verdict}: {failed} of {all} failed",
+                "{}\n{totals}: {}\n{verdict}: {failed} of {all} failed{cause}",
                 explanations.join("\n"),
                 report_file.display()
             )
@@ -157,6 +162,10 @@ fn capabilities(args: &ChaosArgs) -> Result<Capabilities, Failure> {
         (args.workload.len() > 1, "another workload"),
         (args.times.is_some(), "--times"),
         (args.target != Target::Any, "--target"),
+        (
+            super::parse_duration(super::PROGRESS_TIMEOUT) != Ok(args.progress_timeout),
+            "--progress-timeout",
+        ),
         (args.secure, "--secure"),
         (args.bootstrap.is_some(), "--bootstrap"),
         (args.has_load_options(), "--partitions, --producers, --consumers, --rate or --size"),
@@ -221,6 +230,13 @@ fn counterpart(named: Named) -> Option<FaultKind> {
         Named::Mute => FaultKind::Mute,
         Named::Deaf => FaultKind::Deaf,
         Named::SlowLink => FaultKind::SlowLink,
+        Named::ClosePort => FaultKind::ClosePort,
+        Named::NoDialling => FaultKind::NoDialling,
+        Named::CutReplication => FaultKind::CutReplication,
+        Named::DropLarge => FaultKind::DropLarge,
+        Named::NoMetadata => FaultKind::NoMetadata,
+        Named::SlowSync => FaultKind::SlowSyncs,
+        Named::Stalls => FaultKind::Stalls,
         _ => return None,
     })
 }

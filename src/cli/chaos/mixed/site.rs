@@ -17,9 +17,11 @@ use super::faults::needs_volume;
 use super::trial::Options;
 use crate::cli::chaos::disks::Disks;
 use crate::cli::chaos::network::Network;
+use crate::cli::chaos::partial::Stalls;
 use crate::cli::chaos::peers;
 use crate::cli::dev::apart;
 use crate::cli::error::Failure;
+use crate::cli::lifeline::SYNC_DELAY;
 use crate::model::{FaultKind, Setup};
 use crate::types::{HostPort, NodeId, time};
 
@@ -50,6 +52,7 @@ pub(super) struct Node {
     pub(super) log_dirs: Vec<String>,
     /// Its standard input is the lifeline (`cli::lifeline`).
     process: Option<Child>,
+    pub(super) stalls: Option<Stalls>,
     pub(super) fault: Option<FaultKind>,
     /// A fault has given it a reason to exit with the code for a failed disk.
     pub(super) may_give_up: bool,
@@ -84,6 +87,7 @@ impl Site {
                 roles,
                 log_dirs,
                 process: None,
+                stalls: None,
                 fault: None,
                 may_give_up: false,
                 is_leaving: false,
@@ -230,7 +234,7 @@ impl Site {
     pub(super) fn reap(&mut self, id: NodeId) -> Option<ExitStatus> {
         let node = self.nodes.get_mut(&id)?;
         let status = node.process.as_mut()?.try_wait().ok()??;
-        node.process = None;
+        (node.process, node.stalls) = (None, None);
         Some(status)
     }
 
@@ -253,10 +257,24 @@ impl Site {
     }
 
     pub(super) fn shift_clock(&mut self, id: NodeId, shift_ms: i64) {
+        self.tell(id, &shift_ms.to_string());
+    }
+
+    pub(super) fn delay_syncs(&mut self, id: NodeId, delay_ms: u64) {
+        self.tell(id, &format!("{SYNC_DELAY}{delay_ms}"));
+    }
+
+    pub(super) fn stall(&mut self, id: NodeId) -> io::Result<()> {
+        let node = self.nodes.get_mut(&id).ok_or(io::ErrorKind::NotFound)?;
+        node.stalls = node.process.as_ref().map(Pid::from_child).map(Stalls::start).transpose()?;
+        Ok(())
+    }
+
+    fn tell(&mut self, id: NodeId, line: &str) {
         let process = self.nodes.get_mut(&id).and_then(|node| node.process.as_mut());
         if let Some(lifeline) = process.and_then(|it| it.stdin.as_mut()) {
-            // A node that has ended starts with the right time.
-            let _ = writeln!(lifeline, "{shift_ms}");
+            // A node that has ended starts without the fault.
+            let _ = writeln!(lifeline, "{line}");
         }
     }
 }
@@ -265,6 +283,7 @@ impl Drop for Site {
     fn drop(&mut self) {
         // A process that waits for a frozen disk cannot end.
         self.disks.iter().for_each(|disks| disks.calm());
+        self.nodes.values_mut().for_each(|node| node.stalls = None);
         for mut process in self.nodes.values_mut().filter_map(|node| node.process.take()) {
             let _ = process.kill();
             let _ = process.wait();

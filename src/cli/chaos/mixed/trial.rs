@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use tokio::sync::mpsc;
 use tokio::time::sleep;
 
 use super::admin::Metadata;
@@ -42,6 +43,8 @@ pub(super) struct Options {
     pub(super) set: Vec<(String, String)>,
     /// For each thing that a healed cluster must do.
     pub(super) heal_timeout: Duration,
+    /// Ends the run as inconclusive, with this cause.
+    pub(super) abandon: mpsc::Sender<String>,
 }
 
 impl Options {
@@ -274,8 +277,27 @@ impl Trial {
             Step::Settle => self.settle().await,
         };
         self.end(step, &done);
+        if let Err(miss) = &done {
+            self.abandon_if_fault(step, miss).await;
+        }
         self.tend().await;
         done
+    }
+
+    /// Never returns after a fault that could not be made or undone: later findings would not be the cluster's.
+    async fn abandon_if_fault(&mut self, step: &Step, miss: &Miss) {
+        let (fault, verb) = match step {
+            // The nodes have ended, though not cleanly.
+            Step::Break(it) if matches!(it.kind, FaultKind::Stop | FaultKind::StopAll) => return,
+            Step::Break(fault) => (fault, "injected"),
+            Step::Heal(fault) => (fault, "undone"),
+            _ => return,
+        };
+        let (kind, nodes) = (fault.kind, crate::types::text::nodes(&fault.nodes));
+        let cause = format!("{kind:?} of node {nodes} could not be {verb}: {}", miss.text);
+        // The receiver drops this future.
+        let _ = self.options.abandon.try_send(cause);
+        std::future::pending().await
     }
 
     fn allow_step(&mut self) {

@@ -1,0 +1,144 @@
+//! Firewall rules of the network proxy that stop only part of a node's peer traffic.
+//!
+//! Rules for replica streams and metadata read frame headers, so they match nothing under TLS.
+
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use crate::codec;
+use crate::protocol::native::{FRAME_HEADER_SIZE, FrameHeader, Hello, Kind, Purpose};
+
+/// The most bytes that pass [`Rule::DropLarge`] at once.
+const PACKET_MAX: usize = 1500;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rule {
+    /// Connections to the node.
+    Inbound { refuses: bool },
+    /// Connections that the node opens.
+    Outbound { refuses: bool },
+    /// Replica streams that followers open to the node.
+    Replication,
+    /// Raft's appends and snapshots to the node.
+    Metadata,
+    /// Large writes from and to the node. As in TCP, all later bytes wait behind them.
+    DropLarge,
+}
+
+#[derive(Debug)]
+pub(super) struct Barrier {
+    node: i32,
+    rule: Rule,
+    has_matched: AtomicBool,
+}
+
+impl Barrier {
+    pub(super) fn new(node: i32, rule: Rule) -> Self {
+        Self { node, rule, has_matched: AtomicBool::new(false) }
+    }
+
+    pub(super) fn has_matched(&self) -> bool {
+        self.has_matched.load(Ordering::Relaxed)
+    }
+
+    /// Whether the node's port refuses connections.
+    pub(super) fn closes_port_of(&self, node: i32) -> bool {
+        self.node == node && self.rule == Rule::Inbound { refuses: true }
+    }
+
+    pub(super) fn refuses(&self, flow: &Flow) -> bool {
+        matches!(self.rule, Rule::Inbound { refuses: true } | Rule::Outbound { refuses: true })
+            && self.holds(flow, 0)
+    }
+
+    /// Whether a chunk of this size must wait.
+    pub(super) fn holds(&self, flow: &Flow, size: usize) -> bool {
+        let matches = match self.rule {
+            Rule::Inbound { .. } => flow.listener == self.node,
+            Rule::Outbound { .. } => flow.dialler == self.node,
+            Rule::Replication => flow.listener == self.node && flow.is_replica.get() == Some(&true),
+            Rule::Metadata => flow.raft_follower.get() == Some(&self.node),
+            Rule::DropLarge => {
+                size > PACKET_MAX && [flow.dialler, flow.listener].contains(&self.node)
+            }
+        } && flow.dialler != flow.listener;
+        self.has_matched.fetch_or(matches, Ordering::Relaxed);
+        matches
+    }
+}
+
+/// What is known of one connection.
+#[derive(Debug)]
+pub(super) struct Flow {
+    dialler: i32,
+    listener: i32,
+    is_replica: OnceLock<bool>,
+    /// The receiver of the first append. It is the dialler if a broker has offered the connection.
+    raft_follower: OnceLock<i32>,
+}
+
+impl Flow {
+    pub(super) fn new(dialler: i32, listener: i32) -> Self {
+        Self { dialler, listener, is_replica: OnceLock::new(), raft_follower: OnceLock::new() }
+    }
+
+    /// Looks at the frame that a chunk begins with, if any.
+    pub(super) fn inspect(&self, receiver: i32, chunk: &[u8]) {
+        let Some((header, rest)) = chunk.split_first_chunk::<FRAME_HEADER_SIZE>() else { return };
+        let Ok(header) = FrameHeader::decode(header, usize::MAX) else { return };
+        match (header.kind, rest.get(..header.body_size)) {
+            (Kind::Hello, Some(body)) if receiver == self.listener => {
+                let hello: Result<Hello, _> = codec::decode("hello", body, body.len() as u64);
+                self.is_replica
+                    .get_or_init(|| hello.is_ok_and(|it| it.purpose == Purpose::Replica));
+            }
+            (Kind::RaftAppend | Kind::RaftSnapshot, _) => {
+                self.raft_follower.get_or_init(|| receiver);
+            }
+            _ => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::native::Frame;
+
+    fn flow(dialler: i32, listener: i32, purpose: Purpose) -> Flow {
+        let flow = Flow::new(dialler, listener);
+        let hello = Hello { cluster_id: None, node: None, purpose, software: String::new() };
+        flow.inspect(listener, &Frame::new(Kind::Hello, 0, &hello).encode_head());
+        if purpose == Purpose::Control {
+            // An append and its reply.
+            for receiver in [listener, dialler] {
+                flow.inspect(receiver, &Frame::new(Kind::RaftAppend, 1, &()).encode_head());
+            }
+        }
+        flow
+    }
+
+    #[test]
+    fn each_rule_holds_only_its_own_traffic() {
+        let flows = [
+            flow(2, 1, Purpose::Control),
+            flow(2, 1, Purpose::Replica),
+            flow(1, 2, Purpose::Control),
+            flow(1, 2, Purpose::Replica),
+            flow(2, 3, Purpose::Control),
+        ];
+        for (rule, size, expected) in [
+            (Rule::Inbound { refuses: false }, 1, &[0, 1][..]),
+            (Rule::Outbound { refuses: false }, 1, &[2, 3]),
+            (Rule::Replication, 1, &[1]),
+            (Rule::Metadata, 1, &[0]),
+            (Rule::DropLarge, 1500, &[]),
+            (Rule::DropLarge, 1501, &[0, 1, 2, 3]),
+        ] {
+            let barrier = Barrier::new(1, rule);
+            let held: Vec<usize> = (0..5).filter(|it| barrier.holds(&flows[*it], size)).collect();
+            assert_eq!(held, expected, "{rule:?}");
+            assert_eq!(barrier.has_matched(), !expected.is_empty());
+        }
+    }
+}
