@@ -26,6 +26,7 @@ mod bench;
 mod chaos;
 mod chaos_mishaps;
 mod chaos_mixed;
+mod chaos_partial;
 mod commands;
 mod consume;
 mod contents;
@@ -41,6 +42,7 @@ mod failover;
 mod growth;
 mod http_api;
 mod identity;
+mod isolated_broker;
 mod journal;
 #[cfg(target_os = "linux")]
 mod limits;

@@ -56,6 +56,10 @@ impl BrokerService {
         MetadataView::new(self.broker.settled_image().await, &self.policy, context)
     }
 
+    pub(crate) fn may_be_outdated(&self) -> bool {
+        self.broker.may_be_outdated()
+    }
+
     /// The brokers of a Metadata response: those that are live, or were until a moment ago.
     pub(crate) fn listed_brokers(&self, view: &MetadataView<'_>) -> Vec<NodeEndpoint> {
         let listed = view.image.brokers.values().filter(|broker| self.broker.is_listed(broker));

@@ -67,6 +67,8 @@ pub(super) enum Answer {
     Response(Response),
     /// The connection ends after this response, for this reason.
     Last(Response, &'static str),
+    /// The connection ends after this response, so that the client asks another broker.
+    Outdated(Response),
     /// A request that wants no response.
     Silence,
     /// From here on it is as one that was started beside others.
@@ -82,6 +84,8 @@ pub(super) enum Ended {
     ByClient,
     #[error("this node is stopping")]
     Stopping,
+    #[error("the client polled for metadata that may be outdated")]
+    Outdated,
     #[error("no request for connections.max.idle.ms={}", .0.as_millis())]
     Idle(Duration),
     #[error("a request took longer than {FRAME_TIMEOUT:?} to arrive")]
@@ -371,6 +375,10 @@ impl<S: Service> Connection<S> {
             Answer::Last(response, reason) => {
                 self.output.push(&mut self.stream, response).await?;
                 Err(Ended::Refused(reason.to_owned()))
+            }
+            Answer::Outdated(response) => {
+                Box::pin(self.respond(response, reservation)).await?;
+                Err(Ended::Outdated)
             }
             Answer::Silence => Ok(()),
             Answer::Later(work) => {

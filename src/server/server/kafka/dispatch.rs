@@ -12,6 +12,7 @@ use super::account::{Account, estimate};
 use super::admin_call::{HandlerCall, takes_broker};
 use super::connection::{Answer, Service, Started};
 use super::gate::Gate;
+use super::lookups::Lookups;
 use super::output::Response;
 use super::{Front, api_versions};
 use crate::broker::share::ShareConnection;
@@ -86,6 +87,7 @@ pub(super) struct Dispatcher {
     meter: Arc<ConnectionMeter>,
     fetch_session: Arc<AtomicI32>,
     share_sessions: Arc<ShareConnection>,
+    lookups: Lookups,
     pub(super) account: Arc<Account>,
 }
 
@@ -93,8 +95,8 @@ impl Dispatcher {
     pub(super) fn new(front: Arc<Front>, context: RequestContext) -> Self {
         let meter = Arc::new(front.admin_service.connection_meter(&context));
         let account = Account::new(&front.config.memory.work);
-        let (fetch_session, share_sessions) = Default::default();
-        Self { front, context, meter, fetch_session, share_sessions, account }
+        let (fetch_session, share_sessions, lookups) = Default::default();
+        Self { front, context, meter, fetch_session, share_sessions, lookups, account }
     }
 
     /// Lets a request wait for the memory that it is expected to need.
@@ -138,7 +140,12 @@ impl Service for Dispatcher {
                 let (share_sessions, account) = (self.share_sessions.clone(), self.account.clone());
                 let call = Call { front, version, context, fetch_session, share_sessions, account };
                 match timed(meter.as_deref(), || start(api, call, correlation_id, body)) {
-                    Ok((started, elements)) => self.reserving(started, api, size, elements),
+                    Ok((started, elements)) => {
+                        let started = self.reserving(started, api, size, elements);
+                        self.lookups.on_request(api, started, || {
+                            self.front.service.as_ref().is_some_and(|it| it.may_be_outdated())
+                        })
+                    }
                     Err(error) => {
                         metrics.requests_unreadable.inc();
                         let name = api.name();

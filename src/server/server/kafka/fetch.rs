@@ -104,7 +104,7 @@ fn finish(
     plan: Plan,
 ) -> Reply<FetchResponse> {
     let image = call.service().view(&call.context);
-    let mut hints = LeaderHints::new(&image);
+    let mut hints = LeaderHints::new(&image, call.service().may_be_outdated());
     let mut slices = Vec::new();
     let mut results = results.into_iter();
     let mut responses = Vec::with_capacity(draft.len());

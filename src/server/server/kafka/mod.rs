@@ -65,6 +65,7 @@ mod list_offsets;
 mod list_partition_reassignments;
 mod list_transactions;
 mod login;
+mod lookups;
 mod metadata;
 mod offset_commit;
 mod offset_delete;

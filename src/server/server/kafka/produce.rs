@@ -175,7 +175,7 @@ async fn finish(
     let results = results.await;
     let image = call.service().view(&call.context);
     let by_id = call.version >= IDS_FROM;
-    let mut hints = LeaderHints::new(&image);
+    let mut hints = LeaderHints::new(&image, call.service().may_be_outdated());
     for ((id, topic, row), result) in draft.rows.iter().zip(results) {
         let response = &mut draft.topics[*topic].partition_responses[*row];
         match result {

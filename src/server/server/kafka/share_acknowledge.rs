@@ -32,7 +32,7 @@ pub(super) async fn handle(
         }
     };
     let view = call.service().view(&call.context);
-    let mut hints = LeaderHints::new(&view);
+    let mut hints = LeaderHints::new(&view, call.service().may_be_outdated());
     for (id, row) in outcome.partitions {
         let error = row.acknowledge_error.as_ref();
         let (error_code, error_message) = told(error);

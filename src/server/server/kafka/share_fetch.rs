@@ -72,7 +72,8 @@ pub(super) fn told(error: Option<&PartitionError>) -> Outcome {
 
 fn respond(call: &Call, outcome: ShareOutcome) -> Reply<ShareFetchResponse> {
     let view = call.service().view(&call.context);
-    let (mut hints, mut slices) = (LeaderHints::new(&view), Vec::new());
+    let (mut hints, mut slices) =
+        (LeaderHints::new(&view, call.service().may_be_outdated()), Vec::new());
     let mut responses: Vec<ShareFetchTopicResponse> = Vec::new();
     for (id, row) in outcome.partitions {
         let (error_code, error_message) = told(row.fetch_error.as_ref());

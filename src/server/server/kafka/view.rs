@@ -64,12 +64,14 @@ pub(super) fn vanished(code: ErrorCode, by_id: bool) -> ErrorCode {
 #[derive(Debug)]
 pub(super) struct LeaderHints<'a> {
     image: &'a MetadataView<'a>,
+    /// Then no hint is given: librdkafka follows even an old one, instead of asking for metadata.
+    may_be_outdated: bool,
     pub(super) endpoints: Vec<NodeEndpoint>,
 }
 
 impl<'a> LeaderHints<'a> {
-    pub(super) fn new(image: &'a MetadataView<'a>) -> Self {
-        Self { image, endpoints: Vec::new() }
+    pub(super) fn new(image: &'a MetadataView<'a>, may_be_outdated: bool) -> Self {
+        Self { image, may_be_outdated, endpoints: Vec::new() }
     }
 
     /// The leader to put beside this error, if it is one that a move causes. Remembers where that leader is.
@@ -79,7 +81,7 @@ impl<'a> LeaderHints<'a> {
         error: &PartitionError,
     ) -> LeaderIdAndEpoch {
         let moved = [ErrorCode::NotLeaderOrFollower, ErrorCode::FencedLeaderEpoch];
-        if !moved.contains(&error.code) {
+        if self.may_be_outdated || !moved.contains(&error.code) {
             return LeaderIdAndEpoch::default();
         }
         let known = self.image.leader_and_epoch(partition);
@@ -120,7 +122,7 @@ mod tests {
         let in_image = topic.partitions[0].leader.0;
         let other = topic.partitions[0].replicas.iter().find(|r| r.0 != in_image).expect("two").0;
         let view = MetadataView::for_test(image.clone());
-        let mut hints = LeaderHints::new(&view);
+        let mut hints = LeaderHints::new(&view, false);
 
         let from_image = hints.hint(id(0), &moved(None));
         assert_eq!(from_image.leader_id, in_image);

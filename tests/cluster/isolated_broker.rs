@@ -1,0 +1,69 @@
+//! A broker without a controller serves what it can, and does not hold on to clients that need another broker.
+
+use std::io::{Read, Write};
+use std::time::Duration;
+
+use kontiki::protocol::ErrorCode;
+use kontiki::protocol::kafka::{
+    FetchPartition, FetchPartitionResponse, FetchRequest, FetchTopic, MetadataRequest,
+};
+use kontiki::types::time;
+
+use super::harness::kafka::{Connection, frame};
+use super::harness::{Cluster, eventually};
+use super::workload::TOPIC;
+
+fn all_topics() -> MetadataRequest {
+    MetadataRequest { topics: None, ..Default::default() }
+}
+
+fn look_up_and_fetch(connection: &mut Connection) -> FetchPartitionResponse {
+    let topic_id = connection.call(12, &all_topics()).topics[0].topic_id;
+    let partitions = vec![FetchPartition::default()];
+    let topics = vec![FetchTopic { topic_id, partitions, ..Default::default() }];
+    let request = FetchRequest { topics, ..Default::default() };
+    connection.call(16, &request).responses.remove(0).partitions.remove(0)
+}
+
+fn try_look_up(connection: &mut Connection) -> std::io::Result<()> {
+    connection.stream.write_all(&frame(12, 0, &all_topics()))?;
+    let mut size = [0; 4];
+    connection.stream.read_exact(&mut size)?;
+    connection.stream.read_exact(&mut vec![0; u32::from_be_bytes(size) as usize])
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn it_hints_at_no_leader_and_disconnects_only_clients_that_poll() {
+    let mut cluster = Cluster::start().await;
+    cluster.create_topic(TOPIC, 1).await;
+    let leader = cluster.leader(TOPIC, 0).await;
+    let address = format!("127.0.0.1:{}", cluster.client_port(leader));
+    let (mut fetching, mut polling) = (Connection::to(&address), Connection::to(&address));
+    let start = time::now();
+    eventually("a healthy broker has been polled for a while", || {
+        try_look_up(&mut polling).expect("the connection stays");
+        let is_done = start.elapsed() > Duration::from_millis(500);
+        async move { is_done.then_some(()).ok_or("not yet".to_owned()) }
+    })
+    .await;
+
+    for other in cluster.ids().into_iter().filter(|id| *id != leader) {
+        cluster.pause(other);
+    }
+    let refusal = eventually("the leader refuses fetches", || {
+        let row = look_up_and_fetch(&mut fetching);
+        let is_refused = row.error_code == ErrorCode::NotLeaderOrFollower.code();
+        async move { is_refused.then_some(row).ok_or("it serves".to_owned()) }
+    })
+    .await;
+    assert_eq!(refusal.current_leader.leader_id, -1);
+
+    eventually("the polling client is disconnected", || {
+        let result = try_look_up(&mut polling);
+        look_up_and_fetch(&mut fetching);
+        async move { result.err().ok_or("it is answered".to_owned()) }
+    })
+    .await;
+    try_look_up(&mut Connection::to(&address)).expect("a new connection is answered");
+    cluster.finish();
+}
