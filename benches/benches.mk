@@ -1,6 +1,6 @@
 # Benchmarks.
 
-.PHONY: start-time failover bench-storage bench-floor bench bench-groups bench-kafka bench-delay bench-link bench-tier bench-share-groups bench-security bench-neighbours bench-search bench-scale bench-compaction
+.PHONY: start-time failover bench-storage bench-floor bench bench-groups bench-kafka bench-delay bench-link bench-tier bench-faults churn bench-share-groups bench-security bench-neighbours bench-search bench-scale bench-compaction
 
 # How long a log directory takes to open: 10,000 partitions, and 3 GiB in one.
 start-time:
@@ -53,6 +53,17 @@ bench-link:
 bench-tier:
 	$(if $(BIN),,cargo build --release --locked)
 	$(subst tests/support/launcher,tests/support/launcher:tests/link:.,$(COMPARISON)) benches/comparison/tier.py $(ARGS)
+
+# Partial faults of hosts, as stock clients see them, beside Apache Kafka. Needs root, Python, Java, Maven and Go. BIN skips the build.
+HOSTS = $(subst tests/support/launcher,tests/support/launcher:tests/link:tests/memory:benches/comparison,$(COMPARISON))
+bench-faults:
+	$(if $(BIN),,cargo build --release --locked)
+	$(HOSTS) benches/hosts/faults.py $(ARGS)
+
+# An hour of short-lived topics, groups, producers and connections. Fails unless memory and files level off. BIN skips the build.
+churn:
+	$(if $(BIN),,cargo build --release --locked)
+	$(HOSTS) benches/hosts/churn.py $(ARGS)
 
 # Kafka's share-consumer-perf against Kontiki and Apache Kafka. Needs Java and Maven. ARGS=kontiki runs one system.
 bench-share-groups:

@@ -34,7 +34,7 @@ ROUNDS ?= 50
 power-loss:
 	KONTIKI_POWER_ROUNDS=$(ROUNDS) $(RELEASE_TEST) --test disk power_loss -- --nocapture $(ARGS)
 
-# Nothing may happen for MINUTES with every core busy and disks that stall for a second: no election, fencing or ISR change.
+# Nothing may happen for MINUTES with every core busy and disks that stall for a second: no election, fencing, demotion or ISR change.
 MINUTES ?= 30
 quiet-run:
 	KONTIKI_QUIET_MINUTES=$(MINUTES) $(RELEASE_TEST) --features long-tests --test disk quiet -- --nocapture $(ARGS)

@@ -1,4 +1,4 @@
-//! Nothing happens to a busy cluster that nobody disturbs: no election, no fencing, no change of an ISR
+//! Nothing happens to a busy cluster that nobody disturbs: no election, no fencing, no demotion, no change of an ISR
 //! (replication.md 2.12). `make quiet-run MINUTES=30`.
 
 use std::collections::BTreeMap;
@@ -85,6 +85,10 @@ async fn on_busy_cores_and_slow_disks_nobody_is_taken_for_dead() {
         tokio::time::sleep(PAUSE).await;
         stalls += 1;
         assert_eq!(seen(&admin).await, before, "after {:?}, {stalls} stalls", start.elapsed());
+        for id in disks.cluster.ids() {
+            let log = disks.cluster.node(id).log();
+            assert_eq!(log.lines().find(|line| line.contains("demoting a broker")), None);
+        }
     }
     drop(burners);
     load.progress().await;
