@@ -42,7 +42,16 @@ pub(super) async fn run(args: TxnArgs) -> Result<(), Failure> {
         TxnCommand::List => {
             let listed = service.list_transactions(context).await?;
             let shown = [("id", "id"), ("state", "state"), ("producer", "producer_id")];
-            output.print(&listed, || columns(&listed, shown))
+            output.print(&listed, || {
+                if listed.iter().all(|it| it.hanging_partitions.is_empty()) {
+                    return columns(&listed, shown);
+                }
+                let rows = listed.iter().map(|it| {
+                    let hanging = it.hanging_partitions.join(",");
+                    [it.id.clone(), it.state.clone(), it.producer_id.to_string(), hanging]
+                });
+                table(["id", "state", "producer", "hanging"], rows)
+            })
         }
         TxnCommand::Describe { id } => {
             let transaction = service.describe_transaction(context, &id).await?;
@@ -55,6 +64,11 @@ pub(super) async fn run(args: TxnArgs) -> Result<(), Failure> {
         TxnCommand::Abort { id } => {
             let abort = service.abort_transaction(context, &id).await?;
             output.print(&abort, || match abort.aborted {
+                true if !abort.hanging_partitions.is_empty() => format!(
+                    "aborted the transaction of {} that was hanging in {}",
+                    escape(&id),
+                    escape(&abort.hanging_partitions.join(", "))
+                ),
                 true => format!("aborted the open transaction of {}", escape(&id)),
                 false => format!("{} has no open transaction", escape(&id)),
             })
@@ -70,5 +84,7 @@ fn to_text(transaction: &TransactionDescription) -> String {
         ("open for", transaction.open_ms.map_or("-".to_owned(), |ms| format!("{ms} ms"))),
         ("partitions", transaction.partitions.join(", ")),
     ];
+    let hanging = Some(transaction.hanging_partitions.join(", ")).filter(|it| !it.is_empty());
+    let rows = rows.into_iter().chain(hanging.map(|it| ("hanging in", it)));
     table(["field", "value"], rows.map(|(field, value)| [field.to_owned(), value]))
 }

@@ -1,9 +1,12 @@
 //! The last resorts: what an operator does when what is left is not enough.
 
+use std::time::Duration;
+
 use kontiki::client::{Client, NewTopic, Producer, ProducerConfig, Record};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::harness::{Cluster, eventually};
+use super::operations::{command, wait_for};
 use super::tools::run;
 
 const TOPIC: &str = "recovered";
@@ -66,5 +69,67 @@ async fn a_partition_without_a_complete_replica_is_recovered_by_what_is_left() {
     cluster.in_sync().await;
     let (code, said) = run(&["partition", "compare", TOPIC, "--bootstrap", &bootstrap]);
     assert_eq!((code, &said[0]["equal"]), (0, &json!(true)), "{said}");
+    cluster.finish();
+}
+
+/// The ids in the output of `txn list` whose `field` has this value.
+fn ids_with(listed: &Value, field: &str, value: &Value) -> Vec<String> {
+    let found = listed.as_array().into_iter().flatten().filter(|it| it[field] == *value);
+    let mut ids: Vec<_> = found.filter_map(|it| it["id"].as_str().map(str::to_owned)).collect();
+    ids.sort();
+    ids
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transactions_whose_markers_were_lost_are_listed_and_aborted() {
+    let mut cluster = Cluster::start_with(&[("transaction.state.log.num.partitions", "3")]).await;
+    command(&cluster, "topic create t --assign 0=1,2");
+    let client = cluster.client().await;
+    let begin = async |id: &'static str| {
+        let mut open = client.transactional(id, Duration::from_secs(600)).await.unwrap();
+        open.send("t", 0, &[(None, Some(id.as_bytes()))]).await.unwrap();
+        open
+    };
+    let lost = [begin("expired").await, begin("known").await];
+    let mut live = begin("live").await;
+    cluster.in_sync().await;
+    cluster.kill(2);
+    for mut transaction in lost {
+        transaction.abort().await.unwrap();
+    }
+    let aborted = json!("CompleteAbort");
+    wait_for(&cluster, "txn list", |it| ids_with(it, "state", &aborted).len() == 2).await;
+    cluster.kill(1);
+    cluster.restart(2).await;
+    wait_for(&cluster, "partition recover t 0", |it| it["leader"] == 2).await;
+    cluster.restart(1).await;
+    cluster.in_sync().await;
+
+    let hanging = |listed: &Value| ids_with(listed, "hanging_partitions", &json!(["t-0"]));
+    wait_for(&cluster, "txn list", |it| hanging(it) == ["expired", "known"]).await;
+    let warning = "1 partition with a hanging transaction: t-0";
+    wait_for(&cluster, "cluster status", |it| it["warnings"].to_string().contains(warning)).await;
+    let abort = command(&cluster, "txn abort known");
+    assert_eq!((&abort["aborted"], &abort["hanging_partitions"]), (&json!(true), &json!(["t-0"])));
+    assert_eq!(command(&cluster, "txn abort known")["aborted"], false);
+    live.commit().await.unwrap();
+
+    let id = format!("producer:{}", command(&cluster, "txn describe expired")["producer_id"]);
+    for node in cluster.ids() {
+        cluster.stop(node).await;
+        cluster.node(node).set("transactional.id.expiration.ms", "1");
+        cluster.restart(node).await;
+        cluster.in_sync().await;
+    }
+    wait_for(&cluster, "txn list", |it| hanging(it) == [id.as_str()]).await;
+    assert_eq!(command(&cluster, &format!("txn describe {id}"))["state"], "Hanging");
+    let committed = || {
+        let page = cluster.get(3, "/v1/topics/t/records?from=earliest&read_committed=true");
+        let records = page.unwrap().json()["records"].take();
+        records.as_array().unwrap().iter().map(|it| it["offset"].clone()).collect::<Value>()
+    };
+    assert_eq!(committed(), json!([]));
+    assert_eq!(command(&cluster, &format!("txn abort {id}"))["aborted"], true);
+    assert_eq!(committed(), json!([2]));
     cluster.finish();
 }

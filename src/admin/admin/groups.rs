@@ -36,7 +36,7 @@ const GROUP_STATES: [&str; 8] = [
     "NotReady",
     "Dead",
 ];
-const TRANSACTION_STATES: [&str; 8] = [
+const TRANSACTION_STATES: [&str; 9] = [
     "Empty",
     "Ongoing",
     "PrepareCommit",
@@ -45,6 +45,7 @@ const TRANSACTION_STATES: [&str; 8] = [
     "CompleteAbort",
     "PrepareEpochFence",
     "Dead",
+    "Hanging",
 ];
 
 impl Filter {

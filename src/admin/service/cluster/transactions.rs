@@ -1,18 +1,32 @@
 //! Transactions: listing, description and abort.
 
+use std::time::Duration;
+
+use futures_util::future::join_all;
 use schemars::JsonSchema;
 use serde::Serialize;
+use tokio::time::timeout;
 
 use super::{ClusterService, Result};
+use crate::broker::HangingTransaction;
+use crate::protocol::envelope::Sealed;
 use crate::service::command_checks::CountHiddenPartitions;
+use crate::service::hanging_calls::{AbortHanging, ListHanging, abort_permission};
 use crate::service::{AclOperation, RequestContext, Resource};
-use crate::types::time;
+use crate::types::{HostPort, time};
+
+/// The state of a producer that only partitions know.
+const HANGING: &str = "Hanging";
+/// A broker that is frozen must not hold up the abort of an ordinary transaction.
+const HANGING_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct TransactionSummary {
     pub id: String,
     pub state: String,
-    producer_id: i64,
+    pub producer_id: i64,
+    /// Partitions that hold a transaction of this producer open which no coordinator will end.
+    pub hanging_partitions: Vec<String>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -27,6 +41,8 @@ pub struct TransactionDescription {
     pub partitions: Vec<String>,
     /// Further partitions, of topics that the caller may not describe.
     pub omitted_partitions: usize,
+    /// Partitions that hold a transaction of this producer open which no coordinator will end.
+    pub hanging_partitions: Vec<String>,
 }
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -35,6 +51,25 @@ pub struct TransactionAbort {
     open: bool,
     /// False if no transaction was open.
     pub aborted: bool,
+    /// The partitions in which it was hanging.
+    pub hanging_partitions: Vec<String>,
+}
+
+/// Each with the address of its partition's leader.
+struct Hanging(Vec<(HostPort, HangingTransaction)>);
+
+impl Hanging {
+    fn partitions(&self) -> Vec<String> {
+        self.0.iter().map(|(_, it)| partition_of(it)).collect()
+    }
+
+    fn without_coordinator(&self) -> Option<&HangingTransaction> {
+        self.0.iter().map(|(_, it)| it).find(|it| it.transactional_id.is_none())
+    }
+}
+
+fn partition_of(hanging: &HangingTransaction) -> String {
+    format!("{}-{}", hanging.topic, hanging.partition)
 }
 
 impl ClusterService {
@@ -47,8 +82,48 @@ impl ClusterService {
             id: it.transactional_id.to_string(),
             state: it.transaction_state.to_string(),
             producer_id: it.producer_id,
+            hanging_partitions: Vec::new(),
         });
-        Ok(all.filter(|it| self.may_describe(context, Resource::TransactionalId(&it.id))).collect())
+        let mut all: Vec<_> = all
+            .filter(|it| self.may_describe(context, Resource::TransactionalId(&it.id)))
+            .collect();
+        for (_, hanging) in Box::pin(self.hanging(context, None)).await?.0 {
+            let (id, partition) = (hanging.id(), partition_of(&hanging));
+            match all.iter_mut().find(|it| it.id == id) {
+                Some(listed) => listed.hanging_partitions.push(partition),
+                None => all.push(TransactionSummary {
+                    id,
+                    state: HANGING.to_owned(),
+                    producer_id: hanging.producer_id,
+                    hanging_partitions: vec![partition],
+                }),
+            }
+        }
+        Ok(all)
+    }
+
+    /// Of one id, or of all. Brokers that do not answer are left out, as are all below format level 7.
+    async fn hanging(&self, context: &RequestContext, id: Option<&str>) -> Result<Hanging> {
+        let admin = self.source.admin().await?;
+        let (view, call, mut asked) = (admin.refresh().await?, Sealed::new(&ListHanging), vec![]);
+        let live = view.brokers.values().filter(|it| !it.fenced);
+        let addresses: Vec<_> = live.map(|it| &it.endpoints.client).collect();
+        for address in &addresses {
+            let answer = admin.call_enveloped_at::<Vec<HangingTransaction>>(address, &call);
+            asked.push(timeout(HANGING_TIMEOUT, answer));
+        }
+        let (answers, mut all) = (join_all(asked).await, Vec::new());
+        for (address, answer) in addresses.into_iter().zip(answers) {
+            let Ok(Ok(Ok(found))) = answer else { continue };
+            all.extend(found.into_iter().map(|it| (address.clone(), it)));
+        }
+        all.retain(|(_, it)| {
+            id.is_none_or(|id| it.id() == id)
+                && self.may_describe(context, abort_permission(it).1)
+                && self.may_describe(context, Resource::Topic(&it.topic))
+        });
+        all.sort_by_key(|(_, it)| (it.topic.clone(), it.partition));
+        Ok(Hanging(all))
     }
 
     pub async fn describe_transaction(
@@ -58,6 +133,20 @@ impl ClusterService {
     ) -> Result<TransactionDescription> {
         let resource = Resource::TransactionalId(id);
         let admin = self.admin_for(context, AclOperation::Describe, resource).await?;
+        let hanging = Box::pin(self.hanging(context, Some(id))).await?;
+        if let Some(found) = hanging.without_coordinator() {
+            return Ok(TransactionDescription {
+                id: id.to_owned(),
+                state: HANGING.to_owned(),
+                producer_id: found.producer_id,
+                producer_epoch: found.producer_epoch,
+                timeout_ms: -1,
+                open_ms: None,
+                partitions: Vec::new(),
+                omitted_partitions: 0,
+                hanging_partitions: hanging.partitions(),
+            });
+        }
         let found = admin.describe_transaction(id).await?;
         let state = found.transaction_state.as_str();
         let is_open = found.transaction_start_time_ms >= 0
@@ -81,6 +170,7 @@ impl ClusterService {
                 .then(|| time::wall_ms().saturating_sub(found.transaction_start_time_ms)),
             omitted_partitions: hidden + fetched - partitions.len(),
             partitions,
+            hanging_partitions: hanging.partitions(),
         })
     }
 
@@ -91,11 +181,16 @@ impl ClusterService {
         id: &str,
     ) -> Result<TransactionAbort> {
         self.policy.authorize(context, AclOperation::Write, Resource::TransactionalId(id))?;
-        let open = self.describe_transaction(context, id).await?.open_ms.is_some();
-        Ok(TransactionAbort { id: id.to_owned(), open, aborted: false })
+        let TransactionDescription { state, open_ms, hanging_partitions, .. } =
+            self.describe_transaction(context, id).await?;
+        if state == HANGING {
+            self.policy.authorize(context, AclOperation::Alter, Resource::Cluster)?;
+        }
+        let open = open_ms.is_some() || !hanging_partitions.is_empty();
+        Ok(TransactionAbort { id: id.to_owned(), open, aborted: false, hanging_partitions })
     }
 
-    /// Aborts the open transaction and fences its producer.
+    /// Aborts the open transaction and fences its producer. Also aborts what hangs under this id.
     pub async fn abort_transaction(
         &self,
         context: &RequestContext,
@@ -103,7 +198,17 @@ impl ClusterService {
     ) -> Result<TransactionAbort> {
         let resource = Resource::TransactionalId(id);
         let admin = self.admin_for(context, AclOperation::Write, resource).await?;
-        let aborted = admin.abort_transaction(id).await?;
-        Ok(TransactionAbort { id: id.to_owned(), open: false, aborted })
+        let hanging = Box::pin(self.hanging(context, Some(id))).await?;
+        for (leader, transaction) in &hanging.0 {
+            let (operation, resource) = abort_permission(transaction);
+            self.policy.authorize(context, operation, resource)?;
+            let call = Sealed::new(&AbortHanging(transaction.clone()));
+            Box::pin(admin.call_enveloped_at::<()>(leader, &call)).await??;
+        }
+        let was_open =
+            hanging.without_coordinator().is_none() && admin.abort_transaction(id).await?;
+        let (aborted, hanging_partitions) =
+            (was_open || !hanging.0.is_empty(), hanging.partitions());
+        Ok(TransactionAbort { id: id.to_owned(), open: false, aborted, hanging_partitions })
     }
 }

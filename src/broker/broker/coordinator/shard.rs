@@ -453,7 +453,7 @@ impl<'a, M: StateMachine> Serving<'a, M> {
         reply: Reply<()>,
     ) -> Result<(), PartitionError> {
         self.append()?;
-        if let Err(code) = demand.check() {
+        if let Err(code) = demand.check(self.shard.partition.log()) {
             refuse(reply, code);
             return Ok(());
         }

@@ -11,6 +11,7 @@ use crate::broker::link::status::ReportLink;
 use crate::broker::link::sync::{AwaitSync, CopyOffsets};
 use crate::broker::metrics::space::ListFullDirectories;
 use crate::broker::metrics::traffic::ReadTraffic;
+use crate::broker::transactions::FindOwners;
 use crate::controller::Refusal;
 use crate::controller::formats::require_level;
 use crate::net::{self, BoxFuture, Reply};
@@ -25,6 +26,7 @@ const CALLS: Registry<Handler> = Registry::new(&[
     call::<ReportLink>(),
     call::<CopyOffsets>(),
     call::<AwaitSync>(),
+    call::<FindOwners>(),
     #[cfg(test)]
     call::<super::envelope_test::AskNodeId>(),
 ]);

@@ -8,7 +8,7 @@ use crate::broker::transactions::Demand;
 use crate::protocol::native::PartitionError;
 use crate::storage::inspect::ProducerEntry;
 use crate::storage::{TransactionMarker, VerificationGuard};
-use crate::types::{Offset, ProducerId, time};
+use crate::types::{Offset, ProducerId, RESTORED_PRODUCER, time};
 
 impl Partition {
     /// Ends the transaction of a producer here, if somebody still wants that. Counts as a produce request with `acks` -1
@@ -21,7 +21,7 @@ impl Partition {
     ) -> ProduceOutcome {
         let append = |epoch| self.log.write_marker(marker, epoch, time::wall_ms());
         self.update(|state, context, after| {
-            let demanded = demand.check().map_err(|code| {
+            let demanded = demand.check(&self.log).map_err(|code| {
                 PartitionError::new(code, "the transaction marker is no longer pending")
             });
             demanded
@@ -50,6 +50,19 @@ impl Partition {
     /// What readers of committed records may read: below it, every transaction has ended for good.
     pub fn last_stable_offset(&self) -> Offset {
         self.log.last_stable_offset(self.high_watermark())
+    }
+
+    /// The producers with an open transaction, on a leader. A mirror or a restore copies the markers of its own.
+    pub(in crate::broker) fn local_transactions(&self) -> Vec<ProducerEntry> {
+        if self.is_blocked()
+            || self.ignores_markers()
+            || self.last_stable_offset() >= self.high_watermark()
+        {
+            return Vec::new();
+        }
+        let mut all = disk_watch::on_log(&self.log, || self.describe_producers()).unwrap_or_default();
+        all.retain(|it| it.transaction_first_offset >= 0 && it.producer_id < RESTORED_PRODUCER);
+        all
     }
 
     /// The producers that are known, with their open transactions.

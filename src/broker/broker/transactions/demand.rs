@@ -11,6 +11,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use crate::protocol::ErrorCode;
+use crate::storage::PartitionLog;
+use crate::storage::inspect::ProducerEntry;
 use crate::types::{IncarnationId, NodeId};
 
 /// A request for markers.
@@ -18,16 +20,26 @@ use crate::types::{IncarnationId, NodeId};
 pub(in crate::broker) struct Demand {
     number: u64,
     given_up: Arc<AtomicU64>,
+    /// The state that the producer must still have in the partition.
+    producer: Option<Arc<ProducerEntry>>,
 }
 
 impl Demand {
     /// Of somebody who waits to the end.
     pub(in crate::broker) fn lasting() -> Self {
-        Self { number: u64::MAX, given_up: Arc::default() }
+        Self { number: u64::MAX, given_up: Arc::default(), producer: None }
+    }
+
+    /// Lasts until the producer's next batch or marker.
+    pub(super) fn while_unchanged(producer: ProducerEntry) -> Self {
+        Self { producer: Some(Arc::new(producer)), ..Self::lasting() }
     }
 
     /// An error means that nobody waits any more.
-    pub(in crate::broker) fn check(&self) -> Result<(), ErrorCode> {
+    pub(in crate::broker) fn check(&self, log: &PartitionLog) -> Result<(), ErrorCode> {
+        if self.producer.as_deref().is_some_and(|it| !log.producers().contains(it)) {
+            return Err(ErrorCode::ConcurrentTransactions);
+        }
         let is_over = self.number <= self.given_up.load(Ordering::Relaxed);
         if is_over { Err(ErrorCode::RequestTimedOut) } else { Ok(()) }
     }
@@ -52,6 +64,6 @@ impl Demands {
             (*life, *last) = (sender, Arc::default());
         }
         last.fetch_max(given_up, Ordering::Relaxed);
-        Demand { number, given_up: last.clone() }
+        Demand { number, given_up: last.clone(), producer: None }
     }
 }

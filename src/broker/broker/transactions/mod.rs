@@ -14,6 +14,7 @@ mod demand;
 #[cfg(test)]
 mod deposed_test;
 mod enlist;
+mod hanging;
 mod markers;
 #[cfg(test)]
 mod transactions_test;
@@ -25,6 +26,8 @@ use completions::Addition;
 pub(super) use completions::Completions;
 pub(super) use demand::{Demand, Demands};
 pub use enlist::{Enlisting, TransactionProtocol};
+pub(super) use hanging::FindOwners;
+pub use hanging::HangingTransaction;
 pub(super) use markers::Markers;
 
 use super::Broker;
