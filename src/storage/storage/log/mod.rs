@@ -55,7 +55,7 @@ use super::checkpoint::format_epochs;
 use super::epochs::EpochCache;
 use super::fs::{self, Durable};
 use super::log_dir::{LogDir, partition_dir};
-use super::open_files::warm_logs_max;
+use super::open_files::has_room;
 use super::producers::Producers;
 use super::segment::{Segment, file_name};
 use super::transactions::{Unstable, Verifications};
@@ -445,7 +445,8 @@ impl PartitionLog {
             && let Some(me) = self.me.upgrade()
         {
             let chores = &self.dir().chores;
-            if chores.add_when_first(|chores| &mut chores.warm, me) > warm_logs_max() {
+            chores.add_when_first(|chores| &mut chores.warm, me);
+            if !has_room() {
                 chores.add(|chores| chores.is_starved = true);
             }
         }

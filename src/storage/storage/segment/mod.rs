@@ -2,7 +2,7 @@
 //!
 //! The writer of the log is the only one that changes a segment; the lock inside is held for memory operations, and
 //! for the rare write of index entries. Files are opened when they are needed and closed when they have not been for a
-//! while (`cool`).
+//! while (`cool`), or at once if too many are open (`open_files`).
 
 mod aborted;
 mod fingerprint;
@@ -27,6 +27,7 @@ pub(super) use recover::RecoveryRules;
 use verify::Checked;
 
 use super::index::{Index, OffsetEntry, TimeEntry};
+use super::open_files::KeptFile;
 use super::transactions::Aborted;
 use super::{Error, ReadError, Result, fs};
 use crate::metadata::config::TopicSettings;
@@ -41,7 +42,7 @@ pub(super) struct Segment {
     pub(super) base_offset: Offset,
     /// Of the `.log` file.
     path: PathBuf,
-    file: Mutex<Option<Arc<File>>>,
+    file: Mutex<Option<KeptFile>>,
     /// Its files have the names that compaction writes to.
     is_cleaned: bool,
     /// Another segment has taken its place, and the names of its files.
@@ -113,7 +114,7 @@ impl Segment {
         }
         let mut segment = Self::new(path, base_offset, 0, base_offset, now_ms);
         segment.state.get_mut().is_preallocated = config.preallocate;
-        *segment.file.get_mut() = Some(Arc::new(file));
+        *segment.file.get_mut() = KeptFile::if_room(&Arc::new(file));
         Ok(segment)
     }
 
@@ -127,7 +128,7 @@ impl Segment {
         let file = fs::create(&path)?;
         let mut segment = Self::new(path, base_offset, 0, base_offset, now_ms);
         segment.is_cleaned = true;
-        *segment.file.get_mut() = Some(Arc::new(file));
+        *segment.file.get_mut() = Some(KeptFile::pinned(Arc::new(file)));
         Ok(segment)
     }
 
@@ -162,7 +163,7 @@ impl Segment {
         self.state.lock().aborted.detach(&self.transaction_index_path())?;
         let mut file = self.file.lock();
         if file.is_none() {
-            *file = Some(Arc::new(fs::open(&self.path)?));
+            *file = Some(KeptFile::pinned(Arc::new(fs::open(&self.path)?)));
         }
         self.is_retired.store(true, Ordering::Release);
         Ok(())
@@ -269,15 +270,17 @@ impl Segment {
         }
         let mut file = self.file.lock();
         if let Some(file) = &*file {
-            return Ok(Arc::clone(file));
+            return Ok(file.share());
         }
-        Ok(Arc::clone(file.insert(Arc::new(fs::skip_access_times(fs::open(&self.path)?)))))
+        let opened = Arc::new(fs::skip_access_times(fs::open(&self.path)?));
+        *file = KeptFile::if_room(&opened);
+        Ok(opened)
     }
 
     /// The `.log` file, if it is open.
     #[inline]
     pub(super) fn find_open_file(&self) -> Option<Arc<File>> {
-        self.file.lock().clone()
+        self.file.lock().as_ref().map(KeptFile::share)
     }
 
     /// Whether `header` must go to a new segment, `pending` bytes being about to be written before it.
