@@ -140,6 +140,30 @@ async fn a_dead_voter_is_decommissioned_and_stays_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_was_paused_during_its_decommission_ends() {
+    for is_controller in [true, false] {
+        let mut cluster = Cluster::start().await;
+        cluster.grow().await;
+        let controller = cluster.controller().await;
+        let paused = if is_controller { controller } else { controller % 3 + 1 };
+        cluster.pause(paused);
+        operate(&cluster, &format!("broker decommission {paused}")).await;
+        wait_for(&cluster, "quorum status", |it| {
+            ids(&it["voters"]).len() == 3 && ids(&it["learners"]).is_empty()
+        })
+        .await;
+        if !is_controller {
+            // The only controller that it knows cannot refuse its registration.
+            cluster.kill(controller);
+        }
+        cluster.resume(paused);
+        assert!(cluster.node(paused).exit().await.status.success());
+        assert!(cluster.node(paused).log().contains("this node is decommissioned"));
+        cluster.finish();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_decommission_does_not_shrink_the_quorum_until_its_silent_learner_is_fenced() {
     let mut cluster = Cluster::start_with(&[("broker.session.timeout.ms", "10000")]).await;
     let learner = cluster.grow().await;

@@ -3,28 +3,29 @@
 use std::future::pending;
 use std::io;
 
+use tokio::task::JoinSet;
+
 use super::{Error, Node};
-use crate::net::Identity;
-use crate::quorum::Quorum;
 use crate::types::BrokerEpoch;
 use crate::types::log::info;
+use crate::types::tasks::boxed;
 
 impl Node {
     /// Completes once this node is decommissioned; with an error if that happened before it was started.
     pub(super) async fn decommissioned(&self) -> Result<(), Error> {
-        wait(&self.parts.quorum, &self.identity).await;
+        // Connections to other nodes belong to the control runtime.
+        let Some(control) = &self.control else { return pending().await };
+        let quorum = self.parts.quorum.clone();
+        let mut task = JoinSet::new();
+        task.spawn_on(boxed(async move { quorum.decommissioned().await }), control.handle());
+        if !matches!(task.join_next().await, Some(Ok(()))) {
+            return pending().await;
+        }
         if self.identity.broker_epoch() == BrokerEpoch::NONE {
             return Err(refusal());
         }
         info!("this node is decommissioned; stopping");
         Ok(())
-    }
-}
-
-pub(super) async fn wait(quorum: &Quorum, identity: &Identity) {
-    let (node_id, disk) = (identity.node_id, identity.directory_id.raft_node_id());
-    if quorum.images().wait_for(|image| image.is_removed(node_id, disk)).await.is_err() {
-        pending().await
     }
 }
 

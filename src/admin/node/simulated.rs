@@ -5,9 +5,9 @@ use std::sync::{Arc, OnceLock};
 
 use tokio::runtime::Handle;
 
+use super::Error;
 use super::parts::Parts;
 use super::wiring::{broker_setup, plan, quorum_config};
-use super::{Error, decommission};
 use crate::broker::{Broker, BrokerSetup, Metrics};
 use crate::config::{Config, Settings};
 use crate::metadata::MetadataImage;
@@ -81,7 +81,7 @@ impl SimulatedNode {
         let setup = BrokerSetup { make_connector: crate::link::simulated::connector, ..setup };
         let control = Arc::new(self.parts.quorum.clone());
         let broker = Broker::start_with(setup, self.identity.clone(), control, peers).await?;
-        self.parts.quorum.prioritize(broker.recent_writes.clone());
+        broker.report_to(&self.parts.quorum);
         self.parts.broker.set(broker).expect("a node is served once");
         Ok(())
     }
@@ -111,7 +111,7 @@ impl SimulatedNode {
 
     /// Completes when the process would exit because the node is decommissioned.
     pub async fn decommissioned(&self) {
-        decommission::wait(&self.parts.quorum, &self.identity).await;
+        self.parts.quorum.decommissioned().await;
     }
 
     /// What SIGTERM does.

@@ -5,5 +5,6 @@ pub(super) mod formation;
 pub(super) mod introduction;
 pub(super) mod member_names;
 pub(super) mod members;
+mod removal;
 pub(super) mod roles;
 pub(super) mod unregister;

@@ -12,10 +12,12 @@ mod operations_test;
 mod plan;
 #[cfg(test)]
 mod plan_test;
+mod removal;
 mod request;
 mod topic_spread;
 mod warnings;
 
+pub use self::removal::CheckRemoval;
 pub use self::request::{
     BrokerLoad, BrokerOutlook, DiskUsage, NewOperation, OperationPlan, OperationReply,
     OperationRequest, StopCheck,
