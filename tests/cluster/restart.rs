@@ -1,8 +1,9 @@
-//! Nodes that are stopped properly and come back.
+//! Nodes that are stopped and come back.
 
 use kontiki::client::NewTopic;
+use kontiki::protocol::kafka::MetadataRequest;
 
-use super::harness::Cluster;
+use super::harness::{Cluster, DEADLINE, kafka};
 use super::workload::{Load, TOPIC, under_load};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -106,5 +107,33 @@ async fn a_cluster_that_was_stopped_is_the_same_cluster_afterwards() {
     let topic_after = cluster.get(1, &format!("/v1/topics/{TOPIC}")).expect("answered").json();
     assert_eq!(topic_after["topic_id"], topic_before["topic_id"]);
     ledger.check(&cluster).await;
+    cluster.finish();
+}
+
+/// librdkafka would cache a missing leader, and fail its offset queries for 15 minutes.
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_crash_of_all_nodes_ready_nodes_name_every_leader() {
+    // On a busy machine, a node that was ready must not lose its session again.
+    let mut cluster = Cluster::start_with(&[("broker.session.timeout.ms", "10000")]).await;
+    cluster.create_topic(TOPIC, 30).await;
+    for _ in 0..3 {
+        cluster.in_sync().await;
+        for step in [Cluster::pause, Cluster::kill, Cluster::launch] {
+            cluster.ids().into_iter().for_each(|id| step(&mut cluster, id));
+        }
+        let deadline = kontiki::types::time::now() + DEADLINE;
+        for id in cluster.ids() {
+            // The harness polls too rarely to meet the election.
+            while !cluster.get(id, "/readyz").is_ok_and(|it| it.status == 200) {
+                assert!(kontiki::types::time::now() < deadline, "node {id} is not ready");
+                tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+            }
+        }
+        for address in cluster.bootstrap() {
+            let request = MetadataRequest { topics: None, ..Default::default() };
+            let topic = kafka::call(&address, 9, &request).topics.remove(0);
+            assert_eq!(topic.partitions.iter().filter(|it| it.leader_id >= 0).count(), 30);
+        }
+    }
     cluster.finish();
 }

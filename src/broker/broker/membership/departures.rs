@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
+use super::arrivals::Arrivals;
 use super::evictions::Evictions;
 use crate::broker::publication::Publication;
 use crate::metadata::MetadataImage;
@@ -46,6 +47,7 @@ pub(in crate::broker) struct Departures {
     fenced: Mutex<HashMap<NodeId, Instant>>,
     /// The first step of an eviction ends the wait too: it moves the partitions that clients write to.
     pub(in crate::broker) evictions: Arc<Evictions>,
+    pub(in crate::broker) arrivals: Arrivals,
 }
 
 impl Departures {

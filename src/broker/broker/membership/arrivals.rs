@@ -1,0 +1,89 @@
+//! Brokers that have just returned, and the elections that follow.
+//!
+//! After all replicas of a partition have restarted, it has no leader until their logs are compared, a moment after the
+//! last one is unfenced. librdkafka caches "no leader" for 15 minutes, and its offset queries do not ask again. So
+//! readiness and metadata wait for such an election, for a bounded time.
+//!
+//! Invariant: only what clients are told depends on this, never who leads.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use crate::broker::publication::Publication;
+use crate::metadata::{MetadataImage, PartitionImage};
+#[cfg(feature = "simulation")]
+use crate::types::simulation::tokio;
+use crate::types::{NodeId, TopicIdPartition, time};
+
+/// From the return of a partition's last replica. An election that takes longer needs more than a comparison.
+const ELECTION_WAIT: Duration = Duration::from_secs(3);
+/// The longest wait of one request, and of a broker for others that were started with it.
+const METADATA_WAIT: Duration = Duration::from_secs(1);
+
+/// When each broker last registered or was unfenced.
+#[derive(Debug, Default)]
+pub(in crate::broker) struct Arrivals(Mutex<BTreeMap<NodeId, Instant>>);
+
+impl Arrivals {
+    /// Call it before `new` is published.
+    pub(in crate::broker) fn follow(&self, old: &MetadataImage, new: &MetadataImage) {
+        for (id, now) in &new.brokers {
+            let Some(before) = old.broker(*id) else { continue };
+            if before.broker_epoch != now.broker_epoch || (before.fenced && !now.fenced) {
+                self.0.lock().insert(*id, time::now());
+            }
+        }
+    }
+
+    /// Whether `me` has just returned, and one of its partitions is about to get a leader.
+    pub(in crate::broker) fn awaits_election(&self, image: &MetadataImage, me: NodeId) -> bool {
+        let recent = self.within(ELECTION_WAIT);
+        recent.contains(&me)
+            && electable(image).any(|it| it.replicas.contains(&me) && is_back(image, it, &recent))
+    }
+
+    /// Returns when no election is imminent.
+    pub(in crate::broker) async fn settled(&self, publication: &Publication, me: NodeId) {
+        let (mut applied, deadline) = (publication.applied(), time::now() + METADATA_WAIT);
+        while self.is_unsettled(&publication.image(), me) {
+            tokio::select! {
+                biased; // A stream of changes must not prolong the wait.
+                () = tokio::time::sleep_until(deadline.into()) => return,
+                _ = applied.changed() => {}
+            }
+        }
+    }
+
+    fn is_unsettled(&self, image: &MetadataImage, me: NodeId) -> bool {
+        let recent = self.within(ELECTION_WAIT);
+        let is_starting = self.within(METADATA_WAIT).contains(&me);
+        !recent.is_empty()
+            && electable(image)
+                .any(|it| is_back(image, it, &recent) || (is_starting && it.replicas.contains(&me)))
+    }
+
+    fn within(&self, age: Duration) -> Vec<NodeId> {
+        let (all, now) = (self.0.lock(), time::now());
+        all.iter().filter(|(_, since)| now - **since < age).map(|(id, _)| *id).collect()
+    }
+}
+
+/// The leaderless partitions with a candidate that is not offline.
+fn electable(image: &MetadataImage) -> impl Iterator<Item = &PartitionImage> {
+    image.topics.values().flat_map(move |topic| {
+        let leaderless = (0..).zip(&topic.partitions).filter(|(_, it)| it.leader == NodeId::NONE);
+        leaderless.filter_map(move |(partition, it)| {
+            let id = TopicIdPartition { topic_id: topic.topic_id, partition };
+            let mut candidates = it.isr.iter().chain(&it.elr).chain(&it.last_known_elr);
+            candidates.any(|node| image.is_online(*node, id)).then_some(&**it)
+        })
+    })
+}
+
+/// Whether all replicas run, and one has only just returned.
+fn is_back(image: &MetadataImage, partition: &PartitionImage, recent: &[NodeId]) -> bool {
+    partition.replicas.iter().any(|node| recent.contains(node))
+        && partition.replicas.iter().all(|node| recent.contains(node) || image.is_active(*node))
+}
