@@ -14,7 +14,7 @@ use tokio::task::{self, JoinSet};
 use tokio::time::{Instant, sleep_until};
 
 use super::decode::{decode_batch, visit_batches};
-use super::error::{cause, login_failure};
+use super::error::{cause_at_broker, login_failure};
 use super::metadata::{Cluster, Leader};
 use super::retry::{BACKOFF, is_retriable, jittered};
 use super::{ConsumerConfig, Error, Protocol};
@@ -365,7 +365,7 @@ impl Consumer {
                 }
                 let cause = match answer {
                     Ok(_) => "expected one result per partition".to_owned(),
-                    Err(error) => cause(&error),
+                    Err(error) => cause_at_broker(&error),
                 };
                 for asked in asked {
                     self.retry_later(asked, answered_at, cause.clone());

@@ -143,6 +143,18 @@ pub(super) fn cause(error: &net::Error) -> String {
     }
 }
 
+/// As [`cause`], for a broker that the metadata named: the user has not typed its address.
+pub(super) fn cause_at_broker(error: &net::Error) -> String {
+    match error {
+        net::Error::Connect { address, source } => at_advertised(&source.to_string(), address),
+        other => cause(other),
+    }
+}
+
+pub(super) fn at_advertised(cause: &str, address: &HostPort) -> String {
+    format!("{cause} at the broker's advertised address {address}")
+}
+
 /// Whether a [`cause`] is a failed name look-up or TCP connect. [`Error::Unreachable`] carries only the text.
 pub(super) fn means_no_listener(cause: &str) -> bool {
     const STARTS: [&str; 9] = [
@@ -175,9 +187,9 @@ pub(super) fn failed_at(address: &HostPort, error: &net::Error) -> Error {
         .unwrap_or_else(|| Error::Unreachable { tried: vec![address.clone()], cause: cause(error) })
 }
 
-/// The cause of a failed call that may be retried.
+/// The cause of a failed call to a broker that may be retried.
 pub(super) fn retriable_cause(error: &net::Error) -> Result<String, Error> {
-    login_failure(error).map_or_else(|| Ok(cause(error)), Err)
+    login_failure(error).map_or_else(|| Ok(cause_at_broker(error)), Err)
 }
 
 fn list(addresses: &[HostPort]) -> String {

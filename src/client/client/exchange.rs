@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
+use super::error::{at_advertised, means_no_listener};
 use super::metadata::{Cluster, ClusterView};
 use super::retry::{Retry, first_answer, is_retriable};
 use super::{Error, KafkaConnection};
@@ -114,7 +115,13 @@ impl Exchange {
     ) -> Result<Q::Response, Error> {
         let address = self.find(whom).await?;
         let idle = self.idle.remove(&address);
-        let (connection, response) = call(&self.cluster, idle, &address, version, request).await?;
+        let called = call(&self.cluster, idle, &address, version, request).await;
+        let (connection, response) = called.map_err(|error| match error {
+            Error::Unreachable { tried, cause } if means_no_listener(&cause) => {
+                Error::Unreachable { tried, cause: at_advertised(&cause, &address) }
+            }
+            other => other,
+        })?;
         self.idle.insert(address, connection);
         refused_as(refused(&response), whom).map(|()| response)
     }

@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +19,9 @@ use super::tls::{self, Presented, Tls};
 use crate::protocol::native::Purpose;
 use crate::types::HostPort;
 
+/// An advertised name may resolve only outside this host.
+const OWN_LOOKUP_MAX: Duration = Duration::from_millis(500);
+
 /// Cheap to clone. Plaintext unless it is given TLS or routes.
 #[derive(Debug, Clone)]
 pub struct Connector {
@@ -29,6 +32,8 @@ pub struct Connector {
     /// A node's callers may share a thread with Raft.
     is_node: bool,
     preamble: Option<Arc<[u8]>>,
+    /// The advertised and the bound address of each listener of this process.
+    own_listeners: Arc<[(HostPort, HostPort)]>,
 }
 
 /// Chooses the listener to dial, because the listeners of one cluster may differ in protocol and stores.
@@ -70,6 +75,7 @@ impl Connector {
             routes: Arc::new(Dial::default()),
             is_node: false,
             preamble: None,
+            own_listeners: Arc::default(),
         }
     }
 
@@ -86,6 +92,12 @@ impl Connector {
 
     pub fn with_routes(self, routes: Arc<dyn Routes>) -> Self {
         Self { routes, ..self }
+    }
+
+    /// Dials the second address of a pair in place of the first, which may lead here only from outside, as with a mapped
+    /// port. Certificates are still checked against the first.
+    pub fn with_own_listeners(self, own_listeners: Arc<[(HostPort, HostPort)]>) -> Self {
+        Self { own_listeners, ..self }
     }
 
     /// Names `caller` at the start of each connection that authenticates.
@@ -124,7 +136,12 @@ impl Connector {
 
     async fn establish(&self, to: &HostPort, purpose: Purpose) -> io::Result<(Stream, Route)> {
         let route = self.routes.route(to, purpose)?;
-        let socket = self.open_socket(&route.address).await?;
+        let own = self.own_listeners.iter().find(|(advertised, _)| *advertised == route.address);
+        let address = match own {
+            Some((advertised, bound)) => Box::pin(self.local_address(advertised, bound)).await,
+            None => route.address.clone(),
+        };
+        let socket = self.open_socket(&address).await?;
         socket.set_nodelay(true)?;
         let Some(tls) = route.dial.tls.clone() else { return Ok((socket.into(), route)) };
         let host = route.address.host.clone();
@@ -134,6 +151,22 @@ impl Connector {
         let presented = session.presented().ok_or(io::ErrorKind::InvalidData)?;
         self.routes.check_server(&route, &presented)?;
         Ok((Stream::Tls(session), route))
+    }
+
+    /// A listener on every interface is dialled at its advertised IP if this host has it, because ACLs may name that.
+    async fn local_address(&self, advertised: &HostPort, bound: &HostPort) -> HostPort {
+        let port = if bound.port == 0 { advertised.port } else { bound.port };
+        let loopback = match bound.host.as_str() {
+            "" | "0.0.0.0" => "127.0.0.1",
+            "::" => "::1",
+            host => return HostPort { host: host.to_owned(), port },
+        };
+        let resolved = timeout(OWN_LOOKUP_MAX, self.resolver.resolve(advertised)).await;
+        let mut ips = resolved.into_iter().flatten().flatten().map(|address| address.ip());
+        let local = ips.find(|ip| {
+            (ip.is_ipv4() || bound.host != "0.0.0.0") && UdpSocket::bind((*ip, 0)).is_ok()
+        });
+        HostPort { host: local.map_or_else(|| loopback.to_owned(), |ip| ip.to_string()), port }
     }
 
     /// Tries the host's addresses in order; with a source address, only those of its family.

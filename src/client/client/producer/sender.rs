@@ -15,7 +15,7 @@ use super::queue::{Batch, Queue};
 use super::sequence::{Outcome, Verdict, sequence_after, settle};
 use super::{Delivered, ProducerConfig};
 use crate::client::Error;
-use crate::client::error::{cause, retriable_cause};
+use crate::client::error::{at_advertised, cause, retriable_cause};
 use crate::client::metadata::Cluster;
 use crate::client::retry::{BACKOFF, is_retriable, jittered};
 use crate::controller::Refusal;
@@ -308,7 +308,7 @@ impl PartitionSender {
         let pending = match timeout_at(now + ANSWER_GRACE, sending).await {
             Ok(Ok(pending)) => pending,
             Ok(Err(error)) => return unsent(retriable_cause(&error)?),
-            Err(_) => return unsent(format!("cannot connect to {} in time", leader.address)),
+            Err(_) => return unsent(at_advertised("connection timed out", &leader.address)),
         };
         let (cluster, topic, partition) =
             (self.cluster.clone(), self.topic.clone(), self.partition);
