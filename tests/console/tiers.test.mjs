@@ -28,6 +28,7 @@ site.test("no page is green or keeps loading while a tiered topic cannot be read
   await rename(bucket, `${bucket}.away`);
   await produce(1, "still local");
   await see(rowWith(page, "Broker 1"), "problem");
+  await see(rowWith(page, "cold-0"), "problem");
   await screenshot(page, "tiers");
   for (const route of ["", "topics", "topics/cold", "topics/cold/partitions/0"]) {
     await page.goto(`/#/${route}`);

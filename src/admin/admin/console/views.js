@@ -63,7 +63,7 @@
 
 /**
  * @typedef {{node_id: number, url: string | null, problem: string | null}} BrokerBucket
- * @typedef {{topic: string, partition: number, remote_bytes: number | null, local_bytes: number | null, lag_bytes: number | null, objects: number | null, problem: string | null}} TieredPartition
+ * @typedef {{topic: string, partition: number, leader: number | null, remote_bytes: number | null, local_bytes: number | null, lag_bytes: number | null, objects: number | null, problem: string | null}} TieredPartition
  * @typedef {{node_id: number, interval_ms: number, generation: number | null, taken_ms: number | null, problem: string | null}} ScheduledBackups
  * @typedef {{brokers: BrokerBucket[], partitions: TieredPartition[], backups: ScheduledBackups | null}} TieredStorage
  */

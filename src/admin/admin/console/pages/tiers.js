@@ -60,6 +60,11 @@ export function tiersPage(signal) {
     /** @type {TieredStorage} */
     const storage = await get("v1/tiered-storage", signal);
     patch(figures, summary(storage));
+    // A partition has no error of its own until it next needs the bucket.
+    const failing = storage.brokers.filter((it) => it.problem).map((it) => it.node_id);
+    for (const it of storage.partitions) {
+      if (it.leader !== null && failing.includes(it.leader)) it.problem ??= "its leader cannot use the bucket";
+    }
     return storage.partitions;
   };
   return [
