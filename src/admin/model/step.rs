@@ -341,6 +341,19 @@ kinds! {
         Lose,
         /// `Break` copies the directory of the only controller, and `Heal` puts the copy back.
         OldMetadata,
+        /// The other nodes cannot dial it.
+        ClosePort,
+        /// It cannot dial the other nodes.
+        NoDialling,
+        /// Its followers cannot open replica streams.
+        CutReplication,
+        /// Large packets between it and the other nodes are dropped.
+        DropLarge,
+        /// The active controller cannot dial it.
+        NoMetadata,
+        SlowSyncs,
+        /// Short pauses, again and again.
+        Stalls,
     }
 }
 

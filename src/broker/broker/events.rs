@@ -43,6 +43,19 @@ impl PartitionEvents for Events {
         self.isolation.may_serve(isr)
     }
 
+    fn is_outdated(&self, partition: TopicIdPartition) -> bool {
+        self.isolation.is_outdated(partition)
+    }
+
+    fn is_sidelined(&self, node: NodeId, partition: TopicIdPartition) -> bool {
+        self.evictions.is_slow(node)
+            && self.publication.with_image(|image| {
+                image.topic_and_partition(partition).is_some_and(|(topic, state)| {
+                    state.can_spare(node, image.min_isr(&topic.name).of(state.settled_count()))
+                })
+            })
+    }
+
     fn unclean_epoch(&self, partition: TopicIdPartition) -> Option<LeaderEpoch> {
         self.publication.with_image(|image| image.unclean.get(&partition).copied())
     }

@@ -30,6 +30,7 @@ use super::publication::Publication;
 use super::registry::Registry;
 use super::salvage::{self, Salvages};
 use super::settings::live::SettingsFollower;
+use super::streams::isr_log::log_isr_changes;
 use super::streams::stream_follower::{FollowerStreams, Target};
 use super::ticks::Ticks;
 use super::tier::{self, Tiering};
@@ -111,6 +112,7 @@ impl Reconciler {
     }
 
     fn reconcile(&mut self, image: Arc<MetadataImage>) {
+        self.departures.arrivals.follow(&self.publication.image(), &image);
         self.publication.publish(image.clone());
         if !self.is_own_life(&image) {
             return;
@@ -118,6 +120,8 @@ impl Reconciler {
         let started = time::now();
         let mut delta = MetadataDelta::between(&self.followed, &image);
         self.departures.evictions.follow(&delta, self.me(), started);
+        self.departures.evictions.follow_demotions(&image);
+        log_isr_changes(&delta, &image, self.me(), &self.metrics);
         self.deferred.exchange(&mut delta, &image, &self.registry);
         self.settings.follow(&image);
         self.settings.report_overruled(&image, &self.publication.statics);

@@ -15,6 +15,7 @@ use super::membership::isolation::Isolation;
 use super::membership::lifecycle::{Lifecycle, Signals};
 use super::membership::previous_life::{Lives, kept_page_cache};
 use super::membership::visibility::Visibility;
+use super::membership::work;
 use super::offline::{Offline, OfflineReporter};
 use super::publication::Publication;
 use super::reconciler::Reconciler;
@@ -32,6 +33,7 @@ use super::transactions::{Completions, Demands, Markers};
 use super::{Broker, BrokerSetup, ControlPlane, Coordinators, Error};
 use crate::net::{Identity, Peers};
 use crate::quorum::RecentWrites;
+use crate::quorum::work::report_period;
 use crate::replication::Timing;
 use crate::storage::{self, LogDirs, PartitionLog, RecoveredLogs, StorageConfig};
 use crate::types::BrokerEpoch;
@@ -53,6 +55,7 @@ pub(super) struct Wiring<'a> {
     publication: Arc<Publication>,
     visibility: Visibility,
     isolation: Arc<Isolation>,
+    streams: Arc<FollowerStreams>,
     signals: Arc<Signals>,
     departures: Arc<Departures>,
     recent_writes: Arc<RecentWrites>,
@@ -90,7 +93,16 @@ impl<'a> Wiring<'a> {
             publication.clone(),
             markers.clone(),
         );
+        let tick = report_period(config.session_timeout);
+        let streams = FollowerStreams::new(
+            peers.clone(),
+            config.data.clone(),
+            config.metrics.clone(),
+            publication.clone(),
+            tick,
+        );
         let wiring = Self {
+            streams: Arc::new(streams),
             previous_broker_epoch: lives.previous_broker_epoch(logs.previous_broker_epoch()),
             isolation: Isolation::new(visibility.clone(), config.session_timeout),
             signals: Arc::new(Signals::new()),
@@ -185,8 +197,6 @@ impl<'a> Wiring<'a> {
 
     fn reconciler(&self, recovered: RecoveredLogs, events: Events) -> Reconciler {
         let config = &self.setup.config;
-        let streams =
-            FollowerStreams::new(self.peers.clone(), config.data.clone(), config.metrics.clone());
         Reconciler {
             coordinators: self.coordinators.clone(),
             links: self.links.clone(),
@@ -196,7 +206,7 @@ impl<'a> Wiring<'a> {
             identity: self.identity.clone(),
             publication: self.publication.clone(),
             registry: self.registry.clone(),
-            streams: Arc::new(streams),
+            streams: self.streams.clone(),
             signals: self.signals.clone(),
             ticks: events.ticks.clone(),
             events: Arc::new(events),
@@ -239,6 +249,12 @@ impl<'a> Wiring<'a> {
             Throttle::new(self.identity.node_id, self.publication.clone()),
         );
         Broker {
+            work: Arc::new(work::Work {
+                identity: self.identity.clone(),
+                streams: self.streams.clone(),
+                logs: self.logs.clone(),
+                isolation: self.isolation.clone(),
+            }),
             identity: self.identity.clone(),
             control: self.control.clone(),
             publication: self.publication.clone(),

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::membership::introduction::Profile;
+use super::work::Work;
 use crate::protocol::native::NodeHello;
 use crate::types::{HostPort, IncarnationId, NodeId, time};
 
@@ -24,6 +25,7 @@ pub(super) struct Contacts {
     pub(super) own_profile: Mutex<Profile>,
     /// The active controller that confirmed this node's membership. Its own metadata may not know that voter yet.
     pub(super) admitted_by: Mutex<Option<HostPort>>,
+    pub(super) work: Work,
     known: Mutex<BTreeMap<(NodeId, IncarnationId), Contact>>,
 }
 
@@ -46,6 +48,7 @@ impl Contacts {
             silence_max: 2 * broker_session,
             own_profile,
             admitted_by: Mutex::default(),
+            work: Work::default(),
             known: Mutex::default(),
         }
     }

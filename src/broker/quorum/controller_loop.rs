@@ -136,6 +136,8 @@ pub(super) struct ControllerLoop {
     pub(super) next_balance: Instant,
     /// When the running operation takes its next step.
     pub(super) next_advance: Instant,
+    /// When it may hand over again for a fault of its own.
+    pub(super) next_handover: Instant,
     /// When decommissioned learners that are silent leave the quorum.
     pub(super) removal_due: Option<Instant>,
     /// The last heartbeat of a leader that hears no majority, and has fallen silent.
@@ -170,6 +172,7 @@ impl ControllerLoop {
             elected: now,
             next_balance: now,
             next_advance: now,
+            next_handover: now,
             removal_due: None,
             last_sign: None,
             patience: Patience::new(now),
@@ -283,6 +286,7 @@ impl ControllerLoop {
             cluster_id,
         });
         self.role = Role::Active { term };
+        self.set_judging_term(Some(term));
         info!(term, "this node is the active controller");
         self.stranded = stranded(&self.image());
         let effects = self.liveness.on_elected(&self.image(), self.now());
@@ -294,6 +298,7 @@ impl ControllerLoop {
             mark!("an active controller is deposed");
             info!("this node is no longer the active controller");
             self.liveness.on_deposed();
+            self.set_judging_term(None);
         }
         if self.last_sign.take().is_some() {
             self.tools.pacer.set_heartbeats(true);
@@ -390,6 +395,9 @@ impl ControllerLoop {
                 match heartbeat_reply(&image, &self.liveness, request) {
                     Ok((reply, asked)) => {
                         let _ = answering.send(Ok(Ok(ControllerReply::Heartbeat(reply))));
+                        let asked = asked.filter(|it| {
+                            !matches!(it, DecisionRequest::Relieve { node_id, .. } if self.is_judged(*node_id))
+                        });
                         if let Some(request) = asked.or_else(|| self.missed_elections(request)) {
                             self.enqueue(request, None);
                         }

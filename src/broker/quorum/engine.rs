@@ -119,7 +119,7 @@ impl Engine {
         let raft = start_raft(&wiring, stores).await?;
         let images = wiring.images.subscribe();
         let (events, received) = mpsc::channel(QUEUE_MAX);
-        let pacer = Pacer::new(raft.clone(), config.timing);
+        let pacer = Pacer::new(raft.clone(), config.timing, wiring.contacts.clone());
         let controller = ControllerLoop::new(Tools {
             raft: raft.clone(),
             pacer: pacer.clone(),

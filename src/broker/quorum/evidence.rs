@@ -90,6 +90,7 @@ impl ControllerLoop {
         if !self.is_active() {
             return;
         }
+        self.judge_work(now);
         let effects = self.liveness.on_tick(&self.image(), self.now());
         self.execute(effects);
         self.tend_voters();
@@ -105,7 +106,8 @@ impl ControllerLoop {
     /// Gives leadership back to first replicas whose brokers have been there for a while, a limited number at a time:
     /// each move makes clients look for the leader.
     fn balance(&mut self, now: Instant, interval: Duration) {
-        let settled = self.liveness.settled(2 * interval);
+        let mut settled = self.liveness.settled(2 * interval);
+        settled.retain(|node| self.has_worked_for(*node, 2 * interval));
         let partitions = misplaced(&self.image(), &settled, MOVES_MAX);
         let is_all = partitions.len() < MOVES_MAX;
         self.next_balance = now + if is_all { interval } else { interval.min(MOVES_PAUSE) };

@@ -49,6 +49,7 @@ mod store;
 #[doc(hidden)]
 pub mod transport;
 mod wire;
+pub(crate) mod work;
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
@@ -69,6 +70,7 @@ use self::transport::Transport;
 use crate::controller::{ControllerCall, ControllerReply, Refusal};
 use crate::metadata::{MetadataBatch, MetadataImage};
 use crate::net::{BoxFuture, Identity, Peers, Reply};
+use crate::protocol::envelope::Sealed;
 use crate::protocol::native::{
     FormRequest, Frame, JoinRequest, Kind, NodeHello, QuorumStatus, WireError,
 };
@@ -231,6 +233,8 @@ impl Quorum {
             });
             let admitting = admission::run(Arc::downgrade(&inner), gate, images);
             inner.tasks.lock().push(spawn_until(&inner.stopping, admitting));
+            let reporting = work::run(Arc::downgrade(&inner), inner.config.broker_session);
+            inner.tasks.lock().push(spawn_until(&inner.stopping, reporting));
             Ok(Self { inner })
         })
     }
@@ -292,6 +296,9 @@ impl Quorum {
                 return Err(WireError::NotReady("it is shutting down".to_owned()));
             }
             inner.gate.on_reached();
+            if let Some(from) = &from {
+                inner.contacts.work.on_call(from.node_id);
+            }
             if frame.kind != Kind::Form {
                 inner.gate.admit_frame().await?;
             }
@@ -321,7 +328,12 @@ impl Quorum {
                     let request: JoinRequest = frame.body().map_err(malformed)?;
                     Ok(Reply::new(&inner.on_join(from.as_ref(), request).await?))
                 }
-                Kind::Controller if !frame.payload.is_empty() => inner.on_inquiry(&frame).await,
+                Kind::Controller if !frame.payload.is_empty() => {
+                    match from.zip(Sealed::from_bytes(&frame.payload).ok()) {
+                        Some((from, sealed)) => inner.on_work_call(from.node_id, &sealed),
+                        None => inner.on_inquiry(&frame).await,
+                    }
+                }
                 Kind::Controller => {
                     let call: ControllerCall = frame.body().map_err(malformed)?;
                     Ok(Reply::new(&inner.on_call(call).await?))

@@ -1,7 +1,7 @@
 //! Stops openraft's ticker while no tick can have an effect.
 //!
 //! A tick starts an election that is due, or sends a leader's heartbeat. After an accepted append no election is due for
-//! `election_min`, and a leader needs only one timer per heartbeat.
+//! `election_min`, and a leader needs only one timer per heartbeat. Where nodes stall and come back, followers wait longer.
 //!
 //! Invariant: the ticker runs again before an election can be due. Leases and votes do not depend on ticks.
 
@@ -13,14 +13,18 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::sync::watch;
 
 use super::Timing;
+use super::contacts::Contacts;
 use super::raft::Raft;
 use crate::types::tasks::{self, Ticks};
-use crate::types::time;
+use crate::types::{random, time};
 
 #[derive(Debug)]
 pub(super) struct Pacer {
     raft: Raft,
     timing: Timing,
+    contacts: Arc<Contacts>,
+    /// Keeps voters whose patience ends together from splitting the vote.
+    jitter: Duration,
     state: watch::Sender<State>,
 }
 
@@ -31,9 +35,10 @@ struct State {
 }
 
 impl Pacer {
-    pub(super) fn new(raft: Raft, timing: Timing) -> Arc<Self> {
+    pub(super) fn new(raft: Raft, timing: Timing, contacts: Arc<Contacts>) -> Arc<Self> {
         let state = State { sends_heartbeats: true, paused_until: time::now() };
-        Arc::new(Self { raft, timing, state: watch::Sender::new(state) })
+        let jitter = timing.election_min * u32::from(random::seed().to_be_bytes()[0]) / 256;
+        Arc::new(Self { raft, timing, contacts, jitter, state: watch::Sender::new(state) })
     }
 
     /// Switches the periodic heartbeats of a leader on or off.
@@ -46,6 +51,9 @@ impl Pacer {
     pub(super) fn on_appended(&self, received: Instant) {
         // The ticker resumes within its period, which is less than a quarter of a heartbeat.
         let until = received + self.timing.election_min.saturating_sub(self.timing.heartbeat / 4);
+        let patience = self.contacts.work.patience();
+        let until =
+            if patience.is_zero() { until } else { until.max(received + patience + self.jitter) };
         self.state.send_modify(|state| state.paused_until = state.paused_until.max(until));
     }
 
@@ -80,7 +88,7 @@ impl Pacer {
 }
 
 /// Whole grains, so that heartbeats share their wake-ups with other timers.
-fn heartbeat_period(heartbeat: Duration) -> Duration {
+pub(super) fn heartbeat_period(heartbeat: Duration) -> Duration {
     let grains = heartbeat.as_nanos().div_ceil(time::GRAIN.as_nanos()).max(1);
     time::GRAIN * u32::try_from(grains).unwrap_or(u32::MAX)
 }

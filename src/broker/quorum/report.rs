@@ -244,7 +244,7 @@ impl Inner {
     }
 }
 
-fn describe_call() -> ControllerCall {
+pub(super) fn describe_call() -> ControllerCall {
     ControllerCall::new("", ControllerRequest::DescribeQuorum)
 }
 

@@ -119,9 +119,20 @@ impl Inner {
                 if *self.stopping.borrow() {
                     return Err(Error::ShutDown);
                 }
-                let attempt = match self.leader().filter(|_| self.gate.is_confirmed()) {
+                let known = self.leader();
+                let known_id = known.as_ref().map(|(id, _)| *id);
+                // A broker that gets no metadata needs these to serve the partitions that no other can lead.
+                let leader = match call.request {
+                    ControllerRequest::Heartbeat(_)
+                    | ControllerRequest::AlterPartition(_)
+                    | ControllerRequest::AllocateProducerIds { .. } => self.answering_controller(),
+                    _ => known,
+                };
+                let attempt = match leader.filter(|_| self.gate.is_confirmed()) {
                     Some((id, _)) if id == self.me => self.ask_here(call.clone(), left).await,
-                    Some((id, member)) => self.ask_there(id, &member.peer, &call, left).await,
+                    Some((id, member)) => {
+                        self.ask_there(known_id.unwrap_or(id), &member.peer, &call, left).await
+                    }
                     None => Attempt::NotApplied,
                 };
                 match attempt {

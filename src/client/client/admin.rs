@@ -97,7 +97,7 @@ impl Admin {
 
     /// Brokers and all topics, as of now.
     pub async fn describe_cluster(&self) -> Result<ClusterView, Error> {
-        Ok(self.cluster.fetch(None).await?.into())
+        Ok(self.cluster.fetch_all().await?.into())
     }
 
     /// Reloads the broker addresses that calls to a single replica use.

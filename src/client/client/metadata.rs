@@ -73,6 +73,8 @@ pub(super) struct Cluster {
     refreshing: tokio::sync::Mutex<()>,
     /// Who answered last.
     preferred: Mutex<Option<HostPort>>,
+    /// The node that has just reached the active controller.
+    confirmed: Mutex<Option<HostPort>>,
 }
 
 impl ClusterView {
@@ -126,6 +128,7 @@ impl Cluster {
             wants_all: AtomicBool::new(false),
             refreshing: tokio::sync::Mutex::default(),
             preferred: Mutex::default(),
+            confirmed: Mutex::default(),
         }
     }
 
@@ -250,7 +253,21 @@ impl Cluster {
         let confirmed = |answer: Result<ControllerReply, Refusal>| {
             answer.map(drop).map_err(|refusal| Error::Refused(refusal).to_string())
         };
-        self.ask_until(deadline, Kind::Controller, call, confirmed).await
+        self.ask_until(deadline, Kind::Controller, call, confirmed).await?;
+        let answered = self.preferred.lock().clone();
+        *self.confirmed.lock() = answered;
+        Ok(())
+    }
+
+    /// After [`Cluster::check_quorum`], from the node that passed it: an isolated node may answer faster.
+    pub(super) async fn fetch_all(&self) -> Result<MetadataReply, Error> {
+        let (confirmed, question) = (self.confirmed.lock().take(), MetadataRequest { topics: None });
+        if let Some(address) = confirmed
+            && let Ok(reply) = self.ask_each(&[address], Kind::ClientMetadata, &question, Ok).await
+        {
+            return Ok(reply);
+        }
+        self.fetch(None).await
     }
 
     /// The error for a topic that does not exist, with the nearest that does.

@@ -74,6 +74,12 @@ impl FrameReader {
         &mut self.buffer
     }
 
+    /// Grows while a frame arrives.
+    #[doc(hidden)]
+    pub fn buffered_size(&self) -> usize {
+        self.buffer.len()
+    }
+
     /// Applies to the frames that come.
     pub(super) fn limit_frames(&mut self, frame_size_max: usize) {
         self.frame_size_max = frame_size_max;

@@ -436,7 +436,10 @@ async fn serve_connection(
             service.on_replica_stream(node, reader, writer);
             Ok(())
         }
-        (Purpose::Control, Some(node)) => server.serve_control(reader, writer, node).await,
+        (Purpose::Control, Some(node)) => {
+            super::timeouts::limit_replies(&reader);
+            server.serve_control(reader, writer, node).await
+        }
         (_, node) => {
             if let Some((offers, node)) = server.offers.as_ref().zip(node)
                 && reader.next_kind().await? == FRAME_KIND

@@ -68,8 +68,9 @@ fn may_shut_down(
     shutdown_index: MetadataIndex,
 ) -> bool {
     let others = image.brokers.iter().filter(|(id, broker)| **id != node_id && broker.is_active());
+    let demoted = image.demotions();
     let everybody_knows = others
-        .into_iter()
+        .filter(|(id, _)| !demoted.contains_key(id))
         .all(|(id, _)| liveness.applied_index(*id).is_some_and(|index| index >= shutdown_index));
     let leads_something = || {
         let mut partitions = image.topics.values().flat_map(|topic| &topic.partitions);

@@ -72,6 +72,8 @@ pub struct Liveness {
     last_tick: Option<Duration>,
     /// Set while many brokers are silent at once: more likely it is this controller that does not hear.
     mass_silence_until: Option<Duration>,
+    /// No session is shorter than this.
+    patience: Duration,
     #[doc(hidden)]
     pub log_reports: LogReports,
 }
@@ -132,6 +134,7 @@ impl Liveness {
             now: Duration::ZERO,
             last_tick: None,
             mass_silence_until: None,
+            patience: Duration::ZERO,
             log_reports: LogReports::default(),
         }
     }
@@ -260,6 +263,15 @@ impl Liveness {
         }
     }
 
+    /// Lengthens all sessions to `patience`, and renews those of the brokers that this controller cannot hear by its own fault.
+    #[doc(hidden)]
+    pub fn excuse(&mut self, patience: Duration, unheard: &[NodeId], now: Duration) {
+        self.patience = patience;
+        for (_, contact) in self.brokers.iter_mut().filter(|(node, _)| unheard.contains(node)) {
+            contact.last_heard = contact.last_heard.max(now);
+        }
+    }
+
     /// The last metadata index that the broker said it published, in its present life.
     pub fn applied_index(&self, node_id: NodeId) -> Option<MetadataIndex> {
         self.brokers.get(&node_id)?.applied_index
@@ -361,7 +373,8 @@ impl Liveness {
             .copied()
             .filter(|broker| {
                 self.brokers.get(&broker.registration.node_id).is_some_and(|contact| {
-                    now.saturating_sub(contact.last_heard) >= contact.session(&self.config)
+                    now.saturating_sub(contact.last_heard)
+                        >= contact.session(&self.config).max(self.patience)
                 })
             })
             .collect();

@@ -76,9 +76,13 @@ pub(super) fn place(
     seed: u64,
 ) -> Result<Vec<Vec<NodeId>>, Refusal> {
     let mut by_rack: BTreeMap<Option<&str>, Rack> = BTreeMap::new();
+    let demoted = image.demotions();
+    let works = |node| image.is_active(node) && !demoted.contains_key(&node);
+    let any_works = image.placeable_brokers().any(|it| works(it.registration.node_id));
     for broker in image.placeable_brokers() {
         let rack = by_rack.entry(broker.registration.rack.as_deref()).or_default();
-        let wheel = if broker.is_active() { &mut rack.live } else { &mut rack.fenced };
+        let leads = if any_works { works(broker.registration.node_id) } else { broker.is_active() };
+        let wheel = if leads { &mut rack.live } else { &mut rack.fenced };
         wheel.brokers.push(broker.registration.node_id);
     }
     let mut racks: Vec<Rack> = by_rack.into_values().collect();

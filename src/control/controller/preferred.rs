@@ -34,12 +34,17 @@ pub fn misplaced(
 /// Elects the first replicas of these partitions, or of all.
 pub(super) fn elect(image: &MetadataImage, asked: Option<&[TopicIdPartition]>) -> Decision {
     let acceptable = |node| image.is_active(node);
+    let demoted = image.demotions();
     let sweep = Sweep { prefers_first: true, ..Sweep::new(image, &acceptable) };
     elect_each(image, asked, |id, topic, old| {
         let first = old.replicas.first().copied().unwrap_or(NodeId::NONE);
         if old.leader == first {
             let sentence = format!("the preferred replica {first} is already the leader");
             return refuse(ErrorCode::ElectionNotNeeded, sentence);
+        }
+        if let Some(demotion) = demoted.get(&first) {
+            let sentence = format!("the preferred replica {first} is demoted: {}", demotion.cause);
+            return refuse(ErrorCode::PreferredLeaderNotAvailable, sentence);
         }
         let changed = sweep.change(id, old, old.clone(), image.min_isr(&topic.name));
         let Some(changed) =

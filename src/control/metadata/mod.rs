@@ -8,6 +8,7 @@
 
 pub mod config;
 mod delta;
+pub mod demotion;
 pub mod envelope;
 mod explain;
 mod format_level;

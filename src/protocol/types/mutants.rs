@@ -111,6 +111,14 @@ pub enum Regression {
     UploadWithoutAborts,
     /// The local cleaner removes a tombstone whose older records are in the bucket.
     CleanTieredTombstones,
+    /// A controller that the other nodes cannot call stays, and fences them.
+    KeepUnreachableController,
+    /// A leader that its followers cannot replicate from keeps leading.
+    IgnoreFailingStreams,
+    /// A broker that gets no metadata keeps leading.
+    IgnoreStaleMetadata,
+    /// A broker with a slow disk keeps leading, and stays in the ISRs.
+    IgnoreSlowDisk,
 }
 
 impl Regression {
@@ -140,6 +148,10 @@ impl Regression {
             Self::IgnorePins,
             Self::UploadWithoutAborts,
             Self::CleanTieredTombstones,
+            Self::KeepUnreachableController,
+            Self::IgnoreFailingStreams,
+            Self::IgnoreStaleMetadata,
+            Self::IgnoreSlowDisk,
         ]
         .into_iter()
     }

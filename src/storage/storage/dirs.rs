@@ -474,6 +474,21 @@ impl LogDirs {
         stalls.max().unwrap_or_default()
     }
 
+    /// The median time of the recent syncs in the slowest directory, and its path.
+    #[doc(hidden)]
+    pub fn sync_time(&self) -> Option<(Duration, &std::path::Path)> {
+        let online = self.inner.dirs.iter().map(|it| &it.dir).filter(|it| it.offline().is_none());
+        let now = crate::types::time::now();
+        online.filter_map(|dir| Some((dir.sync_times.median(now)?, &*dir.path))).max()
+    }
+
+    /// Says how long the simulator has waited before the next syncs.
+    #[cfg(feature = "simulation")]
+    #[doc(hidden)]
+    pub fn set_sync_wait(&self, wait: Duration) {
+        self.inner.dirs.iter().for_each(|it| *it.dir.sync_times.waited.lock() = wait);
+    }
+
     /// Records how long each directory, named by [`PartitionLog::dir_key`], has been blocking a caller.
     #[doc(hidden)]
     pub fn set_blocked(&self, blocked_ms: impl Fn(usize) -> u64) {

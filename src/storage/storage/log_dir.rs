@@ -28,6 +28,7 @@ use super::manifest::ManifestWriter;
 use super::placement::Load;
 use super::progress::Progress;
 use super::room::Room;
+use super::sync_times::SyncTimes;
 use super::syncer::SyncQueue;
 use super::{Error, PartitionLog, Result, StorageConfig};
 use crate::metadata::config::{Durability, TopicSettings};
@@ -68,6 +69,7 @@ pub(super) struct LogDir {
     /// Appends, and rounds of the flusher.
     pub(super) writes: Progress,
     pub(super) syncs: Progress,
+    pub(super) sync_times: SyncTimes,
     /// How long a data thread has been stuck in this directory; 0 if none is.
     pub(super) blocked_ms: AtomicU64,
     /// Waits for a free file descriptor.
@@ -136,19 +138,14 @@ impl<T> Queue<T> {
         self.wake.notify_one();
     }
 
-    /// Adds to a list that the thread looks at in its own time; wakes it when it may have no time set. Returns its length.
-    pub(super) fn add_when_first<E>(
-        &self,
-        list: impl FnOnce(&mut T) -> &mut Vec<E>,
-        entry: E,
-    ) -> usize {
+    /// Adds to a list that the thread looks at in its own time; wakes it when it may have no time set.
+    pub(super) fn add_when_first<E>(&self, list: impl FnOnce(&mut T) -> &mut Vec<E>, entry: E) {
         let mut work = self.work.lock();
         let list = list(&mut work);
         list.push(entry);
         if list.len() == 1 {
             self.wake.notify_one();
         }
-        list.len()
     }
 }
 
@@ -213,6 +210,7 @@ impl LogDir {
             on_trouble: Arc::clone(&config.on_trouble),
             writes: Progress::new(),
             syncs: Progress::new(),
+            sync_times: SyncTimes::default(),
             blocked_ms: AtomicU64::new(0),
             starvation: Progress::new(),
             room: Room::new(config.min_free),

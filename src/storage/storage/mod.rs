@@ -50,6 +50,7 @@ mod segment;
 mod slice;
 mod start;
 pub mod survey;
+mod sync_times;
 mod syncer;
 mod together;
 mod transactions;

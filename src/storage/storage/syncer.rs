@@ -19,6 +19,7 @@ use super::journal::Checkpoint;
 use super::log::Dirty;
 use super::log_dir::LogDir;
 use super::{OnDurable, PartitionLog, Result, fs};
+use crate::metadata::config::Durability;
 use crate::types::log::warn;
 use crate::types::probes::mutated;
 use crate::types::time::now;
@@ -237,6 +238,7 @@ pub(super) fn sync_logs(
     unsynced.dirs.sort_unstable();
     unsynced.dirs.dedup();
     let _under_way = dir.syncs.begin();
+    let started = now();
     let mut synced = sync_patiently(dir, || sync(&unsynced, dir));
     if synced.is_err() && mutated!(RetryFailedSync) {
         synced = sync(&unsynced, dir);
@@ -245,11 +247,16 @@ pub(super) fn sync_logs(
     if synced.map_err(|error| dir.fail(error)).and_then(|()| dir.check_online()).is_err() {
         return false;
     }
+    let mut was_awaited = false;
     wakes::batched(|| {
         for dirty in begun.iter().filter(|dirty| dirty.log.end_flush(dirty)) {
+            was_awaited |= dir.durability_of(&dirty.log.settings()) != Durability::PageCache;
             on_durable(&dirty.log);
         }
     });
+    if was_awaited {
+        dir.sync_times.on_synced(started);
+    }
     true
 }
 

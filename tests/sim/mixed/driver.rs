@@ -66,6 +66,15 @@ impl<'a> Driver<'a> {
     pub(super) async fn run(mut self, has_link: bool) -> Vec<Finding> {
         let mut generator = Generator::new(&self.cluster.setup);
         self.form().await;
+        let is_only_partial = crate::text("PARTIAL").as_deref() == Some("only");
+        if (is_only_partial || self.cluster.setup.seed.is_multiple_of(3))
+            && let Err(text) = self.cluster.judge_partial_fault().await
+        {
+            self.report(Anomaly::Unavailable, None, text);
+        }
+        if self.has_failed() || is_only_partial {
+            return self.findings;
+        }
         let mut link = if has_link { Some(Link::create(&mut self).await) } else { None };
         for round in 1..=ROUNDS {
             self.disturb(&mut generator, &mut link).await;
@@ -230,7 +239,7 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Whether each registered broker that is not lost is running, and is unfenced in its present life.
+    /// Whether each registered broker that is not lost is running, and is neither fenced nor demoted in its present life.
     pub(super) fn are_brokers_ready(&self) -> bool {
         self.image.brokers.iter().all(|(node, registered)| {
             let is_ready = |broker: Arc<Broker>| {
@@ -238,7 +247,9 @@ impl<'a> Driver<'a> {
                     && broker.readiness().is_ok()
             };
             self.cluster.host(*node, |host| host.is_gone)
-                || !registered.fenced && self.cluster.broker(*node).is_some_and(is_ready)
+                || !registered.fenced
+                    && !self.image.demotions().contains_key(node)
+                    && self.cluster.broker(*node).is_some_and(is_ready)
         })
     }
 

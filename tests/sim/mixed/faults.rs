@@ -114,6 +114,7 @@ impl Cluster {
             FaultKind::ClockBehind => self.set_clock(node, -CLOCK_SHIFT_MS),
             FaultKind::OldMetadata => self.copy_metadata(node),
             FaultKind::Isolate | FaultKind::CutPair | FaultKind::Mute | FaultKind::Deaf => {}
+            _ if FaultKind::PARTIAL.contains(&kind) => self.begin_partial(kind, node),
             _ => panic!("the simulator does not know the fault {kind:?}"),
         }
     }
@@ -134,6 +135,7 @@ impl Cluster {
             }
             FaultKind::ClockAhead | FaultKind::ClockBehind => self.set_clock(node, 0),
             FaultKind::OldMetadata => self.restore_metadata(node),
+            _ if FaultKind::PARTIAL.contains(&kind) => self.end_partial(node),
             _ => {}
         }
         self.start(node);

@@ -10,7 +10,9 @@ mod link;
 mod network;
 mod nodes;
 mod operator;
+mod partial;
 mod producers;
+mod progress;
 mod reads;
 mod requests;
 mod tier;
@@ -313,7 +315,8 @@ pub(crate) fn seeds(first: u64, count: u64) {
     );
     if let Some((seed, explanation)) = failed.first_key_value() {
         println!("{explanation}");
-        let given = ["LINKS", "TIERS"].map(|name| text(name).map(|it| format!(" {name}={it}")));
+        let given =
+            ["LINKS", "TIERS", "PARTIAL"].map(|name| text(name).map(|it| format!(" {name}={it}")));
         let given = String::from_iter(given.into_iter().flatten());
         println!("again, with all that happened: make sim WORKLOAD=mixed{given} SEED={seed}");
         std::process::exit(1);

@@ -19,7 +19,9 @@ use kontiki_protocol::types::{HostPort, NodeId};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 use tokio::sync::oneshot;
 
+use super::elapsed;
 use super::nodes::Cluster;
+use super::partial::Partial;
 use crate::cluster::pause_up_to;
 use crate::nemesis::pick;
 use crate::network::{hello, node_at};
@@ -28,6 +30,8 @@ use crate::network::{hello, node_at};
 const BUFFER_SIZE: usize = 64 << 10;
 /// A connection ends when sent bytes stay unacknowledged for this long.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(2);
+/// The longest pause of the kernel between two retransmissions.
+const BACKOFF_MAX: Duration = Duration::from_secs(120);
 const RETRANSMISSION: Duration = Duration::from_millis(100);
 
 /// No socket is opened there.
@@ -45,6 +49,9 @@ pub(super) struct Links {
     /// Messages from the first to the second are lost. A pair is listed once for each fault that cuts it.
     pub(super) cuts: Vec<(NodeId, NodeId)>,
     pub(super) slow: BTreeSet<NodeId>,
+    pub(super) partial: BTreeMap<NodeId, Partial>,
+    /// Until when a lost large packet holds up the calls of the first node to the second.
+    clogged: BTreeMap<(NodeId, NodeId), Duration>,
     /// The lives that have called a node: by the caller's life and the life that was called.
     connections: BTreeMap<(Group, Group), (NodeHello, NodeId)>,
     /// Lives that ended with the power of their machine.
@@ -88,6 +95,31 @@ impl Cluster {
     /// As [`Cluster::travel`]; a lost message never completes, and the caller's deadline ends the wait.
     async fn arrive(&self, from: NodeId, to: NodeId) {
         if !self.travel(from, to).await {
+            pending::<()>().await;
+        }
+    }
+
+    /// Passes the firewalls between two nodes.
+    async fn dial(&self, from: NodeId, address: &HostPort, is_stream: bool) -> Result<(), Error> {
+        self.arrive(from, node_at(address)).await;
+        match self.dial_cut(from, node_at(address), is_stream) {
+            Some(cut) if cut.refuses => Err(refused(address.clone())),
+            Some(_) => pending().await,
+            None => Ok(()),
+        }
+    }
+
+    /// Calls share a connection, so none completes behind a message that is too large.
+    async fn queue(&self, connection: (NodeId, NodeId), is_too_large: bool) {
+        let is_clogged = {
+            let mut links = self.links.lock();
+            let until = links.clogged.entry(connection).or_default();
+            if is_too_large && *until <= elapsed() {
+                *until = elapsed() + UNACKNOWLEDGED_MAX;
+            }
+            elapsed() < *until
+        };
+        if is_clogged {
             pending::<()>().await;
         }
     }
@@ -142,7 +174,14 @@ impl Cluster {
     }
 
     /// One direction of a replica stream, from the life `sender`: the ends to write to and to read from.
-    fn pipe(&self, sender: Group, from: NodeId, to: NodeId) -> (DuplexStream, DuplexStream) {
+    fn pipe(
+        &self,
+        sender: Group,
+        from: NodeId,
+        to: NodeId,
+        is_from_dialler: bool,
+    ) -> (DuplexStream, DuplexStream) {
+        let (dialler, target) = if is_from_dialler { (from, to) } else { (to, from) };
         let ((write, mut sent), (mut arrived, read)) = (duplex(BUFFER_SIZE), duplex(BUFFER_SIZE));
         let cluster = self.clone();
         let carrying = async move {
@@ -152,6 +191,12 @@ impl Cluster {
                 let is_closed = !matches!(sent.read_buf(&mut bytes).await, Ok(1..));
                 if cluster.links.lock().powerless.contains(&sender) {
                     return pause_up_to(3000).await;
+                }
+                let cut = cluster.dial_cut(dialler, target, true);
+                if cut.is_some() || cluster.is_too_large(from, to, bytes.len()) {
+                    // Only the dialler's socket has a time-out.
+                    let wait = if is_from_dialler { UNACKNOWLEDGED_MAX } else { BACKOFF_MAX };
+                    return sleep(wait * u32::from(cut.is_none_or(|it| !it.refuses))).await;
                 }
                 let delivery = async {
                     while !cluster.travel(from, to).await {
@@ -179,7 +224,9 @@ impl Network for Cluster {
         let (cluster, to) = (self.clone(), node_at(&address));
         Box::pin(async move {
             let caller = (with_world(|world| world.current_group()), hello(&from));
-            cluster.arrive(from.node_id, to).await;
+            cluster.dial(from.node_id, &address, false).await?;
+            let (connection, size) = ((from.node_id, to), frame.body.len() + frame.payload.len());
+            cluster.queue(connection, cluster.is_too_large(from.node_id, to, size)).await;
             let repeated_permille = cluster.links.lock().repeated_permille;
             if matches!(frame.kind, Kind::RaftAppend | Kind::RaftVote) && happens(repeated_permille)
             {
@@ -195,6 +242,8 @@ impl Network for Cluster {
             };
             let reply = served.await.map_err(|_| Error::Lost("the node died".to_owned()))?;
             cluster.arrive(to, from.node_id).await;
+            let size = reply.as_ref().map_or(0, |it| it.body.len() + it.payload.len());
+            cluster.queue(connection, cluster.is_too_large(to, from.node_id, size)).await;
             reply.map_err(Error::Remote)
         })
     }
@@ -207,13 +256,13 @@ impl Network for Cluster {
         let (cluster, to) = (self.clone(), node_at(&address));
         Box::pin(async move {
             let follower = hello(&from);
-            cluster.arrive(from.node_id, to).await;
+            cluster.dial(from.node_id, &address, true).await?;
             let Some((group, node)) = cluster.life(to) else {
                 return Err(cluster.find_nobody(address).await);
             };
             let own = with_world(|world| world.current_group());
-            let (write, leader_reads) = cluster.pipe(own, from.node_id, to);
-            let (leader_writes, read) = cluster.pipe(group, to, from.node_id);
+            let (write, leader_reads) = cluster.pipe(own, from.node_id, to, true);
+            let (leader_writes, read) = cluster.pipe(group, to, from.node_id, false);
             let (sender, greeting) = oneshot::channel();
             let accepting = async move {
                 let leader = node.identity();
@@ -256,7 +305,9 @@ impl Router for Wire {
     fn probe(&self, address: HostPort) -> BoxFuture<'static, ProbeOutcome> {
         let (cluster, from, to) = (self.cluster.clone(), self.from.node_id, node_at(&address));
         let probing = async move {
-            cluster.arrive(from, to).await;
+            if cluster.dial(from, &address, false).await.is_err() {
+                return Some(ProbeOutcome::Refused);
+            }
             let life = cluster.life(to).map(|(group, node)| (group, node.identity().incarnation));
             let Some((group, incarnation)) = life else {
                 cluster.find_nobody(address).await;

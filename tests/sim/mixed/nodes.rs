@@ -24,7 +24,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use super::network::{Links, Wire, peer_address};
-use super::note;
+use super::{elapsed, note};
 use crate::cluster::pause_up_to;
 use crate::nemesis::pick;
 
@@ -279,7 +279,15 @@ impl Cluster {
         });
         let (flushed, kept) = (broker.logs().clone(), broker.logs().clone());
         let on_flushed = on_durable.clone();
-        self.repeat(node, 30, move || flushed.flush(&on_flushed));
+        let (cluster, mut last_sync) = (self.clone(), elapsed());
+        self.repeat(node, 30, move || {
+            let wait = cluster.sync_wait(node);
+            if elapsed() >= last_sync + wait {
+                last_sync = elapsed();
+                flushed.set_sync_wait(wait);
+                flushed.flush(&on_flushed);
+            }
+        });
         self.repeat(node, HOUSEKEEPING_MS, move || kept.keep_house(&on_durable));
         self.repeat(node, pick(&[40, 200]), broker.logs().cleaner());
     }

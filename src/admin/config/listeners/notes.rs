@@ -8,8 +8,8 @@ use crate::types::NodeId;
 use crate::types::roles::Roles;
 
 /// Election settings that the controller takes from the brokers.
-const BROKER_DEFAULTS: [&str; 2] =
-    ["unclean.leader.election.enable", "unclean.recovery.timeout.ms"];
+const BROKER_DEFAULTS: [&str; 3] =
+    ["auto.demotion.enable", "unclean.leader.election.enable", "unclean.recovery.timeout.ms"];
 
 impl Reader<'_> {
     pub(super) fn topology_notes(&self, node_id: NodeId, topology: &Topology) -> Vec<String> {

@@ -21,8 +21,19 @@ impl FaultKind {
         matches!(
             self,
             Pause | Isolate | CutPair | Mute | Deaf | SlowLink | ClockAhead | ClockBehind
-        )
+        ) || Self::PARTIAL.contains(&self)
     }
+
+    /// The faults under which a node keeps running and half works.
+    pub const PARTIAL: [Self; 7] = [
+        Self::ClosePort,
+        Self::NoDialling,
+        Self::CutReplication,
+        Self::DropLarge,
+        Self::NoMetadata,
+        Self::SlowSyncs,
+        Self::Stalls,
+    ];
 }
 
 impl Generator {

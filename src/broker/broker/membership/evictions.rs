@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use crate::controller::EVICTION_STEP_MIN;
-use crate::metadata::{MetadataDelta, PartitionDelta};
+use crate::metadata::{MetadataDelta, MetadataImage, PartitionDelta};
 use crate::types::{NodeId, time};
 
 /// An eviction without a further step for this long was abandoned by a deposed controller.
@@ -20,6 +20,8 @@ const PATIENCE: Duration = Duration::from_secs(2);
 #[derive(Debug, Default)]
 pub(in crate::broker) struct Evictions {
     until: Mutex<BTreeMap<NodeId, Instant>>,
+    /// Demoted brokers that join only the ISRs that need them.
+    slow: Mutex<Vec<NodeId>>,
 }
 
 impl Evictions {
@@ -37,6 +39,16 @@ impl Evictions {
         until.extend(evicted.map(|(node, _)| (node, now + PATIENCE)));
         // Once the broker itself has changed, the image is accurate again.
         until.retain(|node, end| now < *end && delta.brokers.iter().all(|it| it.node_id != *node));
+    }
+
+    /// Call before partitions follow `image`.
+    pub(in crate::broker) fn follow_demotions(&self, image: &MetadataImage) {
+        let slow = image.demotions().into_iter().filter(|(_, it)| it.symptom.delays_writes());
+        *self.slow.lock() = slow.map(|(node, _)| node).collect();
+    }
+
+    pub(in crate::broker) fn is_slow(&self, node: NodeId) -> bool {
+        self.slow.lock().contains(&node)
     }
 
     pub(in crate::broker) fn is_under_way(&self, node: NodeId) -> bool {

@@ -28,7 +28,7 @@ use crate::types::log::{info, warn};
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
 use crate::types::tasks::boxed;
-use crate::types::{NodeId, time};
+use crate::types::{NodeId, TopicIdPartition, time};
 
 /// How long this broker may take to get metadata that another one has.
 const NEWS_WAIT: Duration = Duration::from_millis(100);
@@ -46,6 +46,8 @@ pub(in crate::broker) struct Isolation {
     is_unregistered: AtomicBool,
     /// Those who vouch; `None` while the controller answers.
     vouching: ArcSwapOption<BTreeSet<NodeId>>,
+    /// What this broker leads by the word of the active controller, while it gets no metadata.
+    still_led: ArcSwapOption<BTreeSet<TopicIdPartition>>,
     changed: Notify,
 }
 
@@ -59,6 +61,7 @@ impl Isolation {
             hears_nobody: AtomicBool::new(false),
             is_unregistered: AtomicBool::new(false),
             vouching: ArcSwapOption::empty(),
+            still_led: ArcSwapOption::empty(),
             changed: Notify::new(),
         })
     }
@@ -142,6 +145,27 @@ impl Isolation {
         self.hears_nobody.load(Ordering::Relaxed)
     }
 
+    /// Limits what clients are served; `None` lifts the limit.
+    pub(in crate::broker) fn serve_only(&self, still_led: Option<BTreeSet<TopicIdPartition>>) {
+        if self.still_led.load().as_deref() == still_led.as_ref() {
+            return;
+        }
+        if still_led.is_some() && !self.has_stale_metadata() {
+            warn!("new metadata does not arrive; serving only the partitions that this broker still leads");
+        }
+        self.still_led.store(still_led.map(Arc::new));
+        self.changed.notify_one();
+    }
+
+    pub(in crate::broker) fn has_stale_metadata(&self) -> bool {
+        self.still_led.load().is_some()
+    }
+
+    /// Whether the image may be wrong about this broker's part in the partition.
+    pub(in crate::broker) fn is_outdated(&self, partition: TopicIdPartition) -> bool {
+        self.still_led.load().as_ref().is_some_and(|led| !led.contains(&partition))
+    }
+
     /// Whether this broker may serve a partition that it leads, with this ISR.
     pub(in crate::broker) fn may_serve(&self, isr: &[NodeId]) -> bool {
         if self.is_unregistered.load(Ordering::Relaxed) {
@@ -155,7 +179,9 @@ impl Isolation {
 
     /// Whether there may be partitions that this broker leads by its image, and may not serve.
     pub(in crate::broker) fn is_suspected(&self) -> bool {
-        self.is_unregistered.load(Ordering::Relaxed) || self.vouching.load().is_some()
+        self.is_unregistered.load(Ordering::Relaxed)
+            || self.vouching.load().is_some()
+            || self.has_stale_metadata()
     }
 
     /// The image without the leaderships that are not served here.
@@ -166,16 +192,20 @@ impl Isolation {
         if !self.is_suspected() {
             return image;
         }
-        let is_refused = |partition: &Arc<PartitionImage>| {
-            partition.leader == self.visibility.node_id && !self.may_serve(&partition.isr)
+        let is_refused = |id, partition: &PartitionImage| {
+            partition.leader == self.visibility.node_id
+                && (!self.may_serve(&partition.isr) || self.is_outdated(id))
         };
         let mut told = MetadataImage::clone(&image);
-        for (topic_id, topic) in
-            image.topics.iter().filter(|(_, t)| t.partitions.iter().any(is_refused))
-        {
+        for (topic_id, topic) in &image.topics {
+            if !topic.partition_ids().zip(&topic.partitions).any(|(id, it)| is_refused(id, it)) {
+                continue;
+            }
             let mut topic = (**topic).clone();
-            for partition in topic.partitions.iter_mut().filter(|p| is_refused(p)) {
-                Arc::make_mut(partition).leader = NodeId::NONE;
+            for (id, partition) in topic.partition_ids().zip(&mut topic.partitions) {
+                if is_refused(id, partition) {
+                    Arc::make_mut(partition).leader = NodeId::NONE;
+                }
             }
             told.topics.insert(*topic_id, Arc::new(topic));
         }

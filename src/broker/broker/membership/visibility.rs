@@ -74,7 +74,10 @@ impl Visibility {
         mut images: watch::Receiver<Arc<MetadataImage>>,
         index: MetadataIndex,
     ) {
-        let fenced = images.wait_for(|image| image.broker(node_id).is_none_or(|it| it.fenced));
+        let fenced = images.wait_for(|image| {
+            image.broker(node_id).is_none_or(|it| it.fenced)
+                || image.demotions().contains_key(&node_id)
+        });
         let ask = async {
             while self.ask(&peer, index, ASK_WAIT, ASK_WAIT * 2).await.is_none_or(|it| it < index) {
                 tokio::time::sleep(ASK_RETRY).await;

@@ -39,6 +39,8 @@ pub struct Metrics {
     pub(super) replicated_in_bytes: Counter,
     pub(super) replicated_out_bytes: Counter,
     pub(super) isr_change_requests: Counter,
+    pub(super) isr_shrinks: Counter,
+    pub(super) isr_expands: Counter,
     pub(super) reconcile_failures: Counter,
     pub(super) heartbeats_unanswered: Counter,
     produce_latency: Vec<Arc<Latency>>,
@@ -63,6 +65,8 @@ impl Metrics {
             "AlterPartition requests sent to the active controller",
             &self.isr_change_requests,
         );
+        count("isr_shrinks", "Replicas that left an ISR led by this broker", &self.isr_shrinks);
+        count("isr_expands", "Replicas that joined an ISR led by this broker", &self.isr_expands);
         count(
             "reconcile_failures",
             "Failures to create or update an assigned replica",

@@ -10,6 +10,14 @@ pub trait PartitionEvents: Send + Sync {
     fn can_serve(&self, node: NodeId, partition: TopicIdPartition) -> bool;
     /// Whether clients may be served as a leader with this ISR: not when another may lead by now.
     fn may_serve(&self, isr: &[NodeId]) -> bool;
+    /// Whether the broker gets no metadata, and does not lead the partition any more.
+    fn is_outdated(&self, _partition: TopicIdPartition) -> bool {
+        false
+    }
+    /// Whether the replica is to stay out of the ISR, because it would delay writes.
+    fn is_sidelined(&self, _node: NodeId, _partition: TopicIdPartition) -> bool {
+        false
+    }
     /// The last leader epoch that began with an unclean election, by the published image.
     fn unclean_epoch(&self, partition: TopicIdPartition) -> Option<LeaderEpoch>;
     /// The partition has a proposal for the controller: send its `pending_alter` until there is an answer.

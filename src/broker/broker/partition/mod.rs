@@ -143,7 +143,7 @@ impl Partition {
             } else {
                 slice::from_ref(&image.leader)
             };
-            state.isolated = !self.events.may_serve(heard);
+            state.isolated = !self.events.may_serve(heard) || self.events.is_outdated(self.id);
             if applied.change != RoleChange::Ignored {
                 state.is_complete = image.isr.contains(&self.me) || image.elr.contains(&self.me);
                 self.hold_compaction(state);
@@ -234,6 +234,7 @@ impl Partition {
                     follower.leader().is_some_and(|leader| !self.events.may_serve(&[leader]))
                 }
             };
+            state.isolated |= self.events.is_outdated(self.id);
             if state.isolated && !before {
                 state.fail_waiters(self.me, after);
             }
@@ -311,7 +312,10 @@ impl Partition {
         now: Instant,
         event: impl FnOnce(&mut State, Context<'_>, &mut AfterUnlock) -> R,
     ) -> R {
-        let active = |node| self.events.active_broker_epoch(node);
+        let active = |node| {
+            let epoch = self.events.active_broker_epoch(node);
+            epoch.filter(|_| node == self.me || !self.events.is_sidelined(node, self.id))
+        };
         let context = Context { now, active: &active };
         let mut after = AfterUnlock::default();
         let result = {

@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::outbox::{Outbox, Staged};
+use super::ping::Ping;
 use super::throttle::{Throttle, Turn};
 use crate::broker::envelope::stream as envelope;
 use crate::broker::membership::departures::Departures;
@@ -57,6 +58,8 @@ pub(in crate::broker) struct LeaderStreams {
     metrics: Metrics,
     departures: Arc<Departures>,
     throttle: Arc<Throttle>,
+    /// The newest connection of each follower that the data runtime has not taken yet.
+    accepted: Mutex<HashMap<NodeId, (NodeHello, FrameReader, FrameWriter)>>,
 }
 
 impl LeaderStreams {
@@ -67,7 +70,24 @@ impl LeaderStreams {
         departures: Arc<Departures>,
         throttle: Throttle,
     ) -> Self {
-        Self { registry, publication, metrics, departures, throttle: Arc::new(throttle) }
+        let (throttle, accepted) = (Arc::new(throttle), Mutex::default());
+        Self { registry, publication, metrics, departures, throttle, accepted }
+    }
+
+    /// Returns the task for a new connection. While a disk blocks the data runtime, followers keep replacing theirs.
+    pub(in crate::broker) fn accept(
+        self: Arc<Self>,
+        node: NodeHello,
+        reader: FrameReader,
+        writer: FrameWriter,
+    ) -> impl Future<Output = ()> + Send {
+        self.accepted.lock().insert(node.node_id, (node, reader, writer));
+        async move {
+            let newest = self.accepted.lock().remove(&node.node_id);
+            if let Some((node, reader, writer)) = newest {
+                self.serve(node, reader, writer).await;
+            }
+        }
     }
 
     /// Serves a follower until its connection ends. Runs on the data runtime.
@@ -181,6 +201,9 @@ impl Stream {
                 }
                 Kind::ReplicaSubscribe => self.on_subscribe(&frame.body().map_err(invalid_data)?),
                 _ if let Some(slot) = envelope::slot_of(&frame) => self.on_envelope(slot, &frame),
+                _ if Ping::is_in(&frame) => {
+                    Ping::answer(&frame, &self.outbox).map_err(io::Error::other)?;
+                }
                 kind => {
                     let reason = format!("unexpected {kind:?} frame on a replica stream");
                     return Err(io::Error::new(io::ErrorKind::InvalidData, reason));

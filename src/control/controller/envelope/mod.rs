@@ -17,7 +17,9 @@ use std::sync::Arc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::judge::Ruling;
 use super::link::{ChangeLink, SyncAcls, SyncTopics, UpdateMirrors};
+use super::operations::CheckRemoval;
 use super::request::refuse;
 use super::tier::ChangeTiers;
 use super::{
@@ -37,6 +39,8 @@ const REQUESTS: Registry<Handler> = Registry::new(&[
     request::<SyncTopics>(),
     request::<SyncAcls>(),
     request::<ChangeTiers>(),
+    request::<Ruling>(),
+    request::<CheckRemoval>(),
     #[cfg(any(test, feature = "testing"))]
     request::<testing::PutNote>(),
 ]);

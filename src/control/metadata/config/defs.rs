@@ -4,6 +4,7 @@ use std::fmt;
 
 use self::ConfigKind::{Boolean, Choice, Int, List, Long, Ratio, Replicas};
 use super::throttle::MOVE_RATE;
+use crate::metadata::demotion::AUTO_DEMOTION;
 use crate::metadata::recovery::{RECOVERY_TIMEOUT, RECOVERY_TIMEOUT_DEFAULT};
 
 /// One config.
@@ -96,6 +97,10 @@ pub(super) fn cluster_defs() -> impl Iterator<Item = &'static ConfigDef> {
 
 /// Those that only brokers have, and that change while they run.
 const BROKER_DEFS: &[ConfigDef] = &[
+    config(AUTO_DEMOTION, Boolean, "true").on_brokers(AUTO_DEMOTION).doc(
+        "Whether leadership moves away from a node that runs but cannot do its work. If false, \
+             such a node is only reported.",
+    ),
     config("follower.replication.throttled.rate", Long { min: 0 }, "9223372036854775807")
         .on_brokers("follower.replication.throttled.rate")
         .doc("Maximum bytes per second that throttled follower replicas on the broker receive."),

@@ -11,6 +11,7 @@ use std::ops::Bound;
 
 use super::defs::{ConfigDef, cluster_defs};
 use super::{StaticConfig, list_items, validate_cluster};
+use crate::metadata::demotion::AUTO_DEMOTION;
 use crate::metadata::{InternalTopic, MetadataImage, RECOVERY_TIMEOUT, RegisterBrokerRecord};
 use crate::types::{ConfigResource, NodeId};
 
@@ -19,7 +20,8 @@ const PREFIX: &str = "config:";
 pub const MIN_ISR: &str = "min.insync.replicas";
 pub(super) const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 /// Elections depend on these, so they cannot differ between brokers.
-pub(crate) const ELECTION_KEYS: [&str; 3] = [MIN_ISR, UNCLEAN_ELECTION, RECOVERY_TIMEOUT];
+pub(crate) const ELECTION_KEYS: [&str; 4] =
+    [MIN_ISR, UNCLEAN_ELECTION, RECOVERY_TIMEOUT, AUTO_DEMOTION];
 
 const CLEANUP_POLICY: &str = "log.cleanup.policy";
 /// These delete records, and a leader passes its deletions on. One mistaken file must not empty every replica.

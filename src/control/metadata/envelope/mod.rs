@@ -14,6 +14,7 @@ pub mod testing;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::demotion::Demotion;
 use super::link::{Link, LinkedAcl, Mirror, MirrorTopic};
 use super::tables::{self, Configs, Table};
 use super::tier::{BucketMark, OnceCompacted, Purge, Tier};
@@ -31,6 +32,7 @@ const TABLES: Registry<Handler> = Registry::new(&[
     table::<Purge>(),
     table::<BucketMark>(),
     table::<OnceCompacted>(),
+    table::<Demotion>(),
     #[cfg(any(test, feature = "testing"))]
     table::<testing::NoteV1>(),
     #[cfg(any(test, feature = "testing"))]

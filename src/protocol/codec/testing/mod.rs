@@ -15,8 +15,8 @@ use serde::{Serialize, de::DeserializeOwned};
 pub use self::sampler::samples;
 
 /// The directories under `tests/golden`, oldest first.
-pub(crate) const LEVELS: [&str; 6] =
-    ["level-1", "level-2", "level-3", "level-4", "level-5", "level-6"];
+pub(crate) const LEVELS: [&str; 7] =
+    ["level-1", "level-2", "level-3", "level-4", "level-5", "level-6", "level-7"];
 /// These take no new samples.
 const RELEASED_LEVELS: usize = 6;
 

@@ -125,7 +125,7 @@ impl Sealed {
         Self::from_bytes(&frame.body)
     }
 
-    fn from_bytes(bytes: &[u8]) -> Result<Self, Error> {
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, Error> {
         if !bytes.starts_with(&MAGIC) {
             return Err(malformed("wrong magic number"));
         }

@@ -212,7 +212,9 @@ impl Journal {
             syncer::checkpoint_by(dir, now() + AGE_MAX);
         }
         if !file.frame.is_empty() {
+            let started = now();
             let written = self.write(file, file.tail, dir);
+            dir.sync_times.on_synced(started);
             written.or_else(|error| self.remove_if_full(state, dir, error))?;
         }
         state.request_work(dir, is_full);

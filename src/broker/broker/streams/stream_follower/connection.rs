@@ -11,11 +11,15 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::Target;
 use super::subscriptions::{Followed, Subscriptions};
+use super::watchdog::Watchdog;
 use crate::broker::disk_watch;
 use crate::broker::envelope::stream as envelope;
 use crate::broker::metrics::Metrics;
 use crate::broker::partition::{NextStep, Partition};
+use crate::broker::publication::Publication;
 use crate::broker::streams::outbox::Outbox;
+use crate::broker::streams::ping::Ping;
+use crate::metadata::MetadataImage;
 use crate::net::{FrameReader, FrameWriter, Peers};
 use crate::protocol::ErrorCode;
 use crate::protocol::native::{
@@ -25,7 +29,7 @@ use crate::protocol::native::{
 use crate::types::log::{debug, error, info, warn};
 #[cfg(feature = "simulation")]
 use crate::types::simulation::tokio;
-use crate::types::tasks::boxed;
+use crate::types::tasks::{Ticks, boxed};
 use crate::types::{Backoff, NodeId, TopicIdPartition, random};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -41,6 +45,9 @@ pub(super) struct Stream {
     pub(super) leader: NodeId,
     pub(super) metrics: Metrics,
     pub(super) next_slot: Arc<AtomicU32>,
+    pub(super) publication: Arc<Publication>,
+    pub(super) tick: Duration,
+    pub(super) watchdog: Mutex<Watchdog>,
     pub(super) state: Mutex<Subscriptions>,
     /// Slots that have more to acknowledge since a flush.
     pub(super) acks: Arc<Outbox>,
@@ -59,6 +66,7 @@ impl Stream {
         if state.target != target {
             state.generation += u64::from(place(&state.target) != place(&target));
             state.target = target;
+            self.watchdog.lock().start_over();
             self.reconnect.notify_one();
         }
     }
@@ -85,7 +93,16 @@ impl Stream {
 
     /// Keeps the connection for as long as the process lives.
     pub(super) async fn run(self: Arc<Self>, peers: Peers) {
-        let connections = || Box::pin(self.clone().keep_connected(peers.clone()));
+        let connections = || {
+            let (stream, peers) = (self.clone(), peers.clone());
+            Box::pin(async move {
+                tokio::select! {
+                    biased; // What has arrived counts before the time does.
+                    () = stream.clone().keep_connected(peers) => {}
+                    () = stream.watch() => {}
+                }
+            })
+        };
         while let Some(blocked) = disk_watch::run_until_blocked(connections()).await {
             warn!(leader = %self.leader, "replica stream blocked by a log directory; reconnecting");
             blocked.abort();
@@ -100,6 +117,31 @@ impl Stream {
                 stream.state.lock().generation += 1;
                 stream.reconnect.notify_one();
             }));
+        }
+    }
+
+    /// Runs the watchdog. Below format level 7, a leader may not know pings.
+    async fn watch(&self) {
+        let (mut ticks, mut was_failing) = (Ticks::aligned(self.tick), false);
+        loop {
+            ticks.tick().await;
+            let is_wanted = self.state.lock().wanted_connection().is_some();
+            if !is_wanted || !self.publication.with_image(MetadataImage::reports_work) {
+                self.watchdog.lock().start_over();
+                continue;
+            }
+            let is_stuck = self.watchdog.lock().on_tick();
+            if is_stuck {
+                self.state.lock().generation += 1;
+                self.reconnect.notify_one();
+            }
+            self.news.notify_one();
+            let failure = self.watchdog.lock().failure(self.tick);
+            if !std::mem::replace(&mut was_failing, failure.is_some())
+                && let Some(failure) = failure
+            {
+                warn!(leader = %self.leader, error = failure.error, "cannot replicate from a broker");
+            }
         }
     }
 
@@ -118,6 +160,7 @@ impl Stream {
                     self.serve(generation, reader, writer).await;
                 }
                 Err(reason) => {
+                    self.watchdog.lock().on_error(&reason);
                     debug!(leader = %self.leader, peer = %target.peer, reason, "cannot connect replica stream");
                 }
             }
@@ -147,6 +190,7 @@ impl Stream {
 
     async fn serve(&self, generation: u64, reader: FrameReader, writer: FrameWriter) {
         info!(leader = %self.leader, "replica stream connected");
+        self.watchdog.lock().on_connected();
         self.start_over();
         let ended = tokio::select! {
             biased;
@@ -154,6 +198,7 @@ impl Stream {
             () = self.superseded(generation) => Err(io::Error::other("the stream was superseded")),
         };
         self.start_over();
+        self.watchdog.lock().on_error("the replica stream keeps ending");
         match ended {
             Ok(()) => info!(leader = %self.leader, "replica stream closed by the leader"),
             Err(error) => info!(leader = %self.leader, %error, "replica stream ended"),
@@ -180,10 +225,11 @@ impl Stream {
     /// Applies pushes and acknowledges them, in one loop that needs no wake-up in between. Nothing is read during a
     /// write, which cannot deadlock because the leader always reads.
     async fn exchange(&self, mut reader: FrameReader, mut writer: FrameWriter) -> io::Result<()> {
-        let mut ack = ReplicaAck::default();
+        let (mut ack, mut buffered_size) = (ReplicaAck::default(), 0);
         loop {
             let next_retry = self.state.lock().take_due_retries(Instant::now());
             if let Some(request) = self.take_subscriptions() {
+                self.watchdog.lock().on_subscribed(request.add.len() + request.drop.len());
                 writer.write_frame(&Frame::new(Kind::ReplicaSubscribe, 0, &request)).await?;
             }
             let flushed = self.acks.take_due().into_iter();
@@ -194,6 +240,13 @@ impl Stream {
             }
             for frame in self.acks.take_posted() {
                 writer.write_frame(&frame).await?;
+            }
+            if std::mem::replace(&mut buffered_size, reader.buffered_size()) < buffered_size {
+                self.watchdog.lock().on_bytes();
+            }
+            let ping = self.watchdog.lock().take_ping();
+            if let Some(ping) = ping {
+                writer.write_frame(&ping.to_frame()).await?;
             }
             let retry = async {
                 match next_retry {
@@ -221,6 +274,11 @@ impl Stream {
 
     /// Adds to `acks` what can be acknowledged at once.
     fn on_push(&self, frame: Frame, acks: &mut Vec<AckedPartition>) -> io::Result<()> {
+        self.watchdog.lock().on_bytes();
+        if Ping::is_in(&frame) {
+            self.watchdog.lock().on_ping_returned();
+            return Ok(());
+        }
         if let Some(slot) = envelope::slot_of(&frame) {
             if let Some(partition) = self.usable_partition(slot) {
                 let next = envelope::on_push(&frame, slot, &partition, &self.acks);

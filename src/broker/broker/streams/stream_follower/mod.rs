@@ -12,10 +12,12 @@
 
 mod connection;
 mod subscriptions;
+mod watchdog;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -24,7 +26,10 @@ use tokio::sync::Notify;
 use self::connection::Stream;
 use crate::broker::metrics::Metrics;
 use crate::broker::partition::Partition;
+use crate::broker::publication::Publication;
+use crate::controller::judge::StreamFailure;
 use crate::net::Peers;
+use crate::types::gather::Gather;
 use crate::types::tasks::{boxed, spawn_on};
 use crate::types::{HostPort, IncarnationId, NodeId, TopicIdPartition, random};
 
@@ -34,6 +39,9 @@ pub(in crate::broker) struct FollowerStreams {
     peers: Peers,
     data: Handle,
     metrics: Metrics,
+    publication: Arc<Publication>,
+    /// Of the watchdogs.
+    tick: Duration,
     by_leader: Mutex<HashMap<NodeId, Arc<Stream>>>,
     by_partition: Mutex<HashMap<TopicIdPartition, Arc<Stream>>>,
     /// Slots only grow, so that a leader can tell the later of two subscriptions.
@@ -50,11 +58,19 @@ pub(in crate::broker) struct Target {
 }
 
 impl FollowerStreams {
-    pub(in crate::broker) fn new(peers: Peers, data: Handle, metrics: Metrics) -> Self {
+    pub(in crate::broker) fn new(
+        peers: Peers,
+        data: Handle,
+        metrics: Metrics,
+        publication: Arc<Publication>,
+        tick: Duration,
+    ) -> Self {
         Self {
             peers,
             data,
             metrics,
+            publication,
+            tick,
             by_leader: Mutex::default(),
             by_partition: Mutex::default(),
             // A leader may notice the end of an earlier life's stream late: that must end none of this life's slots.
@@ -93,6 +109,12 @@ impl FollowerStreams {
         }
     }
 
+    /// The streams that deliver nothing, by leader.
+    pub(in crate::broker) fn failures(&self) -> BTreeMap<NodeId, StreamFailure> {
+        let failure = |it: &Arc<Stream>| Some((it.leader, it.watchdog.lock().failure(self.tick)?));
+        self.by_leader.lock().values().filter_map(failure).gather()
+    }
+
     fn stream(&self, leader: NodeId) -> Arc<Stream> {
         let mut streams = self.by_leader.lock();
         let stream = streams.entry(leader).or_insert_with(|| {
@@ -100,6 +122,9 @@ impl FollowerStreams {
                 leader,
                 metrics: self.metrics.clone(),
                 next_slot: self.next_slot.clone(),
+                publication: self.publication.clone(),
+                tick: self.tick,
+                watchdog: Mutex::default(),
                 state: Mutex::default(),
                 acks: Arc::default(),
                 news: Notify::new(),

@@ -1,0 +1,46 @@
+//! What this broker reports about its work.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::isolation::Isolation;
+use crate::broker::Broker;
+use crate::broker::streams::stream_follower::FollowerStreams;
+use crate::controller::judge::BrokerWork;
+use crate::net::Identity;
+use crate::quorum::Quorum;
+use crate::quorum::work::Worker;
+use crate::storage::LogDirs;
+use crate::types::TopicIdPartition;
+
+#[derive(Debug)]
+pub(in crate::broker) struct Work {
+    pub(in crate::broker) identity: Arc<Identity>,
+    pub(in crate::broker) streams: Arc<FollowerStreams>,
+    pub(in crate::broker) logs: LogDirs,
+    pub(in crate::broker) isolation: Arc<Isolation>,
+}
+
+impl Worker for Work {
+    fn work(&self) -> BrokerWork {
+        BrokerWork {
+            broker_epoch: self.identity.broker_epoch(),
+            failing_streams: self.streams.failures(),
+            sync_time: self.logs.sync_time().map(|(time, dir)| (time, dir.display().to_string())),
+            disk_stall: self.logs.stall(),
+        }
+    }
+
+    fn serve_only(&self, still_led: Option<BTreeSet<TopicIdPartition>>) {
+        self.isolation.serve_only(still_led);
+    }
+}
+
+impl Broker {
+    /// Lets the quorum of this node see the broker's work, and its recent writes.
+    #[doc(hidden)]
+    pub fn report_to(&self, quorum: &Quorum) {
+        quorum.prioritize(self.recent_writes.clone());
+        quorum.report_for(Arc::<Work>::downgrade(&self.work));
+    }
+}

@@ -1,0 +1,55 @@
+//! A follower's question whether its replica stream still delivers. It belongs to no subscription.
+
+use serde::{Deserialize, Serialize};
+
+use super::outbox::Outbox;
+use crate::metadata::demotion::schema;
+use crate::protocol::envelope::{Error, FRAME_KIND, Message, Schema, Sealed};
+use crate::protocol::native::Frame;
+
+/// Above every slot.
+const REQUEST_ID: u64 = u64::MAX;
+/// Larger than a jumbo frame.
+static PADDING: [u8; 16 << 10] = [0; 16 << 10];
+
+/// The leader sends it back.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Ping {
+    pub(super) wants_padding: bool,
+}
+
+impl Message for Ping {
+    const SCHEMA: Schema = schema("Ping", 4);
+}
+
+impl Ping {
+    pub(super) fn to_frame(&self) -> Frame {
+        Frame::new(FRAME_KIND, REQUEST_ID, &Sealed::new(self))
+    }
+
+    pub(super) fn is_in(frame: &Frame) -> bool {
+        frame.request_id == REQUEST_ID && Sealed::is_in(frame)
+    }
+
+    pub(super) fn answer(frame: &Frame, outbox: &Outbox) -> Result<(), Error> {
+        let ping: Self = Sealed::from_frame(frame)?.open()?;
+        let padding: &'static [u8] = if ping.wants_padding { &PADDING } else { &[] };
+        outbox.post(
+            u32::MAX,
+            Some(Self::SCHEMA.number),
+            Frame { payload: padding.into(), ..ping.to_frame() },
+        );
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::codec::testing::Golden;
+
+    #[test]
+    fn a_ping_matches_its_golden_bytes() {
+        Golden::new("stream-ping").with::<Ping>("Ping").check();
+    }
+}

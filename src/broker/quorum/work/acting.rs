@@ -1,0 +1,169 @@
+//! The active controller's part: it gives the judge its contacts, and carries out the verdicts.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use openraft::Instant as _;
+use openraft::async_runtime::WatchReceiver;
+use tokio::sync::oneshot;
+use tokio::sync::oneshot::error::TryRecvError;
+
+use crate::controller::envelope::Request;
+use crate::controller::judge::{Contact, Judge, Ruling, Standing, WorkReport};
+use crate::controller::{ControllerCall, DecisionRequest};
+use crate::metadata::MetadataImage;
+use crate::quorum::controller_loop::{Answer, ControllerLoop};
+use crate::quorum::membership::members::Planned;
+use crate::types::log::{debug, info, warn};
+use crate::types::probes::mark;
+use crate::types::{NodeId, random, time};
+
+/// Sessions between two handovers by one node, in case they do not help.
+const HANDOVER_PAUSE: u32 = 8;
+/// Sessions for which a new controller keeps the patience of the last one, whose own stall it has not heard of yet.
+const PATIENCE_KEPT: u32 = 4;
+
+/// One term as the active controller.
+#[derive(Debug)]
+pub(super) struct Term {
+    pub(super) judge: Judge,
+    pub(super) has_majority: bool,
+    number: u64,
+    began: Instant,
+    /// Before this, the controller was not listening, so silence proves nothing.
+    listening_since: Instant,
+    patience: Duration,
+    ruling: Option<oneshot::Receiver<Answer>>,
+}
+
+impl Term {
+    pub(super) fn on_report(
+        &mut self,
+        image: &MetadataImage,
+        from: NodeId,
+        report: WorkReport,
+    ) -> Option<Standing> {
+        self.judge.on_report(image, from, report, time::now() - self.began);
+        let (term, patience) = (self.number, self.patience);
+        self.has_majority.then(|| Standing {
+            term,
+            patience,
+            still_led: self.judge.still_led(image, from),
+        })
+    }
+}
+
+impl ControllerLoop {
+    /// `None` when this node is deposed.
+    pub(in crate::quorum) fn set_judging_term(&self, number: Option<u64>) {
+        let (work, now) = (&self.tools.contacts.work, time::now());
+        *work.term.lock() = number.map(|number| Term {
+            judge: Judge::new(self.tools.identity.node_id, self.session),
+            has_majority: true,
+            number,
+            began: now,
+            listening_since: now,
+            patience: work.patience(),
+            ruling: None,
+        });
+    }
+
+    /// Whether the judge deals with a stalled disk of this broker, in place of its heartbeats.
+    pub(in crate::quorum) fn is_judged(&self, node: NodeId) -> bool {
+        let term = self.tools.contacts.work.term.lock();
+        self.image().demotes() && term.as_ref().is_some_and(|it| it.judge.watches(node))
+    }
+
+    /// See [`Judge::trusts`].
+    pub(in crate::quorum) fn has_worked_for(&self, node: NodeId, length: Duration) -> bool {
+        let term = self.tools.contacts.work.term.lock();
+        term.as_ref().is_none_or(|it| it.judge.trusts(node, length, time::now() - it.began))
+    }
+
+    pub(in crate::quorum) fn judge_work(&mut self, now: Instant) {
+        let (shared, image) = (self.tools.contacts.clone(), self.image());
+        let mut term = shared.work.term.lock();
+        let Some(term) = term.as_mut() else { return };
+        term.has_majority = !self.is_cut_off();
+        if self.is_stalled || !image.reports_work() {
+            term.listening_since = now;
+            return;
+        }
+        let contacts = self.contacts(now, now - term.listening_since);
+        let verdict = term.judge.judge(&image, &contacts, now - term.began);
+        if verdict.patience > term.patience || now > term.began + PATIENCE_KEPT * self.session {
+            term.patience = verdict.patience;
+        }
+        self.liveness.excuse(term.patience, &verdict.unheard, self.now());
+        if term.ruling.as_mut().is_some_and(|it| matches!(it.try_recv(), Err(TryRecvError::Empty)))
+        {
+            return;
+        }
+        let is_fit = |node| {
+            contacts.get(&node).is_some_and(|it| it.since_answer < self.session / 2)
+                && term.judge.trusts(node, Duration::ZERO, now - term.began)
+        };
+        let successors: Vec<_> =
+            contacts.keys().copied().filter(|it| verdict.hands_over && is_fit(*it)).collect();
+        if !self.hand_over(&successors, now) {
+            term.ruling = verdict.ruling.map(|ruling| self.propose_ruling(&ruling));
+        }
+    }
+
+    fn contacts(&self, now: Instant, listened: Duration) -> BTreeMap<NodeId, Contact> {
+        let members = self.server.borrow_watched().membership_config.clone();
+        let (data, calls) = (self.tools.raft.data_metrics(), self.tools.contacts.work.calls.lock());
+        let data = data.borrow_watched();
+        let mut contacts = BTreeMap::new();
+        for (id, member) in members.nodes() {
+            let since_call =
+                calls.get(&member.node_id).map_or(listened, |at| listened.min(now - *at));
+            // While a lost disk is replaced, a node is a member twice.
+            let contact = contacts
+                .entry(member.node_id)
+                .or_insert(Contact { since_call, since_answer: listened });
+            if let Some(at) = data.heartbeat.as_ref().and_then(|all| *all.get(id)?) {
+                contact.since_answer = contact.since_answer.min(at.elapsed());
+            }
+        }
+        contacts
+    }
+
+    fn propose_ruling(&mut self, ruling: &Ruling) -> oneshot::Receiver<Answer> {
+        match ruling {
+            Ruling::Demote(node_id, demotion) => {
+                mark!("a broker is demoted");
+                warn!(%node_id, cause = demotion.cause, "demoting a broker");
+            }
+            Ruling::Restore(node_id) => info!(%node_id, "restoring a demoted broker"),
+            Ruling::Reroute(_) => {}
+        }
+        let (answering, answer) = oneshot::channel();
+        let call = ControllerCall::new("controller", ruling.to_request());
+        self.enqueue(DecisionRequest::Call(call), Some(answering));
+        answer
+    }
+
+    /// Whether a handover to one of these nodes has begun.
+    fn hand_over(&mut self, successors: &[NodeId], now: Instant) -> bool {
+        if successors.is_empty() || now < self.next_handover || self.is_changing_members() {
+            return false;
+        }
+        let present = self.present();
+        let voters = present.members.nodes().filter(|(id, member)| {
+            **id != present.me
+                && present.voters.contains(id)
+                && present.has_caught_up(**id)
+                && successors.contains(&member.node_id)
+        });
+        // A later attempt may choose another.
+        let Some((&id, successor)) = voters.max_by_key(|_| random::seed()) else { return false };
+        mark!("a failing controller hands over");
+        warn!(to = %successor.node_id, "this node fails in part; handing over the active controller");
+        self.next_handover = now + HANDOVER_PAUSE * self.session;
+        self.start_change(present, Planned::Leader(id), |outcome| {
+            debug!(?outcome, "handover ended")
+        });
+        true
+    }
+}

@@ -1,0 +1,144 @@
+//! The shell around [`Judge`]: every node reports its work, and the active controller acts on the verdicts.
+//!
+//! A report or a question is the payload of a `DescribeQuorum` call. Any node but the active controller answers `None`.
+
+mod acting;
+mod reporting;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
+use std::sync::{OnceLock, Weak};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
+
+use self::acting::Term;
+pub(super) use self::reporting::run;
+use super::report::describe_call;
+use super::transport::Transport;
+use super::{Error, Inner, Quorum};
+use crate::codec;
+#[cfg(doc)]
+use crate::controller::judge::Judge;
+use crate::controller::judge::{BrokerWork, Finding, ListFindings, Standing, WorkReport};
+use crate::net::Reply;
+use crate::protocol::envelope::{self, Message, Sealed};
+use crate::protocol::native::{Kind, WireError};
+use crate::types::{HostPort, NodeId, RaftNodeId, TopicIdPartition, tasks, time};
+
+const RETRY: Duration = Duration::from_millis(50);
+
+/// The broker of this node. Neither call may wait for a disk.
+pub trait Worker: Debug + Send + Sync {
+    fn work(&self) -> BrokerWork;
+
+    /// See [`Standing::still_led`].
+    fn serve_only(&self, still_led: Option<BTreeSet<TopicIdPartition>>);
+}
+
+/// Between two reports. Whole grains, so that they share their wake-ups with other timers.
+pub(crate) fn report_period(session: Duration) -> Duration {
+    super::pacer::heartbeat_period(session / 3)
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Work {
+    worker: OnceLock<Weak<dyn Worker>>,
+    /// When each node last sent a frame.
+    calls: Mutex<BTreeMap<NodeId, Instant>>,
+    /// Set while this node is the active controller.
+    term: Mutex<Option<Term>>,
+    last_answer: Mutex<Option<Answer>>,
+}
+
+/// To a report of this node.
+#[derive(Debug, Clone, Copy)]
+struct Answer {
+    at: Instant,
+    from: RaftNodeId,
+    term: u64,
+    patience: Duration,
+}
+
+impl Work {
+    pub(super) fn on_call(&self, node: NodeId) {
+        self.calls.lock().insert(node, time::now());
+    }
+
+    /// See [`Standing::patience`].
+    pub(super) fn patience(&self) -> Duration {
+        self.last_answer.lock().map_or(Duration::ZERO, |it| it.patience)
+    }
+
+    fn findings(&self) -> Option<Vec<Finding>> {
+        self.term
+            .lock()
+            .as_ref()
+            .filter(|it| it.has_majority)
+            .map(|it| it.judge.findings().to_vec())
+    }
+}
+
+async fn ask<R: DeserializeOwned>(
+    transport: &Transport,
+    to: &HostPort,
+    sealed: &Sealed,
+    within: Duration,
+) -> Option<R> {
+    let payload = codec::encode(sealed).into();
+    transport.call(to, Kind::Controller, &describe_call(), payload, within).await.ok()?
+}
+
+impl Quorum {
+    /// Adds a broker's work to this node's reports. Later calls have no effect.
+    #[doc(hidden)]
+    pub fn report_for(&self, worker: Weak<dyn Worker>) {
+        let _ = self.inner.contacts.work.worker.set(worker);
+    }
+
+    /// Empty unless this node is the active controller.
+    #[doc(hidden)]
+    pub fn own_findings(&self) -> Vec<Finding> {
+        self.inner.contacts.work.findings().unwrap_or_default()
+    }
+
+    /// Asks the active controller which nodes fail in part. Empty below format level 7.
+    #[doc(hidden)]
+    pub async fn findings(&self, within: Duration) -> Result<Vec<Finding>, Error> {
+        let (node, question) = (&self.inner, Sealed::new(&ListFindings));
+        let asking = async {
+            while self.image().reports_work() {
+                let found = match node.answering_controller() {
+                    Some((id, member)) if id != node.me => {
+                        ask(&node.transport, &member.peer, &question, node.config.broker_session)
+                            .await
+                    }
+                    _ => node.contacts.work.findings(),
+                };
+                match found {
+                    Some(found) => return found,
+                    None => tasks::sleep(RETRY).await,
+                }
+            }
+            Vec::new()
+        };
+        tasks::timeout(within, asking).await.map_err(|_| Error::NoController(within))
+    }
+}
+
+impl Inner {
+    pub(super) fn on_work_call(&self, from: NodeId, sealed: &Sealed) -> Result<Reply, WireError> {
+        let malformed = |error: envelope::Error| WireError::Malformed(error.to_string());
+        if sealed.number() == ListFindings::SCHEMA.number {
+            let ListFindings = sealed.open().map_err(malformed)?;
+            return Ok(Reply::new(&self.contacts.work.findings()));
+        }
+        Ok(Reply::new(&self.on_report(from, sealed.open().map_err(malformed)?)))
+    }
+
+    fn on_report(&self, from: NodeId, report: WorkReport) -> Option<Standing> {
+        let image = self.images.borrow().clone();
+        self.contacts.work.term.lock().as_mut()?.on_report(&image, from, report)
+    }
+}

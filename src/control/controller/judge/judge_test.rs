@@ -1,0 +1,257 @@
+//! The judge against reports that are made up, in steps of 100 ms.
+
+use super::*;
+use crate::codec::testing::Golden;
+use crate::metadata::demotion::AUTO_DEMOTION;
+use crate::metadata::test_support::{apply, image_with_topic, nodes};
+use crate::metadata::{FORMAT_FEATURE, MetadataRecord, PartitionChangeRecord, PartitionImage};
+use crate::types::ConfigResource;
+
+const fn ms(count: u64) -> Duration {
+    Duration::from_millis(count)
+}
+
+/// Three brokers. Node 1 leads the only partition, and node 3 is the active controller.
+struct World {
+    image: MetadataImage,
+    judge: Judge,
+    now: Duration,
+    /// Follower and leader.
+    cuts: Vec<(i32, i32)>,
+    sync_ms: [u64; 3],
+    disk_stall_ms: [u64; 3],
+    stalls: [usize; 3],
+    contacts: [Contact; 3],
+}
+
+impl World {
+    fn new() -> Self {
+        let mut image = image_with_topic("t", 1);
+        image.features.insert(FORMAT_FEATURE.to_owned(), 7);
+        let (now, cuts, disk_stall_ms, stalls, contacts) = Default::default();
+        let judge = Judge::new(NodeId(3), ms(700));
+        Self { image, judge, now, cuts, sync_ms: [2; 3], disk_stall_ms, stalls, contacts }
+    }
+
+    fn configure(&mut self, key: &str, value: &str) {
+        let (key, value) = (key.to_owned(), Some(value.to_owned()));
+        apply(
+            &mut self.image,
+            vec![MetadataRecord::Config { resource: ConfigResource::Cluster, key, value }],
+        );
+    }
+
+    fn partition(&self) -> &PartitionImage {
+        &self.image.topic("t").unwrap().partitions[0]
+    }
+
+    fn shrink(&mut self, isr: &[i32], elr: &[i32]) {
+        let old = self.partition().clone();
+        let state = PartitionImage {
+            isr: nodes(isr),
+            elr: nodes(elr),
+            partition_epoch: old.partition_epoch.next(),
+            ..old
+        };
+        let topic_id = self.image.topic("t").unwrap().topic_id;
+        let change = PartitionChangeRecord { topic_id, partition: 0, state: state.into() };
+        apply(&mut self.image, vec![MetadataRecord::PartitionChange(change)]);
+    }
+
+    fn run(&mut self, length_ms: u64) -> Verdict {
+        let mut verdict = Verdict::default();
+        for step in 0..length_ms / 100 {
+            self.now += ms(100);
+            for (index, node) in nodes(&[1, 2, 3]).into_iter().enumerate() {
+                let failure =
+                    StreamFailure { length: ms(1400 + 100 * step), error: "timed out".to_owned() };
+                let cuts = self.cuts.iter().filter(|it| it.0 == node.0);
+                let work = BrokerWork {
+                    broker_epoch: self.image.broker(node).unwrap().broker_epoch,
+                    failing_streams: cuts.map(|it| (NodeId(it.1), failure.clone())).collect(),
+                    sync_time: Some((ms(self.sync_ms[index]), "/logs".to_owned())),
+                    disk_stall: ms(self.disk_stall_ms[index]),
+                };
+                let stalls = vec![Stall { age: ms(0), length: ms(1000) }; self.stalls[index]];
+                let Contact { since_call, since_answer } = self.contacts[index];
+                let applied_index = if since_answer.is_zero() { self.image.index } else { 0 };
+                if since_call.is_zero() {
+                    self.judge.on_report(
+                        &self.image,
+                        node,
+                        WorkReport { applied_index, stalls, broker: Some(work) },
+                        self.now,
+                    );
+                }
+            }
+            let contacts = (1..).map(NodeId).zip(self.contacts).collect();
+            verdict = self.judge.judge(&self.image, &contacts, self.now);
+            if let Some(records) = verdict.ruling.as_ref().map(|it| it.records(&self.image)) {
+                apply(&mut self.image, records);
+            }
+        }
+        verdict
+    }
+
+    #[track_caller]
+    fn expect(&self, leader: i32, isr: &[i32], demoted: &[i32]) {
+        let found = (
+            self.partition().leader.0,
+            self.partition().isr.clone(),
+            Vec::from_iter(self.image.demotions().into_keys()),
+        );
+        assert_eq!(found, (leader, nodes(isr), nodes(demoted)));
+    }
+
+    fn findings(&self) -> Vec<(i32, Symptom, bool)> {
+        self.judge.findings().iter().map(|it| (it.node.0, it.symptom, it.is_blamed)).collect()
+    }
+}
+
+#[test]
+fn a_leader_that_has_evicted_its_followers_is_replaced_by_a_complete_one() {
+    let mut world = World::new();
+    world.shrink(&[1], &[3]);
+    world.cuts = vec![(2, 1), (3, 1)];
+    world.run(600);
+    world.expect(1, &[1], &[]);
+    world.run(400);
+    world.expect(3, &[3], &[1]);
+    assert_eq!(world.partition().elr, nodes(&[1]));
+    assert_eq!(world.findings(), [(1, Symptom::Unreachable, true)]);
+}
+
+#[test]
+fn a_follower_that_receives_nothing_leaves_the_isr_before_a_write_waits_for_it() {
+    for cuts in [vec![(2, 1), (2, 3)], vec![(2, 1), (2, 3), (1, 2), (3, 2)]] {
+        let mut world = World { cuts, ..World::new() };
+        world.run(1200);
+        world.expect(1, &[1, 3], &[2]);
+    }
+}
+
+#[test]
+fn a_demoted_broker_keeps_what_no_other_has() {
+    let mut world = World::new();
+    world.configure("min.insync.replicas", "1");
+    world.shrink(&[1], &[]);
+    world.cuts = vec![(2, 1), (3, 1)];
+    world.run(5000);
+    world.expect(1, &[1], &[1]);
+}
+
+#[test]
+fn one_broken_link_blames_no_node_and_moves_only_a_blocked_partition() {
+    let mut world = World::new();
+    world.cuts = vec![(2, 1)];
+    world.run(5000);
+    world.expect(1, &[1, 2, 3], &[]);
+    assert_eq!(world.findings(), [(2, Symptom::BrokenLink, false)]);
+    world.configure("min.insync.replicas", "3");
+    world.run(5000);
+    world.expect(2, &[1, 2, 3], &[]);
+    assert!(!world.judge.trusts(NodeId(1), ms(0), world.now));
+}
+
+#[test]
+fn what_all_nodes_suffer_is_only_reported() {
+    let mut world = World::new();
+    world.cuts = vec![(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)];
+    (world.sync_ms, world.stalls) = ([900, 400, 300], [5, 4, 3]);
+    let verdict = world.run(20_000);
+    assert_eq!(verdict, Verdict { patience: ms(1350), ..Verdict::default() });
+    world.expect(1, &[1, 2, 3], &[]);
+    assert_eq!(world.findings().iter().map(|it| it.2).collect::<Vec<_>>(), [false; 9]);
+}
+
+#[test]
+fn a_slow_broker_leaves_only_an_isr_that_can_spare_it() {
+    for (min_isr, before, after) in
+        [("2", &[1, 2, 3][..], &[2, 3][..]), ("3", &[1, 2, 3], &[1, 2, 3]), ("1", &[1, 2], &[1, 2])]
+    {
+        let mut world = World::new();
+        world.configure("min.insync.replicas", min_isr);
+        world.shrink(before, &[]);
+        world.sync_ms[0] = 400;
+        world.run(5000);
+        world.expect(1, before, &[]);
+        world.run(2000);
+        world.expect(2, after, &[1]);
+        world.sync_ms[1] = 150;
+        world.run(5000);
+        world.expect(2, after, &[1]);
+    }
+}
+
+#[test]
+fn a_second_broker_is_demoted_only_for_a_stalled_disk() {
+    let mut world = World::new();
+    world.cuts = vec![(2, 1), (3, 1)];
+    world.run(1000);
+    world.stalls[1] = 3;
+    world.run(5000);
+    world.expect(2, &[2, 3], &[1]);
+    world.disk_stall_ms[1] = 3000;
+    world.run(500);
+    world.expect(3, &[2, 3], &[1, 2]);
+}
+
+#[test]
+fn each_relapse_doubles_the_probation() {
+    let mut world = World::new();
+    for probation in [2100, 4200, 8400, 16_800, 16_800] {
+        world.stalls[0] = 3;
+        world.run(1000);
+        world.stalls[0] = 0;
+        world.run(probation - 100);
+        assert_eq!(world.findings(), [(1, Symptom::Stalls, true)]);
+        world.run(200);
+        world.expect(2, &[2, 3], &[]);
+        assert_eq!(world.findings(), []);
+    }
+}
+
+#[test]
+fn a_broker_without_metadata_is_told_what_it_still_leads() {
+    let mut world = World::new();
+    world.contacts[0].since_answer = ms(1500);
+    world.run(1200);
+    world.expect(2, &[2, 3], &[1]);
+    assert_eq!(world.judge.still_led(&world.image, NodeId(1)), Some(BTreeSet::new()));
+    assert_eq!(world.judge.still_led(&world.image, NodeId(2)), None);
+}
+
+#[test]
+fn a_controller_that_most_nodes_cannot_call_hands_over() {
+    let mut world = World::new();
+    world.contacts[0].since_call = ms(2000);
+    assert_eq!(world.run(1000), Verdict::default());
+    assert_eq!(world.findings(), [(1, Symptom::CannotConnect, true)]);
+    world.contacts[1].since_call = ms(400);
+    assert_eq!(world.run(100), Verdict { unheard: nodes(&[1, 2]), ..Verdict::default() });
+    assert!(world.run(900).hands_over);
+    assert_eq!(world.findings(), [(3, Symptom::Unreachable, true)]);
+}
+
+#[test]
+fn the_setting_ends_demotions_and_keeps_the_findings() {
+    let mut world = World::new();
+    world.sync_ms[2] = 400;
+    assert!(world.run(7000).hands_over);
+    world.expect(1, &[1, 2], &[3]);
+    world.configure(AUTO_DEMOTION, "false");
+    assert_eq!(world.run(7000), Verdict::default());
+    world.expect(1, &[1, 2], &[]);
+    assert_eq!(world.findings(), [(3, Symptom::SlowDisk, true)]);
+}
+
+#[test]
+fn reports_and_rulings_match_their_golden_bytes() {
+    Golden::new("judge")
+        .with::<WorkReport>("WorkReport")
+        .with::<Option<Standing>>("Standing")
+        .with::<ListFindings>("ListFindings")
+        .with::<Option<Vec<Finding>>>("Findings")
+        .with::<Ruling>("Ruling")
+        .check();
+}

@@ -1,0 +1,322 @@
+//! Judges nodes by their work (`docs/partial-failures.md`).
+//!
+//! ```text
+//! reports, contacts -> symptoms -> those that last -> one demotion -> other leaders and ISRs
+//! ```
+//! Times are multiples of the broker session, which says how slow the network may be.
+
+#[cfg(test)]
+mod judge_test;
+mod report;
+mod routes;
+mod ruling;
+mod symptoms;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+pub use self::report::{
+    BrokerWork, Finding, ListFindings, Stall, Standing, StreamFailure, WorkReport,
+};
+use self::routes::Obstacles;
+pub use self::ruling::{Reroute, Ruling};
+pub use self::symptoms::Contact;
+use self::symptoms::{View, Views};
+use crate::metadata::MetadataImage;
+use crate::metadata::demotion::{Demotion, Symptom};
+use crate::types::gather::Gather;
+use crate::types::{MetadataIndex, NodeId, TopicIdPartition};
+
+/// Longer than a broker remembers a sync, so that a single slow one demotes no broker.
+const SLOW_DISK_LASTS: Duration = Duration::from_secs(6);
+/// A demotion this soon after the end of another doubles the probation, up to so many times.
+const RELAPSE_WITHIN: Duration = Duration::from_secs(30);
+const RELAPSES_MAX: u32 = 3;
+
+/// Soft state of one term of the active controller. All times are since one start of the caller's choice.
+#[derive(Debug)]
+pub struct Judge {
+    controller: NodeId,
+    session: Duration,
+    reports: BTreeMap<NodeId, Received>,
+    /// Since when each present symptom has shown, and since when with the blame.
+    since: BTreeMap<(NodeId, Symptom), (Duration, Option<Duration>)>,
+    /// When each node last was blamed, or did not report while it was demoted.
+    last_failed: BTreeMap<NodeId, Duration>,
+    /// When each broker was last restored, and its relapses then.
+    restored: BTreeMap<NodeId, (Duration, u32)>,
+    /// For these, no partition needs a change.
+    routed: Option<(MetadataIndex, Obstacles)>,
+    findings: Vec<Finding>,
+}
+
+#[derive(Debug)]
+struct Received {
+    at: Duration,
+    report: WorkReport,
+    /// When its metadata last was current or advanced.
+    advanced_at: Duration,
+}
+
+/// What the active controller has to do.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Verdict {
+    pub ruling: Option<Ruling>,
+    /// Another voter should be the active controller.
+    pub hands_over: bool,
+    /// These are not to be fenced for their silence.
+    pub unheard: Vec<NodeId>,
+    /// See [`Standing::patience`].
+    pub patience: Duration,
+}
+
+impl Judge {
+    pub fn new(controller: NodeId, session: Duration) -> Self {
+        let (reports, since, last_failed, restored, routed, findings) = Default::default();
+        Self { controller, session, reports, since, last_failed, restored, routed, findings }
+    }
+
+    pub fn on_report(
+        &mut self,
+        image: &MetadataImage,
+        node: NodeId,
+        report: WorkReport,
+        now: Duration,
+    ) {
+        let is_stuck = |last: &&Received| {
+            report.applied_index < image.index
+                && report.applied_index == last.report.applied_index
+                && now < last.at + 2 * self.session
+        };
+        let advanced_at =
+            self.reports.get(&node).filter(is_stuck).map_or(now, |last| last.advanced_at);
+        self.reports.insert(node, Received { at: now, report, advanced_at });
+    }
+
+    /// Whether the broker's reports cover its disks.
+    pub fn watches(&self, node: NodeId) -> bool {
+        self.reports.get(&node).is_some_and(|it| it.report.broker.is_some())
+    }
+
+    /// The symptoms that have lasted, and the demotions.
+    pub fn findings(&self) -> &[Finding] {
+        &self.findings
+    }
+
+    /// Whether the node has worked for `length`, and every broker can replicate from it.
+    pub fn trusts(&self, node: NodeId, length: Duration, now: Duration) -> bool {
+        let concerns = |it: &Finding| match it.symptom {
+            Symptom::BrokenLink => it.peers.contains(&node),
+            _ => it.node == node && it.is_blamed,
+        };
+        self.last_failed.get(&node).is_none_or(|at| now >= *at + length)
+            && !self.findings.iter().any(concerns)
+    }
+
+    /// See [`Standing::still_led`].
+    pub fn still_led(
+        &self,
+        image: &MetadataImage,
+        node: NodeId,
+    ) -> Option<BTreeSet<TopicIdPartition>> {
+        let is_stale =
+            self.findings.iter().any(|it| (it.node, it.symptom) == (node, Symptom::NoMetadata));
+        let is_behind = self.reports.get(&node).is_some_and(|it| it.advanced_at < it.at);
+        // Before its partitions have moved, the list would be long.
+        (is_stale && is_behind && self.routed.is_some())
+            .then(|| image.with_min_isr().filter(|it| it.1.leader == node).map(|it| it.0).gather())
+    }
+
+    /// `contacts` has every member of the quorum. A ruling is repeated until the image shows it.
+    pub fn judge(
+        &mut self,
+        image: &MetadataImage,
+        contacts: &BTreeMap<NodeId, Contact>,
+        now: Duration,
+    ) -> Verdict {
+        self.reports.retain(|node, _| contacts.contains_key(node));
+        let (demotions, views) = (image.demotions(), self.views(image, contacts, now));
+        let (mut present, unheard, patience) =
+            (views.findings(), views.unheard(), views.patience());
+        // A disk is still slow when the others have become idle, or slow too.
+        for finding in &mut present {
+            finding.is_blamed |=
+                demotions.get(&finding.node).is_some_and(|it| it.symptom == finding.symptom);
+        }
+        let working: BTreeSet<NodeId> = views.brokers().map(|it| it.0).gather();
+        let is_stale = |node: &NodeId| {
+            present.iter().any(|it| (it.node, it.symptom) == (*node, Symptom::NoMetadata))
+        };
+        let obstacles = Obstacles {
+            demoted: demotions.iter().map(|(node, it)| (*node, it.symptom)).gather(),
+            informed: working.iter().copied().filter(|it| !is_stale(it)).gather(),
+            streams: views
+                .failing_streams()
+                .map(|(follower, leader, it)| ((follower, leader), it.length >= 4 * self.session))
+                .gather(),
+        };
+        for node in demotions.keys() {
+            let is_failing = !working.contains(node)
+                || present.iter().any(|it| it.node == *node && it.is_blamed);
+            if is_failing || !self.last_failed.contains_key(node) {
+                self.last_failed.insert(*node, now);
+            }
+        }
+        self.keep_lasting(present, &demotions, now);
+        let is_at_fault = self.findings.iter().any(|it| it.node == self.controller && it.is_blamed);
+        let mut ruling = self.restoration(image, &demotions, now);
+        if image.demotes() {
+            ruling = ruling
+                .or_else(|| self.demotion(image, &demotions, &working, now))
+                .or_else(|| self.reroute(image, obstacles));
+        }
+        self.add_probations(image, &demotions);
+        // The successor would have to find the symptom again, so the demotion comes first.
+        let hands_over =
+            is_at_fault && image.demotes() && !matches!(ruling, Some(Ruling::Demote(..)));
+        Verdict { ruling, hands_over, unheard, patience }
+    }
+
+    fn views(
+        &self,
+        image: &MetadataImage,
+        contacts: &BTreeMap<NodeId, Contact>,
+        now: Duration,
+    ) -> Views<'_> {
+        let view = |(node, contact): (&NodeId, &Contact)| {
+            let last = self.reports.get(node);
+            let recent = last.filter(|it| now < it.at + self.session);
+            let epoch = image.broker(*node).filter(|it| !it.fenced).map(|it| it.broker_epoch);
+            let stalls = last.iter().flat_map(|last| {
+                last.report
+                    .stalls
+                    .iter()
+                    .map(|it| Stall { age: it.age + now.saturating_sub(last.at), ..*it })
+            });
+            let view = View {
+                contact: *contact,
+                reports: recent.is_some(),
+                stuck_for: recent.map_or(Duration::ZERO, |it| it.at.saturating_sub(it.advanced_at)),
+                stalls: stalls.collect(),
+                work: recent
+                    .and_then(|it| it.report.broker.as_ref())
+                    .filter(|it| Some(it.broker_epoch) == epoch),
+            };
+            (*node, view)
+        };
+        Views {
+            controller: self.controller,
+            session: self.session,
+            nodes: contacts.iter().map(view).gather(),
+        }
+    }
+
+    fn keep_lasting(
+        &mut self,
+        present: Vec<Finding>,
+        demotions: &BTreeMap<NodeId, Demotion>,
+        now: Duration,
+    ) {
+        let before = std::mem::take(&mut self.since);
+        self.findings.clear();
+        for mut finding in present {
+            let key = (finding.node, finding.symptom);
+            let (since, blamed_since) = before.get(&key).copied().unwrap_or((now, None));
+            let blamed_since = finding.is_blamed.then(|| blamed_since.unwrap_or(now));
+            self.since.insert(key, (since, blamed_since));
+            let demotion = demotions.get(&finding.node);
+            let length = match finding.symptom {
+                symptom if demotion.is_some_and(|it| it.symptom == symptom) => Duration::ZERO,
+                Symptom::StalledDisk => Duration::ZERO,
+                Symptom::SlowDisk => SLOW_DISK_LASTS,
+                _ => self.session,
+            };
+            finding.is_blamed = blamed_since.is_some_and(|since| now >= since + length);
+            finding.is_demoted = demotion.is_some();
+            if finding.is_blamed {
+                self.last_failed.insert(finding.node, now);
+            }
+            if now >= since + length {
+                self.findings.push(finding);
+            }
+        }
+    }
+
+    /// How long a demoted broker must work before it is restored.
+    fn probation(&self, demotion: &Demotion) -> Duration {
+        self.session * (3 << demotion.relapses.min(RELAPSES_MAX))
+    }
+
+    fn add_probations(&mut self, image: &MetadataImage, demotions: &BTreeMap<NodeId, Demotion>) {
+        for (&node, demotion) in demotions.iter().filter(|(node, _)| image.is_active(**node)) {
+            if !self.findings.iter().any(|it| it.node == node && it.is_blamed) {
+                let (symptom, seconds) = (demotion.symptom, self.probation(demotion).as_secs_f64());
+                let cause = format!(
+                    "node {node} must work for {seconds:.0} s to be restored; earlier, {}",
+                    demotion.cause
+                );
+                self.findings.push(Finding {
+                    node,
+                    symptom,
+                    peers: Vec::new(),
+                    is_blamed: true,
+                    is_demoted: true,
+                    cause,
+                });
+            }
+        }
+    }
+
+    fn restoration(
+        &mut self,
+        image: &MetadataImage,
+        demotions: &BTreeMap<NodeId, Demotion>,
+        now: Duration,
+    ) -> Option<Ruling> {
+        let (node, demotion) = image.rows::<Demotion>().iter().find(|(node, it)| {
+            !image.demotes()
+                || !demotions.contains_key(node)
+                || now >= self.last_failed[node] + self.probation(it)
+        })?;
+        self.restored.insert(node, (now, demotion.relapses));
+        Some(Ruling::Restore(node))
+    }
+
+    fn demotion(
+        &self,
+        image: &MetadataImage,
+        demotions: &BTreeMap<NodeId, Demotion>,
+        working: &BTreeSet<NodeId>,
+        now: Duration,
+    ) -> Option<Ruling> {
+        // With a single broker at work, no other could take over.
+        let is_first = working.len() > 1 && !demotions.keys().any(|node| image.is_active(*node));
+        let is_due = |it: &&Finding| match demotions.get(&it.node) {
+            Some(old) => it.symptom.delays_writes() && !old.symptom.delays_writes(),
+            None => is_first || it.symptom == Symptom::StalledDisk,
+        };
+        let found = self
+            .findings
+            .iter()
+            .filter(|it| it.is_blamed && working.contains(&it.node))
+            .find(is_due)?;
+        let relapse = self.restored.get(&found.node).filter(|(at, _)| now < *at + RELAPSE_WITHIN);
+        let demotion = Demotion {
+            broker_epoch: image.broker(found.node)?.broker_epoch,
+            symptom: found.symptom,
+            cause: found.cause.clone(),
+            relapses: relapse.map_or(0, |(_, relapses)| relapses.saturating_add(1)),
+        };
+        Some(Ruling::Demote(found.node, demotion))
+    }
+
+    fn reroute(&mut self, image: &MetadataImage, obstacles: Obstacles) -> Option<Ruling> {
+        let basis = (image.batch_index, obstacles);
+        if self.routed.as_ref() == Some(&basis) {
+            return None;
+        }
+        let reroutes = basis.1.reroutes(image);
+        self.routed = reroutes.is_empty().then_some(basis);
+        (!reroutes.is_empty()).then_some(Ruling::Reroute(reroutes))
+    }
+}

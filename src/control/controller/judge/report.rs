@@ -1,0 +1,76 @@
+//! What nodes tell the active controller about their work, and what it concludes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::metadata::demotion::{Symptom, schema};
+use crate::protocol::envelope::{Message, Schema};
+use crate::types::{BrokerEpoch, MetadataIndex, NodeId, TopicIdPartition};
+
+/// Every node sends this about three times per broker session. It is answered with an `Option<Standing>`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WorkReport {
+    pub applied_index: MetadataIndex,
+    /// The latest pauses of the process, oldest first.
+    pub stalls: Vec<Stall>,
+    pub broker: Option<BrokerWork>,
+}
+
+impl Message for WorkReport {
+    const SCHEMA: Schema = schema("WorkReport", 1);
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stall {
+    pub age: Duration,
+    pub length: Duration,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BrokerWork {
+    pub broker_epoch: BrokerEpoch,
+    /// The replica streams that deliver nothing, by leader.
+    pub failing_streams: BTreeMap<NodeId, StreamFailure>,
+    /// The median time of recent syncs in the slowest log directory, and its path. `None` without recent syncs.
+    pub sync_time: Option<(Duration, String)>,
+    pub disk_stall: Duration,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StreamFailure {
+    pub length: Duration,
+    pub error: String,
+}
+
+/// The active controller's answer to a report.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Standing {
+    pub term: u64,
+    /// How long to wait for a silent node, because nodes of this cluster stall and come back.
+    pub patience: Duration,
+    /// For a broker that gets no metadata: the partitions that it still leads.
+    pub still_led: Option<BTreeSet<TopicIdPartition>>,
+}
+
+/// Answered with an `Option<Vec<Finding>>`.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ListFindings;
+
+impl Message for ListFindings {
+    const SCHEMA: Schema = schema("ListFindings", 2);
+}
+
+/// One symptom of one node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Finding {
+    pub node: NodeId,
+    pub symptom: Symptom,
+    /// The other ends of the failing connections.
+    pub peers: Vec<NodeId>,
+    /// False for a single link, and for a symptom that other nodes have too.
+    pub is_blamed: bool,
+    pub is_demoted: bool,
+    pub cause: String,
+}

@@ -1,0 +1,82 @@
+//! Chooses, for each partition, a leader that enough replicas can work with.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::ruling::Reroute;
+use crate::metadata::demotion::Symptom;
+use crate::metadata::{MetadataImage, PartitionImage};
+use crate::types::{NodeId, TopicIdPartition};
+
+/// Partitions in one ruling.
+const REROUTES_MAX: usize = 4000;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Obstacles {
+    pub(super) demoted: BTreeMap<NodeId, Symptom>,
+    /// The brokers that report their work and would learn of a new leader.
+    pub(super) informed: BTreeSet<NodeId>,
+    /// The failing streams by follower and leader, and whether each has failed for long enough to act on.
+    pub(super) streams: BTreeMap<(NodeId, NodeId), bool>,
+}
+
+impl Obstacles {
+    pub(super) fn reroutes(&self, image: &MetadataImage) -> Vec<Reroute> {
+        if self.demoted.is_empty() && self.streams.is_empty() {
+            return Vec::new();
+        }
+        let all = image
+            .with_min_isr()
+            .filter_map(|(id, state, min_isr)| self.reroute(image, id, state, min_isr));
+        all.take(REROUTES_MAX).collect()
+    }
+
+    fn reroute(
+        &self,
+        image: &MetadataImage,
+        id: TopicIdPartition,
+        state: &PartitionImage,
+        min_isr: usize,
+    ) -> Option<Reroute> {
+        let old = state.leader.known()?;
+        let serving = || state.replicas.iter().copied().filter(|it| image.can_serve(*it, id));
+        let is_cut = |follower: &NodeId| self.streams.get(&(*follower, old)) == Some(&true);
+        let is_blocked = state.replicas.iter().any(is_cut)
+            && serving().filter(|it| !is_cut(it)).count() < min_isr;
+        let leader = if is_blocked || self.demoted.contains_key(&old) {
+            let informed = || serving().filter(|it| self.informed.contains(it));
+            let can_write = |leader| {
+                informed().filter(|it| !self.streams.contains_key(&(*it, leader))).count()
+                    >= min_isr
+            };
+            // Behind a stalled disk, not even reads work.
+            let is_stalled = self.demoted.get(&old) == Some(&Symptom::StalledDisk);
+            let is_eligible = |node| {
+                state.isr.len() < min_isr
+                    && state.elr.contains(&node)
+                    && !image.is_unverified(state, node)
+            };
+            let candidates = informed()
+                .filter(|it| state.isr.contains(it) || is_eligible(*it))
+                .filter(|it| {
+                    self.demoted.get(it).is_none_or(|it| is_blocked && *it != Symptom::StalledDisk)
+                })
+                .filter(|it| is_stalled || can_write(*it));
+            candidates
+                .min_by_key(|it| (self.demoted.contains_key(it), !state.isr.contains(it)))
+                .unwrap_or(old)
+        } else {
+            old
+        };
+        let holds_up = |node: NodeId| {
+            node == old || self.demoted.get(&node).is_some_and(|it| it.delays_writes())
+        };
+        let leaving = state
+            .isr
+            .iter()
+            .copied()
+            .find(|it| *it != leader && holds_up(*it) && state.can_spare(*it, min_isr));
+        let reroute =
+            Reroute { partition: id, partition_epoch: state.partition_epoch, leader, leaving };
+        (leader != old || leaving.is_some()).then_some(reroute)
+    }
+}

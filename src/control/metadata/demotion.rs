@@ -1,0 +1,134 @@
+//! Brokers that run but cannot do all of their work, as rows of a private table (`docs/partial-failures.md`).
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::envelope::Row;
+use super::{MetadataImage, PartitionImage};
+use crate::protocol::envelope::{Message, Schema};
+use crate::types::gather::Gather;
+use crate::types::{BrokerEpoch, ConfigResource, NodeId};
+
+pub const AUTO_DEMOTION: &str = "auto.demotion.enable";
+const LEVEL: i16 = 7;
+
+/// The first version of a message about the work of nodes.
+pub const fn schema(name: &'static str, number: u16) -> Schema {
+    Schema { name, number, version: 1, level: LEVEL }
+}
+
+/// How a node fails in part. An earlier symptom can be the cause of a later one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Symptom {
+    Stalls,
+    SlowDisk,
+    StalledDisk,
+    Unreachable,
+    CannotConnect,
+    NoMetadata,
+    BrokenLink,
+}
+
+impl Symptom {
+    pub const ALL: [Self; 7] = [
+        Self::Stalls,
+        Self::SlowDisk,
+        Self::StalledDisk,
+        Self::Unreachable,
+        Self::CannotConnect,
+        Self::NoMetadata,
+        Self::BrokenLink,
+    ];
+
+    pub const fn code(self) -> &'static str {
+        match self {
+            Self::Stalls => "node-stalling",
+            Self::SlowDisk => "disk-slow",
+            Self::StalledDisk => "disk-stalled",
+            Self::Unreachable => "node-unreachable",
+            Self::CannotConnect => "node-cannot-connect",
+            Self::NoMetadata => "metadata-stale",
+            Self::BrokenLink => "link-broken",
+        }
+    }
+
+    pub const fn remedy(self) -> &'static str {
+        match self {
+            Self::Stalls => "check its host for CPU limits, swapping and paused virtual machines",
+            Self::SlowDisk => "check the disk for errors, throttling and other users",
+            Self::StalledDisk => "check the disk, its mount and the open-file limit",
+            Self::Unreachable => "check its inbound firewall rules, advertised addresses and MTU",
+            Self::CannotConnect => "check its outbound firewall rules, DNS, credentials and MTU",
+            Self::NoMetadata => {
+                "check the path from the active controller to its peer port, and its metadata disk"
+            }
+            Self::BrokenLink => "check the firewall rules, routes and MTU between these nodes",
+        }
+    }
+
+    /// Whether the node would rejoin ISRs, and then delay their writes.
+    pub fn delays_writes(self) -> bool {
+        matches!(self, Self::Stalls | Self::SlowDisk | Self::CannotConnect)
+    }
+}
+
+/// The broker leads only the partitions that no other can lead.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Demotion {
+    /// A restart ends the demotion.
+    pub broker_epoch: BrokerEpoch,
+    pub symptom: Symptom,
+    pub cause: String,
+    /// How often in a row the broker failed again soon after it was restored.
+    pub relapses: u32,
+}
+
+impl Message for Demotion {
+    const SCHEMA: Schema = schema("Demotion", 9);
+}
+
+impl Row for Demotion {
+    type Key = NodeId;
+
+    fn describe(_: &MetadataImage, node: &NodeId, row: Option<&Self>) -> Option<String> {
+        Some(match row {
+            Some(row) => format!("broker {node} is demoted ({})", row.symptom.code()),
+            None => format!("broker {node} is no longer demoted"),
+        })
+    }
+}
+
+impl MetadataImage {
+    /// Whether nodes report their work to the active controller.
+    #[doc(hidden)]
+    pub fn reports_work(&self) -> bool {
+        self.format_level() >= LEVEL
+    }
+
+    /// Whether the active controller acts on those reports.
+    #[doc(hidden)]
+    pub fn demotes(&self) -> bool {
+        let dynamic =
+            self.configs.get(&ConfigResource::Cluster).and_then(|it| it.get(AUTO_DEMOTION));
+        let value = dynamic.map(String::as_str).or_else(|| self.agreed_default(AUTO_DEMOTION));
+        self.reports_work() && value != Some("false")
+    }
+
+    /// The demotions that are in force.
+    #[doc(hidden)]
+    pub fn demotions(&self) -> BTreeMap<NodeId, Demotion> {
+        let is_current = |(node, row): &(NodeId, Demotion)| {
+            self.broker(*node).is_some_and(|it| it.broker_epoch == row.broker_epoch)
+        };
+        self.rows::<Demotion>().iter().filter(is_current).gather()
+    }
+}
+
+impl PartitionImage {
+    /// Whether the ISR has its minimum, and two copies, without this replica. A move ends only with a full ISR.
+    #[doc(hidden)]
+    pub fn can_spare(&self, node: NodeId, min_isr: usize) -> bool {
+        !self.is_moving() && self.isr.iter().filter(|it| **it != node).count() >= min_isr.max(2)
+    }
+}

@@ -1,0 +1,59 @@
+//! How long the recent syncs of a log directory took. Only syncs that writes wait for count.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use crate::types::time::now;
+
+const COUNT_MAX: usize = 9;
+const AGE_MAX: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Default)]
+pub(super) struct SyncTimes {
+    /// The end and the length of each.
+    recent: Mutex<VecDeque<(Instant, Duration)>>,
+    /// A simulated sync takes no time: the simulator waits before it.
+    #[cfg(feature = "simulation")]
+    pub(super) waited: Mutex<Duration>,
+}
+
+impl SyncTimes {
+    pub(super) fn on_synced(&self, started: Instant) {
+        #[cfg(feature = "simulation")]
+        let started = started - *self.waited.lock();
+        let ended = now();
+        self.add(ended, ended - started);
+    }
+
+    fn add(&self, ended: Instant, length: Duration) {
+        let mut recent = self.recent.lock();
+        recent.truncate(COUNT_MAX - 1);
+        recent.push_front((ended, length));
+    }
+
+    pub(super) fn median(&self, now: Instant) -> Option<Duration> {
+        let is_recent = |it: &&(Instant, Duration)| now < it.0 + AGE_MAX;
+        let mut lengths: Vec<_> =
+            self.recent.lock().iter().filter(is_recent).map(|it| it.1).collect();
+        lengths.sort_unstable();
+        lengths.get(lengths.len() / 2).copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_median_follows_most_of_the_last_syncs_and_expires() {
+        let (times, start) = (SyncTimes::default(), now());
+        let (fast, slow) = (Duration::from_millis(1), Duration::from_millis(400));
+        for (count, length, median) in [(100, fast, fast), (4, slow, fast), (1, slow, slow)] {
+            (0..count).for_each(|_| times.add(start, length));
+            assert_eq!(times.median(start), Some(median));
+        }
+        assert_eq!(times.median(start + AGE_MAX), None);
+    }
+}

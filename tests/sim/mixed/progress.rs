@@ -1,0 +1,180 @@
+//! Judges a cluster while one node half works.
+//!
+//! Progress: every partition takes writes again, at its usual speed. Truth: the findings name that node, and blame no other.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use kontiki_admin::model::FaultKind;
+use kontiki_control::controller::{ControllerRequest, CreatableTopic, TopicSelector};
+use kontiki_protocol::record::{BatchBuilder, Compression};
+use kontiki_protocol::types::simulation::with_world;
+use kontiki_protocol::types::tasks::sleep;
+use kontiki_protocol::types::{NodeId, TopicIdPartition, random, time};
+
+use super::driver::LOOK_EVERY;
+use super::elapsed;
+use super::nodes::Cluster;
+use crate::nemesis::pick;
+
+const WRITABLE_WITHIN: Duration = Duration::from_secs(5);
+/// For a node that is slow, and for the findings.
+const NOTICED_WITHIN: Duration = Duration::from_secs(15);
+const WHOLE_WITHIN: Duration = Duration::from_secs(12);
+/// Above any write of a healthy cluster, and below a slow sync.
+const WRITE_MAX: Duration = Duration::from_millis(200);
+const TOPICS: [&str; 2] = ["before-fault", "during-fault"];
+
+impl Cluster {
+    /// Needs a healthy cluster, and leaves one.
+    pub(super) async fn judge_partial_fault(&self) -> Result<(), String> {
+        self.create_probe(TOPICS[0]).await?;
+        self.until(elapsed() + WHOLE_WITHIN, "the cluster is not whole", || self.is_whole())
+            .await?;
+        let (kind, controller) =
+            (pick(&FaultKind::PARTIAL), self.controller().map(|it| it.identity().node_id));
+        let mut victims = self.broker_ids();
+        if kind == FaultKind::NoMetadata {
+            victims.retain(|it| Some(*it) != controller);
+        } else if kind == FaultKind::ClosePort && self.setup.shape.dedicated_controllers != 1 {
+            victims.extend(controller.iter().flat_map(|it| [*it; 2]));
+        }
+        let victim = pick(&victims);
+        self.begin_partial(kind, victim);
+        self.judge_meanwhile(kind, victim)
+            .await
+            .map_err(|text| format!("{kind:?} of node {victim}: {text}"))?;
+        self.end_partial(victim);
+        self.until(elapsed() + WHOLE_WITHIN, &format!("not whole after {kind:?}"), || {
+            self.is_whole()
+        })
+        .await?;
+        let topics = TOPICS.map(|it| TopicSelector::Name(it.to_owned())).into();
+        self.administer(ControllerRequest::DeleteTopics { topics })
+            .await
+            .map_err(|it| format!("{it:?}"))
+    }
+
+    async fn judge_meanwhile(&self, kind: FaultKind, victim: NodeId) -> Result<(), String> {
+        let began = elapsed();
+        let is_slow = matches!(kind, FaultKind::SlowSyncs | FaultKind::Stalls);
+        let due = began + if is_slow { NOTICED_WITHIN } else { WRITABLE_WITHIN };
+        while elapsed() < due {
+            self.is_named(victim)?;
+            for id in self.probes() {
+                let cluster = self.clone();
+                with_world(|world| {
+                    world.spawn_in(0, async move { _ = cluster.write_probe(id).await })
+                });
+            }
+            sleep(2 * LOOK_EVERY).await;
+        }
+        self.write_all().await?;
+        while !self.is_named(victim)? {
+            if elapsed() > began + NOTICED_WITHIN {
+                return Err("truth: no finding names the node".to_owned());
+            }
+            sleep(LOOK_EVERY).await;
+        }
+        self.create_probe(TOPICS[1]).await?;
+        let due = elapsed() + WRITABLE_WITHIN;
+        loop {
+            match self.write_all().await {
+                Err(_) if elapsed() < due => sleep(LOOK_EVERY).await,
+                outcome => return outcome,
+            }
+        }
+    }
+
+    /// Whether the node is blamed or fenced. It is an error if another one is.
+    fn is_named(&self, victim: NodeId) -> Result<bool, String> {
+        let Some(controller) = self.controller() else { return Ok(false) };
+        let (findings, image) = (controller.quorum().own_findings(), controller.quorum().image());
+        let blamed = findings.into_iter().filter(|it| it.is_blamed).map(|it| (it.node, it.cause));
+        let fenced = image.absences.iter().map(|(node, it)| (*node, it.because.clone()));
+        let named: BTreeMap<_, _> = fenced.chain(blamed).collect();
+        match named.iter().find(|(node, _)| **node != victim) {
+            Some((_, cause)) => Err(format!("truth: a healthy node is blamed: {cause}")),
+            None => Ok(!named.is_empty()),
+        }
+    }
+
+    /// Each broker is the preferred leader of one partition.
+    async fn create_probe(&self, name: &str) -> Result<(), String> {
+        let brokers = self.broker_ids();
+        let replicas = |first| brokers.iter().copied().cycle().skip(first).take(3).collect();
+        let topic = CreatableTopic {
+            name: name.to_owned(),
+            topic_id: random::uuid(),
+            partition_count: -1,
+            replication_factor: -1,
+            assignments: (0..).zip((0..brokers.len()).map(replicas)).collect(),
+            configs: Default::default(),
+        };
+        let request = ControllerRequest::CreateTopics { topics: vec![topic], validate_only: false };
+        let due = elapsed() + NOTICED_WITHIN;
+        loop {
+            let outcome = self.administer(request.clone()).await;
+            if self.image().is_some_and(|it| it.topic(name).is_some()) {
+                return Ok(());
+            } else if elapsed() > due {
+                return Err(format!("progress: no topic can be created: {outcome:?}"));
+            }
+        }
+    }
+
+    fn probes(&self) -> Vec<TopicIdPartition> {
+        let image = self.image().unwrap_or_default();
+        TOPICS
+            .iter()
+            .filter_map(|name| image.topic(name))
+            .flat_map(|it| it.partition_ids())
+            .collect()
+    }
+
+    async fn write_all(&self) -> Result<(), String> {
+        self.image().ok_or("progress: no controller is active")?;
+        for id in self.probes() {
+            self.write_probe(id).await?;
+        }
+        Ok(())
+    }
+
+    /// One attempt, with a record that needs a jumbo frame.
+    async fn write_probe(&self, id: TopicIdPartition) -> Result<(), String> {
+        let state = self.image().and_then(|it| it.partition(id).cloned());
+        let leader = state
+            .as_ref()
+            .and_then(|it| it.leader.known())
+            .ok_or("progress: a partition has no leader")?;
+        let (mut batch, began) = (BatchBuilder::new(Compression::None), elapsed());
+        batch.push(time::wall_ms(), None, Some(&[0; 2000]), &[]);
+        match (self.produce(leader, id, &batch.build(), None).await, elapsed() - began) {
+            (Ok(_), took) if took <= WRITE_MAX => Ok(()),
+            outcome => Err(format!("progress: a write ends with {outcome:?} in {state:?}")),
+        }
+    }
+
+    fn is_whole(&self) -> bool {
+        let Some(controller) = self.controller() else { return false };
+        let image = controller.quorum().image();
+        image.reports_work()
+            && controller.quorum().own_findings().is_empty()
+            && image.with_min_isr().all(|(_, it, _)| it.isr.len() == it.replicas.len())
+    }
+
+    async fn until(
+        &self,
+        due: Duration,
+        failure: &str,
+        holds: impl Fn() -> bool,
+    ) -> Result<(), String> {
+        while !holds() {
+            if elapsed() > due {
+                return Err(failure.to_owned());
+            }
+            sleep(LOOK_EVERY).await;
+        }
+        Ok(())
+    }
+}
