@@ -73,8 +73,10 @@ async fn every_described_value_is_accepted_and_a_replacement_deletes_the_rest() 
     let mut kafka = server.kafka();
     for (resource, source, kept) in [(TOPIC, 1, "retention.ms"), (BROKER, 2, "background.threads")]
     {
-        let is_for_cluster =
-            |name: &str| name == "min.insync.replicas" || name.starts_with("unclean.");
+        let is_for_cluster = |name: &str| {
+            ["min.insync.replicas", "auto.demotion.enable"].contains(&name)
+                || name.starts_with("unclean.")
+        };
         let configs = kafka.describe(resource).into_values();
         let configs = configs.filter(|it| !it.read_only && !is_for_cluster(&it.name));
         let all: Vec<_> =
