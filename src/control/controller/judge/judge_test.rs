@@ -227,7 +227,7 @@ fn a_controller_that_most_nodes_cannot_call_hands_over() {
     world.contacts[0].since_call = ms(2000);
     assert_eq!(world.run(1000), Verdict::default());
     assert_eq!(world.findings(), [(1, Symptom::CannotConnect, true)]);
-    world.contacts[1].since_call = ms(400);
+    world.contacts[1] = Contact { since_call: ms(600), since_answer: ms(300) };
     assert_eq!(world.run(100), Verdict { unheard: nodes(&[1, 2]), ..Verdict::default() });
     assert!(world.run(900).hands_over);
     assert_eq!(world.findings(), [(3, Symptom::Unreachable, true)]);

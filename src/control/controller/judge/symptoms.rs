@@ -97,8 +97,8 @@ impl Views<'_> {
     /// The nodes that answer the controller, and whose own calls have not arrived for `length`.
     fn mute_for(&self, length: Duration) -> Vec<NodeId> {
         self.those(|View { contact, .. }| {
-            contact.since_answer < self.session
-                && contact.since_call > contact.since_answer + length
+            contact.since_answer < self.session.min(contact.since_call)
+                && contact.since_call > length
         })
     }
 
