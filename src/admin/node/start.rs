@@ -270,6 +270,7 @@ impl Start<'_> {
         let service = Arc::new(WithPolicy { parts: parts.clone(), policy: self.policy.clone() });
         let mut server =
             PeerServer::new(self.identity.clone(), service, limits, self.stopped.clone())
+                .with_timeouts_of(&self.peers)
                 .with_data_runtime(self.data.clone());
         if self.topology.roles == Roles::Controller {
             server = server.taking_offers(&self.peers);

@@ -109,6 +109,10 @@ impl Connector {
         *self.timeouts.lock() = Timeouts::of_node(election_timeout);
     }
 
+    pub(super) fn timeouts(&self) -> Timeouts {
+        *self.timeouts.lock()
+    }
+
     pub(super) fn resolve_ahead(&self, address: &HostPort) {
         self.resolver.resolve_ahead(&address.host);
     }
@@ -171,7 +175,7 @@ impl Connector {
 
     /// Tries the host's addresses in order; with a source address, only those of its family.
     async fn open_socket(&self, to: &HostPort) -> io::Result<TcpStream> {
-        let timeouts = *self.timeouts.lock();
+        let timeouts = self.timeouts();
         let resolved = self.resolver.resolve(to).await?;
         let mut last = io::Error::from(io::ErrorKind::AddrNotAvailable);
         for address in resolved {

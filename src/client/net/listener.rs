@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use super::calls::Calls;
 use super::login::{self, LOGIN_FRAME_SIZE_MAX, NO_SASL, NODES_ONLY};
 use super::offers::{self, Offers};
+use super::timeouts::Timeouts;
 use super::tls::Presented;
 use super::{
     Acceptor, Caller, FrameReader, FrameWriter, Identity, Incoming, Limits, LogLimit, Peers, Place,
@@ -121,6 +122,8 @@ pub struct PeerServer {
     clients: Option<Arc<dyn KafkaClients>>,
     /// `None` declines the connections that brokers offer.
     offers: Option<Arc<Offers>>,
+    /// For control connections.
+    timeouts: Option<Timeouts>,
     connections: Arc<Places>,
     /// Where nodes have connected from. A flood from other hosts cannot evict their handshakes.
     node_hosts: Arc<Mutex<BTreeSet<IpAddr>>>,
@@ -148,6 +151,7 @@ impl PeerServer {
             gate: None,
             clients: None,
             offers: None,
+            timeouts: None,
             node_hosts: Arc::default(),
             warnings: Arc::default(),
             runtime: Handle::current(),
@@ -164,6 +168,11 @@ impl PeerServer {
     /// The same server, which moves a connection to `data` at its first transaction call.
     pub fn with_data_runtime(self, data: Handle) -> Self {
         Self { data: Some(data), ..self }
+    }
+
+    /// The same server, which gives up a silent connection as soon as `peers` would.
+    pub fn with_timeouts_of(self, peers: &Peers) -> Self {
+        Self { timeouts: Some(peers.timeouts()), ..self }
     }
 
     /// The same server for a listener with this gate.
@@ -437,7 +446,9 @@ async fn serve_connection(
             Ok(())
         }
         (Purpose::Control, Some(node)) => {
-            super::timeouts::limit_replies(&reader);
+            if let Some(timeouts) = server.timeouts {
+                timeouts.apply_to_accepted(&reader);
+            }
             server.serve_control(reader, writer, node).await
         }
         (_, node) => {

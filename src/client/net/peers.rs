@@ -190,6 +190,10 @@ impl Peers {
         Self { shared: Arc::new(shared) }
     }
 
+    pub(super) fn timeouts(&self) -> super::timeouts::Timeouts {
+        self.shared.connector.timeouts()
+    }
+
     pub(super) fn offers(&self) -> Arc<Offers> {
         self.shared.offers.clone()
     }

@@ -31,15 +31,15 @@ impl Timeouts {
         socket2::SockRef::from(stream).set_tcp_user_timeout(self.unacknowledged)?;
         super::end_when_silent(stream)
     }
-}
 
-/// Ends an accepted connection whose replies stay unacknowledged. The kernel would retry them with pauses of up to two minutes.
-pub(super) fn limit_replies(reader: &super::FrameReader) {
-    #[cfg(all(target_os = "linux", not(feature = "portable")))]
-    if let Ok(socket) = reader.duplicate_socket() {
-        // The connection works without the limit too.
-        let _ = socket.set_tcp_user_timeout(Some(Duration::from_secs(8)));
+    /// The same for an accepted connection. The kernel would retry its replies with pauses of up to two minutes.
+    pub(super) fn apply_to_accepted(self, reader: &super::FrameReader) {
+        #[cfg(all(target_os = "linux", not(feature = "portable")))]
+        if let Ok(socket) = reader.duplicate_socket() {
+            // The connection works without the limit too.
+            let _ = socket.set_tcp_user_timeout(self.unacknowledged);
+        }
+        #[cfg(not(all(target_os = "linux", not(feature = "portable"))))]
+        let _ = (self, reader);
     }
-    #[cfg(not(all(target_os = "linux", not(feature = "portable"))))]
-    let _ = reader;
 }
