@@ -330,7 +330,11 @@ impl Segment {
     pub(super) fn append(&self, bytes: &[u8], config: &TopicSettings) -> Result<()> {
         let position = self.state.lock().size;
         let file = self.file()?;
-        if let Err(error) = fs::write(&file, &self.path, bytes, position) {
+        // The kernel may forget a write-back error once the file is closed.
+        let is_kept = self.file.lock().is_some();
+        let written = fs::write(&file, &self.path, bytes, position)
+            .and_then(|()| if is_kept { Ok(()) } else { fs::sync(&file, &self.path) });
+        if let Err(error) = written {
             if error.is_full() {
                 // A part of it may be there. The next batch goes to the same place, and recovery must not meet it.
                 // On a copy-on-write file system even this may find no room. `seal` then cuts the rest off.
