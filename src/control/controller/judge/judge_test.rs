@@ -197,6 +197,20 @@ fn a_second_broker_is_demoted_only_for_a_stalled_disk() {
 }
 
 #[test]
+fn a_slow_disk_leads_in_place_of_a_stalled_one_unless_it_hangs_too() {
+    for (own_stall_ms, leader) in [(0, 1), (3000, 2)] {
+        let mut world = World::new();
+        world.configure("min.insync.replicas", "1");
+        world.shrink(&[1, 2], &[]);
+        world.sync_ms[0] = 400;
+        world.run(7000);
+        world.disk_stall_ms = [own_stall_ms, 3000, 0];
+        world.run(500);
+        world.expect(leader, &[1, 2], &[1, 2]);
+    }
+}
+
+#[test]
 fn each_relapse_doubles_the_probation() {
     let mut world = World::new();
     for probation in [2100, 4200, 8400, 16_800, 16_800] {

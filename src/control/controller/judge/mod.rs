@@ -147,8 +147,14 @@ impl Judge {
         let is_stale = |node: &NodeId| {
             present.iter().any(|it| (it.node, it.symptom) == (*node, Symptom::NoMetadata))
         };
+        // A disk that was demoted as slow may hang later.
+        let worst = |node: NodeId, symptom| {
+            let hangs =
+                present.iter().any(|it| (it.node, it.symptom) == (node, Symptom::StalledDisk));
+            if hangs { Symptom::StalledDisk } else { symptom }
+        };
         let obstacles = Obstacles {
-            demoted: demotions.iter().map(|(node, it)| (*node, it.symptom)).gather(),
+            demoted: demotions.iter().map(|(node, it)| (*node, worst(*node, it.symptom))).gather(),
             informed: working.iter().copied().filter(|it| !is_stale(it)).gather(),
             streams: views
                 .failing_streams()

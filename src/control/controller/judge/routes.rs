@@ -58,7 +58,9 @@ impl Obstacles {
             let candidates = informed()
                 .filter(|it| state.isr.contains(it) || is_eligible(*it))
                 .filter(|it| {
-                    self.demoted.get(it).is_none_or(|it| is_blocked && *it != Symptom::StalledDisk)
+                    self.demoted
+                        .get(it)
+                        .is_none_or(|it| (is_blocked || is_stalled) && *it != Symptom::StalledDisk)
                 })
                 .filter(|it| is_stalled || can_write(*it));
             candidates
