@@ -70,7 +70,9 @@ impl Raised {
             let mut found = monitor.observe_alone().await;
             let (image, status, contact) = (quorum.image(), quorum.status(), quorum.readiness());
             let is_active = contact.is_ok() && status.leader_id == Some(status.node_id);
-            found.extend(contact.err().map(|cause| Observation::new(&kinds::NO_CONTROLLER, cause)));
+            // A node without a cluster logs what it waits for, once that is unusual.
+            let lost = contact.err().filter(|_| !status.cluster_id.is_zero());
+            found.extend(lost.map(|cause| Observation::new(&kinds::NO_CONTROLLER, cause)));
             of_metadata.take_if(|(index, _)| *index != image.index);
             if is_active {
                 let (_, observed) =
