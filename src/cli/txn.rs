@@ -63,6 +63,7 @@ pub(super) async fn run(args: TxnArgs) -> Result<(), Failure> {
         }
         TxnCommand::Abort { id } => {
             let abort = service.abort_transaction(context, &id).await?;
+            warn(&abort.warnings);
             output.print(&abort, || match abort.aborted {
                 true if !abort.hanging_partitions.is_empty() => format!(
                     "aborted the transaction of {} that was hanging in {}",

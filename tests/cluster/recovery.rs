@@ -101,6 +101,8 @@ async fn transactions_whose_markers_were_lost_are_listed_and_aborted() {
     wait_for(&cluster, "txn list", |it| ids_with(it, "state", &aborted).len() == 2).await;
     cluster.kill(1);
     cluster.restart(2).await;
+    let unseen = "may hang unseen, because a partition has no leader";
+    wait_for(&cluster, "txn abort known", |it| it["error"].to_string().contains(unseen)).await;
     wait_for(&cluster, "partition recover t 0", |it| it["leader"] == 2).await;
     cluster.restart(1).await;
     cluster.in_sync().await;
@@ -129,7 +131,9 @@ async fn transactions_whose_markers_were_lost_are_listed_and_aborted() {
         records.as_array().unwrap().iter().map(|it| it["offset"].clone()).collect::<Value>()
     };
     assert_eq!(committed(), json!([]));
-    assert_eq!(command(&cluster, &format!("txn abort {id}"))["aborted"], true);
+    let abort = command(&cluster, &format!("txn abort {id}"));
+    assert_eq!(abort["aborted"], true);
+    assert!(abort["warnings"].to_string().contains("t-0 may have been committed"), "{abort}");
     assert_eq!(committed(), json!([2]));
     cluster.finish();
 }

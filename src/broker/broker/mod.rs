@@ -85,7 +85,7 @@ pub use tier::simulated as simulated_tier;
 pub use serving::Search;
 pub use start::Error;
 pub use streams::outbox::Outbox;
-pub use transactions::{Enlisting, HangingTransaction, TransactionProtocol};
+pub use transactions::{Enlisting, HangingSearch, HangingTransaction, TransactionProtocol};
 
 use self::membership::departures::Departures;
 use self::membership::isolation::Isolation;

@@ -122,7 +122,9 @@ impl BrokerService {
             let is_visible = |name: &str| policy.allows(&context, Describe, Resource::Topic(name));
             shard.scoped_consumer_heartbeat(&request, &member, RegexScope::Own(&is_visible), turn)
         });
-        let response = answer.await.map_err(refusal)??;
+        let note =
+            |it: &Refusal| self.policy.note_failed_join(&group, "group.consumer.max.size", it.code);
+        let response = answer.await.map_err(refusal)?.inspect_err(note)?;
         // Members with the same regular expression share its topics, even if their principals differ. A filtered
         // assignment would never be completed; after an error, clients ask for all of it again.
         if let Some(assignment) = &response.assignment.0 {

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::AclOperation::{Alter, Describe, Write};
 use super::envelope::ClientCall;
 use super::{AclOperation, BrokerService, RequestContext, Resource};
-use crate::broker::HangingTransaction;
+use crate::broker::{HangingSearch, HangingTransaction};
 use crate::controller::Refusal;
 use crate::controller::envelope::Access;
 use crate::protocol::envelope::{Message, Schema};
@@ -28,7 +28,7 @@ impl Message for ListHanging {
 }
 
 impl ClientCall for ListHanging {
-    type Reply = Vec<HangingTransaction>;
+    type Reply = HangingSearch;
 
     fn access(&self) -> Access {
         Access::AnyClient
@@ -40,10 +40,13 @@ impl ClientCall for ListHanging {
         context: &RequestContext,
     ) -> Result<Self::Reply, Refusal> {
         let mut all = service.broker.hanging_transactions().await;
-        all.retain(|it| {
+        all.found.retain(|it| {
             service.allows(context, Describe, abort_permission(it).1)
                 && service.allows(context, Describe, Resource::Topic(&it.topic))
         });
+        if service.broker.image().with_min_isr().any(|(_, it, _)| it.leader.known().is_none()) {
+            all.gaps.push("a partition has no leader".to_owned());
+        }
         Ok(all)
     }
 }
@@ -92,6 +95,7 @@ mod tests {
             .with::<ListHanging>("ListHanging")
             .with::<AbortHanging>("AbortHanging")
             .with::<HangingTransaction>("HangingTransaction")
+            .with::<HangingSearch>("HangingSearch")
             .check();
     }
 }

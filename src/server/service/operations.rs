@@ -9,6 +9,7 @@ use tokio::time::sleep;
 
 use super::AclOperation::Describe;
 use super::{RequestContext, Resource, Service};
+use crate::controller::judge::Finding;
 use crate::controller::{
     ControllerReply, ControllerRequest, OperationReply, OperationRequest, Refusal, StopCheck,
 };
@@ -82,11 +83,7 @@ impl Service {
     /// A half-working node is not fenced, so the metadata counts it as a replica and a voter that can stand in.
     async fn faulty_node_beside(&self, node: NodeId) -> Option<String> {
         match self.policy.quorum.as_ref()?.findings(FRESHNESS_TIMEOUT).await {
-            Ok(findings) if findings.iter().any(|it| it.is_blamed && it.node == node) => None,
-            Ok(findings) => {
-                let faulty = findings.into_iter().find(|it| it.is_blamed)?;
-                Some(format!("repair or stop node {} first: {}", faulty.node, faulty.cause))
-            }
+            Ok(findings) => other_fault(&findings, node),
             Err(error) => {
                 Some(format!("the controller's judgement of the nodes is unknown: {error}"))
             }
@@ -115,6 +112,14 @@ impl Service {
             lagging => Err(format!("{} not in sync yet", count(lagging, "replica"))),
         }
     }
+}
+
+/// Even a faulty node may hold up a majority or an ISR, if another fails too.
+fn other_fault(findings: &[Finding], node: NodeId) -> Option<String> {
+    let blamed = || findings.iter().filter(|it| it.is_blamed);
+    let other = blamed().find(|it| it.node != node)?;
+    let remedy = if blamed().all(|it| it.node == other.node) { "repair or stop" } else { "repair" };
+    Some(format!("{remedy} node {} first: {}", other.node, other.cause))
 }
 
 /// The operations. A cancelled one lists only those of its moves that are still in progress.
@@ -263,5 +268,23 @@ mod tests {
             assert_eq!((check.reasons.len(), check.warnings.len()), expected, "{lags:?} {node}");
             assert_eq!(check.safe, expected.0 == 0);
         }
+    }
+
+    #[test]
+    fn a_faulty_node_may_stop_only_if_no_other_is_faulty() {
+        let findings = [1, 2].map(|node| Finding {
+            node: NodeId(node),
+            symptom: crate::metadata::demotion::Symptom::Stalls,
+            peers: Vec::new(),
+            is_blamed: true,
+            is_demoted: false,
+            cause: "it stalls".to_owned(),
+        });
+        assert_eq!(other_fault(&findings[..1], NodeId(1)), None);
+        assert_eq!(
+            other_fault(&findings[..1], NodeId(2)).unwrap(),
+            "repair or stop node 1 first: it stalls"
+        );
+        assert_eq!(other_fault(&findings, NodeId(1)).unwrap(), "repair node 2 first: it stalls");
     }
 }

@@ -38,7 +38,9 @@ impl BrokerService {
         let shards = &self.broker.coordinators().groups;
         let answer =
             shards.run(&group, move |shard, turn| shard.share_heartbeat(&request, &member, turn));
-        answer.await.map_err(refusal)?
+        let note =
+            |it: &Refusal| self.policy.note_failed_join(&group, "group.share.max.size", it.code);
+        answer.await.map_err(refusal)?.inspect_err(note)
     }
 
     /// As in Kafka, the caller must also be allowed to describe every assigned topic.

@@ -36,7 +36,9 @@ impl BrokerService {
         let (shards, member) = (&self.broker.coordinators().groups, member(context, version));
         let answer =
             shards.run(&group, move |shard, turn| shard.streams_heartbeat(&request, &member, turn));
-        let (mut response, missing) = answer.await.map_err(refusal)??;
+        let note =
+            |it: &Refusal| self.policy.note_failed_join(&group, "group.streams.max.size", it.code);
+        let (mut response, missing) = answer.await.map_err(refusal)?.inspect_err(note)?;
         let mut statuses = response.status.iter_mut().flatten();
         if let Some(status) =
             statuses.find(|it| it.status_code == StreamsStatus::MISSING_INTERNAL_TOPICS)

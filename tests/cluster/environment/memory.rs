@@ -120,7 +120,15 @@ async fn large_descriptions_take_turns_and_an_oversized_one_names_the_limit() {
 
 /// Joins a group of its own, of one of four types. Returns the error code, and the message if the response has one.
 fn join(kafka: &mut Connection, kind: usize, number: usize) -> (i16, Option<Text>) {
-    let (group_id, member_id) = (Text::from(format!("{kind}-{number}")), Text::from("member"));
+    join_as(kafka, kind, format!("{kind}-{number}").into(), "member".into())
+}
+
+pub(super) fn join_as(
+    kafka: &mut Connection,
+    kind: usize,
+    group_id: Text,
+    member_id: Text,
+) -> (i16, Option<Text>) {
     let topics: Vec<Text> = (0..20).map(|topic| format!("topic-{topic}").into()).collect();
     match kind {
         0 => {

@@ -8,6 +8,7 @@ use kontiki::protocol::kafka::{
     OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic,
 };
 
+use super::memory::join_as;
 use super::server::Server;
 use super::wire::batch;
 use crate::harness::eventually;
@@ -205,4 +206,20 @@ async fn new_producer_ids_are_refused_until_others_expire() {
         assert_eq!(written.await, id);
     }
     server.uses("max.broker.producer.ids", 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_group_of_any_type_is_named_by_the_health_check() {
+    let limits = ["consumer.", "share.", "streams.", ""].map(|it| format!("group.{it}max.size"));
+    let settings = format!("{}=1 group.initial.rebalance.delay.ms=0", limits.join("=1 "));
+    let server = Server::start("", &settings).await;
+    for (kind, limit) in limits.iter().enumerate() {
+        for (member, code) in [("first", OK), ("second", ErrorCode::GroupMaxSizeReached)] {
+            let join =
+                |kafka: &mut _| join_as(kafka, kind, format!("g{kind}").into(), member.into()).0;
+            assert_eq!(coordinated(&server, GROUP, join).await, code, "{limit}");
+        }
+        let health = server.get("/v1/health").unwrap();
+        assert!(health.contains(&format!("group g{kind} has reached {limit}")), "{health}");
+    }
 }

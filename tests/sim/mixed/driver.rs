@@ -148,6 +148,10 @@ impl<'a> Driver<'a> {
             if let (Some(link), Step::Break(fault)) = (link.as_mut(), &step) {
                 link.meet(self, fault);
             }
+            // In the other seeds, a transaction that hangs must show.
+            if self.cluster.setup.seed % 7 == 4 {
+                self.cluster.abort_hanging_transactions();
+            }
             self.take(&step).await;
             if let Some(link) = link.as_mut().filter(|_| !is_burst && !generator.is_urgent()) {
                 link.act(self).await;

@@ -13,13 +13,14 @@ use kontiki_control::coordinator::Producer;
 use kontiki_control::metadata::InternalTopic;
 use kontiki_protocol::protocol::ErrorCode;
 use kontiki_protocol::record::{BatchBuilder, Compression};
+use kontiki_protocol::types::simulation::with_world;
 use kontiki_protocol::types::tasks::timeout;
 use kontiki_protocol::types::{NodeId, Offset, TopicIdPartition, TopicPartition, time};
 
 use super::driver::{Driver, HEALED_WITHIN};
-use super::elapsed;
 use super::nodes::Cluster;
 use super::requests::{Failed, NO_ANSWER, REQUEST_TIMEOUT, retry};
+use super::{elapsed, note};
 use crate::nemesis::pick;
 
 /// How long a write that is to stay in flight is waited for.
@@ -99,6 +100,20 @@ impl Cluster {
             results.remove(0).map(|produced| produced.base_offset).map_err(|error| error.code)
         };
         self.at(leader, produce).await
+    }
+
+    /// Lets a broker abort, in the background, every transaction that it takes for hanging. The model notices a live one.
+    pub(super) fn abort_hanging_transactions(&self) {
+        let Ok(node) = self.any_broker() else { return };
+        let abort = |broker: Arc<Broker>| async move {
+            for hanging in broker.hanging_transactions().await.found {
+                let outcome = broker.abort_hanging(&hanging).await;
+                note(format!("abort of {hanging:?}: {outcome:?}"));
+            }
+            Ok(())
+        };
+        let cluster = self.clone();
+        with_world(|world| world.spawn_in(0, async move { _ = cluster.at(node, abort).await }));
     }
 
     /// As [`Cluster::at_coordinator`] for a transactional id, with retries.

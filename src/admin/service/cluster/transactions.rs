@@ -1,5 +1,6 @@
 //! Transactions: listing, description and abort.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -8,7 +9,9 @@ use serde::Serialize;
 use tokio::time::timeout;
 
 use super::{ClusterService, Result};
-use crate::broker::HangingTransaction;
+use crate::broker::{HangingSearch, HangingTransaction};
+use crate::controller::Refusal;
+use crate::protocol::ErrorCode;
 use crate::protocol::envelope::Sealed;
 use crate::service::command_checks::CountHiddenPartitions;
 use crate::service::hanging_calls::{AbortHanging, ListHanging, abort_permission};
@@ -53,19 +56,54 @@ pub struct TransactionAbort {
     pub aborted: bool,
     /// The partitions in which it was hanging.
     pub hanging_partitions: Vec<String>,
+    /// What could not be checked, and hanging records that may have been committed.
+    pub warnings: Vec<String>,
 }
 
-/// Each with the address of its partition's leader.
-struct Hanging(Vec<(HostPort, HangingTransaction)>);
+#[derive(Default)]
+struct Hanging {
+    /// Each with the address of its partition's leader.
+    found: Vec<(HostPort, HangingTransaction)>,
+    /// Why there may be more.
+    gaps: BTreeSet<String>,
+}
 
 impl Hanging {
+    /// For an abort in this state of the coordinator. Fails if it would do nothing, but a transaction may hang unseen.
+    fn warnings(&self, state: &str) -> Result<Vec<String>, Refusal> {
+        let mut all: Vec<_> = self
+            .gaps
+            .iter()
+            .map(|it| format!("a transaction may hang unseen, because {it}"))
+            .collect();
+        if !all.is_empty() && self.found.is_empty() && !is_open(state) {
+            let message = format!(
+                "found nothing to abort, but {}; see `kontiki cluster status`",
+                all.join("; ")
+            );
+            return Err(Refusal::new(ErrorCode::LeaderNotAvailable, message));
+        }
+        all.extend(self.found.iter().filter(|_| state != "CompleteAbort").map(|(_, it)| {
+            format!(
+                "the records that hang in {} may have been committed; `kontiki consume` still reads them from offset {}",
+                partition_of(it),
+                it.first_offset
+            )
+        }));
+        Ok(all)
+    }
+
     fn partitions(&self) -> Vec<String> {
-        self.0.iter().map(|(_, it)| partition_of(it)).collect()
+        self.found.iter().map(|(_, it)| partition_of(it)).collect()
     }
 
     fn without_coordinator(&self) -> Option<&HangingTransaction> {
-        self.0.iter().map(|(_, it)| it).find(|it| it.transactional_id.is_none())
+        self.found.iter().map(|(_, it)| it).find(|it| it.transactional_id.is_none())
     }
+}
+
+fn is_open(state: &str) -> bool {
+    matches!(state, "Ongoing" | "PrepareCommit" | "PrepareAbort")
 }
 
 fn partition_of(hanging: &HangingTransaction) -> String {
@@ -87,7 +125,7 @@ impl ClusterService {
         let mut all: Vec<_> = all
             .filter(|it| self.may_describe(context, Resource::TransactionalId(&it.id)))
             .collect();
-        for (_, hanging) in Box::pin(self.hanging(context, None)).await?.0 {
+        for (_, hanging) in Box::pin(self.hanging(context, None)).await?.found {
             let (id, partition) = (hanging.id(), partition_of(&hanging));
             match all.iter_mut().find(|it| it.id == id) {
                 Some(listed) => listed.hanging_partitions.push(partition),
@@ -102,28 +140,34 @@ impl ClusterService {
         Ok(all)
     }
 
-    /// Of one id, or of all. Brokers that do not answer are left out, as are all below format level 7.
+    /// Of one id, or of all. Finds none below format level 7.
     async fn hanging(&self, context: &RequestContext, id: Option<&str>) -> Result<Hanging> {
         let admin = self.source.admin().await?;
         let (view, call, mut asked) = (admin.refresh().await?, Sealed::new(&ListHanging), vec![]);
         let live = view.brokers.values().filter(|it| !it.fenced);
         let addresses: Vec<_> = live.map(|it| &it.endpoints.client).collect();
         for address in &addresses {
-            let answer = admin.call_enveloped_at::<Vec<HangingTransaction>>(address, &call);
+            let answer = admin.call_enveloped_at::<HangingSearch>(address, &call);
             asked.push(timeout(HANGING_TIMEOUT, answer));
         }
-        let (answers, mut all) = (join_all(asked).await, Vec::new());
+        let (answers, mut all) = (join_all(asked).await, Hanging::default());
         for (address, answer) in addresses.into_iter().zip(answers) {
-            let Ok(Ok(Ok(found))) = answer else { continue };
-            all.extend(found.into_iter().map(|it| (address.clone(), it)));
+            match answer {
+                Ok(Ok(Ok(HangingSearch { found, gaps }))) => {
+                    all.found.extend(found.into_iter().map(|it| (address.clone(), it)));
+                    all.gaps.extend(gaps);
+                }
+                Ok(Ok(Err(Refusal { code: ErrorCode::UnsupportedVersion, .. }))) => {}
+                _ => _ = all.gaps.insert(format!("the broker at {address} did not answer")),
+            }
         }
-        all.retain(|(_, it)| {
+        all.found.retain(|(_, it)| {
             id.is_none_or(|id| it.id() == id)
                 && self.may_describe(context, abort_permission(it).1)
                 && self.may_describe(context, Resource::Topic(&it.topic))
         });
-        all.sort_by_key(|(_, it)| (it.topic.clone(), it.partition));
-        Ok(Hanging(all))
+        all.found.sort_by_key(|(_, it)| (it.topic.clone(), it.partition));
+        Ok(all)
     }
 
     pub async fn describe_transaction(
@@ -149,8 +193,7 @@ impl ClusterService {
         }
         let found = admin.describe_transaction(id).await?;
         let state = found.transaction_state.as_str();
-        let is_open = found.transaction_start_time_ms >= 0
-            && matches!(state, "Ongoing" | "PrepareCommit" | "PrepareAbort");
+        let is_open = found.transaction_start_time_ms >= 0 && is_open(state);
         let call = CountHiddenPartitions { id: id.to_owned() };
         // Below format level 6 the coordinator does not count, but an ongoing transaction has a partition.
         let at_least = usize::from(state == "Ongoing" && found.topics.is_empty());
@@ -174,20 +217,40 @@ impl ClusterService {
         })
     }
 
+    /// What an abort would do, and the transactions that hang under this id.
+    async fn plan_abort(
+        &self,
+        context: &RequestContext,
+        id: &str,
+    ) -> Result<(TransactionAbort, Hanging)> {
+        let resource = Resource::TransactionalId(id);
+        let admin = self.admin_for(context, AclOperation::Write, resource).await?;
+        let hanging = Box::pin(self.hanging(context, Some(id))).await?;
+        for (_, transaction) in &hanging.found {
+            let (operation, resource) = abort_permission(transaction);
+            self.policy.authorize(context, operation, resource)?;
+        }
+        let state = match hanging.without_coordinator() {
+            Some(_) => HANGING.to_owned(),
+            None => admin.describe_transaction(id).await?.transaction_state.to_string(),
+        };
+        let plan = TransactionAbort {
+            id: id.to_owned(),
+            open: is_open(&state) || !hanging.found.is_empty(),
+            aborted: false,
+            hanging_partitions: hanging.partitions(),
+            warnings: hanging.warnings(&state)?,
+        };
+        Ok((plan, hanging))
+    }
+
     /// The dry run of [`ClusterService::abort_transaction`].
     pub(crate) async fn check_abort(
         &self,
         context: &RequestContext,
         id: &str,
     ) -> Result<TransactionAbort> {
-        self.policy.authorize(context, AclOperation::Write, Resource::TransactionalId(id))?;
-        let TransactionDescription { state, open_ms, hanging_partitions, .. } =
-            self.describe_transaction(context, id).await?;
-        if state == HANGING {
-            self.policy.authorize(context, AclOperation::Alter, Resource::Cluster)?;
-        }
-        let open = open_ms.is_some() || !hanging_partitions.is_empty();
-        Ok(TransactionAbort { id: id.to_owned(), open, aborted: false, hanging_partitions })
+        Ok(Box::pin(self.plan_abort(context, id)).await?.0)
     }
 
     /// Aborts the open transaction and fences its producer. Also aborts what hangs under this id.
@@ -196,19 +259,14 @@ impl ClusterService {
         context: &RequestContext,
         id: &str,
     ) -> Result<TransactionAbort> {
-        let resource = Resource::TransactionalId(id);
-        let admin = self.admin_for(context, AclOperation::Write, resource).await?;
-        let hanging = Box::pin(self.hanging(context, Some(id))).await?;
-        for (leader, transaction) in &hanging.0 {
-            let (operation, resource) = abort_permission(transaction);
-            self.policy.authorize(context, operation, resource)?;
+        let (plan, hanging) = Box::pin(self.plan_abort(context, id)).await?;
+        let admin = self.source.admin().await?;
+        for (leader, transaction) in &hanging.found {
             let call = Sealed::new(&AbortHanging(transaction.clone()));
             Box::pin(admin.call_enveloped_at::<()>(leader, &call)).await??;
         }
         let was_open =
             hanging.without_coordinator().is_none() && admin.abort_transaction(id).await?;
-        let (aborted, hanging_partitions) =
-            (was_open || !hanging.0.is_empty(), hanging.partitions());
-        Ok(TransactionAbort { id: id.to_owned(), open: false, aborted, hanging_partitions })
+        Ok(TransactionAbort { open: false, aborted: was_open || !hanging.found.is_empty(), ..plan })
     }
 }

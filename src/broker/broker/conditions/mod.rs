@@ -105,7 +105,7 @@ impl Broker {
     pub async fn observe(&self, found: &mut Observations) {
         self.observe_tiers(found);
         self.observe_links(found);
-        for it in self.hanging_transactions().await {
+        for it in self.hanging_transactions().await.found {
             let cause = format!(
                 "no coordinator will end the transaction of producer {}, so read_committed consumers stop at offset {}",
                 it.producer_id, it.first_offset

@@ -48,6 +48,14 @@ impl HangingTransaction {
     }
 }
 
+/// What one broker finds in the partitions that it leads.
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HangingSearch {
+    pub found: Vec<HangingTransaction>,
+    /// Why there may be more, as sentences without a topic's name.
+    pub gaps: Vec<String>,
+}
+
 /// Asks shards of the transaction coordinator which transactional ids have these producers.
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::broker) struct FindOwners {
@@ -122,10 +130,9 @@ impl Owners {
 }
 
 impl Broker {
-    /// Of the partitions that this broker leads. Leaves out those whose coordinator does not answer within a second, or
-    /// is another broker below format level 7. Call it on the data runtime.
+    /// Waits a second for the coordinators. Below format level 7, only this broker's answer. Call it on the data runtime.
     #[doc(hidden)]
-    pub async fn hanging_transactions(&self) -> Vec<HangingTransaction> {
+    pub async fn hanging_transactions(&self) -> HangingSearch {
         let mut open: Vec<(Arc<Partition>, ProducerEntry)> = Vec::new();
         for partition in self.registry.all().values() {
             open.extend(
@@ -133,7 +140,7 @@ impl Broker {
             );
         }
         if open.is_empty() {
-            return Vec::new();
+            return HangingSearch::default();
         }
         let producers = open.iter().map(|(_, it)| it.producer_id).collect();
         let owners = self.find_owners(producers, false).await;
@@ -141,7 +148,11 @@ impl Broker {
             let disowned = owners.disowned(partition.name(), entry)?;
             partition.local_transactions().contains(entry).then_some(disowned)
         });
-        hanging.collect()
+        let is_unsure = owners.lacks_shards
+            && open.iter().any(|(_, it)| !owners.by_producer.contains_key(&it.producer_id));
+        let gap = is_unsure
+            .then(|| format!("a transaction coordinator did not answer broker {}", self.node_id()));
+        HangingSearch { found: hanging.collect(), gaps: Vec::from_iter(gap) }
     }
 
     /// Writes an abort marker, after checking again that exactly this transaction hangs.
@@ -229,7 +240,7 @@ mod tests {
         let at = TopicIdPartition { topic_id, partition: 0 };
         let broker = nodes.broker(nodes.leader(at));
         let partition = broker.partition(at).expect("held");
-        assert_eq!(broker.hanging_transactions().await, []);
+        assert_eq!(broker.hanging_transactions().await.found, []);
 
         let entry = partition.local_transactions()[0];
         let claimed = Owners::default().disowned(partition.name(), &entry).expect("no owner");

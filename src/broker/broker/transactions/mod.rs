@@ -27,7 +27,7 @@ pub(super) use completions::Completions;
 pub(super) use demand::{Demand, Demands};
 pub use enlist::{Enlisting, TransactionProtocol};
 pub(super) use hanging::FindOwners;
-pub use hanging::HangingTransaction;
+pub use hanging::{HangingSearch, HangingTransaction};
 pub(super) use markers::Markers;
 
 use super::Broker;

@@ -13,8 +13,13 @@ pub(super) fn handle(call: Call, request: JoinGroupRequest) -> Parked<JoinGroupR
 
 async fn joined(call: Call, request: JoinGroupRequest, share: Share) -> Reply<JoinGroupResponse> {
     let member_id = request.member_id.detached();
+    let (group, service) = (request.group_id.detached(), call.front.service().clone());
     let code = match join(call, request, share).await {
-        Ok(Late::Joined(response)) => return response.into(),
+        Ok(Late::Joined(response)) => {
+            let code = ErrorCode::from_code(response.error_code);
+            service.policy.note_failed_join(&group, "group.max.size", code);
+            return response.into();
+        }
         Ok(Late::Synced(_)) => ErrorCode::UnknownServerError,
         Err(code) => unsaved(code),
     };

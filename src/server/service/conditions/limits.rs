@@ -3,31 +3,31 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use super::{Observation, Observations, kinds};
+use super::{Observation, Observations, Scope, kinds};
 use crate::controller::config_limit;
 use crate::metadata::{MetadataImage, partition_limit};
 use crate::types::NodeId;
 use crate::types::quota::Quota;
 
 const REMEMBERED_FOR: Duration = Duration::from_mins(1);
-/// Limits per address can have any number of values.
+/// Limits per address or group can have any number of values.
 const LIMITS_MAX: usize = 16;
 
 /// The recent refusals of one node.
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
-    /// When each limit, as `SETTING=VALUE`, last refused a client.
-    last: BTreeMap<String, Instant>,
+    /// When each limit last refused a client, with the group that its text names.
+    last: BTreeMap<String, (Instant, Option<String>)>,
     /// The refusals of each quota, and when that count last rose.
     counted: BTreeMap<&'static str, (u64, Option<Instant>)>,
 }
 
 impl Refusals {
-    pub(super) fn note(&mut self, limit: &str, now: Instant) {
-        if let Some(last) = self.last.get_mut(limit) {
+    pub(super) fn note(&mut self, limit: &str, group: Option<&str>, now: Instant) {
+        if let Some((last, _)) = self.last.get_mut(limit) {
             *last = now;
         } else if self.last.len() < LIMITS_MAX {
-            self.last.insert(limit.to_owned(), now);
+            self.last.insert(limit.to_owned(), (now, group.map(str::to_owned)));
         }
     }
 
@@ -62,9 +62,12 @@ impl Refusals {
                 };
             found.add(Observation::new(kind, cause).on(node));
         }
-        self.last.retain(|_, at| is_recent(*at));
-        for limit in self.last.keys() {
-            found.add(Observation::new(&kinds::CLIENTS_REFUSED, refused(limit)).on(node));
+        self.last.retain(|_, (at, _)| is_recent(*at));
+        for (limit, (_, group)) in &self.last {
+            let scope = group.clone().map_or(Scope::Cluster, Scope::Group);
+            found.add(
+                Observation::new(&kinds::CLIENTS_REFUSED, refused(limit)).on(node).about(scope),
+            );
         }
     }
 }

@@ -19,6 +19,7 @@ use crate::controller::Refusal;
 use crate::controller::formats::require_level;
 use crate::net::tls::{Expiry, Tls};
 use crate::net::{BoxFuture, Peers, Reply};
+use crate::protocol::ErrorCode;
 use crate::protocol::envelope::{FRAME_KIND, Message, Schema, Sealed};
 use crate::protocol::native::Frame;
 use crate::quorum::Quorum;
@@ -209,7 +210,15 @@ impl Policy {
     /// For a limit that is not a quota of the broker.
     pub(crate) fn note_refusal(&self, limit: &str) {
         if let Some(monitor) = &self.monitor {
-            monitor.refusals.lock().note(limit, time::now());
+            monitor.refusals.lock().note(limit, None, time::now());
+        }
+    }
+
+    /// Takes the error of a member that tried to join, and the setting that limits the size of its group.
+    pub(crate) fn note_failed_join(&self, group: &str, setting: &str, code: ErrorCode) {
+        if let (Some(monitor), ErrorCode::GroupMaxSizeReached) = (&self.monitor, code) {
+            let limit = format!("group {group} has reached {setting}");
+            monitor.refusals.lock().note(&limit, Some(group), time::now());
         }
     }
 }
