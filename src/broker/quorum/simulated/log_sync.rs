@@ -26,6 +26,11 @@ const SYNC_US_MAX: usize = 2000;
 pub(in crate::quorum) struct LogSync(mpsc::Sender<Waiter>);
 
 impl LogSync {
+    /// A simulated sync never hangs.
+    pub(in crate::quorum) fn stall(&self) -> std::time::Duration {
+        std::time::Duration::ZERO
+    }
+
     pub(in crate::quorum) fn start(database: Db, _: &Path) -> io::Result<Self> {
         database.sync()?;
         let (sender, receiver) = mpsc::channel(4096);

@@ -174,6 +174,10 @@ impl LogStore {
         self.synced().await
     }
 
+    pub(in crate::quorum) fn stall(&self) -> std::time::Duration {
+        self.shared.sync.stall()
+    }
+
     /// Everything written so far is durable when this returns.
     pub async fn synced(&self) -> io::Result<()> {
         self.shared.sync.synced().await

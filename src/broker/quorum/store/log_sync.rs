@@ -10,11 +10,13 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use openraft::storage::IOFlushed;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::database::Db;
@@ -42,21 +44,28 @@ const WAITERS_MAX: usize = 4096;
 pub(in crate::quorum) struct LogSync {
     waiters: Option<SyncSender<Waiter>>,
     thread: Option<JoinHandle<()>>,
+    busy_since: Arc<Mutex<Option<Instant>>>,
 }
 
 impl LogSync {
     pub(in crate::quorum) fn start(database: Db, directory: &Path) -> io::Result<Self> {
         // Its own descriptor of sled's file: fdatasync works on the file, whoever wrote it.
         let file = File::options().write(true).open(directory.join("db"))?;
-        let mut latency =
-            Latency { path: directory.to_owned(), last: Duration::ZERO, warned: None };
+        let (path, busy_since) = (directory.to_owned(), Arc::default());
+        let mut latency = Latency { path, last: Duration::ZERO, warned: None, busy_since };
+        let busy_since = latency.busy_since.clone();
         // What sled wrote while it was opened, before anything is written after it.
         sync(&database, &file, &mut latency)?;
         let (sender, receiver) = sync_channel(WAITERS_MAX);
         let thread = thread::Builder::new()
             .name("kontiki-quorum-sync".to_owned())
             .spawn(move || run(&database, &file, &receiver, latency))?;
-        Ok(Self { waiters: Some(sender), thread: Some(thread) })
+        Ok(Self { waiters: Some(sender), thread: Some(thread), busy_since })
+    }
+
+    /// How long the present sync has been running.
+    pub(in crate::quorum) fn stall(&self) -> Duration {
+        self.busy_since.lock().map_or(Duration::ZERO, |since| time::now() - since)
     }
 
     pub(in crate::quorum) fn wake(&self, waiter: Waiter) {
@@ -88,6 +97,7 @@ struct Latency {
     path: PathBuf,
     last: Duration,
     warned: Option<Instant>,
+    busy_since: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Latency {
@@ -128,7 +138,9 @@ fn run(database: &Db, file: &File, waiters: &Receiver<Waiter>, mut latency: Late
         }
         batch.extend(waiters.try_iter());
         if failed.is_none() {
+            *latency.busy_since.lock() = Some(time::now());
             failed = sync(database, file, &mut latency).err();
+            *latency.busy_since.lock() = None;
         }
         for waiter in batch.drain(..) {
             let result = failed.as_ref().map_or(Ok(()), |error| Err(copy(error)));

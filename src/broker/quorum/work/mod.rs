@@ -25,6 +25,7 @@ use crate::controller::judge::{BrokerWork, Finding, ListFindings, Standing, Work
 use crate::net::Reply;
 use crate::protocol::envelope::{self, Message, Sealed};
 use crate::protocol::native::{Kind, WireError};
+use crate::types::gather::Gather;
 use crate::types::{HostPort, NodeId, RaftNodeId, TopicIdPartition, tasks, time};
 
 const RETRY: Duration = Duration::from_millis(50);
@@ -66,6 +67,13 @@ impl Work {
         self.calls.lock().insert(node, time::now());
     }
 
+    /// Empty on the active controller, which all nodes call.
+    fn callers_within(&self, length: Duration) -> BTreeSet<NodeId> {
+        let (now, is_active) = (time::now(), self.term.lock().is_some());
+        let calls = self.calls.lock();
+        calls.iter().filter(|(_, at)| !is_active && now < **at + length).map(|it| *it.0).gather()
+    }
+
     /// See [`Standing::patience`].
     pub(super) fn patience(&self) -> Duration {
         self.last_answer.lock().map_or(Duration::ZERO, |it| it.patience)
@@ -95,6 +103,12 @@ impl Quorum {
     #[doc(hidden)]
     pub fn report_for(&self, worker: Weak<dyn Worker>) {
         let _ = self.inner.contacts.work.worker.set(worker);
+    }
+
+    /// How long the present sync of this node's metadata log has been running.
+    #[doc(hidden)]
+    pub fn disk_stall(&self) -> Duration {
+        self.inner.store.stall()
     }
 
     /// Empty unless this node is the active controller.

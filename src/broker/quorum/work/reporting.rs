@@ -43,8 +43,14 @@ pub(in crate::quorum) async fn run(node: Weak<Inner>, session: Duration) {
         }
         let stalls =
             stalls.iter().rev().map(|&(at, length)| Stall { age: now - at, length }).collect();
+        let callers = node.contacts.work.callers_within(period * 3 / 2);
         node.send_report(
-            &WorkReport { applied_index: image.index, stalls, broker: worker.map(|it| it.work()) },
+            &WorkReport {
+                applied_index: image.index,
+                stalls,
+                broker: worker.map(|it| it.work()),
+                callers,
+            },
             period,
         );
     }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::codec::testing::Golden;
 use crate::metadata::demotion::AUTO_DEMOTION;
-use crate::metadata::test_support::{apply, image_with_topic, nodes};
+use crate::metadata::test_support::{apply, image_with_topic, nodes, partition, topic_records};
 use crate::metadata::{FORMAT_FEATURE, MetadataRecord, PartitionChangeRecord, PartitionImage};
 use crate::types::ConfigResource;
 
@@ -79,7 +79,12 @@ impl World {
                     self.judge.on_report(
                         &self.image,
                         node,
-                        WorkReport { applied_index, stalls, broker: Some(work) },
+                        WorkReport {
+                            applied_index,
+                            stalls,
+                            broker: Some(work),
+                            callers: BTreeSet::new(),
+                        },
                         self.now,
                     );
                 }
@@ -245,6 +250,54 @@ fn a_controller_that_most_nodes_cannot_call_hands_over() {
     assert_eq!(world.run(100), Verdict { unheard: nodes(&[1, 2]), ..Verdict::default() });
     assert!(world.run(900).hands_over);
     assert_eq!(world.findings(), [(3, Symptom::Unreachable, true)]);
+}
+
+/// Node 1 is the controller of seven. The `mute` do not call it, the `deaf` do not answer it, and the others hear `callers`.
+fn judge_calls(mute: &[i32], deaf: &[i32], callers: &[i32]) -> (bool, Vec<(i32, Symptom, bool)>) {
+    let mut world = World { judge: Judge::new(NodeId(1), ms(700)), ..World::new() };
+    let since = |all: &[i32], id| if all.contains(&id) { ms(2000) } else { ms(0) };
+    let contact = |id| Contact { since_call: since(mute, id), since_answer: since(deaf, id) };
+    let contacts = (1..=7).map(|id| (NodeId(id), contact(id))).collect();
+    let verdicts = [ms(0), ms(700)].map(|now| {
+        for id in (2..=7).filter(|it| !mute.contains(it)) {
+            let report = WorkReport {
+                callers: nodes(callers).into_iter().collect(),
+                ..WorkReport::default()
+            };
+            world.judge.on_report(&world.image, NodeId(id), report, now);
+        }
+        world.judge.judge(&world.image, &contacts, now)
+    });
+    (verdicts[1].hands_over, world.findings())
+}
+
+#[test]
+fn a_controller_hands_over_if_two_nodes_reach_only_other_voters() {
+    let at_fault = (true, vec![(1, Symptom::Unreachable, true)]);
+    assert_eq!(judge_calls(&[4, 5], &[], &[4, 5]), at_fault);
+    assert_eq!(judge_calls(&[4, 5], &[4, 5], &[4, 5]), at_fault);
+    assert_eq!(judge_calls(&[4, 5], &[4, 5], &[]), (false, vec![]));
+    let both = [4, 5].map(|id| (id, Symptom::CannotConnect, true));
+    assert_eq!(judge_calls(&[4, 5], &[], &[]), (false, both.into()));
+}
+
+#[test]
+fn a_node_that_cannot_call_the_controller_is_not_blamed_without_evidence() {
+    let link = (false, vec![(2, Symptom::BrokenLink, false)]);
+    assert_eq!(judge_calls(&[2], &[], &[2]), link);
+    assert_eq!(judge_calls(&[2, 3, 4, 5, 6, 7], &[3, 4, 5, 6, 7], &[]), link);
+}
+
+#[test]
+fn a_transaction_coordinator_leaves_both_ends_of_a_broken_link() {
+    for cut in [(1, 2), (2, 1)] {
+        let mut world = World { cuts: vec![cut], ..World::new() };
+        let name = "__transaction_state";
+        apply(&mut world.image, topic_records(name, 2, vec![partition(&[1, 2, 3])]));
+        world.run(2000);
+        assert_eq!(world.image.topic(name).unwrap().partitions[0].leader, NodeId(3));
+        world.expect(1, &[1, 2, 3], &[]);
+    }
 }
 
 #[test]

@@ -103,10 +103,10 @@ impl Judge {
         &self.findings
     }
 
-    /// Whether the node has worked for `length`, and every broker can replicate from it.
+    /// Whether the node has worked for `length`, and is at no end of a broken link.
     pub fn trusts(&self, node: NodeId, length: Duration, now: Duration) -> bool {
         let concerns = |it: &Finding| match it.symptom {
-            Symptom::BrokenLink => it.peers.contains(&node),
+            Symptom::BrokenLink => it.node == node || it.peers.contains(&node),
             _ => it.node == node && it.is_blamed,
         };
         self.last_failed.get(&node).is_none_or(|at| now >= *at + length)
@@ -189,6 +189,9 @@ impl Judge {
         contacts: &BTreeMap<NodeId, Contact>,
         now: Duration,
     ) -> Views<'_> {
+        let witnesses = self.reports.values().filter(|it| now < it.at + self.session);
+        let callers: BTreeSet<NodeId> =
+            witnesses.flat_map(|it| &it.report.callers).copied().gather();
         let view = |(node, contact): (&NodeId, &Contact)| {
             let last = self.reports.get(node);
             let recent = last.filter(|it| now < it.at + self.session);
@@ -202,6 +205,7 @@ impl Judge {
             let view = View {
                 contact: *contact,
                 reports: recent.is_some(),
+                calls_others: callers.contains(node),
                 stuck_for: recent.map_or(Duration::ZERO, |it| it.at.saturating_sub(it.advanced_at)),
                 stalls: stalls.collect(),
                 work: recent

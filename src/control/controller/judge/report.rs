@@ -16,6 +16,8 @@ pub struct WorkReport {
     /// The latest pauses of the process, oldest first.
     pub stalls: Vec<Stall>,
     pub broker: Option<BrokerWork>,
+    /// The nodes that have just called this one. A node calls all voters while the active controller does not answer.
+    pub callers: BTreeSet<NodeId>,
 }
 
 impl Message for WorkReport {

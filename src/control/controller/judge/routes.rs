@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::ruling::Reroute;
 use crate::metadata::demotion::Symptom;
-use crate::metadata::{MetadataImage, PartitionImage};
+use crate::metadata::{InternalTopic, MetadataImage, PartitionImage};
 use crate::types::{NodeId, TopicIdPartition};
 
 /// Partitions in one ruling.
@@ -28,6 +28,14 @@ impl Obstacles {
             .with_min_isr()
             .filter_map(|(id, state, min_isr)| self.reroute(image, id, state, min_isr));
         all.take(REROUTES_MAX).collect()
+    }
+
+    /// Whether the broker is at one end of a link that stays broken, and that no demotion deals with.
+    fn lacks_link(&self, node: NodeId) -> bool {
+        let lasting = self.streams.iter().filter(|(_, is_lasting)| **is_lasting);
+        lasting.map(|(ends, _)| <[NodeId; 2]>::from(*ends)).any(|ends| {
+            ends.contains(&node) && !ends.iter().any(|it| self.demoted.contains_key(it))
+        })
     }
 
     fn reroute(
@@ -66,6 +74,13 @@ impl Obstacles {
             candidates
                 .min_by_key(|it| (self.demoted.contains_key(it), !state.isr.contains(it)))
                 .unwrap_or(old)
+        } else if self.lacks_link(old) && coordinates_transactions(image, id) {
+            let is_fit = |it: &NodeId| {
+                self.informed.contains(it)
+                    && !self.demoted.contains_key(it)
+                    && !self.lacks_link(*it)
+            };
+            serving().filter(is_fit).find(|it| state.isr.contains(it)).unwrap_or(old)
         } else {
             old
         };
@@ -81,4 +96,9 @@ impl Obstacles {
             Reroute { partition: id, partition_epoch: state.partition_epoch, leader, leaving };
         (leader != old || leaving.is_some()).then_some(reroute)
     }
+}
+
+/// The leader of such a partition calls, and is called by, every broker.
+fn coordinates_transactions(image: &MetadataImage, id: TopicIdPartition) -> bool {
+    image.topic(InternalTopic::TransactionState.name()).is_some_and(|it| it.topic_id == id.topic_id)
 }

@@ -33,6 +33,8 @@ pub(super) struct View<'a> {
     pub(super) contact: Contact,
     /// Its last report is recent.
     pub(super) reports: bool,
+    /// Its calls reach a voter other than the active controller.
+    pub(super) calls_others: bool,
     /// How long its metadata has been behind without any progress.
     pub(super) stuck_for: Duration,
     pub(super) stalls: Vec<Stall>,
@@ -94,19 +96,20 @@ impl Views<'_> {
         })
     }
 
-    /// The nodes that answer the controller, and whose own calls have not arrived for `length`.
+    /// The nodes that run, and whose calls have not arrived for `length`.
     fn mute_for(&self, length: Duration) -> Vec<NodeId> {
-        self.those(|View { contact, .. }| {
-            contact.since_answer < self.session.min(contact.since_call)
+        self.those(|View { contact, calls_others, .. }| {
+            (*calls_others || contact.since_answer < self.session.min(contact.since_call))
                 && contact.since_call > length
         })
     }
 
-    /// The nodes that cannot call the controller, if they are so many that the controller is at fault.
+    /// The nodes that cannot call the controller, if it is at fault: they are most of the nodes, or two can call others.
     pub(super) fn unheard(&self) -> Vec<NodeId> {
         let mute = self.mute_for(self.session / 2);
-        let answering = self.those(|view| view.contact.since_answer < self.session).len();
-        let is_at_fault = mute.len() >= 2 && 2 * mute.len() > answering;
+        let calling = self.those(|view| view.contact.since_call <= self.session / 2).len();
+        let witnessed = mute.iter().filter(|it| self.nodes[it].calls_others).count();
+        let is_at_fault = witnessed >= 2 || mute.len() > calling.max(1);
         if is_at_fault && !regressed!(KeepUnreachableController) { mute } else { Vec::new() }
     }
 
@@ -120,9 +123,13 @@ impl Views<'_> {
             return vec![finding(controller, Symptom::Unreachable, unheard, true, &what)];
         }
         let what = format!("runs, but cannot connect to the active controller, node {controller}");
-        let mute = self.mute_for(2 * self.session).into_iter();
-        mute.map(|node| finding(node, Symptom::CannotConnect, vec![controller], true, &what))
-            .collect()
+        let is_callable = !self.those(|view| view.contact.since_call < self.session).is_empty();
+        let describe = |node| {
+            let is_blamed = is_callable && !self.nodes[&node].calls_others;
+            let symptom = if is_blamed { Symptom::CannotConnect } else { Symptom::BrokenLink };
+            finding(node, symptom, vec![controller], is_blamed, &what)
+        };
+        self.mute_for(2 * self.session).into_iter().map(describe).collect()
     }
 
     fn of_streams(&self) -> Vec<Finding> {
