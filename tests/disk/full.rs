@@ -122,6 +122,8 @@ async fn without_inodes_only_new_files_are_refused() {
         assert!(refused.contains("KAFKA_STORAGE_ERROR"), "{refused}");
         write(&client, TOPIC, 1_000).await.expect("it has its files");
     }
+    let health = disks.cluster.get(1, "/v1/health").expect("answered").body;
+    assert!(health.contains("ran out of space, inodes or disk quota"), "{health}");
     for id in disks.cluster.ids() {
         std::fs::remove_dir_all(names(&disks, id)).expect(POSSIBLE);
     }

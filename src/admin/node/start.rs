@@ -173,8 +173,9 @@ impl Start<'_> {
         self.policy.broker_peers =
             (self.topology.roles != Roles::Controller).then(|| self.peers.clone());
         let (node_id, peers) = (self.config.node_id, self.peers.clone());
+        let sasl = self.settings.listeners.sasl.shared.clone();
         let monitor =
-            Monitor::new(node_id, &self.policy, quorum.clone(), &peers, self.data.clone());
+            Monitor::new(node_id, &self.policy, quorum.clone(), &peers, self.data.clone(), sasl);
         self.policy.monitor = Some(monitor);
         self.policy.space = Some(broker::SpaceReader::new(node_id, &self.metrics, peers.clone()));
         self.policy.traffic = Some(broker::TrafficReader::new(node_id, &self.metrics, peers));

@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{join, join_all};
+use futures_util::future::{join, join_all, join3};
 use serde::{Deserialize, Serialize};
 
 use super::conditions::{Observation, kinds};
@@ -17,7 +17,7 @@ use super::{AclOperation, BrokerService, RequestContext, Service};
 use crate::broker::FullDirectory;
 use crate::controller::Refusal;
 use crate::controller::envelope::Access;
-use crate::net::{self, Peers};
+use crate::net::{self, Peers, ProbeOutcome};
 use crate::protocol::envelope::{Message, Schema};
 use crate::protocol::native::{Kind, WhoAmI, WhoAmIReply};
 use crate::types::{HostPort, NodeId};
@@ -115,6 +115,7 @@ impl Service {
             if !broker.fenced && other.node_id != own {
                 probes.push(probe(
                     [peers, &monitor.peers],
+                    Box::pin(peers.probe(&other.endpoints.peer, PROBE_TIMEOUT)),
                     own,
                     other.node_id,
                     &other.endpoints.peer,
@@ -136,8 +137,10 @@ fn out_of_space(id: NodeId, full: &[FullDirectory]) -> Option<String> {
 }
 
 /// The padded call takes the connection `aside`. If its packets are dropped, it blocks all that follows it.
+/// `fresh` opens a new connection, as the broker would after a restart.
 async fn probe(
     [main, aside]: [&Peers; 2],
+    fresh: impl Future<Output = ProbeOutcome>,
     own: NodeId,
     other: NodeId,
     address: &HostPort,
@@ -145,7 +148,7 @@ async fn probe(
     let (kind, padding) = (Kind::WhoAmI, Bytes::from_static(&PADDING));
     let small = main.call::<_, WhoAmIReply>(address, kind, &WhoAmI, Bytes::new(), PROBE_TIMEOUT);
     let padded = aside.call::<_, WhoAmIReply>(address, kind, &WhoAmI, padding, PROBE_TIMEOUT);
-    let (small, padded) = join(small, padded).await;
+    let (small, padded, fresh) = join3(small, padded, fresh).await;
     let mut found = BrokerProbes::default();
     let cause = match small {
         Ok((reply, _)) if reply.node_id == other => {
@@ -156,6 +159,16 @@ async fn probe(
                 );
                 (other, text)
             }));
+            let cause = match fresh {
+                ProbeOutcome::Alive(_) => return found,
+                ProbeOutcome::Refused => "connection refused".to_owned(),
+                ProbeOutcome::Unknown(cause) => cause,
+            };
+            let text = format!(
+                "broker {other} answers broker {own} only on connections that are already open: {cause}; \
+                 check its firewall and credentials before you restart a node"
+            );
+            found.silent.insert(other, text);
             return found;
         }
         Ok((reply, _)) => format!("node {} answers there", reply.node_id),
@@ -210,10 +223,21 @@ mod tests {
         let over =
             |size_max| Peers::in_dialect(std::sync::Arc::new(Path(size_max)), Limits::DEFAULT);
         let address = "127.0.0.1:1".parse().unwrap();
-        let sound = probe([&over(0), &over(usize::MAX)], NodeId(1), NodeId(2), &address).await;
+        let reply = || WhoAmIReply { node_id: NodeId(2), incarnation: Uuid([1; 16]) };
+        let open = async || ProbeOutcome::Alive(reply());
+        let sound =
+            probe([&over(0), &over(usize::MAX)], open(), NodeId(1), NodeId(2), &address).await;
         assert_eq!(sound.into_observations().count(), 0);
-        let found = probe([&over(0), &over(9000)], NodeId(1), NodeId(2), &address).await;
+        let found = probe([&over(0), &over(9000)], open(), NodeId(1), NodeId(2), &address).await;
         assert!(found.silent[&NodeId(2)].contains("check the MTU"), "{found:?}");
+    }
+
+    #[tokio::test]
+    async fn a_port_that_takes_no_new_connection_is_found() {
+        let peers = Peers::in_dialect(std::sync::Arc::new(Path(usize::MAX)), Limits::DEFAULT);
+        let (address, closed) = ("127.0.0.1:1".parse().unwrap(), async { ProbeOutcome::Refused });
+        let found = probe([&peers, &peers], closed, NodeId(1), NodeId(2), &address).await;
+        assert!(found.silent[&NodeId(2)].contains("already open"), "{found:?}");
     }
 
     #[test]

@@ -24,10 +24,15 @@ use crate::types::{NodeId, time};
 /// For the active controller's answer, and for this node to have applied as much.
 const FRESHNESS_TIMEOUT: Duration = Duration::from_secs(2);
 const APPLY_POLL: Duration = Duration::from_millis(5);
-/// A dedicated controller that is more entries behind does not count towards a majority.
-const VOTER_LAG_MAX: u64 = 64;
+/// How often, and at what interval, a dedicated controller that lags is checked again.
+const CATCH_UP_CHECKS: usize = 10;
+const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Service {
+    /// The reason of a [`StopCheck`] that another node can do better.
+    pub const METADATA_BEHIND: &str =
+        "the metadata of the node that was asked is behind; ask another node";
+
     /// For the requests that [`OperationRequest::is_describe`].
     pub(super) async fn describe_operations(
         &self,
@@ -57,13 +62,15 @@ impl Service {
 
     /// Of this node by default. Needs no permission, as probes have no credentials.
     pub async fn check_stop(&self, node: Option<NodeId>) -> Result<StopCheck, Refusal> {
-        let Some(quorum) = self.current_quorum().await else {
-            let reason = "no active controller answers, so the state of the other nodes is unknown";
-            return Ok(StopCheck {
-                safe: false,
-                reasons: vec![reason.to_owned()],
-                warnings: Vec::new(),
-            });
+        let quorum = match Box::pin(self.settled_quorum()).await {
+            Ok(quorum) => quorum,
+            Err(reason) => {
+                return Ok(StopCheck {
+                    safe: false,
+                    reasons: vec![reason.to_owned()],
+                    warnings: Vec::new(),
+                });
+            }
         };
         let (image, node) =
             (self.node.image(), node.unwrap_or_else(|| self.node.quorum_status().node_id));
@@ -90,18 +97,42 @@ impl Service {
         }
     }
 
+    /// Gives dedicated controllers time to store the log as it is now. Their lag is what they then still lack of it.
+    async fn settled_quorum(&self) -> Result<QuorumStatus, &'static str> {
+        let mut quorum = self.current_quorum().await?;
+        let (index, image) = (quorum.last_log_index, self.node.image());
+        for _ in 0..CATCH_UP_CHECKS {
+            if !quorum
+                .voters
+                .iter()
+                .any(|it| it.lag > Some(0) && image.broker(it.node_id).is_none())
+            {
+                break;
+            }
+            sleep(CATCH_UP_INTERVAL).await;
+            quorum = self.current_quorum().await?;
+            let newer = quorum.last_log_index.saturating_sub(index);
+            for lag in quorum.voters.iter_mut().filter_map(|it| it.lag.as_mut()) {
+                *lag = lag.saturating_sub(newer);
+            }
+        }
+        Ok(quorum)
+    }
+
     /// The active controller's view, once the local image is as new.
-    async fn current_quorum(&self) -> Option<QuorumStatus> {
+    async fn current_quorum(&self) -> Result<QuorumStatus, &'static str> {
         let deadline = time::now() + FRESHNESS_TIMEOUT;
         let asked = self.node.admin("probe", ControllerRequest::DescribeQuorum, FRESHNESS_TIMEOUT);
-        let Ok(ControllerReply::Quorum(quorum)) = asked.await else { return None };
+        let Ok(ControllerReply::Quorum(quorum)) = asked.await else {
+            return Err("no active controller answers, so the state of the other nodes is unknown");
+        };
         while self.node.image().index < quorum.applied_index {
             if time::now() >= deadline {
-                return None;
+                return Err(Self::METADATA_BEHIND);
             }
             sleep(APPLY_POLL).await;
         }
-        Some(quorum)
+        Ok(quorum)
     }
 
     /// As [`Service::readiness`], and this broker's replicas have rejoined their ISRs.
@@ -154,7 +185,7 @@ fn stop_check(image: &MetadataImage, quorum: &QuorumStatus, node: NodeId) -> Sto
     }
     let is_up = |voter: &QuorumMember| match image.broker(voter.node_id) {
         Some(broker) => !broker.fenced,
-        None => voter.lag.is_some_and(|lag| lag <= VOTER_LAG_MAX),
+        None => voter.lag == Some(0),
     };
     let others = || quorum.voters.iter().filter(|voter| voter.node_id != node);
     let down: Vec<_> = others().filter(|voter| !is_up(voter)).map(|it| it.node_id).collect();
@@ -259,7 +290,7 @@ mod tests {
             (&[up, up, up], 3, (0, 0)),
             (&[up, up, up], 4, (0, 1)),
             (&[up, None, up], 3, (1, 0)),
-            (&[up, Some(1000), up], 3, (1, 0)),
+            (&[up, Some(1), up], 3, (1, 0)),
             (&[up, up, None], 3, (0, 0)),
             (&[up, None, up, up, up], 3, (0, 0)),
             (&[up, up], 2, (1, 1)),

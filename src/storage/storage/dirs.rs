@@ -524,6 +524,16 @@ impl LogDirs {
         online.filter_map(|dir| Some((dir.path.clone(), dir.room.shortage(&dir.path)?))).collect()
     }
 
+    /// The directories in which the system has refused a write or a file within `age`, and for lack of what.
+    #[doc(hidden)]
+    pub fn lacks(&self, age: Duration) -> Vec<(PathBuf, &'static str)> {
+        let recent = |dir: &LogDir| {
+            let (at, lack) = (*dir.last_lack.lock())?;
+            (crate::types::time::now() < at + age).then(|| (dir.path.clone(), lack))
+        };
+        self.inner.dirs.iter().filter_map(|opened| recent(&opened.dir)).collect()
+    }
+
     pub fn is_all_offline(&self) -> bool {
         self.inner.dirs.iter().all(|opened| opened.dir.offline().is_some())
     }

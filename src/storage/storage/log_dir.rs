@@ -75,6 +75,8 @@ pub(super) struct LogDir {
     /// Waits for a free file descriptor.
     pub(super) starvation: Progress,
     pub(super) room: Room,
+    /// When the system last refused a write or a file, and for lack of what.
+    pub(super) last_lack: Mutex<Option<(Instant, &'static str)>>,
     pub(super) load: Mutex<Option<Load>>,
     pub(super) logs: Mutex<BTreeMap<TopicPartition, Arc<PartitionLog>>>,
     pub(super) flush: Queue<FlushQueue>,
@@ -214,6 +216,7 @@ impl LogDir {
             blocked_ms: AtomicU64::new(0),
             starvation: Progress::new(),
             room: Room::new(config.min_free),
+            last_lack: Mutex::default(),
             load: Mutex::default(),
             logs: Mutex::default(),
             flush: Queue::default(),
@@ -262,6 +265,7 @@ impl LogDir {
     /// There was no free descriptor, which says nothing about the disk: the housekeeper closes what it can, and whoever
     /// met it may try again. Gives the error back.
     pub(super) fn on_starved(&self, error: Error) -> Error {
+        *self.last_lack.lock() = Some((now(), "file descriptors"));
         self.chores.add(|chores| chores.is_starved = true);
         error
     }
@@ -308,6 +312,7 @@ impl LogDir {
     pub(super) fn fail_unless_full(&self, error: Error) -> Error {
         if error.is_full() {
             warn!(dir = %self.path.display(), %error, "a log directory is full");
+            *self.last_lack.lock() = Some((now(), "space, inodes or disk quota"));
             return error;
         }
         self.fail(error)

@@ -196,6 +196,11 @@ async fn the_cleaner_memory_decides_whether_the_keys_of_a_batch_fit() {
         .await;
     };
     rolls_until("uncleanable").await;
+    eventually("the health check names it", || async {
+        let health = server.get("/v1/health")?;
+        if health.contains("compaction-failing") { Ok(()) } else { Err(health) }
+    })
+    .await;
     server.logs("the keys do not fit").await;
     assert_eq!(counter(&server, "compaction_passes"), 0);
     kafka.alter(BROKER, "log.cleaner.dedupe.buffer.size=33554432").expect("accepted");

@@ -13,6 +13,11 @@ async fn a_failed_mirror_and_a_lost_source_are_named_until_the_failover() {
     target.link("l", &source.address);
     target.mirrors("l", "t", log(0..1, "0:a")).await;
 
+    target.ok("link pause l");
+    let is_paused = async || condition(&target.ok("cluster status"), "mirror-paused").is_object();
+    becomes("the pause is named", true, is_paused).await;
+    target.ok("link resume l");
+
     source.ok("topic delete t");
     target.mirror_has("l", "t", json!({ "state": "FAILED" })).await;
     let named = ["mirror-failed", "was deleted at the source"];

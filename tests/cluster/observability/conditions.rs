@@ -102,3 +102,14 @@ async fn the_schema_registry_and_the_other_limits_are_warnings() {
     );
     cluster.finish();
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_metadata_disk_that_hangs_is_named() {
+    let shim = crate::shim::Shim::build();
+    let mut cluster = shim.launch(&[]).await;
+    cluster.ready().await;
+    shim.set("sync-ms", 600_000);
+    assert_ne!(attempt(&cluster, "topic create t --timeout 2").0, 0);
+    served(&cluster, 1, "/v1/health", "metadata-disk-stalled", true).await;
+}

@@ -2,7 +2,7 @@
 
 use time::{Duration, OffsetDateTime};
 
-use super::authority::request;
+use super::authority::{Authority, request};
 use super::site::{Port, Site};
 use crate::harness::kontiki;
 
@@ -43,4 +43,16 @@ async fn a_certificate_that_ends_today_is_named_until_it_is_replaced() {
     site.write("controller.pem", "not a key store");
     site.serves(1, "/v1/health", "node 0: listener CONTROLLER cannot load its changed TLS stores")
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_ca_that_ends_before_its_certificates_is_named() {
+    let mut site = Site::prepare(&["controller", "broker"], "SSL", "PLAINTEXT");
+    let mut params = request("ending", &[]);
+    let now = OffsetDateTime::from_unix_timestamp(kontiki::types::time::wall_ms() / 1000).unwrap();
+    params.not_after = now + Duration::minutes(290);
+    site.stores("controller", &Authority::of(params));
+    site.start().await;
+    let text = "the CA of the TLS certificate of listener CONTROLLER expires within 5 hours";
+    site.serves(1, "/v1/health", text).await;
 }

@@ -1,13 +1,18 @@
 //! Takes a broker out of service and back, and says whether a node is safe to stop.
 
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::brokers::replica_counts;
 use super::{ClusterService, Result};
 use crate::client::unexpected;
-use crate::controller::{ControllerRequest, OperationReply, OperationRequest, StopCheck};
-use crate::service::{AclOperation, RequestContext, Resource};
+use crate::controller::{
+    ControllerCall, ControllerReply, ControllerRequest, OperationReply, OperationRequest, Refusal,
+    StopCheck,
+};
+use crate::protocol::native::Kind;
+use crate::service::{AclOperation, RequestContext, Resource, Service};
 use crate::types::NodeId;
 
 #[derive(Debug, Serialize, JsonSchema)]
@@ -75,8 +80,38 @@ impl ClusterService {
 
     pub async fn check_stop(&self, context: &RequestContext, node_id: NodeId) -> Result<StopCheck> {
         match self.operate(context, OperationRequest::CheckStop { node_id }).await? {
+            OperationReply::Stop(check) if check.reasons == [Service::METADATA_BEHIND] => {
+                Ok(Box::pin(self.check_stop_elsewhere(node_id)).await.unwrap_or(check))
+            }
             OperationReply::Stop(check) => Ok(check),
             _ => Err(unexpected()),
         }
+    }
+
+    /// The first answer of a broker whose metadata is current.
+    async fn check_stop_elsewhere(&self, node_id: NodeId) -> Option<StopCheck> {
+        let admin = self.source.admin().await.ok()?;
+        let view = admin.refresh().await.ok()?;
+        let call = ControllerCall::new(
+            "",
+            ControllerRequest::Operation(OperationRequest::CheckStop { node_id }),
+        );
+        let mut answers = FuturesUnordered::new();
+        for broker in view.brokers.values().filter(|it| !it.fenced) {
+            answers.push(admin.ask_at::<_, Result<ControllerReply, Refusal>>(
+                &broker.endpoints.client,
+                Kind::Controller,
+                &call,
+            ));
+        }
+        while let Some(answer) = answers.next().await {
+            if let Ok(Ok(ControllerReply::Operation { reply: OperationReply::Stop(check), .. })) =
+                answer
+                && check.reasons != [Service::METADATA_BEHIND]
+            {
+                return Some(check);
+            }
+        }
+        None
     }
 }

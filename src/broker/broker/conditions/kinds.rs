@@ -56,7 +56,7 @@ macro_rules! kinds {
 
 kinds! {
     NO_CONTROLLER = blocking_error "no-controller",
-        "start a majority of the voters; `kontiki quorum status` lists them";
+        "start a majority of the voters; `kontiki quorum status` lists them; if they run, check the network between the nodes";
     NO_BROKER = error "no-broker",
         "start a node with the broker role";
     LISTENER_MISMATCH = error "listener-mismatch",
@@ -73,6 +73,8 @@ kinds! {
         "check its process and its route to the active controller";
     DISK_FAILED = blocking_error "disk-failed",
         "repair or replace the disk, and restart the broker";
+    METADATA_DISK_STALLED = blocking_error "metadata-disk-stalled",
+        "check the disk and its mount, or stop the node";
     REPLICA_DAMAGED = blocking_error "replica-damaged",
         "wait for its repair from the leader; `kontiki explain partition TOPIC NUMBER` names the file";
     DISK_FULL = error "disk-full",
@@ -93,6 +95,10 @@ kinds! {
         "restart or undrain the broker when its maintenance is over";
     AUTHORIZER_MISMATCH = warning "authorizer-mismatch",
         "correct the settings files, and restart those nodes";
+    STORAGE_EXHAUSTED = warning "storage-exhausted",
+        "check `df`, `df -i` and the open-file limit; writes that need a new file fail meanwhile";
+    COMPACTION_FAILING = warning "compaction-failing",
+        "search the broker's log for \"cannot compact log\", which has the partition and the error";
     LIMIT_NEAR = warning "limit-near",
         "delete what is unused, or raise the limit";
     CLIENTS_REFUSED = warning "clients-refused",
@@ -101,6 +107,8 @@ kinds! {
         "replace the key store; the node loads it without a restart";
     TLS_RELOAD_FAILING = warning "tls-reload-failing",
         "repair the files before the node restarts; its log has the error";
+    OAUTH_KEYS_FAILING = warning "oauth-keys-failing",
+        "check the identity provider and sasl.oauthbearer.jwks.endpoint.url; the node's log has the error";
     TRANSACTION_HANGING = warning "transaction-hanging",
         "find its id with `kontiki txn list`, and end it with `kontiki txn abort ID`";
     BUCKET_UNUSABLE = warning "bucket-unusable",
@@ -115,6 +123,8 @@ kinds! {
         "`kontiki mirror resync TOPIC` copies the topic again; `kontiki link failover NAME --topic TOPIC` keeps its records";
     MIRROR_STALLED = warning "mirror-stalled",
         "`kontiki link describe NAME` shows every error; the link keeps retrying";
+    MIRROR_PAUSED = warning "mirror-paused",
+        "run `kontiki link resume NAME` before the source's retention deletes what is not copied";
     LINK_SOURCE_DOWN = warning "link-source-down",
         "check the source and the link's credentials; if the source is lost, run `kontiki link failover NAME`";
     LINK_INCOMPLETE = warning "link-incomplete",

@@ -5,6 +5,7 @@
 pub mod kinds;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -100,9 +101,22 @@ impl Observations {
 }
 
 impl Broker {
-    /// Tiers, backups, links and transactions. Call it on the data runtime.
+    /// Log directories, tiers, backups, links and transactions. Call it on the data runtime.
     #[doc(hidden)]
     pub async fn observe(&self, found: &mut Observations) {
+        let node = self.node_id();
+        for (path, lack) in self.logs.lacks(Duration::from_mins(1)) {
+            let cause = format!(
+                "broker {node} ran out of {lack} for {} in the last minute",
+                path.display()
+            );
+            found.add(Observation::new(&kinds::STORAGE_EXHAUSTED, cause).on(node));
+        }
+        if self.logs.watch_compaction()().uncleanable_logs > 0 {
+            let cause =
+                format!("broker {node} cannot compact a log, which therefore keeps growing");
+            found.add(Observation::new(&kinds::COMPACTION_FAILING, cause).on(node));
+        }
         self.observe_tiers(found);
         self.observe_links(found);
         for it in self.hanging_transactions().await.found {

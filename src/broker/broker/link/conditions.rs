@@ -26,6 +26,9 @@ impl Broker {
                         let progress = running.progress.lock().get(&id).and_then(Weak::upgrade);
                         (&kinds::MIRROR_STALLED, progress.and_then(|it| it.lock().problem.clone()))
                     }
+                    Some(MirrorState::Paused) if is_coordinator => {
+                        (&kinds::MIRROR_PAUSED, Some("it copies nothing".to_owned()))
+                    }
                     _ => continue,
                 };
                 if let Some((cause, name)) = cause.zip(view.name(id)) {
@@ -51,7 +54,9 @@ impl Broker {
 }
 
 fn observe_omissions(view: &View, link: &str, sync: &SyncStatus, found: &mut Observations) {
-    for note in sync.notes.iter().filter(|it| it.is_problem).take(NOTES_MAX) {
+    // The notes are from the last pass that reached the source, and may only tell how it went away.
+    let is_current = sync.source_problem.is_none();
+    for note in sync.notes.iter().filter(|it| it.is_problem && is_current).take(NOTES_MAX) {
         let scope = match note.subject.clone() {
             Subject::Link => Scope::Cluster,
             Subject::Topic(name) => Scope::Topic(name),

@@ -30,15 +30,38 @@ impl Expiry {
 impl Tls {
     /// With a sentence for the operator. `None` while the expiry is far away.
     pub fn expiry(&self) -> Option<(Expiry, String)> {
-        let (expiry, seconds_left) = Expiry::of(&self.context.load(), time::wall_ms() / 1000)?;
-        let state = match seconds_left / 3600 {
-            _ if expiry == Expiry::Past => "has expired, so new connections fail".to_owned(),
-            0 => "expires within an hour".to_owned(),
-            hours @ ..48 => format!("expires within {} hours", hours + 1),
-            hours => format!("expires within {} days", hours / 24 + 1),
-        };
-        Some((expiry, format!("the TLS certificate of listener {} {state}", self.settings.name)))
+        let (context, now) = (self.context.load(), time::wall_ms() / 1000);
+        let subject = format!("the TLS certificate of listener {}", self.settings.name);
+        Some(match Expiry::of(&context, now) {
+            Some((Expiry::Past, _)) => {
+                (Expiry::Past, format!("{subject} has expired, so new connections fail"))
+            }
+            Some((expiry, left)) => (expiry, format!("{subject} {}", describe(left))),
+            // Never `Past`: nodes and Java clients ignore the dates of a trusted CA.
+            None => {
+                let state = describe(seconds_left_of_ca(&context, now)?);
+                let remedy =
+                    "OpenSSL clients refuse an expired CA, so renew it in all trust stores";
+                (Expiry::Near, format!("the CA of {subject} {state}; {remedy}"))
+            }
+        })
     }
+}
+
+fn describe(seconds_left: i64) -> String {
+    match seconds_left.div_euclid(3600) {
+        ..0 => "has expired".to_owned(),
+        0 => "expires within an hour".to_owned(),
+        hours @ 1..48 => format!("expires within {} hours", hours + 1),
+        hours => format!("expires within {} days", hours / 24 + 1),
+    }
+}
+
+/// `None` while its expiry is far away, or if the trust store lacks it.
+fn seconds_left_of_ca(context: &Context, now: i64) -> Option<i64> {
+    let (start, end) =
+        context.verifier.as_ref()?.trusted.anchor_validity(&context.key.as_ref()?.cert)?;
+    Some(end - now).filter(|left| *left < NOTICE_MAX.min((end - start) / 5))
 }
 
 #[derive(Debug, Default)]

@@ -19,7 +19,7 @@ const ISSUER_HINTS_SIZE_MAX: usize = 16 << 10;
 
 #[derive(Debug)]
 pub(super) struct Verifier {
-    trusted: TrustStore,
+    pub(super) trusted: TrustStore,
     issuer_hints: Vec<DistinguishedName>,
     pub(super) verifies_host_names: bool,
     pub(super) requires_client_certificate: bool,

@@ -30,6 +30,11 @@ pub struct Shared {
 }
 
 impl Shared {
+    /// One sentence for each listener whose last fetch of its JWKS went wrong.
+    pub fn key_problems(&self) -> Vec<String> {
+        self.metrics.keys.problems()
+    }
+
     pub fn set_audit(&self, audit: Audit) {
         *self.audit.write() = audit;
     }

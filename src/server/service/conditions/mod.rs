@@ -105,7 +105,12 @@ pub fn is_finding(kind: &ConditionKind) -> bool {
 
 fn of_finding(finding: Finding) -> Observation {
     let Finding { node, symptom, peers, is_blamed, is_demoted, mut cause } = finding;
-    let make = if is_blamed { ConditionKind::blocking_error } else { ConditionKind::warning };
+    // A stalled disk stops writes, even if no other node does better.
+    let make = if is_blamed || symptom == Symptom::StalledDisk {
+        ConditionKind::blocking_error
+    } else {
+        ConditionKind::warning
+    };
     if is_demoted {
         cause += "; it is demoted, and leads only what no other broker can";
     }

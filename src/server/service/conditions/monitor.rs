@@ -24,10 +24,12 @@ use crate::protocol::envelope::{FRAME_KIND, Message, Schema, Sealed};
 use crate::protocol::native::Frame;
 use crate::quorum::Quorum;
 use crate::schema::Registry;
+use crate::security::sasl;
 use crate::service::Policy;
 use crate::types::{HostPort, NodeId, time};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const METADATA_STALL_MAX: Duration = Duration::from_secs(3);
 
 /// Between nodes. Dedicated controllers serve it too, so it is not in the brokers' registry, whose numbers it shares.
 #[derive(Debug, Serialize, Deserialize)]
@@ -51,6 +53,7 @@ pub struct Monitor {
     turn: Arc<tokio::sync::Mutex<()>>,
     broker: OnceLock<Weak<Broker>>,
     tls: Arc<[Arc<Tls>]>,
+    sasl: sasl::Shared,
     schema_registry: Option<Arc<Registry>>,
     refusals: Mutex<Refusals>,
 }
@@ -62,6 +65,7 @@ impl Monitor {
         quorum: Quorum,
         peers: &Peers,
         data: Handle,
+        sasl: sasl::Shared,
     ) -> Arc<Self> {
         Arc::new(Self {
             node_id,
@@ -71,6 +75,7 @@ impl Monitor {
             turn: Arc::default(),
             broker: OnceLock::new(),
             tls: policy.tls.clone(),
+            sasl,
             schema_registry: policy.schema_registry.clone(),
             refusals: Mutex::default(),
         })
@@ -178,7 +183,7 @@ impl Monitor {
         found.into_vec()
     }
 
-    /// Limits, certificates and the schema registry.
+    /// Limits, the metadata disk, certificates, signing keys and the schema registry.
     fn observe_node(&self, found: &mut Observations) {
         let (node, broker) = (self.node_id, self.broker());
         let quotas =
@@ -187,6 +192,15 @@ impl Monitor {
         let mut add = |kind, cause: String| {
             found.add(Observation::new(kind, format!("node {node}: {cause}")).on(node))
         };
+        if self.quorum.disk_stall() >= METADATA_STALL_MAX {
+            add(
+                &kinds::METADATA_DISK_STALLED,
+                "a sync of the metadata log does not complete".to_owned(),
+            );
+        }
+        for cause in self.sasl.key_problems() {
+            add(&kinds::OAUTH_KEYS_FAILING, cause);
+        }
         for tls in self.tls.iter() {
             match tls.expiry() {
                 Some((Expiry::Near, cause)) => add(&kinds::CERTIFICATE_EXPIRING, cause),

@@ -76,6 +76,11 @@ fn a_faulty_leader_is_not_protected_and_its_followers_are_not_blamed() {
     );
     assert_eq!(Vec::from_iter(told.replicas.iter().map(|it| it.reasons.len())), [1, 0, 0]);
 
+    let mut second_fault = alone();
+    second_fault.replicas[2].away_since_ms = Some(1);
+    amend(&mut second_fault, &[NodeId(2)], vec![blame(1), blame(1)]);
+    assert!(second_fault.advice[0].starts_with("repair node 1: more than"), "{second_fault:?}");
+
     let mut last_copy = alone();
     amend(&mut last_copy, &[], vec![blame(1)]);
     assert!(last_copy.advice[0].starts_with("repair node 1 without wiping"), "{last_copy:?}");

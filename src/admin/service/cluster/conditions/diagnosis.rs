@@ -2,6 +2,8 @@
 //!
 //! Invariant: while a node is blamed, no advice protects it, and no other node is named as the cause.
 
+use std::collections::BTreeSet;
+
 use super::Condition;
 use crate::metadata::{Explanation, PartitionState};
 use crate::service::conditions::{Observation, Scope, is_finding, kinds};
@@ -16,8 +18,8 @@ pub(in crate::service::cluster) fn amend(
 ) -> Vec<Condition> {
     let replicas = Vec::from_iter(explanation.replicas.iter().map(|it| it.node_id));
     let is_blame = |it: &Observation| is_finding(&it.kind) && it.kind.is_error;
-    let blamed =
-        Vec::from_iter(found.iter().filter(|it| is_blame(it)).flat_map(|it| it.nodes.clone()));
+    let blamed = found.iter().filter(|it| is_blame(it)).flat_map(|it| it.nodes.clone());
+    let blamed = Vec::from_iter(BTreeSet::from_iter(blamed));
     found.retain(|it| {
         let is_of_replicas = it.nodes.first().is_none_or(|id| replicas.contains(id))
             && (it.nodes.len() < 2 || it.nodes[1..].iter().any(|id| replicas.contains(id)));
@@ -38,8 +40,8 @@ pub(in crate::service::cluster) fn amend(
         if is_finding(&it.kind) {
             replace_waits(explanation, it);
         }
-        let harms_clients =
-            is_blame(it) || (it.scope != Scope::Cluster && !it.kind.is(&kinds::TIER_UPLOAD_HELD));
+        let only_waits = it.kind.is(&kinds::TIER_UPLOAD_HELD) || it.kind.is(&kinds::MIRROR_PAUSED);
+        let harms_clients = is_blame(it) || (it.scope != Scope::Cluster && !only_waits);
         if harms_clients {
             explanation.summary += &format!("; {}", it.cause);
             if explanation.state == PartitionState::Healthy {
@@ -94,7 +96,15 @@ fn advise_on_stops(explanation: &mut Explanation, eligible: &[NodeId], blamed: &
             && (it.in_sync || eligible.contains(&it.node_id))
     });
     let faulty = nodes(blamed);
+    let has_second_fault = blamed.len() > 1
+        || explanation
+            .replicas
+            .iter()
+            .any(|it| it.away_since_ms.is_some() && it.node_id != blamed[0]);
     explanation.advice = vec![match has_sound_copy {
+        true if has_second_fault => format!(
+            "repair node {faulty}: more than one node has failed, so a stop may lose the metadata quorum"
+        ),
         true => format!(
             "repair or stop node {faulty} before you stop any other: a working replica has all acknowledged records"
         ),

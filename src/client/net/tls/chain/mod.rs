@@ -97,6 +97,16 @@ impl TrustStore {
         Ok(presented.into_iter().chain(anchors).map(|it| it.certificate).collect())
     }
 
+    /// Start and end, in Unix seconds, of the trusted issuer of this chain that lasts longest.
+    pub(super) fn anchor_validity(&self, chain: &[CertificateDer<'_>]) -> Option<(i64, i64)> {
+        let (leaf, issuers) = chain.split_first()?;
+        let (_, anchors) = self.candidates(&Link::parse(leaf).ok()?, issuers);
+        let periods = anchors.iter().map(|it| it.certificate.validity());
+        periods
+            .map(|it| (it.not_before.timestamp(), it.not_after.timestamp()))
+            .max_by_key(|it| it.1)
+    }
+
     /// The peer's issuers, and the trusted certificates that are named as an issuer.
     fn candidates<'a>(
         &'a self,

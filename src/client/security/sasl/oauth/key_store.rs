@@ -1,10 +1,12 @@
 //! Keeps a listener's signing keys current. A fetched key set replaces the previous one, and a failed fetch keeps it.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use hyper::{Request, StatusCode};
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -96,11 +98,12 @@ pub(crate) struct KeyMetrics {
     keys: ByListener<Gauge>,
     refreshed_at: ByListener<Gauge>,
     failures: ByListener<Counter>,
+    problems: Arc<Mutex<BTreeMap<String, Option<&'static str>>>>,
 }
 
 impl KeyMetrics {
     pub(crate) fn register(&self, registry: &mut Registry) {
-        let Self { keys, refreshed_at, failures } = self.clone();
+        let Self { keys, refreshed_at, failures, .. } = self.clone();
         let registry = registry.sub_registry_with_prefix("kontiki_oauth_jwks");
         registry.register("keys", "Signing keys in use", keys);
         let help = "Unix time of the last successful fetch of the JWKS";
@@ -117,5 +120,15 @@ impl KeyMetrics {
             keys.set(fetched.count() as i64);
             refreshed_at.set(time::wall_ms() / 1000);
         }
+        let problem = match keys.get() {
+            0 => Some("has no OAuth signing key, and refuses all tokens"),
+            _ => fetched.is_none().then_some("cannot refresh its OAuth signing keys"),
+        };
+        self.problems.lock().insert(listener.to_owned(), problem);
+    }
+
+    pub(crate) fn problems(&self) -> Vec<String> {
+        let all = self.problems.lock();
+        all.iter().filter_map(|(name, it)| Some(format!("listener {name} {}", (*it)?))).collect()
     }
 }

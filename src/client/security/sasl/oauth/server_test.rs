@@ -200,12 +200,15 @@ async fn an_outage_keeps_the_keys_and_the_periodic_refresh_drops_removed_ones() 
     };
     server.activate(&metrics);
     eventually(async || shows("keys", 1) && shows("refresh_failures_total", 0)).await;
+    assert_eq!(metrics.problems().len(), 0);
     provider.respond(503, "");
     eventually(async || !shows("refresh_failures_total", 0)).await;
+    eventually(async || metrics.problems().concat().contains("cannot refresh")).await;
     assert_eq!(user(&server, token(1)).await.unwrap(), "alice");
     assert!(user(&server, token(2)).await.unwrap_err().is_temporary);
     provider.publish(&[]);
     eventually(async || shows("keys", 0)).await;
+    eventually(async || metrics.problems().concat().contains("refuses all tokens")).await;
     eventually(async || user(&server, token(1)).await.is_err_and(|it| !it.is_temporary)).await;
 }
 
