@@ -366,7 +366,9 @@ fn a_copy_has_the_leaders_producers_and_none_that_expired() {
     let [one, two, _] = cluster(&[1], false);
     one.put(Some((1, 0)), "k", Some("v"));
     // As after a replay, the follower counts this one as fresh.
-    follow(&one, &two);
+    stream(&one, &two).catch_up();
+    // A new epoch ends its pending join, which would keep the next batches uncommitted, and so new.
+    apply(&[&one, &two], &alone(1, 1));
     one.put(Some((2, 0)), "k", Some("v"));
     one.dirs.set_producer_expiration(0);
     assert_eq!(one.partition.log().try_count_producers(), Some(0));
