@@ -8,8 +8,8 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::AclOperation::Describe;
+use super::conditions::Observation;
 use super::{RequestContext, Resource, Service};
-use crate::controller::judge::Finding;
 use crate::controller::{
     ControllerReply, ControllerRequest, OperationReply, OperationRequest, Refusal, StopCheck,
 };
@@ -89,11 +89,9 @@ impl Service {
 
     /// A half-working node is not fenced, so the metadata counts it as a replica and a voter that can stand in.
     async fn faulty_node_beside(&self, node: NodeId) -> Option<String> {
-        match self.policy.quorum.as_ref()?.findings(FRESHNESS_TIMEOUT).await {
-            Ok(findings) => other_fault(&findings, node),
-            Err(error) => {
-                Some(format!("the controller's judgement of the nodes is unknown: {error}"))
-            }
+        match self.policy.monitor.as_ref()?.stop_blockers().await {
+            Ok(blockers) => other_fault(&blockers, node),
+            Err(unknown) => Some(unknown),
         }
     }
 
@@ -146,11 +144,11 @@ impl Service {
 }
 
 /// Even a faulty node may hold up a majority or an ISR, if another fails too.
-fn other_fault(findings: &[Finding], node: NodeId) -> Option<String> {
-    let blamed = || findings.iter().filter(|it| it.is_blamed);
-    let other = blamed().find(|it| it.node != node)?;
-    let remedy = if blamed().all(|it| it.node == other.node) { "repair or stop" } else { "repair" };
-    Some(format!("{remedy} node {} first: {}", other.node, other.cause))
+fn other_fault(blockers: &[Observation], node: NodeId) -> Option<String> {
+    let other = blockers.iter().find(|it| it.nodes != [node])?;
+    let is_alone = blockers.iter().all(|it| it.nodes == other.nodes);
+    let remedy = if is_alone { "repair or stop" } else { "repair" };
+    Some(format!("{remedy} node {} first: {}", nodes(&other.nodes), other.cause))
 }
 
 /// The operations. A cancelled one lists only those of its moves that are still in progress.
@@ -258,6 +256,7 @@ mod tests {
     use super::*;
     use crate::metadata::PartitionImage;
     use crate::metadata::test_support::{apply, partition, topic_records};
+    use crate::service::conditions::kinds;
     use crate::types::Uuid;
 
     fn quorum(lags: &[Option<u64>]) -> QuorumStatus {
@@ -303,13 +302,8 @@ mod tests {
 
     #[test]
     fn a_faulty_node_may_stop_only_if_no_other_is_faulty() {
-        let findings = [1, 2].map(|node| Finding {
-            node: NodeId(node),
-            symptom: crate::metadata::demotion::Symptom::Stalls,
-            peers: Vec::new(),
-            is_blamed: true,
-            is_demoted: false,
-            cause: "it stalls".to_owned(),
+        let findings = [1, 2].map(|node| {
+            Observation::new(&kinds::METADATA_DISK_STALLED, "it stalls").on(NodeId(node))
         });
         assert_eq!(other_fault(&findings[..1], NodeId(1)), None);
         assert_eq!(

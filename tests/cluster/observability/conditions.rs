@@ -113,3 +113,25 @@ async fn a_metadata_disk_that_hangs_is_named() {
     assert_ne!(attempt(&cluster, "topic create t --timeout 2").0, 0);
     served(&cluster, 1, "/v1/health", "metadata-disk-stalled", true).await;
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_controller_may_stop_while_its_metadata_disk_hangs() {
+    let shim = crate::shim::Shim::build();
+    let mut cluster = Cluster::prepare(&[], |_| Vec::new()).await;
+    cluster.node(1).preload = Some(shim.library());
+    for id in [1, 2, 3] {
+        cluster.launch(id);
+    }
+    cluster.ready().await;
+    if cluster.controller().await != 1 {
+        command(&cluster, "quorum transfer 1");
+    }
+    // The followers' disks are enough to commit, so the controller keeps its role.
+    command(&cluster, "topic create before");
+    shim.set("sync-ms", 600_000);
+    command(&cluster, "topic create after");
+    served(&cluster, 2, "/v1/health", "metadata-disk-stalled", true).await;
+    served(&cluster, 2, "/safe-to-stop", "repair or stop node 1 first", true).await;
+    command(&cluster, "broker safe-to-stop 1 --wait");
+}

@@ -83,6 +83,8 @@ kinds! {
         "check the firewall, advertised.listeners and the inter-broker credentials";
     TOPICS_UNKNOWN = blocking_error "topics-unknown",
         "ask as a user that may describe all topics";
+    COORDINATOR_FAILING = error "coordinator-failing",
+        "drain that broker, so that another replica loads the partition, and check its disk";
     LIMIT_REACHED = error "limit-reached",
         "make room under the limit, or raise it";
     CERTIFICATE_EXPIRED = blocking_error "certificate-expired",

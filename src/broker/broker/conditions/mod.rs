@@ -101,7 +101,7 @@ impl Observations {
 }
 
 impl Broker {
-    /// Log directories, tiers, backups, links and transactions. Call it on the data runtime.
+    /// Log directories, coordinators, tiers, backups, links and transactions. Call it on the data runtime.
     #[doc(hidden)]
     pub async fn observe(&self, found: &mut Observations) {
         let node = self.node_id();
@@ -117,6 +117,8 @@ impl Broker {
                 format!("broker {node} cannot compact a log, which therefore keeps growing");
             found.add(Observation::new(&kinds::COMPACTION_FAILING, cause).on(node));
         }
+        self.coordinators.groups.observe(found);
+        self.coordinators.transactions.observe(found);
         self.observe_tiers(found);
         self.observe_links(found);
         for it in self.hanging_transactions().await.found {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::broker::Broker;
+use crate::broker::conditions::{Observations, kinds};
 use crate::broker::partition::Partition;
 use crate::broker::testing::{Nodes, batch, until};
 use crate::controller::{ConfigChange, ConfigOperation, ControllerRequest, Reassignment};
@@ -17,7 +18,9 @@ use crate::protocol::kafka::{
     ConsumerGroupHeartbeatRequest, JoinGroupProtocol, JoinGroupRequest, OffsetCommitPartition,
     OffsetCommitRequest, OffsetCommitTopic, OffsetFetchGroup, OffsetFetchTopics, Text,
 };
-use crate::types::{ConfigResource, NodeId, TopicIdPartition};
+use crate::record::{BatchBuilder, Compression};
+use crate::storage::Admission;
+use crate::types::{ConfigResource, LeaderEpoch, NodeId, TopicIdPartition, time};
 
 const LONG: Duration = Duration::from_secs(120);
 const GROUP: &str = "readers";
@@ -335,4 +338,26 @@ async fn an_internal_topic_gets_all_its_replicas_when_brokers_come() {
     until("every partition has three replicas in sync", || in_sync(&nodes) == Some(3)).await;
     nodes.kill(NodeId(1));
     assert_eq!(committed(&nodes).await, 5, "without the only broker that was there");
+}
+
+#[tokio::test]
+async fn a_coordinator_that_cannot_load_is_reported() {
+    let mut nodes = Nodes::start(1, Durability::PageCache).await;
+    nodes.create_topic(NodeId(1), "t", 1, 1).await;
+    let node = commit_surely(&nodes, 1).await;
+    let mut truncated = BatchBuilder::new(Compression::None);
+    truncated.push(time::wall_ms(), Some(&[0, 1]), Some(&[0]), &[]);
+    let (epochs, bytes) = (LeaderEpoch(0)..=LeaderEpoch(9), truncated.build().as_slice().into());
+    let admission = Admission { by_coordinator: true, guard: None };
+    drop(partition(nodes.broker(node)).append_under(&epochs, bytes, time::now() + LONG, admission));
+    commit_surely(&nodes, 2).await;
+    nodes.kill(node);
+    nodes.restart(node).await;
+    until("it is reported", || {
+        let mut found = Observations::default();
+        nodes.broker(node).coordinators().groups.observe(&mut found);
+        let mut found = found.into_vec().into_iter();
+        found.any(|it| it.kind.is(&kinds::COORDINATOR_FAILING) && it.cause.contains("at offset"))
+    })
+    .await;
 }

@@ -32,6 +32,7 @@ use self::load::Throttle;
 use self::operation::Operation;
 use self::shard::{COMMIT_TIMEOUT, Shard};
 use super::BrokerSetup;
+use super::conditions::{Observations, kinds};
 use super::publication::Publication;
 use super::registry::Registry;
 use crate::broker::transactions::{Demand, Markers};
@@ -155,6 +156,7 @@ struct Led<M: StateMachine> {
     topic_id: TopicId,
     epoch: watch::Sender<LeaderEpoch>,
     queue: mpsc::Sender<Operation<M>>,
+    load_error: watch::Receiver<Option<String>>,
     _stop: oneshot::Sender<()>,
 }
 
@@ -292,6 +294,16 @@ impl<M: StateMachine> Shards<M> {
         Some(partition_of(key, count))
     }
 
+    pub(super) fn observe(&self, found: &mut Observations) {
+        for (partition, shard) in self.led.read().iter() {
+            if let Some(error) = &*shard.load_error.borrow() {
+                let cause = format!("broker {}: {error}", self.surroundings.node_id);
+                let (kind, topic) = (&kinds::COORDINATOR_FAILING, self.topic.name());
+                found.add_partition(kind, topic, *partition, &cause);
+            }
+        }
+    }
+
     fn send(&self, partition: Option<i32>, operation: Operation<M>) {
         let led = self.led.read();
         match partition.and_then(|partition| led.get(&partition)) {
@@ -340,7 +352,9 @@ impl<M: StateMachine> Shards<M> {
         let (queue, requests) = mpsc::channel(QUEUE_SIZE);
         let (stop, stopped) = oneshot::channel();
         let (epoch, known_epoch) = watch::channel(epoch);
+        let (report_error, load_error) = watch::channel(None);
         let shard = Shard {
+            load_error: report_error,
             commit_timeout: self.commit_timeout,
             partition,
             epoch: known_epoch,
@@ -350,7 +364,7 @@ impl<M: StateMachine> Shards<M> {
             topics: self.topics.subscribe(),
         };
         spawn_on(&self.surroundings.data, boxed(shard.run(requests, stopped)));
-        Some(Led { topic_id: id.topic_id, epoch, queue, _stop: stop })
+        Some(Led { topic_id: id.topic_id, epoch, queue, load_error, _stop: stop })
     }
 }
 

@@ -55,6 +55,8 @@ pub(super) struct Shard<M: StateMachine> {
     pub(super) epoch: watch::Receiver<LeaderEpoch>,
     pub(super) surroundings: Arc<Surroundings>,
     pub(super) commit_timeout: Duration,
+    /// Why the last load failed.
+    pub(super) load_error: watch::Sender<Option<String>>,
     pub(super) make: Arc<dyn Fn() -> M + Send + Sync>,
     pub(super) on_effect: Arc<dyn Fn(DueEffect<M::Effect>) + Send + Sync>,
     /// Changes when topics or partitions have come or gone.
@@ -133,14 +135,17 @@ impl<M: StateMachine> Shard<M> {
         match loaded {
             Ok(Ok(machine)) => {
                 info!(%partition, epoch = %self.epoch(), end, ?took, "{done}");
+                self.load_error.send_replace(None);
                 Some(machine)
             }
             Ok(Err(error)) => {
                 warn!(%partition, %error, "cannot load coordinator");
+                self.load_error.send_replace(Some(error.to_string()));
                 None
             }
             Err(error) => {
                 warn!(%partition, %error, "coordinator load task failed");
+                self.load_error.send_replace(Some(error.to_string()));
                 None
             }
         }

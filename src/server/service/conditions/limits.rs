@@ -10,7 +10,7 @@ use crate::types::NodeId;
 use crate::types::quota::Quota;
 
 const REMEMBERED_FOR: Duration = Duration::from_mins(1);
-/// Limits per address or group can have any number of values.
+/// Limits per address or group can have any number of values. Each of the two kinds keeps so many.
 const LIMITS_MAX: usize = 16;
 
 /// The recent refusals of one node.
@@ -26,7 +26,9 @@ impl Refusals {
     pub(super) fn note(&mut self, limit: &str, group: Option<&str>, now: Instant) {
         if let Some((last, _)) = self.last.get_mut(limit) {
             *last = now;
-        } else if self.last.len() < LIMITS_MAX {
+        } else if self.last.values().filter(|it| it.1.is_some() == group.is_some()).count()
+            < LIMITS_MAX
+        {
             self.last.insert(limit.to_owned(), (now, group.map(str::to_owned)));
         }
     }
@@ -98,6 +100,19 @@ fn is_near(used: u64, max: u64) -> bool {
 mod tests {
     use super::*;
     use crate::types::time;
+
+    #[test]
+    fn full_groups_hide_no_other_refusal() {
+        let (mut refusals, mut found) = (Refusals::default(), Observations::default());
+        for group in (0..100).map(|it| it.to_string()) {
+            refusals.note(&group, Some(&group), time::now());
+        }
+        refusals.note("max.connections", None, time::now());
+        refusals.observe(NodeId(1), &[], time::now(), &mut found);
+        let found = found.into_vec();
+        assert_eq!(found.len(), LIMITS_MAX + 1);
+        assert!(found.iter().any(|it| it.cause.ends_with("max.connections")));
+    }
 
     #[test]
     fn a_limit_is_an_error_only_while_it_is_full_and_refuses() {

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{join_all, join3};
+use futures_util::future::{join, join_all};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
@@ -111,8 +111,32 @@ impl Monitor {
         found
     }
 
-    /// Of the live brokers and the dedicated voters, with the controller's findings.
+    /// What the nodes observe, and the controller's findings.
     pub(super) async fn gather(self: &Arc<Self>) -> Vec<Observation> {
+        let (mut found, findings) = join(self.ask_nodes(), self.findings()).await;
+        found.extend(findings.unwrap_or_else(|it| vec![Observation::new(&kinds::NOT_CHECKED, it)]));
+        found
+    }
+
+    /// The faults of running nodes that forbid stopping another, or why they are unknown.
+    pub(in crate::service) async fn stop_blockers(
+        self: &Arc<Self>,
+    ) -> Result<Vec<Observation>, String> {
+        let (found, findings) = join(self.ask_nodes(), self.findings()).await;
+        Ok(findings?.into_iter().chain(found).filter(|it| it.kind.blocks_stop).collect())
+    }
+
+    async fn findings(&self) -> Result<Vec<Observation>, String> {
+        match Box::pin(self.quorum.findings(ANSWER_TIMEOUT)).await {
+            Ok(findings) => Ok(findings.into_iter().map(of_finding).collect()),
+            Err(error) => {
+                Err(format!("the controller's judgement of the nodes is unknown: {error}"))
+            }
+        }
+    }
+
+    /// The live brokers and the dedicated voters.
+    async fn ask_nodes(self: &Arc<Self>) -> Vec<Observation> {
         let (image, voters) = (self.quorum.image(), self.quorum.status().voters);
         if let Err(refusal) = require_level(&image, ObserveNode::SCHEMA.level) {
             let mut found = self.observe().await;
@@ -132,16 +156,8 @@ impl Monitor {
                 asked.push(self.ask(voter.node_id, &voter.peer));
             }
         }
-        let findings = Box::pin(self.quorum.findings(ANSWER_TIMEOUT));
-        let (mut found, others, findings) = join3(self.observe(), join_all(asked), findings).await;
+        let (mut found, others) = join(self.observe(), join_all(asked)).await;
         found.extend(others.into_iter().flatten());
-        match findings {
-            Ok(findings) => found.extend(findings.into_iter().map(of_finding)),
-            Err(error) => {
-                let cause = format!("the controller's judgement of the nodes is unknown: {error}");
-                found.push(Observation::new(&kinds::NOT_CHECKED, cause));
-            }
-        }
         found
     }
 

@@ -145,6 +145,7 @@ fn state_of_partitions(kind: &ConditionKind) -> &'static str {
         (&kinds::PARTITION_OFFLINE, "without a leader (unavailable)"),
         (&kinds::BELOW_MIN_ISR, "below min.insync.replicas (acks=all writes are refused)"),
         (&kinds::UNDER_REPLICATED, "with replicas out of sync"),
+        (&kinds::COORDINATOR_FAILING, "whose coordinator cannot load"),
         (&kinds::MIRROR_PAUSED, "with a paused mirror"),
         (&kinds::TRANSACTION_HANGING, "with a hanging transaction"),
         (&kinds::TIER_FAILING, "with failing tiered storage"),
